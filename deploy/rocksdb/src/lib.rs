@@ -1,1 +1,0 @@
-//! Empty: only the native library of this crate's one dependency is wanted.
