@@ -8,7 +8,7 @@ pub struct Offset(pub i64);
 
 impl Offset {
     pub const ZERO: Offset = Offset(0);
-    /// What Kafka answers where there is no offset, and on every error (FAILURES row 49).
+    /// What Kafka answers where there is no offset, and on every error.
     pub const NONE: Offset = Offset(-1);
     pub const MAX: Offset = Offset(i64::MAX);
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 /// A valid topic name: 1 to 249 of `[a-zA-Z0-9._-]`, neither `.` nor `..`.
 ///
-/// The rule is Kafka's; it is also what makes a name safe as part of a path (FAILURES row 63).
+/// The rule is Kafka's; it is also what makes a name safe as part of a path.
 /// Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicName(Arc<str>);

@@ -214,7 +214,7 @@ impl PartitionLog {
         }
         let segment = &self.active.segment;
         segment.log()?.write_vectored_at(&parts, u64::from(staged.position))?;
-        // From here on these offsets are taken, whatever happens to the derived files (FAILURES row 12).
+        // From here on these offsets are taken, whatever happens to the derived files.
         self.view.publish_first_unstable(self.producers.first_unstable_offset());
         segment.publish_end(SegmentEnd { next_offset: self.active.next_offset, size: self.active.size });
         let (offsets, times) = self.active.builder.take_entries();

@@ -2,7 +2,7 @@
 //!
 //! A [`LogDir`] holds the partitions of one disk. A [`PartitionLog`] is the one writer of a partition;
 //! its [`ReadView`] is what everyone else reads, without locks. [`recovery`] makes a log whole after a
-//! stop of any kind. Rules are cited from REPLICATION 3.7 (G1 to G9) and FAILURES 2.1.
+//! stop of any kind. Rules are cited from REPLICATION 3.7 (G1 to G9).
 
 mod active;
 mod append;

@@ -236,7 +236,7 @@ impl LogDir {
     /// Opens a partition that is here, recovering it if need be.
     ///
     /// # Errors
-    /// [`OpenError::OtherTopicId`]: the directory is of another life of the topic (FAILURES row 50).
+    /// [`OpenError::OtherTopicId`]: the directory is of another life of the topic.
     /// [`OpenError::Corrupt`]: see recovery; the files stay as they are.
     pub fn open_partition(
         &self,

@@ -246,7 +246,7 @@ impl ProducerState {
         }
     }
 
-    /// Forgets the longest silent producer that has no open transaction, while there are too many (FAILURES row 54).
+    /// Forgets the longest silent producer that has no open transaction, while there are too many.
     pub(crate) fn bound(&mut self, config: &LogConfig) {
         while self.producers.len() > config.producer_count_max.max(1) {
             let idle = |(_, id): &&(Offset, ProducerId)| self.producers.get(id).is_none_or(|p| p.open_txn.is_none());

@@ -368,7 +368,7 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Everything that will be advertised is made durable first (G5, FAILURES row 6).
+    /// Everything that will be advertised is made durable first (G5).
     fn sync(&self, scanned: &[Arc<Segment>]) -> Result<(), OpenError> {
         let sync_all = || -> io::Result<()> {
             for segment in scanned {

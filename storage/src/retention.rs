@@ -14,7 +14,7 @@ pub struct SegmentAge {
     pub next_offset: Offset,
     pub size_bytes: u64,
     /// The largest timestamp of its records, but not later than when it was written: a record dated
-    /// 2099 must not keep a segment for ever (FAILURES row 68). `None` if neither is known.
+    /// 2099 must not keep a segment for ever. `None` if neither is known.
     pub newest: Option<Timestamp>,
 }
 

@@ -1,7 +1,7 @@
 //! Crash enumeration: whatever a power cut or a bad medium leaves, recovery gives back all that was
 //! flushed, or says that the log is corrupt and keeps its hands off.
 //!
-//! `damaged_bytes_*` change the bytes of a finished log in every way of TESTING 4.4 (a);
+//! `damaged_bytes_*` change the bytes of a finished log;
 //! `power_cut_*` stops a life of a log after each of its disk operations and makes the states in
 //! which subsets of the unsynced ones reached the medium (4.4 b). Each test prints how many states it saw.
 

@@ -1,7 +1,7 @@
 //! Fetch (key 1, versions 15-18) as other brokers send it: reads record batches up to the log's end, for followers.
 //!
 //! - Who says that it is a broker is one only if the cluster's image has it in the life that it names (KIP-903); there is no
-//!   other proof of identity yet, so the listener must not be open to strangers (FAILURES row 59).
+//!   other proof of identity yet, so the listener must not be open to strangers.
 //! - What a request names goes to the owner of the log, which checks and notes it (REPLICATION L3); the rest of the session is
 //!   looked at only when something happened to it.
 //! - The answer names a partition only if there is something to say: records, an error, where the logs diverge, or a higher

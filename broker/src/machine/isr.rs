@@ -21,7 +21,7 @@ pub struct Isr {
 }
 
 /// Another ISR, as the coordinator is asked for it. A repetition is this very value: were it made anew, it could carry the
-/// broker epoch of a follower that has lost its log since (FAILURES row 22).
+/// broker epoch of a follower that has lost its log since.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposal {
     /// The proposing leader's own.
@@ -106,7 +106,7 @@ impl Isr {
     }
 
     /// Takes the answer to `asked`; one to another proposal changes nothing. No answer closes a proposal: a delayed copy of
-    /// it may still be accepted until the partition epoch has moved (FAILURES row 23).
+    /// it may still be accepted until the partition epoch has moved.
     pub fn answered(&mut self, asked: &IsrProposal, answer: ProposalAnswer) {
         if let Some(pending) = &mut self.pending
             && pending.proposal == *asked

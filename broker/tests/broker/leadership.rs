@@ -48,7 +48,7 @@ async fn fetch_by_id(client: &mut Client, topic_id: TopicId) -> (ErrorCode, usiz
     (ErrorCode::from_code(partition.error_code).unwrap(), bytes)
 }
 
-/// Goal: a topic that is deleted and made again is another topic (FAILURES row 50). Method: ask for the old id.
+/// Goal: a topic that is deleted and made again is another topic. Method: ask for the old id.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_made_again_starts_empty_and_the_old_id_is_unknown() {
     let cluster = Cluster::start().await;

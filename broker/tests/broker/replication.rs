@@ -367,7 +367,7 @@ async fn fetch_as(client: &mut Client, topic: &FetchTopic, state: ReplicaState) 
     client.call(18, &request).await
 }
 
-/// Goal: a fetch that claims to be a broker's is served only to that broker in its present life (FAILURES rows 21 and 59).
+/// Goal: a fetch that claims to be a broker's is served only to that broker in its present life.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forged_or_outdated_followers_fetch_is_refused() {
     let three = Three::start().await;
@@ -451,7 +451,7 @@ async fn a_full_answer_still_tells_where_logs_part() {
 }
 
 /// Goal: our own client goes on while its leader dies: no record is lost, doubled or out of order, and its reader never loses
-/// its position (FAILURES row 48). Method: a producer and a reader that may not reset, the leader killed in between.
+/// its position. Method: a producer and a reader that may not reset, the leader killed in between.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_producer_and_a_consumer_go_on_when_their_leader_dies() {
     let mut three = Three::start().await;
@@ -549,7 +549,7 @@ async fn a_consumer_reads_in_its_own_rack_what_is_committed() {
     assert!(!fetch_in_rack(&mut at_follower, "", 1, -1).await.records.unwrap().is_empty());
 }
 
-/// Goal: a damaged replica is copied anew and its files are kept; nobody counts on it meanwhile (FAILURES row 3, G4). Method: a
+/// Goal: a damaged replica is copied anew and its files are kept; nobody counts on it meanwhile (REPLICATION G4). Method: a
 /// byte of the first of several batches changes while the broker is down; once with the ISR at its minimum or above, once with
 /// it below, where the damaged replica is one that might have been elected.
 #[tokio::test(flavor = "multi_thread")]

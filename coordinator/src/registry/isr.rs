@@ -297,7 +297,7 @@ mod tests {
         }
     }
 
-    /// Goal: a refused member cannot come in by a late copy of the same proposal (FAILURES 23). Method: refuse, make the
+    /// Goal: a refused member cannot come in by a late copy of the same proposal. Method: refuse, make the
     /// member fit, send the same bytes again.
     #[test]
     fn a_proposal_with_an_unfit_member_is_used_up() {

@@ -1,4 +1,4 @@
-//! What a seed's world looks like: every seed draws its own sizes, timings and subset of faults (TESTING, "swarm").
+//! What a seed's world looks like: every seed draws its own sizes, timings and subset of faults (swarm testing).
 
 use std::collections::BTreeSet;
 

@@ -240,7 +240,7 @@ fn min_insync_replicas_beyond_the_replicas_counts_as_their_number() {
     assert_eq!(node.replica.admit(true, true), Err(ErrorCode::NotEnoughReplicas));
 }
 
-/// FAILURES row 19. A member that is only proposed counts at once, one that leaves until metadata says that it is gone.
+/// A member that is only proposed counts at once, one that leaves until metadata says that it is gone.
 #[test]
 fn the_watermark_waits_for_the_maximal_isr() {
     let mut node = leading(&[1], 1, 5);
@@ -336,7 +336,7 @@ fn an_offline_replica_stays_so_whatever_it_is_told() {
     assert_eq!(node.replica.next_fetch(Offset::ZERO, None), None);
 }
 
-/// FAILURES row 48: until the watermark has reached the start of its epoch, a leader does not know what was committed.
+/// Until the watermark has reached the start of its epoch, a leader does not know what was committed.
 #[test]
 fn a_new_leader_does_not_know_the_latest_offset_before_its_watermark_reaches_the_epochs_start() {
     let mut node = Node::with(1, settings(Durability::Replicated, 1), &[0, 0, 0]);
@@ -363,7 +363,7 @@ fn a_new_epoch_of_the_same_leader_forgets_what_followers_had() {
 
 // Followers' fetches (L3).
 
-/// FAILURES rows 17 and 21: neither another epoch nor an earlier life of the follower is taken note of.
+/// Neither another epoch nor an earlier life of the follower is taken note of.
 #[test]
 fn a_fetch_of_another_epoch_or_an_ended_life_is_refused_and_counts_nothing() {
     let mut node = leading(&[1, 2], 1, 5);
@@ -385,7 +385,7 @@ fn a_fetch_of_another_epoch_or_an_ended_life_is_refused_and_counts_nothing() {
     assert_eq!(node.high_watermark(), 2);
 }
 
-/// FAILURES row 27.
+/// REPLICATION L3.
 #[test]
 fn a_diverging_fetch_is_answered_with_the_epochs_end_and_counts_nothing() {
     let mut node = Node::with(1, settings(Durability::Replicated, 1), &[0, 0, 0, 2, 2]);
@@ -423,7 +423,7 @@ fn a_follower_joins_once_it_has_all_that_is_committed_and_all_from_before_this_e
     node.fetched(0, life(3), 2, 2);
     node.fetched(0, life(2), 3, 3);
     assert_eq!(node.high_watermark(), 2);
-    // FAILURES row 18: above the watermark, but below where this epoch began.
+    // Above the watermark, but below where this epoch began.
     assert_eq!(node.proposal(0), None);
     node.fetched(0, life(2), 4, 4);
     assert_eq!(node.proposal(0).unwrap().isr, members(&[1, 2, 3]));
@@ -479,7 +479,7 @@ fn a_fenced_member_leaves_at_once_and_a_silent_one_after_its_time() {
     assert_eq!(proposal.isr, members(&[1]));
 }
 
-/// FAILURES rows 22 and 23: a repeated proposal is the same one, and only metadata closes it.
+/// A repeated proposal is the same one, and only metadata closes it.
 #[test]
 fn a_lost_proposal_is_repeated_unchanged_though_the_follower_has_been_replaced() {
     let mut node = leading(&[1], 1, 1);
@@ -694,7 +694,7 @@ fn catch_up(follower: &mut Node, leader: &mut Node) {
     panic!("no end: {:?} against {:?}", follower.records, leader.records);
 }
 
-/// FAILURES rows 15 and 16: two elections without writes in between, and logs that part more than once.
+/// Two elections without writes in between, and logs that part more than once.
 #[test]
 fn logs_that_parted_more_than_once_become_one_by_epochs() {
     for (ours, theirs) in [
@@ -728,7 +728,7 @@ fn an_epoch_without_records_does_not_keep_a_follower_apart() {
     assert_eq!(follower.epochs.latest().map(|entry| entry.epoch), Some(LeaderEpoch(0)));
 }
 
-/// FAILURES row 25: with a diverging answer nothing else is believed.
+/// With a diverging answer nothing else is believed.
 #[test]
 fn the_watermark_is_not_taken_from_a_leader_whose_log_differs() {
     let mut leader = Node::with(1, settings(Durability::Replicated, 1), &[0, 2, 2, 2]);

@@ -239,7 +239,7 @@ fn offsets_that_members_are_subscribed_to_are_not_deleted() {
     assert_eq!(leader.delete_offsets(&[0]), (0, vec![0]), "members are subscribed to another topic");
 }
 
-/// FAILURES 40. Goal: offsets expire only in groups without members, seven days after the last one left.
+/// Goal: offsets expire only in groups without members, seven days after the last one left.
 #[test]
 fn offsets_expire_seven_days_after_the_group_became_empty() {
     let day = 24 * 3_600_000;

@@ -56,7 +56,7 @@ impl Group for Services {
         &self,
         request: Request<FetchOffsetsRequest>,
     ) -> Result<Response<FetchOffsetsResponse>, Status> {
-        // Else a consumer could be sent back behind what it has committed (REPLICATION Q2, FAILURES 38).
+        // Else a consumer could be sent back behind what it has committed (REPLICATION Q2).
         self.barrier().await?;
         let machine = self.shared.machine();
         let groups = request.get_ref().groups.iter();
