@@ -77,7 +77,7 @@ def target():
 
 
 def _binary(name, named, way_out):
-    for path in [Path(named)] if named else [target() / "release" / name, target() / "debug" / name]:
+    for path in [Path(named)] if named else [target() / "release" / name, target() / "quick" / name, target() / "debug" / name]:
         if os.access(path, os.X_OK):
             return str(path)
     sys.exit(f"no {name} binary: run `{way_out}`, or set THALWEG_BIN")

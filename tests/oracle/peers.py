@@ -99,7 +99,7 @@ class Thalweg(Process):
 def binary():
     target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
     named = os.environ.get("THALWEG_BIN")
-    for path in [Path(named)] if named else [target / "release/thalweg", target / "debug/thalweg"]:
+    for path in [Path(named)] if named else [target / "release/thalweg", target / "quick/thalweg", target / "debug/thalweg"]:
         if path.exists():
             return path
     raise Unavailable("no thalweg binary: `cargo build -p thalweg`, or set THALWEG_BIN")
