@@ -137,10 +137,15 @@ pub fn binary() -> PathBuf {
     let test = env::current_exe().expect("a test has a path");
     let profile = test.parent().and_then(Path::parent).expect("tests lie in target/<profile>/deps");
     let target = profile.parent().expect("a profile lies in the target directory");
-    [profile.join("thalweg"), target.join("release/thalweg"), target.join("quick/thalweg"), target.join("debug/thalweg")]
-        .into_iter()
-        .find(|path| path.exists())
-        .unwrap_or_else(|| panic!("no binary in {}: run `cargo build -p thalweg` or set THALWEG_BIN", target.display()))
+    [
+        profile.join("thalweg"),
+        target.join("release/thalweg"),
+        target.join("quick/thalweg"),
+        target.join("debug/thalweg"),
+    ]
+    .into_iter()
+    .find(|path| path.exists())
+    .unwrap_or_else(|| panic!("no binary in {}: run `cargo build -p thalweg` or set THALWEG_BIN", target.display()))
 }
 
 /// Runs `thalweg dev` over `data_dir` and gives the process once it said `ready`, or what it said instead.
