@@ -18,6 +18,7 @@ mod generate;
 mod group;
 mod health;
 mod log;
+mod man;
 mod output;
 mod partition;
 mod perf;
@@ -85,6 +86,8 @@ pub enum Command {
     Profile(profile::ProfileCommand),
     /// Print what a shell needs to complete command lines
     Completion(completion::Completion),
+    /// Write a man page for every command into a directory
+    Man(man::Man),
 }
 
 /// Carries out a verb to its end. `whole` is the command line's grammar.
@@ -116,6 +119,7 @@ fn carry_out(command: Command, whole: impl FnOnce() -> clap::Command) -> Result<
         Command::Log(command) => log::run(command),
         Command::Profile(command) => profile::run(command),
         Command::Completion(verb) => verb.run(whole()),
+        Command::Man(verb) => verb.run(whole()),
     }
 }
 
