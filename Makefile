@@ -1,5 +1,6 @@
 # make run      build and start a node; data in ./thalweg-data
 # make test     unit, end-to-end and client tests; needs no root
+# make install  a release build into PREFIX (/usr/local)                     make dist          a tarball and a .deb in target/dist
 # make chaos    faults on a real cluster; most need root (docs/CHAOS.md)     make chaos-full    also the long runs
 # make compat   unmodified Kafka clients against a node (docs/COMPAT.md)     make compat-full   also other projects' suites
 # make verify   formatting, lints, architecture rules; changes nothing       make fix           apply automatic fixes
@@ -9,9 +10,10 @@
 # make count    compare instruction counts of the hottest functions with the recorded ones
 SHELL := /bin/bash
 .DELETE_ON_ERROR:
-.PHONY: help packages test-packages all-packages rocksdb build quick release run
+.PHONY: help packages test-packages all-packages rocksdb build quick release run install dist test-install
 .PHONY: test test-fast test-kafka chaos chaos-full compat compat-full verify fix sim fuzz bench bench-full count
 
+PREFIX ?= /usr/local
 FUZZ_SECONDS ?= 60
 SIM_SEEDS ?= 10000
 REAL_WORK_LINES ?= 100000
@@ -28,6 +30,7 @@ export ROCKSDB_LIB_DIR = $(shell deploy/rocksdb/build --where)
 export ROCKSDB_STATIC := 1
 # THALWEG_BIN names a binary to use. Without it, tests use the `quick` build, and benchmarks and packages the `release` build.
 RELEASE_BIN := $(or $(THALWEG_BIN),$(abspath $(TARGET)/release/thalweg))
+RELEASE_BUILD := $(if $(THALWEG_BIN),,release)
 export THALWEG_BIN ?= $(abspath $(TARGET)/quick/thalweg)
 
 help:
@@ -56,6 +59,15 @@ release: rocksdb
 
 run: quick
 	$(TARGET)/quick/thalweg dev
+
+install: $(RELEASE_BUILD)
+	deploy/install "$(RELEASE_BIN)" "$(PREFIX)"
+
+dist: $(RELEASE_BUILD)
+	deploy/dist "$(RELEASE_BIN)" "$(TARGET)/dist"
+
+test-install: quick
+	tests/packages "$(THALWEG_BIN)"
 
 # What a developer runs while working. The tests of whole nodes run the binary that was built last.
 test-fast: packages
