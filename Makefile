@@ -11,7 +11,7 @@
 SHELL := /bin/bash
 .DELETE_ON_ERROR:
 .PHONY: help packages test-packages all-packages rocksdb build quick release run install dist test-install
-.PHONY: test test-fast test-kafka chaos chaos-full compat compat-full verify fix sim fuzz bench bench-full count
+.PHONY: test test-fast test-kafka chaos chaos-full compat compat-full verify fix docs sim fuzz bench bench-full count
 
 PREFIX ?= /usr/local
 FUZZ_SECONDS ?= 60
@@ -101,6 +101,10 @@ verify: rocksdb
 	cargo clippy --workspace --all-targets -- -D warnings
 	cargo clippy --locked --manifest-path $(PEER_LOAD) --all-targets -- -D warnings
 	cargo run -q -p thalweg-tidy
+
+# Regenerates the property table of docs/CONFIGURATION.md.
+docs: packages
+	THALWEG_UPDATE_DOCS=1 cargo test -p thalweg-broker --lib api::documented
 
 fix: rocksdb
 	cargo fmt --all

@@ -1,7 +1,7 @@
 //! What docs/ says of the broker, compared with what the broker says of itself.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use prometheus_client::encoding::text;
 use thalweg_wire::ApiKey;
@@ -10,9 +10,12 @@ use super::is_served;
 use crate::config::properties::{PROPERTIES, Scope};
 use crate::metrics::Metrics;
 
+fn path(name: &str) -> PathBuf {
+    Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../docs").join(name)
+}
+
 fn document(name: &str) -> String {
-    std::fs::read_to_string(Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../docs").join(name))
-        .unwrap()
+    std::fs::read_to_string(path(name)).unwrap()
 }
 
 /// The cells of every table row.
@@ -45,32 +48,35 @@ fn every_api_that_is_to_be_served_has_a_handler() {
     }
 }
 
+/// With `THALWEG_UPDATE_DOCS` set, as by `make docs`, writes the table first.
 #[test]
 fn the_table_of_properties_has_every_one_with_its_default_and_meaning() {
-    let text = document("OPERATIONS.md");
-    let settable = PROPERTIES.iter().filter(|property| property.scope != Scope::Shown);
-    let names: Vec<&str> = settable.clone().map(|property| property.name).collect();
-    let documented: Vec<_> = rows(&text).filter(|row| row.len() == 4 && names.contains(&row[0].as_str())).collect();
-    let expected = settable.map(|property| {
+    const PAGE: &str = "CONFIGURATION.md";
+    const HEADER: &str = "| property | default | scope | meaning |\n|---|---|---|---|\n";
+    let mut expected = document(PAGE).split_once(HEADER).unwrap().0.to_owned() + HEADER;
+    for property in PROPERTIES.iter().filter(|property| property.scope != Scope::Shown) {
         let scope = match property.scope {
             Scope::Broker | Scope::Shown => "broker".to_owned(),
             Scope::Running => "running broker".to_owned(),
             Scope::Coordinator => "coordinator".to_owned(),
             Scope::Cluster => "cluster".to_owned(),
-            Scope::TopicDefault(key) => format!("topics: `{key}"),
+            Scope::TopicDefault(key) => format!("topics: `{key}`"),
         };
-        vec![property.name.to_owned(), property.default.to_owned(), scope, property.doc.to_owned()]
-    });
-    assert_eq!(documented, expected.collect::<Vec<_>>());
+        expected += &format!("| `{}` | `{}` | {scope} | {} |\n", property.name, property.default, property.doc);
+    }
+    if std::env::var_os("THALWEG_UPDATE_DOCS").is_some() {
+        std::fs::write(path(PAGE), &expected).unwrap();
+    }
+    assert!(document(PAGE) == expected, "docs/{PAGE} is out of date: run `make docs`");
 }
 
 #[test]
 fn every_metric_is_explained() {
-    let text = document("OPERATIONS.md");
+    let text = document("MONITORING.md");
     let mut page = String::new();
     text::encode_registry(&mut page, Metrics::new().registry()).unwrap();
     let names: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
     assert!(!names.is_empty());
     let missing: Vec<_> = names.iter().filter(|name| !text.contains(&format!("`{name}`"))).collect();
-    assert!(missing.is_empty(), "docs/OPERATIONS.md does not mention {missing:?}");
+    assert!(missing.is_empty(), "docs/MONITORING.md does not mention {missing:?}");
 }
