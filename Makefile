@@ -11,7 +11,7 @@
 SHELL := /bin/bash
 .DELETE_ON_ERROR:
 .PHONY: help packages test-packages all-packages rocksdb build quick release run install dist test-install
-.PHONY: test test-fast test-kafka chaos chaos-full compat compat-full verify fix docs sim fuzz bench bench-full count
+.PHONY: test test-fast test-kafka chaos chaos-full compat compat-full lint verify fix docs sim fuzz bench bench-full count
 
 PREFIX ?= /usr/local
 FUZZ_SECONDS ?= 60
@@ -95,7 +95,11 @@ compat-full: test-packages quick
 	tests/suites/run
 	tests/oracle/run || [ $$? = 77 ]
 
-verify: rocksdb
+lint: test-packages
+	.ci/lint-scripts
+	tests/citations
+
+verify: rocksdb lint
 	cargo fmt --all --check
 	cargo fmt --manifest-path $(PEER_LOAD) --check
 	cargo clippy --workspace --all-targets -- -D warnings
