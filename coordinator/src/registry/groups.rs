@@ -1,5 +1,7 @@
 //! Consumer groups as far as they survive: generation, members, assignment (REPLICATION Q3).
 
+use std::collections::BTreeMap;
+
 use thalweg_model::{ErrorCode, mutant};
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
@@ -42,8 +44,12 @@ pub fn save_assignment(state: &State, command: &SaveAssignment) -> (Outcome, Vec
     };
     let mut group = group.clone();
     group.assigned = true;
+    let mut assignments = BTreeMap::new();
+    for given in &command.assignments {
+        assignments.entry(given.member_id.as_str()).or_insert(given);
+    }
     for member in &mut group.members {
-        let given = command.assignments.iter().find(|given| given.member_id == member.member_id);
+        let given = assignments.get(member.member_id.as_str());
         member.assignment = given.map(|given| given.assignment.clone()).unwrap_or_default();
     }
     (Outcome::Done, vec![group_record(group)])

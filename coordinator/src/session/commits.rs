@@ -107,8 +107,10 @@ impl Session {
                 out.push(Effect::Reply(ticket, Reply::DeleteOffsets(answer)));
                 return;
             }
-            let (subscribed, others): (Vec<_>, Vec<_>) =
-                allowed.into_iter().partition(|topic| group.is_subscribed_to(&topic.topic));
+            let topics = group.subscribed_topics();
+            let (subscribed, others): (Vec<_>, Vec<_>) = allowed
+                .into_iter()
+                .partition(|topic| topics.as_ref().is_none_or(|names| names.contains(topic.topic.as_str())));
             allowed = others;
             for topic in subscribed {
                 let message = format!("members of group '{group_id}' are subscribed to '{}'", topic.topic);

@@ -15,9 +15,10 @@ mod barrier;
 mod join;
 mod leave;
 mod member;
+mod roster;
 mod sync;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use thalweg_model::{ErrorCode, MonoTime, mutant};
@@ -28,6 +29,7 @@ use thalweg_proto::v1::{
 };
 
 use member::{Member, Waiter};
+use roster::{PendingIds, Roster};
 
 use super::journal::Note;
 use super::{Reply, Ticket, subscription};
@@ -67,11 +69,10 @@ pub(super) struct Group {
     phase: Phase,
     /// Invariant: a member, if there is one.
     leader: Option<String>,
-    members: BTreeMap<String, Member>,
+    members: Roster,
     /// Member ids by instance id (KIP-345).
     instances: BTreeMap<String, String>,
-    /// Ids given out that did not join yet, and how long they may take (KIP-394).
-    pending: BTreeMap<String, MonoTime>,
+    pending: PendingIds,
     in_flight: Option<InFlight>,
     deferred: Vec<(Ticket, GroupCall)>,
     /// Completed; taken after every step.
@@ -131,9 +132,9 @@ impl Group {
             generation: stored.map_or(0, |stored| stored.generation_id),
             phase: Phase::Empty,
             leader: None,
-            members: BTreeMap::new(),
+            members: Roster::default(),
             instances: BTreeMap::new(),
-            pending: BTreeMap::new(),
+            pending: PendingIds::default(),
             in_flight: None,
             deferred: Vec::new(),
             rebalances: 0,
@@ -191,12 +192,15 @@ impl Group {
         self.generation
     }
 
-    /// Whether members may still subscribe to `topic`: also when what they sent cannot be read.
-    pub fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.members
-            .values()
-            .flat_map(|member| &member.protocols)
-            .any(|protocol| subscription::topics(&protocol.metadata).is_none_or(|topics| topics.contains(&topic)))
+    /// The topics that members subscribe to. `None` if a subscription cannot be parsed, so that it may name any topic.
+    pub fn subscribed_topics(&self) -> Option<BTreeSet<&str>> {
+        let protocols = self.members.values().flat_map(|member| &member.protocols);
+        let distinct: BTreeSet<&[u8]> = protocols.map(|protocol| &protocol.metadata[..]).collect();
+        let mut topics = BTreeSet::new();
+        for metadata in distinct {
+            topics.extend(subscription::topics(metadata)?);
+        }
+        Some(topics)
     }
 
     pub fn protocol_type(&self) -> Option<&str> {
@@ -250,12 +254,10 @@ impl Group {
             Phase::Empty => None,
             Phase::Preparing { deadline, .. } => Some(deadline),
             Phase::Completing { sync_deadline } => Some(sync_deadline),
-            Phase::Stable { sync_deadline } => {
-                self.members.values().any(|member| !member.has_synced).then_some(sync_deadline)
-            }
+            Phase::Stable { sync_deadline } => (!self.members.have_all_synced()).then_some(sync_deadline),
         };
-        let members = self.members.values().map(|member| member.deadline);
-        members.chain(self.pending.values().copied()).chain(phase).min()
+        let member = self.members.next_expiry().map(|(deadline, _)| *deadline);
+        [member, self.pending.next_deadline(), phase].into_iter().flatten().min()
     }
 
     pub fn call(&mut self, cx: &mut Cx<'_>, ticket: Ticket, call: GroupCall) {
@@ -276,16 +278,12 @@ impl Group {
         if let Some(InFlight::Replacement { ticket: waiting, .. }) = &mut self.in_flight {
             *waiting = waiting.filter(|waiting| *waiting != ticket);
         }
-        for member in self.members.values_mut() {
-            if member.joining == Some(Waiter(ticket)) {
-                member.joining = None;
-                member.renew(now);
-            }
-            if member.syncing == Some(ticket) {
-                member.syncing = None;
-                member.renew(now);
-            }
-        }
+        let Some(id) = self.members.waiting_with(ticket) else { return };
+        self.members.edit(&id, |member| {
+            member.joining.take_if(|waiting| *waiting == Waiter(ticket));
+            member.syncing.take_if(|waiting| *waiting == ticket);
+            member.renew(now);
+        });
     }
 
     /// Answers a heartbeat; the caller's session goes on from now.
@@ -294,9 +292,7 @@ impl Group {
         if let Err(refused) = self.check(&heartbeat.member_id, instance, Some(heartbeat.generation_id)) {
             return refused;
         }
-        if let Some(member) = self.members.get_mut(&heartbeat.member_id) {
-            member.renew(now);
-        }
+        self.members.edit(&heartbeat.member_id, |member| member.renew(now));
         match self.phase {
             Phase::Empty => self.unknown(&heartbeat.member_id),
             Phase::Preparing { .. } => self.rebalancing(),
@@ -317,9 +313,7 @@ impl Group {
         if matches!(self.phase, Phase::Completing { .. }) {
             return Err(self.rebalancing());
         }
-        if let Some(member) = self.members.get_mut(&commit.member_id) {
-            member.renew(now);
-        }
+        self.members.edit(&commit.member_id, |member| member.renew(now));
         Ok(())
     }
 
@@ -348,14 +342,12 @@ impl Group {
             return;
         }
         let now = cx.now;
-        let before = self.pending.len();
-        self.pending.retain(|_, deadline| *deadline > now);
-        if self.pending.len() < before {
+        if self.pending.expire(now) {
             self.try_close(cx);
         }
         while self.in_flight.is_none() {
-            let expired = self.members.iter().find(|(_, member)| member.deadline <= now);
-            let Some(id) = expired.map(|(id, _)| id.clone()) else { break };
+            let expired = self.members.next_expiry().filter(|(deadline, _)| *deadline <= now);
+            let Some(id) = expired.map(|(_, id)| id.clone()) else { break };
             self.expire(cx, &id);
         }
         if self.in_flight.is_some() {
@@ -375,14 +367,14 @@ impl Group {
         if let InFlight::Replacement { ticket: Some(ticket), .. } = in_flight {
             cx.reply(ticket, refused_join("", failed()));
         }
-        for (id, member) in &mut self.members {
+        self.members.edit_all(|id, member| {
             if let Some(Waiter(ticket)) = member.joining.take() {
                 cx.reply(ticket, refused_join(id, failed()));
             }
             if let Some(ticket) = member.syncing.take() {
                 cx.reply(ticket, refused_sync(failed()));
             }
-        }
+        });
         for (ticket, call) in self.deferred.drain(..) {
             let refused = match call {
                 GroupCall::Join { request, .. } => refused_join(&request.member_id, failed()),
@@ -454,4 +446,8 @@ const MEMBER_ID_REQUIRED_SINCE: i32 = 4;
 const SKIP_ASSIGNMENT_SINCE: i32 = 9;
 /// How long a new member may wait at the barrier; Kafka's value.
 const NEW_MEMBER_WAIT_MS: u64 = 300_000;
+/// Of all members' subscriptions and names. A generation is one Raft entry, and other entries wait behind it.
+const MEMBERS_BYTES_MAX: usize = 48 << 20;
+/// Of the assignments of one generation.
+const ASSIGNMENTS_BYTES_MAX: usize = 16 << 20;
 const NEVER: MonoTime = MonoTime(u64::MAX);

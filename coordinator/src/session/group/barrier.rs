@@ -23,12 +23,12 @@ impl Group {
     pub(super) fn prepare(&mut self, cx: &mut Cx<'_>) {
         let now = cx.now;
         let mut disturbed = Vec::new();
-        for member in self.members.values_mut() {
+        self.members.edit_all(|_, member| {
             if let Some(ticket) = member.syncing.take() {
                 member.renew(now);
                 disturbed.push(ticket);
             }
-        }
+        });
         for ticket in disturbed {
             let refused = self.rebalancing();
             cx.reply(ticket, refused_sync(refused));
@@ -47,7 +47,7 @@ impl Group {
 
     pub(super) fn try_close(&mut self, cx: &mut Cx<'_>) {
         let Phase::Preparing { initial: None, .. } = self.phase else { return };
-        let all_joined = self.members.values().all(|member| member.joining.is_some());
+        let all_joined = self.members.joining_count() == self.members.len();
         if all_joined && self.pending.is_empty() {
             self.close(cx);
         }
@@ -118,15 +118,15 @@ impl Group {
         }
         self.phase = Phase::Completing { sync_deadline: cx.now.plus_ms(self.rebalance_timeout_ms()) };
         let mut answers = Vec::new();
-        for (id, member) in &mut self.members {
+        self.members.edit_all(|id, member| {
             member.has_synced = false;
             member.is_new = false;
             member.assignment = Bytes::new();
             if let Some(Waiter(ticket)) = member.joining.take() {
                 member.renew(cx.now);
-                answers.push((ticket, id.clone()));
+                answers.push((ticket, id.to_owned()));
             }
-        }
+        });
         for (ticket, id) in answers {
             let is_leader = self.leader.as_ref() == Some(&id);
             cx.reply(ticket, Reply::Join(self.joined(&id, is_leader)));
@@ -135,11 +135,11 @@ impl Group {
 
     /// Members that were told of the generation but never asked for their assignment are dropped (case 61).
     pub(super) fn drop_unsynced(&mut self, cx: &mut Cx<'_>) {
-        let silent = self.members.iter().filter(|(_, member)| !member.has_synced).map(|(id, _)| id.clone());
-        let silent: Vec<String> = silent.collect();
-        if silent.is_empty() && self.is_stable() {
+        if self.members.have_all_synced() && self.is_stable() {
             return;
         }
+        let silent = self.members.iter().filter(|(_, member)| !member.has_synced).map(|(id, _)| id.clone());
+        let silent: Vec<String> = silent.collect();
         for id in silent {
             self.take_out(cx, &id, Departure::NeverSynced);
         }
@@ -149,18 +149,20 @@ impl Group {
     /// Each member votes for its first choice among what all know; ties go to the leader's preference.
     pub(super) fn elected_protocol(&self) -> Option<String> {
         let leader = self.leader.as_ref().and_then(|id| self.members.get(id))?;
-        let known_to_all = |name: &str| self.members.values().all(|m| m.protocols.iter().any(|own| own.name == name));
-        let candidates: Vec<&str> =
-            leader.protocols.iter().map(|protocol| protocol.name.as_str()).filter(|name| known_to_all(name)).collect();
         let choices = self.members.values().filter_map(|member| {
-            member.protocols.iter().map(|own| own.name.as_str()).find(|name| candidates.contains(name))
+            member.protocols.iter().map(|own| own.name.as_str()).find(|name| self.members.all_offer(name))
         });
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for choice in choices {
             *votes.entry(choice).or_default() += 1;
         }
         let most = votes.values().max()?;
-        candidates.into_iter().find(|name| votes.get(name) == Some(most)).map(str::to_owned)
+        leader
+            .protocols
+            .iter()
+            .map(|own| own.name.as_str())
+            .find(|name| votes.get(name) == Some(most))
+            .map(str::to_owned)
     }
 
     /// The longest that any member may take.

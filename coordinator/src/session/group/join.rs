@@ -6,8 +6,8 @@ use thalweg_proto::v1::{JoinRequest, JoinResponse, JoinedMember, KafkaError, Rep
 
 use super::member::{Member, Waiter};
 use super::{
-    Cx, Group, GroupEffect, InFlight, MEMBER_ID_REQUIRED_SINCE, Phase, SKIP_ASSIGNMENT_SINCE, refused_join,
-    refused_sync,
+    Cx, Group, GroupEffect, InFlight, MEMBER_ID_REQUIRED_SINCE, MEMBERS_BYTES_MAX, Phase, SKIP_ASSIGNMENT_SINCE,
+    refused_join, refused_sync,
 };
 use crate::registry::{error, ok};
 use crate::session::journal::{Note, Who};
@@ -19,7 +19,7 @@ impl Group {
             cx.reply(ticket, refused_join(&request.member_id, refused));
         } else if request.member_id.is_empty() {
             self.join_as_new(cx, ticket, request, fresh_id);
-        } else if request.instance_id.is_none() && self.pending.remove(&request.member_id).is_some() {
+        } else if request.instance_id.is_none() && self.pending.remove(&request.member_id) {
             let id = request.member_id.clone();
             self.add(cx, ticket, id, request);
         } else if let Err(refused) = self.check(&request.member_id, request.instance_id.as_deref(), None) {
@@ -32,9 +32,7 @@ impl Group {
     /// Whether the group has a protocol and a place for the member.
     pub(super) fn admit(&mut self, cx: &Cx<'_>, request: &JoinRequest) -> Result<(), KafkaError> {
         let others = &self.members;
-        let shares = |protocol: &thalweg_proto::v1::JoinProtocol| {
-            others.values().all(|member| member.protocols.iter().any(|own| own.name == protocol.name))
-        };
+        let shares = |protocol: &thalweg_proto::v1::JoinProtocol| others.all_offer(&protocol.name);
         let same_type = others.is_empty() || self.protocol_type.as_ref() == Some(&request.protocol_type);
         if request.protocol_type.is_empty() || !same_type || !request.protocols.iter().any(shares) {
             let ours = self.protocol_type.as_deref().unwrap_or("any");
@@ -49,15 +47,24 @@ impl Group {
         let has_place = match self.phase {
             Phase::Empty => true,
             Phase::Preparing { .. } => {
-                known.is_some_and(|member| member.joining.is_some())
-                    || self.members.values().filter(|member| member.joining.is_some()).count() < max
+                known.is_some_and(|member| member.joining.is_some()) || self.members.joining_count() < max
             }
             Phase::Completing { .. } | Phase::Stable { .. } => known.is_some() || self.members.len() < max,
         };
-        let replaces = request.instance_id.as_ref().is_some_and(|instance| self.instances.contains_key(instance));
-        if !has_place && !replaces {
+        let replaced = request.instance_id.as_ref().and_then(|instance| self.instances.get(instance));
+        if !has_place && replaced.is_none() {
             self.pending.remove(&request.member_id);
             let message = format!("group '{}' is full with {max} members (group.max.size)", self.id);
+            return Err(error(ErrorCode::GroupMaxSizeReached, message));
+        }
+        let before = known.or_else(|| self.members.get(replaced?)).map_or(0, Member::bytes);
+        let bytes = self.members.bytes() - before + Member::new(request.clone()).bytes();
+        if bytes > MEMBERS_BYTES_MAX {
+            self.pending.remove(&request.member_id);
+            let message = format!(
+                "the subscriptions of group '{}' would take {bytes} bytes, and the limit is {MEMBERS_BYTES_MAX}; split the group",
+                self.id
+            );
             return Err(error(ErrorCode::GroupMaxSizeReached, message));
         }
         Ok(())
@@ -117,7 +124,7 @@ impl Group {
                 cx.reply(ticket, refused_join(&id, refused));
             }
             Phase::Preparing { .. } | Phase::Completing { .. } | Phase::Stable { .. } => {
-                if let Some(member) = self.members.get_mut(&id) {
+                if let Some(mut member) = self.members.remove(&id) {
                     if let Some(Waiter(earlier)) = member.joining.take() {
                         // The client gave that call up; it may still be open at a broker.
                         cx.reply(earlier, refused_join(&id, error(ErrorCode::RebalanceInProgress, "joined again")));
@@ -130,6 +137,7 @@ impl Group {
                     if asks {
                         self.notes.push(Note::Joined { member: Who::of(&member.to_record(&id)), again: true, reason });
                     }
+                    self.members.insert(id, member);
                 }
                 self.rebalance(cx);
             }
@@ -137,9 +145,7 @@ impl Group {
     }
 
     pub(super) fn answer_at_once(&mut self, cx: &mut Cx<'_>, ticket: Ticket, id: &str, with_members: bool) {
-        if let Some(member) = self.members.get_mut(id) {
-            member.renew(cx.now);
-        }
+        self.members.edit(id, |member| member.renew(cx.now));
         cx.reply(ticket, Reply::Join(self.joined(id, with_members)));
     }
 
@@ -207,7 +213,7 @@ impl Group {
     }
 
     pub(super) fn joined(&self, id: &str, with_members: bool) -> JoinResponse {
-        let members = self.members.iter().filter(|_| with_members).map(|(id, member)| JoinedMember {
+        let members = self.members.iter().take_while(|_| with_members).map(|(id, member)| JoinedMember {
             member_id: id.clone(),
             instance_id: member.instance_id.clone(),
             metadata: member.metadata(self.protocol_name.as_deref()),

@@ -19,7 +19,7 @@ impl Group {
                 Some(instance) => self.instances.get(instance).cloned().unwrap_or_default(),
                 None => member.member_id.clone(),
             };
-            let outcome = if instance.is_none() && self.pending.remove(&id).is_some() {
+            let outcome = if instance.is_none() && self.pending.remove(&id) {
                 ok()
             } else {
                 match self.check(&id, instance, None) {

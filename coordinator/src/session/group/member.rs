@@ -1,5 +1,7 @@
 //! A member of a group, and until when it counts as alive.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use thalweg_model::MonoTime;
 use thalweg_proto::v1::{GroupMember, GroupProtocol, JoinRequest};
@@ -103,6 +105,23 @@ impl Member {
                 .all(|(own, other)| own.name == other.name && own.metadata == other.metadata)
     }
 
+    pub fn protocol_names(&self) -> BTreeSet<&str> {
+        self.protocols.iter().map(|protocol| protocol.name.as_str()).collect()
+    }
+
+    /// Its requests that wait for a response.
+    pub fn tickets(&self) -> impl Iterator<Item = Ticket> {
+        self.joining.map(|Waiter(ticket)| ticket).into_iter().chain(self.syncing)
+    }
+
+    /// About its size in the group's record, without the assignment.
+    pub fn bytes(&self) -> usize {
+        let protocols = self.protocols.iter().map(|one| FIELD_BYTES + one.name.len() + one.metadata.len());
+        // The member id repeats one of these.
+        let names = self.client_id.len() + self.instance_id.as_ref().map_or(0, String::len);
+        MEMBER_BYTES + 2 * names + self.client_host.len() + protocols.sum::<usize>()
+    }
+
     pub fn metadata(&self, protocol: Option<&str>) -> Bytes {
         let own = self.protocols.iter().find(|own| Some(own.name.as_str()) == protocol);
         own.map(|own| own.metadata.clone()).unwrap_or_default()
@@ -121,3 +140,8 @@ impl Member {
         self.deadline = if self.is_new { now.plus_ms(NEW_MEMBER_WAIT_MS) } else { NEVER };
     }
 }
+
+/// The random part of a member id, the timeouts, and protobuf's tags and lengths.
+const MEMBER_BYTES: usize = 96;
+/// Protobuf's tags and lengths for one protocol or assignment.
+pub(super) const FIELD_BYTES: usize = 16;

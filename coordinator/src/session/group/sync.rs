@@ -7,7 +7,8 @@ use thalweg_model::ErrorCode;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{KafkaError, SaveAssignment, SyncAssignment, SyncRequest, SyncResponse};
 
-use super::{Cx, Group, GroupEffect, InFlight, NEVER, Phase, refused_sync};
+use super::member::FIELD_BYTES;
+use super::{ASSIGNMENTS_BYTES_MAX, Cx, Group, GroupEffect, InFlight, NEVER, Phase, refused_sync};
 use crate::registry::{error, ok};
 use crate::session::journal::{Note, Who};
 use crate::session::{Reply, Ticket};
@@ -19,8 +20,7 @@ impl Group {
             return;
         }
         let id = request.member_id;
-        let Some(member) = self.members.get_mut(&id) else { return };
-        member.has_synced = true;
+        self.members.edit(&id, |member| member.has_synced = true);
         match self.phase {
             Phase::Empty => {
                 let refused = self.unknown(&id);
@@ -31,15 +31,18 @@ impl Group {
                 cx.reply(ticket, refused_sync(refused));
             }
             Phase::Stable { .. } => {
-                member.renew(cx.now);
-                let assignment = member.assignment.clone();
+                self.members.edit(&id, |member| member.renew(cx.now));
+                let assignment = self.members.get(&id).map(|member| member.assignment.clone()).unwrap_or_default();
                 cx.reply(ticket, self.synced(assignment));
             }
             Phase::Completing { .. } => {
-                if let Some(earlier) = member.syncing.replace(ticket) {
+                let earlier = self.members.edit(&id, |member| {
+                    member.deadline = NEVER;
+                    member.syncing.replace(ticket)
+                });
+                if let Some(earlier) = earlier.flatten() {
                     cx.reply(earlier, refused_sync(error(ErrorCode::RebalanceInProgress, "synced again")));
                 }
-                member.deadline = NEVER;
                 if self.leader.as_ref() == Some(&id) {
                     self.store_assignment(cx, request.assignments);
                 }
@@ -60,6 +63,15 @@ impl Group {
             );
             return Err(error(ErrorCode::InconsistentGroupProtocol, message));
         }
+        let bytes: usize =
+            request.assignments.iter().map(|one| FIELD_BYTES + one.member_id.len() + one.assignment.len()).sum();
+        if bytes > ASSIGNMENTS_BYTES_MAX {
+            let message = format!(
+                "the assignments of group '{}' take {bytes} bytes, and the limit is {ASSIGNMENTS_BYTES_MAX}; split the group",
+                self.id
+            );
+            return Err(error(ErrorCode::GroupMaxSizeReached, message));
+        }
         Ok(())
     }
 
@@ -79,13 +91,13 @@ impl Group {
         let mut given: BTreeMap<String, Bytes> =
             assignments.into_iter().map(|one| (one.member_id, one.assignment)).collect();
         let mut answers = Vec::new();
-        for (id, member) in &mut self.members {
+        self.members.edit_all(|id, member| {
             member.assignment = given.remove(id).unwrap_or_default();
             if let Some(ticket) = member.syncing.take() {
                 member.renew(cx.now);
                 answers.push((ticket, member.assignment.clone()));
             }
-        }
+        });
         let shares =
             self.members.iter().map(|(id, member)| (Who::of(&member.to_record(id)), member.assignment.clone()));
         self.notes.push(Note::Assigned(shares.collect()));
