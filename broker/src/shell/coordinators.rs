@@ -18,13 +18,24 @@ pub struct Coordinators {
 
 #[derive(Debug, Default)]
 struct State {
-    channels: HashMap<String, Channel>,
+    channels: HashMap<(String, Lane), Channel>,
     /// `host:port` of the leader, as last heard.
     leader: Option<String>,
     /// Which seed to ask when no leader is known.
     next_seed: usize,
     /// Others that are part of the cluster now, asked as the seeds are.
     others: Vec<String>,
+}
+
+/// Each lane has its own connection, so that a backlog or a failure in one does not affect the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Lane {
+    /// The broker's lease, the feed, ISR changes and administration.
+    Cluster,
+    /// Members' heartbeats, offsets and other short group requests.
+    Groups,
+    /// JoinGroup and SyncGroup: thousands at a time, and possibly large.
+    Rebalances,
 }
 
 /// Why a call to the coordinators has no answer.
@@ -78,7 +89,21 @@ impl Coordinators {
     ///
     /// # Errors
     /// See [`CoordinatorError`].
-    pub async fn call<T, F, Fut>(&self, patience: Duration, mut call: F) -> Result<T, CoordinatorError>
+    pub async fn call<T, F, Fut>(&self, patience: Duration, call: F) -> Result<T, CoordinatorError>
+    where
+        F: FnMut(Channel) -> Fut,
+        Fut: Future<Output = Result<tonic::Response<T>, Status>>,
+    {
+        self.call_on(Lane::Cluster, patience, call).await
+    }
+
+    /// [`Coordinators::call`] on the connection of `lane`.
+    pub(crate) async fn call_on<T, F, Fut>(
+        &self,
+        lane: Lane,
+        patience: Duration,
+        mut call: F,
+    ) -> Result<T, CoordinatorError>
     where
         F: FnMut(Channel) -> Fut,
         Fut: Future<Output = Result<tonic::Response<T>, Status>>,
@@ -86,7 +111,7 @@ impl Coordinators {
         let deadline = tokio::time::Instant::now() + patience;
         let mut backoff = BACKOFF_FIRST;
         loop {
-            let (address, channel) = self.pick()?;
+            let (address, channel) = self.pick(lane)?;
             let status = match call(channel).await {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => status,
@@ -114,13 +139,13 @@ impl Coordinators {
         state.others = addresses.into_iter().filter(|address| !self.seeds.contains(address)).collect();
     }
 
-    fn pick(&self) -> Result<(String, Channel), CoordinatorError> {
+    fn pick(&self, lane: Lane) -> Result<(String, Channel), CoordinatorError> {
         let mut state = self.state.lock().expect("no code panics while it holds this lock");
         let address = self
             .address(&state)
             .ok_or_else(|| CoordinatorError::Refused { reason: "no coordinator is configured".to_owned() })?
             .to_owned();
-        if let Some(channel) = state.channels.get(&address) {
+        if let Some(channel) = state.channels.get(&(address.clone(), lane)) {
             return Ok((address, channel.clone()));
         }
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
@@ -131,8 +156,12 @@ impl Coordinators {
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
             .keep_alive_while_idle(true)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            // h2 counts late responses to cancelled requests, and by default closes the connection at the 1,024th.
+            .http2_max_local_error_reset_streams(usize::MAX)
             .connect_lazy();
-        state.channels.insert(address.clone(), channel.clone());
+        state.channels.insert((address.clone(), lane), channel.clone());
         Ok((address, channel))
     }
 
@@ -189,6 +218,8 @@ fn verdict(status: &Status) -> Verdict {
         Code::FailedPrecondition => Verdict::Foreign,
         Code::Unavailable if never_connected(status) => Verdict::NotSent,
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown | Code::Aborted => Verdict::Lost,
+        // A status with a source comes from the transport, such as an HTTP/2 GOAWAY, and not from the coordinator.
+        Code::ResourceExhausted | Code::Internal if std::error::Error::source(status).is_some() => Verdict::Lost,
         Code::Ok
         | Code::InvalidArgument
         | Code::NotFound
@@ -229,6 +260,10 @@ const LEADER_KEY: &str = "thalweg-leader";
 const BACKOFF_FIRST: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// HTTP/2 sends one window per round trip: about 100 MB/s at 150 ms.
+const STREAM_WINDOW_BYTES: u32 = 16 << 20;
+/// Several stream windows, so that an unread feed does not block other responses.
+const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
 
 #[cfg(test)]
@@ -245,6 +280,15 @@ mod tests {
 
     fn redirect(leader: &str) -> Verdict {
         Verdict::Redirect { leader: Some(leader.to_owned()) }
+    }
+
+    #[test]
+    fn a_transport_failure_is_retriable_and_a_refusal_is_not() {
+        for mut status in [Status::resource_exhausted("too_many_resets"), Status::internal("protocol error")] {
+            assert!(matches!(verdict(&status), Verdict::Refused));
+            status.set_source(std::sync::Arc::new(std::io::Error::other("connection closed")));
+            assert!(matches!(verdict(&status), Verdict::Lost));
+        }
     }
 
     #[test]

@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 use tracing::{debug, warn};
 
 use super::batcher::{Batcher, Pace};
-use super::coordinators::{CoordinatorError, Coordinators};
+use super::coordinators::{CoordinatorError, Coordinators, Lane};
 
 /// Calls of all members that this broker fronts. One per broker.
 ///
@@ -188,7 +188,8 @@ where
         // Every offset of a large group comes in one answer.
         send(GroupClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX), request)
     };
-    coordinators.call(patience, attempt).await
+    let lane = if deadline.is_some() { Lane::Groups } else { Lane::Rebalances };
+    coordinators.call_on(lane, patience, attempt).await
 }
 
 fn to_client(error: &CoordinatorError) -> ErrorCode {
