@@ -10,6 +10,7 @@ pub mod session;
 pub mod settings;
 pub mod shell;
 pub mod store;
+mod timing;
 pub mod token;
 
 pub use error::CoordinatorError;
@@ -19,4 +20,5 @@ pub use shell::coordinator::{Coordinator, CoordinatorConfig, Joined, MetricsSour
 pub use shell::feed::FeedLimits;
 pub use shell::formation::CoordinatorPeer;
 pub use store::{KvStore, MemStore};
+pub use timing::{RaftTiming, TimingError};
 pub use token::JoinToken;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use thalweg_broker::config::Properties;
 use thalweg_broker::{Broker, BrokerConfig, Readiness};
-use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined};
+use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined, RaftTiming};
 use thalweg_coordinator_rocks::RocksStore;
 use thalweg_model::NodeId;
 use thalweg_world::Clock;
@@ -215,6 +215,10 @@ async fn coordinator_failed(coordinator: Option<&Coordinator>) -> anyhow::Error 
 }
 
 async fn start_coordinator(config: &NodeConfig, properties: &Properties, clock: Clock) -> Result<Coordinator> {
+    let timing = RaftTiming::new(
+        properties.millis("coordinator.heartbeat.interval.ms"),
+        properties.millis("coordinator.election.timeout.ms"),
+    )?;
     let path = config.data_dir.join("coordinator");
     let store = RocksStore::open(&path)
         .with_context(|| format!("the coordinator's registries in {} cannot be opened", path.display()))?;
@@ -229,7 +233,7 @@ async fn start_coordinator(config: &NodeConfig, properties: &Properties, clock: 
         settings: coordinator_settings(properties),
         ..CoordinatorConfig::default()
     };
-    Ok(Coordinator::start(config, Arc::new(store), clock).await?)
+    Ok(Coordinator::start_with_timing(config, timing, Arc::new(store), clock).await?)
 }
 
 /// Of a coordinator that listens on every address and is not told which one leads to it: the one that leads to the others, or,

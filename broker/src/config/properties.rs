@@ -266,6 +266,8 @@ pub const PROPERTIES: &[Property] = &[
     number("broker.session.timeout.ms", Int, "9000", 1_000, Coordinator, "a broker that is silent for this long is fenced"),
     other("compression.type", Text, "producer", TopicDefault("compression.type"), "what batches are stored as; producer leaves them as sent"),
     number("connections.max.idle.ms", Long, "600000", 1, Broker, "a connection without traffic is closed after this long"),
+    number("coordinator.election.timeout.ms", Int, "1000", 600, Coordinator, "coordinators elect a new leader after this long without a heartbeat; must exceed two round trips plus one disk sync; at most 60000"),
+    number("coordinator.heartbeat.interval.ms", Int, "100", 10, Coordinator, "how often the leading coordinator sends heartbeats; at most a third of coordinator.election.timeout.ms"),
     number("coordinator.replacement.delay.ms", Long, "600000", 1, Coordinator, "a coordinator that is silent for this long is replaced by a spare one, if there is any"),
     number("coordinators", Int, "3", 1, Cluster, "how many coordinators there should be: 1, 3 or 5; unless set, 3 and whatever more were put there by hand"),
     number("default.replication.factor", Int, "3", 1, Coordinator, "replicas of a topic whose creator does not say; unless set, as many as there are brokers if those are fewer"),

@@ -9,19 +9,22 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
+use openraft::errors::{ClientWriteError, ForwardReason, LinearizableReadError, RaftError};
 use openraft::{Instant as _, LinearizerOption, ReadPolicy};
 use prost::Message;
 use rand::RngExt;
+use thalweg_model::ErrorCode;
 use thalweg_proto::v1::{Command, CommandBatch};
 use thalweg_world::Clock;
 use tokio::sync::{mpsc, oneshot};
 
 use super::state_machine::StateMachine;
+use super::timers::election_timeout;
 use super::types::{Answers, Commands, TypeConfig};
 use crate::error::ProposeError;
 use crate::metrics::CoordinatorMetrics;
-use crate::registry::Outcome;
+use crate::registry::{Outcome, error};
+use crate::timing::append_timeout;
 
 pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
@@ -40,7 +43,7 @@ pub async fn confirm_lead(raft: &Raft) -> Result<(), ProposeError> {
 
 /// Like [`confirm_lead`], but takes a majority's word for it that is up to [`LEASE`] old; asks anew only when there is none.
 ///
-/// Whoever gave that word elects nobody else for as long as the longest election timeout, which is half as much again: so clocks
+/// Whoever gave that word elects nobody else for as long as the election timeout, at least half as much again: so clocks
 /// may run apart by a third. It holds neither against a handover, nor against a voter that was restarted meanwhile and
 /// remembers no word, nor where a machine was suspended with its clock. So it is enough for freshness; safety must not
 /// rely on it.
@@ -122,12 +125,17 @@ impl Batcher {
         let mut parts = Vec::new();
         for (commands, bytes) in split(commands) {
             let (done, settled) = oneshot::channel();
-            self.queue.send(Waiting { commands, bytes, done }).await.map_err(|_| ProposeError::Stopped)?;
+            if bytes > COMMAND_BYTES_MAX {
+                // `split` puts a command of this size into a piece of its own.
+                drop(done.send(Ok(too_large(bytes))));
+            } else {
+                self.queue.send(Waiting { commands, bytes, done }).await.map_err(|_| ProposeError::Stopped)?;
+            }
             parts.push(settled);
         }
         for settled in parts {
             let Answers { outcomes, feed_index } = settled.await.map_err(|_| ProposeError::Stopped)??;
-            all.feed_index = feed_index;
+            all.feed_index = all.feed_index.max(feed_index);
             if all.outcomes.is_empty() {
                 all.outcomes = outcomes;
             } else {
@@ -136,6 +144,11 @@ impl Batcher {
         }
         Ok(all)
     }
+}
+
+fn too_large(bytes: usize) -> Answers {
+    let message = format!("the change takes {bytes} bytes, and the limit is {COMMAND_BYTES_MAX}; split the request");
+    Answers { outcomes: vec![Outcome::Refused(error(ErrorCode::InvalidRequest, message))], feed_index: 0 }
 }
 
 /// Pieces that fit into an entry each, with their encoded length.
@@ -241,8 +254,20 @@ async fn write(raft: &Raft, batch: CommandBatch) -> Result<Answers, ProposeError
     // A leader that is cut off keeps what it has taken for as long as it is cut off; whoever waits must go elsewhere. A sole voter
     // waits for its own disk, however slow: nobody else knows more.
     let is_sole = raft.metrics().borrow_watched().membership_config.voter_ids().count() == 1;
-    let wait = if is_sole { Duration::MAX } else { WRITE_TIMEOUT };
-    match tokio::time::timeout(wait, raft.client_write(Commands::new(batch))).await {
+    let commands = Commands::new(batch);
+    let wait = if is_sole { Duration::MAX } else { append_timeout(election_timeout(raft), commands.bytes().len()) };
+    let writing = async {
+        loop {
+            let result = raft.client_write(commands.clone()).await;
+            // openraft appends nothing while its lease is expired. After a pause of this process, one heartbeat renews it.
+            let is_expired = matches!(&result, Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))
+                if forward.reason == ForwardReason::LeaseExpired);
+            if !is_expired || confirm_lead(raft).await.is_err() {
+                return result;
+            }
+        }
+    };
+    match tokio::time::timeout(wait, writing).await {
         Ok(Ok(written)) => Ok(written.data),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
             Err(ProposeError::not_leader(forward))
@@ -274,12 +299,13 @@ fn answer(waiters: Vec<Waiter>, result: Result<Answers, ProposeError>) {
 /// Callers that may wait. Beyond it, they wait to get in.
 const QUEUE_MAX: usize = 8_192;
 const COMMANDS_MAX: usize = 4_096;
-/// Of one entry.
+/// Of one command, and therefore of any entry. The largest group fits, with its assignments.
+const COMMAND_BYTES_MAX: usize = 65 << 20;
+/// Of an entry with several commands.
 const BYTES_MAX: usize = 1 << 20;
 /// What was just answered comes again within this time, or not at once.
 const GATHERED_WITHIN: Duration = Duration::from_millis(1);
 /// An entry of so many costs little more for each than a larger one.
 const COMMANDS_ENOUGH: usize = 32;
-const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How old a majority's word may be. Followers send one in answer to every heartbeat of Raft.
 pub const LEASE: Duration = Duration::from_millis(400);

@@ -31,13 +31,16 @@ use super::leader::LeaderRunner;
 use super::log_store::LogStore;
 use super::members::Members;
 use super::network::Network;
+use super::queued_store::QueuedStore;
 use super::services::Services;
 use super::services::raft::RaftPeers;
 use super::state_machine::{Shared, StateMachine};
+use super::{store_monitor, timers};
 use crate::error::CoordinatorError;
 use crate::metrics::CoordinatorMetrics;
 use crate::settings::CoordinatorSettings;
 use crate::store::KvStore;
+use crate::timing::RaftTiming;
 
 /// What one coordinator node is.
 #[derive(Clone, Debug)]
@@ -114,6 +117,21 @@ impl Coordinator {
         store: Arc<dyn KvStore>,
         clock: Clock,
     ) -> Result<Coordinator, CoordinatorError> {
+        Coordinator::start_with_timing(config, RaftTiming::default(), store, clock).await
+    }
+
+    /// [`Coordinator::start`] with other than the default timing.
+    ///
+    /// # Errors
+    /// As [`Coordinator::start`].
+    pub async fn start_with_timing(
+        config: CoordinatorConfig,
+        timing: RaftTiming,
+        store: Arc<dyn KvStore>,
+        clock: Clock,
+    ) -> Result<Coordinator, CoordinatorError> {
+        let queued = Arc::new(QueuedStore::start(store).map_err(CoordinatorError::Store)?);
+        let store: Arc<dyn KvStore> = queued.clone();
         let me = Arc::new(Identity::claim(Arc::clone(&store), config.node_id)?);
         let listen = |cause| CoordinatorError::Listen { address: config.listen, cause };
         let listener = TcpListener::bind(config.listen).await.map_err(listen)?;
@@ -131,8 +149,8 @@ impl Coordinator {
         if let Some(joined) = &config.joined {
             me.bind_to(&joined.cluster_id).map_err(CoordinatorError::Store)?;
         }
-        let network = Network::new(Arc::clone(&me));
-        let raft_config = Arc::new(raft_config(&config)?);
+        let network = Network::with_timing(Arc::clone(&me), timing);
+        let raft_config = Arc::new(raft_config(&config, timing)?);
         let raft = Raft::new(config.node_id, raft_config, network.clone(), log_store, state_machine)
             .await
             .map_err(|cause| CoordinatorError::Raft(cause.to_string()))?;
@@ -183,16 +201,12 @@ impl Coordinator {
             levels: config.levels,
         };
         let serving = serve(listener, services, peers, stop.clone());
-        let ended = stop.clone();
-        let batching = async move {
-            tokio::select! {
-                biased;
-                () = ended.cancelled() => {}
-                () = batching => {}
-            }
-        };
         let serving = Some(tokio::spawn(serving));
-        let mut tasks = vec![tokio::spawn(batching), tokio::spawn(leading)];
+        let mut tasks = vec![
+            spawn_until(&stop, batching),
+            tokio::spawn(leading),
+            spawn_until(&stop, store_monitor::run(queued, members.clone())),
+        ];
         let (me, raft) = (Arc::clone(&members.me), raft);
         let formation = Formation {
             me: Arc::clone(&me),
@@ -204,6 +218,7 @@ impl Coordinator {
             stop: stop.clone(),
         };
         let stands_alone = formation.stand_alone().await.map_err(CoordinatorError::Raft)?;
+        tasks.push(spawn_until(&stop, timers::run(raft.clone(), config.node_id, timing)));
         tasks.push(tokio::spawn(formation.run()));
         if stands_alone && !sessions.wait_until_leading().await {
             return Err(CoordinatorError::Raft("it stopped while starting".to_owned()));
@@ -291,6 +306,17 @@ impl Coordinator {
     }
 }
 
+fn spawn_until(stop: &CancellationToken, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    let stop = stop.clone();
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => {}
+            () = task => {}
+        }
+    })
+}
+
 fn report_panic(ended: Result<(), JoinError>) {
     if let Err(cause) = ended
         && cause.is_panic()
@@ -348,6 +374,12 @@ async fn serve(listener: TcpListener, services: Services, peers: RaftPeers, stop
         Ok::<_, std::io::Error>(Tracked::new(stream))
     });
     let served = Server::builder()
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        // A broker resets one stream for each client that disconnects during a request. By default, h2 closes the shared
+        // connection at 20 resets of streams not yet accepted, and at 1,024 late frames over the connection's lifetime.
+        .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
+        .http2_max_local_error_reset_streams(Some(usize::MAX))
         .add_service(RaftServer::new(peers).max_decoding_message_size(RAFT_BYTES_MAX))
         .add_service(RegistryServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(GroupServer::new(services.clone()).max_decoding_message_size(limit))
@@ -360,21 +392,15 @@ async fn serve(listener: TcpListener, services: Services, peers: RaftPeers, stop
     }
 }
 
-fn raft_config(config: &CoordinatorConfig) -> Result<openraft::Config, CoordinatorError> {
+fn raft_config(config: &CoordinatorConfig, timing: RaftTiming) -> Result<openraft::Config, CoordinatorError> {
     let wanted = openraft::Config {
         cluster_name: "thalweg".to_owned(),
-        // A leader that is gone is replaced after the upper timeout, which is its lease too, and a random one: 0.9 to 1.2 s.
-        heartbeat_interval: 100,
-        election_timeout_min: 300,
-        election_timeout_max: 600,
-        // A node that was away asks first whether it could win; else its terms would depose a leader that is well.
-        enable_pre_vote: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_every_entries),
         max_in_snapshot_log_to_keep: config.log_kept_entries,
         // The mark of what is committed is not synced, so after a crash a leader may not know what it had answered. A new
         // election ends in an entry of a new term, and with that commits everything before it.
         enable_leader_restore: Some(false),
-        ..openraft::Config::default()
+        ..timers::raft_config(timing)
     };
     wanted.validate().map_err(|cause| CoordinatorError::Raft(cause.to_string()))
 }
@@ -387,3 +413,8 @@ const SMALL_BYTES_MAX: usize = 64 << 10;
 const MESSAGE_BYTES_MAX: usize = 128 << 20;
 /// An entry may carry the largest message that was taken.
 const RAFT_BYTES_MAX: usize = MESSAGE_BYTES_MAX + (4 << 20);
+/// HTTP/2 sends one window per round trip: about 100 MB/s at 150 ms. Windows are limits, not allocations.
+const STREAM_WINDOW_BYTES: u32 = 16 << 20;
+/// h2 also derives from it how many small unread frames it tolerates: about 130,000.
+const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
+const PENDING_RESETS_MAX: usize = 100_000;

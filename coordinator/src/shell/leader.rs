@@ -295,7 +295,7 @@ impl LeaderRunner {
                 Some(refused) = probes.next(), if !probes.is_empty() => {
                     events.extend(refused.map(Event::ConnectionRefused));
                 }
-                count = asked.recv_many(&mut calls, CALLS_AT_ONCE) => {
+                count = asked.recv_many(&mut calls, CALLS_MAX) => {
                     // One barrier for all: an answer that grants something comes from who still leads (REPLICATION R6).
                     if count == 0 {
                         return;
@@ -307,14 +307,21 @@ impl LeaderRunner {
                         return;
                     }
                     for Asked { ticket, call, reply } in calls.drain(..) {
-                        replies.insert(ticket, reply);
                         events.push(Event::Call(ticket, call));
+                        // A withdrawal travels on another channel and may have overtaken its call.
+                        if reply.is_closed() {
+                            events.push(Event::Withdrawn(ticket));
+                        } else {
+                            replies.insert(ticket, reply);
+                        }
                     }
                 }
                 () = tokio::time::sleep(timer) => events.push(Event::Tick),
             }
             let (mut proposals, mut commands) = (Vec::new(), Vec::new());
-            for effect in self.step(&mut session, &mut events) {
+            for effect in self.step(&mut session, &mut events).await {
+                // A rebalance wakes a task for each member; Raft's tasks must run in between.
+                tokio::task::consume_budget().await;
                 match effect {
                     Effect::Reply(ticket, reply) => {
                         if let Some(waiting) = replies.remove(&ticket) {
@@ -336,8 +343,16 @@ impl LeaderRunner {
         }
     }
 
-    /// Asks a majority whether this node leads, or is content with what it said a moment ago.
+    /// A failure ends all sessions and waiting requests, so followers that are busy with a large entry get a second chance.
     async fn confirm(&self, term: u64, lease_is_enough: bool) -> Result<(), ProposeError> {
+        if self.confirm_once(term, lease_is_enough).await.is_ok() {
+            return Ok(());
+        }
+        self.confirm_once(term, lease_is_enough).await
+    }
+
+    /// Asks a majority whether this node leads, or is content with what it said a moment ago.
+    async fn confirm_once(&self, term: u64, lease_is_enough: bool) -> Result<(), ProposeError> {
         if lease_is_enough {
             confirm_lease(&self.raft).await?;
             // Asked afterwards: a handover that begins only now does not make what was confirmed untrue.
@@ -348,11 +363,17 @@ impl LeaderRunner {
         confirm_lead(&self.raft).await
     }
 
-    fn step(&self, session: &mut Session, events: &mut Vec<Event>) -> Vec<Effect> {
+    async fn step(&self, session: &mut Session, events: &mut Vec<Event>) -> Vec<Effect> {
         let mut effects = Vec::new();
-        let machine = self.shared.machine();
-        session.on_all(self.clock.mono(), &machine, events.drain(..), &mut effects);
-        drop(machine);
+        let now = self.clock.mono();
+        let mut events = events.drain(..);
+        loop {
+            session.on_all(now, &self.shared.machine(), events.by_ref().take(EVENTS_AT_ONCE), &mut effects);
+            if events.as_slice().is_empty() {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
         self.metrics.groups_with_members.store(session.group_count() as u64, Ordering::Relaxed);
         self.metrics.rebalances.store(session.rebalance_count(), Ordering::Relaxed);
         effects
@@ -394,7 +415,9 @@ impl LeaderRunner {
     }
 }
 
-const CALLS_MAX: usize = 4_096;
-const CALLS_AT_ONCE: usize = 256;
+/// All waiting calls share one round trip to the followers, so a large group does not delay brokers' heartbeats.
+const CALLS_MAX: usize = 65_536;
+/// The session handles this many events before other tasks run.
+const EVENTS_AT_ONCE: usize = 256;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PREPARE_INTERVAL: Duration = Duration::from_millis(100);

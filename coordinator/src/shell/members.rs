@@ -219,7 +219,11 @@ impl Members {
             }
         };
         let told = || refused(ErrorCode::RequestTimedOut, format!("coordinator {to} has not taken the lead over"));
-        tokio::time::timeout(TRANSFER_TIMEOUT, moved).await.ok().flatten().ok_or_else(told)
+        tokio::time::timeout(super::timers::election_timeout(&self.raft) * TRANSFER_TIMEOUTS, moved)
+            .await
+            .ok()
+            .flatten()
+            .ok_or_else(told)
     }
 
     /// Whether this node has offered another the lead that it took in `term`: then others may elect that one at any time.
@@ -331,4 +335,5 @@ fn refused(code: ErrorCode, message: String) -> MembersError {
 const LAG_MAX: u64 = 1_000;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+/// In election timeouts: the new leader is known here after four syncs and two round trips.
+const TRANSFER_TIMEOUTS: u32 = 3;

@@ -7,6 +7,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::Stream;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -17,10 +18,12 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotRespon
 use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RaftNetworkFactory};
+use prost::Message;
 use thalweg_proto::v1;
 use thalweg_proto::v1::raft_client::RaftClient;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::metadata::MetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 use tracing::{info, warn};
@@ -31,11 +34,13 @@ use super::identity::Identity;
 use super::raft_codec as raft;
 use super::types::{CoordinatorNode, TypeConfig, Vote};
 use crate::store::SnapshotFile;
+use crate::timing::{RaftTiming, append_timeout};
 
 /// Connections to the other coordinators. Cheap to clone; clones share them.
 #[derive(Clone)]
 pub struct Network {
     me: Arc<Identity>,
+    timing: RaftTiming,
     shared: Arc<Mutex<Shared>>,
 }
 
@@ -46,12 +51,18 @@ struct Shared {
     refusals: BTreeMap<u64, String>,
     /// Nodes whose last call failed.
     unreachable: BTreeSet<u64>,
+    /// By id: the identity and address of a node that identified itself while Raft's requests to it were failing.
+    ///
+    /// This address overrides the membership's. The membership cannot change without a quorum, and openraft keeps using the
+    /// old address after a change until the leader changes.
+    located: BTreeMap<u64, (Bytes, String)>,
 }
 
 /// Heartbeats must not wait behind entries, nor entries behind a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Lane {
     Log,
+    /// Also votes and other small requests.
     Heartbeat,
     Snapshot,
 }
@@ -66,7 +77,11 @@ pub struct Peer {
 
 impl Network {
     pub fn new(me: Arc<Identity>) -> Network {
-        Network { me, shared: Arc::default() }
+        Network::with_timing(me, RaftTiming::default())
+    }
+
+    pub(super) fn with_timing(me: Arc<Identity>, timing: RaftTiming) -> Network {
+        Network { me, timing, shared: Arc::default() }
     }
 
     /// Who answers at an address.
@@ -74,8 +89,21 @@ impl Network {
     /// # Errors
     /// Nobody does, in time.
     pub async fn identify(&self, address: &str) -> Result<v1::IdentifyResponse, Status> {
-        let mut client = RaftClient::new(self.channel(address, Lane::Log)?);
-        Ok(client.identify(timed(v1::IdentifyRequest {}, IDENTIFY_TIMEOUT)).await?.into_inner())
+        let mut client = RaftClient::new(self.channel(address, Lane::Heartbeat)?);
+        let request = timed(v1::IdentifyRequest {}, self.timing.election_timeout() * 2);
+        let node = client.identify(request).await?.into_inner();
+        let is_ours = self.me.cluster().as_ref() == Some(&node.cluster_id);
+        if is_ours && self.is_failing(node.id) {
+            let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+            shared.located.insert(node.id, (node.identity.clone(), address.to_owned()));
+        }
+        Ok(node)
+    }
+
+    /// Whether the last request to a node failed or was refused.
+    pub(super) fn is_failing(&self, id: u64) -> bool {
+        let shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        shared.unreachable.contains(&id) || shared.refusals.contains_key(&id)
     }
 
     /// A connection for other calls than Raft's.
@@ -83,7 +111,7 @@ impl Network {
     /// # Errors
     /// The address is none.
     pub fn connection(&self, address: &str) -> Result<Channel, Status> {
-        self.channel(address, Lane::Log)
+        self.channel(address, Lane::Heartbeat)
     }
 
     fn channel(&self, address: &str, lane: Lane) -> Result<Channel, Status> {
@@ -94,11 +122,14 @@ impl Network {
         }
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|cause| Status::invalid_argument(format!("'{address}' is no host:port: {cause}")))?;
+        let timeout = self.timing.election_timeout();
+        // A ping queues behind the data in the socket's buffer.
+        let ping_timeout = if lane == Lane::Heartbeat { timeout * 2 } else { timeout * 5 };
         let channel = endpoint
-            .connect_timeout(CONNECT_TIMEOUT)
+            .connect_timeout(timeout)
             .tcp_nodelay(true)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
+            .http2_keep_alive_interval(timeout * 2)
+            .keep_alive_timeout(ping_timeout)
             .keep_alive_while_idle(true)
             .connect_lazy();
         shared.channels.insert(key, channel.clone());
@@ -159,8 +190,27 @@ type Appending<'s> = BoxFuture<'s, Result<BoxStream<'s, Appended>, RPCError<Type
 type Appended = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 impl Peer {
-    fn client(&self) -> Result<RaftClient<Channel>, RPCError<TypeConfig>> {
-        let channel = self.network.channel(&self.node.address, self.lane).map_err(|status| self.failed(&status))?;
+    fn address(&self) -> String {
+        let shared = self.network.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let located = shared.located.get(&self.id).filter(|(identity, _)| *identity == self.node.identity);
+        located.map_or(&self.node.address, |(_, address)| address).clone()
+    }
+
+    /// Awaits a request under a deadline that includes connecting, and records whether the node responded.
+    async fn response<T>(
+        &self,
+        limit: Duration,
+        request: impl Future<Output = Result<tonic::Response<T>, Status>>,
+    ) -> Result<T, RPCError<TypeConfig>> {
+        let late = |_| Err(Status::deadline_exceeded(format!("no response within {limit:?}")));
+        let response = tokio::time::timeout(limit, request).await.unwrap_or_else(late);
+        let response = response.map_err(|status| self.failed(&status))?;
+        self.network.reached(self.id);
+        Ok(response.into_inner())
+    }
+
+    fn client(&self, lane: Lane) -> Result<RaftClient<Channel>, RPCError<TypeConfig>> {
+        let channel = self.network.channel(&self.address(), lane).map_err(|status| self.failed(&status))?;
         Ok(RaftClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX))
     }
 
@@ -170,7 +220,7 @@ impl Peer {
 
     fn failed(&self, status: &Status) -> RPCError<TypeConfig> {
         self.network.note(self.id, status);
-        let reason = format!("coordinator {} at {}: {}", self.id, self.node.address, told(status));
+        let reason = format!("coordinator {} at {}: {}", self.id, self.address(), told(status));
         match status.code() {
             // It was busy or slow; asking again soon makes sense.
             Code::DeadlineExceeded | Code::Cancelled => RPCError::Network(NetworkError::from_string(reason)),
@@ -185,9 +235,7 @@ impl Peer {
         option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = raft::vote_request_to(self.parties(), request, pre_vote);
-        let answer = self.client()?.vote(timed(request, option.hard_ttl())).await;
-        let answer = answer.map_err(|status| self.failed(&status))?.into_inner();
-        self.network.reached(self.id);
+        let answer = self.response(deadline(option), self.client(Lane::Heartbeat)?.vote(request)).await?;
         raft::voted_from(&answer).map_err(|cause| nonsense(&cause))
     }
 }
@@ -210,10 +258,14 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let message = raft::append_to(self.parties(), &request);
-        let answer = self.client()?.append(timed(message, option.hard_ttl())).await;
-        let answer = answer.map_err(|status| self.failed(&status))?.into_inner();
-        self.network.reached(self.id);
+        let mut message = Request::new(raft::append_to(self.parties(), &request));
+        let limit = if self.lane == Lane::Heartbeat {
+            message.metadata_mut().insert(HEARTBEAT, MetadataValue::from_static("1"));
+            deadline(&option)
+        } else {
+            append_timeout(self.network.timing.election_timeout(), message.get_ref().encoded_len())
+        };
+        let answer = self.response(limit, self.client(self.lane)?.append(message)).await?;
         raft::appended_from(&answer, request.prev_log_id.as_ref()).map_err(|cause| nonsense(&cause))
     }
 
@@ -245,7 +297,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let start = raft::snapshot_start(self.parties(), &vote, &meta, length);
         let (parts, queue) = mpsc::channel(PARTS_QUEUED);
         let reading = tokio::task::spawn_blocking(move || read_parts(start, file, &parts));
-        let mut client = self.client()?;
+        let mut client = self.client(self.lane)?;
         // It takes as long as it takes: a dead connection is noticed, and it ends when the replication to this node does.
         let sending = client.install_snapshot(ReceiverStream::new(queue));
         let answer = tokio::select! {
@@ -271,7 +323,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             to_node_id: *request.to_node_id(),
             last_log_id: request.last_log_id().map(log_id_to),
         };
-        let answer = self.client()?.transfer_leader(timed(message, option.hard_ttl())).await;
+        let answer = self.client(Lane::Heartbeat)?.transfer_leader(timed(message, option.hard_ttl())).await;
         let accepted = answer.map_err(|status| self.failed(&status))?.into_inner().accepted;
         if accepted {
             return Ok(Ok(()));
@@ -311,6 +363,11 @@ fn length(file: &mut SnapshotFile) -> io::Result<u64> {
     Ok(length)
 }
 
+/// Slightly less than openraft's deadline, at which it drops the request before the failure can be recorded.
+fn deadline(option: &RPCOption) -> Duration {
+    option.hard_ttl().saturating_sub(Duration::from_millis(10))
+}
+
 fn timed<T>(message: T, limit: Duration) -> Request<T> {
     let mut request = Request::new(message);
     request.set_timeout(limit);
@@ -334,10 +391,9 @@ fn nonsense(cause: &io::Error) -> RPCError<TypeConfig> {
 
 /// Metadata of a refusal that ends the caller.
 pub const SUPERSEDED: &str = "thalweg-superseded";
+/// Metadata of an append whose response confirms only the leader, not that entries are durable.
+pub(super) const HEARTBEAT: &str = "thalweg-heartbeat";
 /// Of one part of a snapshot.
 pub const PART_BYTES: usize = 1 << 20;
 const PARTS_QUEUED: usize = 4;
 const ANSWER_BYTES_MAX: usize = 64 << 10;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
-const KEEP_ALIVE: Duration = Duration::from_secs(2);

@@ -2,10 +2,11 @@
 
 use std::io::{self, Seek, SeekFrom, Write};
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::Snapshot;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::TransferLeaderRequest;
+use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest};
 use thalweg_proto::v1;
 use thalweg_proto::v1::raft_server::Raft as RaftService;
 use tokio::sync::mpsc;
@@ -14,8 +15,10 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::shell::batcher::Raft;
 use crate::shell::codec::{invalid, log_id_from, log_id_to, membership_to, vote_to};
 use crate::shell::identity::{Identity, Refusal};
-use crate::shell::network::{PART_BYTES, SUPERSEDED};
+use crate::shell::network::{HEARTBEAT, PART_BYTES, SUPERSEDED};
 use crate::shell::raft_codec as codec;
+use crate::shell::timers::read_state;
+use crate::shell::types::Vote;
 use crate::store::{KvStore, SnapshotFile};
 
 pub struct RaftPeers {
@@ -33,10 +36,16 @@ impl RaftService for RaftPeers {
         &self,
         request: Request<v1::RaftAppendRequest>,
     ) -> Result<Response<v1::RaftAppendResponse>, Status> {
+        let is_heartbeat = request.metadata().contains_key(HEARTBEAT) && request.get_ref().entries.is_empty();
         let request = request.into_inner();
         self.admit(request.parties.as_ref())?;
         let request = codec::append_from(request).map_err(|cause| malformed(&cause))?;
-        let answer = self.raft.append_entries(request).await.map_err(|cause| stopped(&cause))?;
+        let vote = request.vote;
+        let answer = tokio::select! {
+            biased;
+            answer = self.raft.append_entries(request) => answer.map_err(|cause| stopped(&cause))?,
+            true = self.still_follows(vote), if is_heartbeat => AppendEntriesResponse::Success,
+        };
         Ok(Response::new(codec::appended_to(&answer)))
     }
 
@@ -95,6 +104,15 @@ impl RaftService for RaftPeers {
 }
 
 impl RaftPeers {
+    /// Whether `vote` is this node's vote after Raft has handled the heartbeat that carried it.
+    ///
+    /// openraft responds to a heartbeat only when all earlier entries are synced, so a slow disk would cost the leader its
+    /// lease. The leader concludes only that this node has not voted for a later candidate, and that needs no sync.
+    async fn still_follows(&self, vote: Vote) -> bool {
+        tokio::time::sleep(HEARTBEAT_WAIT).await;
+        read_state(&self.raft, move |state| *state.vote_ref() == vote).await.unwrap_or(false)
+    }
+
     fn admit(&self, parties: Option<&v1::RaftParties>) -> Result<(), Status> {
         let metrics = self.raft.server_metrics();
         let now = metrics.borrow_watched();
@@ -171,6 +189,8 @@ fn stopped(cause: &impl std::fmt::Display) -> Status {
     Status::unavailable(cause.to_string())
 }
 
+/// How long a heartbeat waits for openraft's own response. A rejection does not wait for the disk.
+const HEARTBEAT_WAIT: Duration = Duration::from_millis(10);
 const PARTS_QUEUED: usize = 4;
 
 #[cfg(test)]

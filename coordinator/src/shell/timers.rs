@@ -1,0 +1,110 @@
+//! Triggers Raft's heartbeats and elections.
+//!
+//! openraft uses its heartbeat interval as the deadline of a heartbeat, and its election timeout as the deadline of a vote,
+//! and it starts an election only after two election timeouts. Values that suit a slow link or disk would therefore triple
+//! the failover time. So openraft is configured with the deadlines, and the timers run here.
+
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use openraft::type_config::alias::InstantOf;
+use openraft::{Instant as _, RaftState};
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+use super::batcher::{Raft, may_be_asked};
+use super::types::TypeConfig;
+use crate::timing::{RaftTiming, TimerReset};
+
+/// openraft's configuration with the fields set that [`run`] depends on.
+pub(super) fn raft_config(timing: RaftTiming) -> openraft::Config {
+    let timeout_ms = u64::try_from(timing.election_timeout().as_millis()).expect("RaftTiming bounds it");
+    openraft::Config {
+        // The deadline of a heartbeat. After a lost one, the next still arrives within the election timeout.
+        heartbeat_interval: timeout_ms * 7 / 10,
+        // The deadline of a vote. openraft requires it to be below the maximum.
+        election_timeout_min: timeout_ms - 1,
+        // How long a follower refuses to vote after a request from its leader.
+        election_timeout_max: timeout_ms,
+        enable_heartbeat: false,
+        enable_elect: false,
+        ..openraft::Config::default()
+    }
+}
+
+/// The [`RaftTiming::election_timeout`] that `raft` was configured with.
+pub(super) fn election_timeout(raft: &Raft) -> Duration {
+    Duration::from_millis(raft.config().election_timeout_max)
+}
+
+/// Reads Raft's state after all earlier requests were handled. `None` if Raft has stopped.
+///
+/// Unlike `Raft::with_raft_state`, this can be cancelled without an error in the log.
+pub(super) async fn read_state<T: Send + 'static>(
+    raft: &Raft,
+    read: impl FnOnce(&RaftState<TypeConfig>) -> T + Send + 'static,
+) -> Option<T> {
+    if !may_be_asked(raft) {
+        return None;
+    }
+    let (sender, receiver) = oneshot::channel();
+    raft.external_request(move |state| drop(sender.send(read(state)))).await.ok()?;
+    receiver.await.ok()
+}
+
+/// Runs until Raft stops.
+pub(super) async fn run(raft: Raft, node_id: u64, timing: RaftTiming) {
+    let mut election = ElectionTimer { timing, attempted_at: Instant::now(), jitter: rand::random() };
+    let mut metrics = raft.server_metrics();
+    while may_be_asked(&raft) {
+        let (is_leader, is_sole_voter, has_peers) = {
+            let now = metrics.borrow_watched();
+            let membership = &now.membership_config;
+            (now.state.is_leader(), membership.voter_ids().eq([node_id]), membership.nodes().count() > 1)
+        };
+        // openraft elects a sole voter without a timeout.
+        raft.runtime_config().elect(is_sole_voter);
+        let pause = if is_leader && has_peers {
+            raft.trigger().heartbeat().await.ok().map(|()| timing.heartbeat_interval())
+        } else if is_sole_voter {
+            Some(timing.election_timeout())
+        } else {
+            election.check(&raft).await
+        };
+        let Some(pause) = pause else { return };
+        tokio::select! {
+            biased;
+            changed = metrics.changed() => if changed.is_err() { return },
+            () = sleep(pause) => {}
+        }
+    }
+}
+
+type Instant = InstantOf<TypeConfig>;
+
+struct ElectionTimer {
+    timing: RaftTiming,
+    attempted_at: Instant,
+    /// From 0 to 1, drawn again after each attempt.
+    jitter: f64,
+}
+
+impl ElectionTimer {
+    /// Starts an election if one is due. Returns the time until the next check, or `None` if Raft has stopped.
+    async fn check(&mut self, raft: &Raft) -> Option<Duration> {
+        let (voted_at, has_leader) =
+            read_state(raft, |state| (state.vote_last_modified(), state.vote_ref().committed)).await?;
+        let (reset, since) = match voted_at.filter(|at| *at > self.attempted_at) {
+            Some(at) if has_leader => (TimerReset::Leader, at),
+            Some(at) => (TimerReset::Vote, at),
+            None => (TimerReset::Attempt, self.attempted_at),
+        };
+        let remaining = self.timing.election_delay(reset, self.jitter).saturating_sub(since.elapsed());
+        if remaining.is_zero() {
+            (self.attempted_at, self.jitter) = (Instant::now(), rand::random());
+            // With a pre-vote, so that a node that was cut off does not depose a healthy leader. Learners ignore it.
+            raft.trigger().elect(true).await.ok()?;
+        }
+        Some(remaining)
+    }
+}

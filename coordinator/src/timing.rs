@@ -1,0 +1,128 @@
+//! Raft's timing: the configured values, the deadlines derived from them, and when a voter starts an election.
+
+use std::time::Duration;
+
+/// The timing of the coordinators' Raft group. All coordinators of a cluster should use the same values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RaftTiming {
+    heartbeat_interval: Duration,
+    election_timeout: Duration,
+}
+
+/// Why a [`RaftTiming`] is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TimingError {
+    #[error(
+        "coordinator.election.timeout.ms is {ms}; set it between {} and {}",
+        ELECTION_TIMEOUT_MIN.as_millis(),
+        ELECTION_TIMEOUT_MAX.as_millis()
+    )]
+    ElectionTimeout { ms: u128 },
+    #[error(
+        "coordinator.heartbeat.interval.ms is {ms}; set it between {} and {ms_max}, a third of coordinator.election.timeout.ms",
+        HEARTBEAT_INTERVAL_MIN.as_millis()
+    )]
+    HeartbeatInterval { ms: u128, ms_max: u128 },
+}
+
+/// The last event that reset a voter's election timer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TimerReset {
+    /// The process started, or sent a round of pre-votes.
+    Attempt,
+    /// A request from the leader arrived.
+    Leader,
+    /// The voter voted for a candidate, possibly itself.
+    Vote,
+}
+
+impl RaftTiming {
+    /// `election_timeout` must exceed two round trips between coordinators plus one disk sync.
+    ///
+    /// # Errors
+    /// A value is out of range; the configuration's fault.
+    pub fn new(heartbeat_interval: Duration, election_timeout: Duration) -> Result<RaftTiming, TimingError> {
+        if !(ELECTION_TIMEOUT_MIN..=ELECTION_TIMEOUT_MAX).contains(&election_timeout) {
+            return Err(TimingError::ElectionTimeout { ms: election_timeout.as_millis() });
+        }
+        let max = election_timeout / 3;
+        if !(HEARTBEAT_INTERVAL_MIN..=max).contains(&heartbeat_interval) {
+            return Err(TimingError::HeartbeatInterval { ms: heartbeat_interval.as_millis(), ms_max: max.as_millis() });
+        }
+        Ok(RaftTiming { heartbeat_interval, election_timeout })
+    }
+
+    pub(crate) fn heartbeat_interval(self) -> Duration {
+        self.heartbeat_interval
+    }
+
+    pub(crate) fn election_timeout(self) -> Duration {
+        self.election_timeout
+    }
+
+    /// How long after `reset` a voter starts an election. `jitter` is random, from 0 to 1.
+    pub(crate) fn election_delay(self, reset: TimerReset, jitter: f64) -> Duration {
+        let spread = self.election_timeout / 4;
+        let base = match reset {
+            TimerReset::Attempt => spread,
+            // The other voters refuse to vote before this time.
+            TimerReset::Leader => self.election_timeout,
+            // The voter syncs its vote, then the winner syncs the result, before the first heartbeat arrives.
+            TimerReset::Vote => self.election_timeout * 2,
+        };
+        base + spread.mul_f64(jitter)
+    }
+}
+
+impl Default for RaftTiming {
+    fn default() -> RaftTiming {
+        RaftTiming { heartbeat_interval: Duration::from_millis(100), election_timeout: Duration::from_secs(1) }
+    }
+}
+
+/// The deadline for sending `bytes` of entries to a follower and syncing them there.
+///
+/// A retry starts from the first byte, so a short deadline would stall the log permanently. HTTP/2 pings detect a dead
+/// connection independently of this deadline.
+pub(crate) fn append_timeout(election_timeout: Duration, bytes: usize) -> Duration {
+    election_timeout * 5 + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND_MIN)
+}
+
+/// Every leader's [`crate::shell::batcher::LEASE`] relies on this lower bound.
+const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(600);
+const ELECTION_TIMEOUT_MAX: Duration = Duration::from_secs(60);
+const HEARTBEAT_INTERVAL_MIN: Duration = Duration::from_millis(10);
+/// The slowest link or disk that deadlines allow for.
+const BYTES_PER_SECOND_MIN: f64 = 256.0 * 1024.0;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ms(count: u64) -> Duration {
+        Duration::from_millis(count)
+    }
+
+    #[test]
+    fn invalid_timing_is_refused_with_the_property_and_its_range() {
+        let error = |heartbeat, election| RaftTiming::new(ms(heartbeat), ms(election)).unwrap_err().to_string();
+        assert!(error(100, 599).contains("election.timeout.ms is 599; set it between 600 and 60000"));
+        assert!(error(100, 60_001).contains("election.timeout.ms is 60001"));
+        assert!(error(301, 900).contains("heartbeat.interval.ms is 301; set it between 10 and 300"));
+        assert!(error(0, 900).contains("heartbeat.interval.ms is 0"));
+        assert_eq!(RaftTiming::new(ms(100), ms(1_000)), Ok(RaftTiming::default()));
+    }
+
+    #[test]
+    fn the_defaults_replace_a_dead_leader_quickly_and_let_a_slow_election_finish() {
+        let (timing, sync, round_trip) = (RaftTiming::default(), ms(500), ms(150));
+        assert!(timing.election_delay(TimerReset::Leader, 1.0) <= ms(1_250));
+        assert!(timing.election_delay(TimerReset::Vote, 0.0) > (sync + round_trip) * 2);
+    }
+
+    #[test]
+    fn the_deadline_of_an_append_grows_with_its_size() {
+        assert_eq!(append_timeout(ms(1_000), 0), ms(5_000));
+        assert_eq!(append_timeout(ms(1_000), 8 << 20), ms(37_000));
+    }
+}
