@@ -90,7 +90,7 @@ impl Formation {
         loop {
             if self.is_settled() {
                 tokio::time::sleep(WATCH_INTERVAL).await;
-                if self.leads() {
+                if self.leads() && self.reaches_all() {
                     continue;
                 }
             }
@@ -154,6 +154,13 @@ impl Formation {
         self.raft.server_metrics().borrow_watched().current_leader == Some(self.me.node_id)
     }
 
+    /// If not, [`Formation::ask_all`] may find the missing node at another address.
+    fn reaches_all(&self) -> bool {
+        let metrics = self.raft.server_metrics();
+        let now = metrics.borrow_watched();
+        !now.membership_config.nodes().any(|(id, _)| self.network.is_failing(*id))
+    }
+
     /// Everybody's answer by the address that was asked: of configured nodes and of those that the membership has.
     async fn ask_all(&self) -> Answers {
         let mut known: BTreeSet<CoordinatorPeer> = self.peers.iter().cloned().collect();
@@ -166,6 +173,11 @@ impl Formation {
         let others = known.into_iter().filter(|peer| peer.id != self.me.node_id);
         let asked = others.map(|peer| async {
             let answer = self.network.identify(&peer.address).await.ok();
+            // An address from the membership may belong to another node by now. That is no configuration error.
+            let is_expected = |answer: &IdentifyResponse| {
+                answer.id == peer.id && self.me.cluster().as_ref() == Some(&answer.cluster_id)
+            };
+            let answer = answer.filter(|answer| self.peers.contains(&peer) || is_expected(answer));
             (peer, answer)
         });
         futures_util::future::join_all(asked).await.into_iter().collect()
@@ -263,6 +275,10 @@ impl Formation {
     }
 
     async fn found(&self, answers: &Answers) -> Result<(), String> {
+        // The decision to found rests on Raft's metrics, which may not show an earlier founding yet.
+        if self.raft.is_initialized().await.map_err(|cause| cause.to_string())? {
+            return Ok(());
+        }
         // Stored first: a founder that dies here founds the same cluster when it comes back.
         let cluster = self.me.cluster().unwrap_or_else(|| Bytes::copy_from_slice(&rand::random::<[u8; 16]>()));
         self.me.bind(&cluster).map_err(|cause| cause.to_string())?;
