@@ -9,6 +9,7 @@ mod joining;
 mod memory;
 mod metrics;
 mod node;
+mod shutdown;
 mod telemetry;
 
 use std::path::PathBuf;

@@ -15,13 +15,13 @@ use thalweg_model::NodeId;
 use thalweg_world::Clock;
 use thalweg_world::disk::{RealDisk, create_dir_durable};
 use tokio::runtime::{self, Runtime};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::config::{CoordinatorSection, NodeConfig, Role};
 use crate::metrics::Exposition;
+use crate::shutdown::{Shutdown, Stage};
 use crate::{http, joining, memory};
 
 /// A node that serves.
@@ -81,9 +81,11 @@ pub fn run(mut config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(
     let properties = Properties::parse(texts.iter().map(|(key, value)| (key.as_str(), value.as_str())))?;
     warn_if_open(&config);
 
+    let shutdown = Shutdown::new(properties.millis("node.shutdown.timeout.ms"))?;
     // Two runtimes: produce load must not starve Raft.
     let net = runtime("net", None)?;
-    if let Some(ended) = net.block_on(join(&mut config, stop_with)) {
+    shutdown.listen(&net)?;
+    if let Some(ended) = net.block_on(join(&mut config, stop_with, &shutdown)) {
         return ended;
     }
     let coordination = config.has_role(Role::Coordinator).then(|| runtime("coordinator", Some(1))).transpose()?;
@@ -93,7 +95,9 @@ pub fn run(mut config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(
         Some(runtime) => Some(runtime.block_on(start_coordinator(&config, &properties, clock.clone()))?),
         None => None,
     };
-    let outcome = net.block_on(serve(&config, properties, clock, coordinator.as_ref(), stop_with, when_ready));
+    let outcome =
+        net.block_on(serve(&config, properties, clock, coordinator.as_ref(), stop_with, &shutdown, when_ready));
+    shutdown.reached(Stage::BrokerStopped);
     if let (Some(runtime), Some(coordinator)) = (&coordination, coordinator) {
         runtime.block_on(coordinator.shutdown());
     }
@@ -101,16 +105,11 @@ pub fn run(mut config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(
 }
 
 /// Becomes part of a cluster first, if that is wanted; `Some` if the node is to end without having started.
-async fn join(config: &mut NodeConfig, stop_with: StopWith) -> Option<Result<()>> {
+async fn join(config: &mut NodeConfig, stop_with: StopWith, shutdown: &Shutdown) -> Option<Result<()>> {
     let arguments = config.join.clone();
-    let (mut interrupt, mut terminate) = match (signal(SignalKind::interrupt()), signal(SignalKind::terminate())) {
-        (Ok(interrupt), Ok(terminate)) => (interrupt, terminate),
-        (Err(error), _) | (_, Err(error)) => return Some(Err(error.into())),
-    };
     tokio::select! {
         biased;
-        _ = interrupt.recv() => Some(Ok(())),
-        _ = terminate.recv() => Some(Ok(())),
+        () = shutdown.signalled() => Some(Ok(())),
         () = stop_with.happened(), if arguments.join.is_some() => Some(Ok(())),
         joined = joining::join(config, &arguments) => joined.err().map(Err),
     }
@@ -122,10 +121,9 @@ async fn serve(
     clock: Clock,
     coordinator: Option<&Coordinator>,
     stop_with: StopWith,
+    shutdown: &Shutdown,
     when_ready: impl FnOnce(&Node),
 ) -> Result<()> {
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
     let broker = if config.has_role(Role::Broker) {
         let config = broker_config(config, properties, coordinator)?;
         Some(Broker::start(config, Arc::new(RealDisk), clock)?)
@@ -162,8 +160,7 @@ async fn serve(
 
     let outcome = tokio::select! {
         biased;
-        _ = interrupt.recv() => Ok(()),
-        _ = terminate.recv() => Ok(()),
+        () = shutdown.signalled() => Ok(()),
         () = &mut parent_gone => Ok(()),
         failed = coordinator_failed(coordinator) => Err(failed),
         ready = until_ready(readiness.clone()) => match ready {
@@ -172,8 +169,7 @@ async fn serve(
                 when_ready(&node);
                 tokio::select! {
                     biased;
-                    _ = interrupt.recv() => Ok(()),
-                    _ = terminate.recv() => Ok(()),
+                    () = shutdown.signalled() => Ok(()),
                     () = &mut parent_gone => Ok(()),
                     failed = until_failed(readiness) => Err(failed),
                     failed = coordinator_failed(coordinator) => Err(failed),
@@ -181,6 +177,7 @@ async fn serve(
             }
         },
     };
+    shutdown.reached(Stage::Requested);
     info!("stopping");
     if let Some(broker) = node.broker {
         broker.shutdown().await;

@@ -310,6 +310,7 @@ pub const PROPERTIES: &[Property] = &[
     number("message.max.bytes", Int, "1048588", 0, TopicDefault("max.message.bytes"), "the largest batch accepted, as sent"),
     number("min.insync.replicas", Int, "1", 1, TopicDefault("min.insync.replicas"), "fewer in-sync replicas than this refuse acks=all; the file counts at the cluster's first start only, later changes are AlterConfigs on all brokers or on a topic"),
     other("node.id", Int, "-1", Shown, "this node"),
+    number("node.shutdown.timeout.ms", Int, "80000", 1_000, Broker, "a node whose shutdown takes longer exits with status 1 and recovers at its next start"),
     number("num.io.threads", Int, "0", 0, Broker, "threads that append to logs; 0 for one per core, at most 8"),
     number("num.partitions", Int, "1", 1, Coordinator, "partitions of a topic whose creator does not say"),
     number("num.recovery.threads.per.data.dir", Int, "2", 1, Broker, "threads that open the logs of a directory at start"),
