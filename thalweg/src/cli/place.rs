@@ -73,12 +73,15 @@ impl Logs {
             let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions.iter().map(|tp| (tp.clone(), spec)).collect();
             async move { client.list_offsets(&specs, isolation).await }
         };
+        // Read the end first. Else: 1. no record is as new as the time; 2. records are appended; 3. the end, which then
+        // stands for the time, lies after them; 4. a trim deletes records that are newer than the time.
+        let ends = ask(OffsetSpec::Latest).await?;
         let at_time = match place {
             Place::Time(time) => ask(OffsetSpec::AtTime(time)).await?,
             Place::Ago(ms) => ask(OffsetSpec::AtTime(Timestamp(time::now().0.saturating_sub(ms)))).await?,
             Place::Earliest | Place::Latest | Place::At(_) | Place::By(_) => BTreeMap::new(),
         };
-        Ok(Logs { place, starts: ask(OffsetSpec::Earliest).await?, ends: ask(OffsetSpec::Latest).await?, at_time })
+        Ok(Logs { place, starts: ask(OffsetSpec::Earliest).await?, ends, at_time })
     }
 
     /// The first readable offset.
@@ -106,7 +109,53 @@ impl Logs {
         };
         Some(wanted.max(start).min(end))
     }
+
+    /// Whether [`Logs::resolve`] has to cut the place back to the log end. A past time never counts as beyond the end.
+    pub fn beyond_end(&self, tp: &TopicPartition, from: Option<Offset>, now: Timestamp) -> Option<BeyondEnd> {
+        let end = self.end(tp)?;
+        let (what, time_meant) = match self.place {
+            Place::At(offset) if offset > end => (format!("offset {offset}"), as_time(offset.0, now)),
+            Place::By(count) if from?.0.saturating_add(count) > end.0 => (format!("offset {}{count:+}", from?), None),
+            Place::Time(at) if at > now && self.resolve(tp, from) == Some(end) => {
+                (format!("a time {} in the future (times are UTC)", time::span(at.0 - now.0)), None)
+            }
+            Place::Earliest | Place::Latest | Place::At(_) | Place::By(_) | Place::Time(_) | Place::Ago(_) => {
+                return None;
+            }
+        };
+        Some(BeyondEnd { problem: format!("{what} is beyond the end of {tp}, which is offset {end}"), time_meant })
+    }
 }
+
+/// A place after the last record of a partition.
+#[derive(Debug)]
+pub struct BeyondEnd {
+    pub problem: String,
+    /// How to write it as a time, if it is an offset that reads as a date or a Unix time.
+    pub time_meant: Option<String>,
+}
+
+impl BeyondEnd {
+    /// The error for the value of `flag`.
+    pub fn refusal(&self, flag: &str) -> Failure {
+        let time =
+            self.time_meant.as_ref().map(|time| format!("for that time use {flag} {time}, ")).unwrap_or_default();
+        Failure::failed(format!("{}; nothing was changed: {time}for the end use {flag} latest", self.problem))
+    }
+}
+
+/// Reads `YYYYMMDD`, Unix seconds or Unix milliseconds, from 2010 to a year from now.
+fn as_time(number: i64, now: Timestamp) -> Option<String> {
+    let date = format!("{}-{:02}-{:02}", number / 10_000, number / 100 % 100, number % 100);
+    let plausible = START_OF_2010_MS..now.0.saturating_add(YEAR_MS);
+    if time::parse(&date).is_some_and(|at| plausible.contains(&at.0)) {
+        return Some(date);
+    }
+    [number, number.saturating_mul(1_000)].into_iter().find(|ms| plausible.contains(ms)).map(|ms| format!("@{ms}"))
+}
+
+const START_OF_2010_MS: i64 = 1_262_304_000_000;
+const YEAR_MS: i64 = 366 * 86_400_000;
 
 #[cfg(test)]
 mod tests {

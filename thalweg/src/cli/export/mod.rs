@@ -31,6 +31,7 @@ use crate::cli::output::{note, print_line};
 use crate::cli::place::{Logs, Place};
 use crate::cli::select::{Selection, existing};
 use crate::cli::stop::Stop;
+use crate::cli::time;
 use files::{Covered, Folder};
 use partition::Exporting;
 use progress::{Counts, Progress};
@@ -152,6 +153,9 @@ impl Export {
         let dir = folder.path().to_string_lossy();
         let mut tasks = BTreeMap::new();
         for tp in partitions {
+            if let Some(beyond) = from.beyond_end(tp, None, time::now()).filter(|beyond| beyond.time_meant.is_some()) {
+                return Err(beyond.refusal("--from"));
+            }
             let files = folder.finished(tp, self.format)?;
             let topic_id = client.topic(tp.topic.as_str(), false).await?.id.to_string();
             let task = self.task(tp, committed.get(tp), (&from, &to), &files, (&dir, &topic_id));

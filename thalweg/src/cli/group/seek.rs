@@ -14,9 +14,10 @@ use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, note, print_value};
 use crate::cli::place::{Logs, Place};
 use crate::cli::select::{Selection, existing};
+use crate::cli::time;
 
 /// Without --topic it moves every partition that the group has a stored offset of. Places outside the log become its
-/// nearest end.
+/// nearest end; an offset beyond the end that reads as a date or a Unix time is refused.
 #[derive(Debug, Args)]
 pub struct Seek {
     group: String,
@@ -97,6 +98,11 @@ impl Seek {
         let mut moves = BTreeMap::new();
         for tp in partitions {
             let from = committed.get(&tp).map(|committed| committed.offset);
+            match logs.beyond_end(&tp, from, time::now()) {
+                Some(beyond) if beyond.time_meant.is_some() => return Err(beyond.refusal("--to")),
+                Some(beyond) => note(&format!("warning: {}; using the end", beyond.problem)),
+                None => {}
+            }
             let to = logs
                 .resolve(&tp, from)
                 .ok_or_else(|| Failure::failed(format!("{tp} has no stored offset to count from; use --to OFFSET")))?;

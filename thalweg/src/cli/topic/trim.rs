@@ -12,8 +12,10 @@ use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, note, print_value};
 use crate::cli::place::{Logs, Place};
 use crate::cli::select::{Selection, existing};
+use crate::cli::time;
 
-/// Deletes every record before a place, for good. The space comes back when whole segments lie before it.
+/// Deletes every record before a place, for good. The space comes back when whole segments lie before it. A place
+/// beyond the end of any selected partition is refused, and nothing is deleted.
 #[derive(Debug, Args)]
 pub struct Trim {
     /// Topics, or topic:partition,partition
@@ -41,6 +43,9 @@ impl Trim {
         let mut cuts = BTreeMap::new();
         for tp in partitions {
             let start = logs.start(&tp);
+            if let Some(beyond) = logs.beyond_end(&tp, start, time::now()) {
+                return Err(beyond.refusal("--to"));
+            }
             if let (Some(start), Some(to)) = (start, logs.resolve(&tp, start)) {
                 cuts.insert(tp, (start, to));
             }

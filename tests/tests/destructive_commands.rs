@@ -1,0 +1,49 @@
+//! Commands and settings that delete records or move offsets never act on a guess.
+
+use thalweg_tests::{Cli, Node};
+
+/// A node with ten records in topic `t`.
+fn node_with_records() -> Option<(Node, Cli)> {
+    let node = Node::own(&["group.initial.rebalance.delay.ms=0"])?;
+    let cli = Cli::at(node.addr());
+    cli.ok_with("topic produce t", "x\n".repeat(10).as_bytes());
+    Some((node, cli))
+}
+
+fn assert_refused(cli: &Cli, line: &str, reason: &str) {
+    let ran = cli.run(line);
+    assert!(ran.code == 1 && ran.err.contains(reason), "{line}: {ran:?}");
+}
+
+fn committed(cli: &Cli, group: &str) -> i64 {
+    cli.json(&format!("group describe {group}"))[0]["partitions"][0]["committed_offset"].as_i64().unwrap_or(0)
+}
+
+#[test]
+fn trim_beyond_the_end_of_any_partition_deletes_nothing() {
+    let Some((_node, cli)) = node_with_records() else { return };
+    for (place, reason) in [
+        ("11", "which is offset 10"),
+        ("+11", "--to latest"),
+        ("20200101", "--to 2020-01-01"),
+        ("1700000000", "--to @1700000000000"),
+        ("1700000000123", "--to @1700000000123"),
+        ("2999-01-01", "in the future"),
+    ] {
+        assert_refused(&cli, &format!("topic trim t --to {place}"), reason);
+    }
+    cli.ok("topic add-partitions t -n 1");
+    assert_refused(&cli, "topic trim t --to 5", "t-1");
+    assert_eq!(cli.json("topic trim t:0 --to 10")[0]["deleted"], 10, "all were left, and the end itself is allowed");
+}
+
+#[test]
+fn seek_and_export_refuse_a_date_written_as_an_offset() {
+    let Some((_node, cli)) = node_with_records() else { return };
+    cli.ok("group seek g -t t --to 3");
+    assert_refused(&cli, "group seek g --to 20200101", "--to 2020-01-01");
+    assert_eq!(committed(&cli, "g"), 3);
+    assert!(cli.ok("group seek g --to 999999999").err.contains("using the end"));
+    let line = format!("export t -G e --dir {} --from 20200101", cli.home().display());
+    assert_refused(&cli, &line, "--from 2020-01-01");
+}
