@@ -1,5 +1,8 @@
 //! Commands and settings that delete records or move offsets never act on a guess.
 
+use kafka_protocol::messages::OffsetCommitRequest;
+use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use thalweg_tests::calls::{group_id, topic_name};
 use thalweg_tests::{Cli, Node};
 
 /// A node with ten records in topic `t`.
@@ -46,4 +49,44 @@ fn seek_and_export_refuse_a_date_written_as_an_offset() {
     assert!(cli.ok("group seek g --to 999999999").err.contains("using the end"));
     let line = format!("export t -G e --dir {} --from 20200101", cli.home().display());
     assert_refused(&cli, &line, "--from 2020-01-01");
+}
+
+/// Commits as Kafka's tools do, and consumers that assign partitions themselves.
+fn commit_without_joining(node: &Node, group: &str, offset: i64) {
+    let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+    let topic = OffsetCommitRequestTopic::default().with_name(topic_name("t")).with_partitions(vec![partition]);
+    let request = OffsetCommitRequest::default().with_group_id(group_id(group)).with_topics(vec![topic]);
+    assert_eq!(node.conn().call(8, &request).topics[0].partitions[0].error_code, 0);
+}
+
+#[test]
+fn export_leaves_the_group_of_a_stopped_application_alone() {
+    let Some((node, cli)) = node_with_records() else { return };
+    cli.ok("topic consume t -G joined -c 3");
+    commit_without_joining(&node, "assigned", 3);
+    for group in ["joined", "assigned"] {
+        let line = format!("export t -G {group} --dir {}", cli.home().join(group).display());
+        assert_refused(&cli, &line, "--adopt-group");
+        cli.ok(&format!("group seek {group} --to +1"));
+        assert_refused(&cli, &line, "--adopt-group");
+        assert_eq!(committed(&cli, group), 4);
+        cli.ok(&format!("{line} --adopt-group --to 6"));
+        cli.ok(&line);
+        assert_eq!(committed(&cli, group), 10);
+    }
+}
+
+#[test]
+fn export_keeps_its_group_after_a_seek_and_notices_a_consumer() {
+    let Some((node, cli)) = node_with_records() else { return };
+    let line = |dir: &str| format!("export t -G e --to +1 --dir {}", cli.home().join(dir).display());
+    cli.ok("group seek e -t t --to 1");
+    cli.ok(&line("first"));
+    cli.ok("group seek e --to 4");
+    cli.ok(&line("second"));
+    commit_without_joining(&node, "e", 7);
+    cli.ok(&line("second"));
+    assert_eq!(committed(&cli, "e"), 8);
+    cli.ok("topic consume t -G e -c 1");
+    assert_refused(&cli, &line("second"), "--adopt-group");
 }

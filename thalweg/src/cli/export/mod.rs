@@ -6,6 +6,7 @@
 //! recognises by its name.
 
 mod files;
+mod ownership;
 mod parquet_rows;
 mod partition;
 mod progress;
@@ -33,6 +34,7 @@ use crate::cli::select::{Selection, existing};
 use crate::cli::stop::Stop;
 use crate::cli::time;
 use files::{Covered, Folder};
+pub use ownership::GroupHistory;
 use partition::Exporting;
 use progress::{Counts, Progress};
 use range::{Known, Task, Wanted, task};
@@ -51,6 +53,9 @@ pub struct Export {
     /// Remembers how far this export has come; a group of its own, without members
     #[arg(short = 'G', long)]
     group: String,
+    /// Use the group even if an application committed its offsets; that application then skips the exported records
+    #[arg(long)]
+    adopt_group: bool,
     #[arg(long, value_enum, default_value_t = Format::Parquet)]
     format: Format,
     /// Where to begin what the group has not begun yet: earliest, an offset, -10 (before the end), a time such as
@@ -101,14 +106,16 @@ impl Export {
         let client = self.connection.open().await?;
         let admin = client.admin();
         let partitions = existing(&admin, &self.topics).await?;
-        self.refuse_members(&admin).await?;
+        let had_members = self.refuse_members(&admin).await?;
         let at_dir = |error: std::io::Error| Failure::failed(format!("{}: {error}", self.dir.display()));
         let folder = Folder::open(&self.dir).map_err(at_dir)?;
+        let committed = admin.group_offsets(&self.group).await?;
+        self.refuse_foreign(&GroupHistory { had_members, offsets: &committed }, &partitions, &folder)?;
         for tp in &partitions {
             folder.remove_unfinished(tp).map_err(at_dir)?;
         }
-        let tasks = self.tasks(&client, &admin, &partitions, &folder).await?;
-        self.begin(&admin, &tasks, &folder).await?;
+        let tasks = self.tasks(&client, &committed, &partitions, &folder).await?;
+        self.begin(&admin, &committed, &tasks, &folder).await?;
         let counts = Arc::new(Counts::default());
         let exporting = Exporting {
             client,
@@ -125,29 +132,48 @@ impl Export {
         result
     }
 
-    /// Members would commit their own offsets into the export's.
-    async fn refuse_members(&self, admin: &Admin) -> Result<(), Failure> {
-        match admin.describe_group(&self.group).await {
-            Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) => Ok(()),
-            group => match group?.members.len() {
-                0 => Ok(()),
-                count => Err(Failure::failed(format!(
-                    "group {} has {count} member(s) that read; an export needs a --group of its own",
-                    self.group
-                ))),
-            },
+    /// Members would commit their own offsets into the export's. Returns whether the group ever had members.
+    async fn refuse_members(&self, admin: &Admin) -> Result<bool, Failure> {
+        let group = match admin.describe_group(&self.group).await {
+            Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) => return Ok(false),
+            group => group?,
+        };
+        match group.members.len() {
+            0 => Ok(!group.protocol_type.is_empty()),
+            count => Err(Failure::failed(format!(
+                "group {} has {count} member(s) that read; an export needs a --group of its own",
+                self.group
+            ))),
         }
+    }
+
+    /// A stopped application would resume after the exported records.
+    fn refuse_foreign(
+        &self,
+        history: &GroupHistory,
+        partitions: &BTreeSet<TopicPartition>,
+        folder: &Folder,
+    ) -> Result<(), Failure> {
+        let has_files =
+            || partitions.iter().any(|tp| folder.finished(tp, self.format).is_ok_and(|files| !files.is_empty()));
+        if self.adopt_group || history.allows_export(partitions, has_files()) {
+            return Ok(());
+        }
+        Err(Failure::failed(format!(
+            "group {} was used by something other than an export, and an application that reads with it would skip the \
+             exported records; give the export a --group of its own, or add --adopt-group once if no application uses it",
+            self.group
+        )))
     }
 
     /// What there is to do in each partition.
     async fn tasks(
         &self,
         client: &Client,
-        admin: &Admin,
+        committed: &BTreeMap<TopicPartition, CommittedOffset>,
         partitions: &BTreeSet<TopicPartition>,
         folder: &Folder,
     ) -> Result<BTreeMap<TopicPartition, Task>, Failure> {
-        let committed = admin.group_offsets(&self.group).await?;
         let from = Logs::ask(client, partitions, self.from, Isolation::ReadCommitted).await?;
         let to = Logs::ask(client, partitions, self.to, Isolation::ReadCommitted).await?;
         let dir = folder.path().to_string_lossy();
@@ -191,15 +217,17 @@ impl Export {
     async fn begin(
         &self,
         admin: &Admin,
+        committed: &BTreeMap<TopicPartition, CommittedOffset>,
         tasks: &BTreeMap<TopicPartition, Task>,
         folder: &Folder,
     ) -> Result<(), Failure> {
         // A file's name may have been seen before it was durable.
         folder.sync()?;
         let is_changed = |task: &&Task| !task.found.is_empty() || (task.is_new && task.at.0 < task.begun.to);
+        let is_adopted = |tp: &TopicPartition| committed.get(tp).is_some_and(|offset| !ownership::is_exported(offset));
         let changed: Vec<(&TopicPartition, Offset, String)> = tasks
             .iter()
-            .filter(|(_, task)| is_changed(task))
+            .filter(|(tp, task)| is_changed(task) || is_adopted(tp))
             .map(|(tp, task)| (tp, task.at, task.begun.to_text()))
             .collect();
         if !changed.is_empty() {

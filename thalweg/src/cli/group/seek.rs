@@ -10,6 +10,7 @@ use thalweg_client::{Client, ClientError, Isolation};
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
 
 use crate::cli::connect::Connection;
+use crate::cli::export::GroupHistory;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, note, print_value};
 use crate::cli::place::{Logs, Place};
@@ -65,12 +66,15 @@ impl Seek {
         let committed = admin.group_offsets(&self.group).await?;
         let moves = self.plan(&client, &admin, &committed).await?;
         if !self.dry_run {
-            let offsets = moves.iter().map(|(tp, step)| (tp.clone(), step.to)).collect();
             if member_count > 0 {
+                let offsets = moves.iter().map(|(tp, step)| (tp.clone(), step.to)).collect();
                 let fenced = admin.commit_group_offsets_live(&self.group, &offsets).await?;
                 note(&format!("fenced {fenced} member(s); they join again and go on from the new offsets"));
             } else {
-                admin.commit_group_offsets(&self.group, &offsets).await?;
+                let had_members = group.is_some_and(|group| !group.protocol_type.is_empty());
+                let history = GroupHistory { had_members, offsets: &committed };
+                let offsets = moves.iter().map(|(tp, step)| (tp, step.to, history.metadata_after_seek(tp)));
+                admin.commit_group_offsets_with(&self.group, offsets).await?;
             }
         }
         self.show(&moves)?;
