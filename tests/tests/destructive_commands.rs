@@ -1,8 +1,12 @@
 //! Commands and settings that delete records or move offsets never act on a guess.
 
+use std::fs::File;
+use std::process::Command;
+
 use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use thalweg_tests::calls::{group_id, topic_name};
+use thalweg_tests::node::binary;
 use thalweg_tests::{Cli, Node};
 
 /// A node with ten records in topic `t`.
@@ -89,4 +93,26 @@ fn export_keeps_its_group_after_a_seek_and_notices_a_consumer() {
     assert_eq!(committed(&cli, "e"), 8);
     cli.ok("topic consume t -G e -c 1");
     assert_refused(&cli, &line("second"), "--adopt-group");
+}
+
+/// Goal: `-e` commits no record that came after its end. Method: records are appended while its join is delayed.
+#[test]
+fn consume_to_the_end_commits_only_what_it_printed() {
+    let Some(node) = Node::own(&["group.initial.rebalance.delay.ms=3000"]) else { return };
+    let cli = Cli::at(node.addr());
+    cli.ok_with("topic produce t", b"early\n");
+    let consumer = cli.start("topic consume t -G g -e");
+    assert!((0..10_000).any(|_| cli.run("group describe g").code == 0), "the consumer never joined");
+    cli.ok_with("topic produce t", b"late\n");
+    assert_eq!(consumer.end().out, "early\n");
+    assert_eq!(committed(&cli, "g"), 1);
+}
+
+#[test]
+fn consume_commits_nothing_that_it_could_not_write() {
+    let Some((node, cli)) = node_with_records() else { return };
+    let full = File::options().write(true).open("/dev/full").unwrap();
+    let words = ["topic", "consume", "t", "-G", "g", "-e", "-b", node.addr()];
+    assert_eq!(Command::new(binary()).args(words).stdout(full).output().unwrap().status.code(), Some(1));
+    assert_eq!(committed(&cli, "g"), 0);
 }

@@ -179,8 +179,6 @@ impl<W: Write> Reading<W> {
         let mut stop = Stop::listen()?;
         let mut timeout = Duration::ZERO;
         loop {
-            // Before the next poll: in a group it may store what was given out as processed.
-            self.out.flush()?;
             let polled = tokio::select! {
                 biased;
                 () = stop.asked() => return Ok(()),
@@ -190,13 +188,16 @@ impl<W: Write> Reading<W> {
             if let Some(set) = polled {
                 let tp = set.tp.clone();
                 let first = set.first_offset();
-                match self.print(set) {
+                // Flush before the next poll or the close, which commit the set in a group.
+                match self.print(set).and_then(|next| Ok(self.out.flush().map(|()| next)?)) {
                     Ok(None) => {}
                     Ok(Some(next)) => {
                         // Stopped in the middle: the rest of the set is not printed and must not be stored.
-                        self.out.flush()?;
                         let _ = consumer.seek(&tp, StartAt::Offset(next));
-                        return Ok(());
+                        if self.left_count == Some(0) {
+                            return Ok(());
+                        }
+                        let _ = consumer.pause(&tp);
                     }
                     Err(failure) => {
                         let _ = consumer.seek(&tp, StartAt::Offset(first));
@@ -205,19 +206,19 @@ impl<W: Write> Reading<W> {
                 }
             }
             if self.is_at_end(consumer) {
-                return Ok(self.out.flush()?);
+                return Ok(());
             }
         }
     }
 
-    /// Prints a set. `Some` if the count was reached: the offset of the first record that was not printed.
+    /// Prints a set. `Some` if the count or the end was reached: the offset of the first record that was not printed.
     fn print(&mut self, set: RecordSet) -> Result<Option<Offset>, Failure> {
         let tp = set.tp.clone();
         let end = self.ends.as_ref().and_then(|ends| ends.get(&tp).copied());
         for record in set {
             let record = record?;
             if end.is_some_and(|end| record.offset >= end) {
-                return Ok(None);
+                return Ok(Some(record.offset));
             }
             self.printer.print(
                 &mut self.out,
