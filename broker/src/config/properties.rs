@@ -39,6 +39,8 @@ pub struct Property {
 #[derive(Clone, Debug, Default)]
 pub struct Properties {
     given: BTreeMap<&'static str, String>,
+    /// For each duration that was given in minutes or hours, the length of that unit.
+    units_ms: BTreeMap<&'static str, i64>,
 }
 
 /// Why a property is refused.
@@ -70,9 +72,12 @@ impl Properties {
     /// # Errors
     /// As [`Properties::parse`].
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), PropertyError> {
-        if let Some((name, ms)) = retention_in_other_units(key, value)? {
+        if let Some((name, ms, unit_ms)) = retention_in_other_units(key, value)? {
             // Kafka's precedence: milliseconds over minutes over hours, whatever their order.
-            self.given.entry(name).or_insert(ms);
+            if !self.given.contains_key(name) || self.units_ms.get(name).is_some_and(|before| unit_ms <= *before) {
+                self.given.insert(name, ms);
+                self.units_ms.insert(name, unit_ms);
+            }
             return Ok(());
         }
         let property = property(key)
@@ -84,6 +89,7 @@ impl Properties {
             return Err(PropertyError::OfCluster { key: property.name });
         }
         check(property, value.trim())?;
+        self.units_ms.remove(property.name);
         self.given.insert(property.name, value.trim().to_owned());
         Ok(())
     }
@@ -189,8 +195,8 @@ fn key_name(key: &str) -> Option<&'static str> {
     topic_config::key(key).map(|key| key.name)
 }
 
-/// `log.retention.minutes` and `.hours`, as `log.retention.ms`; `-1` stays "no limit".
-fn retention_in_other_units(key: &str, value: &str) -> Result<Option<(&'static str, String)>, PropertyError> {
+/// `log.retention.minutes` and `.hours`, as `log.retention.ms` with the length of their unit; `-1` stays "no limit".
+fn retention_in_other_units(key: &str, value: &str) -> Result<Option<(&'static str, String, i64)>, PropertyError> {
     let (key, name, factor): (&'static str, _, i64) = match key {
         "log.retention.minutes" => ("log.retention.minutes", "log.retention.ms", 60_000),
         "log.retention.hours" => ("log.retention.hours", "log.retention.ms", 3_600_000),
@@ -199,8 +205,8 @@ fn retention_in_other_units(key: &str, value: &str) -> Result<Option<(&'static s
     };
     let number: Option<i64> = value.trim().parse().ok();
     match number {
-        Some(-1) if name == "log.retention.ms" => Ok(Some((name, "-1".to_owned()))),
-        Some(number) if number > 0 => Ok(Some((name, number.saturating_mul(factor).to_string()))),
+        Some(-1) if name == "log.retention.ms" => Ok(Some((name, "-1".to_owned(), factor))),
+        Some(number) if number > 0 => Ok(Some((name, number.saturating_mul(factor).to_string(), factor))),
         Some(_) | None => Err(PropertyError::InvalidValue {
             key,
             value: value.to_owned(),
@@ -389,5 +395,15 @@ mod tests {
         }
         let hours = Properties::parse([("log.retention.hours", "2")]).unwrap();
         assert_eq!(hours.topic_defaults(), BTreeMap::from([("retention.ms".to_owned(), "7200000".to_owned())]));
+    }
+
+    #[test]
+    fn minutes_win_over_hours_and_a_later_value_of_one_key_wins() {
+        let (minutes, hours) = (("log.retention.minutes", "2"), ("log.retention.hours", "1"));
+        let retention = |pairs: &[(&str, &str)]| Properties::parse(pairs.to_vec()).unwrap().number("log.retention.ms");
+        assert_eq!(retention(&[hours, minutes]), 120_000);
+        assert_eq!(retention(&[minutes, hours]), 120_000);
+        assert_eq!(retention(&[hours, ("log.retention.hours", "-1")]), -1);
+        assert_eq!(retention(&[hours, ("log.retention.ms", "5"), minutes]), 5);
     }
 }
