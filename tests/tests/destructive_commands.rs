@@ -116,3 +116,13 @@ fn consume_commits_nothing_that_it_could_not_write() {
     assert_eq!(Command::new(binary()).args(words).stdout(full).output().unwrap().status.code(), Some(1));
     assert_eq!(committed(&cli, "g"), 0);
 }
+
+#[test]
+fn appending_to_an_inherited_cleanup_policy_does_not_add_delete() {
+    let Some((_node, cli)) = node_with_records() else { return };
+    cli.ok("cluster config set log.cleanup.policy compact");
+    cli.ok("topic alter t --append cleanup.policy=compact");
+    assert_eq!(cli.run("topic trim t --to 1").code, 1, "a topic that is only compacted cannot be trimmed");
+    cli.ok("topic alter t --append cleanup.policy=delete");
+    cli.ok("topic trim t --to 1");
+}

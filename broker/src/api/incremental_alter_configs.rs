@@ -44,7 +44,7 @@ fn changes(services: &Services, resource: AlterConfigsResource) -> Result<v1::Co
         let (image, properties) = (services.image(), &services.config.properties);
         configs.map(|config| broker_change(&image, properties, &scope, config)).collect::<Result<_, _>>()?
     } else {
-        configs.map(change).collect::<Result<_, _>>()?
+        configs.map(|config| topic_change(services, &resource.resource_name, config)).collect::<Result<_, _>>()?
     };
     Ok(v1::ConfigResource {
         kind: i32::from(resource.resource_type),
@@ -68,6 +68,24 @@ fn change(config: AlterableConfig) -> Result<v1::ConfigChange, Refusal> {
         return Err((ErrorCode::InvalidRequest, format!("{}: this operation needs a value", config.name)));
     }
     Ok(v1::ConfigChange { key: config.name, op: op.into(), value: config.value.filter(|_| op != Op::Delete) })
+}
+
+/// The coordinators edit a list that the topic does not set from its built-in default, which for `cleanup.policy` is
+/// `delete`. A topic that inherits another policy from the brokers must not start to delete records that way.
+fn topic_change(services: &Services, topic: &str, config: AlterableConfig) -> Result<v1::ConfigChange, Refusal> {
+    let mut change = change(config)?;
+    let image = services.image();
+    let is_edit = change.key == "cleanup.policy" && matches!(change.op(), Op::Append | Op::Subtract);
+    if !is_edit || image.overrides(&ConfigScope::Topic(topic.to_owned())).contains_key(&change.key) {
+        return Ok(change);
+    }
+    let inherited = image.topic_overrides(topic, services.node_id(), &services.config.properties.topic_defaults());
+    if let Some(before) = inherited.get(&change.key).filter(|policy| *policy != "delete") {
+        change.value =
+            Some(edited_list(before, change.value.as_deref().unwrap_or_default(), change.op() == Op::Append));
+        change.set_op(Op::Set);
+    }
+    Ok(change)
 }
 
 /// The coordinators do not know the brokers' keys and defaults: a change of a list becomes its new value here.
