@@ -820,14 +820,16 @@ fn a_smaller_minimum_takes_eligibility_from_those_who_may_now_be_left_behind() {
     assert_eq!(set(&cluster), 1, "there always is one");
 }
 
-/// A topic with fewer replicas than the default asks for says so itself; its leader goes by the same number.
+/// Goal: the cluster's minimum applies once the topic has the replicas for it; entries of level 7 replay as before.
 #[test]
-fn a_topic_with_few_replicas_does_not_take_a_default_that_it_cannot_fulfil() {
-    let mut cluster = Cluster::new(1);
-    let all = ConfigResource { kind: 4, ..on_topic("", vec![change("min.insync.replicas", Op::Set, Some("2"))]) };
-    cluster.alter(vec![all]);
-    assert_eq!(cluster.create_one(topic("small", 1, 1)).0, 0);
-    assert_eq!(cluster.config("small", "min.insync.replicas"), Some("1"));
+fn a_topic_with_few_replicas_inherits_the_default_min_isr_from_level_8() {
+    for (level, own) in [(7, Some("1")), (8, None)] {
+        let mut cluster = Cluster::at_level(level, 1);
+        let all = ConfigResource { kind: 4, ..on_topic("", vec![change("min.insync.replicas", Op::Set, Some("2"))]) };
+        cluster.alter(vec![all]);
+        assert_eq!(cluster.create_one(topic("small", 1, 1)).0, 0);
+        assert_eq!(cluster.config("small", "min.insync.replicas"), own);
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use thalweg_tests::calls::{group_id, topic_name};
 use thalweg_tests::node::binary;
-use thalweg_tests::{Cli, Node};
+use thalweg_tests::{Cli, Cluster, Node};
 
 /// A node with ten records in topic `t`.
 fn node_with_records() -> Option<(Node, Cli)> {
@@ -125,4 +125,15 @@ fn appending_to_an_inherited_cleanup_policy_does_not_add_delete() {
     assert_eq!(cli.run("topic trim t --to 1").code, 1, "a topic that is only compacted cannot be trimmed");
     cli.ok("topic alter t --append cleanup.policy=delete");
     cli.ok("topic trim t --to 1");
+}
+
+#[test]
+fn a_topic_that_gains_replicas_requires_the_clusters_min_isr() {
+    let cluster = Cluster::start(2, &["min.insync.replicas = 2"]);
+    let cli = Cli::at(&cluster.addrs());
+    cli.ok("topic create t -r 1");
+    cli.ok_with("topic produce t", b"one replica is enough while there is only one\n");
+    cli.ok("partition move t --to 1,2");
+    let described = cli.ok("topic describe t").out;
+    assert!(described.lines().any(|line| line.starts_with("min in-sync") && line.ends_with(" 2")), "{described}");
 }

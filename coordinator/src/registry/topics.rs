@@ -136,11 +136,11 @@ impl Placed {
         for entry in topic.configs.iter().filter(|entry| entry.value.is_some()) {
             records.push(config_record(&topic.name, &entry.key, entry.value.clone()));
         }
-        // The default is meant for topics with more replicas. Said on the topic, so that its leaders go by the same number;
-        // but for a topic that is to get them.
+        // Earlier levels set a minimum on a topic with fewer replicas than the default; it stayed when the topic grew.
+        let inherits = stored.grows || state.feature_level(features::VERSION) >= LEVEL_OF_INHERITED_MIN_ISR;
         let factor = self.replicas.first().map_or(1, Vec::len);
         let is_set = topic.configs.iter().any(|entry| entry.key == MIN_ISR && entry.value.is_some());
-        if !is_set && !stored.grows && min_isr::check(min_isr::default(state, context), factor).is_err() {
+        if !is_set && !inherits && min_isr::check(min_isr::default(state, context), factor).is_err() {
             records.push(config_record(&topic.name, MIN_ISR, Some(factor.to_string())));
         }
         let own_min_isr =
@@ -437,3 +437,5 @@ fn next_seed(seed: &mut Seed) -> Seed {
 
 /// The level of `thalweg.version` from which on [`on_live`] makes replicas eligible.
 const LEVEL_OF_ELIGIBLE_AT_FIRST: u32 = 4;
+/// From this level every new topic inherits `min.insync.replicas`; [`min_isr::bounded`] caps it at the replica count.
+const LEVEL_OF_INHERITED_MIN_ISR: u32 = 8;

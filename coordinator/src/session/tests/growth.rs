@@ -72,7 +72,7 @@ fn what_left_the_number_of_its_replicas_to_the_cluster_gains_some_when_brokers_j
     assert_eq!(leader.new_topic("said", false), KafkaError::default());
     let state = leader.machine.state();
     let min_isr = |name: &str| Some(state.config(config_record::Resource::Topic, name)?.get(MIN_ISR)?.clone());
-    assert_eq!(min_isr("said").as_deref(), Some("1"), "the default is not meant for it");
+    assert_eq!(min_isr("said"), None, "the default applies once it is given more replicas");
     assert_eq!(min_isr("auto"), None, "it will have the replicas that the default is meant for");
     leader.pass_ms(10_000);
     assert!(leader.machine.state().plan().is_none(), "there is nowhere to go");
