@@ -75,6 +75,8 @@ impl Broker {
     pub fn start(config: BrokerConfig, disk: Arc<dyn Disk>, clock: Clock) -> Result<Broker, BrokerError> {
         let mut config = config;
         check(&config)?;
+        // Before recovery, which opens every log.
+        thalweg_world::descriptors::Budget::raise();
         let listeners = bind(&config)?;
         let stored = dirs::stored_identity(&*disk, &config.log_dirs)?;
         if let (Some(configured), Some(stored)) = (config.broker_id, &stored)

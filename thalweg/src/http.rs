@@ -12,6 +12,7 @@ use axum::routing::get;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use thalweg_broker::Tier;
+use thalweg_world::descriptors::{BudgetedListener, BudgetedStream, Purpose};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -33,6 +34,7 @@ pub async fn start(listen: SocketAddr, status: Arc<dyn Status>, stop: Cancellati
         format!("cannot listen on {listen} for HTTP; choose another address with --http or http.listen")
     })?;
     let address = listener.local_addr()?;
+    let listener = HttpListener(BudgetedListener::new(listener, Purpose::Http));
     let pages = Router::new()
         .route("/metrics", get(metrics))
         .route("/health/live", get(|| async { "live\n" }))
@@ -45,6 +47,21 @@ pub async fn start(listen: SocketAddr, status: Arc<dyn Status>, stop: Cancellati
         }
     });
     Ok(address)
+}
+
+struct HttpListener(BudgetedListener);
+
+impl axum::serve::Listener for HttpListener {
+    type Io = BudgetedStream;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (BudgetedStream, SocketAddr) {
+        self.0.accept().await
+    }
+
+    fn local_addr(&self) -> std::io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
 }
 
 #[derive(Deserialize)]

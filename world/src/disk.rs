@@ -3,6 +3,8 @@
 //! The shape is what a log needs and no more: positioned writes, explicit syncs of data and of
 //! directories, and a file descriptor for sendfile. Nothing is durable before it is synced: neither
 //! bytes ([`DiskFile::sync_data`]) nor names ([`Disk::sync_dir`]).
+//!
+//! Callers retry what fails with a [`crate::Shortage`], so a sync that was attempted must never fail with one.
 
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -16,7 +18,7 @@ mod real;
 mod sim;
 mod waiting;
 
-pub use real::{RealDisk, create_dir_durable};
+pub use real::{RealDisk, create_dir_durable, preallocate};
 pub use sim::{Fault, Operation, PendingOp, SimDisk, Survival};
 pub use waiting::without_waiting;
 

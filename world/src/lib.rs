@@ -3,8 +3,11 @@
 //! Production code takes these as values, so that tests and the simulator can give it others.
 
 pub mod clock;
+pub mod descriptors;
 pub mod disk;
 pub mod net;
 pub mod send;
+mod shortage;
 
 pub use clock::Clock;
+pub use shortage::Shortage;

@@ -6,10 +6,13 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
+use futures_util::stream::{self, Stream};
+use thalweg_world::descriptors::{BudgetedListener, ConnectionSlot, Purpose};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::server::Connected;
+use tracing::warn;
 
 use super::leader::Sessions;
 use crate::session::{Event, Life};
@@ -19,6 +22,7 @@ pub struct Tracked {
     stream: TcpStream,
     connection: Connection,
     _ended: DropGuard,
+    _slot: Option<ConnectionSlot>,
 }
 
 /// Goes with every request that came over it.
@@ -76,8 +80,20 @@ fn same(one: &CancellationToken, other: &CancellationToken) -> bool {
 impl Tracked {
     pub fn new(stream: TcpStream) -> Tracked {
         let ended = CancellationToken::new();
-        Tracked { stream, connection: Connection(ended.clone()), _ended: ended.drop_guard() }
+        Tracked { stream, connection: Connection(ended.clone()), _ended: ended.drop_guard(), _slot: None }
     }
+}
+
+/// The connections of the gRPC listener that the descriptor budget admits.
+pub(super) fn incoming(listener: TcpListener) -> impl Stream<Item = io::Result<Tracked>> {
+    stream::unfold(BudgetedListener::new(listener, Purpose::Grpc), |listener| async move {
+        let (stream, slot) = listener.accept().await.0.into_parts();
+        // Responses are small and leave in several pieces; each would wait for the peer to acknowledge the one before.
+        if let Err(cause) = stream.set_nodelay(true) {
+            warn!(%cause, "a connection will be slow");
+        }
+        Some((Ok(Tracked { _slot: Some(slot), ..Tracked::new(stream) }), listener))
+    })
 }
 
 impl Connected for Tracked {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use openraft::SnapshotPolicy;
 use openraft::async_runtime::WatchReceiver;
 use thalweg_proto::v1::Levels;
@@ -17,13 +16,12 @@ use thalweg_proto::v1::registry_server::RegistryServer;
 use thalweg_world::Clock;
 use tokio::net::TcpListener;
 use tokio::task::{JoinError, JoinHandle};
-use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 use tracing::{error, info, warn};
 
 use super::batcher::{Batcher, Raft, may_be_asked};
-use super::connections::{Connections, Tracked};
+use super::connections::{self, Connections};
 use super::feed::FeedLimits;
 use super::formation::{CoordinatorPeer, Formation, peer_list};
 use super::identity::Identity;
@@ -365,14 +363,7 @@ impl Drop for Coordinator {
 
 async fn serve(listener: TcpListener, services: Services, peers: RaftPeers, stop: CancellationToken) {
     let limit = MESSAGE_BYTES_MAX;
-    // Answers are small and leave in several pieces; each would wait for the other side to acknowledge the one before.
-    let incoming = TcpListenerStream::new(listener).map(|stream| {
-        let stream = stream?;
-        if let Err(cause) = stream.set_nodelay(true) {
-            warn!(%cause, "a connection will be slow");
-        }
-        Ok::<_, std::io::Error>(Tracked::new(stream))
-    });
+    let incoming = connections::incoming(listener);
     let served = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)

@@ -8,12 +8,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use rustix::fs::FlockOperation;
+use rustix::fs::{FallocateFlags, FlockOperation};
 use rustix::io::{Errno, ReadWriteFlags};
 use thalweg_model::Timestamp;
 
 use super::waiting::may_wait;
 use super::{DirEntry, Disk, DiskFile, DiskLock, OpenMode};
+use crate::shortage::sync_failure;
 
 /// Plain files through the kernel's page cache.
 #[derive(Clone, Copy, Debug, Default)]
@@ -55,7 +56,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        File::open(path)?.sync_all()
+        File::open(path)?.sync_all().map_err(sync_failure)
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
@@ -130,7 +131,7 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.0.sync_data().map_err(sync_failure)
     }
 
     #[expect(
@@ -225,4 +226,13 @@ pub fn create_dir_durable(path: &Path) -> io::Result<()> {
         Err(error) if was_there && error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
         other => other,
     }
+}
+
+/// Makes an empty file that occupies `bytes` on the disk, so that removing it frees them.
+///
+/// # Errors
+/// There is no space, or the file system has no `fallocate`.
+pub fn preallocate(path: &Path, bytes: u64) -> io::Result<()> {
+    let file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
+    Ok(rustix::fs::fallocate(&file, FallocateFlags::KEEP_SIZE, 0, bytes)?)
 }

@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use thalweg_model::Timestamp;
 
 use super::{DirEntry, Disk, DiskFile, DiskLock, OpenMode};
+use crate::shortage::sync_failure;
 
 mod crash;
 mod tree;
@@ -236,7 +237,7 @@ impl Disk for SimDisk {
         let mut state = self.state();
         let dir = state.find(path)?;
         state.dir(dir)?;
-        state.begin(Operation::SyncDir)?;
+        state.begin(Operation::SyncDir).map_err(sync_failure)?;
         state.settle_where(|pending| pending.touches_dir(dir));
         Ok(())
     }
@@ -335,7 +336,7 @@ impl DiskFile for SimFile {
             Some(fault) => {
                 // The kernel marks the pages clean and forgets them: a second sync would say "fine".
                 state.pending.retain(|pending| !pending.touches_file(self.id));
-                Err(fault.error.into())
+                Err(sync_failure(fault.error.into()))
             }
         }
     }
