@@ -14,6 +14,8 @@ use crate::config::LogFormat;
 pub fn start(format: LogFormat, level: &str) -> Result<()> {
     let filter = EnvFilter::try_new(level).with_context(|| format!("log.level '{level}' is no level and no filter"))?;
     let logs = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
+    // A failed write would be reported with `eprintln!`, which panics if standard error is a file on a full disk.
+    let logs = logs.log_internal_errors(false);
     match format {
         LogFormat::Text => logs.with_ansi(io::stderr().is_terminal()).init(),
         LogFormat::Json => logs.json().flatten_event(true).init(),
