@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use thalweg_model::{Offset, Timestamp};
+use thalweg_world::descriptors::{Budget, Purpose};
 
 use crate::config::LogConfig;
 use crate::index_builder::IndexBuilder;
 use crate::segment::{Segment, SegmentEnd};
 
 /// The segment at the end of a log, with what is staged but not yet published.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ActiveSegment {
     pub segment: Arc<Segment>,
     pub builder: IndexBuilder,
@@ -34,6 +35,7 @@ impl ActiveSegment {
     ) -> std::io::Result<ActiveSegment> {
         let SegmentEnd { next_offset, size } = segment.end();
         let index_count = segment.offset_index.file().count()?;
+        segment.place.set_active(segment.base_offset);
         let jitter_ms = jitter(&segment, config.segment_jitter_ms);
         Ok(ActiveSegment { segment, builder, size, next_offset, index_count, began, jitter_ms })
     }
@@ -54,6 +56,27 @@ impl ActiveSegment {
         self.size += u32::try_from(size_bytes).unwrap_or(0);
         self.next_offset = last_offset.plus(1);
         self.began.get_or_insert(now);
+    }
+
+    /// Writes the pending index entries. Those that fail stay pending: an index that lags only makes lookups slower.
+    pub fn write_indexes(&mut self) -> std::io::Result<()> {
+        // The time index first: readers rely on it up to the last entry of the offset index.
+        if !self.builder.time_entries.is_empty() {
+            self.segment.time_index.append(&self.builder.time_entries)?;
+            self.builder.time_entries = Vec::new();
+        }
+        if !self.builder.offset_entries.is_empty() {
+            self.segment.offset_index.append(&self.builder.offset_entries)?;
+            self.builder.offset_entries = Vec::new();
+        }
+        Ok(())
+    }
+
+    /// Whether there are pending index entries, and their files are open or fit into the descriptor budget.
+    pub fn should_write_indexes(&self) -> bool {
+        !self.builder.offset_entries.is_empty()
+            && (self.segment.offset_index.file().opened().is_some()
+                || Budget::current().has_room(Purpose::ActiveSegment))
     }
 
     /// Whether the segment is old enough to be closed. An empty one never is.

@@ -6,7 +6,9 @@ use thalweg_model::invariant::InvariantId;
 use thalweg_model::topic_config::TimestampType;
 use thalweg_model::{LeaderEpoch, Offset, Timestamp, check};
 use thalweg_wire::batch::{self, BATCH_HEADER_BYTES, BatchHeader, HeaderBytes};
+use thalweg_world::Shortage;
 
+use crate::active::ActiveSegment;
 use crate::error::AppendError;
 use crate::partition_log::PartitionLog;
 use crate::producer_replay::{CONTROL_BATCH_MAX, parse_marker, produced};
@@ -40,6 +42,8 @@ pub struct AppendInfo {
 struct Staged {
     /// Where the first goes.
     position: u32,
+    /// The active segment without them; `None` while there are none.
+    before: Option<ActiveSegment>,
     batches: Vec<StagedBatch>,
     aborted: Vec<AbortedTxn>,
 }
@@ -74,7 +78,7 @@ impl PartitionLog {
     /// the kernel has the bytes and readers see them; they are not synced.
     ///
     /// A client's batch that is refused does not stop the ones after it, a leader's does: a copy has no holes. A failed write
-    /// stops everything for good.
+    /// stops everything for good, unless it was for lack of space: then the log is as before the write.
     pub fn append_many(
         &mut self,
         batches: &[&[u8]],
@@ -85,7 +89,13 @@ impl PartitionLog {
         let mut results = Vec::with_capacity(batches.len());
         let mut staged = Staged { position: self.active.size, ..Staged::default() };
         let mut has_hole = false;
+        let mut is_refused = false;
         for number in 0..batches.len() {
+            // A smaller batch must not overtake one that found no room.
+            if is_refused {
+                results.push(Err(self.dir.room.refusal()));
+                continue;
+            }
             // Behind a batch that a copy could not take, the next one would leave a hole.
             if has_hole {
                 let base_offset = BatchHeader::read(batches[number]).map_or(Offset::NONE, |header| header.base_offset);
@@ -95,9 +105,11 @@ impl PartitionLog {
             }
             let result = self.stage(batches, number, &mut staged, &mut results, now, leader_epoch, origin);
             has_hole = origin == AppendOrigin::Replica && result.is_err();
+            is_refused = origin == AppendOrigin::Client && matches!(result, Err(AppendError::DiskFull { .. }));
             results.push(result);
         }
-        self.write_staged(batches, &mut staged, &mut results);
+        // A failure is in `results`.
+        let _ = self.write_staged(batches, &mut staged, &mut results, origin);
         results
     }
 
@@ -112,6 +124,7 @@ impl PartitionLog {
         origin: AppendOrigin,
     ) -> Result<AppendInfo, AppendError> {
         let header = self.judge(batches[number], origin)?;
+        self.change(PartitionLog::finish_rollback).map_err(|error| self.dir.append_error(&error))?;
         let header = match origin {
             AppendOrigin::Client => BatchHeader { base_offset: self.active.next_offset, leader_epoch, ..header },
             AppendOrigin::Replica => header,
@@ -134,10 +147,11 @@ impl PartitionLog {
         }
         self.dir.take_room(header.size_bytes())?;
         if self.must_roll(&header, now) {
-            self.write_staged(batches, staged, results);
+            self.write_staged(batches, staged, results, origin)?;
             self.roll(now)?;
             staged.position = self.active.size;
         }
+        staged.before.get_or_insert_with(|| self.active.clone());
         self.assign_epoch(header.leader_epoch, header.base_offset);
         let mut log_append_time = Timestamp::NONE;
         let mut stamped = None;
@@ -179,25 +193,35 @@ impl PartitionLog {
         Ok(header)
     }
 
-    /// Writes what is staged. If that fails, every one of those batches failed, and so does the log dir.
+    /// Writes what is staged. If that fails, every one of those batches failed: after a shortage they are rolled back, after
+    /// any other error the log dir is offline.
     fn write_staged(
         &mut self,
         batches: &[&[u8]],
         staged: &mut Staged,
         results: &mut [Result<AppendInfo, AppendError>],
-    ) {
-        if staged.batches.is_empty() {
-            return;
-        }
-        if let Err(cause) = self.try_write(batches, staged) {
-            self.dir.fail("a write", &cause);
-            for batch in &staged.batches {
-                results[batch.number] = Err(AppendError::LogDirOffline);
+        origin: AppendOrigin,
+    ) -> Result<(), AppendError> {
+        let Some(before) = staged.before.take() else { return Ok(()) };
+        let written = self.try_write(batches, staged).map_err(|cause| self.dir.log_error("a write", cause));
+        if let Err(error) = &written {
+            // Also repeats of the batches that were not written.
+            for result in results {
+                if result.as_ref().is_ok_and(|info| info.last_offset >= before.next_offset) {
+                    *result = Err(self.dir.append_error(error));
+                }
+            }
+            if error.shortage().is_some() {
+                self.roll_back(before);
+                if origin == AppendOrigin::Replica {
+                    self.forget_empty_epochs();
+                }
             }
         }
         staged.batches.clear();
         staged.aborted.clear();
         staged.position = self.active.size;
+        written.map_err(|error| self.dir.append_error(&error))
     }
 
     fn try_write(&mut self, batches: &[&[u8]], staged: &Staged) -> io::Result<()> {
@@ -214,18 +238,16 @@ impl PartitionLog {
         }
         let segment = &self.active.segment;
         segment.log()?.write_vectored_at(&parts, u64::from(staged.position))?;
+        if !staged.aborted.is_empty() {
+            segment.txn_index.append(&staged.aborted)?;
+        }
         // From here on these offsets are taken, whatever happens to the derived files.
         self.view.publish_first_unstable(self.producers.first_unstable_offset());
         segment.publish_end(SegmentEnd { next_offset: self.active.next_offset, size: self.active.size });
-        let (offsets, times) = self.active.builder.take_entries();
-        if !offsets.is_empty() {
-            segment.offset_index.append(&offsets)?;
-        }
-        if !times.is_empty() {
-            segment.time_index.append(&times)?;
-        }
-        if !staged.aborted.is_empty() {
-            segment.txn_index.append(&staged.aborted)?;
+        if self.active.should_write_indexes()
+            && let Err(cause) = self.active.write_indexes()
+        {
+            self.dir.room.note(Shortage::of(&cause).ok_or(cause)?);
         }
         Ok(())
     }

@@ -3,32 +3,32 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use thalweg_model::{Offset, TopicPartition};
+use thalweg_world::Shortage;
 use thalweg_world::disk::{Disk, DiskLock};
 use tracing::error;
 
 use crate::checkpoint::{self, HIGH_WATERMARK, LOG_START, OffsetCheckpoint, RECOVERY_POINT};
-use crate::error::AppendError;
+use crate::error::{AppendError, LogError, OpenError};
 use crate::failure_mark::{self, FailureMarks};
 use crate::log_reader::ReadView;
+use crate::room::Room;
 
 /// See the module's page. Lives as long as any log of the directory.
 #[derive(Debug)]
 pub(crate) struct DirState {
     pub disk: Arc<dyn Disk>,
     pub path: PathBuf,
-    reserve_bytes: u64,
+    pub room: Room,
     /// Set by the first failed write or sync, for good (REPLICATION G2).
     offline: AtomicBool,
     /// An earlier life's disk failed and the coordinator may not know: what was not flushed then is not to be believed.
     doubtful: AtomicBool,
     /// The next life will know of a failure. Held while the mark changes.
     marked: Mutex<bool>,
-    /// Bytes that may be written before the free space is looked at again.
-    allowance: AtomicI64,
     checkpoints: Mutex<Checkpoints>,
     /// Released when the last log is gone.
     _lock: Box<dyn DiskLock>,
@@ -41,6 +41,9 @@ struct Checkpoints {
     log_starts: OffsetCheckpoint,
     /// As they are stored.
     high_watermarks: OffsetCheckpoint,
+    /// The last write of recovery points and log starts failed: the files may hold other values than these.
+    are_points_unsaved: bool,
+    are_high_watermarks_unsaved: bool,
 }
 
 impl DirState {
@@ -53,18 +56,18 @@ impl DirState {
         lock: Box<dyn DiskLock>,
     ) -> DirState {
         DirState {
+            room: Room::new(Arc::clone(&disk), path.clone(), reserve_bytes),
             disk,
             path,
-            reserve_bytes,
             offline: AtomicBool::new(false),
             doubtful: AtomicBool::new(marks.own),
             marked: Mutex::new(marks.own),
-            allowance: AtomicI64::new(0),
             checkpoints: Mutex::new(Checkpoints {
                 open: BTreeMap::new(),
                 recovery_points,
                 log_starts,
                 high_watermarks,
+                ..Checkpoints::default()
             }),
             _lock: lock,
         }
@@ -121,27 +124,36 @@ impl DirState {
         Ok(())
     }
 
-    /// Asks for room for `bytes`; looks at the disk only now and then (REPLICATION G8).
-    pub fn take_room(&self, bytes: usize) -> Result<(), AppendError> {
-        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
-        if self.allowance.fetch_sub(bytes, Ordering::Relaxed) >= bytes {
-            return Ok(());
-        }
-        let free_bytes = match self.disk.free_bytes(&self.path) {
-            Ok(free_bytes) => free_bytes,
-            Err(cause) => {
-                self.fail("looking at the free space", &cause);
-                return Err(AppendError::LogDirOffline);
+    /// Handles an I/O error: a shortage is noted and returned as it is; anything else goes to [`DirState::fail`].
+    pub fn open_error(&self, what: &str, cause: io::Error) -> OpenError {
+        match Shortage::of(&cause) {
+            Some(shortage) => {
+                self.room.note(shortage);
+                OpenError::Io { path: self.path.clone(), source: cause }
             }
-        };
-        let spare = i64::try_from(free_bytes.saturating_sub(self.reserve_bytes)).unwrap_or(i64::MAX);
-        if spare < bytes {
-            self.allowance.store(0, Ordering::Relaxed);
-            return Err(AppendError::DiskFull { free_bytes, reserve_bytes: self.reserve_bytes });
+            None => {
+                self.fail(what, &cause);
+                OpenError::LogDirOffline
+            }
         }
-        // Others write to the same disk, and several logs may look at once: stay well inside the reserve.
-        self.allowance.store((spare - bytes).min(ALLOWANCE_MAX) / 2, Ordering::Relaxed);
-        Ok(())
+    }
+
+    /// As [`DirState::open_error`].
+    pub fn log_error(&self, what: &str, cause: io::Error) -> LogError {
+        let error = self.open_error(what, cause);
+        if error.shortage().is_some() { LogError::Open(error) } else { LogError::LogDirOffline }
+    }
+
+    pub fn append_error(&self, error: &LogError) -> AppendError {
+        if error.shortage().is_some() { self.room.refusal() } else { AppendError::LogDirOffline }
+    }
+
+    /// Asks for room for `bytes` (REPLICATION G8).
+    pub fn take_room(&self, bytes: usize) -> Result<(), AppendError> {
+        self.room.take(bytes).map_err(|cause| match Shortage::of(&cause) {
+            Some(_) => self.room.refusal(),
+            None => self.append_error(&self.log_error("checking the free space", cause)),
+        })
     }
 
     pub fn recovery_point(&self, tp: &TopicPartition) -> Option<Offset> {
@@ -174,7 +186,7 @@ impl DirState {
         let mut checkpoints = self.checkpoints();
         checkpoints.open.remove(tp);
         let known = checkpoints.recovery_points.remove(tp) | checkpoints.log_starts.remove(tp);
-        if known { self.write(&mut checkpoints) } else { Ok(()) }
+        if known || checkpoints.are_points_unsaved { self.write(&mut checkpoints) } else { Ok(()) }
     }
 
     /// Forgets all that is stored under a name, before another partition gets it: what an earlier one left behind when it was
@@ -182,7 +194,11 @@ impl DirState {
     pub fn forget_name(&self, tp: &TopicPartition) -> io::Result<()> {
         self.forget(tp)?;
         let mut checkpoints = self.checkpoints();
-        if checkpoints.high_watermarks.remove(tp) { self.write_high_watermarks(&checkpoints) } else { Ok(()) }
+        if checkpoints.high_watermarks.remove(tp) || checkpoints.are_high_watermarks_unsaved {
+            self.write_high_watermarks(&mut checkpoints)
+        } else {
+            Ok(())
+        }
     }
 
     pub fn high_watermark(&self, tp: &TopicPartition) -> Option<Offset> {
@@ -192,11 +208,14 @@ impl DirState {
     pub fn replace_high_watermarks(&self, high_watermarks: OffsetCheckpoint) -> io::Result<()> {
         let mut checkpoints = self.checkpoints();
         checkpoints.high_watermarks = high_watermarks;
-        self.write_high_watermarks(&checkpoints)
+        self.write_high_watermarks(&mut checkpoints)
     }
 
-    fn write_high_watermarks(&self, checkpoints: &Checkpoints) -> io::Result<()> {
-        checkpoint::write_offsets(&*self.disk, &self.path.join(HIGH_WATERMARK), &checkpoints.high_watermarks)
+    fn write_high_watermarks(&self, checkpoints: &mut Checkpoints) -> io::Result<()> {
+        checkpoints.are_high_watermarks_unsaved = true;
+        checkpoint::write_offsets(&*self.disk, &self.path.join(HIGH_WATERMARK), &checkpoints.high_watermarks)?;
+        checkpoints.are_high_watermarks_unsaved = false;
+        Ok(())
     }
 
     /// Writes recovery points and log starts of every open log, and keeps those of the others.
@@ -209,7 +228,7 @@ impl DirState {
     /// The view must show the lower flushed offset already: whoever writes the file next reads it there.
     pub fn lower_recovery_point(&self, tp: &TopicPartition, offset: Offset) -> io::Result<()> {
         let mut checkpoints = self.checkpoints();
-        if checkpoints.recovery_points.get(tp).is_none_or(|point| point <= offset) {
+        if !checkpoints.are_points_unsaved && checkpoints.recovery_points.get(tp).is_none_or(|point| point <= offset) {
             return Ok(());
         }
         self.write(&mut checkpoints)
@@ -219,10 +238,13 @@ impl DirState {
         for (tp, view) in checkpoints.open.clone() {
             checkpoints.note(&tp, &view);
         }
+        checkpoints.are_points_unsaved = true;
         let Checkpoints { recovery_points, log_starts, .. } = checkpoints;
         // The log starts first: they may lie above a recovery point that lags, never the other way round.
         checkpoint::write_offsets(&*self.disk, &self.path.join(LOG_START), log_starts)?;
-        checkpoint::write_offsets(&*self.disk, &self.path.join(RECOVERY_POINT), recovery_points)
+        checkpoint::write_offsets(&*self.disk, &self.path.join(RECOVERY_POINT), recovery_points)?;
+        checkpoints.are_points_unsaved = false;
+        Ok(())
     }
 
     fn checkpoints(&self) -> MutexGuard<'_, Checkpoints> {
@@ -242,5 +264,3 @@ impl Checkpoints {
         }
     }
 }
-
-const ALLOWANCE_MAX: i64 = 16 << 20;

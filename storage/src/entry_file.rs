@@ -4,13 +4,14 @@
 //! A sealed segment's file is opened at its first use, so that an idle log costs next to nothing.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use thalweg_model::Offset;
 use thalweg_world::disk::{DiskFile, OpenMode};
 
 use crate::place::Place;
+use crate::segment_file::SegmentFile;
 
 /// See the module's page.
 #[derive(Debug)]
@@ -19,7 +20,7 @@ pub(crate) struct EntryFile {
     base_offset: Offset,
     suffix: &'static str,
     entry_len: u32,
-    file: OnceLock<Arc<dyn DiskFile>>,
+    file: SegmentFile,
     /// Entries that readers may see; [`UNKNOWN`] until someone looks.
     count: AtomicU32,
 }
@@ -32,7 +33,7 @@ impl EntryFile {
             base_offset,
             suffix,
             entry_len,
-            file: OnceLock::new(),
+            file: SegmentFile::default(),
             count: AtomicU32::new(UNKNOWN),
         }
     }
@@ -79,7 +80,7 @@ impl EntryFile {
         let first_position = u64::from(first) * u64::from(self.entry_len);
         let len = first_position + entries.len() as u64;
         let count = u32::try_from(len / u64::from(self.entry_len)).unwrap_or(UNKNOWN - 1);
-        if len == 0 && self.file.get().is_none() {
+        if len == 0 && self.file.opened().is_none() {
             let open = |mode| self.place.open(self.base_offset, self.suffix, mode);
             let existed = open(OpenMode::Write).is_ok();
             // Closed again: thousands of partitions without an entry would else have three files open instead of one.
@@ -139,18 +140,18 @@ impl EntryFile {
     }
 
     /// The file if it was opened for writing: what a flush has to sync.
-    pub fn opened(&self) -> Option<&Arc<dyn DiskFile>> {
-        self.file.get()
+    pub fn opened(&self) -> Option<Arc<dyn DiskFile>> {
+        self.file.opened()
+    }
+
+    pub fn release(&self) {
+        self.file.release();
     }
 
     fn file(&self, mode: OpenMode) -> io::Result<&Arc<dyn DiskFile>> {
-        if let Some(file) = self.file.get() {
-            return Ok(file);
-        }
         // Readers of a file that may still be written open it for writing too: the handle is shared.
         let mode = if mode == OpenMode::Read { OpenMode::Write } else { mode };
-        let file = self.place.open(self.base_offset, self.suffix, mode)?;
-        Ok(self.file.get_or_init(|| file))
+        self.file.handle(&self.place, self.base_offset, self.suffix, mode)
     }
 
     /// Whole entries before the zeros that Kafka's preallocation leaves after a crash.

@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use thalweg_model::{Offset, TopicId, TopicPartition};
+use thalweg_world::Shortage;
 
 pub use crate::producer_state::ProducerError;
 
@@ -51,6 +52,13 @@ pub enum OpenError {
     Io { path: PathBuf, source: io::Error },
 }
 
+impl OpenError {
+    /// What has run out, if that is the cause. Nothing is damaged then, and the operation may be retried.
+    pub fn shortage(&self) -> Option<Shortage> {
+        if let OpenError::Io { source, .. } = self { Shortage::of(source) } else { None }
+    }
+}
+
 /// Why a batch was not appended.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
@@ -65,8 +73,11 @@ pub enum AppendError {
     /// A replica's batch must follow the log's end (REPLICATION F3).
     #[error("batch begins at {base_offset}, the log ends at {log_end_offset}")]
     OffsetOutOfOrder { base_offset: Offset, log_end_offset: Offset },
-    /// Retriable; heals when space returns (REPLICATION G8).
-    #[error("the disk has {free_bytes} bytes left, {reserve_bytes} are kept in reserve")]
+    /// Retriable: any [`Shortage`]. Appends resume when it ends (REPLICATION G8).
+    #[error(
+        "the disk has {free_bytes} bytes left, {reserve_bytes} are kept in reserve{}",
+        if free_bytes > reserve_bytes { "; the batch does not fit, or quota, inodes or file descriptors have run out" } else { "" }
+    )]
     DiskFull { free_bytes: u64, reserve_bytes: u64 },
     /// Our disk failed; the partition moves away, the client retries.
     #[error("the log dir is offline after an i/o error")]
@@ -101,4 +112,11 @@ pub enum LogError {
     OutOfRange { offset: Offset, log_start_offset: Offset, log_end_offset: Offset },
     #[error(transparent)]
     Open(#[from] OpenError),
+}
+
+impl LogError {
+    /// See [`OpenError::shortage`].
+    pub fn shortage(&self) -> Option<Shortage> {
+        if let LogError::Open(error) = self { error.shortage() } else { None }
+    }
 }

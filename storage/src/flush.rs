@@ -8,6 +8,7 @@ use thalweg_world::disk::DiskFile;
 
 use crate::dir_state::DirState;
 use crate::epoch_file::UnsavedEpochs;
+use crate::error::LogError;
 use crate::place::Place;
 
 /// The files of a log that were written since the last flush. One at a time per log.
@@ -30,33 +31,28 @@ pub struct FlushTicket {
 pub struct FlushOutcome {
     pub(crate) up_to: Offset,
     pub(crate) generation: u64,
-    pub(crate) is_synced: bool,
+    pub(crate) result: Result<(), Box<LogError>>,
 }
 
 impl FlushTicket {
-    /// Syncs; blocks for as long as the disk takes. An error takes the log dir offline, and nothing is tried again.
+    /// Syncs; blocks for as long as the disk takes. A failed sync takes the log dir offline and is never retried. If a
+    /// shortage keeps the epochs or names from being saved, the next ticket has them again.
     pub fn sync(self) -> FlushOutcome {
-        let is_synced = match self.sync_all() {
+        let result = match self.sync_all() {
             // Another log's failure may have lost pages of this one: the disk is not to be believed (G2).
-            Ok(()) => !self.dir.is_offline(),
-            Err(cause) => {
-                self.dir.fail("a sync", &cause);
-                false
-            }
+            Ok(()) if self.dir.is_offline() => Err(LogError::LogDirOffline),
+            other => other.map_err(|cause| self.dir.log_error("a sync", cause)),
         };
-        FlushOutcome { up_to: self.up_to, generation: self.generation, is_synced }
+        FlushOutcome { up_to: self.up_to, generation: self.generation, result: result.map_err(Box::new) }
     }
 
     fn sync_all(&self) -> io::Result<()> {
         for file in &self.files {
             file.sync_data()?;
         }
-        if let Some(epochs) = &self.epochs {
-            epochs.save()?;
+        if let Some(place) = &self.names {
+            place.sync_dir()?;
         }
-        match &self.names {
-            Some(place) => place.sync_dir(),
-            None => Ok(()),
-        }
+        self.epochs.as_ref().map_or(Ok(()), UnsavedEpochs::save)
     }
 }

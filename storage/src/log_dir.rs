@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use thalweg_model::{Offset, TopicId, TopicPartition};
+use thalweg_world::Shortage;
 use thalweg_world::disk::Disk;
 use tracing::warn;
 
@@ -145,6 +146,11 @@ impl LogDir {
         self.change("writing the registration", || registration.write(disk, self.path()))
     }
 
+    /// The shortage that keeps this dir from taking writes now, or that refused one since the last call. Blocks on the disk.
+    pub fn poll_shortage(&self) -> Option<Shortage> {
+        self.state.room.poll()
+    }
+
     /// A write or sync failed; nothing is changed here any more.
     pub fn is_offline(&self) -> bool {
         self.state.is_offline()
@@ -227,8 +233,7 @@ impl LogDir {
         self.change("making a partition", || {
             self.state.forget_name(tp)?;
             disk.create_dir_all(&dir)?;
-            write_topic_id(disk, &dir, topic_id)?;
-            disk.sync_dir(self.path())
+            write_topic_id(disk, &dir, topic_id)
         })?;
         self.open_partition(tp, topic_id, config)
     }
@@ -368,10 +373,7 @@ impl LogDir {
         if self.is_offline() {
             return Err(OpenError::LogDirOffline);
         }
-        change().map_err(|cause| {
-            self.state.fail(what, &cause);
-            OpenError::LogDirOffline
-        })
+        change().map_err(|cause| self.state.open_error(what, cause))
     }
 
     fn io(&self, source: io::Error) -> LogDirError {
@@ -418,6 +420,8 @@ pub(crate) fn parse_topic_id(bytes: &[u8]) -> Option<TopicId> {
 }
 
 fn write_topic_id(disk: &dyn Disk, dir: &Path, topic_id: TopicId) -> io::Result<()> {
+    // The directory's own name first: a creation that was interrupted is completed only if the id is missing.
+    disk.sync_dir(dir.parent().ok_or(io::ErrorKind::InvalidInput)?)?;
     let text = format!("version: 0\ntopic_id: {topic_id}\n");
     checkpoint::replace(disk, &dir.join(PARTITION_METADATA), text.as_bytes())
 }

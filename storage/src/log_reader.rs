@@ -162,7 +162,7 @@ impl ReadView {
                 None => return Err(ReadError::Corrupt { offset: from }),
             }
         }
-        let file = Arc::clone(active(&segments).log()?);
+        let file = active(&segments).pinned_log()?;
         Ok(LogSlice { file, position: 0, len: 0, first_offset: from, next_offset: from, to_segment_end: false })
     }
 
@@ -329,7 +329,7 @@ fn slice(
     };
     segment.remember_end(next_offset, stop);
     Ok(LogSlice {
-        file: Arc::clone(segment.log()?),
+        file: segment.pinned_log()?,
         position: first.position,
         len: usize::try_from(stop - first.position).unwrap_or(0),
         first_offset: first.header.base_offset,

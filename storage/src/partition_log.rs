@@ -8,12 +8,14 @@ use std::sync::Arc;
 use thalweg_model::invariant::InvariantId;
 use thalweg_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicPartition, check};
 use thalweg_wire::batch::BatchHeader;
+use thalweg_world::Shortage;
 use thalweg_world::disk::{DiskFile, OpenMode};
 use tracing::{debug, warn};
 
 use crate::active::ActiveSegment;
 use crate::config::LogConfig;
 use crate::dir_state::DirState;
+use crate::entry_file::EntryFile;
 use crate::epoch_file::EpochFile;
 use crate::error::{AppendError, LogError, OpenError};
 use crate::flush::{FlushOutcome, FlushTicket};
@@ -29,7 +31,8 @@ use crate::segment::{Segment, SegmentEnd};
 /// The single writer of a partition's files; owned by one thread.
 ///
 /// Appends are in append.rs, cuts at its end in truncation.rs, at its start in pruning.rs, opening in recovery.rs.
-/// Any failed write or sync takes the whole log dir offline (G2): every later change then fails, reads go on.
+/// Any failed write or sync takes the whole log dir offline (G2): every later change then fails, reads go on. A [`Shortage`] only
+/// refuses the operation, which may be retried (G8).
 #[derive(Debug)]
 pub struct PartitionLog {
     pub(crate) tp: TopicPartition,
@@ -46,6 +49,8 @@ pub struct PartitionLog {
     /// The file has other epochs. Those that a ticket took along are saved unless the log is cut or closed before.
     pub(crate) epochs_unsaved: bool,
     pub(crate) producers: ProducerState,
+    /// `producers` and the active `.log` may still contain batches that were refused.
+    pub(crate) needs_rollback: bool,
     pub(crate) snapshots: BTreeSet<Offset>,
     /// Where the last snapshot stands, in bytes of log written since.
     pub(crate) bytes_at_snapshot: u64,
@@ -106,6 +111,7 @@ impl PartitionLog {
             active,
             epochs,
             producers,
+            needs_rollback: false,
             snapshots,
             bytes_at_snapshot: 0,
             unsynced: Vec::new(),
@@ -217,8 +223,8 @@ impl PartitionLog {
             return None;
         }
         let mut files = std::mem::take(&mut self.unsynced);
-        // Opened already: there is something unsynced, so it was written to or made.
-        files.extend(self.active.segment.log().ok().cloned());
+        // It is open if it was written to: files of the active segment are never closed.
+        files.extend(self.active.segment.pinned_log().ok());
         let names = std::mem::take(&mut self.names_unsynced).then(|| Arc::clone(&self.place));
         let epochs = std::mem::take(&mut self.epochs_unsaved).then(|| self.epoch_file.unsaved(self.epochs.clone()));
         self.flushing = true;
@@ -240,10 +246,15 @@ impl PartitionLog {
     ///
     /// # Errors
     /// [`LogError::LogDirOffline`]: the sync failed, nothing since the last one may be acknowledged.
+    /// A [`LogError::shortage`]: nothing may be acknowledged before a later flush succeeds.
     pub fn flushed(&mut self, outcome: FlushOutcome) -> Result<Offset, LogError> {
         self.flushing = false;
-        if !outcome.is_synced || self.dir.is_offline() {
+        if self.dir.is_offline() {
             return Err(LogError::LogDirOffline);
+        }
+        if let Err(error) = outcome.result {
+            (self.names_unsynced, self.epochs_unsaved) = (true, true);
+            return Err(*error);
         }
         if outcome.generation == self.generation && outcome.up_to > self.flushed_offset() {
             check!(InvariantId::Log3, outcome.up_to <= self.active.next_offset);
@@ -272,10 +283,23 @@ impl PartitionLog {
         flushed
     }
 
+    /// Whether files of sealed segments are held open for the next flush.
+    pub fn has_unsynced_roll(&self) -> bool {
+        self.names_unsynced && !self.unsynced.is_empty()
+    }
+
+    /// Checks that there are space and descriptors for a truncation. After one that fails halfway the log must be reopened.
+    ///
+    /// # Errors
+    /// A [`LogError::shortage`], or [`LogError::LogDirOffline`].
+    pub fn check_room(&mut self) -> Result<(), LogError> {
+        self.change(|log| log.dir.room.probe())
+    }
+
     /// Closes the active segment if it is old enough, also when nothing is appended any more.
     ///
     /// # Errors
-    /// [`AppendError::LogDirOffline`].
+    /// [`AppendError::LogDirOffline`], [`AppendError::DiskFull`].
     pub fn roll_if_due(&mut self, now: Timestamp) -> Result<bool, AppendError> {
         let due = self.active.is_due(now, &self.config);
         if due {
@@ -294,7 +318,7 @@ impl PartitionLog {
         self.rebuild_damaged()?;
         // What the checkpoint lets recovery take on trust is synced with the next flush.
         let indexes = [self.active.segment.offset_index.file(), self.active.segment.time_index.file()];
-        self.unsynced.extend(indexes.into_iter().filter_map(|file| file.opened().cloned()));
+        self.unsynced.extend(indexes.into_iter().filter_map(EntryFile::opened));
         if u64::from(self.active.size) < self.bytes_at_snapshot + SNAPSHOT_BYTES {
             return Ok(());
         }
@@ -318,7 +342,7 @@ impl PartitionLog {
     /// Closes the active segment and begins one at the log's end.
     pub(crate) fn roll(&mut self, now: Timestamp) -> Result<(), AppendError> {
         debug!(tp = %self.tp, base_offset = %self.active.next_offset, %now, "a new segment begins");
-        self.change(PartitionLog::try_roll).map_err(|_| AppendError::LogDirOffline)
+        self.change(PartitionLog::try_roll).map_err(|error| self.dir.append_error(&error))
     }
 
     pub(crate) fn assign_epoch(&mut self, epoch: LeaderEpoch, start_offset: Offset) {
@@ -334,44 +358,60 @@ impl PartitionLog {
     }
 
     fn try_roll(&mut self) -> io::Result<()> {
-        let (offsets, times) = {
-            self.active.builder.seal();
-            self.active.builder.take_entries()
-        };
-        let closed = &self.active.segment;
-        closed.offset_index.append(&offsets)?;
-        closed.time_index.append(&times)?;
+        self.finish_rollback()?;
+        self.active.builder.seal();
+        self.active.write_indexes()?;
+        let closed = Arc::clone(&self.active.segment);
+        // A sealed segment has both index files, even if they are empty.
+        closed.offset_index.append(&[])?;
+        closed.time_index.append(&[])?;
         // Before the next segment has a byte: else a crash could keep later batches and lose these (G3).
         closed.log()?.sync_data()?;
-        let derived = [closed.offset_index.file(), closed.time_index.file(), closed.txn_index.file()];
-        self.unsynced.extend(derived.into_iter().filter_map(|file| file.opened().cloned()));
-        self.take_snapshot()?;
+        let snapshot = self.write_snapshot()?;
         let base_offset = self.active.next_offset;
         let segment =
             Arc::new(Segment::new(&self.place, base_offset, SegmentEnd { next_offset: base_offset, size: 0 }));
+        // Read ahead, so that nothing can fail once the new file exists, and a roll that was refused can be retried.
+        segment.offset_index.file().count()?;
         segment.create_log()?;
+        let derived = [closed.offset_index.file(), closed.time_index.file(), closed.txn_index.file()];
+        self.unsynced.extend(derived.into_iter().filter_map(EntryFile::opened).chain([snapshot]));
         self.names_unsynced = true;
         self.active = ActiveSegment::new(Arc::clone(&segment), IndexBuilder::new(), None, &self.config)?;
+        closed.release();
         self.bytes_at_snapshot = 0;
         self.segments.push(segment);
         self.view.publish_segments(self.segments.clone());
         Ok(())
     }
 
-    /// Writes the producer state at the log's end; verified by its checksum when it is read, so not synced here.
     fn take_snapshot(&mut self) -> io::Result<()> {
+        let file = self.write_snapshot()?;
+        self.unsynced.push(file);
+        Ok(())
+    }
+
+    /// Writes the producer state at the log's end; verified by its checksum when it is read, so not synced here.
+    fn write_snapshot(&mut self) -> io::Result<Arc<dyn DiskFile>> {
+        self.finish_rollback()?;
         let offset = self.active.next_offset;
         let file = self.place.open(offset, SNAPSHOT, OpenMode::CreateOrWrite)?;
-        file.set_len(0)?;
-        file.write_at(&producer_snapshot::encode(&self.producers), 0)?;
-        self.unsynced.push(file);
+        let bytes = producer_snapshot::encode(&self.producers);
+        // Not truncated first: on a full disk an existing snapshot would not get its space back.
+        if let Err(error) = file.write_at(&bytes, 0).and_then(|()| file.set_len(bytes.len() as u64)) {
+            if Shortage::of(&error).is_some() && !self.snapshots.contains(&offset) {
+                self.place.remove(offset, SNAPSHOT)?;
+            }
+            return Err(error);
+        }
         self.names_unsynced = true;
         self.snapshots.insert(offset);
         self.bytes_at_snapshot = u64::from(self.active.size);
         // Those at segment starts stay with their segments; of the others the last two are enough.
         let at_base = |offset: &Offset| self.segments.iter().any(|segment| segment.base_offset == *offset);
         let extra: Vec<Offset> = self.snapshots.iter().rev().filter(|o| !at_base(o)).skip(2).copied().collect();
-        self.remove_snapshots(|snapshot| extra.contains(&snapshot))
+        self.remove_snapshots(|snapshot| extra.contains(&snapshot))?;
+        Ok(file)
     }
 
     pub(crate) fn remove_snapshots(&mut self, gone: impl Fn(Offset) -> bool) -> io::Result<()> {
@@ -407,6 +447,7 @@ impl PartitionLog {
             let old = Arc::clone(&self.segments[number]);
             warn!(tp = %self.tp, base_offset = %old.base_offset, "an index is wrong; it is made again from the log");
             self.change(|log| {
+                log.dir.room.probe()?;
                 log.place.remove(old.base_offset, OFFSET_INDEX)?;
                 log.place.remove(old.base_offset, TIME_INDEX)?;
                 let fresh = Arc::new(Segment::new(&log.place, old.base_offset, old.end()));
@@ -426,15 +467,12 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Runs a change of files; an error takes the log dir offline, and an offline one is not changed.
+    /// Runs a change of files; an error other than a shortage takes the log dir offline, and an offline one is not changed.
     pub(crate) fn change<T>(&mut self, change: impl FnOnce(&mut PartitionLog) -> io::Result<T>) -> Result<T, LogError> {
         if self.dir.is_offline() {
             return Err(LogError::LogDirOffline);
         }
-        change(self).map_err(|cause| {
-            self.dir.fail("changing a log", &cause);
-            LogError::LogDirOffline
-        })
+        change(self).map_err(|cause| self.dir.log_error("changing a log", cause))
     }
 }
 

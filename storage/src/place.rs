@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use thalweg_model::Offset;
 use thalweg_world::disk::{Disk, DiskFile, OpenMode};
@@ -15,15 +15,29 @@ pub(crate) struct Place {
     pub dir: PathBuf,
     /// The log has been dropped: from now on the directory may be renamed and deleted.
     closed: AtomicBool,
+    /// The base offset of the active segment; -1 during recovery.
+    active_base: AtomicI64,
 }
 
 impl Place {
     pub fn new(disk: Arc<dyn Disk>, dir: PathBuf) -> Place {
-        Place { disk, dir, closed: AtomicBool::new(false) }
+        Place { disk, dir, closed: AtomicBool::new(false), active_base: AtomicI64::new(-1) }
     }
 
     pub fn close(&self) {
         self.closed.store(true, Ordering::Release);
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::Acquire)
+    }
+
+    pub fn set_active(&self, base_offset: Offset) {
+        self.active_base.store(base_offset.0, Ordering::Release);
+    }
+
+    pub fn is_active(&self, base_offset: Offset) -> bool {
+        self.active_base.load(Ordering::Acquire) == base_offset.0
     }
 
     pub fn path(&self, base_offset: Offset, suffix: &str) -> PathBuf {
@@ -50,7 +64,7 @@ impl Place {
     /// Makes the names in the directory durable. A flush may outlast its log, and a deleted partition has no names to keep.
     pub fn sync_dir(&self) -> io::Result<()> {
         match self.disk.sync_dir(&self.dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound && self.closed.load(Ordering::Acquire) => Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && self.is_closed() => Ok(()),
             other => other,
         }
     }

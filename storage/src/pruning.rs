@@ -2,12 +2,11 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use thalweg_model::{Offset, Timestamp};
 use tracing::{debug, info};
 
-use crate::error::LogError;
+use crate::error::{AppendError, LogError};
 use crate::partition_log::PartitionLog;
 use crate::recovery;
 use crate::retention::{self, DeleteReason, KeepReason, SegmentAge, Verdict};
@@ -50,31 +49,37 @@ impl PartitionLog {
     /// # Errors
     /// [`LogError::LogDirOffline`].
     pub fn apply_retention(&mut self, now: Timestamp, high_watermark: Offset) -> Result<Vec<DeletedSegment>, LogError> {
-        let (gone, kept) = self.decide_retention(now, high_watermark)?;
+        let (mut gone, kept) = self.decide_retention(now, high_watermark)?;
         if gone.is_empty() {
             debug!(tp = %self.tp, ?kept, "retention keeps every segment");
             return Ok(Vec::new());
         }
         if gone.len() == self.segments.len() {
-            self.roll(now).map_err(|_| LogError::LogDirOffline)?;
+            match self.roll(now) {
+                Ok(()) => {}
+                // Deleting the sealed segments may make room for the next attempt.
+                Err(AppendError::DiskFull { .. }) => drop(gone.pop()),
+                Err(_) => return Err(LogError::LogDirOffline),
+            }
         }
-        let count = gone.len();
         for (segment, reason) in &gone {
             info!(tp = %self.tp, base_offset = %segment.base_offset, %reason, "deleting a segment");
         }
-        let removed: Vec<Arc<Segment>> = self.segments.drain(..count).collect();
-        let first_base = self.segments[0].base_offset;
+        let first_base = self.segments[gone.len()].base_offset;
         self.view.publish_log_start(self.log_start_offset().max(first_base));
-        self.view.publish_segments(self.segments.clone());
+        self.view.publish_segments(self.segments[gone.len()..].to_vec());
         self.producers.advance_log_start(first_base);
+        self.start_epochs_at(self.log_start_offset());
         self.change(|log| {
-            // Oldest first, each durable before the next: no crash leaves a hole.
-            for segment in &removed {
-                log.retired.extend(recovery::retire_segment(&log.place, segment.base_offset)?);
+            // Oldest first, each durable before the next: no crash leaves a hole. After a shortage the next call continues.
+            while log.segments[0].base_offset < first_base {
+                log.place.sync_dir()?;
+                log.retired.extend(recovery::retire_segment(&log.place, log.segments[0].base_offset)?);
+                log.segments.remove(0);
             }
+            log.place.sync_dir()?;
             log.remove_snapshots(|snapshot| snapshot < first_base)
         })?;
-        self.start_epochs_at(self.log_start_offset());
         let deleted = gone.into_iter().map(|(segment, reason)| DeletedSegment { segment, reason });
         Ok(deleted.collect())
     }
@@ -104,10 +109,7 @@ impl PartitionLog {
     ) -> Result<Vec<(SegmentAge, Verdict)>, LogError> {
         let mut ages = Vec::with_capacity(self.segments.len());
         for segment in &self.segments {
-            let newest = newest_of(segment).map_err(|cause| {
-                self.dir.fail("looking at a segment's age", &cause);
-                LogError::LogDirOffline
-            })?;
+            let newest = newest_of(segment).map_err(|cause| self.dir.log_error("looking at a segment's age", cause))?;
             ages.push(SegmentAge { newest, ..extent_of(segment) });
         }
         let verdicts = retention::explain(&ages, now, high_watermark, self.log_start_offset(), &self.config);
@@ -129,10 +131,8 @@ impl PartitionLog {
         let mut ages: Vec<SegmentAge> = self.segments.iter().map(|segment| extent_of(segment)).collect();
         // A segment's age costs a look at its files: only as far as it matters.
         for (number, segment) in self.segments.iter().enumerate() {
-            ages[number].newest = newest_of(segment).map_err(|cause| {
-                self.dir.fail("looking at a segment's age", &cause);
-                LogError::LogDirOffline
-            })?;
+            ages[number].newest =
+                newest_of(segment).map_err(|cause| self.dir.log_error("looking at a segment's age", cause))?;
             let decided = retention::decide(&ages, now, high_watermark, self.log_start_offset(), &self.config);
             if decided.0.len() <= number {
                 return Ok(decided);

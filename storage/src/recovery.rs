@@ -404,10 +404,7 @@ impl Recovery<'_> {
 
     /// A sync that failed is not tried again, now or by the next opening: it would say "fine" (G2).
     fn synced(&self, result: io::Result<()>) -> Result<(), OpenError> {
-        result.map_err(|cause| {
-            self.dir.fail("making a recovered log durable", &cause);
-            OpenError::LogDirOffline
-        })
+        result.map_err(|cause| self.dir.open_error("making a recovered log durable", cause))
     }
 
     /// Every record that is left lies below the log's start: nothing of it may be read or reused.
@@ -456,7 +453,7 @@ pub(crate) fn remove_segment(place: &Place, base_offset: Offset) -> io::Result<(
 }
 
 /// As [`remove_segment`], but the `.log` stays, under a name by which it is no part of the log: removing a large file takes long. Its
-/// path, if it was there.
+/// path, if it was there. The caller syncs the directory.
 pub(crate) fn retire_segment(place: &Place, base_offset: Offset) -> io::Result<Option<PathBuf>> {
     for suffix in DERIVED {
         place.remove(base_offset, suffix)?;
@@ -466,7 +463,6 @@ pub(crate) fn retire_segment(place: &Place, base_offset: Offset) -> io::Result<O
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         other => other.map(|()| Some(retired))?,
     };
-    place.sync_dir()?;
     Ok(found)
 }
 

@@ -1,8 +1,8 @@
 //! One segment: a `.log` file, what is known of its end, and its indexes. Shared by the writer and all readers.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use thalweg_model::{Offset, Timestamp};
 use thalweg_world::disk::{DiskFile, OpenMode};
@@ -10,6 +10,7 @@ use thalweg_world::disk::{DiskFile, OpenMode};
 use crate::batch_walk::{BatchWalk, FoundBatch};
 use crate::offset_index::{OffsetIndex, OffsetPosition};
 use crate::place::{LOG, Place};
+use crate::segment_file::SegmentFile;
 use crate::time_index::TimeIndex;
 use crate::txn_index::TxnIndex;
 
@@ -21,7 +22,7 @@ pub(crate) struct Segment {
     pub offset_index: OffsetIndex,
     pub time_index: TimeIndex,
     pub txn_index: TxnIndex,
-    log: OnceLock<Arc<dyn DiskFile>>,
+    log: SegmentFile,
     /// [`SegmentEnd`] in one word, so that no reader sees a size of one append with an offset of another.
     end: AtomicU64,
     /// Where recent reads ended, by offset: a consumer goes on there without a search. Packed as `end` is.
@@ -45,7 +46,7 @@ impl Segment {
             offset_index: OffsetIndex::unopened(place, base_offset),
             time_index: TimeIndex::unopened(place, base_offset),
             txn_index: TxnIndex::unopened(place, base_offset),
-            log: OnceLock::new(),
+            log: SegmentFile::default(),
             end: AtomicU64::new(pack(relative(base_offset, end.next_offset), end.size)),
             recent: Default::default(),
             index_damaged: AtomicBool::new(false),
@@ -54,17 +55,27 @@ impl Segment {
 
     /// The `.log` file, opened at its first use.
     pub fn log(&self) -> io::Result<&Arc<dyn DiskFile>> {
-        if let Some(file) = self.log.get() {
-            return Ok(file);
+        self.log.handle(&self.place, self.base_offset, LOG, OpenMode::Write)
+    }
+
+    /// The `.log` file with a descriptor that stays open as long as it is held: for sendfile and for syncs.
+    pub fn pinned_log(&self) -> io::Result<Arc<dyn DiskFile>> {
+        self.log()?;
+        self.log.pinned()
+    }
+
+    /// Lets the files be closed, after the segment was sealed.
+    pub fn release(&self) {
+        self.log.release();
+        for index in [self.offset_index.file(), self.time_index.file(), self.txn_index.file()] {
+            index.release();
         }
-        let file = self.place.open(self.base_offset, LOG, OpenMode::Write)?;
-        Ok(self.log.get_or_init(|| file))
     }
 
     /// Whether any of its files is open.
     pub fn is_open(&self) -> bool {
         let indexes = [self.offset_index.file(), self.time_index.file(), self.txn_index.file()];
-        self.log.get().is_some() || indexes.iter().any(|file| file.opened().is_some())
+        self.log.opened().is_some() || indexes.iter().any(|file| file.opened().is_some())
     }
 
     /// Makes the `.log` file of a segment that begins now.
@@ -72,9 +83,7 @@ impl Segment {
     /// # Errors
     /// `AlreadyExists`: another log's bytes must not be taken for this one's.
     pub fn create_log(&self) -> io::Result<()> {
-        let file = self.place.open(self.base_offset, LOG, OpenMode::CreateNew)?;
-        self.log.get_or_init(|| file);
-        Ok(())
+        self.log.handle(&self.place, self.base_offset, LOG, OpenMode::CreateNew).map(drop)
     }
 
     pub fn end(&self) -> SegmentEnd {

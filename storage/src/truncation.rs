@@ -100,6 +100,7 @@ impl PartitionLog {
         let recovered = recovery::recover(&self.place, &self.dir, &self.config, point, log_start_offset);
         let recovered = match recovered {
             Ok(recovered) => recovered,
+            Err(error) if error.shortage().is_some() => return Err(LogError::Open(error)),
             Err(error) => {
                 self.dir.fail("opening a truncated log", &io::Error::other(error.to_string()));
                 return Err(LogError::Open(error));

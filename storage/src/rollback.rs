@@ -1,0 +1,36 @@
+//! Undoes an append whose write ran out of space (REPLICATION G8).
+//!
+//! Readers never saw the batches. The log's end is restored at once; the file and the producer state need I/O, which may itself
+//! be refused, so they are restored before the log is next changed.
+
+use std::io;
+
+use crate::active::ActiveSegment;
+use crate::partition_log::PartitionLog;
+use crate::producer_replay;
+
+impl PartitionLog {
+    /// Returns to `before`, the state ahead of the first batch that was not written.
+    pub(crate) fn roll_back(&mut self, before: ActiveSegment) {
+        self.active = before;
+        self.needs_rollback = true;
+        // A failure leaves `needs_rollback` set, or takes the log dir offline.
+        let _ = self.change(PartitionLog::finish_rollback);
+    }
+
+    pub(crate) fn finish_rollback(&mut self) -> io::Result<()> {
+        if !self.needs_rollback {
+            return Ok(());
+        }
+        let file = self.active.segment.log()?;
+        file.set_len(u64::from(self.active.size))?;
+        // Else a crash could keep later batches with refused ones behind them.
+        file.sync_data()?;
+        let end = self.active.next_offset;
+        let loaded = producer_replay::load_snapshot(&self.place, &self.config, &mut self.snapshots, end)?;
+        self.producers = producer_replay::replay(&self.segments, &self.config, loaded)?.state;
+        self.producers.advance_high_watermark(self.view.last_stable_offset());
+        self.needs_rollback = false;
+        Ok(())
+    }
+}

@@ -1,0 +1,103 @@
+//! Whether a log dir has the space and the file descriptors for writing (REPLICATION G8).
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use thalweg_world::Shortage;
+use thalweg_world::disk::{Disk, OpenMode};
+
+use crate::error::AppendError;
+
+#[derive(Debug)]
+pub(crate) struct Room {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    reserve_bytes: u64,
+    /// Bytes that may be written before the free space is checked again.
+    allowance: AtomicI64,
+    /// Free bytes beyond the reserve at which the present shortage of space ends; 0 without one.
+    wanted_bytes: AtomicU64,
+    /// The kernel refused a write. A quota or a lack of inodes does not show in the free space, so only a probe clears this.
+    needs_probe: AtomicBool,
+    /// The cause of the last refusal since [`Room::poll`].
+    refused: Mutex<Option<Shortage>>,
+}
+
+impl Room {
+    pub fn new(disk: Arc<dyn Disk>, path: PathBuf, reserve_bytes: u64) -> Room {
+        let (allowance, wanted_bytes, needs_probe, refused) = Default::default();
+        Room { disk, path, reserve_bytes, allowance, wanted_bytes, needs_probe, refused }
+    }
+
+    /// Asks for room for `bytes`; checks the disk only now and then.
+    pub fn take(&self, bytes: usize) -> io::Result<()> {
+        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
+        if self.allowance.fetch_sub(bytes, Ordering::Relaxed) >= bytes {
+            return Ok(());
+        }
+        self.allowance.store(0, Ordering::Relaxed);
+        let spare = i64::try_from(self.require(bytes.unsigned_abs())?).unwrap_or(i64::MAX);
+        if self.needs_probe.load(Ordering::Relaxed) {
+            self.probe()?;
+        }
+        // Others write to the same disk, and several logs may check at once: stay well inside the reserve.
+        self.allowance.store((spare - bytes).min(ALLOWANCE_MAX) / 2, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// The free bytes beyond the reserve, if they are at least `bytes`.
+    fn require(&self, bytes: u64) -> io::Result<u64> {
+        let spare = self.disk.free_bytes(&self.path)?.saturating_sub(self.reserve_bytes);
+        if spare < bytes {
+            // The margin keeps leaderships from moving back and forth at the edge of the reserve.
+            self.wanted_bytes.fetch_max(bytes.max(self.reserve_bytes / 8), Ordering::Relaxed);
+            return Err(Shortage::Space.into());
+        }
+        Ok(spare)
+    }
+
+    /// Notes that an operation was refused.
+    pub fn note(&self, shortage: Shortage) {
+        *self.refused.lock().unwrap_or_else(PoisonError::into_inner) = Some(shortage);
+        if shortage == Shortage::Space {
+            self.needs_probe.store(true, Ordering::Relaxed);
+            self.allowance.store(0, Ordering::Relaxed);
+        }
+    }
+
+    /// The shortage that exists now, or that refused an operation since the last call.
+    pub fn poll(&self) -> Option<Shortage> {
+        let refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let checked = self.require(self.wanted_bytes.load(Ordering::Relaxed).max(1)).and_then(|_| {
+            self.wanted_bytes.store(0, Ordering::Relaxed);
+            if self.needs_probe.load(Ordering::Relaxed) { self.probe() } else { Ok(()) }
+        });
+        if checked.is_err() {
+            self.allowance.store(0, Ordering::Relaxed);
+        }
+        checked.err().as_ref().and_then(Shortage::of).or(refused)
+    }
+
+    /// Checks that a new file can be written and a few more opened.
+    pub fn probe(&self) -> io::Result<()> {
+        let path = self.path.join(PROBE);
+        let open = |_| self.disk.open(&path, OpenMode::CreateOrWrite);
+        let files: io::Result<Vec<_>> = (0..PROBE_DESCRIPTOR_COUNT).map(open).collect();
+        let written = files.and_then(|files| files[0].write_at(&vec![0xA5; PROBE_BYTES], 0));
+        // Another thread's probe may have removed it.
+        let _ = self.disk.remove_file(&path);
+        written.inspect(|()| self.needs_probe.store(false, Ordering::Relaxed))
+    }
+
+    pub fn refusal(&self) -> AppendError {
+        let free_bytes = self.disk.free_bytes(&self.path).unwrap_or(0);
+        AppendError::DiskFull { free_bytes, reserve_bytes: self.reserve_bytes }
+    }
+}
+
+const ALLOWANCE_MAX: i64 = 16 << 20;
+const PROBE: &str = "thalweg.probe.tmp";
+const PROBE_BYTES: usize = 256 << 10;
+const PROBE_DESCRIPTOR_COUNT: usize = 6;
