@@ -47,7 +47,7 @@ pub struct Connection {
 #[derive(Debug, Error)]
 enum Ended {
     #[error(transparent)]
-    Input(#[from] InputError),
+    Input(InputError),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
@@ -60,6 +60,19 @@ enum Ended {
     Idle(Duration),
     #[error("the client left while it was waiting")]
     Left,
+    #[error(
+        "its request held memory that others waited for; if this client is not at fault, raise queued.max.request.bytes"
+    )]
+    Reclaimed,
+}
+
+impl From<InputError> for Ended {
+    fn from(error: InputError) -> Ended {
+        match error {
+            InputError::Io(error) if error.kind() == io::ErrorKind::OutOfMemory => Ended::Reclaimed,
+            other => Ended::Input(other),
+        }
+    }
 }
 
 impl Connection {
@@ -251,6 +264,9 @@ impl Connection {
                 }
             };
             tokio::pin!(answer);
+            // The client chooses how long these wait.
+            let may_park = key == ApiKey::Fetch || api::ends_with_input(key);
+            let budget = self.input.budget().clone();
             loop {
                 tokio::select! {
                     biased;
@@ -263,13 +279,15 @@ impl Connection {
                         }
                     }
                     lost = broken(&self.stream), if self.input.has_ended() => lost?,
-                    () = stop.cancelled(), if key == ApiKey::Fetch || api::ends_with_input(key) => return Ok(()),
+                    () = budget.reclaimed(Some(&share)), if may_park => return Err(Ended::Reclaimed),
+                    () = stop.cancelled(), if may_park => return Ok(()),
                 }
             }
         };
+        // Before the response is sent, which a client can delay.
+        drop((bytes, body, share));
         self.send(reply).await?;
         self.last_active = Instant::now();
-        drop(share);
         Ok(())
     }
 

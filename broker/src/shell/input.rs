@@ -76,7 +76,11 @@ impl Input {
             if let Some(size) = size {
                 // The share comes before the memory, and after a first part of the frame: four bytes alone keep no room from others.
                 if self.share.is_none() && self.buffer.len() >= SIZE_BYTES + size.min(FIRST_BYTES) {
-                    self.share = Some(self.budget.take(size).await);
+                    self.share = Some(self.budget.begin(size).await);
+                }
+                let needed = size.min(self.buffer.len() - SIZE_BYTES + 1);
+                while let Some(share) = self.share.as_mut().filter(|share| share.bytes() < needed) {
+                    Box::pin(self.budget.grow(share, size)).await;
                 }
                 if missing == 0 {
                     return Ok(Some(self.cut(size)));
@@ -85,11 +89,10 @@ impl Input {
             if self.ended {
                 return if self.buffer.is_empty() { Ok(None) } else { Err(InputError::Cut) };
             }
-            // Of a large frame exactly what is missing, so that it ends where its memory ends; small ones come many at a time.
+            // Of a large frame exactly what its share covers, so that it ends where its memory ends; small ones come many at a time.
             let is_large = size.is_some_and(|size| SIZE_BYTES + size > SHARED_BYTES_MAX);
             let wanted = match is_large {
-                true if self.share.is_none() => SIZE_BYTES + FIRST_BYTES - self.buffer.len(),
-                true => missing,
+                true => SIZE_BYTES + self.share.as_ref().map_or(FIRST_BYTES, BudgetShare::bytes) - self.buffer.len(),
                 // No more than fits where the last read went: what is left of that moves to the front.
                 false => self.read_bytes.saturating_sub(self.buffer.len()).max(missing),
             };
@@ -103,10 +106,18 @@ impl Input {
         if self.buffer.is_empty() {
             return Ok(stream.readable().await?);
         }
-        match tokio::time::timeout(self.patience, stream.readable()).await {
-            Ok(readable) => Ok(readable?),
-            Err(_) => Err(InputError::Stalled { seconds: self.patience.as_secs() }),
+        tokio::select! {
+            biased;
+            readable = tokio::time::timeout(self.patience, stream.readable()) => match readable {
+                Ok(readable) => Ok(readable?),
+                Err(_) => Err(InputError::Stalled { seconds: self.patience.as_secs() }),
+            },
+            () = self.budget.reclaimed(self.share.as_ref()) => Err(io::Error::from(io::ErrorKind::OutOfMemory).into()),
         }
+    }
+
+    pub(super) fn budget(&self) -> &ByteBudget {
+        &self.budget
     }
 
     /// The next request if all of it has arrived already and the budget has room for it; never waits.
@@ -292,7 +303,8 @@ mod tests {
             assert!(input.next(&server).now_or_never().is_none());
             tokio::task::yield_now().await;
         }
-        assert!(budget.take(1).now_or_never().is_none());
+        assert!(budget.take(1 << 20).now_or_never().is_none());
+        assert!(budget.take(900 << 10).now_or_never().is_some(), "it holds little more than what has come");
         assert!(matches!(input.next(&server).await, Err(InputError::Stalled { .. })));
         drop(input);
         assert!(budget.take(1 << 20).now_or_never().is_some());
