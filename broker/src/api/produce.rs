@@ -160,7 +160,8 @@ fn check(
     let config = partition.config();
     let now = services.clock.wall();
     let mut batch = batch.unwrap_or_default();
-    let checked = check_produced(&batch, &rules(&config, version, now)).map_err(refused)?;
+    let rules = rules(&config, version, now);
+    let checked = check_produced(&batch, &rules).map_err(refused)?;
     if checked.header.is_transactional() {
         return Err(AppendOutcome::failed(ErrorCode::InvalidTxnState));
     }
@@ -174,6 +175,14 @@ fn check(
     let codec = wanted_codec(config.compression_type).filter(|codec| checked.header.compression() != Some(*codec));
     if let Some(codec) = codec {
         batch = recompress(&batch, codec).map_err(refused)?;
+        // Consumers and followers rely on `max.message.bytes` for the stored batch.
+        if batch.len() > rules.size_bytes_max {
+            let (size, max) = (batch.len(), rules.size_bytes_max);
+            let message = format!(
+                "the batch has {size} bytes in the topic's compression.type, and max.message.bytes is {max}; send smaller batches"
+            );
+            return Err(AppendOutcome::failed_because(ErrorCode::MessageTooLarge, message));
+        }
     }
     Ok((batch, checked.header.record_count))
 }
