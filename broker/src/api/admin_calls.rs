@@ -135,4 +135,4 @@ where
 
 const PATIENCE: Duration = Duration::from_secs(10);
 const CALL_MAX: Duration = Duration::from_secs(30);
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+pub(super) const ANSWER_BYTES_MAX: usize = 64 << 20;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_model::NodeId;
+use thalweg_wire::codec::Reader;
 use thalweg_wire::header::{EncodeFrameError, RequestHeader};
 use thalweg_wire::{ApiKey, DecodeError, Message, header};
 use thalweg_world::send::Part;
@@ -91,7 +92,8 @@ impl RequestContext {
     }
 
     pub(super) fn decode<M: Message>(&self, body: &Bytes) -> Result<M, CloseReason> {
-        M::decode_body(body, self.version()).map_err(|source| CloseReason::Malformed {
+        let mut reader = Reader::with_memory_limit(body.clone(), decoded_bytes_max(body.len()));
+        M::decode(&mut reader, self.version()).map_err(|source| CloseReason::Malformed {
             api: self.header.api_key,
             version: self.version(),
             source,
@@ -108,4 +110,11 @@ impl RequestContext {
             .map_err(|source| CloseReason::Unwritable { api: self.header.api_key, source })?;
         Ok(Reply::Frame(out.freeze()))
     }
+}
+
+/// How much memory a request of `body_bytes` may take once decoded (decisions/0001).
+///
+/// A name of three letters takes about ten times its size on the wire. The first 2 MiB, some 200,000 names, get room for that.
+fn decoded_bytes_max(body_bytes: usize) -> usize {
+    (64 << 10) + 4 * body_bytes + 16 * body_bytes.min(2 << 20)
 }

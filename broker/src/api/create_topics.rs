@@ -13,6 +13,7 @@ use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfigs, CreatableTopicResult};
 use thalweg_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
+use super::admin_calls::ANSWER_BYTES_MAX;
 use super::context::RequestContext;
 use super::metadata::kafka_code;
 use crate::machine::image::{ConfigScope, Image};
@@ -70,7 +71,8 @@ async fn create(
     let patience = super::patience(timeout_ms);
     let call = services.coordinators.call(patience, |channel| {
         let request = request.clone();
-        async move { super::in_time(patience, AdminClient::new(channel).create_topics(request)).await }
+        let mut client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        async move { super::in_time(patience, client.create_topics(request)).await }
     });
     let response = match call.await {
         Ok(response) => response,

@@ -12,6 +12,7 @@ use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_wire::messages::delete_topics::{DeletableTopicResult, DeleteTopicState};
 use thalweg_wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
+use super::admin_calls::ANSWER_BYTES_MAX;
 use super::context::RequestContext;
 use super::metadata::kafka_code;
 use crate::services::Services;
@@ -51,7 +52,8 @@ async fn delete(services: &Services, topics: &[&DeleteTopicState], patience: Dur
     let request = v1::DeleteTopicsRequest { topics: topics.iter().map(reference).collect() };
     let call = services.coordinators.call(patience, |channel| {
         let request = request.clone();
-        async move { super::in_time(patience, AdminClient::new(channel).delete_topics(request)).await }
+        let mut client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        async move { super::in_time(patience, client.delete_topics(request)).await }
     });
     match call.await {
         Ok(response) => {

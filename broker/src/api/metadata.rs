@@ -5,7 +5,7 @@
 //! - From version 12 on topics can be asked for by id; 10 and 11 have the fields but must not use them (error 42).
 //! - The controller is a live broker of the list: any broker forwards what a controller does.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
 use thalweg_model::{ErrorCode, NodeId, TopicId, TopicName};
@@ -17,6 +17,7 @@ use thalweg_wire::messages::metadata::{
 use thalweg_wire::messages::{MetadataRequest, MetadataResponse};
 use tracing::warn;
 
+use super::admin_calls::ANSWER_BYTES_MAX;
 use super::authorized_operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS, told};
 use super::context::RequestContext;
 use crate::machine::image::{Image, PartitionImage, TopicImage};
@@ -36,7 +37,12 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataR
                 request.allow_auto_topic_creation && services.config.properties.boolean("auto.create.topics.enable");
             let failed = if may_create { create_missing(services, &topics).await } else { BTreeMap::new() };
             let image = services.image();
-            topics.iter().map(|topic| answer(&image, topic, &failed)).collect()
+            // Each topic once, as Kafka does: else a small request could ask for a response of any size.
+            let mut seen = HashSet::new();
+            let distinct = topics.iter().filter(|topic| {
+                seen.insert((topic.topic_id, topic.name.as_deref().filter(|_| topic.topic_id.is_zero())))
+            });
+            distinct.map(|topic| answer(&image, topic, &failed)).collect()
         }
     };
     // Nor does a broker name itself when its lease has run out: it would send clients back to itself until it hears who leads now.
@@ -78,7 +84,8 @@ async fn create_missing(services: &Services, topics: &[MetadataRequestTopic]) ->
     };
     let call = services.coordinators.call(CREATE_PATIENCE, |channel| {
         let request = request.clone();
-        async move { AdminClient::new(channel).create_topics(request).await }
+        let mut client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        async move { client.create_topics(request).await }
     });
     match call.await {
         Ok(response) => {
@@ -88,7 +95,7 @@ async fn create_missing(services: &Services, topics: &[MetadataRequestTopic]) ->
             codes.filter(|(_, code)| code.is_error() && *code != ErrorCode::TopicAlreadyExists).collect()
         }
         Err(error) => {
-            warn!(%error, topics = ?missing, "topics could not be created on demand");
+            warn!(%error, count = missing.len(), first = missing.first(), "topics could not be created on demand");
             missing.into_iter().map(|name| (name.to_owned(), ErrorCode::LeaderNotAvailable)).collect()
         }
     }
