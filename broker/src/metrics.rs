@@ -52,6 +52,7 @@ pub struct Metrics {
     pub log_dir_free_bytes: Family<DirLabel, Gauge>,
     pub metadata_index: Gauge<i64, AtomicI64>,
     pub fenced: Gauge,
+    pub(crate) resource_shortage: Gauge,
 }
 
 /// The API that a request is of.
@@ -147,6 +148,11 @@ impl Metrics {
                 Gauge::default(),
             ),
             fenced: gauge(r, "fenced", "1 while this broker may not lead"),
+            resource_shortage: gauge(
+                r,
+                "resource_shortage",
+                "1 while this broker lacks disk space or file descriptors",
+            ),
             registry: Registry::default(),
         };
         Arc::new(Metrics { registry, ..metrics })

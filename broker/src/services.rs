@@ -27,6 +27,7 @@ use crate::shell::group_calls::GroupCalls;
 use crate::shell::isr::ProposalQueue;
 use crate::shell::partitions::Partitions;
 use crate::shell::producer_ids::ProducerIds;
+use crate::shell::resources::Resources;
 use crate::shell::sessions::SharedSessions;
 use crate::shell::warmer::Warmer;
 use crate::shell::worker::{LeaseCell, WorkerEnv, Workers};
@@ -52,6 +53,7 @@ pub struct Services {
     /// For all that replicas moved here copy.
     pub move_pace: Mutex<MovePace>,
     pub suspects: Mutex<Suspects>,
+    pub(crate) resources: Resources,
     workers: Workers,
     /// Until the task that sends them takes it.
     proposals: Mutex<Option<ProposalQueue>>,
@@ -101,6 +103,7 @@ impl Services {
             arrivals: Arc::default(),
             move_pace: Mutex::new(MovePace::new(now, MOVE_RATE_FIRST)),
             suspects: Mutex::default(),
+            resources: Resources::default(),
             workers,
             proposals: Mutex::new(Some(queue)),
             dirs: OnceLock::new(),

@@ -63,6 +63,10 @@ impl Node {
         &self.addr
     }
 
+    pub fn http_addr(&self) -> &str {
+        &self.http
+    }
+
     pub fn conn(&self) -> Conn {
         Conn::open(&self.addr)
     }

@@ -4,8 +4,8 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use thalweg_model::{NodeId, TopicId, TopicPartition};
@@ -17,6 +17,7 @@ use thalweg_world::disk::Disk;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
+use super::resources;
 use super::sweeper::Sweeper;
 use crate::Readiness;
 
@@ -32,6 +33,8 @@ pub struct Dirs {
     sweeper: Sweeper,
     /// Of this life; -1 before it is registered.
     broker_epoch: AtomicI64,
+    /// Deletions that a shortage refused, with the position of the directory in `dirs`.
+    undeleted: Mutex<Vec<(usize, TopicPartition)>>,
 }
 
 /// Who this broker is, as its directories say.
@@ -184,7 +187,15 @@ impl Dirs {
         }
         let loads = dirs.iter().map(|_| AtomicUsize::new(0)).collect();
         let sweeper = Sweeper::start(Arc::clone(&disk));
-        let dirs = Dirs { disk, dirs, loads, is_short, sweeper, broker_epoch: AtomicI64::new(-1) };
+        let dirs = Dirs {
+            disk,
+            dirs,
+            loads,
+            is_short,
+            sweeper,
+            broker_epoch: AtomicI64::new(-1),
+            undeleted: Mutex::default(),
+        };
         dirs.remove_deleted();
         Ok(dirs)
     }
@@ -250,11 +261,23 @@ impl Dirs {
         self.write_metadata_index(metadata_index);
     }
 
+    /// As [`Dirs::write_registration`], and waits out a shortage: a directory that served without it would pass for an old copy.
+    pub(super) fn write_registration_retrying(&self, registration: Registration, is_stopping: impl Fn() -> bool) {
+        self.broker_epoch.store(registration.broker_epoch, Ordering::Relaxed);
+        for dir in self.dirs.iter().filter(|dir| !dir.is_offline()) {
+            if let Err(error) = resources::retry(&is_stopping, || dir.write_registration(registration)) {
+                error!(%error, dir = %dir.path().display(), "the registration cannot be stored");
+            }
+        }
+    }
+
     /// Remembers how far the registries went at least. Blocks on disks.
     pub fn write_metadata_index(&self, metadata_index: u64) {
         let registration = Registration { broker_epoch: self.broker_epoch.load(Ordering::Relaxed), metadata_index };
         for dir in self.dirs.iter().filter(|dir| !dir.is_offline()) {
-            if let Err(error) = dir.write_registration(registration) {
+            if let Err(error) = dir.write_registration(registration)
+                && error.shortage().is_none()
+            {
                 error!(%error, dir = %dir.path().display(), "the registration cannot be remembered");
             }
         }
@@ -269,7 +292,11 @@ impl Dirs {
     pub fn recover(&self, threads_per_dir: usize, progress: &watch::Sender<Readiness>) -> Vec<FoundLog> {
         let mut jobs = Vec::new();
         for dir in &self.dirs {
-            match dir.partitions() {
+            let list = || match dir.partitions() {
+                Err(LogDirError::Io { path, source }) => Err(OpenError::Io { path, source }),
+                other => other.map_err(|_| OpenError::LogDirOffline),
+            };
+            match resources::retry(|| progress.is_closed(), list) {
                 Ok(found) => jobs.extend(found.into_iter().map(|found| (Arc::clone(dir), found))),
                 Err(error) => error!(%error, "the partitions of a log directory cannot be listed"),
             }
@@ -288,7 +315,8 @@ impl Dirs {
                         let Some((dir, partition)) = job else { return };
                         // Without an id it is a creation that did not finish; it is opened when the id is known.
                         if let Some(id) = partition.topic_id {
-                            match dir.open_partition(&partition.tp, id, LogConfig::default()) {
+                            let open = || dir.open_partition(&partition.tp, id, LogConfig::default());
+                            match resources::retry(|| progress.is_closed(), open) {
                                 Ok(mut log) => {
                                     self.remove_retired(log.take_retired(), Duration::ZERO);
                                     let mut found = found.lock().expect("no code panics while it holds this lock");
@@ -316,7 +344,9 @@ impl Dirs {
     /// Recovery begins at these after an unclean stop. Blocks on disks.
     pub fn write_checkpoints(&self) {
         for dir in self.dirs.iter().filter(|dir| !dir.is_offline()) {
-            if let Err(error) = dir.write_checkpoints() {
+            if let Err(error) = dir.write_checkpoints()
+                && error.shortage().is_none()
+            {
                 error!(%error, dir = %dir.path().display(), "checkpoints cannot be written");
             }
         }
@@ -361,8 +391,23 @@ impl Dirs {
     pub fn delete(&self, path: &Path, tp: &TopicPartition) {
         let Some(at) = self.dirs.iter().position(|dir| dir.path() == path) else { return };
         self.loads[at].fetch_sub(1, Ordering::Relaxed);
-        let deleted = self.dirs[at].delete_partition(tp);
-        match deleted {
+        self.delete_at(at, tp);
+    }
+
+    /// Repeats the deletions that a shortage refused. Blocks on disks.
+    pub(super) fn retry_deletions(&self) {
+        let undeleted = std::mem::take(&mut *self.undeleted());
+        undeleted.iter().for_each(|(at, tp)| self.delete_at(*at, tp));
+        self.remove_deleted();
+    }
+
+    pub(super) fn undeleted(&self) -> MutexGuard<'_, Vec<(usize, TopicPartition)>> {
+        self.undeleted.lock().expect("no code panics while it holds this lock")
+    }
+
+    fn delete_at(&self, at: usize, tp: &TopicPartition) {
+        match self.dirs[at].delete_partition(tp) {
+            Err(error) if error.shortage().is_some() => self.undeleted().push((at, tp.clone())),
             Ok(()) => info!(%tp, "partition deleted"),
             Err(OpenError::NotFound { .. }) => {}
             Err(error) => error!(%tp, %error, "a partition cannot be deleted"),

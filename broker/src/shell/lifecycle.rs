@@ -7,6 +7,7 @@ use std::time::Duration;
 use thalweg_model::{BrokerEpoch, ErrorCode, NodeId};
 use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
+use thalweg_storage::Registration;
 use thalweg_world::disk::Disk;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -20,6 +21,7 @@ use super::fetcher::Fetchers;
 use super::isr;
 use super::listener::BoundListener;
 use super::reconcile::Reconciler;
+use super::resources;
 use crate::Readiness;
 use crate::api::in_time;
 use crate::api::metadata::kafka_code;
@@ -105,9 +107,10 @@ impl Life {
         let registrar = Registrar { request };
         let answer = self.register(&registrar).await?;
         let known = Arc::clone(&dirs);
-        let (broker_epoch, index) = (answer.broker_epoch, answer.index);
+        let registration = Registration { broker_epoch: answer.broker_epoch, metadata_index: answer.index };
+        let stop = self.stop.clone();
         let noted = tokio::task::spawn_blocking(move || {
-            known.write_registration(broker_epoch, index);
+            known.write_registration_retrying(registration, || stop.is_cancelled());
             known.forget_failures();
         });
         // Cancelled only at shutdown; the next life then tells it again.
@@ -120,6 +123,7 @@ impl Life {
         }
         self.tasks.spawn(Arc::clone(self).follow_feed(reconciler));
         self.services.reached(answer.index).await;
+        self.until_stop(resources::watch(Arc::clone(&self.services), Arc::clone(&dirs)));
         self.until_stop(Arc::clone(self).keep_lease(registrar, Arc::clone(&dirs)));
         Ok(dirs)
     }
@@ -237,8 +241,18 @@ impl Life {
                 async move { client.max_decoding_message_size(FEED_MESSAGE_BYTES_MAX).feed(request).await }
             })
             .await?;
+        let mut retries = tokio::time::interval(RETRY_INTERVAL);
         loop {
-            let item = match stream.message().await {
+            let message = tokio::select! {
+                biased;
+                _ = retries.tick() => {
+                    reconciler.retry_deferred().await;
+                    retries.reset();
+                    continue;
+                }
+                message = stream.message() => message,
+            };
+            let item = match message {
                 Ok(Some(item)) => item,
                 Ok(None) => return Ok(()),
                 Err(status) => return Err(CoordinatorError::Unknown { reason: status.to_string() }),
@@ -352,6 +366,8 @@ impl Life {
             offline_replicas: self.offline_replicas(),
             levels: Some(v1::Levels::ours()),
             synced,
+            resources: Some(self.services.resources.report()),
+            stalled_replicas: resources::stalled_replicas(&self.services),
         };
         // Leave to stop is a change that the coordinators agree on, which takes longer than a sign of life.
         let timeout = if wish == Wish::Stop { CALL_TIMEOUT } else { HEARTBEAT_TIMEOUT };
@@ -465,6 +481,7 @@ fn new_dir(id: [u8; 16]) -> v1::LogDir {
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const CALL_PATIENCE: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 /// So short that a lease outlives a coordinator which falls silent: two of the others can be asked before it ends.

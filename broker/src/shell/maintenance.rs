@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_storage::AppendError;
 use thalweg_storage::checkpoint::OffsetCheckpoint;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -84,9 +85,11 @@ async fn retain(services: &Arc<Services>, dirs: &Arc<Dirs>) {
     for partition in services.partitions.all() {
         let outcome = services.workers().ask(&partition, move |owner: &mut Owner| {
             let high_watermark = owner.replica().high_watermark();
-            let rolled = owner.log_mut().roll_if_due(now).is_ok();
+            let rolled = owner.log_mut().roll_if_due(now);
             let gone = owner.log_mut().apply_retention(now, high_watermark);
-            if !rolled || gone.is_err() {
+            if matches!(rolled, Err(AppendError::LogDirOffline))
+                || gone.as_ref().is_err_and(|error| error.shortage().is_none())
+            {
                 owner.fail();
                 return (0, Vec::new());
             }
@@ -108,7 +111,9 @@ async fn retain(services: &Arc<Services>, dirs: &Arc<Dirs>) {
 async fn write_checkpoints(services: &Arc<Services>, dirs: &Arc<Dirs>) {
     for partition in services.partitions.all() {
         let prepared = services.workers().ask(&partition, |owner: &mut Owner| owner.log_mut().prepare_checkpoint());
-        if let Ok(Err(error)) = prepared.await {
+        if let Ok(Err(error)) = prepared.await
+            && error.shortage().is_none()
+        {
             warn!(tp = %partition.tp(), %error, "a log is left out of the checkpoint");
         }
     }
@@ -130,7 +135,9 @@ async fn write_high_watermarks(services: &Arc<Services>, dirs: &Arc<Dirs>) {
     let written = tokio::task::spawn_blocking(move || {
         for (path, high_watermarks) in by_dir {
             let Some(dir) = dirs.at(&path).filter(|dir| !dir.is_offline()) else { continue };
-            if let Err(error) = dir.write_high_watermarks(high_watermarks) {
+            if let Err(error) = dir.write_high_watermarks(high_watermarks)
+                && error.shortage().is_none()
+            {
                 error!(%error, dir = %path.display(), "high watermarks cannot be written");
             }
         }

@@ -29,6 +29,7 @@ pub mod pending;
 pub mod producer_ids;
 pub mod reader;
 pub mod reconcile;
+pub(crate) mod resources;
 pub mod sessions;
 pub mod sweeper;
 pub mod unreachable;

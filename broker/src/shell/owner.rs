@@ -70,6 +70,8 @@ pub struct Owner {
     flush_under_way: bool,
     /// Where records may wait for a flush: its latest moment.
     flush_due: Option<MonoTime>,
+    /// When to repeat a flush that a shortage refused.
+    flush_retry: Option<MonoTime>,
     /// A follower that lacks something of what its leader's followers have in common.
     is_behind: bool,
     /// While another broker leads: to the task that fetches from it.
@@ -104,6 +106,7 @@ impl Owner {
             inbox: Vec::new(),
             flush_under_way: false,
             flush_due: None,
+            flush_retry: None,
             is_behind: false,
             link: None,
             env,
@@ -128,7 +131,9 @@ impl Owner {
 
     /// When a flush will be wanted that is not wanted yet. What was to be flushed may have been cut, or its disk may have failed.
     pub fn flush_due(&self) -> Option<MonoTime> {
-        self.flush_due.filter(|_| !self.flush_under_way && self.unflushed() > 0 && !self.partition.is_offline())
+        self.flush_retry
+            .or(self.flush_due)
+            .filter(|_| !self.flush_under_way && self.unflushed() > 0 && !self.partition.is_offline())
     }
 
     /// Puts a batch aside for the next [`Owner::write`]; whether it is the first.
@@ -240,8 +245,15 @@ impl Owner {
 
     /// The next flush, if one is wanted now and none is under way.
     pub fn wanted_flush(&mut self, now: MonoTime) -> Option<FlushTicket> {
-        if self.flush_under_way || self.unflushed() == 0 || self.partition.is_offline() {
+        if self.flush_under_way || self.partition.is_offline() {
             return None;
+        }
+        if let Some(retry) = self.flush_retry {
+            return if retry <= now { self.start_flush() } else { None };
+        }
+        if self.unflushed() == 0 {
+            // An idle log would keep the files of its last roll open for ever.
+            return if self.log.has_unsynced_roll() { self.start_flush() } else { None };
         }
         let config = self.partition.config();
         let wanted = match config.durability {
@@ -260,7 +272,7 @@ impl Owner {
         if self.flush_under_way {
             return None;
         }
-        self.flush_due = None;
+        (self.flush_due, self.flush_retry) = (None, None);
         // None: there is nothing to flush, or the directory has failed, of which this partition will hear.
         let ticket = self.log.flush_ticket()?;
         self.flush_under_way = true;
@@ -269,16 +281,19 @@ impl Owner {
 
     /// Holds up everybody whose partitions this thread owns, so it is for what is rare. Returns whether the disk works.
     fn flush_now(&mut self) -> bool {
-        let synced = self.log.sync();
-        match synced {
+        match self.log.sync() {
             Ok(flushed_offset) => {
                 self.flush_due = None;
                 self.replica.flushed(flushed_offset);
                 self.publish_synced_counted();
             }
+            // The records are synced first, so they are on the disk; they count after the retry.
+            Err(error) if error.shortage().is_some() => {
+                self.flush_retry = Some(self.env.clock.mono().plus(FLUSH_RETRY))
+            }
             Err(_) => self.fail(),
         }
-        synced.is_ok()
+        !self.partition.is_offline()
     }
 
     pub fn flushed(&mut self, outcome: FlushOutcome, now: MonoTime) {
@@ -294,6 +309,7 @@ impl Owner {
                 }
                 self.advance();
             }
+            Err(error) if error.shortage().is_some() => self.flush_retry = Some(now.plus(FLUSH_RETRY)),
             Err(_) => self.fail(),
         }
     }
@@ -479,3 +495,4 @@ impl std::fmt::Debug for Owner {
 
 /// How long records of a replica on its way in may wait for a flush: short enough that a sync never has much to write.
 const LATE_FLUSH: Duration = Duration::from_millis(250);
+const FLUSH_RETRY: Duration = Duration::from_millis(250);

@@ -40,6 +40,8 @@ pub struct Partition {
     /// On its way in: not in sync yet, and nobody waits for what it copies.
     is_arriving: AtomicBool,
     has_synced_counted: AtomicBool,
+    /// A follower that could not store the last response of its leader because of a shortage.
+    is_stalled: AtomicBool,
     /// Consumers that wait for the visible end to move.
     pub waiters: FetchWaiters,
     /// Followers; told also when the log grows.
@@ -108,6 +110,7 @@ impl Partition {
             leader_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
             follower_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
             knows_latest: AtomicBool::new(false),
+            is_stalled: AtomicBool::new(false),
             has_min_isr: AtomicBool::new(false),
             offline: AtomicBool::new(false),
             is_arriving: AtomicBool::new(false),
@@ -139,6 +142,14 @@ impl Partition {
 
     pub fn is_offline(&self) -> bool {
         self.offline.load(Ordering::Acquire)
+    }
+
+    pub(super) fn is_stalled(&self) -> bool {
+        self.is_stalled.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn publish_stalled(&self, is_stalled: bool) {
+        self.is_stalled.store(is_stalled, Ordering::Relaxed);
     }
 
     /// Whether a move brings this replica here and it is not in sync yet.

@@ -115,6 +115,29 @@ impl Reconciler {
         }
     }
 
+    /// Repeats the deletions and openings that a shortage of space or file descriptors refused.
+    pub(super) async fn retry_deferred(&mut self) {
+        self.deletions.retain(|deletion| !deletion.is_finished());
+        if self.deletions.is_empty() && !self.dirs.undeleted().is_empty() {
+            let dirs = Arc::clone(&self.dirs);
+            self.deletions.push(tokio::task::spawn_blocking(move || dirs.retry_deletions()));
+        }
+        let (services, image) = (Arc::clone(&self.services), Arc::clone(&self.services.image()));
+        let deferred = services.resources.deferred(|topic, index| self.wanted(&image, topic, index).is_some());
+        for chunk in deferred.chunks(OPENED_AT_A_TIME) {
+            self.open(&image, chunk.iter()).await;
+            let opened =
+                chunk.iter().filter_map(|(topic, index)| services.partitions.partition(topic.as_str(), *index));
+            let opened: Vec<_> = opened.collect();
+            if opened.is_empty() {
+                return;
+            }
+            if self.has_begun {
+                self.register(&image, opened, &BTreeMap::new()).await;
+            }
+        }
+    }
+
     async fn remove(&mut self, changes: &Changes) {
         for (name, id) in &changes.removed {
             let partitions = self.services.partitions.remove(name, *id);
@@ -339,6 +362,9 @@ fn open_one(services: &Services, dirs: &Dirs, wanted: Wanted, found: Vec<FoundLo
         }
         None => {
             let opened = open_or_create(dirs, &wanted, log_config);
+            // A replica that waits for room is not offline: that would put its records in doubt.
+            services.resources.set_deferred(&wanted.tp, opened.is_err());
+            let opened = opened.ok()?;
             if opened.is_none() {
                 // The coordinator hears of it with the next heartbeat; then there may be a way out.
                 services.partitions.note_unopened(wanted.topic_id, wanted.tp.partition);
@@ -362,50 +388,64 @@ fn open_one(services: &Services, dirs: &Dirs, wanted: Wanted, found: Vec<FoundLo
     Some(Owner::new(Arc::new(partition), log, replica, services.worker_env.clone()))
 }
 
-fn open_or_create(dirs: &Dirs, wanted: &Wanted, config: LogConfig) -> Option<(Arc<LogDir>, PartitionLog)> {
+/// There is no space or no file descriptor for a log now.
+struct Deferred;
+
+fn open_or_create(
+    dirs: &Dirs,
+    wanted: &Wanted,
+    config: LogConfig,
+) -> Result<Option<(Arc<LogDir>, PartitionLog)>, Deferred> {
+    if dirs.undeleted().iter().any(|(_, tp)| *tp == wanted.tp) {
+        return Err(Deferred);
+    }
     // One that could not be opened at start, or was half made, is where it was.
     for dir in dirs.all() {
         match dir.open_partition(&wanted.tp, wanted.topic_id, config.clone()) {
             Ok(log) => {
                 dirs.count(dir.path());
-                return Some((Arc::clone(dir), log));
+                return Ok(Some((Arc::clone(dir), log)));
             }
             Err(OpenError::NotFound { .. } | OpenError::LogDirOffline) => {}
+            Err(error) if error.shortage().is_some() => return Err(Deferred),
             Err(error) if wanted.can_do_without(&error) => match dir.set_aside_partition(&wanted.tp) {
                 Ok(name) => warn!(tp = %wanted.tp, %error, %name, "a log is set aside, and another one begun"),
+                Err(error) if error.shortage().is_some() => return Err(Deferred),
                 Err(error) => {
                     error!(tp = %wanted.tp, %error, "a log cannot be set aside");
-                    return None;
+                    return Ok(None);
                 }
             },
             Err(error) => {
                 error!(tp = %wanted.tp, %error, "a partition is not served: its log cannot be opened");
-                return None;
+                return Ok(None);
             }
         }
     }
     if !dirs.is_whole() && !wanted.is_spare && !wanted.is_new {
         // An empty log in its place would pass for the one that is counted on.
         error!(tp = %wanted.tp, "a partition is not served: its log may be in a log directory that does not work");
-        return None;
+        return Ok(None);
     }
-    if let Some(limit) = open_files::too_many_for_partition(dirs.partition_count()) {
-        error!(tp = %wanted.tp, limit, "a partition cannot be made: with three files for each, more would be open than may be; raise `ulimit -n`");
-        return None;
+    if open_files::too_many_for_partition(dirs.partition_count()).is_some() {
+        return Err(Deferred);
     }
     let Some(dir) = dirs.place() else {
         error!(tp = %wanted.tp, "a partition cannot be made: no log directory works");
-        return None;
+        return Ok(None);
     };
     match dir.create_partition(&wanted.tp, wanted.topic_id, config) {
         Ok(log) => {
             info!(tp = %wanted.tp, topic_id = %wanted.topic_id, dir = %dir.path().display(), "partition made");
-            Some((dir, log))
+            Ok(Some((dir, log)))
         }
         Err(error) => {
             dirs.discount(dir.path());
+            if error.shortage().is_some() {
+                return Err(Deferred);
+            }
             error!(tp = %wanted.tp, %error, "a partition cannot be made");
-            None
+            Ok(None)
         }
     }
 }

@@ -3,6 +3,7 @@
 mod connection;
 mod durability;
 mod failed_disks;
+mod full_disk;
 mod hanging_disk;
 mod leadership;
 mod refusals;

@@ -105,6 +105,7 @@ pub fn register(state: &State, context: &Context, request: &RegisterBrokerReques
         draining: stored.is_some_and(|stored| stored.draining),
         levels: request.levels.filter(|_| level >= features::LEVEL_OF_LEVELS),
         synced_index: if has_synced { context.index } else { 0 },
+        resources: None,
     };
     let outcome = accepted(state, &broker);
     let mut records = vec![broker_record(broker)];

@@ -8,7 +8,7 @@ use super::brokers::rules;
 use super::context::Context;
 use super::election::Partition;
 use super::state::{State, partition_record};
-use super::{Outcome, error, features, ok};
+use super::{Outcome, error, features, ok, resources};
 
 /// Elects in each named partition, or in every one; of "every one" those are left out that need no
 /// election, as Kafka does.
@@ -84,6 +84,9 @@ pub(super) fn decide(
         {
             Err(error(ErrorCode::ElectionNotNeeded, "the preferred replica leads already"))
         }
+        Election::Preferred if partition.replicas.first().is_some_and(|id| resources::has_shortage(state, *id)) => Err(
+            error(ErrorCode::PreferredLeaderNotAvailable, "the preferred replica is out of space or file descriptors"),
+        ),
         Election::Preferred => partition.prefer(rules).ok_or_else(|| {
             error(ErrorCode::PreferredLeaderNotAvailable, "the preferred replica is not in sync, or may not lead now")
         }),

@@ -23,6 +23,7 @@ pub mod placement;
 pub mod plans;
 pub mod producer_ids;
 pub mod reassignment;
+pub(crate) mod resources;
 pub mod state;
 pub mod tokens;
 pub mod topics;
@@ -235,6 +236,7 @@ pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Re
         Kind::EndPlan(command) => plans::end(state, context, command),
         Kind::MarkBroker(command) => marks::mark(state, command),
         Kind::UnregisterBroker(command) => marks::unregister(state, command),
+        Kind::ReportResources(command) => resources::report(state, context, command),
         Kind::TakeOffline(command) => offline::take(state, context, command),
         Kind::MarkSynced(command) => durability::mark_synced(state, command),
         Kind::AlterIsr(request) => isr::alter(state, context, request),

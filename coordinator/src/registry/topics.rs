@@ -14,6 +14,7 @@ use super::context::{Context, Seed};
 use super::election::Partition;
 use super::min_isr::{self, MIN_ISR};
 use super::placement::{Candidate, place};
+use super::resources::ReplicaCounts;
 use super::state::{State, Topic, id_bytes, partition_record, topic_id};
 use super::{configs, error, features, ok};
 
@@ -29,6 +30,7 @@ pub fn create(
         *named.entry(&topic.name).or_default() += 1;
     }
     let mut seed = context.seed;
+    let mut counts = ReplicaCounts::of(state);
     let mut created: BTreeSet<&str> = BTreeSet::new();
     let mut results = Vec::with_capacity(topics.len());
     let mut records = Vec::new();
@@ -38,6 +40,7 @@ pub fn create(
             Err(error(ErrorCode::InvalidRequest, format!("topic '{}' is named more than once", topic.name)))
         } else {
             plan(state, &created, topic, partitions_max, &mut seed)
+                .and_then(|placed| counts.add(state, &placed.replicas).map(|()| placed))
         };
         match result {
             Ok(placed) => {
@@ -96,14 +99,17 @@ pub fn grow(
     topics: &[GrowTopic],
     partitions_max: i32,
 ) -> (Vec<GrownTopic>, Vec<Record>) {
+    let mut named: BTreeMap<&str, usize> = BTreeMap::new();
+    topics.iter().for_each(|topic| *named.entry(&topic.name).or_default() += 1);
     let mut seed = context.seed;
+    let mut counts = ReplicaCounts::of(state);
     let mut results = Vec::with_capacity(topics.len());
     let mut records = Vec::new();
     for topic in topics {
-        let result = if topics.iter().filter(|other| other.name == topic.name).count() > 1 {
+        let result = if named.get(topic.name.as_str()).is_some_and(|count| *count > 1) {
             Err(error(ErrorCode::InvalidRequest, format!("topic '{}' is named more than once", topic.name)))
         } else {
-            growth(state, context, topic, partitions_max, &mut seed)
+            growth(state, context, topic, partitions_max, &mut seed, &mut counts)
         };
         let outcome = match result {
             Ok(added) => {
@@ -216,6 +222,7 @@ fn growth(
     topic: &GrowTopic,
     partitions_max: i32,
     seed: &mut Seed,
+    counts: &mut ReplicaCounts,
 ) -> Result<Vec<Record>, KafkaError> {
     let Some(stored) = state.topic(&topic.name) else {
         let message = format!("there is no topic '{}'", topic.name);
@@ -247,6 +254,7 @@ fn growth(
         }
         assigned(state, &topic.assignments, now, Some(factor))?
     };
+    counts.add(state, &replicas)?;
     let partitions = replicas.iter().enumerate();
     let min_isr = min_isr::of_topic(state, context, stored.id);
     let record = |i, replicas: &[NodeId]| partition_record(stored.id, now + i, &on_live(state, replicas, min_isr));

@@ -6,15 +6,15 @@ use thalweg_model::{ErrorCode, MonoTime, NodeId};
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     BeginShutdown, BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRecord, FenceBroker, Levels, MarkSynced,
-    RegisterBroker, RegisterBrokerRequest, RegisterBrokerResponse, ReportUnreachableRequest, ReportUnreachableResponse,
-    TakeOffline, UnfenceBroker,
+    RegisterBroker, RegisterBrokerRequest, RegisterBrokerResponse, ReportResources, ReportUnreachableRequest,
+    ReportUnreachableResponse, TakeOffline, UnfenceBroker,
 };
 
 use super::{Effect, Life, Purpose, Reply, Session, Ticket};
 use crate::registry::brokers::{is_same_storage, needs};
 use crate::registry::offline::has_any;
 use crate::registry::state::State;
-use crate::registry::{Machine, Outcome, durability, error, ok};
+use crate::registry::{Machine, Outcome, durability, error, ok, resources};
 use crate::settings::CoordinatorSettings;
 
 /// One session for each broker that may lead or wants to.
@@ -203,6 +203,11 @@ impl Session {
         if request.synced && durability::is_awaited(machine.state(), stored, request.metadata_index) {
             let index = request.metadata_index;
             self.propose(Purpose::Unwatched, Kind::MarkSynced(MarkSynced { broker_id, broker_epoch, index }), out);
+        }
+        let stalled_replicas = request.stalled_replicas.clone();
+        let report = ReportResources { broker_id, broker_epoch, resources: request.resources, stalled_replicas };
+        if resources::has_effect(machine.state(), &self.context(machine), &report) {
+            self.propose(Purpose::Unwatched, Kind::ReportResources(report), out);
         }
         let wanted = if request.want_shutdown && !stored.shutting_down {
             Some(Kind::BeginShutdown(BeginShutdown { broker_id, broker_epoch }))

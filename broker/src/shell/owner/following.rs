@@ -38,6 +38,7 @@ impl Owner {
     }
 
     pub(super) fn unfollow(&mut self) {
+        self.partition.publish_stalled(false);
         if let Some(link) = self.link.take() {
             link.forget(&self.partition);
         }
@@ -97,8 +98,13 @@ impl Owner {
         if !had_unflushed && self.unflushed() > 0 {
             self.flush_due = self.due_after(self.env.clock.mono());
         }
+        self.partition.publish_stalled(matches!(refused, Some(AppendError::DiskFull { .. })));
         match refused {
             None => {}
+            // The leader's log start still applies: it is how a full disk gets space back.
+            Some(AppendError::DiskFull { .. }) => {
+                return if self.start_as(leader_start) { Next::Later } else { Next::Gone };
+            }
             Some(AppendError::LogDirOffline) => {
                 self.fail();
                 return Next::Gone;
@@ -134,6 +140,10 @@ impl Owner {
     }
 
     fn cut(&mut self, cut: impl FnOnce(&mut Owner) -> Result<(), thalweg_storage::LogError>) -> Next {
+        if self.log.check_room().is_err_and(|error| error.shortage().is_some()) {
+            self.partition.publish_stalled(true);
+            return Next::Later;
+        }
         if let Err(error) = cut(self) {
             warn!(tp = %self.partition.tp(), %error, "the log cannot be cut");
             self.fail();

@@ -1,0 +1,134 @@
+//! What follows from the brokers' free space and file descriptors (REPLICATION G8). Level 8.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_model::{ErrorCode, NodeId, TopicId};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{BrokerRecord, BrokerResources, KafkaError, Record, ReportResources};
+
+use super::brokers::{changed, rules};
+use super::context::Context;
+use super::election::{Partition, Rules, without};
+use super::state::{State, topic_id};
+use super::{Outcome, error, features};
+
+/// Stores a broker's report. During a shortage its leaderships move to in-sync replicas that have room, and its stalled
+/// followers leave the ISR. A partition that has no such replica keeps its leader, which still serves reads.
+pub(crate) fn report(state: &State, context: &Context, command: &ReportResources) -> (Outcome, Vec<Record>) {
+    let id = NodeId(command.broker_id);
+    let Some(stored) = state.broker(id).filter(|broker| broker.epoch == command.broker_epoch) else {
+        let refused = error(ErrorCode::StaleBrokerEpoch, format!("broker {id} has registered again"));
+        return (Outcome::Refused(refused), Vec::new());
+    };
+    let mut records = Vec::new();
+    if stored.resources != command.resources {
+        let broker = BrokerRecord { resources: command.resources, ..stored.clone() };
+        records.push(Record { kind: Some(Kind::Broker(broker)) });
+    }
+    if !command.resources.is_some_and(|resources| resources.has_shortage) {
+        return (Outcome::Done, records);
+    }
+    let named = command.stalled_replicas.iter().filter_map(|named| Some((topic_id(&named.topic_id).ok()?, named)));
+    let stalled: BTreeSet<(TopicId, i32)> =
+        named.flat_map(|(topic, named)| named.partitions.iter().map(move |index| (topic, *index))).collect();
+    let has_room = |other| other != id && state.is_eligible(other) && !has_shortage(state, other);
+    for (topic, index, partition) in state.partitions().filter(|(_, _, partition)| partition.isr.contains(&id)) {
+        let rules = rules(state, context, topic, partition, &has_room);
+        let next = relieved(partition, id, stalled.contains(&(topic, index)), rules);
+        records.extend(changed(topic, index, partition, next));
+    }
+    (Outcome::Done, records)
+}
+
+/// The partition once it does not depend on writes of broker `id`, as far as `min.insync.replicas` allows.
+fn relieved(partition: &Partition, id: NodeId, is_stalled: bool, rules: Rules<'_>) -> Option<Partition> {
+    let rest = without(&partition.isr, id);
+    if partition.isr.len() < rules.min_isr || !rest.iter().any(|other| (rules.is_eligible)(*other)) {
+        return None;
+    }
+    let leaves = is_stalled && rest.len() >= rules.min_isr;
+    partition.change(if leaves { &rest } else { &partition.isr }, rules).ok()
+}
+
+/// Whether the command may be proposed and would change anything.
+pub(crate) fn has_effect(state: &State, context: &Context, command: &ReportResources) -> bool {
+    state.feature_level(features::VERSION) >= LEVEL && !report(state, context, command).1.is_empty()
+}
+
+pub(super) fn has_shortage(state: &State, id: NodeId) -> bool {
+    reported(state, id).is_some_and(|resources| resources.has_shortage)
+}
+
+fn reported(state: &State, id: NodeId) -> Option<BrokerResources> {
+    state.broker(id)?.resources
+}
+
+/// How many replicas each broker hosts, including those that the present command adds.
+pub(super) struct ReplicaCounts(BTreeMap<NodeId, u64>);
+
+impl ReplicaCounts {
+    pub fn of(state: &State) -> ReplicaCounts {
+        ReplicaCounts(count(state.partitions().flat_map(|(_, _, partition)| &partition.replicas)))
+    }
+
+    /// Counts the replicas of new partitions.
+    ///
+    /// # Errors
+    /// A broker has too few file descriptors for its part; nothing is counted.
+    pub fn add(&mut self, state: &State, partitions: &[Vec<NodeId>]) -> Result<(), KafkaError> {
+        let added = count(partitions.iter().flatten());
+        for (id, added) in &added {
+            let Some(BrokerResources { open_files_limit, replica_count_max, .. }) = reported(state, *id) else {
+                continue;
+            };
+            let hosted = self.0.get(id).copied().unwrap_or(0);
+            if hosted + added > replica_count_max {
+                let message = format!(
+                    "broker {id} cannot host {added} more replicas: it has {hosted}, and its limit of {open_files_limit} open \
+                     files allows {replica_count_max}; use fewer partitions, add brokers, or raise the limit (ulimit -n, \
+                     LimitNOFILE)"
+                );
+                return Err(error(ErrorCode::InvalidPartitions, message));
+            }
+        }
+        for (id, added) in added {
+            *self.0.entry(id).or_default() += added;
+        }
+        Ok(())
+    }
+}
+
+fn count<'a>(replicas: impl Iterator<Item = &'a NodeId>) -> BTreeMap<NodeId, u64> {
+    let mut counts = BTreeMap::new();
+    replicas.for_each(|id| *counts.entry(*id).or_default() += 1);
+    counts
+}
+
+/// Of thalweg.version. Below it no report is stored, so no rule of this module applies.
+pub(super) const LEVEL: u32 = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Leader and ISR after broker 1, the leader of three replicas, reports a shortage.
+    fn after(with_room: &[i32], min_isr: usize, is_stalled: bool) -> Option<(i32, Vec<i32>)> {
+        let partition = Partition::new([1, 2, 3].map(NodeId).to_vec());
+        let rules = Rules { min_isr, is_eligible: &|id| with_room.contains(&id.0) };
+        let next = relieved(&partition, NodeId(1), is_stalled, rules)?;
+        assert!(next.lost.is_empty(), "a shortage puts no replica in doubt");
+        Some((next.leader.unwrap().0, next.isr.iter().map(|id| id.0).collect()))
+    }
+
+    #[test]
+    fn leadership_moves_only_to_a_replica_with_room() {
+        assert_eq!(after(&[3], 2, false), Some((3, vec![1, 2, 3])));
+        assert_eq!(after(&[], 2, true), None);
+    }
+
+    #[test]
+    fn a_stalled_replica_leaves_the_isr_only_if_the_rest_suffices() {
+        assert_eq!(after(&[2, 3], 2, true), Some((2, vec![2, 3])));
+        assert_eq!(after(&[2, 3], 3, true), Some((2, vec![1, 2, 3])));
+    }
+}
