@@ -83,6 +83,8 @@ class Node:
         self.kafka, self.raft, self.http = ports
         self.process = None
         self.boot_id = None
+        # The command that runs this node, if it is not the cluster's binary.
+        self.program = None
 
 
 class Cluster:
@@ -151,7 +153,7 @@ listen = "{node.host}:{node.http}"
 
     def start(self, number):
         node = self.nodes[number]
-        command = [self.binary, "start", "--config", str(self.config_file(node))]
+        command = [*(node.program or [self.binary]), "start", "--config", str(self.config_file(node))]
         if self.network is not None:
             # The kernel of the machine tells all nodes one boot id; each node's machine must have its own.
             shell = f"mount --bind {node.boot_id} /proc/sys/kernel/random/boot_id && exec {' '.join(command)}"

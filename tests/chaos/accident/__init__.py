@@ -1,0 +1,1 @@
+"""The operator actions and the accidents of tests/chaos/accidents."""

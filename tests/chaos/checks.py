@@ -1,0 +1,183 @@
+"""What must hold after every accident, and what `thalweg cluster health` must say meanwhile."""
+
+import json
+import time
+from functools import partial
+
+import protocol
+from cluster import NODES, Broken
+from protocol import Partition
+from watched import WatchedCluster, name
+from workload import Record, Workload
+
+
+class Checks:
+    def __init__(self, cluster: WatchedCluster, load: Workload) -> None:
+        self.cluster, self.load = cluster, load
+        # Health may trail the facts by the time that it takes to detect them: a session timeout, or a pass of the scrub.
+        self.health_delay_s = cluster.patience_s / 2
+        self.last_health: list[str] = []
+
+    def all(self) -> None:
+        self.load.until_written()
+        with self.load.paused():
+            self.until_healed()
+            self.records()
+            self.registries()
+        self.cluster.check_exits()
+        self.cluster.check_panics()
+
+    def health(self) -> list[str]:
+        """The complaints of `cluster health`; none if it is green."""
+        done = self.cluster.cli("cluster health --format json")
+        checks = json.loads(done.stdout)["checks"] if done.stdout else []
+        bad = [f"{check['check']}: {check['detail']}" for check in checks if not check["good"]]
+        if checks and bool(bad) != bool(done.returncode):
+            raise Broken(f"wrong health: exit code {done.returncode} with the complaints {bad}")
+        bad = bad if checks else [done.stderr.strip()]
+        if bad != self.last_health:
+            self.cluster.note(f"health is red: {'; '.join(bad)}" if bad else "health is green")
+        self.last_health = bad
+        return bad
+
+    def until_red(self, fault: str) -> None:
+        deadline = time.monotonic() + self.health_delay_s
+        while not self.health():
+            self.cluster.check_exits()
+            if time.monotonic() > deadline:
+                raise Broken(f"wrong health: green for {self.health_delay_s:.0f} s while {fault}")
+            time.sleep(0.3)
+
+    def still_red(self, fault: str) -> None:
+        if not self.health():
+            raise Broken(f"wrong health: green again while {fault}")
+
+    def until_green(self) -> None:
+        self.cluster.wait("green health", self.health, 0.3)
+
+    def until_in_sync(self) -> None:
+        self.cluster.wait("replication", self.isr_problems, 0.1)
+
+    def until_healed(self) -> None:
+        """Waits until the cluster is whole, judged without `cluster health`, and holds that command to the same facts."""
+        agreed = time.monotonic()
+
+        def problems() -> list[str]:
+            nonlocal agreed
+            facts = self.isr_problems() or self.file_problems() or self.node_problems()
+            complaints = self.health()
+            if bool(facts) == bool(complaints):
+                agreed = time.monotonic()
+            elif time.monotonic() - agreed > self.health_delay_s:
+                verdict = f"green while {facts[0]}" if facts else f"red on a whole cluster: {complaints[0]}"
+                raise Broken(f"wrong health: for {self.health_delay_s:.0f} s {verdict}")
+            return facts or complaints
+
+        self.cluster.wait("healing", problems, 0.3)
+
+    def isr_problems(self) -> list[str]:
+        for node in NODES:
+            try:
+                seen = protocol.metadata(self.cluster.kafka(node))
+            except OSError as error:
+                return [f"node {node} does not respond: {error}"]
+            if seen.keys() != self.load.logs.keys():
+                return [f"node {node} has the partitions {sorted(seen)}, not {sorted(self.load.logs)}"]
+            if bad := [tp for tp, placed in seen.items() if placed.leader not in NODES or placed.isr != list(NODES)]:
+                return [f"node {node} sees {name(tp)} as {seen[tp]}" for tp in bad]
+        return []
+
+    def file_problems(self) -> list[str]:
+        """Every replica has every batch on disk, with equal bytes. Segment boundaries may differ."""
+        problems = []
+        for tp in self.load.logs:
+            try:
+                copies = [self._stored(node, tp) for node in NODES]
+            except (OSError, ValueError) as error:
+                problems.append(str(error))
+                continue
+            if differing := [same[0].first for same in zip(*copies, strict=False) if len(set(same)) > 1]:
+                problems.append(f"the replicas of {name(tp)} differ in the batch at offset {differing[0]}")
+        return problems
+
+    def _stored(self, node: int, tp: Partition) -> list[protocol.Batch]:
+        log, found = self.load.logs[tp], []
+        paths = sorted(self.cluster.folder(node, tp).glob("*.log"))
+        trimmed_count = sum(int(path.stem) <= log.start for path in paths[1:])
+        for path in paths[trimmed_count:]:
+            try:
+                found += [batch for batch in protocol.batches(path.read_bytes()) if batch.last >= log.start]
+            except ValueError as error:
+                raise ValueError(f"node {node} has an {error} of {name(tp)}/{path.name}") from None
+        offset = log.start
+        for batch in found:
+            if not batch.first <= offset <= batch.last:
+                raise ValueError(f"node {node} has offset {batch.first} of {name(tp)} on disk in place of {offset}")
+            offset = batch.last + 1
+        if offset != log.end:
+            raise ValueError(f"node {node} has {name(tp)} on disk up to offset {offset}, not {log.end}")
+        return found
+
+    def node_problems(self) -> list[str]:
+        """Every node is ready, votes, and applies what the coordinators commit."""
+        cluster = self.cluster
+        if unready := [f"node {node} is not ready: {why}" for node in NODES if (why := cluster.readiness(node)) != "ready"]:
+            return unready
+        applied = [cluster.metric(node, "thalweg_coordinator_last_applied_index") for node in NODES]
+        if None in applied or len(set(applied)) > 1:
+            return [f"the coordinators have applied {applied} entries"]
+        voters = sorted(one["address"] for one in cluster.query("coordinator list")["coordinators"] if one["voter"])
+        return [] if voters == sorted(cluster.coordinators.split(",")) else [f"the voters are {voters}"]
+
+    def records(self) -> None:
+        """A new consumer reads exactly the acknowledged records. The load must be paused."""
+        logs = self.load.logs
+        for tp, log in logs.items():
+            ends = [self.cluster.ask_leader(protocol.list_offset, tp, end) for end in (protocol.EARLIEST, protocol.LATEST)]
+            if ends != [log.start, log.end]:
+                raise Broken(f"wrong data: {name(tp)} has the offsets {ends}, not {[log.start, log.end]}")
+        positions = {tp: log.start for tp, log in logs.items()}
+        consumer = self.load.consumer(positions, 20)
+
+        def unread() -> list[str]:
+            for message in consumer.consume(100_000, 0):
+                tp, offset = (message.topic(), message.partition()), message.offset()
+                if message.error():
+                    raise Broken(f"wrong data: reading {name(tp)}: {message.error().str()}")
+                if offset != positions[tp] or Record.of(message) != logs[tp].records.get(offset):
+                    raise Broken(f"wrong data: {name(tp)}@{offset} is not the record acknowledged at {positions[tp]}")
+                positions[tp] += 1
+            return [f"{name(tp)} is read to {at} of {logs[tp].end}" for tp, at in positions.items() if at < logs[tp].end]
+
+        try:
+            self.cluster.wait("reading back", unread)
+        finally:
+            consumer.close()
+
+    def lookups(self, tp: Partition, offsets: range) -> None:
+        """The leader's indexes find these records by offset and by timestamp."""
+        log = self.load.logs[tp]
+        for offset in offsets:
+            data = self.cluster.ask_leader(protocol.fetch, tp, offset)
+            try:
+                found = any(batch.first <= offset <= batch.last for batch in protocol.batches(data))
+            except ValueError:
+                found = False
+            if not found:
+                raise Broken(f"wrong data: a fetch of {name(tp)}@{offset} returns {len(data)} bytes without that offset")
+            timestamp = log.records[offset].timestamp
+            expected = next(at for at in range(log.start, log.end) if log.records[at].timestamp >= timestamp)
+            if (got := self.cluster.ask_leader(protocol.list_offset, tp, timestamp)) != expected:
+                raise Broken(f"wrong data: timestamp {timestamp} of {name(tp)} is found at offset {got}, not {expected}")
+
+    def registries(self) -> None:
+        cluster = self.cluster
+        for (group, tp), offset in self.load.offsets.items():
+            got = cluster.retry("offset fetch", partial(cluster.ask_any, partial(protocol.committed, group=group, tp=tp)))
+            if got != offset:
+                raise Broken(f"lost commit: {group} is at offset {got}, and {offset} was acknowledged")
+        for topic in cluster.retry("describing", lambda: cluster.query(f"topic describe -a {' '.join(self.load.configs)}")):
+            values = {config["name"]: config["value"] for config in topic["configs"]}
+            for key, value in self.load.configs[topic["topic"]].items():
+                if values.get(key) != value:
+                    raise Broken(f"lost config: {key} of {topic['topic']} is {values.get(key)}, not {value}")

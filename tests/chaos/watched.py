@@ -1,0 +1,196 @@
+"""A cluster in which nothing restarts a node, and any unrequested exit or panic fails the run."""
+
+import json
+import re
+import shutil
+import signal
+import subprocess
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Callable
+from datetime import datetime, timezone
+from itertools import groupby
+from pathlib import Path
+from typing import Any, TypeVar
+
+import protocol
+from cluster import NODES, Broken, Cluster
+from protocol import Address, Partition, Placement
+
+T = TypeVar("T")
+WARNING = re.compile("WARN(?!.*WITHOUT AUTHENTICATION)|ERROR|^thalweg:|panicked")
+
+
+class WatchedCluster(Cluster):
+    def __init__(self, directory: Path, patience_s: float, **more: Any) -> None:
+        super().__init__(directory, **more)
+        self.patience_s = patience_s
+        self.expected_up: set[int] = set()
+        self.events: list[str] = []
+        self.log_positions = dict.fromkeys(NODES, 0)
+
+    def note(self, text: str) -> None:
+        """Records an event, with a timestamp that matches the nodes' logs."""
+        self.events.append(f"{datetime.now(timezone.utc).time().isoformat('milliseconds')} {text}")
+        with open(self.directory / "events.log", "a") as file:
+            print(self.events[-1], file=file)
+
+    def begin_step(self, title: str) -> None:
+        self.check_panics()
+        self.events = []
+        self.log_positions = {node: self.log_file(node).stat().st_size for node in NODES}
+        self.note(f"== {title}")
+
+    def start(self, *nodes: int) -> None:
+        self.note(f"start {list(nodes)}")
+        for node in nodes:
+            super().start(node)
+            self.expected_up.add(node)
+
+    def kill(self, *nodes: int) -> None:
+        self.check_exits()
+        self.note(f"kill {list(nodes)}")
+        self.expected_up -= set(nodes)
+        super().kill(*nodes)
+
+    def stop(self, *nodes: int) -> None:
+        self.check_exits()
+        self.note(f"stop {list(nodes)}")
+        self.expected_up -= set(nodes)
+        for node in nodes:
+            self.signal(node, signal.SIGTERM)
+        self.wait("shutdown", lambda: [f"node {node} still runs" for node in nodes if self.is_running(node)])
+        for node in nodes:
+            if code := self.nodes[node].process.returncode:
+                raise Broken(f"shutdown: node {node} exited with {code} after SIGTERM")
+
+    def close(self) -> None:
+        super().kill(*filter(self.is_running, NODES))
+
+    def check_exits(self) -> None:
+        for node in self.expected_up:
+            if not self.is_running(node):
+                raise Broken(f"unexpected exit: node {node}, status {self.nodes[node].process.returncode}")
+
+    def check_panics(self) -> None:
+        for node in NODES:
+            if panics := [line for line in self.step_log(node) if "panicked at" in line]:
+                raise Broken(f"panic: node {node}: {panics[0]}")
+
+    def wait(self, goal: str, problems: Callable[[], list[str]], interval_s: float = 0.05) -> None:
+        """Polls until there are no problems. A failed request counts as one."""
+        began = time.monotonic()
+        while True:
+            self.check_exits()
+            try:
+                found = problems()
+            except OSError as error:
+                found = [str(error)]
+            waited = time.monotonic() - began
+            if not found:
+                if waited > 1:
+                    self.note(f"{goal} took {waited:.1f} s")
+                return
+            if waited > self.patience_s:
+                raise Broken(f"{goal}: not done after {waited:.0f} s: {'; '.join(found[:4])}")
+            time.sleep(max(interval_s, min(waited / 10, 1)))
+
+    def retry(self, goal: str, request: Callable[[], T]) -> T:
+        results: list[T] = []
+        self.wait(goal, lambda: results.append(request()) or [])
+        return results[0]
+
+    def cli(self, line: str) -> subprocess.CompletedProcess[str]:
+        words = [self.binary, *line.split(), "-b", self.brokers]
+        try:
+            return subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120, check=False)
+        except subprocess.TimeoutExpired:
+            raise Broken(f"command hangs: thalweg {line}") from None
+
+    def output(self, line: str) -> str:
+        done = self.cli(line)
+        if done.returncode:
+            self.note(f"thalweg {line}: exit {done.returncode}: {done.stderr.strip()}")
+            raise OSError(done.stderr.strip())
+        return done.stdout
+
+    def operate(self, line: str) -> None:
+        """Repeats an idempotent command until it succeeds."""
+        self.note(f"thalweg {line}")
+        self.retry(f"thalweg {line}", lambda: self.output(line))
+
+    def query(self, line: str) -> Any:
+        return json.loads(self.output(f"{line} --format json"))
+
+    def kafka(self, node: int) -> Address:
+        return self.nodes[node].host, self.nodes[node].kafka
+
+    def ask_any(self, request: Callable[[Address], T]) -> T:
+        errors = []
+        for node in sorted(self.expected_up):
+            try:
+                return request(self.kafka(node))
+            except OSError as error:
+                errors.append(f"node {node}: {error}")
+        raise OSError(", ".join(errors))
+
+    def placement(self, tp: Partition) -> Placement:
+        def led(address: Address) -> Placement:
+            found = protocol.metadata(address).get(tp)
+            if found is None or found.leader not in NODES:
+                raise OSError(f"{name(tp)} has no leader")
+            return found
+
+        return self.ask_any(led)
+
+    def leader(self, tp: Partition) -> int:
+        return self.retry("election", lambda: self.placement(tp).leader)
+
+    def ask_leader(self, request: Callable[[Address, Partition, int], T], tp: Partition, argument: int) -> T:
+        goal = f"{request.__name__}({name(tp)}, {argument})"
+        return self.retry(goal, lambda: request(self.kafka(self.placement(tp).leader), tp, argument))
+
+    def readiness(self, node: int) -> str:
+        url = f"http://{self.nodes[node].host}:{self.nodes[node].http}/health/ready"
+        try:
+            with urllib.request.urlopen(url, timeout=3):
+                return "ready"
+        except urllib.error.HTTPError as error:
+            return error.read().decode().strip()
+        except OSError as error:
+            return str(error)
+
+    def folder(self, node: int, tp: Partition) -> Path:
+        return self.nodes[node].home / "logs" / name(tp)
+
+    def step_log(self, node: int) -> list[str]:
+        with open(self.log_file(node), "rb") as file:
+            file.seek(self.log_positions[node])
+            return file.read().decode(errors="replace").splitlines()
+
+    def diagnosis(self) -> str:
+        """The events of the current step, and the first occurrence of each warning that the nodes logged in it."""
+        lines = [next(same) for _, same in groupby(self.events, lambda event: event.partition(" ")[2])]
+        for node in NODES:
+            lines.append(f"node {node}: {self.readiness(node) if self.is_running(node) else 'not running'}")
+            warnings = distinct([line for line in self.step_log(node) if WARNING.search(line)])
+            lines += [f"    {line}" for line in (warnings if len(warnings) <= 8 else [*warnings[:4], "...", *warnings[-4:]])]
+        return "\n".join(f"    {line.replace(f'{self.directory}/', '')[:360]}" for line in lines)
+
+    def save_data(self) -> None:
+        """Copies the data out of file systems that disappear with the run."""
+        for node in self.nodes.values():
+            if node.home.exists():
+                shutil.copytree(node.home, self.directory / f"data-{node.number}")
+
+
+def distinct(lines: list[str]) -> list[str]:
+    first: dict[str, str] = {}
+    for line in lines:
+        first.setdefault(re.sub(r"\d+", "", line), line)
+    return list(first.values())
+
+
+def name(tp: Partition) -> str:
+    return f"{tp[0]}-{tp[1]}"
