@@ -2,8 +2,13 @@
 //!
 //! One write-ahead log for all keyspaces, so batches become durable in the order in which they were written (R1, R2).
 
+mod manifest;
+mod mark;
+mod verify;
+
+use std::fs::{self, File, TryLockError};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, Direction, IteratorMode,
@@ -11,29 +16,63 @@ use rocksdb::{
 };
 use thalweg_coordinator::store::{Batch, KvStore, Op, Snapshots, Space, View, Visit, create_dir_durable};
 
-/// A directory with the database in `db` and snapshots in `snapshots`. One process at a time: RocksDB locks it.
+use mark::{Mark, Position};
+pub use verify::salvage;
+
+/// A directory with the database in `db` and snapshots in `snapshots`. One process at a time.
 pub struct RocksStore {
     db: DB,
     snapshots: Snapshots,
+    mark: Mark,
+    path: PathBuf,
+    _lock: DirLock,
 }
 
 impl RocksStore {
     /// Opens the directory, or makes it.
     ///
     /// # Errors
-    /// Another process has it open, it is damaged, or the disk failed; the message says which.
+    /// Another process has it open, it is damaged (`InvalidData`), or the disk failed; the message says which.
     pub fn open(path: &Path) -> io::Result<RocksStore> {
+        RocksStore::open_with_mark(path, &path.join("synced"))
+    }
+
+    /// As [`RocksStore::open`], with the sync mark at `mark_path`. A mark outside `path` also reveals a directory that was
+    /// removed or put back from an old copy.
+    ///
+    /// # Errors
+    /// As [`RocksStore::open`].
+    pub fn open_with_mark(path: &Path, mark_path: &Path) -> io::Result<RocksStore> {
         let at = |cause: io::Error| io::Error::new(cause.kind(), format!("{}: {cause}", path.display()));
         // RocksDB syncs what is in its directory, not that the directory is there. A coordinator whose directory a loss of
         // power takes back would come up empty, and found another cluster with others like it.
         create_dir_durable(&path.join("db")).map_err(at)?;
+        let lock = DirLock::take(path).map_err(at)?;
+        verify::verify(path, Position::read(mark_path).map_err(at)?).map_err(at)?;
         // One small cache for all: each keyspace would otherwise get one of 32 MiB, for registries that live in memory anyway.
         let cache = Cache::new_lru_cache(BLOCK_CACHE_BYTES);
         let spaces = Space::ALL.map(|space| ColumnFamilyDescriptor::new(space.name(), space_options(&cache)));
         let db =
             DB::open_cf_descriptors(&db_options(), path.join("db"), spaces).map_err(|cause| at(io_error(&cause)))?;
         let snapshots = Snapshots::in_dir(&path.join("snapshots")).map_err(at)?;
-        Ok(RocksStore { db, snapshots })
+        // Opening has flushed the recovered writes to synced tables.
+        let mark = Mark::create(mark_path, path.join("db"), position(&db)?).map_err(at)?;
+        Ok(RocksStore { db, snapshots, mark, path: path.to_owned(), _lock: lock })
+    }
+
+    /// Whether the store in `path` found damage while it was open.
+    pub fn has_reported_damage(path: &Path) -> bool {
+        path.join(DAMAGE_NOTE).exists()
+    }
+
+    /// Leaves a note of damage for the next start. A compaction reads blocks of deleted keys, which the check at start skips.
+    fn failed(&self, cause: &rocksdb::Error) -> io::Error {
+        let error = io_error(cause);
+        if error.kind() == io::ErrorKind::InvalidData {
+            // Without the note the damage is found again later.
+            drop(fs::write(self.path.join(DAMAGE_NOTE), error.to_string()));
+        }
+        error
     }
 
     fn space(&self, space: Space) -> io::Result<&ColumnFamily> {
@@ -44,16 +83,16 @@ impl RocksStore {
 
 impl View for RocksStore {
     fn value(&self, space: Space, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        self.db.get_cf(self.space(space)?, key).map_err(|cause| io_error(&cause))
+        self.db.get_cf(self.space(space)?, key).map_err(|cause| self.failed(&cause))
     }
 
     fn scan(&self, space: Space, from: &[u8], visit: Visit<'_>) -> io::Result<()> {
         let start = IteratorMode::From(from, Direction::Forward);
-        walk(self.db.iterator_cf_opt(self.space(space)?, ordered(), start), visit)
+        walk(self.db.iterator_cf_opt(self.space(space)?, ordered(), start), |cause| self.failed(cause), visit)
     }
 
     fn last(&self, space: Space) -> io::Result<Option<(Vec<u8>, Vec<u8>)>> {
-        last(self.db.iterator_cf_opt(self.space(space)?, ordered(), IteratorMode::End))
+        last(self.db.iterator_cf_opt(self.space(space)?, ordered(), IteratorMode::End), |cause| self.failed(cause))
     }
 }
 
@@ -69,11 +108,14 @@ impl KvStore for RocksStore {
                 Op::DeleteRange { .. } => {}
             }
         }
-        self.db.write(ops).map_err(|cause| io_error(&cause))
+        self.db.write(ops).map_err(|cause| self.failed(&cause))
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.db.flush_wal(true).map_err(|cause| io_error(&cause))
+        let written = position(&self.db)?;
+        self.db.flush_wal(true).map_err(|cause| self.failed(&cause))?;
+        self.mark.advance(written);
+        Ok(())
     }
 
     fn view(&self) -> io::Result<Box<dyn View + '_>> {
@@ -93,24 +135,61 @@ struct Frozen<'a> {
 
 impl View for Frozen<'_> {
     fn value(&self, space: Space, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        self.snapshot.get_cf(self.store.space(space)?, key).map_err(|cause| io_error(&cause))
+        self.snapshot.get_cf(self.store.space(space)?, key).map_err(|cause| self.store.failed(&cause))
     }
 
     fn scan(&self, space: Space, from: &[u8], visit: Visit<'_>) -> io::Result<()> {
         let start = IteratorMode::From(from, Direction::Forward);
-        walk(self.snapshot.iterator_cf_opt(self.store.space(space)?, ordered(), start), visit)
+        walk(
+            self.snapshot.iterator_cf_opt(self.store.space(space)?, ordered(), start),
+            |cause| self.store.failed(cause),
+            visit,
+        )
     }
 
     fn last(&self, space: Space) -> io::Result<Option<(Vec<u8>, Vec<u8>)>> {
-        last(self.snapshot.iterator_cf_opt(self.store.space(space)?, ordered(), IteratorMode::End))
+        last(self.snapshot.iterator_cf_opt(self.store.space(space)?, ordered(), IteratorMode::End), |cause| {
+            self.store.failed(cause)
+        })
     }
+}
+
+/// Taken before the check at start, which would mistake another process's writes for damage.
+struct DirLock(File);
+
+impl DirLock {
+    fn take(path: &Path) -> io::Result<DirLock> {
+        let dir = File::open(path)?;
+        match dir.try_lock() {
+            Ok(()) => Ok(DirLock(dir)),
+            Err(TryLockError::WouldBlock) => Err(io::Error::new(io::ErrorKind::ResourceBusy, IN_USE)),
+            Err(TryLockError::Error(cause)) => Err(cause),
+        }
+    }
+}
+
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        // Closing is not enough while a child process that is just being started shares the descriptor.
+        drop(self.0.unlock());
+    }
+}
+
+fn position(db: &DB) -> io::Result<Position> {
+    let oldest_wal =
+        db.property_int_value(rocksdb::properties::MIN_LOG_NUMBER_TO_KEEP).map_err(|cause| io_error(&cause))?;
+    Ok(Position { sequence: db.latest_sequence_number(), oldest_wal: oldest_wal.unwrap_or(0), ..Position::default() })
 }
 
 type Pair = Result<(Box<[u8]>, Box<[u8]>), rocksdb::Error>;
 
-fn walk(pairs: impl Iterator<Item = Pair>, visit: Visit<'_>) -> io::Result<()> {
+fn walk(
+    pairs: impl Iterator<Item = Pair>,
+    failed: impl Fn(&rocksdb::Error) -> io::Error,
+    visit: Visit<'_>,
+) -> io::Result<()> {
     for pair in pairs {
-        let (key, value) = pair.map_err(|cause| io_error(&cause))?;
+        let (key, value) = pair.map_err(|cause| failed(&cause))?;
         if !visit(&key, &value)? {
             break;
         }
@@ -118,8 +197,11 @@ fn walk(pairs: impl Iterator<Item = Pair>, visit: Visit<'_>) -> io::Result<()> {
     Ok(())
 }
 
-fn last(mut pairs: impl Iterator<Item = Pair>) -> io::Result<Option<(Vec<u8>, Vec<u8>)>> {
-    let pair = pairs.next().transpose().map_err(|cause| io_error(&cause))?;
+fn last(
+    mut pairs: impl Iterator<Item = Pair>,
+    failed: impl Fn(&rocksdb::Error) -> io::Error,
+) -> io::Result<Option<(Vec<u8>, Vec<u8>)>> {
+    let pair = pairs.next().transpose().map_err(|cause| failed(&cause))?;
     Ok(pair.map(|(key, value)| (key.into_vec(), value.into_vec())))
 }
 
@@ -137,7 +219,8 @@ fn db_options() -> Options {
     options.set_max_total_wal_size(64 << 20);
     options.set_keep_log_file_num(2);
     options.set_max_open_files(256);
-    // The write-ahead log must hold whole batches in order up to some point; anything else is damage, not a torn tail.
+    options.set_track_and_verify_wals_in_manifest(true);
+    // Stops at the first bad record. `verify` has made sure that nothing synced follows it.
     options.set_wal_recovery_mode(rocksdb::DBRecoveryMode::PointInTime);
     options
 }
@@ -156,16 +239,24 @@ fn space_options(cache: &Cache) -> Options {
 fn io_error(cause: &rocksdb::Error) -> io::Error {
     let kind = match cause.kind() {
         rocksdb::ErrorKind::Corruption => io::ErrorKind::InvalidData,
+        _ if cause.as_ref().contains("No such file or directory") => io::ErrorKind::InvalidData,
         rocksdb::ErrorKind::NotFound => io::ErrorKind::NotFound,
         rocksdb::ErrorKind::Busy => io::ErrorKind::ResourceBusy,
         _ => io::ErrorKind::Other,
     };
     let text = cause.to_string();
+    // RocksDB reports a table that it cannot open as corruption, whatever the reason.
+    if NOT_DAMAGE.iter().any(|reason| text.contains(reason)) {
+        return io::Error::other(text);
+    }
     if text.contains("LOCK") {
-        let message = "another process has the coordinator's store open; stop it, or give this one another directory";
-        return io::Error::new(io::ErrorKind::ResourceBusy, message);
+        return io::Error::new(io::ErrorKind::ResourceBusy, IN_USE);
     }
     io::Error::new(kind, text)
 }
 
 const BLOCK_CACHE_BYTES: usize = 4 << 20;
+const DAMAGE_NOTE: &str = "damaged";
+const NOT_DAMAGE: [&str; 5] =
+    ["quota exceeded", "Too many open files", "Permission denied", "No space left", "Cannot allocate memory"];
+const IN_USE: &str = "another process has the coordinator's store open; stop it, or give this one another directory";

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, KvStore};
+use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, KvStore};
 use thalweg_coordinator_rocks::RocksStore;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::registry_client::RegistryClient;
@@ -33,6 +33,8 @@ async fn start(id: u64, dir: &Path) -> Node {
         peers: [1, 2, 3].map(|id| CoordinatorPeer { id, address: address(id) }).to_vec(),
         snapshot_every_entries: 40,
         log_kept_entries: 5,
+        // The broker here sends one heartbeat a round, however long the round takes.
+        settings: CoordinatorSettings { broker_lease_ms: 600_000, ..CoordinatorSettings::default() },
         ..CoordinatorConfig::default()
     };
     let store: Arc<dyn KvStore> = Arc::new(RocksStore::open(&dir.join(id.to_string())).unwrap());

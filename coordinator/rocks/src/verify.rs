@@ -1,0 +1,97 @@
+//! Checks a database before it is opened for writing, which would discard everything after the first damaged record.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use rocksdb::{DB, DBRecoveryMode, IteratorMode};
+use thalweg_coordinator::store::{Batch, KvStore, MemStore, Space};
+
+use crate::mark::Position;
+use crate::{DAMAGE_NOTE, db_options, io_error, ordered, position, walk};
+
+/// Changes no file. Fails with `InvalidData` if the store in `path` is damaged or has less than `mark`.
+pub(crate) fn verify(path: &Path, mark: Option<Position>) -> io::Result<()> {
+    if let Ok(note) = fs::read(path.join(DAMAGE_NOTE)) {
+        return Err(damaged(format!("damage was found while it was in use: {}", String::from_utf8_lossy(&note))));
+    }
+    let dir = path.join("db");
+    let (has_wal, has_tables) = (has_file(&dir, "log")?, has_file(&dir, "sst")?);
+    if !dir.join("CURRENT").try_exists()? {
+        let is_new = mark.is_none() && !has_wal && !has_tables;
+        return if is_new { Ok(()) } else { Err(damaged("the database or its file CURRENT is missing")) };
+    }
+    // Without a mark, only an incomplete last record is known to be a torn tail.
+    let mode = match mark {
+        Some(_) => DBRecoveryMode::PointInTime,
+        None if has_tables && !has_wal => return Err(damaged("the write-ahead log is missing")),
+        None => DBRecoveryMode::TolerateCorruptedTailRecords,
+    };
+    let db = open_read_only(&dir, mode)?;
+    if let Some(mark) = mark {
+        let found = position(&db)?;
+        if found.sequence < mark.sequence {
+            return Err(damaged(format!(
+                "{} writes were synced and only {} can be read: a file is damaged, shortened or missing, or the directory is \
+                 an old copy",
+                mark.sequence, found.sequence
+            )));
+        }
+        if found.oldest_wal < mark.oldest_wal || !mark.manifest.is_intact(&dir)? {
+            return Err(damaged("the MANIFEST is damaged, shortened or an old copy"));
+        }
+    }
+    // Reading a block verifies its checksum.
+    read_all(&db, |_, _, _| {})
+}
+
+/// Copies the store in `path` into memory, up to the first damaged record of its write-ahead log. Changes no file.
+///
+/// # Errors
+/// `InvalidData`: a table or the MANIFEST is damaged or missing. Other kinds: the disk failed.
+pub fn salvage(path: &Path) -> io::Result<MemStore> {
+    let db = open_read_only(&path.join("db"), DBRecoveryMode::PointInTime)?;
+    let mut batch = Batch::default();
+    read_all(&db, |space, key, value| batch.put(space, key, value))?;
+    let store = MemStore::new();
+    store.write(batch)?;
+    Ok(store)
+}
+
+fn open_read_only(dir: &Path, mode: DBRecoveryMode) -> io::Result<DB> {
+    let mut options = db_options();
+    options.create_if_missing(false);
+    options.set_wal_recovery_mode(mode);
+    let opened = DB::list_cf(&options, dir).and_then(|names| DB::open_cf_for_read_only(&options, dir, names, false));
+    opened.map_err(|cause| match cause.kind() {
+        // A damaged table footer names an unknown format.
+        rocksdb::ErrorKind::NotSupported | rocksdb::ErrorKind::InvalidArgument => damaged(cause.to_string()),
+        _ => io_error(&cause),
+    })
+}
+
+fn read_all(db: &DB, mut visit: impl FnMut(Space, &[u8], &[u8])) -> io::Result<()> {
+    for space in Space::ALL {
+        let Some(family) = db.cf_handle(space.name()) else { continue };
+        let mut options = ordered();
+        options.fill_cache(false);
+        walk(db.iterator_cf_opt(family, options, IteratorMode::Start), io_error, &mut |key, value| {
+            visit(space, key, value);
+            Ok(true)
+        })?;
+    }
+    Ok(())
+}
+
+fn has_file(dir: &Path, extension: &str) -> io::Result<bool> {
+    for entry in fs::read_dir(dir)? {
+        if entry?.path().extension().is_some_and(|found| found == extension) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn damaged(message: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message.into())
+}
