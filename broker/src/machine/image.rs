@@ -265,6 +265,7 @@ impl ImageBuilder {
             | Kind::Coordinator(_)
             | Kind::Token(_)
             | Kind::TokenRemoved(_)
+            | Kind::Recovery(_)
             | Kind::NodeIds(_) => {}
         }
     }

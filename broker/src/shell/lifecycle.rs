@@ -22,6 +22,7 @@ use super::isr;
 use super::listener::BoundListener;
 use super::reconcile::Reconciler;
 use super::resources;
+use super::{catalog, log_report};
 use crate::Readiness;
 use crate::api::in_time;
 use crate::api::metadata::kafka_code;
@@ -84,9 +85,10 @@ impl Life {
                 // The first start: the coordinator says who we are, then the directories are made.
                 request.log_dirs = new_ids.iter().map(|id| new_dir(id.0)).collect();
                 request.incarnation = 1;
+                log_report::send_if_needed(&self.services, &disk, &request, Vec::new()).await;
                 let answer = self.register(&Registrar { request: request.clone() }).await?;
                 let identity = Identity { cluster_id: answer.cluster_id, node_id: NodeId(answer.broker_id) };
-                open_dirs(disk, config, &identity, &new_ids)?
+                open_dirs(Arc::clone(&disk), config, &identity, &new_ids)?
             }
         };
         let dirs = self.services.set_dirs(dirs);
@@ -104,6 +106,8 @@ impl Life {
         request.incarnation = dirs.incarnation();
         request.log_dirs = dirs.describe(&found);
         request.metadata_index = dirs.metadata_index();
+        let found = log_report::send_if_needed(&self.services, &disk, &request, found).await;
+        request.log_dirs = dirs.describe(&found);
         let registrar = Registrar { request };
         let answer = self.register(&registrar).await?;
         let known = Arc::clone(&dirs);
@@ -124,6 +128,7 @@ impl Life {
         self.tasks.spawn(Arc::clone(self).follow_feed(reconciler));
         self.services.reached(answer.index).await;
         self.until_stop(resources::watch(Arc::clone(&self.services), Arc::clone(&dirs)));
+        self.tasks.spawn(catalog::keep(Arc::clone(&self.services), disk, self.stop.clone()));
         self.until_stop(Arc::clone(self).keep_lease(registrar, Arc::clone(&dirs)));
         Ok(dirs)
     }

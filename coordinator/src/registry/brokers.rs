@@ -287,6 +287,9 @@ fn validate(
     }
     let invalid = |message: &str| Err(error(ErrorCode::InvalidRegistration, message));
     features::check_registration(state, request).or_else(|message| invalid(&message))?;
+    if super::recovery::must_report(state, request) {
+        return invalid(thalweg_proto::RESTART_AFTER_RECOVERY);
+    }
     if request.broker_id < -1 {
         return invalid("a broker id is 0 or more, or -1 to be given one");
     }
@@ -305,7 +308,7 @@ fn validate(
     if known > context.index {
         return invalid(&format!(
             "the broker's directories know of entry {known} of the registries, which end at {}: the coordinators' data was \
-             restored from an older copy; bring the newer one back, or give the broker empty directories",
+             restored from an older copy; bring the newer one back, or run `thalweg coordinator recover`",
             context.index
         ));
     }

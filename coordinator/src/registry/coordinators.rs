@@ -34,6 +34,16 @@ pub fn admit(state: &State, id: u64, identity: &Bytes) -> (Outcome, Vec<Record>)
     }
 }
 
+/// Binds an id to new data. The leader has removed the old data from the membership.
+pub(super) fn readmit(state: &State, id: u64, identity: &Bytes) -> (Outcome, Vec<Record>) {
+    match state.coordinator(id) {
+        Some(known) if !known.removed && identity.len() == 16 => {
+            (Outcome::Done, vec![record(id, identity.clone(), false)])
+        }
+        Some(_) | None => admit(state, id, identity),
+    }
+}
+
 /// As [`admit`]; and keeps where the node can be reached when another voter is wanted.
 pub fn offer(state: &State, command: &OfferCoordinator) -> (Outcome, Vec<Record>) {
     if !is_address(&command.address) {

@@ -24,6 +24,7 @@ pub const LEVEL: u32 = *thalweg_proto::LEVELS.end();
 pub fn level_of(kind: &Kind) -> u32 {
     match kind {
         Kind::InitCluster(_) => 0,
+        Kind::ReadmitCoordinator(_) | Kind::AdoptLogs(_) => LEVEL_OF_RECOVERY,
         Kind::VerifyHash(_)
         | Kind::RegisterBroker(_)
         | Kind::FenceBroker(_)
@@ -160,6 +161,8 @@ pub fn check_registration(state: &State, request: &RegisterBrokerRequest) -> Res
     }
 }
 
+/// At which the registries can be recovered, and a coordinator id can be bound to new data.
+pub const LEVEL_OF_RECOVERY: u32 = 8;
 /// At which registrations keep what their broker can do.
 pub const LEVEL_OF_LEVELS: u32 = 4;
 /// At which the cluster's own keys are checked and heeded.

@@ -17,7 +17,7 @@ use super::{Outcome, error, offsets};
 pub fn save_generation(state: &State, context: &Context, command: &SaveGeneration) -> (Outcome, Vec<Record>) {
     let Some(wanted) = &command.group else { return refused(ErrorCode::InvalidRequest, "no group") };
     let stored = state.group(&wanted.group_id);
-    let generation_id = stored.map_or(0, |group| group.generation_id);
+    let generation_id = state.last_generation(&wanted.group_id);
     if generation_id.checked_add(1) != Some(wanted.generation_id) && !mutant!("generation-follows") {
         let message = format!(
             "group '{}' is at generation {generation_id}, {} does not follow",

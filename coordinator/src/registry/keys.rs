@@ -65,6 +65,7 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
         Kind::PlanRemoved(_) => vec![Op::Delete { key: vec![PLAN] }],
         Kind::Token(token) => vec![put(Key::new(TOKEN).rest(&token.id))],
         Kind::TokenRemoved(removed) => vec![Op::Delete { key: Key::new(TOKEN).rest(&removed.id) }],
+        Kind::Recovery(_) => vec![put(vec![RECOVERY])],
         Kind::NodeIds(_) => vec![put(vec![NODE_IDS])],
         Kind::Offset(offset) => vec![put(offset_key(&offset.group_id, &offset.topic, offset.partition))],
         Kind::OffsetRemoved(removed) => {
@@ -124,3 +125,4 @@ const COORDINATOR: u8 = 14;
 const PLAN: u8 = 15;
 const TOKEN: u8 = 17;
 const NODE_IDS: u8 = 19;
+const RECOVERY: u8 = 55;

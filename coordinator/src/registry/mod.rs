@@ -3,6 +3,7 @@
 //! A *command* is what coordinators agree on. Applying it decides, and derives *records*; only records change the state.
 //! The same commands give the same records and the same state on every node, whatever its clock, memory layout or luck.
 
+pub(crate) mod adoption;
 pub mod brokers;
 pub mod configs;
 pub mod context;
@@ -23,6 +24,7 @@ pub mod placement;
 pub mod plans;
 pub mod producer_ids;
 pub mod reassignment;
+pub(crate) mod recovery;
 pub(crate) mod resources;
 pub mod state;
 pub mod tokens;
@@ -229,6 +231,8 @@ pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Re
             (Outcome::AlteredConfigs(results), records)
         }
         Kind::AdmitCoordinator(command) => coordinators::admit(state, command.id, &command.identity),
+        Kind::ReadmitCoordinator(command) => coordinators::readmit(state, command.id, &command.identity),
+        Kind::AdoptLogs(command) => adoption::adopt(state, context, command),
         Kind::RetireCoordinator(command) => coordinators::retire(state, command.id),
         Kind::ElectLeaders(request) => leaders::elect(state, context, request),
         Kind::AlterReassignments(request) => reassignment::alter(state, context, request),

@@ -8,7 +8,7 @@ use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     BrokerRecord, ClusterRecord, ConfigRecord, CoordinatorRecord, FeatureRecord, GroupRecord, NodeIdsRecord,
-    OffsetRecord, PartitionRecord, PlanRecord, ProducerIdsRecord, Record, TokenRecord, TopicRecord,
+    OffsetRecord, PartitionRecord, PlanRecord, ProducerIdsRecord, Record, RecoveryRecord, TokenRecord, TopicRecord,
 };
 
 use super::election::Partition;
@@ -30,6 +30,7 @@ pub struct State {
     plan: Option<PlanRecord>,
     tokens: BTreeMap<String, TokenRecord>,
     node_ids: NodeIdsRecord,
+    recovery: Option<RecoveryRecord>,
 }
 
 /// A group's offsets by topic and partition.
@@ -179,6 +180,22 @@ impl State {
         self.node_ids
     }
 
+    /// The last recovery from a backup or a survivor.
+    pub(crate) fn recovery(&self) -> Option<&RecoveryRecord> {
+        self.recovery.as_ref()
+    }
+
+    /// 0 if the registries were never recovered.
+    pub(crate) fn recovery_index(&self) -> u64 {
+        self.recovery().map_or(0, |recovery| recovery.index)
+    }
+
+    /// The generation that a group's next one follows. After a recovery, an unknown group may have had generations too.
+    pub(crate) fn last_generation(&self, group: &str) -> i32 {
+        let floor = self.recovery().map_or(0, |recovery| recovery.epoch_floor);
+        self.group(group).map_or(0, |group| group.generation_id).max(floor)
+    }
+
     /// Takes a record in. The only way in which a state changes.
     ///
     /// # Errors
@@ -231,6 +248,7 @@ impl State {
             Kind::TokenRemoved(removed) => {
                 self.tokens.remove(&removed.id);
             }
+            Kind::Recovery(recovery) => self.recovery = Some(recovery.clone()),
             Kind::NodeIds(ids) => self.node_ids = *ids,
             Kind::OffsetRemoved(removed) => {
                 remove_offset(&mut self.offsets, &removed.group_id, &removed.topic, removed.partition);
@@ -318,10 +336,11 @@ impl State {
             .chain(self.plan.iter().cloned().map(Kind::Plan))
             .chain(self.tokens.values().cloned().map(Kind::Token))
             .chain((self.node_ids != NodeIdsRecord::default()).then_some(Kind::NodeIds(self.node_ids)))
+            .chain(self.recovery.iter().cloned().map(Kind::Recovery))
             .map(|kind| Record { kind: Some(kind) })
     }
 
-    fn config_records(&self) -> impl Iterator<Item = Kind> {
+    pub(super) fn config_records(&self) -> impl Iterator<Item = Kind> {
         self.configs.iter().flat_map(|((resource, name), values)| {
             values.iter().map(move |(key, value)| {
                 Kind::Config(ConfigRecord {
@@ -391,6 +410,7 @@ pub fn is_fed(record: &Record) -> bool {
             | Kind::Coordinator(_)
             | Kind::Token(_)
             | Kind::TokenRemoved(_)
+            | Kind::Recovery(_)
             | Kind::NodeIds(_),
         )
         | None => false,

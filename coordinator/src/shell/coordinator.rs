@@ -12,6 +12,7 @@ use thalweg_proto::v1::admin_server::AdminServer;
 use thalweg_proto::v1::group_server::GroupServer;
 use thalweg_proto::v1::nodes_server::NodesServer;
 use thalweg_proto::v1::raft_server::RaftServer;
+use thalweg_proto::v1::recovery_server::RecoveryServer;
 use thalweg_proto::v1::registry_server::RegistryServer;
 use thalweg_world::Clock;
 use tokio::net::TcpListener;
@@ -32,7 +33,9 @@ use super::network::Network;
 use super::queued_store::QueuedStore;
 use super::services::Services;
 use super::services::raft::RaftPeers;
+use super::services::recovery::RecoveryService;
 use super::state_machine::{Shared, StateMachine};
+use super::vote_guard::VoteGuard;
 use super::{store_monitor, timers};
 use crate::error::CoordinatorError;
 use crate::metrics::CoordinatorMetrics;
@@ -140,6 +143,8 @@ impl Coordinator {
         let state_machine = StateMachine::open(Arc::clone(&store), config.feed, config.levels.max);
         let state_machine = state_machine.map_err(CoordinatorError::Store)?;
         let log_store = LogStore::open(Arc::clone(&store)).map_err(CoordinatorError::Store)?;
+        let state_machine = state_machine.reporting_to(Arc::clone(&me.positions));
+        let log_store = log_store.reporting_to(Arc::clone(&me.positions));
         let shared = state_machine.shared();
         if let Some(cluster) = shared.machine().state().cluster_id() {
             me.bind_to(cluster).map_err(CoordinatorError::Store)?;
@@ -206,6 +211,13 @@ impl Coordinator {
             spawn_until(&stop, store_monitor::run(queued, members.clone())),
         ];
         let (me, raft) = (Arc::clone(&members.me), raft);
+        let guard = VoteGuard {
+            me: Arc::clone(&me),
+            raft: raft.clone(),
+            network: network.clone(),
+            peers: config.peers.clone(),
+        };
+        tasks.push(spawn_until(&stop, guard.run()));
         let formation = Formation {
             me: Arc::clone(&me),
             address,
@@ -216,7 +228,7 @@ impl Coordinator {
             stop: stop.clone(),
         };
         let stands_alone = formation.stand_alone().await.map_err(CoordinatorError::Raft)?;
-        tasks.push(spawn_until(&stop, timers::run(raft.clone(), config.node_id, timing)));
+        tasks.push(spawn_until(&stop, timers::run(raft.clone(), Arc::clone(&me), timing)));
         tasks.push(tokio::spawn(formation.run()));
         if stands_alone && !sessions.wait_until_leading().await {
             return Err(CoordinatorError::Raft("it stopped while starting".to_owned()));
@@ -249,6 +261,19 @@ impl Coordinator {
             reason = self.me.failed() => reason,
             reason = self.raft_failed() => reason,
         }
+    }
+
+    /// Whether the node has failed because the cluster has moved on from its store. It can rejoin with an empty store.
+    pub fn is_outdated(&self) -> bool {
+        self.me.is_outdated()
+    }
+
+    /// The other members; `None` while this node is not a member itself.
+    pub fn other_members(&self) -> Option<Vec<CoordinatorPeer>> {
+        let membership = self.members.membership();
+        let others = membership.nodes().filter(|(id, _)| **id != self.me.node_id);
+        let others = others.map(|(id, node)| CoordinatorPeer { id: *id, address: node.address.clone() });
+        self.me.is_listed_in(&membership).then(|| others.collect())
     }
 
     async fn raft_failed(&self) -> String {
@@ -375,6 +400,7 @@ async fn serve(listener: TcpListener, services: Services, peers: RaftPeers, stop
         .add_service(RegistryServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(GroupServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(NodesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
+        .add_service(RecoveryServer::new(RecoveryService::new(services.clone())).max_decoding_message_size(limit))
         .add_service(AdminServer::new(services).max_decoding_message_size(limit))
         .serve_with_incoming_shutdown(incoming, stop.cancelled_owned())
         .await;
@@ -391,6 +417,8 @@ fn raft_config(config: &CoordinatorConfig, timing: RaftTiming) -> Result<openraf
         // The mark of what is committed is not synced, so after a crash a leader may not know what it had answered. A new
         // election ends in an entry of a new term, and with that commits everything before it.
         enable_leader_restore: Some(false),
+        // A follower that was put back from an old copy gets its entries again; `VoteGuard` limits its vote meanwhile.
+        allow_log_reversion: Some(true),
         ..timers::raft_config(timing)
     };
     wanted.validate().map_err(|cause| CoordinatorError::Raft(cause.to_string()))

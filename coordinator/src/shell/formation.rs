@@ -3,7 +3,7 @@
 //! A cluster is founded once, by the node with the lowest id among the configured peers, and only when every one of them
 //! has answered, has the same list, and belongs to no cluster. So nobody founds a second one: not in another order, not with
 //! a node missing, not after a disk was lost. A node that any peer knows a cluster for asks that cluster's leader to be
-//! added; the leader refuses data under an id that is bound to other data (REPLICATION R5).
+//! added; if its id is bound to other data, the leader removes that member first (REPLICATION R5).
 //!
 //! A node that joined with a token, or was part of a cluster and is not any more, offers itself instead: the leader makes it a
 //! voter when there are fewer than are wanted.
@@ -74,9 +74,9 @@ impl Formation {
             return Ok(is_alone);
         }
         // Raft itself knows best: what it shows to others may be older.
-        let voters = self.raft.with_raft_state(|state| state.membership_state.effective().voter_ids().collect());
-        let voters: Vec<u64> = voters.await.map_err(|cause| told(&cause))?;
-        let is_alone = voters == [self.me.node_id];
+        let membership = self.raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
+        let membership = membership.await.map_err(|cause| told(&cause))?;
+        let is_alone = membership.voter_ids().eq([self.me.node_id]) && self.me.is_listed_in(&membership);
         if is_alone {
             // Nobody else's vote is needed, so there is nothing to wait for.
             self.raft.trigger().elect(false).await.map_err(|cause| told(&cause))?;

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use thalweg_proto::v1::RaftParties;
 use tokio::sync::watch;
 
 use super::codec;
-use super::types::CoordinatorNode;
+use super::types::{CoordinatorNode, LogId, Membership};
 use crate::error::CoordinatorError;
 use crate::store::{Batch, KvStore, Space};
 
@@ -24,10 +25,48 @@ pub struct Identity {
     /// How many times this data has been opened.
     life: u64,
     cluster: Mutex<Option<Bytes>>,
-    /// The latest life of each member that has been heard from.
-    lives: Mutex<BTreeMap<u64, u64>>,
+    /// The latest life of each member that has been heard from, by identity.
+    lives: Mutex<BTreeMap<Bytes, u64>>,
     store: Arc<dyn KvStore>,
     failure: watch::Sender<Option<String>>,
+    pub(super) positions: Arc<Positions>,
+    voting: Mutex<Voting>,
+    is_outdated: AtomicBool,
+}
+
+/// Which candidates this node may support.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Voting {
+    /// None: it has not compared its log with the others yet.
+    Suspended,
+    /// Those with a log up to this entry, which its own log lacks.
+    From(LogId),
+    Free,
+}
+
+/// How far this node's data goes. Kept in memory, so that Identify waits for neither Raft nor the disk.
+#[derive(Default)]
+pub(super) struct Positions {
+    log_end: Mutex<Option<LogId>>,
+    recovery_index: AtomicU64,
+}
+
+impl Positions {
+    pub fn log_end(&self) -> Option<LogId> {
+        *self.log_end.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn set_log_end(&self, end: Option<LogId>) {
+        *self.log_end.lock().unwrap_or_else(PoisonError::into_inner) = end;
+    }
+
+    pub fn recovery_index(&self) -> u64 {
+        self.recovery_index.load(Ordering::SeqCst)
+    }
+
+    pub fn set_recovery_index(&self, index: u64) {
+        self.recovery_index.store(index, Ordering::SeqCst);
+    }
 }
 
 /// Why a call from another coordinator is not answered.
@@ -39,7 +78,7 @@ pub enum Refusal {
     OtherNode { ours: u64, asked: u64 },
     #[error(
         "coordinator {node_id} here does not have the data that the cluster knows: its data directory was lost or replaced. \
-         Remove coordinator {node_id} from the cluster and start this node with another id"
+         It has no vote until it is rebuilt from the others"
     )]
     OtherData { node_id: u64 },
     #[error("coordinator {node_id} that asks does not have the data that this cluster knows of it")]
@@ -80,7 +119,19 @@ impl Identity {
         store.write(batch).and_then(|()| store.sync()).map_err(CoordinatorError::Store)?;
         let cluster = Mutex::new(value(CLUSTER)?.map(Bytes::from));
         let (identity, lives) = (identity.into(), Mutex::default());
-        Ok(Identity { node_id, identity, life, cluster, lives, store, failure: watch::Sender::new(None) })
+        Ok(Identity {
+            node_id,
+            identity,
+            life,
+            cluster,
+            lives,
+            store,
+            failure: watch::Sender::new(None),
+            positions: Arc::default(),
+            voting: Mutex::new(Voting::Suspended),
+
+            is_outdated: AtomicBool::new(false),
+        })
     }
 
     /// 16 bytes; `None` until the node founds a cluster or is called by one.
@@ -148,16 +199,58 @@ impl Identity {
         }
         self.bind(&parties.cluster_id)?;
         let Some(sender) = sender else { return Ok(()) };
-        if sender.identity != parties.from_identity {
-            return Err(Refusal::OtherSender { node_id: parties.from });
-        }
         let mut lives = self.lives.lock().unwrap_or_else(PoisonError::into_inner);
-        let latest = lives.entry(parties.from).or_default();
+        if sender.identity != parties.from_identity {
+            // An identity that was a member before has been replaced. An unknown one is a member that was rebuilt while this
+            // node was away, and is treated like any member that was added meanwhile.
+            let is_replaced = lives.contains_key(&parties.from_identity);
+            return if is_replaced { Err(Refusal::OtherSender { node_id: parties.from }) } else { Ok(()) };
+        }
+        let latest = lives.entry(sender.identity.clone()).or_default();
         if parties.from_life < *latest {
             return Err(Refusal::Superseded { node_id: parties.from });
         }
         *latest = parties.from_life;
         Ok(())
+    }
+
+    pub(super) fn voting(&self) -> Voting {
+        *self.voting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn set_voting(&self, voting: Voting) {
+        *self.voting.lock().unwrap_or_else(PoisonError::into_inner) = voting;
+    }
+
+    pub(super) fn may_vote_for(&self, candidate_log_end: Option<LogId>) -> bool {
+        match self.voting() {
+            Voting::Suspended => self.positions.log_end().is_none(),
+            Voting::From(floor) => candidate_log_end >= Some(floor),
+            Voting::Free => true,
+        }
+    }
+
+    /// Whether this node may start an election. A node that is being rebuilt replays memberships in which its id stands for
+    /// the lost data, and its own vote must not count as that data's.
+    pub(super) fn may_campaign(&self, membership: &Membership) -> bool {
+        self.voting() == Voting::Free && self.is_listed_in(membership)
+    }
+
+    pub(super) fn is_listed_in(&self, membership: &Membership) -> bool {
+        membership
+            .get_node(&self.node_id)
+            .is_some_and(|node| node.identity.is_empty() || node.identity == self.identity)
+    }
+
+    /// The node cannot go on with this store, and can with an empty one.
+    pub(super) fn fail_as_outdated(&self, reason: String) {
+        self.set_voting(Voting::Suspended);
+        self.is_outdated.store(true, Ordering::SeqCst);
+        self.fail(reason);
+    }
+
+    pub(super) fn is_outdated(&self) -> bool {
+        self.is_outdated.load(Ordering::SeqCst)
     }
 
     /// The node cannot go on, for this reason.
@@ -180,6 +273,11 @@ impl Identity {
             Ok(None) | Err(_) => std::future::pending().await,
         }
     }
+}
+
+/// The coordinator id that a store belongs to, if it can be read.
+pub fn stored_node_id(store: &dyn KvStore) -> Option<u64> {
+    store.value(Space::Meta, NODE_ID).ok()??.try_into().ok().map(u64::from_be_bytes)
 }
 
 const NODE_ID: &[u8] = b"node";
@@ -227,12 +325,13 @@ mod tests {
             (RaftParties { to: 3, ..good.clone() }, Refusal::OtherNode { ours: 2, asked: 3 }),
             (RaftParties { to_identity: cluster(9), ..good.clone() }, Refusal::OtherData { node_id: 2 }),
             (RaftParties { to_identity: Bytes::new(), ..good.clone() }, Refusal::OtherData { node_id: 2 }),
-            (RaftParties { from_identity: cluster(9), ..good.clone() }, Refusal::OtherSender { node_id: 1 }),
             (RaftParties { cluster_id: cluster(2), ..good.clone() }, Refusal::OtherCluster),
         ];
         for (parties, refusal) in cases {
             assert_eq!(admit(&parties), Err(refusal), "{parties:?}");
         }
+        assert_eq!(admit(&RaftParties { from_identity: cluster(9), ..good.clone() }), Ok(()), "node 1 was rebuilt");
+        assert_eq!(two.admit(Some(&good), Some(&node(&cluster(9)))), Err(Refusal::OtherSender { node_id: 1 }));
         assert_eq!(admit(&RaftParties { from_life: 7, ..good.clone() }), Ok(()));
         assert_eq!(admit(&good), Err(Refusal::Superseded { node_id: 1 }), "a copy of node 1's data was started since");
     }

@@ -17,6 +17,7 @@ use thalweg_proto::v1;
 use tokio::sync::oneshot;
 
 use super::codec;
+use super::identity::Positions;
 use super::recent::Recent;
 use super::types::{Entry, LogId, TypeConfig, Vote};
 use crate::store::{Batch, KvStore, Space};
@@ -29,6 +30,7 @@ pub struct LogStore {
     /// What is committed, where the store does not say so yet.
     committed: Arc<Mutex<Option<LogId>>>,
     syncer: Arc<Syncer>,
+    positions: Arc<Positions>,
 }
 
 impl LogStore {
@@ -36,7 +38,12 @@ impl LogStore {
     /// The sync thread cannot be started.
     pub fn open(store: Arc<dyn KvStore>) -> io::Result<LogStore> {
         let syncer = Arc::new(Syncer::start(Arc::clone(&store))?);
-        Ok(LogStore { store, recent: Arc::default(), committed: Arc::default(), syncer })
+        Ok(LogStore { store, recent: Arc::default(), committed: Arc::default(), syncer, positions: Arc::default() })
+    }
+
+    /// Keeps the log end in `positions` up to date.
+    pub(super) fn reporting_to(self, positions: Arc<Positions>) -> LogStore {
+        LogStore { positions, ..self }
     }
 
     fn recent(&self) -> MutexGuard<'_, Recent> {
@@ -116,6 +123,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             Some((_, value)) => Some(codec::entry_from(codec::decode(&value, "the last log entry")?)?.log_id),
             None => last_purged_log_id,
         };
+        self.positions.set_log_end(last_log_id);
         Ok(LogState { last_purged_log_id, last_log_id })
     }
 
@@ -160,6 +168,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             batch.put(Space::Meta, COMMITTED, codec::log_id_to(&committed).encode_to_vec());
         }
         self.store.write(batch)?;
+        if let Some(last) = entries.last() {
+            self.positions.set_log_end(Some(last.log_id));
+        }
         let mut recent = self.recent();
         entries.into_iter().for_each(|entry| recent.push(entry));
         drop(recent);
@@ -168,6 +179,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         self.recent().clear();
+        self.positions.set_log_end(last_log_id);
         let first = last_log_id.map_or(0, |id| id.index + 1);
         let mut batch = Batch::default();
         batch.delete_range(Space::Log, first.to_be_bytes(), END);
@@ -248,8 +260,8 @@ fn stopped() -> io::Error {
     io::Error::other("the log's sync thread has stopped")
 }
 
-const VOTE: &[u8] = b"vote";
-const PURGED: &[u8] = b"purged";
+pub(super) const VOTE: &[u8] = b"vote";
+pub(super) const PURGED: &[u8] = b"purged";
 const COMMITTED: &[u8] = b"committed";
 /// Behind every index.
 const END: [u8; 9] = [0xFF; 9];

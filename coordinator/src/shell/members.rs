@@ -11,7 +11,7 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{AdmitCoordinator, KafkaError, Levels, NodeLevels, OfferCoordinator, RetireCoordinator};
-use tracing::info;
+use tracing::{info, warn};
 
 use super::batcher::{Batcher, Raft};
 use super::identity::Identity;
@@ -104,17 +104,59 @@ impl Members {
     /// Lets a node follow without a vote, or brings its address up to date.
     async fn learn(&self, id: u64, address: String) -> Result<(), MembersError> {
         let node = self.identified(id, address).await?;
-        self.decide(Kind::AdmitCoordinator(AdmitCoordinator { id, identity: node.identity.clone() })).await?;
+        self.admit(id, &node).await?;
         let membership = self.membership();
         if membership.get_node(&id) == Some(&node) {
             return Ok(());
         }
+        let identity = node.identity.clone();
         let nodes = BTreeMap::from([(id, node)]);
         self.change(match membership.get_node(&id) {
-            Some(_) => ChangeMembers::SetNodes(nodes),
-            None => ChangeMembers::AddNodes(nodes),
+            Some(known) if known.identity.is_empty() || known.identity == identity => ChangeMembers::SetNodes(nodes),
+            // Never replaces a member, so new data cannot inherit a vote.
+            Some(_) | None => ChangeMembers::AddNodes(nodes),
         })
         .await
+    }
+
+    /// Binds `id` to the node's data. A member that had other data under this id is removed first, by a majority that does not
+    /// include it. For Raft the node is then a new member, which has no votes or entries to remember.
+    async fn admit(&self, id: u64, node: &CoordinatorNode) -> Result<(), MembersError> {
+        let admission = AdmitCoordinator { id, identity: node.identity.clone() };
+        let known = self.shared.machine().state().coordinator(id).cloned();
+        if known.as_ref().is_some_and(|known| known.removed) {
+            return self.decide(Kind::AdmitCoordinator(admission)).await;
+        }
+        let membership = self.membership();
+        if let Some(old) =
+            membership.get_node(&id).filter(|old| !old.identity.is_empty() && old.identity != node.identity)
+        {
+            self.check_is_gone(id, &old.address, &old.identity).await?;
+            let (ids, is_voter) = (BTreeSet::from([id]), membership.voter_ids().any(|voter| voter == id));
+            self.change(if is_voter { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) })
+                .await?;
+            warn!(coordinator = id, "a coordinator has lost its data; it has no vote until it is rebuilt");
+        }
+        match known {
+            None => self.decide(Kind::AdmitCoordinator(admission)).await,
+            Some(known) if known.identity == node.identity => Ok(()),
+            // The membership alone decides on votes. Only a spare coordinator needs its record.
+            Some(_) if self.level() < features::LEVEL_OF_RECOVERY => Ok(()),
+            Some(known) => {
+                self.check_is_gone(id, &known.address, &known.identity).await?;
+                self.decide(Kind::ReadmitCoordinator(admission)).await
+            }
+        }
+    }
+
+    /// Refuses a second node with the id of one that is running.
+    async fn check_is_gone(&self, id: u64, address: &str, identity: &[u8]) -> Result<(), MembersError> {
+        if address.is_empty() || !self.network.identify(address).await.is_ok_and(|old| old.identity == identity) {
+            return Ok(());
+        }
+        let message =
+            format!("coordinator {id} is already running at {address}; give this node another coordinator.id");
+        Err(refused(ErrorCode::InvalidVoterKey, message))
     }
 
     /// Who is at an address, if it is the coordinator with this id, and can be one of this cluster.
@@ -151,6 +193,9 @@ impl Members {
     /// As of [`Members::add`], and of a cluster whose level knows no spare ones.
     pub async fn take_offer(&self, id: u64, address: String) -> Result<(), MembersError> {
         let node = self.identified(id, address).await?;
+        if self.level() >= features::LEVEL_OF_RECOVERY {
+            self.admit(id, &node).await?;
+        }
         let offer = OfferCoordinator { id, identity: node.identity, address: node.address };
         let is_known = {
             let machine = self.shared.machine();

@@ -1,6 +1,7 @@
 //! Everything that touches the network, the disk or a clock.
 
 mod appends;
+pub mod backup;
 pub mod batcher;
 pub mod codec;
 pub mod connections;
@@ -12,9 +13,11 @@ pub mod leader;
 pub mod log_store;
 pub mod members;
 pub mod network;
+mod newest_snapshot;
 mod queued_store;
 pub mod raft_codec;
 mod recent;
+pub mod restore;
 pub mod services;
 pub mod snapshot;
 mod staffing;
@@ -23,3 +26,4 @@ mod store_monitor;
 mod timers;
 pub mod types;
 mod unwritten;
+mod vote_guard;

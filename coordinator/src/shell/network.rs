@@ -152,7 +152,7 @@ impl Network {
     /// A failure is said once, and so is a refusal; one that ends this node ends it.
     fn note(&self, id: u64, status: &Status) {
         if status.metadata().contains_key(SUPERSEDED) {
-            self.me.fail(status.message().to_owned());
+            self.me.fail_as_outdated(status.message().to_owned());
         }
         let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
         if status.code() == Code::FailedPrecondition

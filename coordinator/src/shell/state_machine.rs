@@ -13,6 +13,8 @@ use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{Applied, CommandBatch, Record};
 
 use super::feed::{Feed, FeedLimits};
+use super::identity::Positions;
+use super::newest_snapshot::NewestSnapshot;
 use super::types::{Answers, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use super::unwritten::Unwritten;
 use super::{codec, snapshot};
@@ -42,6 +44,8 @@ pub struct StateMachine {
     applied: Option<LogId>,
     membership: StoredMembership,
     unwritten: Unwritten,
+    newest: Arc<NewestSnapshot>,
+    positions: Arc<Positions>,
     /// Of the feature thalweg.version: the highest that this node can work at.
     level_max: u32,
 }
@@ -70,9 +74,17 @@ impl StateMachine {
             applied: applied.last_applied.as_ref().map(codec::log_id_from),
             membership: codec::stored_membership_from(&applied)?,
             unwritten: Unwritten::default(),
+            newest: Arc::new(NewestSnapshot::new(Arc::clone(&store))),
+            positions: Arc::default(),
             store,
             level_max,
         })
+    }
+
+    /// Keeps the recovery index in `positions` up to date.
+    pub(super) fn reporting_to(self, positions: Arc<Positions>) -> StateMachine {
+        positions.set_recovery_index(self.shared.machine().state().recovery_index());
+        StateMachine { positions, ..self }
     }
 
     pub fn shared(&self) -> Arc<Shared> {
@@ -169,13 +181,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         let progress = self.shared.machine().progress();
         let written = self.write(Batch::default(), progress);
-        SnapshotBuilder { store: Arc::clone(&self.store), written }
+        SnapshotBuilder { newest: Arc::clone(&self.newest), written }
     }
 
     /// Loads the snapshot beside the present state, then switches over in one batch.
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotFile) -> Result<(), io::Error> {
         let (store, target) = (Arc::clone(&self.store), other(self.generation));
-        let load = move || install(&*store, target, snapshot);
+        let newest = Arc::clone(&self.newest);
+        let load = move || install(&*store, &newest, target, snapshot);
         let (applied, state) = tokio::task::spawn_blocking(load).await.map_err(io::Error::other)??;
         check_level(&state, self.level_max)?;
         let last = applied.last_applied.as_ref().map(codec::log_id_from);
@@ -191,6 +204,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.store.write(batch)?;
         let before = std::mem::replace(&mut self.generation, target);
         clear(&*self.store, before)?;
+        // From here on the store alone is enough, so a damaged snapshot file can be built again.
+        let store = Arc::clone(&self.store);
+        tokio::task::spawn_blocking(move || store.sync()).await.map_err(io::Error::other)??;
+        self.positions.set_recovery_index(state.recovery_index());
         let mut machine = self.shared.machine.write().unwrap_or_else(PoisonError::into_inner);
         *machine = Machine::restored(state, progress_from(&applied));
         self.shared.feed.cut(Some(machine.feed_index()));
@@ -198,14 +215,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, SnapshotFile>>, io::Error> {
-        let Some(mut file) = self.store.snapshots().open_newest()? else { return Ok(None) };
-        let applied = snapshot::peek(&mut file)?;
+        let newest = Arc::clone(&self.newest);
+        let opened = tokio::task::spawn_blocking(move || newest.open()).await.map_err(io::Error::other)??;
+        let Some((applied, file)) = opened else { return Ok(None) };
         Ok(Some(openraft::Snapshot { meta: meta_from(&applied)?, snapshot: file }))
     }
 }
 
 pub struct SnapshotBuilder {
-    store: Arc<dyn KvStore>,
+    newest: Arc<NewestSnapshot>,
     /// Whether the store has all that was applied.
     written: io::Result<()>,
 }
@@ -215,15 +233,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotFile>, io::Error> {
         std::mem::replace(&mut self.written, Ok(()))?;
-        let store = Arc::clone(&self.store);
-        let build = move || {
-            let (applied, file) = snapshot::write(&*store)?;
-            // The log below it may be purged next, so everything that it stands for must be durable first.
-            store.sync()?;
-            store.snapshots().publish(file)?;
-            let missing = || io::Error::other("the snapshot that was just published is gone");
-            Ok::<_, io::Error>((applied, store.snapshots().open_newest()?.ok_or_else(missing)?))
-        };
+        let newest = Arc::clone(&self.newest);
+        let build = move || newest.build();
         let (applied, file) = tokio::task::spawn_blocking(build).await.map_err(io::Error::other)??;
         Ok(openraft::Snapshot { meta: meta_from(&applied)?, snapshot: file })
     }
@@ -253,7 +264,12 @@ pub fn contexts(index: u64, batch: &CommandBatch) -> impl Iterator<Item = Contex
 }
 
 /// Checks a snapshot as a whole while copying it and loading its records into `target`; publishes the copy.
-fn install(store: &dyn KvStore, target: Space, mut snapshot: SnapshotFile) -> io::Result<(Applied, State)> {
+fn install(
+    store: &dyn KvStore,
+    newest: &NewestSnapshot,
+    target: Space,
+    mut snapshot: SnapshotFile,
+) -> io::Result<(Applied, State)> {
     snapshot.seek(SeekFrom::Start(0))?;
     let mut copy = store.snapshots().create()?;
     io::copy(&mut snapshot, &mut copy)?;
@@ -272,12 +288,12 @@ fn install(store: &dyn KvStore, target: Space, mut snapshot: SnapshotFile) -> io
         }
     }
     store.write(batch)?;
-    store.snapshots().publish(copy)?;
+    newest.publish(&applied, copy)?;
     Ok((applied, state))
 }
 
 /// Whether this node can go on with a state (REPLICATION R4).
-fn check_level(state: &State, level_max: u32) -> io::Result<()> {
+pub(super) fn check_level(state: &State, level_max: u32) -> io::Result<()> {
     let level = state.feature_level(features::VERSION);
     if level <= level_max {
         return Ok(());
@@ -305,7 +321,7 @@ fn meta_from(applied: &Applied) -> io::Result<SnapshotMeta> {
     })
 }
 
-fn progress_from(applied: &Applied) -> Progress {
+pub(super) fn progress_from(applied: &Applied) -> Progress {
     Progress {
         next_index: applied.last_applied.as_ref().map_or(0, |id| id.index + 1),
         hash: StateHash(applied.hash),
@@ -325,6 +341,6 @@ fn applied_to(last: Option<LogId>, membership: &StoredMembership, progress: Prog
     }
 }
 
-const APPLIED: &[u8] = b"applied";
+pub(super) const APPLIED: &[u8] = b"applied";
 const GENERATION: &[u8] = b"generation";
 const INSTALL_BATCH: usize = 1_000;

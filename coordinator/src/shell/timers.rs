@@ -4,6 +4,7 @@
 //! and it starts an election only after two election timeouts. Values that suit a slow link or disk would therefore triple
 //! the failover time. So openraft is configured with the deadlines, and the timers run here.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -13,6 +14,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::batcher::{Raft, may_be_asked};
+use super::identity::Identity;
 use super::types::TypeConfig;
 use crate::timing::{RaftTiming, TimerReset};
 
@@ -53,19 +55,27 @@ pub(super) async fn read_state<T: Send + 'static>(
 }
 
 /// Runs until Raft stops.
-pub(super) async fn run(raft: Raft, node_id: u64, timing: RaftTiming) {
+pub(super) async fn run(raft: Raft, me: Arc<Identity>, timing: RaftTiming) {
     let mut election = ElectionTimer { timing, attempted_at: Instant::now(), jitter: rand::random() };
     let mut metrics = raft.server_metrics();
     while may_be_asked(&raft) {
-        let (is_leader, is_sole_voter, has_peers) = {
+        let (is_leader, may_campaign, is_sole_voter, has_peers) = {
             let now = metrics.borrow_watched();
             let membership = &now.membership_config;
-            (now.state.is_leader(), membership.voter_ids().eq([node_id]), membership.nodes().count() > 1)
+            let may_campaign = me.may_campaign(membership.membership());
+            (
+                now.state.is_leader(),
+                may_campaign,
+                membership.voter_ids().eq([me.node_id]),
+                membership.nodes().count() > 1,
+            )
         };
         // openraft elects a sole voter without a timeout.
-        raft.runtime_config().elect(is_sole_voter);
+        raft.runtime_config().elect(is_sole_voter && may_campaign);
         let pause = if is_leader && has_peers {
             raft.trigger().heartbeat().await.ok().map(|()| timing.heartbeat_interval())
+        } else if !may_campaign {
+            Some(timing.heartbeat_interval())
         } else if is_sole_voter {
             Some(timing.election_timeout())
         } else {

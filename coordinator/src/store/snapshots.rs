@@ -109,6 +109,16 @@ impl Snapshots {
     }
 }
 
+impl SnapshotFile {
+    /// A handle for reading that stays valid whether the file is published or discarded.
+    pub(crate) fn try_clone(&self) -> io::Result<SnapshotFile> {
+        Ok(SnapshotFile(match &self.0 {
+            Content::Memory(bytes) => Content::Memory(bytes.clone()),
+            Content::Writing { file, .. } | Content::Reading(file) => Content::Reading(file.try_clone()?),
+        }))
+    }
+}
+
 impl Read for SnapshotFile {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match &mut self.0 {

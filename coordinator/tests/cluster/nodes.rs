@@ -147,6 +147,16 @@ impl Nodes {
         self.stores.remove(&id);
     }
 
+    /// What a node has synced so far.
+    pub fn copy_disk(&self, id: u64) -> MemStore {
+        self.stores[&id].power_cut()
+    }
+
+    /// Gives a node that does not run an earlier copy of its disk.
+    pub fn put_back(&mut self, id: u64, copy: MemStore) {
+        self.stores.insert(id, Arc::new(copy));
+    }
+
     /// Flips a bit of what a node that does not run remembers.
     pub fn falsify_hash(&mut self, id: u64) {
         use prost::Message;

@@ -139,7 +139,7 @@ async fn a_change_that_its_leader_did_not_finish_is_finished_by_the_next() {
 
 /// What an operator says stands over what takes care of itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_spare_coordinator_that_is_removed_or_lost_its_data_is_refused() {
+async fn a_spare_coordinator_is_readmitted_with_new_data_and_refused_once_removed() {
     let mut nodes = Nodes::new(&[1]).started().await;
     let token = token(&nodes).await;
     let id = join_and_start(&mut nodes, &token).await;
@@ -147,8 +147,14 @@ async fn a_spare_coordinator_that_is_removed_or_lost_its_data_is_refused() {
     nodes.kill(id);
     nodes.wipe(id);
     nodes.start(id).await;
-    let reason = nodes.failed(id).await;
-    assert!(reason.contains("other data"), "{reason}");
+    let identity = nodes.identify(id).await.identity;
+    let recorded = || nodes.coordinator(1).shared().machine().state().coordinator(id).unwrap().identity.clone();
+    within("its new data to be recorded", async {
+        while recorded() != identity {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    })
+    .await;
     nodes.kill(id);
     nodes.wipe(id);
     let next = join_and_start(&mut nodes, &token).await;

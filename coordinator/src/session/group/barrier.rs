@@ -87,7 +87,7 @@ impl Group {
             self.leader = joined;
         }
         // The registries know the last generation, also where a deleted group begins anew.
-        self.generation = cx.state.group(&self.id).map_or(0, |stored| stored.generation_id);
+        self.generation = cx.state.last_generation(&self.id);
         let protocol_name = self.elected_protocol();
         let group = GroupRecord {
             group_id: self.id.clone(),

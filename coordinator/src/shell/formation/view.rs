@@ -48,6 +48,14 @@ impl View<'_> {
         if let Some(reason) = members.iter().find_map(|(peer, answer)| self.stranger(peer, answer)) {
             return Step::Refuse(reason);
         }
+        let is_lost = members.iter().any(|(_, answer)| self.is_known_with_other_data(answer));
+        if is_lost && members.iter().all(|(_, answer)| answer.leader == 0) {
+            return Step::Wait(
+                "this coordinator's data was lost, and it is rebuilt once the others have a leader; if a majority of them is \
+                 lost for good, stop a survivor and run `thalweg coordinator recover` there"
+                    .to_owned(),
+            );
+        }
         if !members.is_empty() {
             return Step::Join(who_knows(&members));
         }
@@ -65,16 +73,12 @@ impl View<'_> {
                  an empty data directory and an id that is new there"
             ));
         }
-        let nodes = answer.membership.iter().flat_map(|membership| &membership.nodes);
-        let known = nodes.into_iter().find(|node| node.id == self.id && !node.identity.is_empty())?;
-        (known.identity != *self.identity).then(|| {
-            let id = self.id;
-            format!(
-                "the cluster knows coordinator {id} with other data: this data directory was lost or replaced. It has \
-                 forgotten how it voted, so it cannot come back under that id: remove coordinator {id} from the cluster, \
-                 and start this node with another id"
-            )
-        })
+        None
+    }
+
+    fn is_known_with_other_data(&self, answer: &IdentifyResponse) -> bool {
+        let mut nodes = answer.membership.iter().flat_map(|membership| &membership.nodes);
+        nodes.any(|node| node.id == self.id && !node.identity.is_empty() && node.identity != *self.identity)
     }
 
     fn founding(&self, answers: &Answers) -> Step {
@@ -201,10 +205,9 @@ mod tests {
     }
 
     #[test]
-    fn a_wiped_node_and_one_of_another_cluster_are_told_the_way_out() {
+    fn a_wiped_node_joins_and_one_of_another_cluster_is_told_the_way_out() {
         let wiped = step(1, None, &[1, 2, 3], vec![(2, Some(member(2, &[(1, 77), (2, 2)]))), (3, None)]);
-        let Step::Refuse(reason) = wiped else { panic!("{wiped:?}") };
-        assert!(reason.contains("remove coordinator 1") && reason.contains("another id"), "{reason}");
+        assert_eq!(wiped, Step::Join(vec!["h2:1".into()]));
         let foreign = step(1, Some(8), &[1, 2], vec![(2, Some(member(2, &[(2, 2)])))]);
         let Step::Refuse(reason) = foreign else { panic!("{foreign:?}") };
         assert!(reason.contains("another cluster"), "{reason}");

@@ -4,6 +4,7 @@ mod admin;
 mod group;
 mod nodes;
 pub mod raft;
+pub(super) mod recovery;
 mod registry;
 
 use std::sync::Arc;

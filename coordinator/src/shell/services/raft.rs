@@ -13,12 +13,13 @@ use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::shell::batcher::Raft;
-use crate::shell::codec::{invalid, log_id_from, log_id_to, membership_to, vote_to};
+use crate::shell::codec::{invalid, log_id_from, vote_to};
 use crate::shell::identity::{Identity, Refusal};
 use crate::shell::network::{HEARTBEAT, PART_BYTES, SUPERSEDED};
 use crate::shell::raft_codec as codec;
 use crate::shell::timers::read_state;
 use crate::shell::types::Vote;
+use crate::shell::vote_guard::describe;
 use crate::store::{KvStore, SnapshotFile};
 
 pub struct RaftPeers {
@@ -53,6 +54,9 @@ impl RaftService for RaftPeers {
         let request = request.into_inner();
         self.admit(request.parties.as_ref())?;
         let asked = codec::vote_request_from(&request).map_err(|cause| malformed(&cause))?;
+        if !self.me.may_vote_for(asked.last_log_id) {
+            return Err(Status::unavailable("this coordinator casts no vote until it has caught up"));
+        }
         let answer = if request.pre_vote { self.raft.pre_vote(asked).await } else { self.raft.vote(asked).await };
         Ok(Response::new(codec::voted_to(&answer.map_err(|cause| stopped(&cause))?)))
     }
@@ -87,18 +91,13 @@ impl RaftService for RaftPeers {
     }
 
     async fn identify(&self, _request: Request<v1::IdentifyRequest>) -> Result<Response<v1::IdentifyResponse>, Status> {
-        let metrics = self.raft.metrics();
-        let now = metrics.borrow_watched();
+        let leader = self.raft.metrics().borrow_watched().current_leader.unwrap_or(0);
         Ok(Response::new(v1::IdentifyResponse {
-            id: self.me.node_id,
-            identity: self.me.identity.clone(),
-            cluster_id: self.me.cluster().unwrap_or_default(),
             peers: self.peers.clone(),
-            membership_id: now.membership_config.log_id().as_ref().map(log_id_to),
-            membership: Some(membership_to(now.membership_config.membership())),
-            leader: now.current_leader.unwrap_or(0),
+            leader,
             levels: Some(self.levels),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            ..describe(&self.raft, &self.me)
         }))
     }
 }

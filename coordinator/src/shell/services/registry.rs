@@ -56,11 +56,15 @@ impl Registry for Services {
 
     async fn feed(&self, request: Request<FeedRequest>) -> Result<Response<Self::FeedStream>, Status> {
         self.barrier().await?;
-        let FeedRequest { from_index, cluster_id, .. } = request.into_inner();
+        let FeedRequest { from_index, cluster_id, broker_epoch, .. } = request.into_inner();
         let subscription = {
             let machine = self.shared.machine();
             let applied = machine.progress().next_index.saturating_sub(1);
             check_past(machine.state().cluster_id().unwrap_or_default(), applied, &cluster_id, from_index)?;
+            // A broker that registered before a recovery would delete the logs that the recovered registries lack.
+            if u64::try_from(broker_epoch).is_ok_and(|epoch| epoch < machine.state().recovery_index()) {
+                return Err(Status::failed_precondition(thalweg_proto::RESTART_AFTER_RECOVERY));
+            }
             self.shared.feed.subscribe(machine.state(), applied, from_index)
         };
         let items = stream::iter(subscription.start).chain(ReceiverStream::new(subscription.live));

@@ -1,0 +1,260 @@
+//! Brings recovered registries up to date with what the brokers hold.
+//!
+//! Topics, assignments and configuration come from the newest catalog, if that is newer than the registries. Leaders come from
+//! the logs alone: the log with the highest (leader epoch, log end offset) has every committed record (KIP-966).
+
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, TopicId, TopicName};
+use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{
+    AdoptLogs, BrokerRecord, BrokerRemoved, Catalog, ConfigRecord, LogReport, PartitionRecord, Record, RecoveryRecord,
+    RegisterBrokerRequest, TopicPartitions, TopicRecord, TopicRef,
+};
+
+use super::context::Context;
+use super::election::Partition;
+use super::recovery::{must_report, unled};
+use super::state::{State, id_bytes, topic_id};
+use super::{Outcome, error, topics};
+
+/// The (leader epoch, log end offset) of each broker's log of one partition.
+type Copies = BTreeMap<NodeId, (i32, i64)>;
+type Held<'a> = BTreeMap<TopicId, (&'a str, BTreeMap<i32, Copies>)>;
+
+/// The brokers that a pending recovery still waits for.
+pub fn awaited(state: &State, command: &AdoptLogs) -> Vec<i32> {
+    let Some(recovery) = state.recovery().filter(|recovery| recovery.pending) else { return Vec::new() };
+    let mut brokers = match newer_catalog(recovery, command) {
+        Some(catalog) => catalog.brokers.clone(),
+        None => state.brokers().map(|(id, _)| id.0).collect(),
+    };
+    let reported: BTreeSet<i32> =
+        command.reports.iter().flat_map(|report| &report.broker).map(|one| one.broker_id).collect();
+    brokers.retain(|id| !reported.contains(id) && !recovery.absent_brokers.contains(id));
+    brokers
+}
+
+/// The logs of a late broker whose partitions went on without it. They may hold records that no other broker has, so the broker
+/// sets them aside instead of truncating or deleting them.
+pub fn superseded(state: &State, report: &LogReport) -> Vec<TopicPartitions> {
+    let topics = report.topics.iter().filter_map(|topic| {
+        let id = topic_id(&topic.topic_id).ok()?;
+        let indexes = topic.logs.iter().map(|log| log.partition);
+        let partitions: Vec<i32> = indexes.filter(|index| state.partition(id, *index).is_some_and(has_copy)).collect();
+        (!partitions.is_empty()).then(|| TopicPartitions { topic: String::new(), topic_id: id_bytes(id), partitions })
+    });
+    topics.collect()
+}
+
+pub(super) fn adopt(state: &State, context: &Context, command: &AdoptLogs) -> (Outcome, Vec<Record>) {
+    let Some(recovery) = state.recovery() else { return (Outcome::Done, Vec::new()) };
+    let reports = command.reports.iter().filter_map(|report| Some((report.broker.as_ref()?, report)));
+    let reports: Vec<_> = reports.filter(|(broker, _)| broker.broker_id >= 0 && must_report(state, broker)).collect();
+    if !awaited(state, command).is_empty() || reports.iter().any(|(_, report)| !superseded(state, report).is_empty()) {
+        return (Outcome::Refused(error(ErrorCode::InvalidRequest, "the reports are out of date")), Vec::new());
+    }
+    let held = held(&reports);
+    let mut draft = Draft { state: state.clone(), records: Vec::new(), recovery, now_ms: context.time.0 };
+    if recovery.pending {
+        if let Some(catalog) = newer_catalog(recovery, command) {
+            draft.take_topics(catalog);
+            draft.take_configs(catalog);
+            draft.take_brokers(catalog);
+        }
+        draft.add_unknown_topics(&held);
+        draft.put(Kind::Recovery(RecoveryRecord { pending: false, ..recovery.clone() }));
+    }
+    for (broker, _) in &reports {
+        draft.accept_broker(broker);
+    }
+    for (id, (_, partitions)) in &held {
+        draft.add_unknown_partitions(*id, partitions);
+        for (index, copies) in partitions {
+            draft.choose_candidates(*id, *index, copies);
+        }
+    }
+    (Outcome::Done, draft.records)
+}
+
+/// The registries with the records so far.
+struct Draft<'a> {
+    state: State,
+    records: Vec<Record>,
+    recovery: &'a RecoveryRecord,
+    now_ms: i64,
+}
+
+impl Draft<'_> {
+    /// Skips a malformed record from a broker, which would otherwise stop every coordinator.
+    fn put(&mut self, kind: Kind) {
+        let record = Record { kind: Some(kind) };
+        if self.state.replay(&record).is_ok() {
+            self.records.push(record);
+        }
+    }
+
+    fn take_topics(&mut self, catalog: &Catalog) {
+        let listed = catalog.topics.iter().filter(|topic| TopicName::new(&topic.name).is_ok());
+        let listed: BTreeMap<_, _> =
+            listed.filter_map(|topic| Some((topic_id(&topic.topic_id).ok()?, topic))).collect();
+        let deleted = self.state.topics().filter(|(_, topic)| !listed.contains_key(&topic.id));
+        for name in deleted.map(|(name, _)| name.to_owned()).collect::<Vec<_>>() {
+            self.remove_topic(&name);
+        }
+        for (id, topic) in listed {
+            if self.state.topic_name(id).is_none() {
+                self.add_topic(&topic.name, id, topic.internal);
+            }
+            for (partition, assigned) in (0..).zip(&topic.partitions) {
+                let record = PartitionRecord {
+                    topic_id: id_bytes(id),
+                    partition,
+                    replicas: assigned.replicas.clone(),
+                    adding: assigned.adding.clone(),
+                    removing: assigned.removing.clone(),
+                    ..PartitionRecord::default()
+                };
+                self.put(Kind::Partition(unled(record, self.recovery.epoch_floor)));
+            }
+        }
+    }
+
+    fn take_configs(&mut self, catalog: &Catalog) {
+        for kind in self.state.config_records().collect::<Vec<_>>() {
+            if let Kind::Config(config) = kind {
+                self.put(Kind::Config(ConfigRecord { value: None, ..config }));
+            }
+        }
+        for config in &catalog.configs {
+            self.put(Kind::Config(config.clone()));
+        }
+    }
+
+    fn take_brokers(&mut self, catalog: &Catalog) {
+        let known: BTreeSet<i32> = self.state.brokers().map(|(id, _)| id.0).collect();
+        let listed: BTreeSet<i32> = catalog.brokers.iter().copied().collect();
+        for id in known.difference(&listed) {
+            self.put(Kind::BrokerRemoved(BrokerRemoved { id: *id }));
+        }
+        for id in listed.difference(&known) {
+            self.put(Kind::Broker(BrokerRecord { id: *id, fenced: true, ..BrokerRecord::default() }));
+        }
+    }
+
+    /// Topics that only logs tell of. Their configuration is unknown, so retention is switched off. Where logs of two topics have
+    /// one name, the registered topic keeps it, or else the one with more logs; the brokers set the others aside.
+    fn add_unknown_topics(&mut self, held: &Held<'_>) {
+        let mut unknown: Vec<_> = held.iter().filter(|(id, _)| self.state.topic_name(**id).is_none()).collect();
+        unknown.sort_by_key(|(_, (_, partitions))| Reverse(partitions.values().map(BTreeMap::len).sum::<usize>()));
+        for (id, (name, _)) in unknown {
+            if self.state.topic(name).is_some_and(|topic| held.contains_key(&topic.id)) {
+                continue;
+            }
+            self.add_topic(name, *id, false);
+            for key in ["retention.ms", "retention.bytes"] {
+                let (name, key, value) = ((*name).to_owned(), key.to_owned(), Some("-1".to_owned()));
+                self.put(Kind::Config(ConfigRecord { resource: Resource::Topic.into(), name, key, value }));
+            }
+        }
+    }
+
+    fn add_topic(&mut self, name: &str, id: TopicId, internal: bool) {
+        self.remove_topic(name);
+        let (name, topic_id, created_at_ms) = (name.to_owned(), id_bytes(id), self.now_ms);
+        self.put(Kind::Topic(TopicRecord { name, topic_id, internal, created_at_ms, ..TopicRecord::default() }));
+    }
+
+    /// No broker follows the feed during a pending recovery, so this deletes no log.
+    fn remove_topic(&mut self, name: &str) {
+        let (_, records) = topics::delete(&self.state, &[TopicRef { name: name.to_owned(), ..TopicRef::default() }]);
+        records.into_iter().filter_map(|record| record.kind).for_each(|kind| self.put(kind));
+    }
+
+    /// Records the broker's present directories, so that its registration does not count them as replaced.
+    fn accept_broker(&mut self, broker: &RegisterBrokerRequest) {
+        let stored = self.state.broker(NodeId(broker.broker_id));
+        let accepted = BrokerRecord {
+            id: broker.broker_id,
+            epoch: i64::try_from(self.recovery.index).unwrap_or(i64::MAX),
+            fenced: true,
+            endpoints: broker.endpoints.clone(),
+            log_dir_ids: broker.log_dirs.iter().map(|dir| dir.dir_id.clone()).collect(),
+            boot_id: broker.boot_id.clone(),
+            cordoned: stored.is_some_and(|stored| stored.cordoned),
+            draining: stored.is_some_and(|stored| stored.draining),
+            ..BrokerRecord::default()
+        };
+        self.put(Kind::Broker(accepted));
+    }
+
+    /// Partitions are numbered without gaps. One with no log gets the brokers of the last partition, and no leader.
+    fn add_unknown_partitions(&mut self, id: TopicId, partitions: &BTreeMap<i32, Copies>) {
+        let (Some(_), Some((last, last_copies))) = (self.state.topic_name(id), partitions.last_key_value()) else {
+            return;
+        };
+        for partition in 0..=*last {
+            if self.state.partition(id, partition).is_none() {
+                let mut replicas: Vec<i32> =
+                    partitions.get(&partition).unwrap_or(last_copies).keys().map(|id| id.0).collect();
+                let preferred = partition.unsigned_abs() as usize % replicas.len();
+                replicas.rotate_left(preferred);
+                let record =
+                    PartitionRecord { topic_id: id_bytes(id), partition, replicas, ..PartitionRecord::default() };
+                self.put(Kind::Partition(unled(record, self.recovery.epoch_floor)));
+            }
+        }
+    }
+
+    /// Makes the brokers with the furthest log the eligible leader replicas. The first of them to be unfenced leads.
+    fn choose_candidates(&mut self, id: TopicId, index: i32, copies: &Copies) {
+        let (Some(partition), Some(furthest)) = (self.state.partition(id, index), copies.values().max()) else {
+            return;
+        };
+        let mut next = partition.clone();
+        next.elr = copies.iter().filter(|(_, end)| *end == furthest).map(|(broker, _)| *broker).collect();
+        // The replica has moved since the assignment was recorded.
+        for broker in next.elr.iter().filter(|broker| !partition.replicas.contains(broker)) {
+            match next.replicas.iter_mut().find(|replica| !copies.contains_key(replica) && !partition.is_moving()) {
+                Some(vacated) => *vacated = *broker,
+                None => next.replicas.push(*broker),
+            }
+        }
+        next.lost.retain(|broker| next.replicas.contains(broker) && !copies.contains_key(broker));
+        next.leader_epoch = LeaderEpoch(next.leader_epoch.0.max(furthest.0).saturating_add(1));
+        next.partition_epoch = PartitionEpoch(next.partition_epoch.0.saturating_add(1));
+        self.put(Kind::Partition(next.to_record(&id.0, index)));
+    }
+}
+
+fn newer_catalog<'a>(recovery: &RecoveryRecord, command: &'a AdoptLogs) -> Option<&'a Catalog> {
+    command.catalog.as_ref().filter(|catalog| catalog.index > recovery.source_index)
+}
+
+/// Whether a log was chosen for the partition since the recovery.
+fn has_copy(partition: &Partition) -> bool {
+    partition.last_leader.is_some() || !partition.elr.is_empty()
+}
+
+fn held<'a>(reports: &[(&RegisterBrokerRequest, &'a LogReport)]) -> Held<'a> {
+    let mut held = Held::new();
+    for (broker, report) in reports {
+        for topic in &report.topics {
+            let (Ok(id), Ok(_)) = (topic_id(&topic.topic_id), TopicName::new(&topic.name)) else { continue };
+            for log in topic.logs.iter().filter(|log| (0..PARTITIONS_MAX).contains(&log.partition)) {
+                let (_, partitions) = held.entry(id).or_insert_with(|| (&topic.name, BTreeMap::new()));
+                let copies = partitions.entry(log.partition).or_default();
+                copies.insert(NodeId(broker.broker_id), (log.leader_epoch, log.log_end_offset));
+            }
+        }
+    }
+    held
+}
+
+/// Of one topic. A folder with a higher number is not a partition.
+const PARTITIONS_MAX: i32 = 100_000;

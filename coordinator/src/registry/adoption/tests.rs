@@ -1,0 +1,99 @@
+use thalweg_model::Timestamp;
+use thalweg_proto::v1::{CatalogPartition, CatalogTopic, ReportedLog, TopicLogs};
+
+use super::*;
+use crate::registry::context::Seed;
+use crate::registry::recovery::{self, Source};
+
+const OLD: TopicId = TopicId([1; 16]);
+const NEW: TopicId = TopicId([2; 16]);
+const NOW: Timestamp = Timestamp(1_800_000_000_000);
+
+fn replayed(records: impl Iterator<Item = Record>) -> State {
+    let mut state = State::default();
+    records.for_each(|record| state.replay(&record).unwrap());
+    state
+}
+
+/// From a backup at entry 10: brokers 1 to 3, and topic `t` in sync on 1 and 2.
+fn recovered(absent: &[i32], now: Timestamp) -> State {
+    let brokers = (1..=3).map(|id| Kind::Broker(BrokerRecord { id, epoch: 5, ..BrokerRecord::default() }));
+    let topic = TopicRecord { name: "t".into(), topic_id: id_bytes(OLD), ..TopicRecord::default() };
+    let partition = Partition::new(vec![NodeId(1), NodeId(2)]).to_record(&OLD.0, 0);
+    let old = replayed(
+        brokers.chain([Kind::Topic(topic), Kind::Partition(partition)]).map(|kind| Record { kind: Some(kind) }),
+    );
+    let plan = recovery::plan(&old, Source { index: 10, term: 1, time: Some(NOW) }, now, absent).unwrap();
+    replayed(recovery::records(&old, &plan, now))
+}
+
+/// Logs of topics named `t`, as (id, partition, leader epoch, log end offset).
+fn report(broker_id: i32, logs: &[(TopicId, i32, i32, i64)]) -> LogReport {
+    let topics = logs.iter().map(|&(id, partition, leader_epoch, log_end_offset)| TopicLogs {
+        name: "t".into(),
+        topic_id: id_bytes(id),
+        logs: vec![ReportedLog { partition, leader_epoch, log_end_offset }],
+    });
+    let broker = RegisterBrokerRequest { broker_id, metadata_index: 20, ..RegisterBrokerRequest::default() };
+    LogReport { broker: Some(broker), topics: topics.collect() }
+}
+
+fn apply(state: &mut State, reports: Vec<LogReport>, catalog: Option<Catalog>) -> bool {
+    let context = Context { index: state.recovery_index() + 1, time: NOW, seed: Seed::new(1, 2), default_min_isr: 1 };
+    let (outcome, records) = adopt(state, &context, &AdoptLogs { reports, catalog });
+    records.iter().for_each(|record| state.replay(record).unwrap());
+    outcome == Outcome::Done
+}
+
+fn replicas_and_candidates(state: &State, id: TopicId, index: i32) -> (Vec<i32>, Vec<i32>) {
+    let record = state.partition(id, index).unwrap().to_record(&id.0, index);
+    assert!(record.isr.is_empty());
+    (record.replicas, record.elr)
+}
+
+#[test]
+fn the_latest_epoch_wins_over_a_longer_log_and_over_the_old_assignment() {
+    let mut state = recovered(&[], NOW);
+    let reports = vec![report(1, &[(OLD, 0, 0, 90)]), report(2, &[]), report(3, &[(OLD, 0, 4, 70)])];
+    assert!(!apply(&mut state, reports[..2].to_vec(), None), "broker 3 is awaited");
+    assert!(apply(&mut state, reports.clone(), None));
+    assert_eq!(replicas_and_candidates(&state, OLD, 0), (vec![1, 3], vec![3]));
+    let before = state.clone();
+    apply(&mut state, reports, None);
+    assert_eq!(state, before, "a repeated command changes nothing");
+}
+
+#[test]
+fn a_recreated_topic_without_a_catalog_is_adopted_with_retention_off() {
+    let mut state = recovered(&[2, 3], NOW);
+    assert!(apply(&mut state, vec![report(1, &[(NEW, 1, 0, 5), (NEW, i32::MAX, 0, 5)])], None));
+    assert_eq!((state.topic("t").unwrap().id, state.partitions().count()), (NEW, 2));
+    assert_eq!(state.config(Resource::Topic, "t").unwrap()["retention.ms"], "-1");
+    assert_eq!(replicas_and_candidates(&state, NEW, 0), (vec![1], vec![]), "an empty log must not lead");
+
+    let late = report(2, &[(NEW, 0, 0, 7), (NEW, 1, 0, 9)]);
+    assert_eq!(superseded(&state, &late)[0].partitions, [1]);
+    assert!(!apply(&mut state, vec![late], None));
+    assert!(apply(&mut state, vec![report(2, &[(NEW, 0, 0, 7)])], None));
+    assert_eq!(replicas_and_candidates(&state, NEW, 0), (vec![2], vec![2]));
+}
+
+#[test]
+fn only_a_newer_catalog_changes_the_brokers_that_are_awaited() {
+    let state = recovered(&[], NOW);
+    let partitions = vec![CatalogPartition { replicas: vec![4], ..CatalogPartition::default() }];
+    let topics = vec![CatalogTopic { name: "t".into(), topic_id: id_bytes(OLD), internal: false, partitions }];
+    let with = |index| AdoptLogs {
+        reports: vec![report(1, &[])],
+        catalog: Some(Catalog { index, brokers: vec![1, 4], topics: topics.clone(), configs: Vec::new() }),
+    };
+    assert_eq!((awaited(&state, &with(10)), awaited(&state, &with(11))), (vec![2, 3], vec![4]));
+}
+
+#[test]
+fn a_second_restore_of_one_backup_starts_above_the_first() {
+    let (first, second) = (recovered(&[], NOW), recovered(&[], Timestamp(NOW.0 + 60_000)));
+    assert_eq!(second.next_producer_id() - first.next_producer_id(), 60_000_000);
+    assert_eq!(second.recovery_index() - first.recovery_index(), 60_000_000);
+    assert_eq!(second.last_generation("unknown") - first.last_generation("unknown"), 60);
+}

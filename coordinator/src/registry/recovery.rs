@@ -1,0 +1,138 @@
+//! Makes registries from a backup or a survivor safe to continue from.
+//!
+//! They may be arbitrarily old, so nothing that they say about leaders or in-sync replicas is trusted, and every counter jumps
+//! past what may have been handed out since. The jumps grow with the wall clock, so restoring one backup twice repeats no number.
+//! [`super::adoption`] then fills in what the brokers know.
+
+use thalweg_model::{NodeId, Timestamp};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{
+    BrokerRecord, FeatureRecord, GroupRecord, NodeIdsRecord, OffsetRecord, PartitionRecord, ProducerIdsRecord, Record,
+    RecoveryRecord, RegisterBrokerRequest,
+};
+
+use super::state::State;
+use super::{features, tokens};
+
+/// Where the old registries end.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Source {
+    pub index: u64,
+    pub term: u64,
+    /// Of the backup or the last entry, if known.
+    pub time: Option<Timestamp>,
+}
+
+/// `None` if the 32-bit epochs would be used up, which means that the clock is wrong.
+pub fn plan(state: &State, source: Source, now: Timestamp, absent_brokers: &[i32]) -> Option<RecoveryRecord> {
+    let epochs = state.partitions().map(|(_, _, partition)| partition.leader_epoch.0.max(partition.partition_epoch.0));
+    let generations = state.groups().map(|(_, group)| group.generation_id);
+    let highest = epochs.chain(generations).chain(state.recovery().map(|last| last.epoch_floor)).max().unwrap_or(0);
+    let highest = i64::from(highest).max(i64::try_from(source.term).ok()?);
+    let age_seconds = source.time.map_or(0, |time| now.0.saturating_sub(time.0).max(0) / 1_000);
+    let floor =
+        highest.saturating_add(EPOCH_MARGIN).saturating_add(age_seconds).max(now.0 / 1_000 - EPOCH_ZERO_SECONDS);
+    Some(RecoveryRecord {
+        index: u64::try_from(jump(i64::try_from(source.index).ok()?, now)).ok()?,
+        // Registries that are still pending know no more than their own source.
+        source_index: state.recovery().filter(|last| last.pending).map_or(source.index, |last| last.source_index),
+        epoch_floor: i32::try_from(floor).ok().filter(|floor| *floor < EPOCH_FLOOR_MAX)?,
+        pending: true,
+        absent_brokers: absent_brokers.to_vec(),
+    })
+}
+
+/// The records of the recovered registries. A later record replaces an earlier one with the same key.
+pub fn records(state: &State, recovery: &RecoveryRecord, now: Timestamp) -> impl Iterator<Item = Record> {
+    let floor = recovery.epoch_floor;
+    let kept = state.records().filter_map(move |record| reset(record.kind?, floor, now));
+    let ids = tokens::next_ids(state);
+    let level = state.feature_level(features::VERSION).max(features::LEVEL_OF_RECOVERY);
+    let added = [
+        Kind::Feature(FeatureRecord { name: features::VERSION.to_owned(), level }),
+        Kind::ProducerIds(ProducerIdsRecord { next_producer_id: jump(state.next_producer_id(), now) }),
+        Kind::NodeIds(NodeIdsRecord {
+            next_broker_id: ids.next_broker_id.saturating_add(NODE_ID_MARGIN.into()),
+            next_coordinator_id: ids.next_coordinator_id.saturating_add(NODE_ID_MARGIN.into()),
+        }),
+        Kind::Recovery(recovery.clone()),
+    ];
+    kept.chain(added).map(|kind| Record { kind: Some(kind) })
+}
+
+/// Whether the broker has to report its logs before it may register.
+pub fn must_report(state: &State, request: &RegisterBrokerRequest) -> bool {
+    let Some(recovery) = state.recovery() else { return false };
+    recovery.pending
+        || match state.broker(NodeId(request.broker_id)) {
+            Some(stored) => stored.epoch.unsigned_abs() < recovery.index,
+            None => (1..recovery.index).contains(&request.metadata_index),
+        }
+}
+
+/// A partition without a leader or a candidate for leadership.
+pub(super) fn unled(partition: PartitionRecord, epoch_floor: i32) -> PartitionRecord {
+    let mut lost = partition.replicas.clone();
+    lost.sort_unstable();
+    PartitionRecord {
+        topic_id: partition.topic_id,
+        partition: partition.partition,
+        replicas: partition.replicas,
+        adding: partition.adding,
+        removing: partition.removing,
+        lost,
+        leader: -1,
+        last_leader: -1,
+        leader_epoch: epoch_floor,
+        partition_epoch: epoch_floor,
+        ..PartitionRecord::default()
+    }
+}
+
+fn reset(kind: Kind, epoch_floor: i32, now: Timestamp) -> Option<Kind> {
+    match kind {
+        // No process has epoch 0, so every heartbeat from before is refused.
+        Kind::Broker(broker) => {
+            Some(Kind::Broker(BrokerRecord { epoch: 0, fenced: true, shutting_down: false, ..broker }))
+        }
+        Kind::Partition(partition) => Some(Kind::Partition(unled(partition, epoch_floor))),
+        // The retention of groups and offsets starts again: they may have been in use until now.
+        Kind::Group(group) => Some(Kind::Group(GroupRecord {
+            generation_id: epoch_floor,
+            members: Vec::new(),
+            leader_id: None,
+            protocol_name: None,
+            assigned: true,
+            changed_at_ms: now.0,
+            ..group
+        })),
+        Kind::Offset(offset) => Some(Kind::Offset(OffsetRecord { committed_at_ms: now.0, ..offset })),
+        // A token may have been revoked since, and a plan cancelled.
+        Kind::Token(_) | Kind::Plan(_) => None,
+        Kind::Cluster(_)
+        | Kind::Feature(_)
+        | Kind::Topic(_)
+        | Kind::Config(_)
+        | Kind::Coordinator(_)
+        | Kind::ProducerIds(_)
+        | Kind::NodeIds(_)
+        | Kind::Recovery(_)
+        | Kind::BrokerRemoved(_)
+        | Kind::TopicRemoved(_)
+        | Kind::GroupRemoved(_)
+        | Kind::OffsetRemoved(_)
+        | Kind::PlanRemoved(_)
+        | Kind::TokenRemoved(_) => Some(kind),
+    }
+}
+
+/// For 64-bit counters: the Unix time in microseconds, which stays below 2^53 for clients that use floating point.
+fn jump(counter: i64, now: Timestamp) -> i64 {
+    counter.saturating_add(1).max(now.0.saturating_mul(1_000))
+}
+
+/// 32-bit counters jump to the seconds since 2025-01-01.
+pub const EPOCH_ZERO_SECONDS: i64 = 1_735_689_600;
+const EPOCH_MARGIN: i64 = 1_000;
+const EPOCH_FLOOR_MAX: i32 = 2_000_000_000;
+const NODE_ID_MARGIN: u8 = 100;

@@ -1,0 +1,93 @@
+//! Backups, and the brokers' log reports after a recovery.
+
+use std::sync::{Mutex, PoisonError};
+
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, StreamExt};
+use openraft::async_runtime::WatchReceiver;
+use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::recovery_server::Recovery;
+use thalweg_proto::v1::{
+    AdoptLogs, BackupPart, BackupRequest, Catalog, LogReport, ReportLogsRequest, ReportLogsResponse,
+};
+use tonic::{Request, Response, Status};
+
+use super::Services;
+use crate::registry::adoption::{awaited, superseded};
+use crate::registry::recovery::{Source, must_report};
+use crate::registry::state::State;
+use crate::shell::backup::Registries;
+use crate::shell::network::PART_BYTES;
+
+pub struct RecoveryService {
+    services: Services,
+    /// Not replicated: brokers repeat their reports until they are adopted.
+    collected: Mutex<AdoptLogs>,
+}
+
+impl RecoveryService {
+    pub fn new(services: Services) -> RecoveryService {
+        RecoveryService { services, collected: Mutex::default() }
+    }
+
+    /// The command once all reports are in, or else the brokers that are missing.
+    fn collect(&self, state: &State, report: LogReport, catalog: Option<Catalog>) -> Result<AdoptLogs, Vec<i32>> {
+        let mut collected = self.collected.lock().unwrap_or_else(PoisonError::into_inner);
+        let id = |report: &LogReport| report.broker.as_ref().map(|broker| broker.broker_id);
+        collected.reports.retain(|earlier| id(earlier) != id(&report));
+        collected.reports.push(report);
+        collected.catalog = collected.catalog.take().into_iter().chain(catalog).max_by_key(|catalog| catalog.index);
+        let missing = awaited(state, &collected);
+        if missing.is_empty() { Ok(std::mem::take(&mut *collected)) } else { Err(missing) }
+    }
+}
+
+#[tonic::async_trait]
+impl Recovery for RecoveryService {
+    type BackupStream = BoxStream<'static, Result<BackupPart, Status>>;
+
+    async fn backup(&self, _request: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
+        self.services.barrier().await?;
+        let services = self.services.clone();
+        let encode = move || {
+            let term = services.raft.metrics().borrow_watched().current_term;
+            let machine = services.shared.machine();
+            let (state, index) = (machine.state().clone(), machine.progress().next_index.saturating_sub(1));
+            drop(machine);
+            Registries { state, source: Source { index, term, time: Some(services.clock.wall()) } }.to_backup()
+        };
+        let file = tokio::task::spawn_blocking(encode).await.map_err(|cause| Status::internal(cause.to_string()))??;
+        let file = Bytes::from(file);
+        let parts: Vec<BackupPart> =
+            file.chunks(PART_BYTES).map(|part| BackupPart { bytes: file.slice_ref(part) }).collect();
+        Ok(Response::new(stream::iter(parts).map(Ok).boxed()))
+    }
+
+    async fn report_logs(&self, request: Request<ReportLogsRequest>) -> Result<Response<ReportLogsResponse>, Status> {
+        let ReportLogsRequest { report, catalog, complete } = request.into_inner();
+        let report = report.unwrap_or_default();
+        let broker = report.broker.as_ref().ok_or_else(|| Status::invalid_argument("the report names no broker"))?;
+        self.services.barrier().await?;
+        let mut response = ReportLogsResponse::default();
+        let command = {
+            let machine = self.services.shared.machine();
+            let state = machine.state();
+            // Registration refuses a broker of another cluster, with the reason.
+            let is_foreign = !broker.cluster_id.is_empty() && Some(broker.cluster_id.as_str()) != state.cluster_id();
+            response.done = is_foreign || !must_report(state, broker);
+            if response.done || !complete {
+                None
+            } else if state.recovery().is_some_and(|recovery| recovery.pending) {
+                self.collect(state, report, catalog).map_err(|missing| response.awaited_brokers = missing).ok()
+            } else {
+                response.set_aside = superseded(state, &report);
+                response.set_aside.is_empty().then(|| AdoptLogs { reports: vec![report], catalog: None })
+            }
+        };
+        if let Some(command) = command {
+            // The broker learns the outcome from its next request.
+            self.services.propose(Kind::AdoptLogs(command)).await?;
+        }
+        Ok(Response::new(response))
+    }
+}
