@@ -133,11 +133,7 @@ fn check_is_new(config: &NodeConfig) -> Result<()> {
         bail!("coordinator.peers is for clusters that are put together by hand; leave it out together with --join");
     }
     let stores = [config.data_dir.join("coordinator")].into_iter();
-    let dirs = match config.broker.log_dirs.as_slice() {
-        [] => vec![config.data_dir.join("logs")],
-        dirs => dirs.to_vec(),
-    };
-    let metas = dirs.into_iter().map(|dir| dir.join("meta.properties"));
+    let metas = crate::node::log_dirs(config).into_iter().map(|dir| dir.join("meta.properties"));
     let found: Vec<PathBuf> = stores.chain(metas).filter(|path| path.exists()).collect();
     let Some(found) = found.first() else { return Ok(()) };
     let cluster = cluster_of(found).map(|id| format!(", of cluster {id}")).unwrap_or_default();

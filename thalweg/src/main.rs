@@ -2,6 +2,7 @@
 
 mod cli;
 mod config;
+mod coordinator_dir;
 mod dev;
 mod environment;
 mod http;
@@ -9,6 +10,7 @@ mod joining;
 mod memory;
 mod metrics;
 mod node;
+mod rebuild;
 mod shutdown;
 mod telemetry;
 

@@ -2,11 +2,13 @@
 
 use std::fs::{File, TryLockError};
 use std::net::SocketAddr;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use futures_util::FutureExt;
 use thalweg_broker::config::Properties;
 use thalweg_broker::{Broker, BrokerConfig, Readiness};
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined, RaftTiming};
@@ -20,9 +22,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::config::{CoordinatorSection, NodeConfig, Role};
+use crate::coordinator_dir::CoordinatorDir;
 use crate::metrics::Exposition;
 use crate::shutdown::{Shutdown, Stage};
-use crate::{http, joining, memory};
+use crate::{http, joining, memory, rebuild};
 
 /// A node that serves.
 pub struct Node {
@@ -85,33 +88,47 @@ pub fn run(mut config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(
     // Two runtimes: produce load must not starve Raft.
     let net = runtime("net", None)?;
     shutdown.listen(&net)?;
-    if let Some(ended) = net.block_on(join(&mut config, stop_with, &shutdown)) {
-        return ended;
-    }
+    let ControlFlow::Continue(store) = net.block_on(prepare(&mut config, stop_with, &shutdown))? else { return Ok(()) };
     let coordination = config.has_role(Role::Coordinator).then(|| runtime("coordinator", Some(1))).transpose()?;
     let clock = Clock::real();
 
-    let coordinator = match &coordination {
-        Some(runtime) => Some(runtime.block_on(start_coordinator(&config, &properties, clock.clone()))?),
+    let coordinator = match coordination.as_ref().zip(store) {
+        Some((runtime, store)) => {
+            Some(runtime.block_on(start_coordinator(&config, store, &properties, clock.clone()))?)
+        }
         None => None,
     };
     let outcome =
         net.block_on(serve(&config, properties, clock, coordinator.as_ref(), stop_with, &shutdown, when_ready));
     shutdown.reached(Stage::BrokerStopped);
+    // A restart skips the shutdown of the coordinator, which may hang on a failed store. To the store it is a crash.
+    let outcome = outcome.map_err(|error| {
+        let restarts = rebuild::needs_restart(&config, coordinator.as_ref(), &error);
+        if restarts && shutdown.signalled().now_or_never().is_none() { rebuild::restart(error) } else { error }
+    });
     if let (Some(runtime), Some(coordinator)) = (&coordination, coordinator) {
         runtime.block_on(coordinator.shutdown());
     }
     outcome
 }
 
-/// Becomes part of a cluster first, if that is wanted; `Some` if the node is to end without having started.
-async fn join(config: &mut NodeConfig, stop_with: StopWith, shutdown: &Shutdown) -> Option<Result<()>> {
+/// Joins a cluster if that is wanted, and opens the coordinator's store. Both may wait for other nodes; `Break` if the node is
+/// stopped meanwhile.
+async fn prepare(
+    config: &mut NodeConfig,
+    stop_with: StopWith,
+    shutdown: &Shutdown,
+) -> Result<ControlFlow<(), Option<RocksStore>>> {
     let arguments = config.join.clone();
+    let prepared = async {
+        joining::join(config, &arguments).await?;
+        if config.has_role(Role::Coordinator) { rebuild::open_store(config).await.map(Some) } else { Ok(None) }
+    };
     tokio::select! {
         biased;
-        () = shutdown.signalled() => Some(Ok(())),
-        () = stop_with.happened(), if arguments.join.is_some() => Some(Ok(())),
-        joined = joining::join(config, &arguments) => joined.err().map(Err),
+        () = shutdown.signalled() => Ok(ControlFlow::Break(())),
+        store = prepared => store.map(ControlFlow::Continue),
+        () = stop_with.happened() => Ok(ControlFlow::Break(())),
     }
 }
 
@@ -162,7 +179,7 @@ async fn serve(
         biased;
         () = shutdown.signalled() => Ok(()),
         () = &mut parent_gone => Ok(()),
-        failed = coordinator_failed(coordinator) => Err(failed),
+        failed = coordinator_failed(config, coordinator) => Err(failed),
         ready = until_ready(readiness.clone()) => match ready {
             Err(error) => Err(error),
             Ok(()) => {
@@ -172,7 +189,7 @@ async fn serve(
                     () = shutdown.signalled() => Ok(()),
                     () = &mut parent_gone => Ok(()),
                     failed = until_failed(readiness) => Err(failed),
-                    failed = coordinator_failed(coordinator) => Err(failed),
+                    failed = coordinator_failed(config, coordinator) => Err(failed),
                 }
             }
         },
@@ -203,22 +220,26 @@ async fn until_failed(mut readiness: watch::Receiver<Readiness>) -> anyhow::Erro
     }
 }
 
-/// Never returns without the role.
-async fn coordinator_failed(coordinator: Option<&Coordinator>) -> anyhow::Error {
-    match coordinator {
-        Some(coordinator) => anyhow::anyhow!("the coordinator has failed: {}", coordinator.failed().await),
-        None => std::future::pending().await,
+/// Keeps the list of members on disk until the coordinator fails. Never returns without the role.
+async fn coordinator_failed(config: &NodeConfig, coordinator: Option<&Coordinator>) -> anyhow::Error {
+    let Some(coordinator) = coordinator else { return std::future::pending().await };
+    tokio::select! {
+        biased;
+        reason = coordinator.failed() => anyhow::anyhow!("the coordinator has failed: {reason}"),
+        never = rebuild::record_members(CoordinatorDir::new(&config.data_dir), coordinator) => match never {},
     }
 }
 
-async fn start_coordinator(config: &NodeConfig, properties: &Properties, clock: Clock) -> Result<Coordinator> {
+async fn start_coordinator(
+    config: &NodeConfig,
+    store: RocksStore,
+    properties: &Properties,
+    clock: Clock,
+) -> Result<Coordinator> {
     let timing = RaftTiming::new(
         properties.millis("coordinator.heartbeat.interval.ms"),
         properties.millis("coordinator.election.timeout.ms"),
     )?;
-    let path = config.data_dir.join("coordinator");
-    let store = RocksStore::open(&path)
-        .with_context(|| format!("the coordinator's registries in {} cannot be opened", path.display()))?;
     let section = &config.coordinator;
     let peers = section.parsed_peers()?;
     let config = CoordinatorConfig {
@@ -278,10 +299,6 @@ fn broker_config(
     properties: Properties,
     coordinator: Option<&Coordinator>,
 ) -> Result<BrokerConfig> {
-    let log_dirs = match config.broker.log_dirs.as_slice() {
-        [] => vec![config.data_dir.join("logs")],
-        dirs => dirs.to_vec(),
-    };
     let coordinators = match (config.broker.coordinators.as_slice(), coordinator) {
         ([], Some(own)) => {
             let peers = config.coordinator.parsed_peers()?.into_iter();
@@ -294,14 +311,21 @@ fn broker_config(
         broker_id: config.broker.id.map(NodeId),
         rack: config.broker.rack.clone(),
         coordinators,
-        log_dirs,
+        log_dirs: log_dirs(config),
         listeners: config.listeners()?,
         properties,
     })
 }
 
+pub(crate) fn log_dirs(config: &NodeConfig) -> Vec<PathBuf> {
+    match config.broker.log_dirs.as_slice() {
+        [] => vec![config.data_dir.join("logs")],
+        dirs => dirs.to_vec(),
+    }
+}
+
 /// Held for the life of the process; the kernel lets go of it however the process ends.
-fn lock_data_dir(path: &Path) -> Result<File> {
+pub(crate) fn lock_data_dir(path: &Path) -> Result<File> {
     create_dir_durable(path).with_context(|| format!("cannot make the data directory {}", path.display()))?;
     let lock_path: PathBuf = path.join(".lock");
     let lock = File::options()

@@ -23,6 +23,8 @@ pub enum CoordinatorCommand {
     Remove(Remove),
     /// Hand the lead over
     Transfer(Transfer),
+    /// Make this stopped node the only coordinator, after the majority or its own store was lost
+    Recover(Box<super::recover::Recover>),
 }
 
 #[derive(Debug, Args)]
@@ -63,6 +65,7 @@ pub async fn run(command: CoordinatorCommand) -> Result<(), Failure> {
         CoordinatorCommand::List(verb) => verb.run().await,
         CoordinatorCommand::Add(verb) => verb.run().await,
         CoordinatorCommand::Remove(verb) => verb.run().await,
+        CoordinatorCommand::Recover(verb) => verb.run().await,
         CoordinatorCommand::Transfer(verb) => verb.run().await,
     }
 }

@@ -1,5 +1,6 @@
 //! `thalweg cluster`: the whole of it.
 
+mod backup;
 mod config;
 mod health;
 mod info;
@@ -22,6 +23,10 @@ pub enum ClusterCommand {
     Health(health::Health),
     /// Restart the nodes of `thalweg dev -n N` one by one while clients go on
     Restart(restart::Restart),
+    /// Write the registries of a running cluster to a file: topics, configuration, committed offsets
+    Backup(backup::Backup),
+    /// Make this stopped node the only coordinator, with the registries of a backup
+    Restore(Box<super::recover::Restore>),
     /// Look at and change what brokers use where a topic says nothing
     #[command(subcommand)]
     Config(config::ConfigCommand),
@@ -38,6 +43,8 @@ pub async fn run(command: ClusterCommand) -> Result<(), Failure> {
         ClusterCommand::Info(verb) => verb.run().await,
         ClusterCommand::Health(verb) => verb.run().await,
         ClusterCommand::Restart(verb) => verb.run().await,
+        ClusterCommand::Backup(verb) => verb.run().await,
+        ClusterCommand::Restore(verb) => verb.run().await,
         ClusterCommand::Config(command) => config::run(command).await,
         ClusterCommand::Token(command) => token::run(command).await,
         ClusterCommand::Upgrade(command) => upgrade::run(command).await,
