@@ -39,6 +39,8 @@ pub struct Services {
     /// This machine's, as of the start.
     pub own_addresses: Vec<IpAddr>,
     pub coordinators: Arc<Coordinators>,
+    /// The id of the coordinator in this process; set by the node that runs both.
+    pub local_coordinator: OnceLock<u64>,
     pub groups: GroupCalls,
     pub metrics: Arc<Metrics>,
     pub partitions: Partitions,
@@ -95,6 +97,7 @@ impl Services {
             clock,
             own_addresses: endpoints::interfaces().into_iter().map(|interface| interface.address).collect(),
             coordinators,
+            local_coordinator: OnceLock::new(),
             metrics,
             flushers,
             lease,

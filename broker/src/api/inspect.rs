@@ -9,6 +9,7 @@ use thalweg_model::{ErrorCode, Timestamp};
 use thalweg_proto::v1;
 use thalweg_storage::retention::{DeleteReason, KeepReason, SegmentAge, Verdict};
 use thalweg_storage::{LogConfig, LogError};
+use thalweg_wire::health;
 use thalweg_wire::inspect::{
     CauseReport, GroupReport, InspectKind, MemberReport, MoveReport, PartitionReport, PartitionTraffic, ProgressReport,
     RebalanceReport, SegmentReport, TopicReport, TrafficReport,
@@ -17,7 +18,7 @@ use thalweg_wire::messages::{InspectRequest, InspectResponse};
 
 use super::context::RequestContext;
 use super::group_gateway::code_and_message;
-use super::{inspect_node, inspect_placement};
+use super::{inspect_health, inspect_node, inspect_placement};
 use crate::services::Services;
 use crate::shell::owner::Owner;
 use crate::shell::partitions::Partition;
@@ -33,6 +34,12 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
             .map_err(|(code, message)| (code, Some(message))),
         Some(InspectKind::Traffic) => Ok(json!(traffic(services))),
         Some(InspectKind::Node) => Ok(json!(inspect_node::report(services, cx))),
+        None if request.kind == health::KIND_QUORUM => Ok(json!(inspect_health::quorum(services).await)),
+        None if request.kind == health::KIND_BROKER => Ok(json!(inspect_health::broker(services).await)),
+        None if request.kind == health::KIND_DELETE_STRAY => inspect_health::delete_stray(services, request.subject)
+            .await
+            .map(|()| json!({}))
+            .map_err(|(code, message)| (code, Some(message))),
         None => Err((ErrorCode::InvalidRequest, Some(format!("nothing is known of kind {}", request.kind)))),
     };
     match answer {

@@ -34,6 +34,7 @@ pub mod heartbeat;
 pub mod incremental_alter_configs;
 pub mod init_producer_id;
 pub mod inspect;
+mod inspect_health;
 mod inspect_node;
 mod inspect_placement;
 pub mod join_group;

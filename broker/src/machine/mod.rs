@@ -23,6 +23,7 @@
 //! - **Disk failure**: [`replica::Replica::failed`].
 
 pub mod addresses;
+pub mod catch_up;
 pub mod clients;
 pub mod delayed;
 pub mod fetch_session;
@@ -33,6 +34,7 @@ pub mod isr;
 pub mod leader;
 pub mod lease;
 pub mod move_pace;
+pub(crate) mod quorum_survey;
 pub mod replica;
 pub mod suspects;
 pub mod traffic;

@@ -139,6 +139,12 @@ impl Coordinators {
         state.others = addresses.into_iter().filter(|address| !self.seeds.contains(address)).collect();
     }
 
+    /// Every address that a coordinator is known or configured to have.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        let state = self.state.lock().expect("no code panics while it holds this lock");
+        self.seeds.iter().chain(&state.others).chain(&state.leader).cloned().collect()
+    }
+
     fn pick(&self, lane: Lane) -> Result<(String, Channel), CoordinatorError> {
         let mut state = self.state.lock().expect("no code panics while it holds this lock");
         let address = self

@@ -433,6 +433,10 @@ impl Dirs {
         self.disk.free_bytes(path).ok()
     }
 
+    pub(crate) fn disk(&self) -> &dyn Disk {
+        &*self.disk
+    }
+
     pub fn total_bytes(&self, path: &Path) -> Option<u64> {
         self.disk.total_bytes(path).ok()
     }

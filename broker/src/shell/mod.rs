@@ -29,6 +29,7 @@ pub mod partitions;
 pub mod peer;
 pub mod pending;
 pub mod producer_ids;
+pub mod quorum_probe;
 pub mod reader;
 pub mod reconcile;
 pub(crate) mod resources;

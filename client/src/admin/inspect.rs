@@ -112,7 +112,7 @@ impl Admin {
     }
 }
 
-fn read<T: serde::de::DeserializeOwned>(node: NodeId, document: &str) -> Result<T> {
+pub(super) fn read<T: serde::de::DeserializeOwned>(node: NodeId, document: &str) -> Result<T> {
     serde_json::from_str(document).map_err(|error| ClientError::Malformed {
         what: "Inspect",
         address: format!("broker {node}"),

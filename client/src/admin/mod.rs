@@ -3,6 +3,7 @@
 mod configs;
 mod group_offsets;
 mod groups;
+mod health;
 mod inspect;
 mod log_dirs;
 mod moves;

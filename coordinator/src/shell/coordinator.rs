@@ -23,6 +23,7 @@ use tracing::{error, info, warn};
 
 use super::batcher::{Batcher, Raft, may_be_asked};
 use super::connections::{self, Connections};
+use super::contact::Contact;
 use super::feed::FeedLimits;
 use super::formation::{CoordinatorPeer, Formation, peer_list};
 use super::identity::Identity;
@@ -357,6 +358,10 @@ pub struct MetricsSource {
 }
 
 impl MetricsSource {
+    pub fn contact(&self) -> Contact {
+        Contact::read(&self.raft)
+    }
+
     /// Counters, brought up to date.
     pub fn read(&self) -> &CoordinatorMetrics {
         let raft = self.raft.metrics();

@@ -5,6 +5,7 @@ pub mod backup;
 pub mod batcher;
 pub mod codec;
 pub mod connections;
+pub mod contact;
 pub mod coordinator;
 pub mod feed;
 pub mod formation;

@@ -21,6 +21,7 @@ use super::{Services, mismatch, refusal};
 use crate::registry::context::{Context, Seed};
 use crate::registry::{Outcome, decide, error, ok, topics};
 use crate::session::{Call, Reply};
+use crate::shell::contact::Contact;
 use crate::shell::members::MembersError;
 
 #[tonic::async_trait]
@@ -162,6 +163,7 @@ impl Admin for Services {
             let spares: Vec<_> = offered.map(spare).collect();
             (machine.state().cluster_id().unwrap_or_default().to_owned(), spares)
         };
+        let contact = Contact::read(&self.raft);
         let metrics = self.raft.metrics();
         let now = metrics.borrow_watched();
         let membership = now.membership_config.membership();
@@ -175,7 +177,7 @@ impl Admin for Services {
             id: *id,
             address: node.address.clone(),
             voter: membership.voter_ids().any(|voter| voter == *id),
-            leader: now.current_leader == Some(*id),
+            leader: now.current_leader == Some(*id) && !contact.has_lost_majority(),
             log_end_offset: log_end(*id),
             spare: false,
         });
@@ -187,6 +189,8 @@ impl Admin for Services {
             cluster_id,
             term: now.current_term,
             last_applied: now.last_applied.map_or(0, |id| id.index),
+            silent_ms: contact.silent_ms,
+            responder_id: self.node_id,
         }))
     }
 

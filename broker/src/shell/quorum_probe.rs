@@ -1,0 +1,62 @@
+//! Queries every coordinator for a health report. Needs no leader, so it works while the quorum is lost.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use thalweg_proto::v1::DescribeCoordinatorsRequest;
+use thalweg_proto::v1::admin_client::AdminClient;
+use thalweg_wire::health::QuorumReport;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::transport::{Channel, Endpoint};
+
+use crate::machine::quorum_survey::{Responses, Survey, members, response_of};
+
+/// Queries `seeds` (`host:port`) and the members that they name, until all are healthy or three seconds have passed.
+/// Takes at most about seven seconds. Responses of a cluster other than `cluster_id` are ignored, unless that is empty.
+pub async fn survey(seeds: Vec<String>, cluster_id: &str) -> QuorumReport {
+    let started = Instant::now();
+    let mut channels = connect(seeds);
+    let mut survey = Survey::default();
+    let mut is_first = true;
+    loop {
+        let elapsed_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let mut responses = query(&channels, cluster_id).await;
+        let named = responses.values().flat_map(members);
+        let unknown =
+            named.filter(|node| !channels.contains_key(&node.address) && response_of(&responses, node).is_none());
+        let added = connect(unknown.map(|node| node.address.clone()).collect());
+        responses.extend(query(&added, cluster_id).await);
+        channels.extend(added);
+        let (report, is_final) = survey.observe(&responses, elapsed_ms);
+        // One round cannot show progress, however long it took.
+        if is_final || (!is_first && started.elapsed() >= SURVEY_TIME) {
+            return QuorumReport { addresses: channels.into_keys().collect(), ..report };
+        }
+        is_first = false;
+        sleep(ROUND_INTERVAL).await;
+    }
+}
+
+fn connect(addresses: Vec<String>) -> BTreeMap<String, Channel> {
+    let connect = |address: String| {
+        let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
+        Some((address, endpoint.connect_timeout(REQUEST_TIMEOUT).connect_lazy()))
+    };
+    addresses.into_iter().filter_map(connect).collect()
+}
+
+async fn query(channels: &BTreeMap<String, Channel>, cluster_id: &str) -> Responses {
+    let requests = channels.clone().into_iter().map(|(address, channel)| async move {
+        let mut client = AdminClient::new(channel);
+        let response = timeout(REQUEST_TIMEOUT, client.describe_coordinators(DescribeCoordinatorsRequest {})).await;
+        Some((address, response.ok()?.ok()?.into_inner()))
+    });
+    let mut responses: Responses = join_all(requests).await.into_iter().flatten().collect();
+    responses.retain(|_, response| cluster_id.is_empty() || ["", cluster_id].contains(&response.cluster_id.as_str()));
+    responses
+}
+
+const SURVEY_TIME: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const ROUND_INTERVAL: Duration = Duration::from_millis(100);

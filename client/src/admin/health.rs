@@ -1,0 +1,52 @@
+//! Health reports of Thalweg brokers. Each is `None` from Apache Kafka, and from a version that does not have it.
+
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use thalweg_model::{ErrorCode, NodeId};
+use thalweg_wire::health::{BrokerHealth, KIND_BROKER, KIND_DELETE_STRAY, KIND_QUORUM, QuorumReport};
+use thalweg_wire::messages::InspectRequest;
+
+use super::Admin;
+use super::inspect::read;
+use crate::client::Lane;
+use crate::error::{ClientError, Result};
+
+impl Admin {
+    /// The state of every coordinator, as seen from a broker. Takes a few seconds if one is not healthy.
+    ///
+    /// # Errors
+    /// The broker does not respond.
+    pub async fn quorum_health(&self, node: NodeId) -> Result<Option<QuorumReport>> {
+        self.health_report(node, KIND_QUORUM, SURVEY_TIME_MAX).await
+    }
+
+    /// # Errors
+    /// The broker does not respond.
+    pub async fn broker_health(&self, node: NodeId) -> Result<Option<BrokerHealth>> {
+        self.health_report(node, KIND_BROKER, Duration::ZERO).await
+    }
+
+    /// Permanently deletes one of [`BrokerHealth::strays`].
+    ///
+    /// # Errors
+    /// The broker has no such directory, or its partition has no leader.
+    pub async fn delete_stray(&self, node: NodeId, name: &str) -> Result<()> {
+        let request = InspectRequest { kind: KIND_DELETE_STRAY, subject: name.to_owned() };
+        let response = self.client.call_node(node, Lane::Control, &request, Duration::ZERO).await?;
+        ClientError::check(response.error_code, || format!("broker {node}"), response.error_message)
+    }
+
+    async fn health_report<T: DeserializeOwned>(&self, node: NodeId, kind: i8, extra: Duration) -> Result<Option<T>> {
+        let request = InspectRequest { kind, subject: String::new() };
+        let response = match self.client.call_node(node, Lane::Control, &request, extra).await {
+            Err(ClientError::UnsupportedApi { .. }) => return Ok(None),
+            Ok(response) if response.error_code == ErrorCode::InvalidRequest.code() => return Ok(None),
+            response => response?,
+        };
+        ClientError::check(response.error_code, || format!("broker {node}"), response.error_message)?;
+        read(node, &response.document).map(Some)
+    }
+}
+
+const SURVEY_TIME_MAX: Duration = Duration::from_secs(8);
