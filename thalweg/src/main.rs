@@ -10,6 +10,7 @@ mod joining;
 mod memory;
 mod metrics;
 mod node;
+mod readiness;
 mod rebuild;
 mod shutdown;
 mod telemetry;

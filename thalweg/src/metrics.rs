@@ -12,10 +12,12 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::{Registry, Unit};
 use thalweg_broker::services::Services;
 use thalweg_broker::{Metrics, Readiness, Tier, tiers};
-use thalweg_coordinator::{CoordinatorMetrics, MetricsSource};
+use thalweg_coordinator::{Coordinator, CoordinatorMetrics, MetricsSource};
 use tokio::sync::watch;
 
+use crate::config::CoordinatorSection;
 use crate::http::Status;
+use crate::readiness::CatchUpGate;
 
 /// What the HTTP service shows of a node.
 pub struct Exposition {
@@ -24,6 +26,7 @@ pub struct Exposition {
     services: Option<Arc<Services>>,
     own: Registry,
     readiness: watch::Receiver<Readiness>,
+    catch_up: CatchUpGate,
 }
 
 impl Exposition {
@@ -38,7 +41,17 @@ impl Exposition {
         if let Some(source) = coordinator {
             own.register_collector(Box::new(CoordinatorCollector(source)));
         }
-        Exposition { broker, services, own, readiness }
+        Exposition { broker, services, own, readiness, catch_up: CatchUpGate::default() }
+    }
+
+    /// Includes this process's coordinator, if it has one, in readiness and in the broker's health report.
+    pub fn with_coordinator(mut self, coordinator: Option<&Coordinator>, config: &CoordinatorSection) -> Exposition {
+        let Some(coordinator) = coordinator else { return self };
+        if let Some(services) = &self.services {
+            services.local_coordinator.get_or_init(|| config.number());
+        }
+        self.catch_up = CatchUpGate::with_coordinator(coordinator, config);
+        self
     }
 
     fn write(&self, tiers: Option<&Registry>) -> Result<String, fmt::Error> {
@@ -74,7 +87,7 @@ impl Status for Exposition {
 
     fn ready(&self) -> Result<(), String> {
         match &*self.readiness.borrow() {
-            Readiness::Ready => Ok(()),
+            Readiness::Ready => self.catch_up.check(self.services.as_deref()),
             Readiness::Starting => Err("starting".to_owned()),
             Readiness::Recovering { done, total } => Err(format!("recovering: {done} of {total} partitions are open")),
             Readiness::Registering => Err("waiting for the coordinator".to_owned()),
@@ -94,6 +107,12 @@ impl fmt::Debug for CoordinatorCollector {
 impl Collector for CoordinatorCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
         let metrics = self.0.read();
+        let contact = self.0.contact();
+        let leads = metrics.is_leader.load(Ordering::Relaxed) == 1 && !contact.has_lost_majority();
+        let help = "1 while this node leads the coordinators and a majority responds";
+        gauge(&mut encoder, "thalweg_coordinator_leader", help, None, f64::from(leads))?;
+        let help = "voters that have not responded to this leader for 5 s";
+        gauge(&mut encoder, "thalweg_coordinator_voters_silent", help, None, contact.silent_voter_count() as f64)?;
         for (name, help, value) in coordinator_gauges(metrics) {
             gauge(&mut encoder, name, help, None, value.load(Ordering::Relaxed) as f64)?;
         }
@@ -117,10 +136,9 @@ impl Collector for CoordinatorCollector {
 /// Name, meaning, value.
 pub type Row<'a> = (&'static str, &'static str, &'a AtomicU64);
 
-pub fn coordinator_gauges(metrics: &CoordinatorMetrics) -> [Row<'_>; 12] {
+pub fn coordinator_gauges(metrics: &CoordinatorMetrics) -> [Row<'_>; 11] {
     [
         ("thalweg_coordinator_raft_term", "the Raft term", &metrics.raft_term),
-        ("thalweg_coordinator_leader", "1 while this node leads the coordinators", &metrics.is_leader),
         ("thalweg_coordinator_last_log_index", "the last entry in the log", &metrics.last_log_index),
         ("thalweg_coordinator_last_applied_index", "the last entry applied", &metrics.last_applied_index),
         ("thalweg_coordinator_brokers", "registered brokers", &metrics.brokers),

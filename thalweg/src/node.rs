@@ -169,7 +169,8 @@ async fn serve(
         broker.as_ref().map(|broker| Arc::clone(broker.services())),
         coordinator.map(Coordinator::metrics),
         readiness.clone(),
-    );
+    )
+    .with_coordinator(coordinator, &config.coordinator);
     // Ends with the runtime.
     tokio::spawn(memory::give_back_when_quiet());
     let http_address = http::start(config.http.listen, Arc::new(exposition), stop.clone()).await?;

@@ -9,7 +9,7 @@ use clap::Args;
 use super::failure::Failure;
 use super::output::print_line;
 
-/// Exit code 0 while the node serves; else 1 and the reason.
+/// Exit code 0 once the node serves and has caught up after its start; else 1 and the reason.
 #[derive(Debug, Args)]
 pub struct Health {
     /// Where the node's HTTP listens; a wildcard stands for this machine
