@@ -45,12 +45,19 @@ groups:
           summary: "{{ $labels.instance }} runs and may not lead: it reaches no coordinator"
           remedy: "thalweg coordinator list; the network between the two, the coordinators' logs"
       - alert: ThalwegNoCoordinatorLeads
-        expr: "sum(thalweg_coordinator_leader) < 1"
+        expr: "(sum(thalweg_coordinator_leader) or vector(0)) < 1"
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "no coordinator leads: nothing can be changed, and no new leaders of partitions are chosen"
           remedy: "start coordinators until more than half of them run"
+      - alert: ThalwegVoterSilent
+        expr: "max(thalweg_coordinator_voters_silent) > 0"
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} voting coordinators do not respond to their leader"
+          remedy: "thalweg cluster health names them and says what to do"
       - alert: ThalwegElectionsDoNotEnd
         expr: "changes(thalweg_coordinator_raft_term[10m]) > 5"
         for: 0m

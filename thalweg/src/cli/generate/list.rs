@@ -143,11 +143,20 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "ThalwegNoCoordinatorLeads",
-        expression: "sum(thalweg_coordinator_leader) < 1",
+        // With every coordinator down there is no series to sum.
+        expression: "(sum(thalweg_coordinator_leader) or vector(0)) < 1",
         lasting: "30s",
         severity: "critical",
         summary: "no coordinator leads: nothing can be changed, and no new leaders of partitions are chosen",
         remedy: "start coordinators until more than half of them run",
+    },
+    Alert {
+        name: "ThalwegVoterSilent",
+        expression: "max(thalweg_coordinator_voters_silent) > 0",
+        lasting: "2m",
+        severity: "warning",
+        summary: "{{ $value }} voting coordinators do not respond to their leader",
+        remedy: "thalweg cluster health names them and says what to do",
     },
     Alert {
         name: "ThalwegElectionsDoNotEnd",
