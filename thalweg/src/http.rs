@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use axum::Router;
-use axum::extract::{Query, State};
+use axum::extract::{Path, Query, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -37,6 +37,7 @@ pub async fn start(listen: SocketAddr, status: Arc<dyn Status>, stop: Cancellati
     let listener = HttpListener(BudgetedListener::new(listener, Purpose::Http));
     let pages = Router::new()
         .route("/metrics", get(metrics))
+        .route("/metrics/{tier}", get(metrics_of_tier))
         .route("/health/live", get(|| async { "live\n" }))
         .route("/health/ready", get(ready))
         .with_state(status);
@@ -77,6 +78,11 @@ async fn metrics(State(status): State<Arc<dyn Status>>, Query(asked): Query<Aske
         }
         Err(reason) => (StatusCode::BAD_REQUEST, format!("{reason}\n")).into_response(),
     }
+}
+
+/// For scrapers that can be given a path but no query, such as those configured by pod annotations.
+async fn metrics_of_tier(status: State<Arc<dyn Status>>, Path(tier): Path<String>) -> Response {
+    metrics(status, Query(Asked { tier: Some(tier) })).await
 }
 
 async fn ready(State(status): State<Arc<dyn Status>>) -> impl IntoResponse {

@@ -17,3 +17,6 @@ properties:
 logLevel: info,openraft=error
 # Seconds for a node to hand over its lead and close its logs.
 terminationGracePeriodSeconds: 120
+# Create a PodMonitor for the Prometheus Operator, with the labels that your Prometheus selects monitors by.
+podMonitor: false
+podMonitorLabels: {}

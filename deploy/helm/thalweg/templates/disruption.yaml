@@ -1,5 +1,5 @@
 {{- if gt (int .Values.replicas) 1 }}
-# One node at a time; and none while one is not ready, which is as long as it has not caught up with its registration.
+# One node at a time; and none while one is not ready, which after a start lasts until it is back in sync.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

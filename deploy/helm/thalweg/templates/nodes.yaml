@@ -22,8 +22,10 @@ spec:
   selector: {matchLabels: *labels}
   template:
     metadata:
-      labels: *labels
-      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9644", prometheus.io/path: /metrics}
+      # The usual scrape configuration copies pod labels to the series; alerts and dashboard select job="thalweg".
+      labels: {app.kubernetes.io/name: thalweg, app.kubernetes.io/instance: {{ $name }}, job: thalweg}
+      # The lag alerts and the topic panels read the `topic` tier.
+      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9644", prometheus.io/path: /metrics/topic}
     spec:
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
       automountServiceAccountToken: false
@@ -60,7 +62,7 @@ spec:
             - {name: kafka, containerPort: 9092}
             - {name: coordinator, containerPort: 9093}
             - {name: http, containerPort: 9644}
-          # Recovery of a large node takes its time, and says on /health/ready how far it is.
+          # Ready once the node is back in sync, so a rolling update never takes two copies away.
           readinessProbe: {httpGet: {path: /health/ready, port: http}, periodSeconds: 3}
           livenessProbe: {httpGet: {path: /health/live, port: http}, periodSeconds: 10, failureThreshold: 6}
           resources: {{- toYaml .Values.resources | nindent 12 }}

@@ -1,0 +1,16 @@
+{{- if .Values.podMonitor }}
+# The Prometheus Operator ignores the pods' scrape annotations.
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ .Release.Name }}
+  {{- with .Values.podMonitorLabels }}
+  labels: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  jobLabel: app.kubernetes.io/name
+  selector:
+    matchLabels: {app.kubernetes.io/name: thalweg, app.kubernetes.io/instance: {{ .Release.Name }}}
+  podMetricsEndpoints:
+    - {port: http, path: /metrics/topic}
+{{- end }}
