@@ -11,8 +11,9 @@ use super::configs::{config_value, print_configs};
 use super::connect::Connection;
 use super::drain;
 use super::failure::Failure;
-use super::output::{Output, Table, bytes, print_line, print_value};
+use super::output::{Output, Table, bytes, note, print_line, print_value};
 use super::safe_to_restart::SafeToRestart;
+use super::strays::Strays;
 use super::traffic::Traffic;
 
 #[derive(Debug, Subcommand)]
@@ -33,6 +34,8 @@ pub enum BrokerCommand {
     Remove(drain::OneBroker),
     /// Say whether a broker can be restarted without anybody noticing; exit code 0 if so
     SafeToRestart(SafeToRestart),
+    /// List or delete logs that a broker has set aside because no partition uses them
+    Strays(Strays),
 }
 
 #[derive(Debug, Args)]
@@ -75,6 +78,7 @@ pub async fn run(command: BrokerCommand) -> Result<(), Failure> {
         BrokerCommand::Cordon(verb) => verb.cordon(true).await,
         BrokerCommand::Uncordon(verb) => verb.cordon(false).await,
         BrokerCommand::Remove(verb) => verb.remove().await,
+        BrokerCommand::Strays(verb) => verb.run().await,
         BrokerCommand::SafeToRestart(verb) => verb.run().await,
     }
 }
@@ -83,6 +87,11 @@ impl List {
     async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let cluster = admin.cluster().await?;
+        // Apache Kafka has no such report.
+        for fenced in admin.explain_any_broker().await.unwrap_or_default().brokers.iter().filter(|one| one.is_fenced) {
+            let health = self.connection.commands().line("cluster health");
+            note(&format!("broker {} is down or fenced and is not listed; see {health}", fenced.node_id));
+        }
         let mut brokers = Vec::new();
         for broker in cluster.brokers.values() {
             brokers.push(Described::ask(&admin, &cluster, broker).await?);

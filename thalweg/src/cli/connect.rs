@@ -61,6 +61,15 @@ impl Connection {
         }
     }
 
+    /// Writes commands that reach the same cluster as this one.
+    pub fn commands(&self) -> Commands {
+        let flag = |name: &str, value: &String| format!(" {name} {}", shell_word(value));
+        let brokers = self.brokers.as_ref().map(|brokers| flag("-b", brokers));
+        Commands {
+            flags: brokers.or_else(|| self.profile.as_ref().map(|name| flag("--profile", name))).unwrap_or_default(),
+        }
+    }
+
     /// Whether nobody says which brokers to ask.
     pub fn is_default(&self) -> bool {
         let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read);
@@ -93,6 +102,25 @@ impl Connection {
             None => Ok(of_brokers(BROKERS.to_owned(), Source::Default)),
         }
     }
+}
+
+/// Formats commands for messages, so that they work when pasted.
+#[derive(Clone, Debug, Default)]
+pub struct Commands {
+    flags: String,
+}
+
+impl Commands {
+    /// `thalweg`, `words` and the connection flags, in backticks.
+    pub fn line(&self, words: &str) -> String {
+        format!("`thalweg {words}{}`", self.flags)
+    }
+}
+
+/// Quoted if a shell would interpret any of it.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.,:/".contains(c));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 impl Source {

@@ -2,12 +2,14 @@
 
 use clap::{Args, Subcommand};
 use serde_json::json;
+use thalweg_broker::shell::quorum_probe;
 use thalweg_coordinator::CoordinatorPeer;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::{
     AddCoordinatorRequest, CoordinatorNode, DescribeCoordinatorsRequest, RemoveCoordinatorRequest,
     TransferLeaderRequest,
 };
+use thalweg_wire::health::MemberState;
 
 use super::coordinators::{Connect, in_time, told};
 use super::failure::Failure;
@@ -15,7 +17,7 @@ use super::output::{self, Output, Table};
 
 #[derive(Debug, Subcommand)]
 pub enum CoordinatorCommand {
-    /// List the coordinators: who votes, who leads
+    /// List the coordinators with their roles, and whether each is in sync
     List(List),
     /// Make a running node part of the cluster (nodes with `peers` do so by themselves), or change a member's address
     Add(Add),
@@ -75,18 +77,38 @@ impl List {
         let describe = |channel| async move {
             AdminClient::new(channel).describe_coordinators(in_time(DescribeCoordinatorsRequest {})).await
         };
-        let answer = self.connect.find().await?.call(describe).await?;
+        let coordinators = self.connect.find().await?;
+        // Survey first: it has short timeouts, and shows which coordinator can give the current list.
+        let report = quorum_probe::survey(coordinators.addresses().to_vec(), "").await;
+        let responding = || report.members.iter().find(|member| member.state != MemberState::Unreachable);
+        let best = report.leader.and_then(|id| report.member(id)).or_else(responding);
+        let mut answer = coordinators.preferring(best.map(|member| member.address.as_str())).call(describe).await?;
+        for node in &mut answer.nodes {
+            node.leader = report.leader == Some(node.id);
+        }
+        if report.leader.is_none() {
+            output::note("no leader with a majority responds to this machine");
+        }
+        let state = |node: &CoordinatorNode| report.member(node.id).map(|member| member.state.name());
         if self.output.format.is_data() {
-            let nodes = answer.nodes.iter().map(
-                |node| json!({"id": node.id, "address": node.address, "voter": node.voter, "leader": node.leader, "spare": node.spare}),
-            );
-            let nodes: Vec<_> = nodes.collect();
+            let entry = |node: &CoordinatorNode| {
+                json!({
+                    "id": node.id,
+                    "address": node.address,
+                    "voter": node.voter,
+                    "leader": node.leader,
+                    "spare": node.spare,
+                    "state": state(node),
+                })
+            };
+            let nodes: Vec<_> = answer.nodes.iter().map(entry).collect();
             let value = json!({"cluster_id": answer.cluster_id, "term": answer.term, "coordinators": nodes});
             return output::print_value(self.output.format, &value);
         }
-        let mut table = Table::new(&["ID", "ADDRESS", "ROLE"]);
+        let mut table = Table::new(&["ID", "ADDRESS", "ROLE", "STATE"]);
         for node in &answer.nodes {
-            table.row(vec![node.id.to_string(), node.address.clone(), role(node).to_owned()]);
+            let state = state(node).unwrap_or("-").to_owned();
+            table.row(vec![node.id.to_string(), node.address.clone(), role(node).to_owned(), state]);
         }
         table.print()
     }

@@ -80,6 +80,17 @@ impl Connect {
 }
 
 impl Coordinators {
+    pub fn addresses(&self) -> &[String] {
+        &self.addresses
+    }
+
+    /// Asks `address` first, if it is one of these.
+    #[must_use]
+    pub fn preferring(mut self, address: Option<&str>) -> Coordinators {
+        self.addresses.sort_by_key(|known| Some(known.as_str()) != address);
+        self
+    }
+
     /// Asks the coordinators in turn, and whom they name as their leader, until one has an answer.
     ///
     /// # Errors

@@ -30,6 +30,7 @@ mod recover;
 mod safe_to_restart;
 mod select;
 mod stop;
+mod strays;
 mod time;
 mod top;
 mod topic;

@@ -7,13 +7,15 @@ use serde_json::json;
 use thalweg_client::admin::Admin;
 use thalweg_client::{Metadata, PartitionInfo};
 use thalweg_model::NodeId;
+use thalweg_wire::health::{BrokerHealth, MemberHealth, MemberState, QuorumReport};
 
-use super::cluster::known_broker;
+use super::cluster::{known_broker, survey_quorum};
 use super::connect::Connection;
 use super::failure::Failure;
 use super::output::{Output, note, print_value};
 
-/// Exit code 0 if it may stop: others can lead all that it leads, and every partition still takes acks=all.
+/// Exit code 0 if it may stop: others can lead all that it leads, every partition still takes acks=all, and the
+/// coordinators keep their majority.
 #[derive(Debug, Args)]
 pub struct SafeToRestart {
     #[arg(value_name = "BROKER")]
@@ -28,7 +30,7 @@ impl SafeToRestart {
     pub async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         known_broker(&client, NodeId(self.id))?;
-        let reasons = reasons(&client.admin(), NodeId(self.id)).await?;
+        let reasons = reasons(&client.admin(), NodeId(self.id), SmallQuorum::Refuse).await?;
         if self.output.format.is_data() {
             print_value(
                 self.output.format,
@@ -39,21 +41,53 @@ impl SafeToRestart {
             note(&format!("broker {} may be restarted: nobody will miss it", self.id));
             return Ok(());
         }
-        let remedy = "wait until `thalweg cluster health` is good, or give those topics more replicas";
+        let health = self.connection.commands().line("cluster health");
+        let remedy = format!("fix what {health} reports; if it reports nothing, add replicas or coordinators");
         Err(Failure::failed(format!("broker {} is needed now: {}; {remedy}", self.id, reasons.join("; "))))
     }
+}
+
+/// How to judge a voter of a healthy quorum of one or two, which no restart can keep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SmallQuorum {
+    Refuse,
+    Allow,
 }
 
 /// Why a broker cannot be spared; nothing if it can.
 ///
 /// # Errors
 /// No broker answers.
-pub async fn reasons(admin: &Admin, id: NodeId) -> Result<Vec<String>, Failure> {
+pub async fn reasons(admin: &Admin, id: NodeId, small: SmallQuorum) -> Result<Vec<String>, Failure> {
+    let of_quorum = match survey_quorum(admin, &admin.cluster().await?).await {
+        // A broker that hangs is a likely one to be restarted.
+        Some(report) => judge_quorum(&report, admin.broker_health(id).await.ok().flatten().as_ref(), small),
+        None => None,
+    };
+    // Read again: the survey can take seconds.
     let cluster = admin.cluster().await?;
     let names = cluster.topics.keys().map(String::as_str);
     let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await?;
     let min_isrs = min_isrs.iter().map(|(topic, least)| (topic.clone(), usize::try_from(*least).unwrap_or(1)));
-    Ok(judge(&cluster, &min_isrs.collect(), id))
+    Ok(judge(&cluster, &min_isrs.collect(), id).into_iter().chain(of_quorum).collect())
+}
+
+/// `broker` is `None` if it does not say whether it runs a coordinator; then it may run any healthy voter.
+fn judge_quorum(report: &QuorumReport, broker: Option<&BrokerHealth>, small: SmallQuorum) -> Option<String> {
+    if report.leader.is_none() {
+        return Some("the coordinators have no quorum, so it could neither hand over nor register again".to_owned());
+    }
+    let healthy: Vec<&MemberHealth> = report.voters().filter(|voter| voter.state == MemberState::Ok).collect();
+    let (count, majority) = (report.voters().count(), report.majority());
+    if healthy.len() == count && (small == SmallQuorum::Allow || broker.is_none()) {
+        return None;
+    }
+    let stops_one = broker.is_none_or(|broker| healthy.iter().any(|voter| Some(voter.id) == broker.coordinator_id));
+    let left = healthy.len().saturating_sub(usize::from(stops_one));
+    let condition = if broker.is_some() { "without it" } else { "if it runs a coordinator," };
+    (left < majority).then(|| {
+        format!("{condition} {left} of {count} coordinator(s) would be in sync, and a quorum needs {majority}")
+    })
 }
 
 fn judge(cluster: &Metadata, min_isrs: &BTreeMap<String, usize>, id: NodeId) -> Vec<String> {
@@ -136,5 +170,30 @@ mod tests {
         assert!(judged(&[1, 3], &[1, 2, 3], &[1, 2, 3], 2)[0].contains("t-0"), "broker 2 is down");
         assert!(judged(&[1, 2, 3], &[1], &[1], 1)[0].contains("the only copy in sync of t-0"));
         assert_eq!(judged(&[1, 2, 3], &[2], &[2], 1), [""; 0], "it has nothing to do with it");
+    }
+
+    #[test]
+    fn a_broker_is_spared_only_if_a_majority_of_healthy_voters_is_left() {
+        use MemberState::{Ok, Stuck, Unreachable};
+        let is_safe = |states: &[MemberState], runs: Option<Option<u64>>, small| {
+            let voter = |(id, state): (u64, &MemberState)| MemberHealth {
+                id,
+                is_voter: true,
+                state: *state,
+                ..Default::default()
+            };
+            let report =
+                QuorumReport { leader: Some(1), members: (1..).zip(states).map(voter).collect(), ..Default::default() };
+            let broker = runs.map(|coordinator_id| BrokerHealth { coordinator_id, ..Default::default() });
+            judge_quorum(&report, broker.as_ref(), small).is_none()
+        };
+        let refuse = SmallQuorum::Refuse;
+        assert!(is_safe(&[Ok, Ok, Ok], Some(Some(1)), refuse));
+        assert!(!is_safe(&[Ok, Ok, Stuck], Some(Some(1)), SmallQuorum::Allow));
+        assert!(is_safe(&[Ok, Ok, Stuck], Some(Some(3)), refuse), "the stuck voter itself");
+        assert!(is_safe(&[Ok, Ok, Unreachable], Some(None), refuse), "it runs no coordinator");
+        assert!(!is_safe(&[Ok, Ok, Unreachable], None, refuse), "it may run one");
+        assert!(is_safe(&[Ok, Ok, Ok, Ok, Unreachable], Some(Some(1)), refuse));
+        assert!(!is_safe(&[Ok], Some(Some(1)), refuse) && is_safe(&[Ok], Some(Some(1)), SmallQuorum::Allow));
     }
 }

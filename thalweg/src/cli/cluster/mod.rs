@@ -11,7 +11,7 @@ mod upgrade;
 use clap::Subcommand;
 
 pub use config::known as known_broker;
-pub use health::{Check, examine};
+pub use health::{Check, examine, survey_quorum};
 
 use super::failure::Failure;
 

@@ -10,7 +10,7 @@ use thalweg_model::NodeId;
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::note;
-use crate::cli::safe_to_restart::reasons;
+use crate::cli::safe_to_restart::{SmallQuorum, reasons};
 use crate::dev::control;
 
 /// For the nodes of `thalweg dev -n N`. Elsewhere whoever runs the nodes restarts them, after `thalweg broker safe-to-restart`.
@@ -56,7 +56,7 @@ impl Restart {
     async fn until_spared(&self, admin: &Admin, node: NodeId) -> Result<(), Failure> {
         let deadline = Instant::now() + Duration::from_secs(self.patience);
         loop {
-            let why = match reasons(admin, node).await {
+            let why = match reasons(admin, node, SmallQuorum::Allow).await {
                 Ok(reasons) if reasons.is_empty() => return Ok(()),
                 Ok(reasons) => reasons.join("; "),
                 // The broker that was asked may be the one that has just stopped.

@@ -7,6 +7,7 @@ use thalweg_client::{Metadata, TopicInfo};
 use thalweg_model::Timestamp;
 
 use super::clients;
+use crate::cli::connect::Commands;
 use crate::cli::output::bytes;
 use crate::cli::time;
 
@@ -66,11 +67,12 @@ pub fn of_node(
     report: &NodeReport,
     sent_at: Timestamp,
     round_trip_ms: i64,
+    commands: &Commands,
 ) -> Vec<Finding> {
     let mut found = vec![Finding::good(about, format!("answers at {address}, version {}", report.version))];
     found.extend(of_listeners(about, report));
     found.push(of_clock(about, report.now_ms, sent_at, round_trip_ms));
-    found.extend(of_disks(about, report));
+    found.extend(of_disks(about, report, commands));
     found.extend(of_limits(about, report));
     found.extend(clients::judge(about, &report.clients));
     found
@@ -108,7 +110,9 @@ fn of_clock(about: &str, broker_ms: i64, sent_at: Timestamp, round_trip_ms: i64)
     Finding::good(about, format!("its clock agrees with this machine's to {}", time::span(round_trip_ms.max(skew_ms))))
 }
 
-fn of_disks(about: &str, report: &NodeReport) -> Vec<Finding> {
+fn of_disks(about: &str, report: &NodeReport, commands: &Commands) -> Vec<Finding> {
+    let describe = commands.line(&format!("broker describe {}", report.node_id));
+    let remedy = format!("add or free space, or lower retention; {describe} shows how much the partitions use");
     let judge = |dir: &thalweg_client::admin::report::DirReport| {
         let free = dir.free_bytes.map(bytes).unwrap_or_default();
         match dir.free_bytes {
@@ -117,16 +121,12 @@ fn of_disks(about: &str, report: &NodeReport) -> Vec<Finding> {
                 format!("log directory {} is offline: a write or flush failed", dir.path),
                 "look at the disk and the broker's log, then restart the broker",
             ),
-            Some(count) if count < FREE_BYTES_BAD => Finding::bad(
-                about,
-                format!("log directory {} has {free} left", dir.path),
-                "free space, or lower retention; `thalweg topic why-kept` says what holds it",
-            ),
-            Some(count) if count < FREE_BYTES_LOW => Finding::warning(
-                about,
-                format!("log directory {} has {free} left", dir.path),
-                "watch thalweg_log_dir_free_bytes; `thalweg topic why-kept` says what holds the space",
-            ),
+            Some(count) if count < FREE_BYTES_BAD => {
+                Finding::bad(about, format!("log directory {} has {free} left", dir.path), &remedy)
+            }
+            Some(count) if count < FREE_BYTES_LOW => {
+                Finding::warning(about, format!("log directory {} has {free} left", dir.path), &remedy)
+            }
             Some(_) => Finding::good(about, format!("log directory {} has {free} left", dir.path)),
             None => Finding::good(about, format!("log directory {} is online", dir.path)),
         }
@@ -152,7 +152,7 @@ fn of_limits(about: &str, report: &NodeReport) -> Option<Finding> {
 /// Topics that a single failure makes unavailable, or takes acknowledged records from, although there are brokers enough.
 ///
 /// `min_isrs`: `min.insync.replicas` by topic.
-pub fn of_topics(cluster: &Metadata, min_isrs: &BTreeMap<String, i64>) -> Vec<Finding> {
+pub fn of_topics(cluster: &Metadata, min_isrs: &BTreeMap<String, i64>, commands: &Commands) -> Vec<Finding> {
     if cluster.brokers.len() < 3 {
         return Vec::new();
     }
@@ -173,7 +173,11 @@ pub fn of_topics(cluster: &Metadata, min_isrs: &BTreeMap<String, i64>) -> Vec<Fi
     let (count, names) = named(&|topic| copies(topic) >= 3 && min_isrs.get(&topic.name) == Some(&1));
     if count > 0 {
         let what = format!("{count} topic(s) take acks=all when one copy is left: {names}");
-        let remedy = "what only that one has goes with its disk; thalweg cluster config set min.insync.replicas 2";
+        let remedy = format!(
+            "set the default with {}; a topic's own value overrides it, so also run {}",
+            commands.line("cluster config set min.insync.replicas 2"),
+            commands.line(&format!("topic alter {} --unset min.insync.replicas", names.replace(',', ""))),
+        );
         found.push(Finding::warning("topics", what, remedy));
     }
     found
@@ -210,7 +214,7 @@ mod tests {
     }
 
     fn levels(report: &NodeReport, sent_at: i64) -> Vec<Level> {
-        let found = of_node("b", "a:1", report, Timestamp(sent_at), 20);
+        let found = of_node("b", "a:1", report, Timestamp(sent_at), 20, &Commands::default());
         found.into_iter().map(|finding| finding.level).filter(|level| *level != Level::Good).collect()
     }
 
@@ -263,7 +267,7 @@ mod tests {
             }
         };
         let warnings = |cluster: &Metadata, min_isr| {
-            let found = of_topics(cluster, &[("t".to_owned(), min_isr)].into());
+            let found = of_topics(cluster, &[("t".to_owned(), min_isr)].into(), &Commands::default());
             let warnings = found.iter().filter(|finding| finding.level == Level::Warning);
             warnings.map(|finding| finding.what.clone()).collect::<Vec<_>>()
         };

@@ -12,7 +12,7 @@ use thalweg_client::admin::Admin;
 use thalweg_client::{BrokerInfo, Client, ClientError, Metadata};
 
 use super::cluster::{Check, examine};
-use super::connect::Connection;
+use super::connect::{Commands, Connection};
 use super::failure::Failure;
 use super::output::{Output, Table, note, print_value};
 use super::time;
@@ -45,17 +45,21 @@ impl Doctor {
         let client = self.connection.open().await?;
         let admin = client.admin();
         let cluster = admin.cluster().await?;
+        let commands = self.connection.commands();
         let mut found = Vec::new();
         for broker in cluster.brokers.values() {
-            found.extend(examine_broker(&admin, broker).await?);
+            found.extend(examine_broker(&admin, broker, &commands).await?);
         }
         let names = cluster.topics.keys().map(String::as_str);
         let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await?;
-        found.extend(findings::of_topics(&cluster, &min_isrs));
-        found.extend(examine(&admin).await?.into_iter().map(of_check));
+        found.extend(findings::of_topics(&cluster, &min_isrs, &commands));
+        let health = examine(&admin, &commands).await?;
+        found.extend(health.checks.into_iter().map(of_check));
+        found.extend(health.warnings.into_iter().map(|fault| Finding::warning("cluster", fault.problem, fault.remedy)));
         self.show(&client, &cluster, &found)?;
-        let bad_count = found.iter().filter(|finding| finding.level == Level::Bad).count();
-        if bad_count > 0 { Err(Failure::failed(format!("{bad_count} thing(s) are bad"))) } else { Ok(()) }
+        let bad: Vec<&Finding> = found.iter().filter(|finding| finding.level == Level::Bad).collect();
+        let Some(first) = bad.first() else { return Ok(()) };
+        Err(Failure::failed(format!("{} check(s) failed; the first, {}: {}", bad.len(), first.about, first.what)))
     }
 
     fn show(&self, client: &Client, cluster: &Metadata, found: &[Finding]) -> Result<(), Failure> {
@@ -85,14 +89,14 @@ impl Doctor {
 }
 
 /// What a broker says of itself, and whether it can be reached where clients are told to.
-async fn examine_broker(admin: &Admin, broker: &BrokerInfo) -> Result<Vec<Finding>, Failure> {
+async fn examine_broker(admin: &Admin, broker: &BrokerInfo, commands: &Commands) -> Result<Vec<Finding>, Failure> {
     let about = format!("broker {}", broker.node);
     let sent_at = time::now();
     let asked = Instant::now();
     match admin.explain_broker(broker.node).await {
         Ok(report) => {
             let round_trip_ms = i64::try_from(asked.elapsed().as_millis()).unwrap_or(i64::MAX);
-            Ok(findings::of_node(&about, &broker.address(), &report, sent_at, round_trip_ms))
+            Ok(findings::of_node(&about, &broker.address(), &report, sent_at, round_trip_ms, commands))
         }
         Err(ClientError::UnsupportedApi { .. }) => Ok(vec![Finding::good(
             &about,
@@ -106,16 +110,15 @@ async fn examine_broker(admin: &Admin, broker: &BrokerInfo) -> Result<Vec<Findin
         ) => Ok(vec![Finding::bad(
             &about,
             format!("clients are told to connect to {}, and that does not work from here: {error}", broker.address()),
-            "start it if it is down; else see `thalweg doctor listeners`",
+            format!("start it if it is down; otherwise run {}", commands.line("doctor listeners")),
         )]),
         Err(error) => Err(error.into()),
     }
 }
 
 fn of_check(check: Check) -> Finding {
-    let what = format!("{}: {}", check.name, check.detail);
-    if check.is_good {
-        return Finding::good("cluster", what);
+    match check.fault {
+        None => Finding::good("cluster", format!("{}: {}", check.name, check.detail)),
+        Some(fault) => Finding::bad("cluster", fault.problem, fault.remedy),
     }
-    Finding::bad("cluster", what, check.remedy)
 }

@@ -9,6 +9,7 @@ use thalweg_model::{Offset, TopicPartition};
 
 use super::state::{GroupRow, Picture, TopicRow};
 use crate::cli::cluster::examine;
+use crate::cli::connect::Commands;
 use crate::cli::failure::Failure;
 use crate::cli::group::measure;
 
@@ -38,16 +39,14 @@ impl Gatherer {
         let started = Instant::now();
         let admin = self.client.admin();
         let cluster = admin.cluster().await?;
-        let checks = examine(&admin).await?;
-        let troubles =
-            checks.into_iter().filter(|check| !check.is_good).map(|check| format!("{}: {}", check.name, check.detail));
+        let troubles = examine(&admin, &Commands::default()).await?.problems();
         let mut counts = Counts { at: started, topics: BTreeMap::new(), groups: BTreeMap::new() };
         let topics = self.topics(&cluster, &mut counts).await?;
         let groups = self.groups(&mut counts).await?;
         let picture = Picture {
             cluster_id: cluster.cluster_id.clone().unwrap_or_default(),
             broker_count: cluster.brokers.len(),
-            troubles: troubles.collect(),
+            troubles,
             topics,
             groups,
             took_ms: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
