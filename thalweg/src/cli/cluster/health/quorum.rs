@@ -101,7 +101,7 @@ fn state_and_remedy(voter: &MemberHealth, commands: &Commands) -> (String, Strin
         MemberState::Unreachable => (
             "does not respond".to_owned(),
             format!(
-                "start coordinator {id}; if it is gone for good: {}",
+                "start coordinator {id}, empty if its disk is lost; only to retire its id for good: {}",
                 commands.line(&format!("coordinator remove {id}"))
             ),
         ),
