@@ -160,7 +160,7 @@ impl Coordinators {
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
+            .keep_alive_timeout(if lane == Lane::Rebalances { BACKLOG_PING_TIMEOUT } else { KEEP_ALIVE })
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -270,6 +270,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const STREAM_WINDOW_BYTES: u32 = 16 << 20;
 /// Several stream windows, so that an unread feed does not block other responses.
 const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
+/// The coordinator reads a ping only after the joins that were sent before it.
+const BACKLOG_PING_TIMEOUT: Duration = Duration::from_secs(10);
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ use thalweg_proto::v1::{Command, CommandBatch};
 use thalweg_world::Clock;
 use tokio::sync::{mpsc, oneshot};
 
+use super::blocking::blocking_if;
 use super::state_machine::StateMachine;
 use super::timers::election_timeout;
 use super::types::{Answers, Commands, TypeConfig};
@@ -197,13 +198,14 @@ async fn run(
         {
             left_over = draft.add(next);
         }
-        let Draft { commands, waiters, .. } = draft;
+        let Draft { commands, waiters, bytes } = draft;
         metrics.commands.fetch_add(commands.len() as u64, Ordering::Relaxed);
         metrics.entries.fetch_add(1, Ordering::Relaxed);
         let answered_count = commands.len();
         let stamped = stamp(commands, &clock, default_min_isr);
         let start = Instant::now();
-        let result = write(&raft, stamped).await;
+        let entry = blocking_if(bytes > BYTES_MAX, || Commands::new(stamped));
+        let result = write(&raft, entry).await;
         metrics.commit_latency.record(start.elapsed());
         // Counted first: whoever was just answered and comes again must not pass for somebody else.
         wanted = COMMANDS_ENOUGH.min(answered_count + queue.len());
@@ -247,14 +249,13 @@ fn stamp(commands: Vec<Command>, clock: &Clock, default_min_isr: i32) -> Command
     CommandBatch { time_ms: clock.wall().0, seed_high: rng.random(), seed_low: rng.random(), default_min_isr, commands }
 }
 
-async fn write(raft: &Raft, batch: CommandBatch) -> Result<Answers, ProposeError> {
+async fn write(raft: &Raft, commands: Commands) -> Result<Answers, ProposeError> {
     if !may_be_asked(raft) {
         return Err(ProposeError::NotLeader { leader: None });
     }
     // A leader that is cut off keeps what it has taken for as long as it is cut off; whoever waits must go elsewhere. A sole voter
     // waits for its own disk, however slow: nobody else knows more.
     let is_sole = raft.metrics().borrow_watched().membership_config.voter_ids().count() == 1;
-    let commands = Commands::new(batch);
     let wait = if is_sole { Duration::MAX } else { append_timeout(election_timeout(raft), commands.bytes().len()) };
     let writing = async {
         loop {

@@ -37,7 +37,7 @@ use super::services::raft::RaftPeers;
 use super::services::recovery::RecoveryService;
 use super::state_machine::{Shared, StateMachine};
 use super::vote_guard::VoteGuard;
-use super::{store_monitor, timers};
+use super::{fair_stream, store_monitor, timers};
 use crate::error::CoordinatorError;
 use crate::metrics::CoordinatorMetrics;
 use crate::settings::CoordinatorSettings;
@@ -401,13 +401,16 @@ async fn serve(listener: TcpListener, services: Services, peers: RaftPeers, stop
         // connection at 20 resets of streams not yet accepted, and at 1,024 late frames over the connection's lifetime.
         .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
         .http2_max_local_error_reset_streams(Some(usize::MAX))
+        // Closes connections whose peer has vanished, and withdraws their waiting requests.
+        .http2_keepalive_interval(Some(PING_INTERVAL))
+        .http2_keepalive_timeout(Some(PING_INTERVAL))
         .add_service(RaftServer::new(peers).max_decoding_message_size(RAFT_BYTES_MAX))
         .add_service(RegistryServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(GroupServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(NodesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(RecoveryServer::new(RecoveryService::new(services.clone())).max_decoding_message_size(limit))
         .add_service(AdminServer::new(services).max_decoding_message_size(limit))
-        .serve_with_incoming_shutdown(incoming, stop.cancelled_owned())
+        .serve_with_incoming_shutdown(fair_stream::incoming(incoming, stop.clone()), stop.cancelled_owned())
         .await;
     if let Err(cause) = served {
         error!(%cause, "the coordinator's gRPC server ended");
@@ -442,3 +445,4 @@ const STREAM_WINDOW_BYTES: u32 = 16 << 20;
 /// h2 also derives from it how many small unread frames it tolerates: about 130,000.
 const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 const PENDING_RESETS_MAX: usize = 100_000;
+const PING_INTERVAL: Duration = Duration::from_secs(60);

@@ -286,11 +286,12 @@ impl LeaderRunner {
                         next = proposed.next().now_or_never().flatten();
                     }
                 }
-                Some(event) = noticed.recv() => {
-                    if let Event::Withdrawn(ticket) = &event {
-                        replies.remove(ticket);
+                1.. = noticed.recv_many(&mut events, CALLS_MAX) => {
+                    for event in &events {
+                        if let Event::Withdrawn(ticket) = event {
+                            replies.remove(ticket);
+                        }
                     }
-                    events.push(event);
                 }
                 Some(refused) = probes.next(), if !probes.is_empty() => {
                     events.extend(refused.map(Event::ConnectionRefused));

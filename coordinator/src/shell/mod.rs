@@ -3,10 +3,12 @@
 mod appends;
 pub mod backup;
 pub mod batcher;
+mod blocking;
 pub mod codec;
 pub mod connections;
 pub mod contact;
 pub mod coordinator;
+mod fair_stream;
 pub mod feed;
 pub mod formation;
 pub mod identity;

@@ -11,8 +11,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use tokio::runtime::{Handle, RuntimeFlavor};
-
+use super::blocking::blocking;
 use crate::store::{Batch, KvStore, Op, Snapshots, Space, View, Visit};
 
 pub(super) struct QueuedStore {
@@ -187,15 +186,6 @@ impl Shared {
 impl State {
     fn check(&self) -> io::Result<()> {
         self.failure.as_ref().map_or(Ok(()), |cause| Err(io::Error::new(cause.kind(), cause.to_string())))
-    }
-}
-
-/// Runs `work` while the runtime's other tasks continue on another thread, if the runtime supports that.
-fn blocking<T>(work: impl FnOnce() -> T) -> T {
-    if Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread) {
-        tokio::task::block_in_place(work)
-    } else {
-        work()
     }
 }
 

@@ -12,6 +12,7 @@ use thalweg_model::Timestamp;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{Applied, CommandBatch, Record};
 
+use super::blocking::{blocking, blocking_if};
 use super::feed::{Feed, FeedLimits};
 use super::identity::Positions;
 use super::newest_snapshot::NewestSnapshot;
@@ -33,7 +34,7 @@ pub struct Shared {
 impl Shared {
     /// Short reads only: applying waits for them.
     pub fn machine(&self) -> RwLockReadGuard<'_, Machine> {
-        self.machine.read().unwrap_or_else(PoisonError::into_inner)
+        self.machine.try_read().or_else(|_| blocking(|| self.machine.read())).unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -170,7 +171,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
-            let answers = self.apply_entry(&entry)?;
+            let is_long = matches!(&entry.payload, EntryPayload::Normal(commands) if commands.may_take_long());
+            let answers = blocking_if(is_long, || self.apply_entry(&entry))?;
             if let Some(responder) = responder {
                 responder.send(answers);
             }

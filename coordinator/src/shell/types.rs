@@ -66,6 +66,12 @@ impl Commands {
         &self.bytes
     }
 
+    /// Whether applying may take long. Except for an offset commit, a small command can rewrite a large part of the state.
+    pub(super) fn may_take_long(&self) -> bool {
+        let is_commit = |command: &Command| matches!(command.kind, Some(Kind::CommitOffsets(_)));
+        self.bytes.len() > QUICK_BYTES_MAX || !self.batch.commands.iter().all(is_commit)
+    }
+
     pub fn batch(&self) -> &CommandBatch {
         &self.batch
     }
@@ -94,3 +100,6 @@ pub struct Answers {
     /// Brokers that have the feed up to here know what these outcomes changed.
     pub feed_index: u64,
 }
+
+/// Offset commits up to this size are applied within milliseconds.
+const QUICK_BYTES_MAX: usize = 256 << 10;
