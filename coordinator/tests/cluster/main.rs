@@ -5,4 +5,5 @@ mod groups;
 mod levels;
 mod membership;
 mod nodes;
+mod slow_disks;
 mod staffing;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -20,6 +20,8 @@ use tokio::runtime::{Builder, Runtime};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 
+use crate::slow_disks::SlowStore;
+
 /// Nodes of one test. Stopped when dropped.
 pub struct Nodes {
     /// Tests run side by side: each has addresses of its own.
@@ -33,6 +35,8 @@ pub struct Nodes {
     /// Nodes that joined with a token, and the cluster that they joined.
     pub joined: BTreeMap<u64, String>,
     pub replacement_delay_ms: u64,
+    /// How long each node's syncs take.
+    pub sync_ms: BTreeMap<u64, Arc<AtomicU64>>,
     /// Of the leader that answered last.
     known: Mutex<String>,
 }
@@ -57,6 +61,7 @@ impl Nodes {
             levels: BTreeMap::new(),
             joined: BTreeMap::new(),
             replacement_delay_ms: 600_000,
+            sync_ms: BTreeMap::new(),
             known: Mutex::default(),
         }
     }
@@ -111,6 +116,7 @@ impl Nodes {
         let store = Arc::new(self.stores.get(&id).map_or_else(MemStore::new, |store| store.power_cut()));
         self.stores.insert(id, Arc::clone(&store));
         let config = self.config(id);
+        let store = Arc::new(SlowStore { store, sync_ms: Arc::clone(self.sync_ms.entry(id).or_default()) });
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let starting = runtime.spawn(Coordinator::start(config, store, Clock::real()));
         match starting.await.unwrap() {

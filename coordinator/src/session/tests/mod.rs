@@ -4,6 +4,7 @@ mod brokers;
 mod classic;
 mod commits;
 mod growth;
+mod large;
 mod levels;
 mod plans;
 mod rebalance;

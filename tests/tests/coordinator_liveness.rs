@@ -1,0 +1,294 @@
+//! Coordinators keep working on slow links, with large groups and at new addresses, and a node's shutdown always ends.
+
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+use thalweg_tests::calls::create_topic;
+use thalweg_tests::group::Join;
+use thalweg_tests::node::{binary, free_addr};
+use thalweg_tests::{Conn, ErrorCode, Node};
+
+/// A node with full control over its addresses. Killed when dropped.
+struct Process {
+    child: Option<Child>,
+    dir: TempDir,
+    kafka: String,
+    grpc: String,
+    http: String,
+}
+
+impl Process {
+    fn new() -> Process {
+        Process {
+            child: None,
+            dir: tempfile::tempdir().unwrap(),
+            kafka: free_addr(),
+            grpc: free_addr(),
+            http: free_addr(),
+        }
+    }
+
+    fn start(&mut self, flags: &str) {
+        let mut command = Command::new(binary());
+        command.args(["start", "--listen", &self.kafka, "--coordinator-listen", &self.grpc, "--http", &self.http]);
+        command.arg("--data-dir").arg(self.dir.path().join("data")).args(flags.split_whitespace());
+        let log = File::create(self.dir.path().join("log")).unwrap();
+        self.child = Some(command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(self.dir.path().join("log")).unwrap()
+    }
+
+    fn until_ready(&mut self) {
+        until("the node is ready", || {
+            assert_eq!(self.child.as_mut().unwrap().try_wait().unwrap(), None, "{}", self.log());
+            self.log().contains("ready, listening")
+        });
+    }
+
+    fn metric(&self, name: &str) -> Option<u64> {
+        let mut stream = TcpStream::connect(&self.http).ok()?;
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").ok()?;
+        let page = std::io::read_to_string(stream).ok()?;
+        let value = page.lines().find_map(|line| line.strip_prefix(&format!("thalweg_coordinator_{name} ")))?;
+        value.trim_end_matches(".0").parse().ok()
+    }
+
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(self.child.as_ref().unwrap()), signal).unwrap();
+    }
+
+    /// SIGTERM; returns the exit code.
+    fn stop(&mut self) -> Option<i32> {
+        self.signal(Signal::TERM);
+        let child = self.child.as_mut().unwrap();
+        until("the node exits", || child.try_wait().unwrap().is_some());
+        child.wait().unwrap().code()
+    }
+
+    fn kill(&mut self) {
+        if let Some(mut child) = self.child.take() {
+            child.kill().unwrap();
+            child.wait().unwrap();
+        }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// Starts the nodes that are not running. `route` maps a listener to the address that its peers use.
+fn start_cluster(nodes: &mut [Process], route: impl Fn(&str) -> String, flags: &str) {
+    let peers: Vec<String> = (1..).zip(&*nodes).map(|(id, node)| format!("{id}@{}", route(&node.grpc))).collect();
+    for (id, node) in (1..).zip(nodes.iter_mut()).filter(|(_, node)| node.child.is_none()) {
+        node.start(&format!("--coordinator-id {id} --coordinator-peers {} {flags}", peers.join(",")));
+    }
+    nodes.iter_mut().for_each(Process::until_ready);
+}
+
+fn three() -> [Process; 3] {
+    [(); 3].map(|()| Process::new())
+}
+
+fn leader(nodes: &[Process]) -> usize {
+    let mut found = None;
+    until("a coordinator leads", || {
+        found = nodes.iter().position(|node| node.metric("leader") == Some(1));
+        found.is_some()
+    });
+    found.unwrap()
+}
+
+/// Waits until every node has applied `index`.
+fn until_applied(nodes: &[Process], index: u64) {
+    until("all nodes apply", || nodes.iter().all(|node| node.metric("last_applied_index") >= Some(index)));
+}
+
+fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// The address of a proxy to `target` that adds 150 ms to each round trip.
+fn slow_link(target: &str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, target) = (listener.local_addr().unwrap().to_string(), target.to_owned());
+    thread::spawn(move || {
+        for near in listener.incoming().flatten() {
+            let Ok(far) = TcpStream::connect(&target) else { continue };
+            forward_delayed(near.try_clone().unwrap(), far.try_clone().unwrap());
+            forward_delayed(far, near);
+        }
+    });
+    address
+}
+
+fn forward_delayed(mut from: TcpStream, mut to: TcpStream) {
+    to.set_nodelay(true).unwrap();
+    let (sender, chunks) = mpsc::channel();
+    thread::spawn(move || {
+        let mut buffer = vec![0; 1 << 18];
+        while let Ok(count @ 1..) = from.read(&mut buffer) {
+            let _ = sender.send((Instant::now() + Duration::from_millis(75), buffer[..count].to_vec()));
+        }
+    });
+    thread::spawn(move || {
+        for (due, bytes) in chunks {
+            thread::sleep(due.saturating_duration_since(Instant::now()));
+            let _ = to.write_all(&bytes);
+        }
+        let _ = to.shutdown(Shutdown::Both);
+    });
+}
+
+#[test]
+fn a_large_entry_commits_at_150_ms_round_trip_and_so_do_later_ones() {
+    let mut nodes = three();
+    start_cluster(&mut nodes, slow_link, "--set group.initial.rebalance.delay.ms=0");
+    let mut conn = Conn::open(&nodes[0].kafka);
+    for (group, bytes) in [("large", 8 << 20), ("small", 1)] {
+        let subscription: &[u8] = vec![0; bytes].leak();
+        let join =
+            Join { instance_id: Some("one".into()), protocols: vec![("range", subscription)], ..Join::new(group) };
+        until("the generation is stored", || join.call(&mut conn).error_code == 0);
+    }
+}
+
+#[test]
+fn three_hundred_members_with_subscriptions_to_a_thousand_topics_form_one_generation() {
+    let Some(node) = Node::own(&[]) else { return };
+    let subscription: &[u8] = vec![0; 1_000 * 32].leak();
+    let protocols = vec![("range", subscription), ("cooperative-sticky", subscription)];
+    let join = Join { protocols, session_timeout: 600_000, rebalance_timeout: 600_000, ..Join::new("g") };
+    let mut conns: Vec<Conn> = (0..300).map(|_| node.conn()).collect();
+    let joins: Vec<Join> = conns.iter_mut().map(|conn| join.clone().with_id(conn)).collect();
+    // The first generation has one member. The second waits for every member id that was issued.
+    assert_eq!(joins[0].call(&mut conns[0]).error_code, 0);
+    let changed = Join { protocols: vec![("range", subscription)], ..joins[0].clone() };
+    let joins = std::iter::once(&changed).chain(&joins[1..]);
+    let sent: Vec<i32> = joins.zip(&mut conns).map(|(join, conn)| join.send(conn)).collect();
+    let responses: Vec<_> = conns.iter_mut().zip(sent).map(|(conn, id)| join.receive(conn, id)).collect();
+    assert!(responses.iter().all(|response| (response.error_code, response.generation_id) == (0, 2)));
+    assert_eq!(responses[0].members.len(), 300);
+}
+
+/// Goal: resets of many streams do not close the shared connection. Method: the coordinator is paused meanwhile.
+#[test]
+fn cancelled_joins_do_not_fail_the_join_of_another_group() {
+    let (mut coordinator, mut broker) = (Process::new(), Process::new());
+    coordinator.start("--roles coordinator --set group.initial.rebalance.delay.ms=0");
+    broker.start(&format!("--roles broker --coordinators {}", coordinator.grpc));
+    broker.until_ready();
+    let mut conn = Conn::open(&broker.kafka);
+    let join = Join { session_timeout: 600_000, ..Join::new("stays") }.with_id(&mut conn);
+    let mut leaving: Vec<Conn> = (0..60).map(|_| Conn::open(&broker.kafka)).collect();
+    coordinator.signal(Signal::STOP);
+    let waiting = join.send(&mut conn);
+    for conn in &mut leaving {
+        Join::new("leaves").send(conn);
+    }
+    thread::sleep(Duration::from_millis(400));
+    drop(leaving);
+    thread::sleep(Duration::from_millis(400));
+    coordinator.signal(Signal::CONT);
+    assert_eq!(join.receive(&mut conn, waiting).error_code, 0);
+}
+
+#[test]
+fn a_node_whose_only_peer_is_itself_serves_at_its_first_start() {
+    for _ in 0..5 {
+        let mut nodes = [Process::new()];
+        start_cluster(&mut nodes, str::to_owned, "");
+        assert_eq!(create_topic(&mut Conn::open(&nodes[0].kafka), "t", 1, &[]).error_code, ErrorCode::None.code());
+    }
+}
+
+#[test]
+fn coordinators_elect_a_leader_after_all_addresses_changed_or_were_swapped() {
+    let mut nodes = three();
+    start_cluster(&mut nodes, str::to_owned, COORDINATOR);
+    let [a, b, c] = [(); 3].map(|()| free_addr());
+    for addresses in [[&a, &b, &c], [&b, &c, &a]] {
+        let index = nodes[leader(&nodes)].metric("last_log_index").unwrap();
+        until_applied(&nodes, index);
+        for (node, address) in nodes.iter_mut().zip(addresses) {
+            node.kill();
+            node.grpc.clone_from(address);
+        }
+        start_cluster(&mut nodes, str::to_owned, COORDINATOR);
+        // The new term's first entry, and one for each address.
+        until_applied(&nodes, index + 4);
+    }
+}
+
+#[test]
+fn the_leader_replicates_to_a_follower_at_its_new_address() {
+    let mut nodes = three();
+    start_cluster(&mut nodes, str::to_owned, COORDINATOR);
+    let leader = leader(&nodes);
+    let index = nodes[leader].metric("last_log_index").unwrap();
+    until_applied(&nodes, index);
+    let follower = &mut nodes[(leader + 1) % 3];
+    follower.kill();
+    follower.grpc = free_addr();
+    start_cluster(&mut nodes, str::to_owned, COORDINATOR);
+    until_applied(&nodes, index + 1);
+}
+
+#[test]
+fn a_longer_election_timeout_keeps_a_leader_that_pauses() {
+    let mut nodes = three();
+    start_cluster(&mut nodes, str::to_owned, "--roles coordinator --set coordinator.election.timeout.ms=30000");
+    let leader = leader(&nodes);
+    until_applied(&nodes, 1);
+    let follower = &nodes[(leader + 1) % 3];
+    let term = follower.metric("raft_term").unwrap();
+    nodes[leader].signal(Signal::STOP);
+    thread::sleep(Duration::from_secs(3));
+    assert_eq!(follower.metric("raft_term"), Some(term));
+}
+
+#[test]
+fn shutdown_does_not_wait_for_a_connection_that_never_sent_anything() {
+    let mut node = Process::new();
+    node.start(COORDINATOR);
+    node.until_ready();
+    let mut silent = TcpStream::connect(&node.grpc).unwrap();
+    // The server's SETTINGS frame shows that it has accepted the connection.
+    silent.read_exact(&mut [0]).unwrap();
+    assert_eq!(node.stop(), Some(0));
+    assert!(!node.log().contains("does not end"), "{}", node.log());
+}
+
+/// Goal: a system call that never returns does not keep the process. Method: a file that RocksDB opens is a FIFO.
+#[test]
+fn a_node_exits_at_the_shutdown_timeout_while_its_disk_hangs() {
+    let mut node = Process::new();
+    node.start(COORDINATOR);
+    node.until_ready();
+    assert_eq!(node.stop(), Some(0));
+    let path = node.dir.path().join("data/coordinator/db/CURRENT");
+    fs::remove_file(&path).unwrap();
+    assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
+    node.start("--roles coordinator --set node.shutdown.timeout.ms=1000");
+    let writer = thread::spawn(move || File::options().write(true).open(path).unwrap());
+    until("the node reads the file", || writer.is_finished());
+    let _open = writer.join().unwrap();
+    assert_eq!(node.stop(), Some(1));
+}
+
+const COORDINATOR: &str = "--roles coordinator";
