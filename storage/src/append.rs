@@ -180,7 +180,8 @@ impl PartitionLog {
         if header.size_bytes() != batch.len() || header.last_offset_delta < 0 {
             return Err(AppendError::Malformed("not exactly one batch".to_owned()));
         }
-        if header.size_bytes() > self.config.segment_bytes as usize {
+        // `segment.bytes` may have been larger when the leader wrote the batch.
+        if origin == AppendOrigin::Client && header.size_bytes() > self.config.segment_bytes as usize {
             let (batch_bytes, segment_bytes) = (batch.len(), self.config.segment_bytes);
             return Err(AppendError::BatchTooLarge { batch_bytes, segment_bytes });
         }

@@ -111,9 +111,13 @@ pub(crate) fn next_incarnation(disk: &dyn Disk, path: &Path) -> Result<u64, LogD
         }
     };
     let incarnation = last.saturating_add(1);
-    let text = format!("version=1\nincarnation={incarnation}\n");
-    checkpoint::replace(disk, &file, text.as_bytes()).map_err(io)?;
+    write_incarnation(disk, path, incarnation).map_err(io)?;
     Ok(incarnation)
+}
+
+pub(crate) fn write_incarnation(disk: &dyn Disk, path: &Path, incarnation: u64) -> io::Result<()> {
+    let text = format!("version=1\nincarnation={incarnation}\n");
+    checkpoint::replace(disk, &path.join(INCARNATION), text.as_bytes())
 }
 
 const META: &str = "meta.properties";

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use thalweg_model::{Offset, TopicPartition};
+use thalweg_model::{Offset, TopicName, TopicPartition};
 use thalweg_world::Shortage;
 use thalweg_world::disk::{Disk, DiskLock};
 use tracing::error;
@@ -78,7 +78,14 @@ impl DirState {
     }
 
     /// Takes the directory offline: after an error nobody can say what reached the disk, so nothing is retried.
+    ///
+    /// A file that was removed or shortened from outside is no disk failure. The operation fails, and only its log is affected.
     pub fn fail(&self, what: &str, cause: &io::Error) {
+        let is_missing = matches!(cause.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof);
+        if is_missing && self.disk.list(&self.path).is_ok() {
+            error!(path = %self.path.display(), %cause, "{what} failed: a file was removed or shortened");
+            return;
+        }
         if !self.offline.swap(true, Ordering::AcqRel) {
             error!(path = %self.path.display(), %cause, "{what} failed; the log dir goes offline and stays so");
             if let Err(error) = self.mark_failed(&format!("{what}: {cause}")) {
@@ -169,6 +176,16 @@ impl DirState {
         self.checkpoints().open.contains_key(tp)
     }
 
+    /// The partitions that have a recovery point and no open log.
+    pub fn closed_partitions(&self) -> Vec<TopicPartition> {
+        let checkpoints = self.checkpoints();
+        let named = checkpoints
+            .recovery_points
+            .iter()
+            .filter_map(|(topic, index, _)| Some(TopicPartition::new(TopicName::new(topic).ok()?, index)));
+        named.filter(|tp| !checkpoints.open.contains_key(tp)).collect()
+    }
+
     pub fn register(&self, tp: &TopicPartition, view: &Arc<ReadView>) {
         self.checkpoints().open.insert(tp.clone(), Arc::clone(view));
     }
@@ -223,11 +240,16 @@ impl DirState {
         self.write(&mut self.checkpoints())
     }
 
-    /// Makes sure that the stored recovery point is not above `offset`, before a log is cut there.
+    /// Makes sure that the stored recovery point and high watermark are not above `offset`, before a log is cut there.
     ///
     /// The view must show the lower flushed offset already: whoever writes the file next reads it there.
     pub fn lower_recovery_point(&self, tp: &TopicPartition, offset: Offset) -> io::Result<()> {
         let mut checkpoints = self.checkpoints();
+        // Else the records that replace the truncated ones would pass for committed after a restart.
+        if checkpoints.high_watermarks.get(tp).is_some_and(|high_watermark| high_watermark > offset) {
+            checkpoints.high_watermarks.insert(tp.clone(), offset);
+            self.write_high_watermarks(&mut checkpoints)?;
+        }
         if !checkpoints.are_points_unsaved && checkpoints.recovery_points.get(tp).is_none_or(|point| point <= offset) {
             return Ok(());
         }

@@ -54,6 +54,12 @@ impl EntryFile {
         Ok(count)
     }
 
+    /// The file's suffix and the bytes of its published entries; 0 if they were never counted.
+    pub fn known_len(&self) -> (&'static str, u64) {
+        let count = self.count.load(Ordering::Acquire);
+        (self.suffix, if count == UNKNOWN { 0 } else { u64::from(count) * u64::from(self.entry_len) })
+    }
+
     /// Fills `buffer` with entries from number `first` on.
     pub fn read(&self, first: u32, buffer: &mut [u8]) -> io::Result<()> {
         let position = u64::from(first) * u64::from(self.entry_len);

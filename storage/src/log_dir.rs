@@ -1,5 +1,7 @@
 //! A directory of partitions on one disk: identity, lock, checkpoints, clean stops.
 
+mod damaged;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use tracing::warn;
 use crate::checkpoint::{self, CheckpointError, HIGH_WATERMARK, LOG_START, OffsetCheckpoint, RECOVERY_POINT};
 use crate::config::LogConfig;
 use crate::dir_identity::{
-    CLEAN_STOP, CleanStop, DirIdentity, check_meta, make_dir, next_incarnation, take_clean_stop,
+    CLEAN_STOP, CleanStop, DirIdentity, check_meta, make_dir, next_incarnation, take_clean_stop, write_incarnation,
 };
 use crate::dir_state::DirState;
 use crate::error::{LogDirError, OpenError};
@@ -125,6 +127,14 @@ impl LogDir {
     /// How often this directory was opened, this time included (`inc`, REPLICATION B1).
     pub fn incarnation(&self) -> u64 {
         self.incarnation
+    }
+
+    /// Stores a higher incarnation for the next opening to count on from. For a directory that was restored from an old copy.
+    ///
+    /// # Errors
+    /// [`OpenError::LogDirOffline`].
+    pub fn store_incarnation(&self, incarnation: u64) -> Result<(), OpenError> {
+        self.change("writing the incarnation", || write_incarnation(&*self.state.disk, self.path(), incarnation))
     }
 
     /// How the last life ended; `None`: not cleanly.
@@ -263,11 +273,11 @@ impl LogDir {
         };
         disk.list(&dir).map_err(io)?;
         match read_topic_id(&**disk, &dir).map_err(io)? {
-            Some(found) if found != topic_id => {
+            Some(found) if found == topic_id => {}
+            Some(found) if !is_damaged_topic_id(found, topic_id) => {
                 return Err(OpenError::OtherTopicId { partition: tp.clone(), found, expected: topic_id });
             }
-            Some(_) => {}
-            None => self.change("writing partition.metadata", || write_topic_id(&**disk, &dir, topic_id))?,
+            Some(_) | None => self.change("writing partition.metadata", || write_topic_id(&**disk, &dir, topic_id))?,
         }
         let recovery_point = match self.state.recovery_point(tp) {
             Some(POINT_UNKNOWN) => RecoveryPoint::Unknown,
@@ -401,6 +411,11 @@ fn read_checkpoint(disk: &dyn Disk, path: &Path, name: &str) -> io::Result<Optio
             Ok(None)
         }
     }
+}
+
+/// Whether `found` is `expected` with one character of its text changed. Topic ids are random, so two real ones are never so alike.
+pub fn is_damaged_topic_id(found: TopicId, expected: TopicId) -> bool {
+    found.to_base64().bytes().zip(expected.to_base64().bytes()).filter(|(a, b)| a != b).count() == 1
 }
 
 /// Reads `partition.metadata`; `None` if it is missing or says nothing.

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
@@ -16,16 +16,15 @@ use crate::txn_index::AbortedTxn;
 
 /// What everyone but the writer sees of a log. Cheap to share; never blocks the writer.
 ///
-/// A slice stays readable after retention deleted its segment. Truncation cuts files in place; it only
-/// ever cuts what no consumer may see (above the high watermark), so a reader that stays below that
-/// is never disturbed, and one that does not finds its slice short.
+/// A slice stays readable after retention deleted its segment. Only a slice above the high watermark can be
+/// disturbed by truncation; see [`crate::PartitionLog::truncate_to`].
 #[derive(Debug)]
 pub struct ReadView {
     /// Never empty; ascending; the last is the active one.
     segments: ArcSwap<Vec<Arc<Segment>>>,
     epochs: ArcSwap<LeaderEpochs>,
     /// Offsets may have gaps.
-    compact: bool,
+    compact: AtomicBool,
     log_start_offset: AtomicI64,
     flushed_offset: AtomicI64,
     /// `i64::MAX` when no transaction is open.
@@ -85,7 +84,7 @@ impl ReadView {
         ReadView {
             segments: ArcSwap::from_pointee(segments),
             epochs: ArcSwap::from_pointee(epochs),
-            compact,
+            compact: AtomicBool::new(compact),
             log_start_offset: AtomicI64::new(log_start_offset.0),
             flushed_offset: AtomicI64::new(log_start_offset.0),
             first_unstable_offset: AtomicI64::new(i64::MAX),
@@ -156,7 +155,7 @@ impl ReadView {
                 Some(first) if first.header.last_offset() >= upper_bound => break,
                 Some(first) => return slice(segment, end, &first, upper_bound, max_bytes, at_least_one),
                 // Compaction may have emptied the rest of a segment; nothing else may.
-                None if self.compact => index += 1,
+                None if self.compact.load(Ordering::Relaxed) => index += 1,
                 // A truncation under way has cut the file already; its segments are not these any more.
                 None if !Arc::ptr_eq(&segments, &self.segments.load()) => break,
                 None => return Err(ReadError::Corrupt { offset: from }),
@@ -265,6 +264,11 @@ impl ReadView {
             }
         }
         Ok(aborted)
+    }
+
+    /// Once allowed, gaps stay allowed: they do not go away with the cleanup policy.
+    pub(crate) fn allow_gaps(&self, compact: bool) {
+        self.compact.fetch_or(compact, Ordering::Relaxed);
     }
 
     pub(crate) fn publish_segments(&self, segments: Vec<Arc<Segment>>) {

@@ -52,6 +52,8 @@ pub struct PartitionLog {
     /// `producers` and the active `.log` may still contain batches that were refused.
     pub(crate) needs_rollback: bool,
     pub(crate) snapshots: BTreeSet<Offset>,
+    /// See [`crate::start_marker`].
+    pub(crate) start_marker: Option<Offset>,
     /// Where the last snapshot stands, in bytes of log written since.
     pub(crate) bytes_at_snapshot: u64,
     /// Files of closed segments that were not synced yet, besides the active `.log`.
@@ -92,7 +94,9 @@ impl PartitionLog {
         let recovered = recovery::recover(&place, &dir, &config, recovery_point, log_start_checkpoint)?;
         let active = active_of(&recovered.segments, recovered.builder.clone(), &config)
             .map_err(|source| OpenError::Io { path: place.dir.clone(), source })?;
-        let Recovered { segments, epochs, producers, snapshots, log_start_offset, retired, report, .. } = recovered;
+        let Recovered {
+            segments, epochs, producers, snapshots, log_start_offset, start_marker, retired, report, ..
+        } = recovered;
         let view = Arc::new(ReadView::new(segments.clone(), epochs.clone(), log_start_offset, config.compact));
         // Recovery synced whatever it found.
         view.publish_flushed(active.next_offset);
@@ -113,6 +117,7 @@ impl PartitionLog {
             producers,
             needs_rollback: false,
             snapshots,
+            start_marker,
             bytes_at_snapshot: 0,
             unsynced: Vec::new(),
             names_unsynced: false,
@@ -137,6 +142,7 @@ impl PartitionLog {
 
     /// Takes over a changed topic configuration; segments that exist stay as they are.
     pub fn set_config(&mut self, config: LogConfig) {
+        self.view.allow_gaps(config.compact);
         self.config = config;
     }
 

@@ -61,6 +61,24 @@ impl Place {
         }
     }
 
+    /// Replaces a segment's `.log` by a new file that `write` fills. Readers of the old file keep its bytes. Durable on return.
+    pub fn replace_log(
+        &self,
+        base_offset: Offset,
+        write: impl FnOnce(&dyn DiskFile) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let temporary = format!("{LOG}{}", crate::checkpoint::TEMPORARY_SUFFIX);
+        self.remove(base_offset, &temporary)?;
+        let file = self.open(base_offset, &temporary, OpenMode::CreateNew)?;
+        if let Err(error) = write(&*file).and_then(|()| file.sync_data()) {
+            // Frees the space now. If this fails too, recovery removes the file.
+            let _ = self.remove(base_offset, &temporary);
+            return Err(error);
+        }
+        self.disk.rename(&self.path(base_offset, &temporary), &self.path(base_offset, LOG))?;
+        self.sync_dir()
+    }
+
     /// Makes the names in the directory durable. A flush may outlast its log, and a deleted partition has no names to keep.
     pub fn sync_dir(&self) -> io::Result<()> {
         match self.disk.sync_dir(&self.dir) {
@@ -89,6 +107,12 @@ pub(crate) const OFFSET_INDEX: &str = ".index";
 pub(crate) const TIME_INDEX: &str = ".timeindex";
 pub(crate) const TXN_INDEX: &str = ".txnindex";
 pub(crate) const SNAPSHOT: &str = ".snapshot";
+/// See [`crate::start_marker`].
+pub(crate) const LOG_START: &str = ".start";
+/// The bytes that a salvage removed from a segment.
+pub(crate) const LOST: &str = ".lost";
+/// An empty file: the log was found damaged while it was open.
+pub(crate) const DAMAGE_MARKER: &str = "thalweg.damaged";
 /// What Kafka appends to a segment's files before it deletes them.
 pub(crate) const DELETED: &str = ".deleted";
 /// What Kafka appends to a file that compaction is writing.

@@ -33,6 +33,7 @@ impl PartitionLog {
             return Err(LogError::OutOfRange { offset, log_start_offset, log_end_offset });
         }
         if offset > log_start_offset {
+            self.change(|log| log.raise_start_marker(offset))?;
             self.view.publish_log_start(offset);
             self.producers.advance_log_start(offset);
             self.view.publish_first_unstable(self.producers.first_unstable_offset());
@@ -66,6 +67,7 @@ impl PartitionLog {
             info!(tp = %self.tp, base_offset = %segment.base_offset, %reason, "deleting a segment");
         }
         let first_base = self.segments[gone.len()].base_offset;
+        self.change(|log| log.raise_start_marker(first_base))?;
         self.view.publish_log_start(self.log_start_offset().max(first_base));
         self.view.publish_segments(self.segments[gone.len()..].to_vec());
         self.producers.advance_log_start(first_base);

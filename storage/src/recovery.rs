@@ -19,6 +19,7 @@ use thalweg_model::{LeaderEpoch, Offset};
 use tracing::{info, warn};
 
 use self::scan::Scanned;
+use crate::batch_reader;
 use crate::batch_walk::BatchWalk;
 use crate::config::LogConfig;
 use crate::dir_state::DirState;
@@ -30,6 +31,7 @@ use crate::place::{self, CLEANED, DELETED, DERIVED, LOG, Place, SNAPSHOT, SWAP};
 use crate::producer_replay;
 use crate::producer_state::ProducerState;
 use crate::segment::{Segment, SegmentEnd};
+use crate::start_marker;
 use crate::time_index;
 
 /// Up to where a log is known synced.
@@ -51,6 +53,7 @@ pub(crate) struct Recovered {
     /// Offsets that have a `.snapshot` file.
     pub snapshots: BTreeSet<Offset>,
     pub log_start_offset: Offset,
+    pub start_marker: Option<Offset>,
     /// Files of segments that were deleted.
     pub retired: Vec<PathBuf>,
     pub report: RecoveryReport,
@@ -103,7 +106,9 @@ pub(crate) struct Files {
 impl Recovery<'_> {
     fn run(mut self, log_start_checkpoint: Offset) -> Result<Recovered, OpenError> {
         let mut files = self.list()?;
-        self.remove_leftovers(&files)?;
+        let start_marker = self.check_markers(&files)?;
+        let log_start_checkpoint = start_marker.unwrap_or(log_start_checkpoint);
+        self.remove_leftovers(&files, start_marker)?;
         if files.logs.is_empty() {
             if let RecoveryPoint::Known(point) = self.recovery_point
                 && point > log_start_checkpoint
@@ -156,7 +161,31 @@ impl Recovery<'_> {
             info!(%dir, scanned_bytes, cut_bytes, rebuilt_count, %log_end_offset, "log recovered");
         }
         let Recovery { report, retired, .. } = self;
-        Ok(Recovered { segments, builder, epochs, producers, snapshots, log_start_offset, retired, report })
+        Ok(Recovered {
+            segments,
+            builder,
+            epochs,
+            producers,
+            snapshots,
+            log_start_offset,
+            start_marker,
+            retired,
+            report,
+        })
+    }
+
+    /// Returns the offset of the log start marker, which overrides the checkpoint.
+    fn check_markers(&self, files: &Files) -> Result<Option<Offset>, OpenError> {
+        if files.names.contains(place::DAMAGE_MARKER) {
+            let (path, detail) = (self.place.dir.clone(), "damage was found in this log and has not been repaired");
+            return Err(OpenError::Corrupt { path, position: 0, offset: Offset::ZERO, detail });
+        }
+        match (start_marker::find(files.names.iter()), files.logs.first()) {
+            (Some(start), Some((first_base, _))) if start < *first_base => {
+                Err(self.corrupt(*first_base, 0, start, "the segments before this one are missing"))
+            }
+            (marker, _) => Ok(marker),
+        }
     }
 
     fn list(&self) -> Result<Files, OpenError> {
@@ -177,7 +206,7 @@ impl Recovery<'_> {
     }
 
     /// What a crash left half done and nobody will miss.
-    fn remove_leftovers(&mut self, files: &Files) -> Result<(), OpenError> {
+    fn remove_leftovers(&mut self, files: &Files, start_marker: Option<Offset>) -> Result<(), OpenError> {
         let bases: BTreeSet<Offset> = files.logs.iter().map(|(base, _)| *base).collect();
         let orphan = |name: &str| {
             DERIVED.iter().any(|suffix| place::offset_of(name, suffix).is_some_and(|base| !bases.contains(&base)))
@@ -188,7 +217,8 @@ impl Recovery<'_> {
                 continue;
             }
             let unfinished = [CLEANED, crate::checkpoint::TEMPORARY_SUFFIX].iter().any(|s| name.ends_with(s));
-            if unfinished || orphan(name) {
+            let is_old_marker = place::offset_of(name, place::LOG_START).is_some_and(|at| Some(at) != start_marker);
+            if unfinished || is_old_marker || orphan(name) {
                 self.place.remove_named(name).map_err(|error| self.io(error))?;
             }
         }
@@ -203,7 +233,7 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Removes a torn tail: later segments from the last on, then the rest of this one.
+    /// Removes a torn tail: later segments from the last on, then the rest of this one. In place: a torn batch was never served.
     fn cut(&mut self, files: &Files, begin: usize, scanned: &[Scanned]) -> Result<(), OpenError> {
         let keep = begin + scanned.len();
         for (base, len) in files.logs[keep..].iter().rev() {
@@ -386,18 +416,7 @@ impl Recovery<'_> {
             let first = segment.find(point.max(segment.base_offset), end)?;
             let Some(first) = first else { return Ok(()) };
             let file = self.place.open(segment.base_offset, LOG, thalweg_world::disk::OpenMode::Write)?;
-            let (mut position, end) = (first.position, u64::from(end.size));
-            let mut buffer = vec![0; COPY_BYTES];
-            while position < end {
-                let wanted = COPY_BYTES.min(usize::try_from(end - position).unwrap_or(COPY_BYTES));
-                let count = file.read_at(&mut buffer[..wanted], position)?;
-                if count == 0 {
-                    return Err(io::ErrorKind::UnexpectedEof.into());
-                }
-                file.write_at(&buffer[..count], position)?;
-                position += count as u64;
-            }
-            Ok(())
+            batch_reader::copy(&*file, first.position..u64::from(end.size), &*file, first.position)
         };
         self.synced(scanned.iter().try_for_each(|segment| write(segment)))
     }
@@ -465,5 +484,3 @@ pub(crate) fn retire_segment(place: &Place, base_offset: Offset) -> io::Result<O
     };
     Ok(found)
 }
-
-const COPY_BYTES: usize = 1 << 20;

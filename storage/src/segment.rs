@@ -179,6 +179,15 @@ impl Segment {
         self.recent[relative as usize % RECENT].store(pack(relative, position), Ordering::Relaxed);
     }
 
+    /// The suffix of each index, and the length that its file must have at least.
+    pub fn index_lens(&self) -> [(&'static str, u64); 2] {
+        [self.offset_index.file().known_len(), self.time_index.file().known_len()]
+    }
+
+    pub fn mark_index_damaged(&self) {
+        self.index_damaged.store(true, Ordering::Relaxed);
+    }
+
     pub fn is_index_damaged(&self) -> bool {
         self.index_damaged.load(Ordering::Relaxed)
     }

@@ -7,19 +7,45 @@ use thalweg_model::invariant::InvariantId;
 use thalweg_model::{Offset, check};
 use tracing::info;
 
-use crate::error::LogError;
+use crate::batch_reader;
+use crate::error::{LogError, OpenError};
 use crate::leader_epochs::{self, LeaderEpochs};
 use crate::partition_log::{PartitionLog, active_of};
 use crate::recovery::{self, Recovered, RecoveryPoint};
+use crate::segment::Segment;
 
 impl PartitionLog {
     /// Removes every batch that reaches to `offset` or beyond, and all that follows from them, as one step (F2).
     ///
     /// Returns the new log end, which may lie below `offset` if that is inside a batch. Durable on return.
     ///
+    /// The segment is shortened in place, which changes bytes that sendfile has lent to a socket. That is safe for uncommitted
+    /// records: only followers receive them, and they verify each batch. Use [`PartitionLog::truncate_committed_to`] otherwise.
+    ///
     /// # Errors
     /// [`LogError::LogDirOffline`].
     pub fn truncate_to(&mut self, offset: Offset) -> Result<Offset, LogError> {
+        self.truncate(offset, |segment, position| {
+            let file = segment.log()?;
+            file.set_len(position)?;
+            // Before anything is appended: else a crash could keep the new bytes and the old ones behind them.
+            file.sync_data()
+        })
+    }
+
+    /// As [`PartitionLog::truncate_to`], for records that consumers may have been served. The kept part of the segment is copied to
+    /// a new file, so responses in flight do not change.
+    ///
+    /// # Errors
+    /// [`LogError::LogDirOffline`].
+    pub fn truncate_committed_to(&mut self, offset: Offset) -> Result<Offset, LogError> {
+        self.truncate(offset, |segment, position| {
+            let old = &**segment.log()?;
+            segment.place.replace_log(segment.base_offset, |new| batch_reader::copy(old, 0..position, new, 0))
+        })
+    }
+
+    fn truncate(&mut self, offset: Offset, shorten: fn(&Segment, u64) -> io::Result<()>) -> Result<Offset, LogError> {
         if offset >= self.active.next_offset {
             return Ok(self.active.next_offset);
         }
@@ -53,10 +79,7 @@ impl PartitionLog {
             for later in log.segments[holder + 1..].iter().rev() {
                 recovery::remove_segment(&log.place, later.base_offset)?;
             }
-            let file = segment.log()?;
-            file.set_len(position)?;
-            // Before anything is appended: else a crash could keep the new bytes and the old ones behind them.
-            file.sync_data()?;
+            shorten(&segment, position)?;
             log.remove_snapshots(|snapshot| snapshot > new_end)?;
             log.place.sync_dir()?;
             Ok(new_end)
@@ -77,6 +100,7 @@ impl PartitionLog {
             log.epochs = LeaderEpochs::default();
             log.place.remove_named(leader_epochs::FILE_NAME)?;
             log.remove_snapshots(|_| true)?;
+            log.remove_start_marker()?;
             for segment in log.segments.iter().rev() {
                 recovery::remove_segment(&log.place, segment.base_offset)?;
             }
@@ -102,7 +126,9 @@ impl PartitionLog {
             Ok(recovered) => recovered,
             Err(error) if error.shortage().is_some() => return Err(LogError::Open(error)),
             Err(error) => {
-                self.dir.fail("opening a truncated log", &io::Error::other(error.to_string()));
+                if !matches!(error, OpenError::Corrupt { .. }) {
+                    self.dir.fail("opening a truncated log", &io::Error::other(error.to_string()));
+                }
                 return Err(LogError::Open(error));
             }
         };

@@ -205,6 +205,34 @@ pub fn verify_crc(batch: &[u8]) -> Result<(), BatchError> {
     if stated == computed { Ok(()) } else { Err(BatchError::BadCrc { stated, computed }) }
 }
 
+/// A whole batch that covers offsets and holds no record, as compaction leaves them. Consumers go on after it.
+pub fn without_records(
+    base_offset: Offset,
+    last_offset_delta: i32,
+    leader_epoch: LeaderEpoch,
+    max_timestamp: Timestamp,
+) -> HeaderBytes {
+    let header = BatchHeader {
+        base_offset,
+        length: LENGTH_MIN,
+        leader_epoch,
+        crc: 0,
+        attributes: Attributes::default(),
+        last_offset_delta,
+        base_timestamp: Timestamp::NONE,
+        max_timestamp,
+        producer_id: ProducerId(-1),
+        producer_epoch: ProducerEpoch(-1),
+        base_sequence: -1,
+        record_count: 0,
+    };
+    let mut bytes = [0; BATCH_HEADER_BYTES];
+    header.write(&mut bytes);
+    let crc = crc_of(&bytes);
+    put(&mut bytes, CRC, crc.to_be_bytes());
+    bytes
+}
+
 /// The header of a batch that passed [`BatchHeader::read`], with another base offset and leader epoch. Both lie outside the CRC.
 ///
 /// # Panics

@@ -1,0 +1,103 @@
+//! Operations on a closed partition whose files are damaged or missing.
+
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use thalweg_model::{LeaderEpoch, Offset, TopicPartition};
+use thalweg_world::disk::OpenMode;
+
+use super::{LogDir, POINT_UNKNOWN, aside_name};
+use crate::config::LogConfig;
+use crate::error::OpenError;
+use crate::place::{DAMAGE_MARKER, Place};
+use crate::salvage::{Salvage, Survey};
+
+impl LogDir {
+    /// The checkpointed recovery point: the partition had all records below it on this disk, whether or not its files still exist.
+    pub fn flushed_offset(&self, tp: &TopicPartition) -> Offset {
+        self.state.recovery_point(tp).filter(|point| *point != POINT_UNKNOWN).unwrap_or(Offset::ZERO)
+    }
+
+    /// Keeps the log from being opened until it is salvaged. Recovery alone would not find damage below the recovery point.
+    ///
+    /// # Errors
+    /// The marker cannot be created.
+    pub fn mark_damaged(&self, tp: &TopicPartition) -> io::Result<()> {
+        let place = self.place(tp);
+        match place.disk.open(&place.dir.join(DAMAGE_MARKER), OpenMode::CreateOrWrite) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            other => other.and_then(|_| place.sync_dir()),
+        }
+    }
+
+    /// Renames a damaged partition's directory, so that an empty log can take its name. See [`LogDir::damaged_copies`].
+    ///
+    /// # Errors
+    /// [`OpenError::NotFound`]: there is no such directory.
+    pub fn set_aside_damaged(&self, tp: &TopicPartition) -> Result<(), OpenError> {
+        let number = self.delete_count.fetch_add(1, Ordering::Relaxed);
+        self.take_out_of_sight(tp, &self.path().join(aside_name(tp, self.incarnation, number, DAMAGED_DIR_SUFFIX)))
+    }
+
+    /// The directories that [`LogDir::set_aside_damaged`] has left. A very long topic name is shortened to a prefix.
+    ///
+    /// # Errors
+    /// The log dir cannot be listed.
+    pub fn damaged_copies(&self) -> io::Result<Vec<(TopicPartition, PathBuf)>> {
+        let copies = self.state.disk.list(self.path())?.into_iter().filter_map(|entry| {
+            let (name, _) = entry.name.strip_suffix(DAMAGED_DIR_SUFFIX)?.rsplit_once('.')?;
+            Some((TopicPartition::from_dir_name(name)?, self.path().join(&entry.name)))
+        });
+        Ok(copies.collect())
+    }
+
+    /// Removes the checkpoint entries of partitions that have no directory, unless `is_kept`.
+    ///
+    /// # Errors
+    /// The checkpoints cannot be written.
+    pub fn forget_missing(&self, is_kept: impl Fn(&TopicPartition) -> bool) -> Result<(), OpenError> {
+        for tp in self.state.closed_partitions().iter().filter(|tp| !is_kept(tp)) {
+            if self.state.disk.list(&self.place(tp).dir).is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+                self.change("writing checkpoints", || self.state.forget_name(tp))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a whole damaged log and reports which offsets [`LogDir::salvage`] would give up.
+    ///
+    /// # Errors
+    /// A file cannot be read.
+    pub fn survey(&self, tp: &TopicPartition, config: &LogConfig) -> io::Result<Survey> {
+        Salvage::plan(&self.place(tp), self.known_offsets(tp), config.compact, LeaderEpoch(i32::MAX))
+            .map(Salvage::into_survey)
+    }
+
+    /// Rewrites a damaged log so that it opens, with every intact batch at its offset. Needs free space for one segment.
+    ///
+    /// # Errors
+    /// A file cannot be read or written. No intact batch is lost by that.
+    pub fn salvage(&self, tp: &TopicPartition, config: &LogConfig, leader_epoch: LeaderEpoch) -> io::Result<Survey> {
+        let place = self.place(tp);
+        place.disk.create_dir_all(&place.dir)?;
+        place.disk.sync_dir(self.path())?;
+        self.mark_damaged(tp)?;
+        let salvage = Salvage::plan(&place, self.known_offsets(tp), config.compact, leader_epoch)?;
+        salvage.apply()?;
+        Ok(salvage.into_survey())
+    }
+
+    fn known_offsets(&self, tp: &TopicPartition) -> Range<Offset> {
+        self.state.log_start(tp).unwrap_or(Offset::ZERO)..self.flushed_offset(tp)
+    }
+
+    fn place(&self, tp: &TopicPartition) -> Place {
+        Place::new(Arc::clone(&self.state.disk), self.path().join(tp.to_string()))
+    }
+}
+
+/// Ends in `-stray`, so that Kafka and earlier releases leave the directory alone.
+const DAMAGED_DIR_SUFFIX: &str = "-damaged-stray";
