@@ -15,6 +15,9 @@ pub const LEVELS: RangeInclusive<u32> = 1..=8;
 /// The level at which brokers heed `log.durability`, since the coordinators do.
 pub const LEVEL_OF_ONE_DURABILITY: u32 = 6;
 
+/// The level of the `Replicas` service, of records of accepted losses, and of log start markers.
+pub const LEVEL_OF_REPAIR: u32 = 8;
+
 /// The refusal for a broker process that started before the registries were recovered. A node restarts when it gets it.
 pub const RESTART_AFTER_RECOVERY: &str = "the registries were recovered; the broker must restart and report its logs";
 

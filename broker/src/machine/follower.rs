@@ -65,6 +65,17 @@ pub enum FetchAnswer {
     },
 }
 
+impl FetchAnswer {
+    /// The leader's.
+    pub fn log_start_offset(self) -> Offset {
+        match self {
+            FetchAnswer::Records { log_start_offset, .. }
+            | FetchAnswer::Diverging { log_start_offset, .. }
+            | FetchAnswer::Error { log_start_offset, .. } => log_start_offset,
+        }
+    }
+}
+
 /// What is to be done with the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FollowerAction {

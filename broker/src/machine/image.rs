@@ -12,6 +12,7 @@ use thalweg_model::{
 use thalweg_proto::{LEVEL_OF_ONE_DURABILITY, v1};
 use v1::record::Kind;
 
+use super::loss_guard::AcceptedLoss;
 use crate::config::{Network, properties};
 
 /// A snapshot of the cluster as of [`Image::index`].
@@ -24,6 +25,8 @@ pub struct Image {
     pub(crate) topics: Arc<BTreeMap<TopicName, Arc<TopicImage>>>,
     pub(crate) names: Arc<BTreeMap<TopicId, TopicName>>,
     pub(crate) configs: Arc<BTreeMap<ConfigScope, BTreeMap<String, String>>>,
+    /// The leader epoch of each partition's last unclean election.
+    pub(crate) accepted_losses: Arc<BTreeMap<(TopicId, PartitionIndex), LeaderEpoch>>,
     pub features: Arc<BTreeMap<String, u32>>,
     /// Moves under way that belong together.
     pub plan: Option<Arc<v1::PlanRecord>>,
@@ -121,6 +124,15 @@ impl Image {
     /// Of the feature thalweg.version: what the cluster may do (REPLICATION R4). 0 until it is known.
     pub fn level(&self) -> u32 {
         self.features.get(VERSION_FEATURE).copied().unwrap_or(0)
+    }
+
+    /// The last unclean election of a partition.
+    pub fn accepted_loss(&self, topic: TopicId, index: PartitionIndex) -> AcceptedLoss {
+        match self.accepted_losses.get(&(topic, index)) {
+            Some(epoch) => AcceptedLoss::At(*epoch),
+            None if self.level() >= thalweg_proto::LEVEL_OF_REPAIR => AcceptedLoss::Never,
+            None => AcceptedLoss::Unknown,
+        }
     }
 
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
@@ -254,6 +266,11 @@ impl ImageBuilder {
             Kind::Topic(topic) => self.topic(topic, changes),
             Kind::TopicRemoved(topic) => self.topic_removed(topic, changes),
             Kind::Partition(partition) => self.partition(partition, changes),
+            Kind::AcceptedLoss(loss) => {
+                let entry = topic_id(&loss.topic_id)
+                    .map(|id| ((id, PartitionIndex(loss.partition)), LeaderEpoch(loss.leader_epoch)));
+                Arc::make_mut(&mut self.image.accepted_losses).extend(entry);
+            }
             Kind::Config(config) => self.config(config, changes),
             Kind::Plan(plan) => self.image.plan = Some(Arc::new(plan.clone())),
             Kind::PlanRemoved(removed) => drop(self.image.plan.take_if(|plan| plan.id == removed.id)),
@@ -292,6 +309,7 @@ impl ImageBuilder {
     fn forget_topic(&mut self, name: &TopicName, changes: &mut Changes) {
         if let Some(topic) = Arc::make_mut(&mut self.image.topics).remove(name) {
             Arc::make_mut(&mut self.image.names).remove(&topic.id);
+            Arc::make_mut(&mut self.image.accepted_losses).retain(|(id, _), _| *id != topic.id);
             changes.partitions.retain(|(changed, _)| changed != name);
             changes.removed.push((name.clone(), topic.id));
         }

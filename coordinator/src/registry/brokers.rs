@@ -10,7 +10,7 @@ use thalweg_proto::v1::{BrokerRecord, LogDir, Record, RegisterBrokerRequest, Reg
 use super::context::Context;
 use super::election::{Partition, Rules, without};
 use super::state::{State, partition_record, topic_id};
-use super::{Outcome, durability, error, features, min_isr, ok, tokens};
+use super::{Outcome, durability, error, features, min_isr, ok, replicas, tokens};
 
 /// What a registration says about the records that the broker held before. From the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,7 +60,7 @@ pub fn register(state: &State, context: &Context, request: &RegisterBrokerReques
                  start it with the present ones, or with empty directories",
                 stored.incarnation, request.incarnation
             );
-            return (registered(error(ErrorCode::InvalidRegistration, message)), Vec::new());
+            return (old_copy(state, stored, message), Vec::new());
         }
         let is_other = !stored.process_id.is_empty() && stored.process_id != request.process_id;
         if request.incarnation == stored.incarnation && is_other {
@@ -69,7 +69,7 @@ pub fn register(state: &State, context: &Context, request: &RegisterBrokerReques
                  other; stop one of the two and give it empty directories and an id of its own",
                 stored.incarnation
             );
-            return (registered(error(ErrorCode::InvalidRegistration, message)), Vec::new());
+            return (old_copy(state, stored, message), Vec::new());
         }
         if request.incarnation == stored.incarnation {
             return (accepted(state, stored), Vec::new());
@@ -111,6 +111,19 @@ pub fn register(state: &State, context: &Context, request: &RegisterBrokerReques
     let mut records = vec![broker_record(broker)];
     records.extend(take_out(state, context, id, &losses));
     (outcome, records)
+}
+
+/// Refuses an incarnation that was used before. If nothing depends on the newer directories, the response names the incarnation to
+/// exceed. The next registration then finds the old copy by its last broker epoch, and its replicas leave ISR and ELR.
+fn old_copy(state: &State, stored: &BrokerRecord, message: String) -> Outcome {
+    let may_retry = replicas::are_all_replaceable(state, NodeId(stored.id));
+    Outcome::Registered(RegisterBrokerResponse {
+        error: Some(error(ErrorCode::InvalidRegistration, message)),
+        broker_id: -1,
+        broker_epoch: -1,
+        index: if may_retry { stored.incarnation } else { 0 },
+        ..RegisterBrokerResponse::default()
+    })
 }
 
 /// Refuses directories that would take the place of others and do not know whose place that is now: numbers of lives tell

@@ -56,6 +56,7 @@ pub fn level_of(kind: &Kind) -> u32 {
         Kind::CreateToken(_) | Kind::RevokeToken(_) | Kind::AdmitNode(_) | Kind::OfferCoordinator(_) => 4,
         Kind::MarkSynced(_) => 7,
         Kind::ReportResources(_) => super::resources::LEVEL,
+        Kind::WithdrawReplicas(_) | Kind::ElectReplica(_) => thalweg_proto::LEVEL_OF_REPAIR,
     }
 }
 

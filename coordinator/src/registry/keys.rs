@@ -53,6 +53,8 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
         Kind::Partition(partition) => {
             vec![put(Key::new(PARTITION).raw(&partition.topic_id).int(partition.partition).end())]
         }
+        // Within the topic's range of partition keys, so that it is removed with the topic.
+        Kind::AcceptedLoss(loss) => vec![put(Key::new(PARTITION).raw(&loss.topic_id).int(loss.partition).rest("loss"))],
         Kind::Config(config) => {
             let key = Key::new(CONFIG).int(config.resource).text(&config.name).rest(&config.key);
             vec![if config.value.is_some() { put(key) } else { Op::Delete { key } }]

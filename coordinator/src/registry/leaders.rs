@@ -7,7 +7,8 @@ use thalweg_proto::v1::{ElectLeadersRequest, ElectedPartition, KafkaError, Recor
 use super::brokers::rules;
 use super::context::Context;
 use super::election::Partition;
-use super::state::{State, partition_record};
+use super::replicas::election_records;
+use super::state::State;
 use super::{Outcome, error, features, ok, resources};
 
 /// Elects in each named partition, or in every one; of "every one" those are left out that need no
@@ -23,7 +24,7 @@ pub fn elect(state: &State, context: &Context, request: &ElectLeadersRequest) ->
         for (topic, index, partition) in state.partitions() {
             let told = match decide(state, context, election, topic, partition) {
                 Ok(next) => {
-                    records.push(partition_record(topic, index, &next));
+                    records.extend(election_records(state, topic, index, &next));
                     ok()
                 }
                 Err(refused) if refused.code == i32::from(ErrorCode::ElectionNotNeeded.code()) => continue,
@@ -52,7 +53,7 @@ pub fn elect(state: &State, context: &Context, request: &ElectLeadersRequest) ->
             };
             let told = match result {
                 Ok((topic, next)) => {
-                    records.push(partition_record(topic, *index, &next));
+                    records.extend(election_records(state, topic, *index, &next));
                     ok()
                 }
                 Err(refused) => refused,

@@ -25,6 +25,7 @@ pub mod plans;
 pub mod producer_ids;
 pub mod reassignment;
 pub(crate) mod recovery;
+mod replicas;
 pub(crate) mod resources;
 pub mod state;
 pub mod tokens;
@@ -241,6 +242,8 @@ pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Re
         Kind::MarkBroker(command) => marks::mark(state, command),
         Kind::UnregisterBroker(command) => marks::unregister(state, command),
         Kind::ReportResources(command) => resources::report(state, context, command),
+        Kind::WithdrawReplicas(request) => replicas::withdraw(state, context, request),
+        Kind::ElectReplica(request) => replicas::elect(state, context, request),
         Kind::TakeOffline(command) => offline::take(state, context, command),
         Kind::MarkSynced(command) => durability::mark_synced(state, command),
         Kind::AlterIsr(request) => isr::alter(state, context, request),

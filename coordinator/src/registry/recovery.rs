@@ -112,6 +112,7 @@ fn reset(kind: Kind, epoch_floor: i32, now: Timestamp) -> Option<Kind> {
         Kind::Cluster(_)
         | Kind::Feature(_)
         | Kind::Topic(_)
+        | Kind::AcceptedLoss(_)
         | Kind::Config(_)
         | Kind::Coordinator(_)
         | Kind::ProducerIds(_)

@@ -7,8 +7,9 @@ use thalweg_model::{NodeId, TopicId};
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    BrokerRecord, ClusterRecord, ConfigRecord, CoordinatorRecord, FeatureRecord, GroupRecord, NodeIdsRecord,
-    OffsetRecord, PartitionRecord, PlanRecord, ProducerIdsRecord, Record, RecoveryRecord, TokenRecord, TopicRecord,
+    AcceptedLossRecord, BrokerRecord, ClusterRecord, ConfigRecord, CoordinatorRecord, FeatureRecord, GroupRecord,
+    NodeIdsRecord, OffsetRecord, PartitionRecord, PlanRecord, ProducerIdsRecord, Record, RecoveryRecord, TokenRecord,
+    TopicRecord,
 };
 
 use super::election::Partition;
@@ -22,6 +23,7 @@ pub struct State {
     topics: BTreeMap<String, Topic>,
     topic_names: BTreeMap<TopicId, String>,
     partitions: BTreeMap<(TopicId, i32), Partition>,
+    accepted_losses: BTreeMap<(TopicId, i32), AcceptedLossRecord>,
     configs: BTreeMap<(i32, String), BTreeMap<String, String>>,
     groups: BTreeMap<String, GroupRecord>,
     offsets: BTreeMap<String, GroupOffsets>,
@@ -220,11 +222,15 @@ impl State {
                 let gone: Vec<i32> = self.partitions_of(id).map(|(index, _)| index).collect();
                 for index in gone {
                     self.partitions.remove(&(id, index));
+                    self.accepted_losses.remove(&(id, index));
                 }
             }
             Kind::Partition(partition) => {
                 let id = topic_id(&partition.topic_id)?;
                 self.partitions.insert((id, partition.partition), Partition::from_record(partition));
+            }
+            Kind::AcceptedLoss(loss) => {
+                self.accepted_losses.insert((topic_id(&loss.topic_id)?, loss.partition), loss.clone());
             }
             Kind::Config(config) => self.replay_config(config)?,
             Kind::ProducerIds(ids) => self.next_producer_id = ids.next_producer_id,
@@ -328,6 +334,7 @@ impl State {
             .chain(brokers)
             .chain(topics)
             .chain(partitions)
+            .chain(self.accepted_losses.values().cloned().map(Kind::AcceptedLoss))
             .chain(self.config_records())
             .chain(ids)
             .chain(groups)
@@ -397,6 +404,7 @@ pub fn is_fed(record: &Record) -> bool {
             | Kind::Topic(_)
             | Kind::TopicRemoved(_)
             | Kind::Partition(_)
+            | Kind::AcceptedLoss(_)
             | Kind::Config(_)
             | Kind::Plan(_)
             | Kind::PlanRemoved(_),

@@ -14,6 +14,7 @@ use thalweg_proto::v1::nodes_server::NodesServer;
 use thalweg_proto::v1::raft_server::RaftServer;
 use thalweg_proto::v1::recovery_server::RecoveryServer;
 use thalweg_proto::v1::registry_server::RegistryServer;
+use thalweg_proto::v1::replicas_server::ReplicasServer;
 use thalweg_world::Clock;
 use tokio::net::TcpListener;
 use tokio::task::{JoinError, JoinHandle};
@@ -406,6 +407,7 @@ async fn serve(listener: TcpListener, services: Services, peers: RaftPeers, stop
         .http2_keepalive_timeout(Some(PING_INTERVAL))
         .add_service(RaftServer::new(peers).max_decoding_message_size(RAFT_BYTES_MAX))
         .add_service(RegistryServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(ReplicasServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(GroupServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(NodesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(RecoveryServer::new(RecoveryService::new(services.clone())).max_decoding_message_size(limit))

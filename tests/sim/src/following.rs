@@ -2,7 +2,8 @@
 
 use thalweg_broker::machine::follower::{FetchAnswer, FetchId, FetchPosition, FollowerAction};
 use thalweg_broker::machine::leader::{FetchVerdict, FollowerId};
-use thalweg_model::{BrokerEpoch, ErrorCode, Offset};
+use thalweg_broker::machine::loss_guard::first_committed_lost;
+use thalweg_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Offset};
 
 use crate::hosting::{Parked, ends};
 use crate::log::SimRecord;
@@ -125,6 +126,7 @@ impl World {
         leaders_high_watermark: Offset,
     ) {
         let has_room = self.brokers[broker].has_room(self.now);
+        let losses = self.checker.losses(partition);
         let Some((hosted, log)) = self.hosted(broker, partition) else { return };
         let is_asked =
             hosted.replica.follower().and_then(|follower| follower.asked()).is_some_and(|(asked, _)| asked == id);
@@ -137,6 +139,13 @@ impl World {
         let before = log.end();
         let lookup = |epoch| log.end_of_epoch(epoch);
         let action = hosted.replica.fetch_answered(id, answer, log.start(), lookup);
+        let start = log.start().max(answer.log_start_offset());
+        let last_epoch = log.last_epoch().unwrap_or(LeaderEpoch::NONE);
+        let lost = first_committed_lost(action, start, hosted.replica.high_watermark());
+        // A real follower would refuse this and wait for an operator (REPLICATION F7).
+        if let Some(from) = lost.filter(|_| !losses.may_concern(last_epoch)) {
+            return self.checker.fail(4, format!("broker {} is told to truncate committed offset {from}", broker + 1));
+        }
         let mut pause = 0;
         match action {
             // The fetch may have been used up all the same; this asks anew only if none stands.

@@ -6,6 +6,7 @@ mod nodes;
 pub mod raft;
 pub(super) mod recovery;
 mod registry;
+mod replicas;
 
 use std::sync::Arc;
 

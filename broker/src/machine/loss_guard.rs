@@ -1,0 +1,172 @@
+//! Keeps a leader that has lost records from making the good copies shorter (REPLICATION L10, F7).
+//!
+//! The protocol assumes that a disk keeps what was synced. These checks cover a log that was shortened or replaced by an older copy
+//! in a way that its own broker cannot detect.
+
+use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset};
+
+use super::follower::{FetchPosition, FollowerAction};
+
+/// What the coordinator knows of a partition's unclean elections.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum AcceptedLoss {
+    /// Below level 8 they are not recorded.
+    #[default]
+    Unknown,
+    Never,
+    /// The last one began this leader epoch.
+    At(LeaderEpoch),
+}
+
+impl AcceptedLoss {
+    /// Whether a log whose last record is of `last_epoch` may hold committed records that were given up.
+    pub fn may_cover(self, last_epoch: LeaderEpoch) -> bool {
+        match self {
+            AcceptedLoss::Unknown => true,
+            AcceptedLoss::Never => false,
+            AcceptedLoss::At(epoch) => last_epoch < epoch,
+        }
+    }
+}
+
+/// The first committed offset that a follower would lose by `action`. `log_start_offset` is the higher of its own and its leader's:
+/// records below it were deleted on purpose.
+pub fn first_committed_lost(
+    action: FollowerAction,
+    log_start_offset: Offset,
+    high_watermark: Offset,
+) -> Option<Offset> {
+    let from = match action {
+        FollowerAction::TruncateTo(offset) => offset.max(log_start_offset),
+        FollowerAction::StartAt(_) => log_start_offset,
+        FollowerAction::Ignore | FollowerAction::Append { .. } | FollowerAction::Wait(_) => return None,
+    };
+    (from < high_watermark).then_some(from)
+}
+
+/// Compares a leader's log with its followers' when it was elected before it had been in sync with any of them since its start.
+///
+/// Every member of the ELR should hold all committed records. If one has lost some, its log is the shorter one. So the leader serves
+/// nothing until each member has fetched or the deadline has passed, and a member with a longer log takes over.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LeaderCheck {
+    /// When the replica was elected.
+    log_end_offset: Offset,
+    /// Members of the ELR whose logs may be longer.
+    unheard: Vec<NodeId>,
+    /// `None` once it has passed.
+    deadline: Option<MonoTime>,
+}
+
+/// What a follower's fetch shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Finding {
+    Nothing,
+    /// The follower is eligible and has a longer log.
+    HandOver,
+    /// The follower knows of committed records from this offset on, which the leader lacks.
+    Lacks(Offset),
+}
+
+impl LeaderCheck {
+    pub fn new(log_end_offset: Offset, elr: &[NodeId], deadline: Option<MonoTime>) -> LeaderCheck {
+        LeaderCheck { log_end_offset, unheard: elr.to_vec(), deadline }
+    }
+
+    /// Whether the leader must not serve clients or followers yet.
+    pub fn is_waiting(&self) -> bool {
+        self.deadline.is_some() && !self.unheard.is_empty()
+    }
+
+    /// Once the leader has committed records of its own, replacing it would lose those.
+    pub fn is_over(&self, high_watermark: Offset) -> bool {
+        high_watermark > self.log_end_offset
+    }
+
+    pub fn tick(&mut self, now: MonoTime) {
+        self.deadline.take_if(|deadline| *deadline <= now);
+    }
+
+    pub fn elr_changed(&mut self, elr: &[NodeId]) {
+        self.unheard.retain(|id| elr.contains(id));
+    }
+
+    /// `log_end_offset`: the leader's present one.
+    pub fn fetched(
+        &mut self,
+        follower: NodeId,
+        fetch: &FetchPosition,
+        log_end_offset: Offset,
+        accepted: AcceptedLoss,
+    ) -> Finding {
+        let lacks_committed = fetch.high_watermark.min(fetch.fetch_offset) > self.log_end_offset;
+        // A longer log is normal after a crash, and alone no reason to give up records written with acks=1 since.
+        let is_better =
+            lacks_committed || (fetch.fetch_offset > log_end_offset && log_end_offset == self.log_end_offset);
+        if is_better && self.unheard.contains(&follower) {
+            return Finding::HandOver;
+        }
+        self.unheard.retain(|id| *id != follower);
+        if lacks_committed && !accepted.may_cover(fetch.last_fetched_epoch) {
+            return Finding::Lacks(self.log_end_offset);
+        }
+        Finding::Nothing
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check() -> LeaderCheck {
+        LeaderCheck::new(Offset(10), &[NodeId(2)], Some(MonoTime(100)))
+    }
+
+    fn fetch(end: i64, high_watermark: i64) -> FetchPosition {
+        FetchPosition {
+            leader_epoch: LeaderEpoch(5),
+            fetch_offset: Offset(end),
+            last_fetched_epoch: LeaderEpoch(3),
+            counted: Offset(end),
+            log_start_offset: Offset::ZERO,
+            high_watermark: Offset(high_watermark),
+        }
+    }
+
+    #[test]
+    fn the_wait_ends_when_the_elr_has_fetched_or_is_empty_or_time_is_up() {
+        let [mut heard, mut emptied, mut late] = [check(), check(), check()];
+        assert_eq!(heard.fetched(NodeId(3), &fetch(12, 0), Offset(10), AcceptedLoss::Never), Finding::Nothing);
+        late.tick(MonoTime(99));
+        assert!(heard.is_waiting() && late.is_waiting());
+        assert_eq!(heard.fetched(NodeId(2), &fetch(10, 10), Offset(10), AcceptedLoss::Never), Finding::Nothing);
+        emptied.elr_changed(&[]);
+        late.tick(MonoTime(100));
+        assert!(!heard.is_waiting() && !emptied.is_waiting() && !late.is_waiting());
+    }
+
+    #[test]
+    fn a_longer_eligible_log_takes_over_unless_only_new_records_would_be_lost() {
+        let finding = |fetch, end| check().fetched(NodeId(2), &fetch, Offset(end), AcceptedLoss::Never);
+        assert_eq!(finding(fetch(12, 0), 10), Finding::HandOver);
+        assert_eq!(finding(fetch(12, 0), 11), Finding::Nothing);
+        assert_eq!(finding(fetch(12, 12), 20), Finding::HandOver);
+    }
+
+    #[test]
+    fn a_followers_high_watermark_proves_a_loss_unless_it_was_accepted_later() {
+        let finding = |accepted| check().fetched(NodeId(3), &fetch(12, 11), Offset(10), accepted);
+        assert_eq!(finding(AcceptedLoss::Never), Finding::Lacks(Offset(10)));
+        assert_eq!(finding(AcceptedLoss::At(LeaderEpoch(3))), Finding::Lacks(Offset(10)));
+        assert_eq!(finding(AcceptedLoss::At(LeaderEpoch(4))), Finding::Nothing);
+    }
+
+    #[test]
+    fn only_records_between_log_start_and_high_watermark_count_as_lost() {
+        let lost = |action, start| first_committed_lost(action, Offset(start), Offset(10));
+        assert_eq!(lost(FollowerAction::TruncateTo(Offset(10)), 0), None);
+        assert_eq!(lost(FollowerAction::TruncateTo(Offset(9)), 0), Some(Offset(9)));
+        assert_eq!(lost(FollowerAction::StartAt(Offset(0)), 4), Some(Offset(4)));
+        assert_eq!(lost(FollowerAction::StartAt(Offset(10)), 10), None);
+    }
+}

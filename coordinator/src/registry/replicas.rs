@@ -1,0 +1,121 @@
+//! Replicas that lack records: their withdrawal, and the operator's acceptance of a loss (REPLICATION B6, L10, F7).
+
+use std::collections::BTreeSet;
+
+use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, TopicId};
+use thalweg_proto::LEVEL_OF_REPAIR;
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{AcceptedLossRecord, ElectReplicaRequest, Record, WithdrawReplicasRequest, WithdrawnReplica};
+
+use super::brokers::rules;
+use super::context::Context;
+use super::election::{Partition, Rules};
+use super::state::{State, id_bytes, partition_record, topic_id};
+use super::{Outcome, error, features};
+
+/// Entries that are out of date are skipped; the broker sees the result in the feed.
+pub(super) fn withdraw(state: &State, context: &Context, request: &WithdrawReplicasRequest) -> (Outcome, Vec<Record>) {
+    let id = NodeId(request.broker_id);
+    if state.broker(id).is_none_or(|broker| broker.epoch != request.broker_epoch) {
+        return refuse(ErrorCode::StaleBrokerEpoch, format!("broker {id} has registered again"));
+    }
+    let is_eligible = |other| other != id && state.is_eligible(other);
+    let mut seen = BTreeSet::new();
+    let records = request.replicas.iter().filter_map(|replica| {
+        let topic = topic_id(&replica.topic_id).ok().filter(|topic| seen.insert((*topic, replica.partition)))?;
+        let partition = state.partition(topic, replica.partition)?;
+        let next = withdrawn(partition, id, replica, rules(state, context, topic, partition, &is_eligible))?;
+        Some(partition_record(topic, replica.partition, &next))
+    });
+    (Outcome::Done, records.collect())
+}
+
+fn withdrawn(partition: &Partition, id: NodeId, replica: &WithdrawnReplica, rules: Rules<'_>) -> Option<Partition> {
+    if partition.leader_epoch.0 != replica.leader_epoch || !partition.replicas.contains(&id) {
+        return None;
+    }
+    let mut next = match replica.successor.map(NodeId) {
+        None => partition.change_losing(&partition.isr, &[id], rules).ok()?,
+        Some(successor) if partition.isr == [id] && partition.elr.contains(&successor) => {
+            partition.change(&[successor], rules).ok()?
+        }
+        Some(_) => return None,
+    };
+    // Also when the leader stays. Else: 1. it remembers the replica's last fetch; 2. the replica begins an empty log; 3. the leader
+    // proposes it for the ISR.
+    next.leader_epoch = LeaderEpoch(partition.leader_epoch.0.saturating_add(1));
+    next.partition_epoch = PartitionEpoch(partition.partition_epoch.0.saturating_add(1));
+    Some(next)
+}
+
+/// Makes the chosen replica the leader of a partition that has none, whatever it lacks.
+pub(super) fn elect(state: &State, context: &Context, request: &ElectReplicaRequest) -> (Outcome, Vec<Record>) {
+    let (name, index, id) = (&request.topic, request.partition, NodeId(request.broker_id));
+    let found = state.topic(name).and_then(|topic| Some((topic.id, state.partition(topic.id, index)?)));
+    let Some((topic, partition)) = found else {
+        return refuse(ErrorCode::UnknownTopicOrPartition, format!("there is no partition {index} of topic '{name}'"));
+    };
+    if partition.leader.is_some() {
+        return refuse(ErrorCode::ElectionNotNeeded, "the partition has a leader".to_owned());
+    }
+    let is_chosen = |other| other == id && state.is_eligible(id);
+    match partition.recover(rules(state, context, topic, partition, &is_chosen), true) {
+        Some(next) => (Outcome::Done, election_records(state, topic, index, &next)),
+        None => refuse(
+            ErrorCode::EligibleLeadersNotAvailable,
+            format!("broker {id} holds no live replica of the partition"),
+        ),
+    }
+}
+
+/// The records of a requested election. An unclean one is remembered: it lets followers truncate committed records.
+pub(super) fn election_records(state: &State, topic: TopicId, index: i32, elected: &Partition) -> Vec<Record> {
+    let mut records = vec![partition_record(topic, index, elected)];
+    if elected.recovering && state.feature_level(features::VERSION) >= LEVEL_OF_REPAIR {
+        let loss =
+            AcceptedLossRecord { topic_id: id_bytes(topic), partition: index, leader_epoch: elected.leader_epoch.0 };
+        records.push(Record { kind: Some(Kind::AcceptedLoss(loss)) });
+    }
+    records
+}
+
+/// Whether the cluster can do without this broker's disks: each of its partitions has another replica that may lead.
+pub(super) fn are_all_replaceable(state: &State, id: NodeId) -> bool {
+    let mut hosted =
+        state.partitions().map(|(_, _, partition)| partition).filter(|p| p.replicas.contains(&id)).peekable();
+    hosted.peek().is_some()
+        && hosted.all(|partition| partition.isr.iter().chain(&partition.elr).any(|other| *other != id))
+}
+
+fn refuse(code: ErrorCode, message: String) -> (Outcome, Vec<Record>) {
+    (Outcome::Refused(error(code, message)), Vec::new())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RULES: Rules<'static> = Rules { min_isr: 2, is_eligible: &|_| true };
+
+    fn ids<const N: usize>(ids: [i32; N]) -> Vec<NodeId> {
+        ids.map(NodeId).to_vec()
+    }
+
+    #[test]
+    fn a_damaged_follower_leaves_the_isr_and_ends_the_leader_epoch_once() {
+        let request = WithdrawnReplica::default();
+        let next = withdrawn(&Partition::new(ids([1, 2, 3])), NodeId(2), &request, RULES).unwrap();
+        assert_eq!((next.leader, next.leader_epoch, &next.isr), (Some(NodeId(1)), LeaderEpoch(1), &ids([1, 3])));
+        assert_eq!(withdrawn(&next, NodeId(2), &request, RULES), None);
+    }
+
+    #[test]
+    fn a_leader_hands_over_only_to_the_elr_and_stays_eligible() {
+        let alone = Partition { isr: ids([1]), elr: ids([2]), ..Partition::new(ids([1, 2, 3])) };
+        let to = |id| WithdrawnReplica { successor: Some(id), ..WithdrawnReplica::default() };
+        assert_eq!(withdrawn(&alone, NodeId(1), &to(3), RULES), None);
+        assert_eq!(withdrawn(&alone, NodeId(3), &to(2), RULES), None);
+        let next = withdrawn(&alone, NodeId(1), &to(2), RULES).unwrap();
+        assert_eq!((next.leader, next.isr, next.elr), (Some(NodeId(2)), ids([2]), ids([1])));
+    }
+}
