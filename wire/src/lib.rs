@@ -17,6 +17,7 @@ pub mod inspect;
 pub mod messages;
 pub mod placement;
 pub mod records;
+pub mod replicas;
 
 pub use api::ApiKey;
 pub use codec::{DecodeError, DecodeErrorKind, EncodeError, Message, Reader, Request};

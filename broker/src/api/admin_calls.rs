@@ -111,7 +111,7 @@ pub async fn describe_coordinators(services: &Services) -> Result<v1::DescribeCo
     call(services, v1::DescribeCoordinatorsRequest {}, send).await
 }
 
-fn refused(error: Option<&v1::KafkaError>) -> Result<(), Refusal> {
+pub(super) fn refused(error: Option<&v1::KafkaError>) -> Result<(), Refusal> {
     let (code, message) = code_and_message(error);
     if code.is_error() { Err((code, message.unwrap_or_default())) } else { Ok(()) }
 }

@@ -37,6 +37,7 @@ pub mod inspect;
 mod inspect_health;
 mod inspect_node;
 mod inspect_placement;
+mod inspect_replicas;
 pub mod join_group;
 pub mod leave_group;
 pub mod list_config_resources;

@@ -308,6 +308,8 @@ pub const PROPERTIES: &[Property] = &[
     number("log.retention.ms", Long, "604800000", -1, TopicDefault("retention.ms"), "how long records are kept; -1 for ever"),
     number("log.roll.jitter.ms", Long, "0", 0, TopicDefault("segment.jitter.ms"), "spreads closing by time over this long"),
     number("log.roll.ms", Long, "604800000", 1, TopicDefault("segment.ms"), "a segment is closed at this age"),
+    number("log.scrub.bytes.per.second", Long, "8388608", 0, Broker, "how fast the background scrub reads the logs to verify their checksums; 0 turns it off"),
+    number("log.scrub.interval.ms", Long, "604800000", 100, Broker, "time between the starts of two scrub passes; the first starts within ten minutes of the broker"),
     number("log.segment.bytes", Int, "1073741824", 1_048_576, TopicDefault("segment.bytes"), "a segment is closed at this size"),
     number("log.segment.delete.delay.ms", Long, "60000", 0, TopicDefault("file.delete.delay.ms"), "how long a deleted segment's file stays"),
     number("max.connections", Int, "2147483647", 0, Broker, "the most connections at a time"),

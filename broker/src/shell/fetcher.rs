@@ -427,6 +427,7 @@ fn fetch_partition(partition: PartitionIndex, position: &FetchPosition, bytes_ma
 fn checked(records: &[u8], position: &FetchPosition, may_have_gaps: bool) -> Result<usize, String> {
     let mut taken = 0;
     let mut next = position.fetch_offset;
+    let mut epoch = position.last_fetched_epoch;
     while taken < records.len() {
         let rest = &records[taken..];
         let header = match BatchHeader::read(rest) {
@@ -436,7 +437,12 @@ fn checked(records: &[u8], position: &FetchPosition, may_have_gaps: bool) -> Res
             Err(error) => return Err(error.to_string()),
         };
         verify_crc(&rest[..header.size_bytes()]).map_err(|error| error.to_string())?;
-        let follows = header.base_offset == next || (may_have_gaps && header.base_offset > next);
+        // The first batch may begin earlier: the leader's log start can lie inside it, or it covers lost offsets and is empty.
+        let may_overlap = taken == 0 && (position.log_start_offset == next || header.record_count == 0);
+        let overlaps = may_overlap
+            && header.base_offset >= Offset::ZERO
+            && (header.base_offset..header.next_offset()).contains(&next);
+        let follows = header.base_offset == next || overlaps || (may_have_gaps && header.base_offset > next);
         if !follows || header.last_offset_delta < 0 {
             return Err(format!("a batch begins at {} where {next} was next", header.base_offset));
         }
@@ -446,7 +452,10 @@ fn checked(records: &[u8], position: &FetchPosition, may_have_gaps: bool) -> Res
                 header.leader_epoch, position.leader_epoch
             ));
         }
-        next = header.next_offset();
+        if header.leader_epoch < epoch && header.base_offset >= next {
+            return Err(format!("a batch of epoch {} after one of epoch {epoch}", header.leader_epoch));
+        }
+        (next, epoch) = (header.next_offset(), header.leader_epoch);
         taken += header.size_bytes();
     }
     Ok(taken)

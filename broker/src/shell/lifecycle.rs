@@ -45,6 +45,8 @@ enum Wish {
 #[derive(Clone, Debug)]
 struct Registrar {
     request: v1::RegisterBrokerRequest,
+    /// This process has been registered before.
+    is_registered: bool,
 }
 
 /// The running parts that the lifecycle looks after.
@@ -86,7 +88,7 @@ impl Life {
                 request.log_dirs = new_ids.iter().map(|id| new_dir(id.0)).collect();
                 request.incarnation = 1;
                 log_report::send_if_needed(&self.services, &disk, &request, Vec::new()).await;
-                let answer = self.register(&Registrar { request: request.clone() }).await?;
+                let answer = self.register(&mut Registrar { request: request.clone(), is_registered: false }).await?;
                 let identity = Identity { cluster_id: answer.cluster_id, node_id: NodeId(answer.broker_id) };
                 open_dirs(Arc::clone(&disk), config, &identity, &new_ids)?
             }
@@ -108,8 +110,8 @@ impl Life {
         request.metadata_index = dirs.metadata_index();
         let found = log_report::send_if_needed(&self.services, &disk, &request, found).await;
         request.log_dirs = dirs.describe(&found);
-        let registrar = Registrar { request };
-        let answer = self.register(&registrar).await?;
+        let mut registrar = Registrar { request, is_registered: false };
+        let answer = self.register(&mut registrar).await?;
         let known = Arc::clone(&dirs);
         let registration = Registration { broker_epoch: answer.broker_epoch, metadata_index: answer.index };
         let stop = self.stop.clone();
@@ -129,6 +131,7 @@ impl Life {
         self.services.reached(answer.index).await;
         self.until_stop(resources::watch(Arc::clone(&self.services), Arc::clone(&dirs)));
         self.tasks.spawn(catalog::keep(Arc::clone(&self.services), disk, self.stop.clone()));
+        self.until_stop(super::scrubber::run(Arc::clone(&self.services)));
         self.until_stop(Arc::clone(self).keep_lease(registrar, Arc::clone(&dirs)));
         Ok(dirs)
     }
@@ -150,7 +153,7 @@ impl Life {
     ///
     /// # Errors
     /// [`BrokerError::Refused`]: waiting would not help.
-    async fn register(&self, registrar: &Registrar) -> Result<v1::RegisterBrokerResponse, BrokerError> {
+    async fn register(&self, registrar: &mut Registrar) -> Result<v1::RegisterBrokerResponse, BrokerError> {
         let mut backoff = BACKOFF_FIRST;
         let patience = DUPLICATE_SESSIONS * self.services.config.properties.millis("broker.session.timeout.ms");
         let mut duplicate_since = None;
@@ -166,11 +169,24 @@ impl Life {
                         let mut lease = self.lease.lock().expect("no code panics while it holds this lock");
                         lease.registered(BrokerEpoch(answer.broker_epoch));
                         info!(broker_id = answer.broker_id, broker_epoch = answer.broker_epoch, "registered");
+                        (registrar.is_registered, registrar.request.incarnation) = (true, wanted.incarnation);
                         return Ok(answer);
                     }
                     code => {
                         let reason = answer.error.map(|error| error.message).unwrap_or_default();
                         match code {
+                            ErrorCode::InvalidRegistration
+                                if answer.index >= wanted.incarnation.max(1) && !registrar.is_registered =>
+                            {
+                                warn!(
+                                    "the log directories are an old copy; their replicas catch up from the other brokers"
+                                );
+                                wanted.incarnation = answer.index + 1;
+                                let mut dirs = self.services.dirs().into_iter().flat_map(|dirs| dirs.all());
+                                if dirs.any(|dir| dir.store_incarnation(wanted.incarnation).is_err()) {
+                                    return Err(BrokerError::Refused { reason });
+                                }
+                            }
                             ErrorCode::InconsistentClusterId | ErrorCode::InvalidRegistration => {
                                 return Err(BrokerError::Refused { reason });
                             }
@@ -252,10 +268,15 @@ impl Life {
                 biased;
                 _ = retries.tick() => {
                     reconciler.retry_deferred().await;
+                    reconciler.repair(&builder.image()).await;
                     retries.reset();
                     continue;
                 }
                 message = stream.message() => message,
+                () = self.services.partitions.integrity.repair_wanted.notified() => {
+                    reconciler.repair(&builder.image()).await;
+                    continue;
+                }
             };
             let item = match message {
                 Ok(Some(item)) => item,
@@ -279,7 +300,7 @@ impl Life {
     }
 
     /// Heartbeats, and registers again when the coordinator has forgotten this life.
-    async fn keep_lease(self: Arc<Self>, registrar: Registrar, dirs: Arc<Dirs>) {
+    async fn keep_lease(self: Arc<Self>, mut registrar: Registrar, dirs: Arc<Dirs>) {
         let interval = Duration::from_millis(
             self.services.config.properties.number("broker.heartbeat.interval.ms").unsigned_abs(),
         );
@@ -287,7 +308,7 @@ impl Life {
         let mut is_withdrawn = false;
         loop {
             let Some(epoch) = self.broker_epoch() else {
-                match self.register(&registrar).await {
+                match self.register(&mut registrar).await {
                     Ok(_) => continue,
                     Err(error) => return self.fail(&error),
                 }
@@ -407,6 +428,11 @@ impl Life {
         }
         for (topic, partition) in self.services.partitions.unopened() {
             topics.entry(topic.0).or_default().push(partition.0);
+        }
+        for replica in
+            self.services.partitions.integrity.withdrawals(self.services.node_id(), &self.services.next_image())
+        {
+            topics.entry(replica.topic_id[..].try_into().unwrap_or_default()).or_default().push(replica.partition);
         }
         let named = |(id, partitions): ([u8; 16], Vec<i32>)| v1::TopicPartitions {
             topic_id: id.to_vec().into(),

@@ -36,6 +36,7 @@ pub async fn run(services: Arc<Services>, dirs: Arc<Dirs>, ready: watch::Sender<
     let mut gauges = tokio::time::interval(GAUGES_PERIOD);
     let mut metadata_index = 0;
     let mut checkpointed_bytes = 0;
+    let mut flushed_sum = 0;
     loop {
         tokio::select! {
             biased;
@@ -43,6 +44,12 @@ pub async fn run(services: Arc<Services>, dirs: Arc<Dirs>, ready: watch::Sender<
             _ = high_watermarks.tick() => {
                 write_high_watermarks(&services, &dirs).await;
                 write_metadata_index(&services, &dirs, &mut metadata_index).await;
+                // A log that ends below its recovery point is known to have lost records, so the points are kept recent.
+                let flushed = services.partitions.all().into_iter().map(|partition| partition.view().flushed_offset().0);
+                let sum = flushed.fold(0, i64::wrapping_add);
+                if std::mem::replace(&mut flushed_sum, sum) != sum {
+                    write_recovery_points(&dirs).await;
+                }
             }
             _ = recovery_points.tick() => write_checkpoints(&services, &dirs).await,
             _ = log_starts.tick() => write_checkpoints(&services, &dirs).await,
@@ -183,7 +190,8 @@ fn measure(services: &Arc<Services>, dirs: &Arc<Dirs>) {
     };
     metrics.partitions.set(count(&|_| true));
     metrics.partitions_leading.set(count(&|partition| partition.leader_epoch().is_some()));
-    let unopened = i64::try_from(services.partitions.unopened().len()).unwrap_or(i64::MAX);
+    let damaged = services.partitions.integrity.state().damaged.len();
+    let unopened = i64::try_from(services.partitions.unopened().len() + damaged).unwrap_or(i64::MAX);
     metrics.partitions_offline.set(count(&|partition| partition.is_offline()) + unopened);
     let image = services.image();
     metrics.partitions_under_replicated.set(count(&|partition| {

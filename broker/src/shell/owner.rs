@@ -11,6 +11,7 @@ use tracing::error;
 use super::ack::{Ack, AppendOutcome};
 use super::budget::BudgetShare;
 use super::fetcher::FetchLink;
+use super::integrity::Cause;
 use super::partitions::Partition;
 use super::worker::WorkerEnv;
 use crate::api::error_map;
@@ -21,6 +22,7 @@ use crate::machine::replica::{Change, LogEnds, Replica, ReplicaSettings};
 use crate::machine::waiters::Waiters;
 
 mod following;
+mod guard;
 mod leading;
 #[cfg(test)]
 mod testing;
@@ -76,6 +78,7 @@ pub struct Owner {
     is_behind: bool,
     /// While another broker leads: to the task that fetches from it.
     link: Option<FetchLink>,
+    guard: guard::LossGuard,
     env: WorkerEnv,
 }
 
@@ -109,6 +112,7 @@ impl Owner {
             flush_retry: None,
             is_behind: false,
             link: None,
+            guard: guard::LossGuard::default(),
             env,
         }
     }
@@ -178,7 +182,7 @@ impl Owner {
             refuse_all(appends, ErrorCode::KafkaStorageError);
             return None;
         }
-        let epoch = match self.replica.admit(moment.may_lead, false) {
+        let epoch = match self.replica.admit(moment.may_lead && !self.guard.is_waiting(), false) {
             Ok(epoch) => epoch,
             Err(error) => {
                 refuse_all(appends, error);
@@ -350,6 +354,7 @@ impl Owner {
                 self.fail_waiters(ErrorCode::NotLeaderOrFollower);
             }
         }
+        self.guard_registered(registration, now);
         let has_arrived = self.partition.is_arriving() && !is_arriving;
         self.partition.publish_arriving(is_arriving);
         if has_arrived {
@@ -400,11 +405,12 @@ impl Owner {
         self.partition.followers.tell();
     }
 
-    /// The disk failed: nothing is served from here until the broker starts again.
+    /// Stops serving. If the log directory still works, the replica is repaired; otherwise it waits for a restart.
     pub fn fail(&mut self) {
         if !self.partition.is_offline() {
-            error!(tp = %self.partition.tp(), dir = %self.partition.dir.display(), "partition is offline: its disk failed");
+            error!(tp = %self.partition.tp(), dir = %self.partition.dir.display(), "partition is offline: an operation on its files failed");
             self.partition.publish_offline();
+            self.partition.integrity().failed(self.partition.tp(), Cause::Io);
         }
         self.replica.failed();
         self.unfollow();
@@ -434,7 +440,7 @@ impl Owner {
     }
 
     fn publish_leader(&self) {
-        let leader = self.replica.leader();
+        let leader = self.replica.leader().filter(|_| !self.guard.is_waiting());
         let has_min_isr = leader.is_some_and(Leader::has_min_isr);
         self.partition.publish_follower(self.replica.follower().map(Follower::epoch));
         self.partition.publish_leader(leader.map(Leader::epoch), has_min_isr, self.replica.knows_latest());

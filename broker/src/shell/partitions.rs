@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use arc_swap::{ArcSwap, Guard};
 use thalweg_model::{
@@ -12,6 +12,7 @@ use thalweg_model::{
 use thalweg_storage::ReadView;
 
 use super::fetch_wait::FetchWaiters;
+use super::integrity::{DamagedReplica, Integrity};
 use super::interest::Interests;
 use crate::machine::traffic::Rate;
 
@@ -48,6 +49,8 @@ pub struct Partition {
     pub followers: Interests,
     replica_lag: AtomicI64,
     traffic: Traffic,
+    /// That of the [`Partitions`] that it was added to.
+    integrity: OnceLock<Arc<Integrity>>,
 }
 
 /// Record bytes of clients, counted where they pass and looked at now and then.
@@ -70,6 +73,7 @@ pub struct Visible {
 #[derive(Debug, Default)]
 pub struct Partitions {
     topics: ArcSwap<HashMap<TopicName, Arc<LocalTopic>>>,
+    pub(crate) integrity: Arc<Integrity>,
     names: ArcSwap<HashMap<TopicId, TopicName>>,
     /// Replicas that should be here and whose logs cannot be opened.
     unopened: Mutex<BTreeSet<(TopicId, PartitionIndex)>>,
@@ -119,11 +123,16 @@ impl Partition {
             followers: Interests::default(),
             replica_lag: AtomicI64::new(0),
             traffic: Traffic::default(),
+            integrity: OnceLock::new(),
         }
     }
 
     pub fn tp(&self) -> TopicPartition {
         TopicPartition::new(self.topic.clone(), self.index)
+    }
+
+    pub(crate) fn integrity(&self) -> &Integrity {
+        self.integrity.get_or_init(Arc::default)
     }
 
     pub fn view(&self) -> &ReadView {
@@ -320,6 +329,12 @@ impl Partitions {
         self.unopened_set().insert((id, index));
     }
 
+    /// A damaged replica is reported only while the cluster counts on it, so that an operator can elect it.
+    pub(super) fn note_damaged(&self, tp: TopicPartition, replica: DamagedReplica) {
+        self.unopened_set().remove(&(replica.topic_id, tp.partition));
+        self.integrity.damaged(tp, replica);
+    }
+
     fn unopened_set(&self) -> MutexGuard<'_, BTreeSet<(TopicId, PartitionIndex)>> {
         self.unopened.lock().expect("no code panics while it holds this lock")
     }
@@ -330,6 +345,7 @@ impl Partitions {
         let mut topics = HashMap::clone(&self.topics.load());
         let mut names = HashMap::clone(&self.names.load());
         for partition in added {
+            partition.integrity.get_or_init(|| Arc::clone(&self.integrity));
             let id = partition.topic_id;
             let topic = topics
                 .entry(partition.topic.clone())

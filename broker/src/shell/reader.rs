@@ -213,6 +213,7 @@ impl Look {
         };
         if code == ErrorCode::KafkaStorageError {
             error!(tp = %self.partition.tp(), offset = %self.from, %error, "a log cannot be read");
+            self.partition.integrity().suspect(self.partition.tp(), self.from);
         }
         self.failed(code)
     }

@@ -5,20 +5,23 @@
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use thalweg_model::{
     ErrorCode, Offset, PartitionEpoch, PartitionIndex, TopicConfig, TopicId, TopicName, TopicPartition,
 };
-use thalweg_storage::{LogConfig, LogDir, OpenError, PartitionLog};
+use thalweg_storage::{LogConfig, LogDir, OpenError, PartitionLog, ScrubError, is_damaged_topic_id};
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
 use super::dirs::{Dirs, FoundLog};
 use super::fetcher::Fetchers;
+use super::integrity::{Cause, DamagedReplica, Job};
 use super::open_files;
 use super::owner::{Configuration, Owner, replica_of};
 use super::partitions::{NewPartition, Partition};
+use super::repair::ReplicaRepair;
 use crate::machine::image::{Changes, Image, TopicImage};
 use crate::machine::replica::ReplicaSettings;
 use crate::services::Services;
@@ -37,6 +40,9 @@ pub struct Reconciler {
     has_begun: bool,
     /// Under way. Nobody waits for them but a log that is to be made, perhaps under the same name.
     deletions: Vec<JoinHandle<()>>,
+    repair: ReplicaRepair,
+    /// Of `thalweg.version`, as the replicas know it.
+    level: u32,
 }
 
 /// A partition that should be here and is not yet.
@@ -44,7 +50,7 @@ struct Wanted {
     tp: TopicPartition,
     topic_id: TopicId,
     config: TopicConfig,
-    /// Nobody counts on what is here: a damaged log may be put aside and copied anew (REPLICATION G4).
+    /// The replica is in neither the ISR nor the ELR, so it may begin an empty log.
     is_spare: bool,
     /// Nothing has happened to the partition since it was made, so that no directory can hold a log of it.
     is_new: bool,
@@ -52,16 +58,14 @@ struct Wanted {
     is_current: bool,
 }
 
-impl Wanted {
-    /// Whether a log that cannot be opened may make room: nobody counts on it, or it is of a topic that was deleted, and only its
-    /// damage has kept it so long.
-    fn can_do_without(&self, error: &OpenError) -> bool {
-        match error {
-            OpenError::Corrupt { .. } => self.is_spare,
-            OpenError::OtherTopicId { .. } => self.is_current,
-            _ => false,
-        }
-    }
+/// Why a replica has no open log.
+enum Unopened {
+    /// Its files in this directory are damaged or missing.
+    Damaged(PathBuf, String),
+    /// There is no space or no file descriptor for it now.
+    Deferred,
+    /// The cause has been logged.
+    Other,
 }
 
 impl Reconciler {
@@ -78,10 +82,23 @@ impl Reconciler {
             by_partition.entry(one.log.topic_partition().clone()).or_default().push(one);
         }
         let (found, deletions) = (by_partition, Vec::new());
-        Reconciler { services, dirs, found, is_first: true, fetchers, registered_at, has_begun: false, deletions }
+        let repair = ReplicaRepair::new(Arc::clone(&services), Arc::clone(&dirs));
+        Reconciler {
+            repair,
+            level: 0,
+            services,
+            dirs,
+            found,
+            is_first: true,
+            fetchers,
+            registered_at,
+            has_begun: false,
+            deletions,
+        }
     }
 
     pub async fn apply(&mut self, image: &Image, changes: &Changes) {
+        let had_begun = self.has_begun;
         self.remove(changes).await;
         self.remove_moved(image, changes).await;
         self.open(image, changes.partitions.iter()).await;
@@ -112,6 +129,40 @@ impl Reconciler {
         }
         if std::mem::take(&mut self.is_first) {
             self.clear_unclaimed(image).await;
+            self.forget_missing(image).await;
+        }
+        if std::mem::replace(&mut self.level, image.level()) < image.level() && had_begun {
+            self.register(image, self.services.partitions.all(), &BTreeMap::new()).await;
+        }
+        self.repair(image).await;
+    }
+
+    /// Takes the next step for each damaged replica, and puts the repaired ones back into service.
+    pub(super) async fn repair(&mut self, image: &Image) {
+        if !self.has_begun {
+            return;
+        }
+        let done: Vec<_> = self.repair.step(image).await.into_iter().map(|tp| (tp.topic, tp.partition)).collect();
+        self.open(image, done.iter()).await;
+        let opened =
+            done.iter().filter_map(|(topic, index)| self.services.partitions.partition(topic.as_str(), *index));
+        self.register(image, opened.collect(), &BTreeMap::new()).await;
+    }
+
+    /// Drops the checkpoint entries of removed directories that no replica needs. They would pass for a loss when the name is used
+    /// again.
+    async fn forget_missing(&self, image: &Image) {
+        let (services, dirs, image) = (Arc::clone(&self.services), Arc::clone(&self.dirs), image.clone());
+        let forgotten = tokio::task::spawn_blocking(move || {
+            let is_awaited = |tp: &TopicPartition| {
+                let registered = image.partition(tp.topic.as_str(), tp.partition);
+                registered.is_some_and(|registered| registered.replicas.contains(&services.node_id()))
+                    && services.partitions.partition(tp.topic.as_str(), tp.partition).is_none()
+            };
+            dirs.all().iter().filter(|dir| !dir.is_offline()).try_for_each(|dir| dir.forget_missing(is_awaited))
+        });
+        if let Ok(Err(error)) = forgotten.await {
+            warn!(%error, "the checkpoints still name partitions that are gone");
         }
     }
 
@@ -172,6 +223,9 @@ impl Reconciler {
         let mut new = Vec::new();
         for (topic, index) in partitions {
             let Some(wanted) = self.wanted(image, topic, *index) else { continue };
+            if self.services.partitions.integrity.is_damaged(&wanted.tp) {
+                continue;
+            }
             let found = self.found.remove(&wanted.tp).unwrap_or_default();
             let (dirs, services) = (Arc::clone(&self.dirs), Arc::clone(&self.services));
             new.push(move || open_one(&services, &dirs, wanted, found));
@@ -229,6 +283,7 @@ impl Reconciler {
         for partition in partitions {
             let Some(registered) = image.partition(partition.topic.as_str(), partition.index) else { continue };
             let registration = registered.clone();
+            let accepted_loss = image.accepted_loss(partition.topic_id, partition.index);
             let link = registered.leader.filter(|leader| *leader != node).map(|leader| self.fetchers.link(leader));
             let services = Arc::clone(&self.services);
             let configuration = configurations.get(&partition.topic).cloned();
@@ -238,6 +293,7 @@ impl Reconciler {
                     if let Some(configuration) = configuration {
                         owner.configure(configuration);
                     }
+                    owner.set_accepted_loss(accepted_loss);
                     owner.registered(&registration, link);
                     if is_configured {
                         owner.configured();
@@ -354,22 +410,30 @@ fn replica_settings(services: &Services, config: &TopicConfig) -> ReplicaSetting
 
 fn open_one(services: &Services, dirs: &Dirs, wanted: Wanted, found: Vec<FoundLog>) -> Option<Owner> {
     let log_config = log_config(services, &wanted.config);
-    let (dir, log) = match choose(found, wanted.topic_id) {
+    let opened = match choose(found, wanted.topic_id) {
         Some(mut found) => {
             found.log.set_config(log_config);
             dirs.count(found.dir.path());
-            (found.dir, found.log)
+            Ok((found.dir, found.log))
         }
-        None => {
-            let opened = open_or_create(dirs, &wanted, log_config);
-            // A replica that waits for room is not offline: that would put its records in doubt.
-            services.resources.set_deferred(&wanted.tp, opened.is_err());
-            let opened = opened.ok()?;
-            if opened.is_none() {
-                // The coordinator hears of it with the next heartbeat; then there may be a way out.
-                services.partitions.note_unopened(wanted.topic_id, wanted.tp.partition);
-            }
-            opened?
+        None => open_or_create(dirs, &wanted, log_config),
+    };
+    services.resources.set_deferred(&wanted.tp, matches!(opened, Err(Unopened::Deferred)));
+    // The coordinator hears of a failure with the next heartbeat.
+    let (dir, log) = match opened.and_then(|(dir, log)| check_segments(dirs, dir, log)) {
+        Ok(opened) => opened,
+        Err(Unopened::Damaged(dir, reason)) => {
+            let (topic_id, cause) = (wanted.topic_id, Cause::Damage(reason));
+            services
+                .partitions
+                .note_damaged(wanted.tp, DamagedReplica { topic_id, dir, cause, active_epoch: None, job: Job::None });
+            return None;
+        }
+        // A replica that waits for room is not offline: that would put its records in doubt.
+        Err(Unopened::Deferred) => return None,
+        Err(Unopened::Other) => {
+            services.partitions.note_unopened(wanted.topic_id, wanted.tp.partition);
+            return None;
         }
     };
     let stored = dir.high_watermark(&wanted.tp);
@@ -385,67 +449,90 @@ fn open_one(services: &Services, dirs: &Dirs, wanted: Wanted, found: Vec<FoundLo
     });
     let settings = replica_settings(services, &partition.config());
     let replica = replica_of(services.node_id(), settings, &partition);
-    Some(Owner::new(Arc::new(partition), log, replica, services.worker_env.clone()))
+    // After a clean shutdown the recovery point has proved that the log is complete.
+    let is_proved = dir.clean_stop().is_some() && log.log_end_offset() > Offset::ZERO;
+    let mut owner = Owner::new(Arc::new(partition), log, replica, services.worker_env.clone());
+    owner.set_unverified(if is_proved { Duration::ZERO } else { settings.lag_max });
+    Some(owner)
 }
 
-/// There is no space or no file descriptor for a log now.
-struct Deferred;
+fn check_segments(dirs: &Dirs, dir: Arc<LogDir>, log: PartitionLog) -> Result<(Arc<LogDir>, PartitionLog), Unopened> {
+    match log.snapshot().check_segment_ends() {
+        Ok(()) => {}
+        Err(ScrubError::Io(error)) => {
+            warn!(tp = %log.topic_partition(), %error, "the sealed segments are left to the scrub")
+        }
+        Err(ScrubError::Damaged(damage)) => {
+            dirs.discount(dir.path());
+            return Err(Unopened::Damaged(dir.path().to_owned(), damage.to_string()));
+        }
+    }
+    Ok((dir, log))
+}
 
-fn open_or_create(
-    dirs: &Dirs,
-    wanted: &Wanted,
-    config: LogConfig,
-) -> Result<Option<(Arc<LogDir>, PartitionLog)>, Deferred> {
+fn open_or_create(dirs: &Dirs, wanted: &Wanted, config: LogConfig) -> Result<(Arc<LogDir>, PartitionLog), Unopened> {
     if dirs.undeleted().iter().any(|(_, tp)| *tp == wanted.tp) {
-        return Err(Deferred);
+        return Err(Unopened::Deferred);
     }
     // One that could not be opened at start, or was half made, is where it was.
     for dir in dirs.all() {
         match dir.open_partition(&wanted.tp, wanted.topic_id, config.clone()) {
             Ok(log) => {
                 dirs.count(dir.path());
-                return Ok(Some((Arc::clone(dir), log)));
+                return Ok((Arc::clone(dir), log));
             }
             Err(OpenError::NotFound { .. } | OpenError::LogDirOffline) => {}
-            Err(error) if error.shortage().is_some() => return Err(Deferred),
-            Err(error) if wanted.can_do_without(&error) => match dir.set_aside_partition(&wanted.tp) {
-                Ok(name) => warn!(tp = %wanted.tp, %error, %name, "a log is set aside, and another one begun"),
-                Err(error) if error.shortage().is_some() => return Err(Deferred),
-                Err(error) => {
-                    error!(tp = %wanted.tp, %error, "a log cannot be set aside");
-                    return Ok(None);
+            Err(error) if error.shortage().is_some() => return Err(Unopened::Deferred),
+            Err(error @ OpenError::Corrupt { .. }) => {
+                return Err(Unopened::Damaged(dir.path().to_owned(), error.to_string()));
+            }
+            // Of a deleted topic: only its damage has kept it so long.
+            Err(error @ OpenError::OtherTopicId { .. }) if wanted.is_current => {
+                match dir.set_aside_partition(&wanted.tp) {
+                    Ok(name) => warn!(tp = %wanted.tp, %error, %name, "a log is set aside, and another one begun"),
+                    Err(error) if error.shortage().is_some() => return Err(Unopened::Deferred),
+                    Err(error) => {
+                        error!(tp = %wanted.tp, %error, "a log cannot be set aside");
+                        return Err(Unopened::Other);
+                    }
                 }
-            },
+            }
             Err(error) => {
                 error!(tp = %wanted.tp, %error, "a partition is not served: its log cannot be opened");
-                return Ok(None);
+                return Err(Unopened::Other);
             }
         }
+    }
+    let had_records = |dir: &&Arc<LogDir>| !dir.is_offline() && dir.flushed_offset(&wanted.tp) > Offset::ZERO;
+    if let Some(dir) = dirs.all().iter().find(had_records).filter(|_| !wanted.is_new) {
+        let (path, end) = (dir.path().join(wanted.tp.to_string()), dir.flushed_offset(&wanted.tp));
+        let reason = format!("{} is missing; it had records up to offset {end}", path.display());
+        return Err(Unopened::Damaged(dir.path().to_owned(), reason));
     }
     if !dirs.is_whole() && !wanted.is_spare && !wanted.is_new {
         // An empty log in its place would pass for the one that is counted on.
         error!(tp = %wanted.tp, "a partition is not served: its log may be in a log directory that does not work");
-        return Ok(None);
+        return Err(Unopened::Other);
     }
     if open_files::too_many_for_partition(dirs.partition_count()).is_some() {
-        return Err(Deferred);
+        return Err(Unopened::Deferred);
     }
     let Some(dir) = dirs.place() else {
         error!(tp = %wanted.tp, "a partition cannot be made: no log directory works");
-        return Ok(None);
+        return Err(Unopened::Other);
     };
     match dir.create_partition(&wanted.tp, wanted.topic_id, config) {
         Ok(log) => {
             info!(tp = %wanted.tp, topic_id = %wanted.topic_id, dir = %dir.path().display(), "partition made");
-            Ok(Some((dir, log)))
+            Ok((dir, log))
         }
         Err(error) => {
             dirs.discount(dir.path());
             if error.shortage().is_some() {
-                return Err(Deferred);
+                return Err(Unopened::Deferred);
             }
             error!(tp = %wanted.tp, %error, "a partition cannot be made");
-            Ok(None)
+            Err(Unopened::Other)
         }
     }
 }
@@ -454,6 +541,8 @@ fn open_or_create(
 fn choose(mut found: Vec<FoundLog>, topic_id: TopicId) -> Option<FoundLog> {
     let at = found.iter().position(|one| one.log.topic_id() == topic_id);
     let chosen = at.map(|at| found.swap_remove(at));
+    // One whose `partition.metadata` is damaged is closed, and opened again with the right id.
+    found.retain(|one| chosen.is_some() || !is_damaged_topic_id(one.log.topic_id(), topic_id));
     found.into_iter().for_each(FoundLog::set_aside);
     chosen
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use thalweg_model::{LeaderEpoch, Offset};
 use thalweg_storage::{AppendError, AppendOrigin};
-use thalweg_wire::batch::Batches;
+use thalweg_wire::batch::{BatchHeader, Batches};
 use tracing::{debug, warn};
 
 use super::Owner;
@@ -39,6 +39,7 @@ impl Owner {
 
     pub(super) fn unfollow(&mut self) {
         self.partition.publish_stalled(false);
+        self.end_refusal();
         if let Some(link) = self.link.take() {
             link.forget(&self.partition);
         }
@@ -61,6 +62,10 @@ impl Owner {
         let log_start_offset = view.log_start_offset();
         let end_of_epoch = |epoch| view.epoch_end_offset(epoch);
         let action = self.replica.fetch_answered(duty.id(), answer, log_start_offset, end_of_epoch);
+        let action = self.align_with_first_batch(action, &records);
+        if self.refuses(action, answer.log_start_offset()) {
+            return duty.done(Next::Later);
+        }
         let next = match action {
             FollowerAction::Ignore => match self.replica.follower().map(|follower| follower.asked().is_some()) {
                 // Its answer will come.
@@ -70,6 +75,9 @@ impl Owner {
             },
             FollowerAction::Append { high_watermark, log_start_offset } => {
                 self.append_copy(&records, high_watermark, log_start_offset)
+            }
+            FollowerAction::TruncateTo(to) if self.may_have_served(to) => {
+                self.cut(|owner| owner.log.truncate_committed_to(to).map(drop))
             }
             FollowerAction::TruncateTo(to) => self.cut(|owner| owner.log.truncate_to(to).map(drop)),
             FollowerAction::StartAt(at) => self.cut(|owner| owner.log.truncate_fully_and_start_at(at)),
@@ -81,7 +89,29 @@ impl Owner {
         duty.done(next);
     }
 
+    /// A batch that covers lost offsets may begin before this log's end. The log is then truncated to where the batch begins.
+    fn align_with_first_batch(&self, action: FollowerAction, records: &[u8]) -> FollowerAction {
+        match (action, self.overlap(records)) {
+            (FollowerAction::Append { .. }, Some(base)) if self.log.log_end_offset() > self.log.log_start_offset() => {
+                FollowerAction::TruncateTo(base.max(self.log.log_start_offset()))
+            }
+            _ => action,
+        }
+    }
+
+    /// The base offset of the first batch, if it lies below the log's end.
+    fn overlap(&self, records: &[u8]) -> Option<Offset> {
+        BatchHeader::read(records).ok().map(|first| first.base_offset).filter(|base| *base < self.log.log_end_offset())
+    }
+
     fn append_copy(&mut self, records: &[u8], high_watermark: Offset, leader_start: Offset) -> Next {
+        // The leader's log start lies inside this batch. The empty log takes the whole batch, and then that log start.
+        if let Some(base) = self.overlap(records) {
+            let next = self.cut(|owner| owner.log.truncate_fully_and_start_at(base));
+            if !matches!(next, Next::Ask(..)) {
+                return next;
+            }
+        }
         let moment = self.env.clock.wall();
         let had_unflushed = self.unflushed() > 0;
         let mut refused = None;
@@ -121,7 +151,7 @@ impl Owner {
     fn start_as(&mut self, leader_start: Offset) -> bool {
         let start = leader_start.min(self.replica.high_watermark());
         if start > self.partition.view().log_start_offset() {
-            if self.log.advance_log_start(start).is_err() {
+            if self.log.advance_log_start(start).is_err_and(|error| error.shortage().is_none()) {
                 self.fail();
                 return false;
             }
@@ -149,18 +179,23 @@ impl Owner {
             self.fail();
             return Next::Gone;
         }
+        self.end_refusal();
+        self.mark_log_start();
         self.replica.truncated(super::ends_of(&self.partition));
         self.publish_synced_counted();
         self.partition.publish_high_watermark(self.replica.high_watermark());
         self.next_fetch()
     }
 
-    fn next_fetch(&mut self) -> Next {
+    /// The leader epoch of the last record.
+    pub(super) fn last_epoch(&self) -> Option<LeaderEpoch> {
         let view = self.partition.view();
-        let (log_start_offset, log_end_offset) = (view.log_start_offset(), view.log_end_offset());
-        let has_records = log_end_offset > log_start_offset;
-        let last_epoch = if has_records { view.epoch_for(Offset(log_end_offset.0 - 1)) } else { None };
-        match self.replica.next_fetch(log_start_offset, last_epoch) {
+        let log_end_offset = view.log_end_offset();
+        view.epoch_for(log_end_offset.plus(-1)).filter(|_| log_end_offset > view.log_start_offset())
+    }
+
+    fn next_fetch(&mut self) -> Next {
+        match self.replica.next_fetch(self.log.log_start_offset(), self.last_epoch()) {
             Some((id, position)) => Next::Ask(id, position),
             None => Next::Gone,
         }

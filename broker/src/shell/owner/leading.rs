@@ -19,10 +19,12 @@ impl Owner {
         follower: FollowerId,
         position: &FetchPosition,
     ) -> Result<FetchVerdict, ErrorCode> {
+        self.guard_fetch(follower.id, position)?;
         let view = self.partition.view();
         let log_start_offset = view.log_start_offset();
         let end_of_epoch = |epoch| view.epoch_end_offset(epoch);
         let verdict = self.replica.follower_fetched(now, follower, position, log_start_offset, end_of_epoch)?;
+        self.count_repeats(follower.id, position.fetch_offset);
         self.advance();
         if self.replica.leader().is_some_and(|leader| !leader.is_complete()) {
             self.consider_isr(now);
@@ -36,6 +38,7 @@ impl Owner {
             // Another broker may lead by now, and nobody can tell us: who waits here is to ask elsewhere.
             fail_all(&mut self.by_high_watermark, ErrorCode::NotLeaderOrFollower);
         }
+        self.guard_tick(now);
         self.consider_isr(now);
         let ends = super::ends_of(&self.partition);
         self.partition.publish_replica_lag(self.replica.leader().map_or(0, |leader| leader.replica_lag(ends)));
