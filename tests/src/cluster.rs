@@ -159,6 +159,10 @@ impl Cluster {
         self.coordinators[position].restart();
     }
 
+    pub fn log_dir(&self, broker: usize) -> PathBuf {
+        self.brokers[broker].config.with_extension("").join("logs")
+    }
+
     /// Whether the broker's disk holds partition 0 of `topic`.
     pub fn has_log(&self, broker: usize, topic: &str) -> bool {
         self.brokers[broker].config.with_extension("").join(format!("logs/{topic}-0")).exists()

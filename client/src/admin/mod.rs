@@ -8,6 +8,7 @@ mod inspect;
 mod log_dirs;
 mod moves;
 mod quorum;
+mod replicas;
 mod topics;
 
 use std::time::Duration;

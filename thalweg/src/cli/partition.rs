@@ -1,5 +1,9 @@
 //! `thalweg partition`: where partitions lie, and who leads them.
 
+mod elect;
+mod rebuild;
+mod verify;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,6 +28,12 @@ pub enum PartitionCommand {
     Move(Move),
     /// Let another in-sync replica lead
     TransferLeader(TransferLeader),
+    /// Read every replica, verify its checksums and compare it with the others
+    Verify(verify::Verify),
+    /// Give a leader to partitions that have no complete replica; shows what is lost and asks first
+    Elect(elect::Elect),
+    /// Replace one replica by a copy of the leader's log; asks first
+    Rebuild(rebuild::Rebuild),
 }
 
 #[derive(Debug, Args)]
@@ -78,6 +88,9 @@ pub async fn run(command: PartitionCommand) -> Result<(), Failure> {
         PartitionCommand::List(verb) => verb.run().await,
         PartitionCommand::Move(verb) => verb.run().await,
         PartitionCommand::TransferLeader(verb) => verb.run().await,
+        PartitionCommand::Verify(verb) => verb.run().await,
+        PartitionCommand::Elect(verb) => verb.run().await,
+        PartitionCommand::Rebuild(verb) => verb.run().await,
     }
 }
 
@@ -237,6 +250,15 @@ fn partitions(cluster: &Metadata) -> Result<Vec<(TopicPartition, &PartitionInfo)
 /// How many replicas it should have without those that are still coming.
 fn replica_count(partition: &PartitionInfo, found: Option<&Reassignment>) -> usize {
     partition.replicas.len() - found.map_or(0, |found| found.adding.len().min(partition.replicas.len()))
+}
+
+/// The offsets from `start` to the exclusive `end`, as `5-9` with both ends included.
+fn offset_range(start: i64, end: i64) -> String {
+    match end.saturating_sub(start) {
+        ..=0 => "none".to_owned(),
+        1 => start.to_string(),
+        _ => format!("{start}-{}", end - 1),
+    }
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

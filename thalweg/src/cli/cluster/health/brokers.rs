@@ -7,7 +7,7 @@ use thalweg_client::admin::{Admin, LogDir};
 use thalweg_client::{ClientError, Metadata};
 use thalweg_model::NodeId;
 
-use super::{Check, Examination, Fault};
+use super::{Check, Examination, Fault, replicas};
 use crate::cli::connect::Commands;
 use crate::cli::output::bytes;
 
@@ -56,13 +56,19 @@ fn remedy_for_dead(id: NodeId, cluster: &Metadata, commands: &Commands) -> Strin
 /// The checks that need a response from the broker itself.
 pub async fn examine(admin: &Admin, id: NodeId, commands: &Commands) -> Examination {
     let mut found = Examination::default();
-    let requests = async { Ok::<_, ClientError>((admin.log_dirs(id).await?, admin.broker_health(id).await?)) };
+    let requests = async {
+        Ok::<_, ClientError>((
+            admin.log_dirs(id).await?,
+            admin.broker_health(id).await?,
+            replicas::checks(admin, id, commands).await?,
+        ))
+    };
     let responses = match tokio::time::timeout(RESPONSE_TIMEOUT, requests).await {
         Ok(responses) => responses.map_err(|error| error.to_string()),
         Err(_) => Err(format!("timed out after {} s", RESPONSE_TIMEOUT.as_secs())),
     };
-    let (dirs, health) = match responses {
-        Ok((dirs, health)) => (dirs, health.unwrap_or_default()),
+    let (dirs, health, damaged) = match responses {
+        Ok((dirs, health, damaged)) => (dirs, health.unwrap_or_default(), damaged),
         Err(error) => {
             found.checks.push(Check::new("the broker answers", format!("broker {id}: {error}")).failing(
                 format!("broker {id} does not respond: {error}"),
@@ -72,6 +78,7 @@ pub async fn examine(admin: &Admin, id: NodeId, commands: &Commands) -> Examinat
         }
     };
     found.checks.extend(dirs.iter().map(|dir| disk(id, dir, health.reserve_bytes, commands)));
+    found.checks.extend(damaged);
     if health.is_cut_off {
         found.checks.push(Check::new("the broker holds its lease", format!("broker {id}")).failing(
             format!("broker {id} has lost contact with the coordinators and leads no partition"),

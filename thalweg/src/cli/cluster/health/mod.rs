@@ -3,6 +3,7 @@
 mod brokers;
 mod partitions;
 mod quorum;
+mod replicas;
 
 use clap::Args;
 use futures_util::future::join_all;

@@ -15,7 +15,8 @@ pub fn checks(cluster: &Metadata, min_isrs: &BTreeMap<String, i64>, commands: &C
         least.is_some_and(|least| partition.isr.len() < least.min(partition.replicas.len()))
     };
     let list = commands.line("partition list --unhealthy");
-    let start = format!("start the brokers that hold their replicas: {list} names them");
+    let elect = commands.line("partition elect --unclean --dry-run");
+    let start = format!("start the brokers that hold their replicas: {list} names them; if they are gone, see {elect}");
     let wait = format!("start the brokers that are down, or wait while they catch up: {list} names them");
     let short = "are below min.insync.replicas and refuse acks=all";
     [

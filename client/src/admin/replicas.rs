@@ -1,0 +1,74 @@
+//! The integrity of replicas. Thalweg only.
+
+use std::ops::Range;
+
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use thalweg_model::{NodeId, Offset, TopicPartition};
+use thalweg_wire::messages::InspectRequest;
+use thalweg_wire::replicas::{INSPECT_KIND, ReplicaChecksum, ReplicaExtent, ReplicaProblem, ReplicaRequest};
+
+use super::Admin;
+use crate::client::Lane;
+use crate::error::{ClientError, Result};
+
+impl Admin {
+    /// The replicas of a broker that are damaged or refuse to follow their leader.
+    ///
+    /// # Errors
+    /// [`ClientError::UnsupportedApi`] from Apache Kafka; error 42 from an earlier release; the broker does not respond.
+    pub async fn replica_problems(&self, node: NodeId) -> Result<Vec<ReplicaProblem>> {
+        self.call_replica(node, ReplicaRequest::Problems).await
+    }
+
+    /// The offsets that a replica holds. With `survey`, a damaged one is read whole: call again while the result is pending.
+    ///
+    /// # Errors
+    /// As [`Admin::replica_problems`]; the broker has no such replica.
+    pub async fn replica_extent(&self, node: NodeId, tp: &TopicPartition, survey: bool) -> Result<ReplicaExtent> {
+        self.call_replica(
+            node,
+            ReplicaRequest::Extent { topic: tp.topic.to_string(), partition: tp.partition.0, survey },
+        )
+        .await
+    }
+
+    /// Verifies the first batches of `offsets`. Equal replicas give equal results.
+    ///
+    /// # Errors
+    /// As [`Admin::replica_extent`].
+    pub async fn verify_replica(
+        &self,
+        node: NodeId,
+        tp: &TopicPartition,
+        offsets: Range<Offset>,
+    ) -> Result<ReplicaChecksum> {
+        let (topic, partition) = (tp.topic.to_string(), tp.partition.0);
+        self.call_replica(node, ReplicaRequest::Verify { topic, partition, from: offsets.start.0, to: offsets.end.0 })
+            .await
+    }
+
+    /// Makes a replica the leader of a partition that has none. Acknowledged records that it lacks are lost.
+    ///
+    /// # Errors
+    /// As [`Admin::replica_extent`]; the partition has a leader.
+    pub async fn elect_unclean(&self, node: NodeId, tp: &TopicPartition) -> Result<()> {
+        self.call_replica(node, ReplicaRequest::Elect { topic: tp.topic.to_string(), partition: tp.partition.0 }).await
+    }
+
+    /// Sets a replica's files aside and has it copy the leader's log.
+    ///
+    /// # Errors
+    /// As [`Admin::replica_extent`]; no other replica is in sync.
+    pub async fn rebuild_replica(&self, node: NodeId, tp: &TopicPartition) -> Result<()> {
+        self.call_replica(node, ReplicaRequest::Rebuild { topic: tp.topic.to_string(), partition: tp.partition.0 })
+            .await
+    }
+
+    async fn call_replica<T: DeserializeOwned>(&self, node: NodeId, request: ReplicaRequest) -> Result<T> {
+        let request = InspectRequest { kind: INSPECT_KIND, subject: json!(request).to_string() };
+        let response = self.client.call_node(node, Lane::Control, &request, std::time::Duration::ZERO).await?;
+        ClientError::check(response.error_code, || format!("broker {node}"), response.error_message)?;
+        super::inspect::read(node, &response.document)
+    }
+}

@@ -1,0 +1,256 @@
+//! Replicas whose files were removed, shortened or changed, on real brokers.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use thalweg_tests::cluster::kcat;
+use thalweg_tests::{Cli, Cluster};
+
+const SEGMENT: &str = "t-0/00000000000000000000.log";
+/// No checkpoint tells a killed broker how far its log went.
+const NO_CHECKPOINTS: [&str; 3] = [
+    "replica.high.watermark.checkpoint.interval.ms = 3600000",
+    "log.flush.offset.checkpoint.interval.ms = 3600000",
+    "log.flush.start.offset.checkpoint.interval.ms = 3600000",
+];
+
+/// Topic `t` on all brokers, led by the first.
+fn start(brokers: usize, min_isr: usize, properties: &[&str]) -> (Cluster, Cli) {
+    let cluster = Cluster::start(brokers, &[&["broker.heartbeat.interval.ms = 200"], properties].concat());
+    let cli = Cli::at(&cluster.addrs());
+    cli.ok(&format!("topic create t -p 1 -r {brokers} -c min.insync.replicas={min_isr}"));
+    cluster.until_in_sync("t", brokers);
+    cli.ok("partition transfer-leader t --to 1");
+    (cluster, cli)
+}
+
+/// One batch each, too large for recovery to read the earlier ones again.
+fn produce(cli: &Cli, letters: &str) {
+    for letter in letters.chars() {
+        cli.ok_with("topic produce t", format!("{}\n", letter.to_string().repeat(5000)).as_bytes());
+    }
+}
+
+fn letters(lines: &str) -> String {
+    assert!(lines.lines().all(|line| line == line[..1].repeat(5000)), "a record has changed");
+    lines.lines().map(|line| &line[..1]).collect()
+}
+
+fn consume(cli: &Cli) -> String {
+    letters(&cli.ok("topic consume t -e").out)
+}
+
+fn until(what: &str, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !holds() {
+        assert!(Instant::now() < deadline, "never: {what}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+fn until_equal(cluster: &Cluster, brokers: usize, good: &[u8]) {
+    let is_good = |broker| fs::read(cluster.log_dir(broker).join(SEGMENT)).is_ok_and(|bytes| bytes == good);
+    until("all replicas are complete", || (0..brokers).all(is_good));
+    cluster.until_in_sync("t", brokers);
+}
+
+fn open(log_dir: &Path) -> fs::File {
+    fs::File::options().write(true).open(log_dir.join(SEGMENT)).unwrap()
+}
+
+fn change_second_batch(log_dir: &Path) {
+    open(log_dir).write_all_at(b"!", 7000).unwrap();
+}
+
+fn shorten(log_dir: &Path) {
+    open(log_dir).set_len(7000).unwrap();
+}
+
+fn remove_directory(log_dir: &Path) {
+    fs::remove_dir_all(log_dir.join("t-0")).unwrap();
+}
+
+/// The first broker is the last one in sync, and the second one is in the ELR if there are three.
+fn kill_all(cluster: &mut Cluster, brokers: usize) {
+    for broker in (1..brokers).rev() {
+        cluster.kill(broker);
+        cluster.until_in_sync("t", broker);
+    }
+    cluster.kill(0);
+}
+
+#[test]
+fn a_leader_that_cannot_know_of_its_loss_makes_no_copy_shorter() {
+    for accident in [shorten, remove_directory] {
+        let (mut cluster, cli) = start(3, 2, &[&NO_CHECKPOINTS[..], &["replica.lag.time.max.ms = 600000"]].concat());
+        produce(&cli, "abcd");
+        let good = cluster.segment(0, "t");
+        kill_all(&mut cluster, 3);
+        accident(&cluster.log_dir(0));
+        [0, 2, 1].into_iter().for_each(|broker| cluster.restart(broker));
+        cluster.until_in_sync("t", 3);
+        assert_eq!(consume(&cli), "abcd");
+        until_equal(&cluster, 3, &good);
+    }
+}
+
+#[test]
+fn a_running_replica_is_repaired_whatever_happens_to_its_files() {
+    let (cluster, cli) = start(3, 2, &["log.scrub.interval.ms = 200"]);
+    produce(&cli, "abcd");
+    let good = cluster.segment(0, "t");
+    for accident in [change_second_batch, shorten, remove_directory] {
+        for from_leader in [0, 1] {
+            accident(&cluster.log_dir((cluster.until_led("t") + from_leader) % 3));
+            until_equal(&cluster, 3, &good);
+        }
+    }
+    assert_eq!(consume(&cli), "abcd");
+}
+
+#[test]
+fn a_follower_that_cannot_get_past_a_batch_has_the_leader_repaired() {
+    let (mut cluster, cli) = start(3, 2, &["log.scrub.bytes.per.second = 0"]);
+    cluster.stop(2);
+    produce(&cli, "abcd");
+    let good = cluster.segment(0, "t");
+    change_second_batch(&cluster.log_dir(0));
+    cluster.restart(2);
+    until_equal(&cluster, 3, &good);
+}
+
+#[test]
+fn verify_names_a_damaged_replica_and_one_that_differs() {
+    let (cluster, cli) = start(3, 2, &["log.scrub.bytes.per.second = 0"]);
+    produce(&cli, "abcd");
+    let good = cluster.segment(0, "t");
+    let is_verified = || {
+        let ran = cli.run("partition verify t");
+        ran.code == 0 && ran.out.contains(" 0-3 ")
+    };
+    until("all replicas verify", is_verified);
+    change_second_batch(&cluster.log_dir(1));
+    let ran = cli.run("partition verify");
+    assert!(ran.code == 1 && ran.out.contains("broker 2: ") && ran.out.contains("at offset 1"), "{}", ran.out);
+    until("all replicas verify", is_verified);
+
+    // The second batch from its CRC on, in the place of the first: valid, and not what was written.
+    let size = good.len() / 4;
+    open(&cluster.log_dir(2)).write_all_at(&good[size + 17..2 * size], 17).unwrap();
+    let ran = cli.run("partition verify");
+    assert!(ran.code == 1 && ran.out.contains("differ within offsets 0-3"), "{}", ran.out);
+    cli.ok("partition rebuild t:0 --broker 3 --yes");
+    until_equal(&cluster, 3, &good);
+}
+
+#[test]
+fn without_a_good_copy_the_operator_sees_the_lost_offsets_and_goes_on() {
+    let (mut cluster, cli) = start(1, 1, &[]);
+    produce(&cli, "abcde");
+    cli.ok("topic create other");
+    change_second_batch(&cluster.log_dir(0));
+    assert_eq!(cli.run("partition verify t").code, 1);
+    until("the partition is offline", || cluster.leader("t").is_none());
+    cluster.stop(0);
+    cluster.restart(0);
+    cli.ok_with("topic produce other", b"still served\n");
+    for verb in ["cluster health", "doctor"] {
+        let ran = cli.run(verb);
+        assert!(ran.code == 1 && ran.out.contains("t-0 on broker 1 is damaged"), "{}", ran.out);
+    }
+    let asked = cli.run("partition elect --unclean");
+    assert!(asked.code != 0 && asked.out.contains("Lost: offsets 1."), "{}{}", asked.out, asked.err);
+    assert_eq!(cluster.leader("t"), None);
+    cli.ok("partition elect --unclean t:0 --yes");
+    produce(&cli, "f");
+    assert_eq!(consume(&cli), "acdef");
+    cli.ok("partition verify");
+    let Some(mut kcat) = kcat(&["-b", &cluster.addrs(), "-Ce", "-t", "t", "-o", "1", "-Xcheck.crcs=true"]) else {
+        return;
+    };
+    assert_eq!(letters(&String::from_utf8(kcat.output().unwrap().stdout).unwrap()), "cdef");
+}
+
+#[test]
+fn a_removed_directory_of_the_only_replica_is_not_replaced_by_an_empty_log() {
+    let (mut cluster, cli) = start(1, 1, &[]);
+    produce(&cli, "ab");
+    cluster.stop(0);
+    remove_directory(&cluster.log_dir(0));
+    cluster.restart(0);
+    assert_eq!(cluster.leader("t"), None);
+    assert!(cli.ok("partition elect --unclean --yes").out.contains("Lost: offsets 0-1."));
+    produce(&cli, "c");
+    assert_eq!(cli.json("partition verify t")[0]["to"], 3);
+}
+
+#[test]
+fn after_an_unclean_election_returning_replicas_give_up_what_the_leader_lacks() {
+    let (mut cluster, cli) = start(3, 2, &[]);
+    produce(&cli, "a");
+    cluster.stop(2);
+    produce(&cli, "bc");
+    cluster.stop(1);
+    cluster.stop(0);
+    cluster.restart(2);
+    let served = fs::File::open(cluster.log_dir(0).join(SEGMENT)).unwrap();
+    let len = served.metadata().unwrap().len();
+    assert!(cli.ok("partition elect --unclean t --yes").out.contains("from offset 1 on is lost"));
+    cluster.restart(0);
+    cluster.restart(1);
+    cluster.until_in_sync("t", 3);
+    produce(&cli, "d");
+    assert_eq!(consume(&cli), "ad");
+    until_equal(&cluster, 3, &cluster.segment(2, "t"));
+    assert_eq!(served.metadata().unwrap().len(), len, "the file that consumers were served from has changed");
+}
+
+#[test]
+fn a_follower_keeps_committed_records_that_its_leader_has_replaced() {
+    let (mut cluster, cli) = start(2, 1, &NO_CHECKPOINTS);
+    produce(&cli, "abcd");
+    let good = cluster.segment(0, "t");
+    cluster.stop(1);
+    cluster.kill(0);
+    shorten(&cluster.log_dir(0));
+    cluster.restart(0);
+    produce(&cli, "x");
+    cluster.restart(1);
+    until("health reports it", || cli.run("cluster health").out.contains("lacks the committed offsets 1 to"));
+    assert_eq!(cluster.segment(1, "t"), good);
+    cli.ok("partition rebuild t:0 --broker 2 --yes");
+    until_equal(&cluster, 2, &cluster.segment(0, "t"));
+}
+
+#[test]
+fn an_old_copy_of_a_log_directory_does_not_lead_and_catches_up() {
+    let (mut cluster, cli) = start(3, 2, &[]);
+    let (logs, copy) = (cluster.log_dir(0), cli.home().join("copy"));
+    produce(&cli, "a");
+    cluster.stop(0);
+    assert!(std::process::Command::new("cp").arg("-a").args([&logs, &copy]).status().unwrap().success());
+    cluster.restart(0);
+    cluster.until_in_sync("t", 3);
+    produce(&cli, "bc");
+    let good = cluster.segment(0, "t");
+    kill_all(&mut cluster, 3);
+    fs::remove_dir_all(&logs).unwrap();
+    fs::rename(copy, logs).unwrap();
+    (0..3).for_each(|broker| cluster.restart(broker));
+    until_equal(&cluster, 3, &good);
+}
+
+#[test]
+fn a_follower_copies_a_batch_that_the_log_start_lies_in() {
+    let (mut cluster, cli) = start(3, 2, &[]);
+    cluster.stop(2);
+    let batch = thalweg_tests::Batch::values(&["a", "b", "c"]).encode();
+    thalweg_tests::calls::append(&mut cluster.conn(), "t", batch);
+    cli.ok("topic trim t --to 2");
+    cluster.restart(2);
+    until_equal(&cluster, 3, &cluster.segment(0, "t"));
+    cli.ok("partition transfer-leader t --to 3");
+    assert_eq!(cli.ok("topic consume t -e").out, "c\n");
+}
