@@ -10,7 +10,7 @@
 # make count    compare instruction counts of the hottest functions with the recorded ones
 SHELL := /bin/bash
 .DELETE_ON_ERROR:
-.PHONY: help packages test-packages all-packages rocksdb build quick release run install dist test-install
+.PHONY: help packages test-packages all-packages rocksdb build quick release run install dist test-install test-upgrade test-alerts accidents
 .PHONY: test test-fast test-kafka chaos chaos-full compat compat-full lint verify fix docs sim fuzz bench bench-full count
 
 PREFIX ?= /usr/local
@@ -19,6 +19,8 @@ SIM_SEEDS ?= 10000
 REAL_WORK_LINES ?= 100000
 EXPORT_RECORDS ?= 50000
 CHAOS_RECORDS ?= 200000
+ACCIDENTS ?= 12
+ACCIDENT_SEED ?= 1
 POWER_CUTS ?= 5
 ROLLING_ROUNDS ?= 2
 MOVES_MEGABYTES ?= 200
@@ -121,12 +123,24 @@ chaos: all-packages quick
 	tests/chaos/run --replicated --records 50000 --only syncs --only fill --only 'kill the leader' --only 'kill all' \
 	    --only 'cut the leader from all nodes'
 	tests/chaos/power-cut --cuts $(POWER_CUTS)
+	tests/chaos/accidents --count $(ACCIDENTS) --seed $(ACCIDENT_SEED) || [ $$? = 77 ]
 	tests/rolling --rounds $(ROLLING_ROUNDS)
 
 # Too long for CI.
 chaos-full: chaos
 	tests/moves --megabytes $(MOVES_MEGABYTES)
 	tests/moves --megabytes $(MOVES_MEGABYTES) --kill
+
+accidents: all-packages quick
+	tests/chaos/accidents --count 200 --seed $(ACCIDENT_SEED)
+
+# Builds the previous release from the git history, once.
+test-upgrade: test-packages quick
+	tests/upgrade
+
+# Needs promtool, which comes with Prometheus.
+test-alerts:
+	promtool test rules deploy/monitoring/alerts-test.yaml
 
 sim: packages
 	cargo run --profile sim -p thalweg-sim -- --seeds $(SIM_SEEDS)
