@@ -58,6 +58,13 @@ groups:
         annotations:
           summary: "{{ $value }} voting coordinators do not respond to their leader"
           remedy: "thalweg cluster health names them and says what to do"
+      - alert: ThalwegReplicaDamaged
+        expr: "thalweg_replicas_damaged > 0"
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} are damaged and not yet repaired"
+          remedy: "thalweg cluster health names them; check the disk"
       - alert: ThalwegElectionsDoNotEnd
         expr: "changes(thalweg_coordinator_raft_term[10m]) > 5"
         for: 0m

@@ -159,6 +159,14 @@ pub const ALERTS: &[Alert] = &[
         remedy: "thalweg cluster health names them and says what to do",
     },
     Alert {
+        name: "ThalwegReplicaDamaged",
+        expression: "thalweg_replicas_damaged > 0",
+        lasting: "2m",
+        severity: "warning",
+        summary: "{{ $value }} replicas on {{ $labels.instance }} are damaged and not yet repaired",
+        remedy: "thalweg cluster health names them; check the disk",
+    },
+    Alert {
         name: "ThalwegElectionsDoNotEnd",
         expression: "changes(thalweg_coordinator_raft_term[10m]) > 5",
         lasting: "0m",
