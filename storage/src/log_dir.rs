@@ -82,8 +82,9 @@ impl LogDir {
         let meta = check_meta(&*disk, path, identity)?;
         let marks = failure_mark::read(&*disk, path).map_err(io)?;
         let registration = Registration::read(&*disk, path).map_err(io)?;
-        let clean_stop = take_clean_stop(&*disk, path).map_err(io)?;
+        // In this order, so that an attempt that finds no space leaves the mark of a clean stop.
         let incarnation = next_incarnation(&*disk, path)?;
+        let clean_stop = take_clean_stop(&*disk, path).map_err(io)?;
         let recovery_points = match read_checkpoint(&*disk, path, RECOVERY_POINT).map_err(io)? {
             Some(points) => points,
             // Noted for each log: the file is written again before every log could be opened, and what is damaged must not pass for

@@ -12,6 +12,8 @@ mod metrics;
 mod node;
 mod readiness;
 mod rebuild;
+mod reserve;
+mod shortage;
 mod shutdown;
 mod telemetry;
 

@@ -11,11 +11,12 @@ use anyhow::{Context, Result, bail};
 use futures_util::FutureExt;
 use thalweg_broker::config::Properties;
 use thalweg_broker::{Broker, BrokerConfig, Readiness};
+use thalweg_coordinator::store::ReopeningStore;
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined, RaftTiming};
-use thalweg_coordinator_rocks::RocksStore;
 use thalweg_model::NodeId;
 use thalweg_world::Clock;
-use thalweg_world::disk::{RealDisk, create_dir_durable};
+use thalweg_world::descriptors::Budget;
+use thalweg_world::disk::create_dir_durable;
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
@@ -25,7 +26,7 @@ use crate::config::{CoordinatorSection, NodeConfig, Role};
 use crate::coordinator_dir::CoordinatorDir;
 use crate::metrics::Exposition;
 use crate::shutdown::{Shutdown, Stage};
-use crate::{http, joining, memory, rebuild};
+use crate::{http, joining, memory, rebuild, reserve, shortage};
 
 /// A node that serves.
 pub struct Node {
@@ -79,6 +80,7 @@ impl StopWith {
 /// # Errors
 /// What keeps the node from starting: one sentence with cause and remedy.
 pub fn run(mut config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(&Node)) -> Result<()> {
+    Budget::raise();
     let _lock = lock_data_dir(&config.data_dir)?;
     let texts = config.property_texts()?;
     let properties = Properties::parse(texts.iter().map(|(key, value)| (key.as_str(), value.as_str())))?;
@@ -118,11 +120,15 @@ async fn prepare(
     config: &mut NodeConfig,
     stop_with: StopWith,
     shutdown: &Shutdown,
-) -> Result<ControlFlow<(), Option<RocksStore>>> {
+) -> Result<ControlFlow<(), Option<ReopeningStore>>> {
     let arguments = config.join.clone();
     let prepared = async {
         joining::join(config, &arguments).await?;
-        if config.has_role(Role::Coordinator) { rebuild::open_store(config).await.map(Some) } else { Ok(None) }
+        if config.has_role(Role::Coordinator) {
+            shortage::open_store(config, shutdown.token()).await.map(Some)
+        } else {
+            Ok(None)
+        }
     };
     tokio::select! {
         biased;
@@ -141,9 +147,15 @@ async fn serve(
     shutdown: &Shutdown,
     when_ready: impl FnOnce(&Node),
 ) -> Result<()> {
+    let mut parent_gone = std::pin::pin!(stop_with.happened());
     let broker = if config.has_role(Role::Broker) {
         let config = broker_config(config, properties, coordinator)?;
-        Some(Broker::start(config, Arc::new(RealDisk), clock)?)
+        tokio::select! {
+            biased;
+            broker = shortage::start_broker(config, clock) => Some(broker?),
+            () = shutdown.signalled() => return Ok(()),
+            () = &mut parent_gone => return Ok(()),
+        }
     } else {
         None
     };
@@ -162,7 +174,6 @@ async fn serve(
         // Ends with the runtime; what it writes is whole at any time.
         tokio::spawn(joining::follow_coordinators(config.data_dir.clone(), learn));
     }
-    let mut parent_gone = std::pin::pin!(stop_with.happened());
     let stop = CancellationToken::new();
     let exposition = Exposition::new(
         broker.as_ref().map(Broker::metrics),
@@ -184,6 +195,9 @@ async fn serve(
         ready = until_ready(readiness.clone()) => match ready {
             Err(error) => Err(error),
             Ok(()) => {
+                let log_dirs = log_dirs(config).into_iter().filter(|_| node.broker.is_some());
+                // Ends with the runtime.
+                tokio::spawn(reserve::maintain(log_dirs.chain(coordinator.map(|_| config.data_dir.clone())).collect()));
                 when_ready(&node);
                 tokio::select! {
                     biased;
@@ -233,7 +247,7 @@ async fn coordinator_failed(config: &NodeConfig, coordinator: Option<&Coordinato
 
 async fn start_coordinator(
     config: &NodeConfig,
-    store: RocksStore,
+    store: ReopeningStore,
     properties: &Properties,
     clock: Clock,
 ) -> Result<Coordinator> {

@@ -68,6 +68,11 @@ impl Shutdown {
         self.signalled.cancelled().await;
     }
 
+    /// Cancelled once a signal has arrived.
+    pub fn token(&self) -> CancellationToken {
+        self.signalled.child_token()
+    }
+
     pub fn reached(&self, stage: Stage) {
         // The receiver lives as long as any sender.
         let _ = self.stages.send(stage);

@@ -13,6 +13,7 @@ use thalweg_proto::v1;
 use thalweg_storage::{
     DirIdentity, LogConfig, LogDir, LogDirConfig, LogDirError, OpenError, PartitionLog, Registration, checkpoint,
 };
+use thalweg_world::Shortage;
 use thalweg_world::disk::Disk;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
@@ -165,6 +166,10 @@ impl Dirs {
             };
             match LogDir::open(Arc::clone(&disk), path, &identity, LogDirConfig { reserve_bytes }) {
                 Ok(dir) => dirs.push(Arc::new(dir)),
+                // Leaving it out would make its replicas pass for lost.
+                Err(LogDirError::Io { path, source }) if Shortage::of(&source).is_some() => {
+                    return Err(LogDirError::Io { path, source });
+                }
                 Err(error @ (LogDirError::Io { .. } | LogDirError::Offline { .. })) => {
                     error!(%error, "a log directory is left out");
                     failed = Some(error);

@@ -23,7 +23,7 @@ use crate::registry::context::{Context, Seed};
 use crate::registry::hash::StateHash;
 use crate::registry::state::{ReplayError, State, is_fed};
 use crate::registry::{Machine, Progress, features, keys};
-use crate::store::{Batch, KvStore, SnapshotFile, Space, View};
+use crate::store::{Batch, KvStore, SnapshotFile, Space, View, retry_blocking};
 
 /// What readers share with the state machine.
 pub struct Shared {
@@ -187,11 +187,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     /// Loads the snapshot beside the present state, then switches over in one batch.
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotFile) -> Result<(), io::Error> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, mut snapshot: SnapshotFile) -> Result<(), io::Error> {
         let (store, target) = (Arc::clone(&self.store), other(self.generation));
         let newest = Arc::clone(&self.newest);
-        let load = move || install(&*store, &newest, target, snapshot);
-        let (applied, state) = tokio::task::spawn_blocking(load).await.map_err(io::Error::other)??;
+        let load = move || install(&*store, &newest, target, &mut snapshot);
+        let (applied, state) = retry_blocking(load).await?;
         check_level(&state, self.level_max)?;
         let last = applied.last_applied.as_ref().map(codec::log_id_from);
         if last != meta.last_log_id {
@@ -218,7 +218,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, SnapshotFile>>, io::Error> {
         let newest = Arc::clone(&self.newest);
-        let opened = tokio::task::spawn_blocking(move || newest.open()).await.map_err(io::Error::other)??;
+        let opened = retry_blocking(move || newest.open()).await?;
         let Some((applied, file)) = opened else { return Ok(None) };
         Ok(Some(openraft::Snapshot { meta: meta_from(&applied)?, snapshot: file }))
     }
@@ -237,7 +237,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         std::mem::replace(&mut self.written, Ok(()))?;
         let newest = Arc::clone(&self.newest);
         let build = move || newest.build();
-        let (applied, file) = tokio::task::spawn_blocking(build).await.map_err(io::Error::other)??;
+        let (applied, file) = retry_blocking(build).await?;
         Ok(openraft::Snapshot { meta: meta_from(&applied)?, snapshot: file })
     }
 }
@@ -270,11 +270,11 @@ fn install(
     store: &dyn KvStore,
     newest: &NewestSnapshot,
     target: Space,
-    mut snapshot: SnapshotFile,
+    snapshot: &mut SnapshotFile,
 ) -> io::Result<(Applied, State)> {
     snapshot.seek(SeekFrom::Start(0))?;
     let mut copy = store.snapshots().create()?;
-    io::copy(&mut snapshot, &mut copy)?;
+    io::copy(snapshot, &mut copy)?;
     copy.seek(SeekFrom::Start(0))?;
     let (applied, mut reader) = snapshot::Reader::open(io::BufReader::new(&mut copy))?;
     clear(store, target)?;

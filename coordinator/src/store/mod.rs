@@ -1,11 +1,14 @@
 //! Where a coordinator keeps its Raft log and state: an ordered key-value store behind a small trait.
 
 mod mem;
+mod reopening;
 mod snapshots;
 
 use std::io;
 
 pub use mem::MemStore;
+pub(crate) use reopening::retry_blocking;
+pub use reopening::{ReopeningStore, shortage_of};
 pub use snapshots::{SnapshotFile, Snapshots};
 /// For stores in directories of their own.
 pub use thalweg_world::disk::create_dir_durable;

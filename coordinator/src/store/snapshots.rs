@@ -4,7 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use thalweg_world::disk::create_dir_durable;
 
@@ -13,7 +13,7 @@ pub struct Snapshots(Place);
 
 enum Place {
     Memory(Mutex<Option<Arc<[u8]>>>),
-    Dir { path: PathBuf, next: AtomicU64 },
+    Dir { path: PathBuf },
 }
 
 /// One snapshot's bytes: being written, or to be read.
@@ -38,11 +38,12 @@ impl Snapshots {
         create_dir_durable(path)?;
         for entry in std::fs::read_dir(path)? {
             let entry = entry?;
-            if entry.file_name().to_string_lossy().ends_with(UNFINISHED) {
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if name.ends_with(UNFINISHED) && !name.starts_with(&*RUN_ID) {
                 std::fs::remove_file(entry.path())?;
             }
         }
-        Ok(Snapshots(Place::Dir { path: path.to_owned(), next: AtomicU64::new(0) }))
+        Ok(Snapshots(Place::Dir { path: path.to_owned() }))
     }
 
     /// A new, empty file, gone if it is not published.
@@ -52,8 +53,9 @@ impl Snapshots {
     pub fn create(&self) -> io::Result<SnapshotFile> {
         Ok(SnapshotFile(match &self.0 {
             Place::Memory(_) => Content::Memory(Cursor::default()),
-            Place::Dir { path, next } => {
-                let path = path.join(format!("{}{UNFINISHED}", next.fetch_add(1, Ordering::Relaxed)));
+            Place::Dir { path } => {
+                let path =
+                    path.join(format!("{}-{}{UNFINISHED}", *RUN_ID, NEXT_NUMBER.fetch_add(1, Ordering::Relaxed)));
                 let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path)?;
                 Content::Writing { file, path }
             }
@@ -71,7 +73,7 @@ impl Snapshots {
                 *newest.lock().unwrap_or_else(PoisonError::into_inner) = Some(bytes);
                 Ok(())
             }
-            (Place::Dir { path: dir, .. }, Content::Writing { file, path }) => {
+            (Place::Dir { path: dir }, Content::Writing { file, path }) => {
                 file.sync_all()?;
                 std::fs::rename(path, dir.join(NEWEST))?;
                 File::open(dir)?.sync_all()
@@ -90,11 +92,19 @@ impl Snapshots {
                 let newest = newest.lock().unwrap_or_else(PoisonError::into_inner);
                 Ok(newest.as_ref().map(|bytes| SnapshotFile(Content::Memory(Cursor::new(bytes.to_vec())))))
             }
-            Place::Dir { path, .. } => match File::open(path.join(NEWEST)) {
+            Place::Dir { path } => match File::open(path.join(NEWEST)) {
                 Ok(file) => Ok(Some(SnapshotFile(Content::Reading(file)))),
                 Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(None),
                 Err(cause) => Err(cause),
             },
+        }
+    }
+
+    /// Another handle for the same directory; snapshots in memory are copied.
+    pub(super) fn same_dir(&self) -> Snapshots {
+        match &self.0 {
+            Place::Memory(_) => self.copy_memory(),
+            Place::Dir { path } => Snapshots(Place::Dir { path: path.clone() }),
         }
     }
 
@@ -159,5 +169,8 @@ impl Drop for SnapshotFile {
     }
 }
 
+/// Tells this run's unfinished files from leftovers, as a store may be reopened while a snapshot is written.
+static RUN_ID: LazyLock<String> = LazyLock::new(|| format!("{:016x}", rand::random::<u64>()));
+static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
 const NEWEST: &str = "newest.snapshot";
 const UNFINISHED: &str = ".unfinished";

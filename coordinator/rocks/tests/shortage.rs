@@ -1,0 +1,41 @@
+//! The store under a real lack of file descriptors. One test, as it changes the limit of the whole process.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use thalweg_coordinator::store::{Batch, KvStore, ReopeningStore, Space, View, shortage_of};
+use thalweg_coordinator_rocks::RocksStore;
+
+/// Goal: no write is lost or fails. Method: write more than a memtable holds while no file can be opened; the limit returns once
+/// reopening has failed, too.
+#[test]
+fn writes_wait_for_descriptors_and_none_is_lost() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, limit) = (dir.path().to_owned(), getrlimit(Resource::Nofile));
+    let open_count = Arc::new(AtomicU32::new(0));
+    let counter = Arc::clone(&open_count);
+    let open = move || {
+        if counter.fetch_add(1, Ordering::Relaxed) == 2 {
+            setrlimit(Resource::Nofile, limit).unwrap();
+        }
+        Ok(Arc::new(RocksStore::open(&path)?) as Arc<dyn KvStore>)
+    };
+    let store = ReopeningStore::new(open().unwrap(), open, Default::default());
+    let unfinished = store.snapshots().create().unwrap();
+    setrlimit(Resource::Nofile, Rlimit { current: Some(3), ..limit }).unwrap();
+    for key in 0..12 {
+        let mut batch = Batch::default();
+        batch.put(Space::Log, [key], vec![key; 1 << 20]);
+        store.write(batch).unwrap();
+    }
+    store.sync().unwrap();
+    assert_eq!(open_count.load(Ordering::Relaxed), 3);
+    store.snapshots().publish(unfinished).unwrap();
+    drop(store);
+    let store = RocksStore::open(dir.path()).unwrap();
+    assert!((0..12).all(|key| store.value(Space::Log, &[key]).unwrap() == Some(vec![key; 1 << 20])));
+
+    let full = |action| std::io::Error::other(format!("IO error: While {action}: 4.log: No space left on device"));
+    assert!(shortage_of(&full("appending to file")).is_some() && shortage_of(&full("fdatasync")).is_none());
+}

@@ -1,0 +1,231 @@
+//! Keeps a store usable through a lack of space or file descriptors (REPLICATION G8).
+//!
+//! RocksDB refuses all writes once one has failed. Here the call waits instead: the store is closed and opened again until that
+//! succeeds, and the call is repeated. A batch can safely be written twice, as long as writes come from one thread at a time.
+//! Any other error of a write, and every failed fsync, is final.
+
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use self_cell::self_cell;
+use thalweg_world::Shortage;
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use super::{Batch, KvStore, Snapshots, Space, View, Visit};
+
+/// A [`KvStore`] whose calls block during a shortage.
+pub struct ReopeningStore {
+    /// `None` once reopening has failed for good. Locked while the store is reopened.
+    store: Mutex<Option<Arc<dyn KvStore>>>,
+    condition: Mutex<Condition>,
+    open: Box<Open>,
+    snapshots: Snapshots,
+    stop: CancellationToken,
+}
+
+type Open = dyn Fn() -> io::Result<Arc<dyn KvStore>> + Send + Sync;
+
+/// What has happened to the store since it was opened.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Condition {
+    Working,
+    /// RocksDB has referred to an earlier error, which the call that met it may yet report.
+    Unexplained,
+    Interrupted(String),
+    Failed(String),
+}
+
+impl ReopeningStore {
+    /// `open` must recover every batch that was written. After `stop`, calls fail instead of waiting.
+    pub fn new(
+        store: Arc<dyn KvStore>,
+        open: impl Fn() -> io::Result<Arc<dyn KvStore>> + Send + Sync + 'static,
+        stop: CancellationToken,
+    ) -> ReopeningStore {
+        ReopeningStore {
+            snapshots: store.snapshots().same_dir(),
+            store: Mutex::new(Some(store)),
+            condition: Mutex::new(Condition::Working),
+            open: Box::new(open),
+            stop,
+        }
+    }
+
+    fn current(&self) -> io::Result<Arc<dyn KvStore>> {
+        lock(&self.store).clone().ok_or_else(|| io::Error::other("the store could not be opened again"))
+    }
+
+    fn change(&self, change: impl Fn(&dyn KvStore) -> io::Result<()>) -> io::Result<()> {
+        loop {
+            self.reopen_if_interrupted()?;
+            let store = self.current()?;
+            let Err(error) = change(&*store) else { return Ok(()) };
+            let found = match error.to_string() {
+                text if shortage_of(&error).is_some() => Condition::Interrupted(text),
+                text if text.contains("has previous error") => Condition::Unexplained,
+                text => Condition::Failed(text),
+            };
+            let is_final = matches!(found, Condition::Failed(_));
+            // Before `store` is released, so that reopening sees the outcome of every call.
+            let mut condition = lock(&self.condition);
+            *condition = found.max(condition.clone());
+            if is_final {
+                return Err(error);
+            }
+        }
+    }
+
+    fn reopen_if_interrupted(&self) -> io::Result<()> {
+        let mut store = lock(&self.store);
+        if *lock(&self.condition) == Condition::Working {
+            return Ok(());
+        }
+        self.pause()?;
+        while store.as_ref().is_some_and(|store| Arc::strong_count(store) > 1) {
+            self.pause()?;
+        }
+        match &*lock(&self.condition) {
+            Condition::Interrupted(cause) => {
+                warn!(cause, "the coordinator's store waits for free space or file descriptors")
+            }
+            Condition::Failed(cause) => return Err(io::Error::other(cause.clone())),
+            Condition::Working | Condition::Unexplained => {
+                return Err(io::Error::other("a background write or sync of the store has failed"));
+            }
+        }
+        *store = None;
+        let opened =
+            self.retry(&self.open).inspect_err(|error| *lock(&self.condition) = Condition::Failed(error.to_string()));
+        *store = Some(opened?);
+        *lock(&self.condition) = Condition::Working;
+        info!("the coordinator's store accepts writes again");
+        Ok(())
+    }
+
+    fn retry<T>(&self, mut step: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        loop {
+            match step() {
+                Err(error) if shortage_of(&error).is_some() => self.pause()?,
+                other => return other,
+            }
+        }
+    }
+
+    fn pause(&self) -> io::Result<()> {
+        if self.stop.is_cancelled() {
+            return Err(io::Error::other("the node was stopped while its store could not be written"));
+        }
+        std::thread::sleep(RETRY_INTERVAL);
+        Ok(())
+    }
+}
+
+impl View for ReopeningStore {
+    fn value(&self, space: Space, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        self.retry(|| self.current()?.value(space, key))
+    }
+
+    fn scan(&self, space: Space, from: &[u8], visit: Visit<'_>) -> io::Result<()> {
+        let mut next = from.to_vec();
+        let mut visited = Ok(true);
+        self.retry(|| {
+            self.current()?.scan(space, &next.clone(), &mut |key, value| {
+                next.clear();
+                next.extend(key.iter().chain(&[0]));
+                visited = visit(key, value);
+                Ok(matches!(visited, Ok(true)))
+            })
+        })?;
+        visited.map(drop)
+    }
+
+    fn last(&self, space: Space) -> io::Result<Option<(Vec<u8>, Vec<u8>)>> {
+        self.retry(|| self.current()?.last(space))
+    }
+}
+
+impl KvStore for ReopeningStore {
+    fn write(&self, batch: Batch) -> io::Result<()> {
+        self.change(|store| store.write(batch.clone()))
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.change(|store| store.sync())
+    }
+
+    /// The view's reads fail during a shortage: waiting would keep the store from being reopened.
+    fn view(&self) -> io::Result<Box<dyn View + '_>> {
+        Ok(Box::new(OwnedView::try_new(self.current()?, |store| store.view())?))
+    }
+
+    fn snapshots(&self) -> &Snapshots {
+        &self.snapshots
+    }
+}
+
+type BoxedView<'a> = Box<dyn View + 'a>;
+
+self_cell!(
+    struct OwnedView {
+        owner: Arc<dyn KvStore>,
+        #[covariant]
+        dependent: BoxedView,
+    }
+);
+
+impl View for OwnedView {
+    fn value(&self, space: Space, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        self.borrow_dependent().value(space, key)
+    }
+
+    fn scan(&self, space: Space, from: &[u8], visit: Visit<'_>) -> io::Result<()> {
+        self.borrow_dependent().scan(space, from, visit)
+    }
+
+    fn last(&self, space: Space) -> io::Result<Option<(Vec<u8>, Vec<u8>)>> {
+        self.borrow_dependent().last(space)
+    }
+}
+
+/// As [`Shortage::of`], also for errors of RocksDB, which have only a text.
+pub fn shortage_of(error: &io::Error) -> Option<Shortage> {
+    let text = error.to_string();
+    let has_any = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
+    if has_any(&["While fsync", "While fdatasync", "While sync_file_range"]) {
+        None
+    } else if has_any(&["No space left on device", "quota exceeded", "Quota exceeded"]) {
+        Some(Shortage::Space)
+    } else if has_any(&["Too many open files", "No file descriptors available"]) {
+        Some(Shortage::Descriptors)
+    } else {
+        Shortage::of(error)
+    }
+}
+
+/// Runs `step` on a blocking thread, and again from its start while it fails for a shortage.
+pub(crate) async fn retry_blocking<T: Send + 'static>(
+    mut step: impl FnMut() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let mut pause = RETRY_INTERVAL;
+    loop {
+        let result;
+        (result, step) = tokio::task::spawn_blocking(move || (step(), step)).await.map_err(io::Error::other)?;
+        match result {
+            Err(cause) if shortage_of(&cause).is_some() => {
+                warn!(%cause, "a snapshot waits for free space or file descriptors")
+            }
+            other => return other,
+        }
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(SNAPSHOT_RETRY_MAX);
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+const SNAPSHOT_RETRY_MAX: Duration = Duration::from_secs(8);
