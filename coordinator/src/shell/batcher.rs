@@ -64,7 +64,12 @@ async fn confirm(raft: &Raft, how: LinearizerOption) -> Result<(), ProposeError>
     if !may_be_asked(raft) {
         return Err(ProposeError::NotLeader { leader: None });
     }
-    match raft.ensure_linearizable(how).await {
+    let confirmed = tokio::select! {
+        biased;
+        confirmed = raft.ensure_linearizable(how) => confirmed,
+        () = super::timers::blocked(raft) => return Err(ProposeError::NotLeader { leader: None }),
+    };
+    match confirmed {
         Ok(_) => Ok(()),
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
             Err(ProposeError::not_leader(forward))

@@ -409,8 +409,10 @@ impl LeaderRunner {
                     return true;
                 }
             }
-            if raft.changed().await.is_err() {
-                return false;
+            tokio::select! {
+                biased;
+                changed = raft.changed() => if changed.is_err() { return false },
+                () = super::timers::blocked(&self.raft) => return true,
             }
         }
     }

@@ -54,6 +54,21 @@ pub(super) async fn read_state<T: Send + 'static>(
     receiver.await.ok()
 }
 
+/// Resolves once Raft has handled no request for several election timeouts, unless this node is the sole voter.
+///
+/// Raft blocks while it saves a vote to a disk that is full or hangs. Its metrics then still show the role that it had before,
+/// although another node leads.
+pub(super) async fn blocked(raft: &Raft) {
+    let interval = election_timeout(raft);
+    loop {
+        sleep(interval).await;
+        let has_other_voters = raft.server_metrics().borrow_watched().membership_config.voter_ids().count() > 1;
+        if has_other_voters && tokio::time::timeout(2 * interval, read_state(raft, |_| ())).await.is_err() {
+            return;
+        }
+    }
+}
+
 /// Runs until Raft stops.
 pub(super) async fn run(raft: Raft, me: Arc<Identity>, timing: RaftTiming) {
     let mut election = ElectionTimer { timing, attempted_at: Instant::now(), jitter: rand::random() };

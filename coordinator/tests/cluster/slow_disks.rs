@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use thalweg_coordinator::store::{Batch, Snapshots, Space, View, Visit};
 use thalweg_coordinator::{KvStore, MemStore};
 use thalweg_proto::v1::group_client::GroupClient;
-use thalweg_proto::v1::{CommitOffset, CommitRequest, GroupCommit};
+use thalweg_proto::v1::registry_client::RegistryClient;
+use thalweg_proto::v1::{CommitOffset, CommitRequest, FeedRequest, GroupCommit};
 
 use crate::nodes::{Nodes, create_topic, within};
 
@@ -83,6 +84,8 @@ async fn nothing_commits_before_a_follower_has_synced() {
 async fn a_leader_whose_disk_hangs_transfers_leadership() {
     let nodes = Nodes::three().await;
     let leader = nodes.leader().await;
+    let mut registry = RegistryClient::new(nodes.channel(leader));
+    let mut feed = registry.feed(FeedRequest::default()).await.unwrap().into_inner();
     nodes.sync_ms[&leader].store(u64::MAX, Ordering::Relaxed);
     tokio::spawn(create_topic(nodes.channel(leader), "t".into()));
     within("another leader", async {
@@ -91,6 +94,9 @@ async fn a_leader_whose_disk_hangs_transfers_leadership() {
         }
     })
     .await;
+    // The former leader cannot store the new vote. Brokers must not stay on its feed.
+    within("the feed to end", async { while let Ok(Some(_)) = feed.message().await {} }).await;
+    assert!(within("a refusal", registry.feed(FeedRequest::default())).await.is_err());
     nodes.sync_ms[&leader].store(0, Ordering::Relaxed);
 }
 
