@@ -82,7 +82,7 @@ impl DirState {
     /// A file that was removed or shortened from outside is no disk failure. The operation fails, and only its log is affected.
     pub fn fail(&self, what: &str, cause: &io::Error) {
         let is_missing = matches!(cause.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof);
-        if is_missing && self.disk.list(&self.path).is_ok() {
+        if is_missing && self.disk.list(&self.path).err().is_none_or(|error| Shortage::of(&error).is_some()) {
             error!(path = %self.path.display(), %cause, "{what} failed: a file was removed or shortened");
             return;
         }
@@ -248,6 +248,9 @@ impl DirState {
         // Else the records that replace the truncated ones would pass for committed after a restart.
         if checkpoints.high_watermarks.get(tp).is_some_and(|high_watermark| high_watermark > offset) {
             checkpoints.high_watermarks.insert(tp.clone(), offset);
+            checkpoints.are_high_watermarks_unsaved = true;
+        }
+        if checkpoints.are_high_watermarks_unsaved {
             self.write_high_watermarks(&mut checkpoints)?;
         }
         if !checkpoints.are_points_unsaved && checkpoints.recovery_points.get(tp).is_none_or(|point| point <= offset) {

@@ -411,10 +411,14 @@ impl Dirs {
     }
 
     fn delete_at(&self, at: usize, tp: &TopicPartition) {
-        match self.dirs[at].delete_partition(tp) {
+        let deleted = match self.dirs[at].delete_partition(tp) {
+            // An earlier attempt may have renamed the directory and left its checkpoints.
+            Err(OpenError::NotFound { .. }) => self.dirs[at].forget_missing(|other| other != tp),
+            other => other,
+        };
+        match deleted {
             Err(error) if error.shortage().is_some() => self.undeleted().push((at, tp.clone())),
             Ok(()) => info!(%tp, "partition deleted"),
-            Err(OpenError::NotFound { .. }) => {}
             Err(error) => error!(%tp, %error, "a partition cannot be deleted"),
         }
     }

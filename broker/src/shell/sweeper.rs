@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
+use thalweg_world::Shortage;
 use thalweg_world::disk::Disk;
 use tracing::{error, warn};
 
@@ -76,6 +77,10 @@ fn sweep_first(disk: &dyn Disk, waiting: &mut BTreeSet<Doomed>) {
             waiting.insert((at + Duration::from_nanos(1), path));
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) if Shortage::of(&error).is_some() => {
+            std::thread::sleep(SHORTAGE_PAUSE);
+            waiting.insert((at, path));
+        }
         Err(error) => {
             warn!(%error, path = %path.display(), "what was deleted still takes space");
             // Its directory would name it again and again.
@@ -108,6 +113,7 @@ fn remove_some(disk: &dyn Disk, path: &Path) -> io::Result<Left> {
 
 /// How many times as long as removing took.
 const RESTS: u32 = 4;
+const SHORTAGE_PAUSE: Duration = Duration::from_secs(1);
 const SMALL_BYTES: u64 = 256 << 10;
 const STACK_BYTES: usize = 64 << 10;
 
@@ -125,6 +131,18 @@ mod tests {
             left.push(disk.list(dir).unwrap_or_default().iter().map(|entry| entry.len).sum());
         }
         left
+    }
+
+    #[test]
+    fn a_removal_that_meets_a_shortage_is_retried() {
+        use thalweg_world::disk::{Fault, Operation};
+        let disk = thalweg_world::disk::SimDisk::new();
+        disk.create_dir_all(Path::new("/gone")).unwrap();
+        disk.inject(Fault { operation: Operation::Remove, skip: 0, error: io::ErrorKind::StorageFull, short: 0 });
+        let mut waiting = BTreeSet::from([(Instant::now(), PathBuf::from("/gone"))]);
+        sweep_first(&disk, &mut waiting);
+        sweep_first(&disk, &mut waiting);
+        assert!(disk.list(Path::new("/")).unwrap().is_empty());
     }
 
     #[test]
