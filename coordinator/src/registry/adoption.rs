@@ -13,8 +13,8 @@ use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, TopicId, Top
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    AdoptLogs, BrokerRecord, BrokerRemoved, Catalog, ConfigRecord, LogReport, PartitionRecord, Record, RecoveryRecord,
-    RegisterBrokerRequest, TopicPartitions, TopicRecord, TopicRef,
+    AcceptedLossRecord, AdoptLogs, BrokerRecord, BrokerRemoved, Catalog, ConfigRecord, LogReport, PartitionRecord,
+    Record, RecoveryRecord, RegisterBrokerRequest, TopicPartitions, TopicRecord, TopicRef,
 };
 
 use super::context::Context;
@@ -229,6 +229,14 @@ impl Draft<'_> {
         next.leader_epoch = LeaderEpoch(next.leader_epoch.0.max(furthest.0).saturating_add(1));
         next.partition_epoch = PartitionEpoch(next.partition_epoch.0.saturating_add(1));
         self.put(Kind::Partition(next.to_record(&id.0, index)));
+        // The registries may have forgotten an unclean election. A log from before it must not depose the chosen one.
+        if copies.values().any(|(epoch, _)| (0..furthest.0).contains(epoch)) {
+            self.put(Kind::AcceptedLoss(AcceptedLossRecord {
+                topic_id: id_bytes(id),
+                partition: index,
+                leader_epoch: furthest.0,
+            }));
+        }
     }
 }
 

@@ -58,6 +58,11 @@ fn the_latest_epoch_wins_over_a_longer_log_and_over_the_old_assignment() {
     assert!(!apply(&mut state, reports[..2].to_vec(), None), "broker 3 is awaited");
     assert!(apply(&mut state, reports.clone(), None));
     assert_eq!(replicas_and_candidates(&state, OLD, 0), (vec![1, 3], vec![3]));
+    let loss = AcceptedLossRecord { topic_id: id_bytes(OLD), partition: 0, leader_epoch: 4 };
+    assert!(
+        state.records().any(|record| record.kind == Some(Kind::AcceptedLoss(loss.clone()))),
+        "broker 1 may truncate"
+    );
     let before = state.clone();
     apply(&mut state, reports, None);
     assert_eq!(state, before, "a repeated command changes nothing");
