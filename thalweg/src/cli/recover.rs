@@ -154,6 +154,7 @@ impl Target {
         );
         note("  - join tokens, a rebalance plan in progress, and later cordons and drains");
         note("  - configuration changes that no broker has in its topic catalog");
+        note("  - records whose in-sync replicas are all lost or unreadable: the furthest remaining log leads");
         if !self.without_brokers.is_empty() {
             note(&format!("  - acknowledged records that only brokers {} have", list(&self.without_brokers)));
             let stranded = state.partitions().filter(|(_, _, partition)| {
