@@ -1,6 +1,7 @@
 """Accidents that damage the files of one node."""
 
 import os
+import re
 import shutil
 import signal
 from collections.abc import Callable, Iterable
@@ -36,6 +37,19 @@ def flip(step: Step, path: Path) -> str:
     with open(path, "r+b") as file:
         os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, position)[0] ^ 1 << bit]), position)
     return f"bit {bit} of byte {position} of {size} flipped{' (header)' if position == in_header else ''}"
+
+
+def flip_digit(step: Step, path: Path) -> str:
+    """Flips a bit that turns one digit into another, so that the file still parses."""
+    before = path.read_bytes()
+    # The offset of the step's partition, else the last line.
+    found = re.search(rf"(?m)^{step.tp[0]} {step.tp[1]} (\d+)$".encode(), before) or re.search(rb"(.+)\n\Z", before)
+    position = step.pick([at for at in range(*found.span(1)) if chr(before[at]).isdigit()])
+    after = bytearray(before)
+    after[position] ^= step.pick([1, 2, 4] if before[position] < ord("8") else [1])
+    with open(path, "r+b") as file:
+        file.write(after)
+    return f"changed from {before.decode()!r} to {after.decode()!r}"
 
 
 def boundaries(path: Path) -> list[int]:
@@ -108,6 +122,16 @@ def directory_file(step: Step) -> None:
     """A checkpoint, or another file beside the replicas."""
     damage_one(step, lambda: (path for path in (step.home / "logs").iterdir() if path.name not in IDENTITY_FILES))
     restart_if_running(step)
+    lead_and_look_up(step, 0)
+
+
+def checkpoint_digit(step: Step) -> None:
+    """Checkpoints have no checksum: a wrong log start offset, high watermark, recovery point or leader epoch looks valid."""
+    log = step.load.logs[step.tp]
+    step.load.trim(step.tp, (log.start + log.end) // 2)
+    folders = (step.home / "logs", step.cluster.folder(step.node, step.tp))
+    pattern = step.pick(["log-start-offset-checkpoint", "*-checkpoint", "*-checkpoint"])
+    damage_one(step, lambda: (path for folder in folders for path in folder.glob(pattern)), flip_digit)
     lead_and_look_up(step, 0)
 
 
