@@ -10,8 +10,8 @@ use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::{Registry, Unit};
-use thalweg_broker::services::Services;
-use thalweg_broker::{Metrics, Readiness, Tier, tiers};
+use thalweg_broker::Services;
+use thalweg_broker::{Metrics, Readiness, Tier, topic_metrics};
 use thalweg_coordinator::{Coordinator, CoordinatorMetrics, MetricsSource};
 use tokio::sync::watch;
 
@@ -73,7 +73,7 @@ impl Status for Exposition {
         Box::pin(async move {
             let tiers = match &self.services {
                 // Before it has registered a broker leads nothing.
-                Some(services) if self.readiness.borrow().is_ready() => Some(tiers::read(services, tier)),
+                Some(services) if self.readiness.borrow().is_ready() => Some(topic_metrics::read(services, tier)),
                 Some(_) | None => None,
             };
             let tiers = match tiers {

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use thalweg_broker::Services;
 use thalweg_broker::machine::catch_up::CatchUp;
-use thalweg_broker::services::Services;
-use thalweg_broker::shell::quorum_probe;
+use thalweg_broker::quorum_probe;
 use thalweg_coordinator::Coordinator;
 use thalweg_wire::health::MemberState;
 

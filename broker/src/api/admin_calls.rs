@@ -11,7 +11,7 @@ use tonic::{Request, Response, Status};
 use tracing::warn;
 
 use super::group_gateway::code_and_message;
-use crate::services::Services;
+use super::services::Services;
 
 /// Why a change is not made: the code and a sentence for people.
 pub type Refusal = (ErrorCode, String);

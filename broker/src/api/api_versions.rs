@@ -16,8 +16,8 @@ use thalweg_wire::messages::api_versions::{ApiVersion, FinalizedFeatureKey, Supp
 use thalweg_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use super::context::RequestContext;
+use super::services::Services;
 use crate::machine::image::VERSION_FEATURE;
-use crate::services::Services;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: ApiVersionsRequest) -> ApiVersionsResponse {
     let named = is_software_name(&request.client_software_name) && is_software_name(&request.client_software_version);

@@ -11,10 +11,10 @@ use thalweg_wire::{ApiKey, DecodeError, Message, header};
 use thalweg_world::send::Part;
 use thiserror::Error;
 
+use super::services::Services;
 use crate::config::{Advertised, ListenerConfig};
 use crate::machine::addresses::Arrival;
 use crate::machine::image::BrokerImage;
-use crate::services::Services;
 
 /// One request.
 #[derive(Clone, Debug)]

@@ -3,60 +3,20 @@
 //! A handler is `async fn handle(&Services, &RequestContext, XRequest) -> XResponse`; a line in the table below makes it
 //! served and advertised. Produce and Fetch stand apart: one answers in two phases, the other with files.
 
+pub(crate) mod admin;
 mod admin_calls;
-pub mod alter_configs;
-pub mod alter_partition_reassignments;
-pub mod alter_replica_log_dirs;
 pub mod api_versions;
 mod authorized_operations;
-mod config_resource;
+pub(crate) mod connection_registry;
 pub mod context;
-pub mod create_partitions;
-pub mod create_topics;
-pub mod delete_groups;
-pub mod delete_records;
-pub mod delete_topics;
-pub mod describe_cluster;
-pub mod describe_configs;
-pub mod describe_groups;
-pub mod describe_log_dirs;
-pub mod describe_producers;
-pub mod describe_quorum;
-pub mod describe_topic_partitions;
+pub(crate) mod data;
 #[cfg(test)]
 mod documented;
-pub mod elect_leaders;
-pub mod error_map;
-pub mod fetch;
-pub mod find_coordinator;
 mod group_gateway;
-pub mod heartbeat;
-pub mod incremental_alter_configs;
-pub mod init_producer_id;
-pub mod inspect;
-mod inspect_health;
-mod inspect_node;
-mod inspect_placement;
-mod inspect_replicas;
-pub mod join_group;
-pub mod leave_group;
-pub mod list_config_resources;
-pub mod list_groups;
-pub mod list_offsets;
-pub mod list_partition_reassignments;
-pub mod metadata;
-pub mod offset_commit;
-pub mod offset_delete;
-pub mod offset_fetch;
-pub mod offset_for_leader_epoch;
-pub mod produce;
-pub mod recompress;
-pub mod replica_fetch;
-pub mod sync_group;
+pub(crate) mod groups;
+pub(crate) mod services;
 #[cfg(test)]
 pub(crate) mod testing;
-pub mod unregister_broker;
-pub mod update_features;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,11 +27,14 @@ use thalweg_wire::{ApiKey, messages};
 
 pub use context::{CloseReason, ConnectionInfo, Reply, RequestContext};
 
-use crate::services::Services;
-use crate::shell::partitions::Partition;
+#[doc(hidden)]
+pub use crate::compat::api::*;
+
+use crate::api::services::Services;
+use crate::partition::partitions::Partition;
 
 macro_rules! handlers {
-    ($($key:ident => $module:ident($request:ident);)+) => {
+    ($($key:ident => $($module:ident)::+($request:ident);)+) => {
         /// Answers any request but Produce and Fetch. Dropping the future cancels the request.
         ///
         /// # Errors
@@ -81,7 +44,7 @@ macro_rules! handlers {
                 $(ApiKey::$key => {
                     let request = cx.decode::<messages::$request>(body)?;
                     // Boxed, so that a connection does not carry the largest of all handlers' states.
-                    let response = Box::pin($module::handle(services, cx, request)).await;
+                    let response = Box::pin($($module)::+::handle(services, cx, request)).await;
                     cx.encode(&response)
                 })+
                 api => Err(CloseReason::NotServed { api }),
@@ -96,42 +59,42 @@ macro_rules! handlers {
 }
 
 handlers! {
-    ListOffsets => list_offsets(ListOffsetsRequest);
-    Metadata => metadata(MetadataRequest);
+    ListOffsets => data::list_offsets(ListOffsetsRequest);
+    Metadata => data::metadata(MetadataRequest);
     ApiVersions => api_versions(ApiVersionsRequest);
-    CreateTopics => create_topics(CreateTopicsRequest);
-    DeleteTopics => delete_topics(DeleteTopicsRequest);
-    DeleteRecords => delete_records(DeleteRecordsRequest);
-    InitProducerId => init_producer_id(InitProducerIdRequest);
-    OffsetForLeaderEpoch => offset_for_leader_epoch(OffsetForLeaderEpochRequest);
-    OffsetCommit => offset_commit(OffsetCommitRequest);
-    OffsetFetch => offset_fetch(OffsetFetchRequest);
-    FindCoordinator => find_coordinator(FindCoordinatorRequest);
-    JoinGroup => join_group(JoinGroupRequest);
-    Heartbeat => heartbeat(HeartbeatRequest);
-    LeaveGroup => leave_group(LeaveGroupRequest);
-    SyncGroup => sync_group(SyncGroupRequest);
-    DescribeGroups => describe_groups(DescribeGroupsRequest);
-    ListGroups => list_groups(ListGroupsRequest);
-    DescribeConfigs => describe_configs(DescribeConfigsRequest);
-    AlterConfigs => alter_configs(AlterConfigsRequest);
-    CreatePartitions => create_partitions(CreatePartitionsRequest);
-    DeleteGroups => delete_groups(DeleteGroupsRequest);
-    ElectLeaders => elect_leaders(ElectLeadersRequest);
-    AlterPartitionReassignments => alter_partition_reassignments(AlterPartitionReassignmentsRequest);
-    ListPartitionReassignments => list_partition_reassignments(ListPartitionReassignmentsRequest);
-    IncrementalAlterConfigs => incremental_alter_configs(IncrementalAlterConfigsRequest);
-    OffsetDelete => offset_delete(OffsetDeleteRequest);
-    AlterReplicaLogDirs => alter_replica_log_dirs(AlterReplicaLogDirsRequest);
-    DescribeLogDirs => describe_log_dirs(DescribeLogDirsRequest);
-    DescribeProducers => describe_producers(DescribeProducersRequest);
-    DescribeCluster => describe_cluster(DescribeClusterRequest);
-    UpdateFeatures => update_features(UpdateFeaturesRequest);
-    DescribeQuorum => describe_quorum(DescribeQuorumRequest);
-    UnregisterBroker => unregister_broker(UnregisterBrokerRequest);
-    ListConfigResources => list_config_resources(ListConfigResourcesRequest);
-    DescribeTopicPartitions => describe_topic_partitions(DescribeTopicPartitionsRequest);
-    Inspect => inspect(InspectRequest);
+    CreateTopics => admin::create_topics(CreateTopicsRequest);
+    DeleteTopics => admin::delete_topics(DeleteTopicsRequest);
+    DeleteRecords => data::delete_records(DeleteRecordsRequest);
+    InitProducerId => data::init_producer_id(InitProducerIdRequest);
+    OffsetForLeaderEpoch => data::offset_for_leader_epoch(OffsetForLeaderEpochRequest);
+    OffsetCommit => groups::offset_commit(OffsetCommitRequest);
+    OffsetFetch => groups::offset_fetch(OffsetFetchRequest);
+    FindCoordinator => groups::find_coordinator(FindCoordinatorRequest);
+    JoinGroup => groups::join_group(JoinGroupRequest);
+    Heartbeat => groups::heartbeat(HeartbeatRequest);
+    LeaveGroup => groups::leave_group(LeaveGroupRequest);
+    SyncGroup => groups::sync_group(SyncGroupRequest);
+    DescribeGroups => groups::describe_groups(DescribeGroupsRequest);
+    ListGroups => groups::list_groups(ListGroupsRequest);
+    DescribeConfigs => admin::describe_configs(DescribeConfigsRequest);
+    AlterConfigs => admin::alter_configs(AlterConfigsRequest);
+    CreatePartitions => admin::create_partitions(CreatePartitionsRequest);
+    DeleteGroups => groups::delete_groups(DeleteGroupsRequest);
+    ElectLeaders => admin::elect_leaders(ElectLeadersRequest);
+    AlterPartitionReassignments => admin::alter_partition_reassignments(AlterPartitionReassignmentsRequest);
+    ListPartitionReassignments => admin::list_partition_reassignments(ListPartitionReassignmentsRequest);
+    IncrementalAlterConfigs => admin::incremental_alter_configs(IncrementalAlterConfigsRequest);
+    OffsetDelete => groups::offset_delete(OffsetDeleteRequest);
+    AlterReplicaLogDirs => admin::alter_replica_log_dirs(AlterReplicaLogDirsRequest);
+    DescribeLogDirs => admin::describe_log_dirs(DescribeLogDirsRequest);
+    DescribeProducers => data::describe_producers(DescribeProducersRequest);
+    DescribeCluster => admin::describe_cluster(DescribeClusterRequest);
+    UpdateFeatures => admin::update_features(UpdateFeaturesRequest);
+    DescribeQuorum => admin::describe_quorum(DescribeQuorumRequest);
+    UnregisterBroker => admin::unregister_broker(UnregisterBrokerRequest);
+    ListConfigResources => admin::list_config_resources(ListConfigResourcesRequest);
+    DescribeTopicPartitions => admin::describe_topic_partitions(DescribeTopicPartitionsRequest);
+    Inspect => admin::inspect(InspectRequest);
 }
 
 /// The partition by name, if this broker may answer for it as the leader.

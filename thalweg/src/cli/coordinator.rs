@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use thalweg_broker::shell::quorum_probe;
+use thalweg_broker::quorum_probe;
 use thalweg_coordinator::CoordinatorPeer;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::{

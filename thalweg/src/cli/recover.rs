@@ -5,7 +5,7 @@ use std::io::{self, BufReader, ErrorKind};
 use std::path::PathBuf;
 
 use clap::Args;
-use thalweg_broker::shell::dirs::{Identity, stored_identity};
+use thalweg_broker::{Identity, stored_identity};
 use thalweg_coordinator::registry::features::{LEVEL_OF_RECOVERY, VERSION};
 use thalweg_coordinator::shell::backup::Registries;
 use thalweg_coordinator::shell::identity::stored_node_id;

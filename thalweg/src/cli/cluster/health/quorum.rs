@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use thalweg_broker::shell::quorum_probe;
+use thalweg_broker::quorum_probe;
 use thalweg_client::admin::Admin;
 use thalweg_client::{ClientError, Metadata};
 use thalweg_wire::health::{MemberHealth, MemberState, QuorumReport};

@@ -1,0 +1,81 @@
+//! The health requests of the Inspect API: the coordinators' state, this broker's state, and its stray directories.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use thalweg_model::{ErrorCode, PartitionIndex};
+use thalweg_wire::health::{BrokerHealth, QuorumReport, Stray};
+use tracing::info;
+
+use crate::api::admin_calls::Refusal;
+use crate::api::services::Services;
+use crate::cluster::quorum_probe;
+use crate::partition::log_dirs::Dirs;
+
+pub async fn quorum(services: &Services) -> QuorumReport {
+    let cluster_id = Arc::clone(&services.image().cluster_id);
+    quorum_probe::survey(services.coordinators.addresses(), &cluster_id).await
+}
+
+pub async fn broker(services: &Services) -> BrokerHealth {
+    BrokerHealth {
+        coordinator_id: services.local_coordinator.get().copied(),
+        is_cut_off: !services.may_lead(),
+        reserve_bytes: services.config.properties.number("log.dir.reserve.bytes").unsigned_abs(),
+        shortage: services.resources.shortage(),
+        strays: on_disks(services, strays).await.unwrap_or_default(),
+    }
+}
+
+/// Deletes one stray directory. `name` is only compared with the listing; it never becomes a path by itself.
+///
+/// # Errors
+/// No stray directory has this name, its partition has no leader, or the disk fails.
+pub async fn delete_stray(services: &Services, name: String) -> Result<(), Refusal> {
+    if let Some((topic, index)) = partition_of(&name)
+        && services.image().partition(topic, index).is_some_and(|partition| partition.leader.is_none())
+    {
+        let message =
+            format!("{topic}-{index} has no leader, so {name} may hold its last copy; recover the partition first");
+        return Err((ErrorCode::PolicyViolation, message));
+    }
+    let delete = move |dirs: &Dirs| {
+        let stray = strays(dirs).into_iter().find(|stray| stray.name == name);
+        let stray = stray.ok_or_else(|| (ErrorCode::InvalidRequest, format!("there is no stray directory {name}")))?;
+        let path = Path::new(&stray.log_dir).join(&stray.name);
+        let failed = |error| (ErrorCode::KafkaStorageError, format!("cannot delete {}: {error}", path.display()));
+        dirs.disk().remove_dir_all(&path).map_err(failed)?;
+        info!(path = %path.display(), size_bytes = stray.size_bytes, "stray directory deleted on request");
+        Ok(())
+    };
+    on_disks(services, delete)
+        .await
+        .unwrap_or_else(|| Err((ErrorCode::KafkaStorageError, "the broker is shutting down".to_owned())))
+}
+
+/// `None` before the directories are open, and at shutdown.
+async fn on_disks<T: Send + 'static>(services: &Services, work: impl FnOnce(&Dirs) -> T + Send + 'static) -> Option<T> {
+    let dirs = Arc::clone(services.dirs()?);
+    tokio::task::spawn_blocking(move || work(&dirs)).await.ok()
+}
+
+/// Leaves out offline log directories, and the damaged copies that a repair removes by itself.
+fn strays(dirs: &Dirs) -> Vec<Stray> {
+    let list = |path: &Path| dirs.disk().list(path).unwrap_or_default();
+    let mut strays = Vec::new();
+    for dir in dirs.all().iter().filter(|dir| !dir.is_offline()) {
+        for entry in list(dir.path()) {
+            if entry.is_dir && entry.name.ends_with("-stray") && !entry.name.ends_with("-damaged-stray") {
+                let size_bytes = list(&dir.path().join(&entry.name)).iter().map(|file| file.len).sum();
+                strays.push(Stray { log_dir: dir.path().display().to_string(), name: entry.name, size_bytes });
+            }
+        }
+    }
+    strays
+}
+
+/// From `TOPIC-PARTITION.ID-stray`.
+fn partition_of(name: &str) -> Option<(&str, PartitionIndex)> {
+    let (topic, index) = name.rsplit_once('.')?.0.rsplit_once('-')?;
+    Some((topic, PartitionIndex(index.parse().ok()?)))
+}

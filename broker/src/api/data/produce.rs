@@ -1,0 +1,292 @@
+//! Produce (key 0, versions 3-11; 0-2 are advertised but refused): appends record batches.
+//!
+//! - Two phases: [`start`] decodes and validates in the order of the connection; the answer comes when the logs
+//!   have said what became of each batch, or when `timeout_ms` has passed (error 7; the records may still be there).
+//! - acks 0: no answer, an error closes the connection. 1: the leader counts the records. -1: they are below the high
+//!   watermark. Anything else: error 21.
+//! - Exactly one batch per partition, which stays where it was received: its header is copied when it is written, with the
+//!   right offset and epoch. The records are copied only for clients that leave out the largest timestamp.
+//! - A partition named twice is refused (42): Kafka loses one of the batches.
+//! - From version 10 on, error 6 names the current leader (KIP-951).
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use thalweg_model::topic_config::TimestampType;
+use thalweg_model::{ErrorCode, LeaderEpoch, PartitionIndex, Timestamp, TopicConfig};
+use thalweg_wire::ApiKey;
+use thalweg_wire::batch::{self, BatchError};
+use thalweg_wire::error::ToErrorCode;
+use thalweg_wire::header;
+use thalweg_wire::messages::produce::{
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
+};
+use thalweg_wire::messages::{ProduceRequest, ProduceResponse};
+use thalweg_wire::records::{ProduceRules, TimestampWindow, check_produced};
+use tokio::time::Instant;
+
+use super::recompress::{recompress, wanted_codec};
+use crate::api::context::{CloseReason, RequestContext};
+use crate::api::services::Services;
+use crate::partition::ack::{Acks, AppendOutcome};
+use crate::partition::partitions::Partition;
+use crate::partition::worker::{Append, RequiredAcks};
+use crate::transport::request_budget::BudgetShare;
+
+/// A produce request in its second phase.
+#[derive(Debug)]
+pub struct PendingProduce {
+    cx: RequestContext,
+    /// `None`: unknown, refused with every partition.
+    required: Option<RequiredAcks>,
+    topics: Vec<Topic>,
+    acks: Arc<Acks>,
+    deadline: Instant,
+    expired: bool,
+}
+
+/// What to answer under which name, in the request's order.
+#[derive(Debug)]
+struct Topic {
+    name: String,
+    partitions: Vec<i32>,
+}
+
+/// The first phase: checks everything and puts what is to be written behind what is in `appends`.
+///
+/// # Errors
+/// The body is not a Produce request.
+///
+/// `memory`: what `body` takes of the budget.
+pub fn start(
+    services: &Services,
+    cx: RequestContext,
+    body: &Bytes,
+    memory: BudgetShare,
+    appends: &mut Vec<Append>,
+) -> Result<PendingProduce, CloseReason> {
+    services.metrics.count_request(ApiKey::Produce);
+    let request: ProduceRequest = cx.decode(body)?;
+    let required = match request.acks {
+        0 => Some(RequiredAcks::None),
+        1 => Some(RequiredAcks::Leader),
+        -1 => Some(RequiredAcks::All),
+        _ => None,
+    };
+    let count: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
+    let (acks, mut duties) = Acks::new(count);
+    let memory = Arc::new(memory);
+    let mut topics = Vec::with_capacity(request.topic_data.len());
+    let mut seen = HashSet::new();
+    for topic in request.topic_data.into_iter().filter(|topic| !topic.partition_data.is_empty()) {
+        let local = services.partitions.topic(&topic.name);
+        let partitions = topic.partition_data.iter().map(|data| data.index).collect();
+        for data in topic.partition_data {
+            let Some(ack) = duties.next() else { break };
+            let repeated = count > 1 && !seen.insert((topic.name.clone(), data.index));
+            let partition = local.as_ref().and_then(|local| local.partition(PartitionIndex(data.index)));
+            let checked = match (required, partition) {
+                _ if repeated => Err(AppendOutcome::failed(ErrorCode::InvalidRequest)),
+                (None, _) => Err(AppendOutcome::failed(ErrorCode::InvalidRequiredAcks)),
+                (Some(_), None) => Err(AppendOutcome::failed(services.absent(&topic.name, PartitionIndex(data.index)))),
+                (Some(required), Some(partition)) => check(services, cx.version(), partition, data.records)
+                    .map(|(batch, record_count)| (Arc::clone(partition), required, batch, record_count)),
+            };
+            match checked {
+                Err(outcome) => ack.answer(outcome),
+                Ok((partition, required, batch, record_count)) => {
+                    let memory = Arc::clone(&memory);
+                    appends.push(Append { partition, batch, record_count, required, ack, memory });
+                }
+            }
+        }
+        topics.push(Topic { name: topic.name, partitions });
+    }
+    drop(duties);
+    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    Ok(PendingProduce { cx, required, topics, acks, deadline: Instant::now() + timeout, expired: false })
+}
+
+impl PendingProduce {
+    /// When the answer goes out whatever the logs have said.
+    pub fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    /// The deadline has passed.
+    pub fn expire(&mut self) {
+        self.expired = true;
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.expired || self.acks.is_done()
+    }
+
+    pub fn poll_done(&mut self, context: &Context<'_>) -> Poll<()> {
+        if self.expired { Poll::Ready(()) } else { self.acks.poll_done(context) }
+    }
+
+    /// Appends the answer's frame to `out`; nothing for acks 0.
+    ///
+    /// # Errors
+    /// acks 0 and a partition failed: the only way to tell the client is to close.
+    pub fn finish(self, services: &Services, out: &mut BytesMut) -> Result<(), CloseReason> {
+        let outcomes = self.acks.take(ErrorCode::RequestTimedOut);
+        if self.required == Some(RequiredAcks::None) {
+            return match outcomes.iter().find(|outcome| outcome.error.is_error()) {
+                None => Ok(()),
+                Some(outcome) => Err(CloseReason::Unacknowledged {
+                    reason: outcome.message.clone().unwrap_or_else(|| outcome.error.to_string()),
+                }),
+            };
+        }
+        let response = respond(services, &self.cx, self.topics, outcomes);
+        header::encode_response(out, self.cx.version(), self.cx.header.correlation_id, &response)
+            .map_err(|source| CloseReason::Unwritable { api: ApiKey::Produce, source })
+    }
+}
+
+/// Validates one batch by its topic's rules; returns it with the number of its records.
+fn check(
+    services: &Services,
+    version: i16,
+    partition: &Partition,
+    batch: Option<Bytes>,
+) -> Result<(Bytes, i32), AppendOutcome> {
+    partition.check_leader(LeaderEpoch::NONE).map_err(AppendOutcome::failed)?;
+    let config = partition.config();
+    let now = services.clock.wall();
+    let mut batch = batch.unwrap_or_default();
+    let rules = rules(&config, version, now);
+    let checked = check_produced(&batch, &rules).map_err(refused)?;
+    if checked.header.is_transactional() {
+        return Err(AppendOutcome::failed(ErrorCode::InvalidTxnState));
+    }
+    if config.message_timestamp_type == TimestampType::CreateTime
+        && (checked.header.max_timestamp != checked.max_timestamp
+            || checked.header.timestamp_type() == TimestampType::LogAppendTime)
+    {
+        // Some clients leave the header's at -1; lookups by time trust it. And only a broker can know the time of appending.
+        batch = mended(&batch, checked.max_timestamp);
+    }
+    let codec = wanted_codec(config.compression_type).filter(|codec| checked.header.compression() != Some(*codec));
+    if let Some(codec) = codec {
+        batch = recompress(&batch, codec).map_err(refused)?;
+        // Consumers and followers rely on `max.message.bytes` for the stored batch.
+        if batch.len() > rules.size_bytes_max {
+            let (size, max) = (batch.len(), rules.size_bytes_max);
+            let message = format!(
+                "the batch has {size} bytes in the topic's compression.type, and max.message.bytes is {max}; send smaller batches"
+            );
+            return Err(AppendOutcome::failed_because(ErrorCode::MessageTooLarge, message));
+        }
+    }
+    Ok((batch, checked.header.record_count))
+}
+
+fn mended(batch: &[u8], max_timestamp: Timestamp) -> Bytes {
+    let mut batch = BytesMut::from(batch);
+    if let Some((header, records)) = batch.split_first_chunk_mut() {
+        batch::set_max_timestamp(header, records, TimestampType::CreateTime, max_timestamp);
+    }
+    batch.freeze()
+}
+
+fn rules(config: &TopicConfig, produce_version: i16, now: Timestamp) -> ProduceRules {
+    let window = || {
+        let (before, after) = (config.message_timestamp_before_max_ms, config.message_timestamp_after_max_ms);
+        TimestampWindow::around(now, before, after)
+    };
+    ProduceRules {
+        produce_version,
+        size_bytes_max: usize::try_from(config.max_message_bytes).unwrap_or(0),
+        unpacked_bytes_max: ProduceRules::UNPACKED_BYTES_MAX,
+        key_required: config.cleanup_policy.compact,
+        timestamps: (config.message_timestamp_type == TimestampType::CreateTime).then(window),
+    }
+}
+
+fn refused(error: BatchError) -> AppendOutcome {
+    let record_indexes = match &error {
+        BatchError::KeyMissing { indexes } | BatchError::TimestampOutsideWindow { indexes } => indexes.clone(),
+        BatchError::Record { index, .. } => vec![*index],
+        _ => Vec::new(),
+    };
+    AppendOutcome { record_indexes, ..AppendOutcome::failed_because(error.error_code(), error.to_string()) }
+}
+
+fn respond(
+    services: &Services,
+    cx: &RequestContext,
+    topics: Vec<Topic>,
+    outcomes: Vec<AppendOutcome>,
+) -> ProduceResponse {
+    let mut outcomes = outcomes.into_iter();
+    let mut leaders = Leaders { services, cx, endpoints: Vec::new() };
+    let responses = topics.into_iter().map(|topic| {
+        let results = topic.partitions.iter().zip(&mut outcomes);
+        let partition_responses = results.map(|(index, outcome)| leaders.partition(&topic.name, *index, outcome));
+        TopicProduceResponse {
+            partition_responses: partition_responses.collect(),
+            name: topic.name,
+            ..Default::default()
+        }
+    });
+    let responses = responses.collect();
+    ProduceResponse { responses, node_endpoints: leaders.endpoints, ..Default::default() }
+}
+
+/// Tells clients that came to the wrong broker where to go (KIP-951).
+struct Leaders<'a> {
+    services: &'a Services,
+    cx: &'a RequestContext,
+    endpoints: Vec<NodeEndpoint>,
+}
+
+impl Leaders<'_> {
+    fn partition(&mut self, topic: &str, index: i32, outcome: AppendOutcome) -> PartitionProduceResponse {
+        let current_leader = match outcome.error {
+            ErrorCode::NotLeaderOrFollower if self.cx.version() >= LEADER_VERSION_MIN => self.leader(topic, index),
+            _ => LeaderIdAndEpoch::default(),
+        };
+        let message = outcome.message;
+        let record_errors = outcome.record_indexes.into_iter();
+        PartitionProduceResponse {
+            index,
+            error_code: outcome.error.code(),
+            base_offset: outcome.base_offset.0,
+            log_append_time_ms: outcome.log_append_time.0,
+            log_start_offset: outcome.log_start_offset.0,
+            record_errors: record_errors
+                .map(|batch_index| BatchIndexAndErrorMessage {
+                    batch_index,
+                    batch_index_error_message: message.clone(),
+                })
+                .collect(),
+            error_message: message,
+            current_leader,
+        }
+    }
+
+    fn leader(&mut self, topic: &str, index: i32) -> LeaderIdAndEpoch {
+        let image = self.services.next_image();
+        let found = image.partition(topic, PartitionIndex(index));
+        let Some((leader, epoch)) = found.and_then(|found| Some((found.leader?, found.leader_epoch))) else {
+            return LeaderIdAndEpoch::default();
+        };
+        let broker = image.brokers.get(&leader);
+        let address = broker.and_then(|broker| self.cx.address_of(self.services, leader, broker));
+        if let Some((host, port)) = address
+            && !self.endpoints.iter().any(|endpoint| endpoint.node_id == leader.0)
+        {
+            let rack = broker.and_then(|broker| broker.rack.clone());
+            self.endpoints.push(NodeEndpoint { node_id: leader.0, host, port: i32::from(port), rack });
+        }
+        LeaderIdAndEpoch { leader_id: leader.0, leader_epoch: epoch.0 }
+    }
+}
+
+const LEADER_VERSION_MIN: i16 = 10;

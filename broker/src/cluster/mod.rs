@@ -1,0 +1,9 @@
+//! The broker's view of the cluster: coordinator clients, the metadata image and the lease.
+
+pub mod call_batcher;
+pub mod coordinator_client;
+pub mod endpoints;
+pub mod group_client;
+pub mod producer_ids;
+pub mod quorum_probe;
+pub mod unreachable;

@@ -1,0 +1,67 @@
+//! The public paths and names of release a486749. Only programs outside this crate use them.
+
+pub mod services {
+    pub use crate::api::services::*;
+}
+
+pub mod tiers {
+    pub use crate::node::topic_metrics::*;
+}
+
+pub mod api {
+    pub use crate::api::admin::{
+        alter_configs, alter_partition_reassignments, alter_replica_log_dirs, create_partitions, create_topics,
+        delete_topics, describe_cluster, describe_configs, describe_log_dirs, describe_quorum,
+        describe_topic_partitions, elect_leaders, incremental_alter_configs, inspect, list_config_resources,
+        list_partition_reassignments, unregister_broker, update_features,
+    };
+    pub use crate::api::data::{
+        delete_records, describe_producers, fetch, init_producer_id, list_offsets, metadata, offset_for_leader_epoch,
+        produce, recompress, replica_fetch,
+    };
+    pub use crate::api::groups::{
+        delete_groups, describe_groups, find_coordinator, heartbeat, join_group, leave_group, list_groups,
+        offset_commit, offset_delete, offset_fetch, sync_group,
+    };
+    pub use crate::partition::error_map;
+}
+
+pub mod shell {
+    pub use crate::api::connection_registry as arrivals;
+    pub use crate::api::data::fetch_sessions as sessions;
+    pub use crate::cluster::call_batcher as batcher;
+    pub use crate::cluster::coordinator_client as coordinators;
+    pub use crate::cluster::endpoints;
+    pub use crate::cluster::group_client as group_calls;
+    pub use crate::cluster::producer_ids;
+    pub use crate::cluster::unreachable;
+    pub use crate::network::connection;
+    pub use crate::network::in_flight as pending;
+    pub use crate::network::listener;
+    pub use crate::node::lifecycle;
+    pub use crate::node::maintenance;
+    pub use crate::node::shutdown as closing;
+    pub use crate::partition::ack;
+    pub use crate::partition::delayed_fetch as fetch_wait;
+    pub use crate::partition::file_deleter as sweeper;
+    pub use crate::partition::flusher;
+    pub use crate::partition::follower_watch as interest;
+    pub use crate::partition::log_dirs as dirs;
+    pub use crate::partition::mailbox;
+    pub use crate::partition::partitions;
+    pub use crate::partition::prefetcher as warmer;
+    pub use crate::partition::reader;
+    pub use crate::partition::worker;
+    pub use crate::partition::worker_state as desk;
+    pub use crate::partition::writer as owner;
+    pub use crate::replication::isr;
+    pub use crate::replication::reconcile;
+    pub use crate::transport::frame_reader as input;
+    pub use crate::transport::open_files;
+    pub use crate::transport::peer;
+    pub use crate::transport::request_budget as budget;
+    pub mod fetcher {
+        pub use crate::partition::fetch_link::{AnswerDuty, FetchLink, Next};
+        pub use crate::replication::replica_fetcher::*;
+    }
+}

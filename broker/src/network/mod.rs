@@ -1,0 +1,5 @@
+//! Listeners and client connections.
+
+pub mod connection;
+pub mod in_flight;
+pub mod listener;

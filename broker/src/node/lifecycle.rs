@@ -1,0 +1,526 @@
+//! A broker's life: open, recover, register, follow the feed, keep the lease; and its orderly end.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use thalweg_model::{BrokerEpoch, ErrorCode, NodeId};
+use thalweg_proto::v1;
+use thalweg_proto::v1::registry_client::RegistryClient;
+use thalweg_storage::Registration;
+use thalweg_world::disk::Disk;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::{error, info, warn};
+
+use super::{catalog, log_report};
+use crate::Readiness;
+use crate::api::data::metadata::kafka_code;
+use crate::api::in_time;
+use crate::api::services::Services;
+use crate::cluster::coordinator_client::CoordinatorError;
+use crate::cluster::endpoints;
+use crate::config::BrokerConfig;
+use crate::error::BrokerError;
+use crate::machine::image::ImageBuilder;
+use crate::machine::lease::{HeartbeatAnswer, Lease};
+use crate::network::listener::BoundListener;
+use crate::partition::log_dirs::{self, Dirs, Identity};
+use crate::partition::resources;
+use crate::replication::isr;
+use crate::replication::reconcile::Reconciler;
+use crate::replication::replica_fetcher::Fetchers;
+
+/// What a broker asks for with a heartbeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wish {
+    Serve,
+    /// Others are to lead until it can again.
+    Withdraw,
+    Stop,
+}
+
+/// What a registration needs to be told again and again.
+#[derive(Clone, Debug)]
+struct Registrar {
+    request: v1::RegisterBrokerRequest,
+    /// This process has been registered before.
+    is_registered: bool,
+}
+
+/// The running parts that the lifecycle looks after.
+pub struct Life {
+    pub services: Arc<Services>,
+    pub ready: watch::Sender<Readiness>,
+    pub stop: CancellationToken,
+    /// Everything that runs until `stop`: while it does, the directories are in use.
+    pub tasks: TaskTracker,
+    lease: Mutex<Lease>,
+}
+
+impl Life {
+    pub fn new(services: Arc<Services>, ready: watch::Sender<Readiness>, stop: CancellationToken) -> Arc<Life> {
+        Arc::new(Life { services, ready, stop, tasks: TaskTracker::new(), lease: Mutex::default() })
+    }
+
+    pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
+        self.lease.lock().expect("no code panics while it holds this lock").epoch()
+    }
+
+    /// From nothing to a broker that follows the cluster. Waits for as long as it takes where a coordinator is needed.
+    ///
+    /// # Errors
+    /// The directories cannot be used, or the coordinator does not want this broker and will not.
+    pub async fn begin(
+        self: &Arc<Self>,
+        disk: Arc<dyn Disk>,
+        opened: Option<Dirs>,
+        listeners: &[BoundListener],
+    ) -> Result<Arc<Dirs>, BrokerError> {
+        let config = &self.services.config;
+        let new_ids = log_dirs::new_directory_ids(config.log_dirs.len());
+        let mut request = registration(config, listeners);
+        let dirs = match opened {
+            Some(dirs) => dirs,
+            None => {
+                // The first start: the coordinator says who we are, then the directories are made.
+                request.log_dirs = new_ids.iter().map(|id| new_dir(id.0)).collect();
+                request.incarnation = 1;
+                log_report::send_if_needed(&self.services, &disk, &request, Vec::new()).await;
+                let answer = self.register(&mut Registrar { request: request.clone(), is_registered: false }).await?;
+                let identity = Identity { cluster_id: answer.cluster_id, node_id: NodeId(answer.broker_id) };
+                open_dirs(Arc::clone(&disk), config, &identity, &new_ids)?
+            }
+        };
+        let dirs = self.services.set_dirs(dirs);
+        let found = {
+            let (dirs, ready) = (Arc::clone(&dirs), self.ready.clone());
+            let threads = config.properties.size("num.recovery.threads.per.data.dir");
+            let recovered = tokio::task::spawn_blocking(move || dirs.recover(threads, &ready)).await;
+            recovered.map_err(|error| BrokerError::Recovery { reason: error.to_string() })?
+        };
+        self.ready.send_replace(Readiness::Registering);
+        if let Some(meta) = dirs.all().first().map(|dir| dir.meta()) {
+            request.cluster_id = meta.cluster_id.clone();
+            request.broker_id = meta.node_id.0;
+        }
+        request.incarnation = dirs.incarnation();
+        request.log_dirs = dirs.describe(&found);
+        request.metadata_index = dirs.metadata_index();
+        let found = log_report::send_if_needed(&self.services, &disk, &request, found).await;
+        request.log_dirs = dirs.describe(&found);
+        let mut registrar = Registrar { request, is_registered: false };
+        let answer = self.register(&mut registrar).await?;
+        let known = Arc::clone(&dirs);
+        let registration = Registration { broker_epoch: answer.broker_epoch, metadata_index: answer.index };
+        let stop = self.stop.clone();
+        let noted = tokio::task::spawn_blocking(move || {
+            known.write_registration_retrying(registration, || stop.is_cancelled());
+            known.forget_failures();
+        });
+        // Cancelled only at shutdown; the next life then tells it again.
+        let _ = noted.await;
+        self.services.set_node_id(NodeId(answer.broker_id));
+        let fetchers = Fetchers::new(Arc::clone(&self.services), self.tasks.clone(), self.stop.clone());
+        let reconciler = Reconciler::new(Arc::clone(&self.services), Arc::clone(&dirs), found, fetchers, answer.index);
+        if let Some(proposals) = self.services.take_proposals() {
+            self.until_stop(isr::run(Arc::clone(&self.services), proposals));
+        }
+        self.tasks.spawn(Arc::clone(self).follow_feed(reconciler));
+        self.services.reached(answer.index).await;
+        self.until_stop(resources::watch(Arc::clone(&self.services), Arc::clone(&dirs)));
+        self.tasks.spawn(catalog::keep(Arc::clone(&self.services), disk, self.stop.clone()));
+        self.until_stop(crate::partition::scrubber::run(Arc::clone(&self.services)));
+        self.until_stop(Arc::clone(self).keep_lease(registrar, Arc::clone(&dirs)));
+        Ok(dirs)
+    }
+
+    /// Runs a task that may be dropped wherever it waits.
+    fn until_stop(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let stop = self.stop.clone();
+        self.tasks.spawn(async move {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => {}
+                () = task => {}
+            }
+        });
+    }
+
+    /// Registers. Waits for a coordinator as long as it takes, and for another life of this broker to be fenced a few times as
+    /// long as the coordinator may take for that.
+    ///
+    /// # Errors
+    /// [`BrokerError::Refused`]: waiting would not help.
+    async fn register(&self, registrar: &mut Registrar) -> Result<v1::RegisterBrokerResponse, BrokerError> {
+        let mut backoff = BACKOFF_FIRST;
+        let patience = DUPLICATE_SESSIONS * self.services.config.properties.millis("broker.session.timeout.ms");
+        let mut duplicate_since = None;
+        let mut wanted = registrar.request.clone();
+        loop {
+            let result = self.services.coordinators.call(CALL_PATIENCE, |channel| {
+                let request = wanted.clone();
+                async move { in_time(CALL_TIMEOUT, RegistryClient::new(channel).register_broker(request)).await }
+            });
+            match result.await {
+                Ok(answer) => match kafka_code(answer.error.as_ref()) {
+                    ErrorCode::None => {
+                        let mut lease = self.lease.lock().expect("no code panics while it holds this lock");
+                        lease.registered(BrokerEpoch(answer.broker_epoch));
+                        info!(broker_id = answer.broker_id, broker_epoch = answer.broker_epoch, "registered");
+                        (registrar.is_registered, registrar.request.incarnation) = (true, wanted.incarnation);
+                        return Ok(answer);
+                    }
+                    code => {
+                        let reason = answer.error.map(|error| error.message).unwrap_or_default();
+                        match code {
+                            ErrorCode::InvalidRegistration
+                                if answer.index >= wanted.incarnation.max(1) && !registrar.is_registered =>
+                            {
+                                warn!(
+                                    "the log directories are an old copy; their replicas catch up from the other brokers"
+                                );
+                                wanted.incarnation = answer.index + 1;
+                                let mut dirs = self.services.dirs().into_iter().flat_map(|dirs| dirs.all());
+                                if dirs.any(|dir| dir.store_incarnation(wanted.incarnation).is_err()) {
+                                    return Err(BrokerError::Refused { reason });
+                                }
+                            }
+                            ErrorCode::InconsistentClusterId | ErrorCode::InvalidRegistration => {
+                                return Err(BrokerError::Refused { reason });
+                            }
+                            ErrorCode::DuplicateBrokerRegistration => match duplicate_since {
+                                None => {
+                                    warn!(
+                                        reason,
+                                        ?patience,
+                                        "registration refused; waiting for the other to be fenced"
+                                    );
+                                    duplicate_since = Some(tokio::time::Instant::now());
+                                }
+                                Some(since) if since.elapsed() >= patience => {
+                                    return Err(BrokerError::Refused { reason });
+                                }
+                                Some(_) => {}
+                            },
+                            // Our directories are new to the cluster: now we know whose place we take.
+                            ErrorCode::StaleBrokerEpoch => {
+                                wanted.metadata_index = wanted.metadata_index.max(answer.index)
+                            }
+                            code => warn!(%code, reason, "registration refused, trying again"),
+                        }
+                    }
+                },
+                Err(error) => warn!(%error, "no coordinator takes our registration, trying again"),
+            }
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+        }
+    }
+
+    /// Applies committed records as they come, from wherever the image stands.
+    async fn follow_feed(self: Arc<Self>, mut reconciler: Reconciler) {
+        let mut builder = ImageBuilder::default();
+        let mut backoff = BACKOFF_FIRST;
+        loop {
+            let outcome = tokio::select! {
+                biased;
+                () = self.stop.cancelled() => return,
+                outcome = self.read_feed(&mut builder, &mut reconciler) => outcome,
+            };
+            match outcome {
+                Ok(()) => backoff = BACKOFF_FIRST,
+                Err(CoordinatorError::Foreign { reason }) => {
+                    return self.fail(&BrokerError::Refused { reason });
+                }
+                Err(error) => {
+                    warn!(%error, "the coordinator's feed broke, reading on from index {}", builder.image().index)
+                }
+            }
+            tokio::select! {
+                () = self.stop.cancelled() => return,
+                () = tokio::time::sleep(backoff) => backoff = (backoff * 2).min(BACKOFF_MAX),
+            }
+        }
+    }
+
+    /// Returns when the stream ends.
+    async fn read_feed(&self, builder: &mut ImageBuilder, reconciler: &mut Reconciler) -> Result<(), CoordinatorError> {
+        let request = v1::FeedRequest {
+            broker_id: self.services.node_id().0,
+            broker_epoch: self.broker_epoch().map_or(-1, |epoch| epoch.0),
+            from_index: builder.resume(),
+            cluster_id: self.services.dirs().and_then(|dirs| dirs.cluster_id()).unwrap_or_default(),
+        };
+        let mut stream = self
+            .services
+            .coordinators
+            .call(CALL_PATIENCE, |channel| {
+                let request = request.clone();
+                let client = RegistryClient::new(channel);
+                async move { client.max_decoding_message_size(FEED_MESSAGE_BYTES_MAX).feed(request).await }
+            })
+            .await?;
+        let mut retries = tokio::time::interval(RETRY_INTERVAL);
+        loop {
+            let message = tokio::select! {
+                biased;
+                _ = retries.tick() => {
+                    reconciler.retry_deferred().await;
+                    reconciler.repair(&builder.image()).await;
+                    retries.reset();
+                    continue;
+                }
+                message = stream.message() => message,
+                () = self.services.partitions.integrity.repair_wanted.notified() => {
+                    reconciler.repair(&builder.image()).await;
+                    continue;
+                }
+            };
+            let item = match message {
+                Ok(Some(item)) => item,
+                Ok(None) => return Ok(()),
+                Err(status) => return Err(CoordinatorError::Unknown { reason: status.to_string() }),
+            };
+            let Some(changes) = builder.apply(&item) else { continue };
+            let image = Arc::new(builder.image());
+            check_level(image.level())?;
+            self.services.set_next_image(Arc::clone(&image));
+            reconciler.apply(&image, &changes).await;
+            let index = image.index;
+            self.services.set_image(image);
+            self.services.set_applied(index);
+            if changes.brokers {
+                // Who may be in sync depends on who lives.
+                let now = self.services.clock.mono();
+                self.services.workers().tell_all(move |owner| owner.tick(now));
+            }
+        }
+    }
+
+    /// Heartbeats, and registers again when the coordinator has forgotten this life.
+    async fn keep_lease(self: Arc<Self>, mut registrar: Registrar, dirs: Arc<Dirs>) {
+        let interval = Duration::from_millis(
+            self.services.config.properties.number("broker.heartbeat.interval.ms").unsigned_abs(),
+        );
+        let mut was_unfenced = false;
+        let mut is_withdrawn = false;
+        loop {
+            let Some(epoch) = self.broker_epoch() else {
+                match self.register(&mut registrar).await {
+                    Ok(_) => continue,
+                    Err(error) => return self.fail(&error),
+                }
+            };
+            let was_withdrawn = is_withdrawn;
+            is_withdrawn = self.disk_hangs() && (was_withdrawn || self.can_be_replaced());
+            if is_withdrawn && !was_withdrawn {
+                error!("a disk has not ended a flush for replica.lag.time.max.ms; others are to lead until it does");
+            }
+            let wish = if is_withdrawn { Wish::Withdraw } else { Wish::Serve };
+            let answer = self.heartbeat(epoch, &dirs, wish).await;
+            let unfenced = match &answer {
+                Ok(answer) => !answer.fenced && self.broker_epoch() == Some(epoch),
+                Err(error) => {
+                    warn!(%error, "heartbeat failed");
+                    self.services.may_lead()
+                }
+            };
+            if unfenced != was_unfenced {
+                info!(unfenced, "this broker {}", if unfenced { "serves" } else { "is fenced" });
+                was_unfenced = unfenced;
+            }
+            if unfenced && !self.ready.borrow().is_ready() && self.is_let_in() {
+                self.ready.send_replace(Readiness::Ready);
+            }
+            self.services.metrics.fenced.set(i64::from(!unfenced));
+            // Until ready, soon again: being let in is all that is missing. And when nobody answered: the lease runs.
+            let is_well = answer.is_ok() && (unfenced || is_withdrawn) && self.ready.borrow().is_ready();
+            let pause = if is_well { interval } else { interval.min(FENCED_PAUSE) };
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Whether a flush takes as long as a follower may lag. No error comes of it, and nothing that waits for the disk moves on.
+    fn disk_hangs(&self) -> bool {
+        let patience = self.services.config.properties.millis("replica.lag.time.max.ms");
+        self.services.flushers.oldest_seconds() > patience.as_secs_f64()
+    }
+
+    /// Whether another in-sync replica could lead something that this broker leads. Else nobody would gain by its withdrawal, and
+    /// what can still be read here could not be read any more.
+    fn can_be_replaced(&self) -> bool {
+        let (image, own) = (self.services.image(), self.services.node_id());
+        let is_live = |id: &NodeId| {
+            let broker = image.brokers.get(id).filter(|_| *id != own);
+            broker.is_some_and(|broker| !broker.fenced && !broker.shutting_down)
+        };
+        let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
+        partitions.any(|partition| partition.leader == Some(own) && partition.isr.iter().any(is_live))
+    }
+
+    /// Serves no more; whoever runs this process ends it.
+    fn fail(&self, error: &BrokerError) {
+        error!(%error, "the broker cannot go on");
+        self.ready.send_replace(Readiness::Failed(error.to_string()));
+    }
+
+    /// Whether the feed has brought what let this broker in, and with it the partitions it leads: who then asks for one
+    /// is not told to look elsewhere.
+    fn is_let_in(&self) -> bool {
+        self.services.image().brokers.get(&self.services.node_id()).is_some_and(|broker| !broker.fenced)
+    }
+
+    async fn heartbeat(
+        &self,
+        epoch: BrokerEpoch,
+        dirs: &Dirs,
+        wish: Wish,
+    ) -> Result<v1::BrokerHeartbeatResponse, CoordinatorError> {
+        // In this order: what is said to be synced has heard of everything up to the index, and a log that fails in between is named
+        // among those that are offline.
+        let metadata_index = self.services.applied_index();
+        let synced = self.services.partitions.have_synced_counted();
+        let request = v1::BrokerHeartbeatRequest {
+            broker_id: self.services.node_id().0,
+            broker_epoch: epoch.0,
+            metadata_index,
+            want_fence: wish == Wish::Withdraw,
+            want_shutdown: wish == Wish::Stop,
+            offline_log_dirs: dirs.offline_ids().into_iter().map(|id| id.0.to_vec().into()).collect(),
+            offline_replicas: self.offline_replicas(),
+            levels: Some(v1::Levels::ours()),
+            synced,
+            resources: Some(self.services.resources.report()),
+            stalled_replicas: resources::stalled_replicas(&self.services),
+        };
+        // Leave to stop is a change that the coordinators agree on, which takes longer than a sign of life.
+        let timeout = if wish == Wish::Stop { CALL_TIMEOUT } else { HEARTBEAT_TIMEOUT };
+        let mut sent = self.services.clock.mono();
+        let call = self.services.coordinators.call(HEARTBEAT_PATIENCE, |channel| {
+            let request = request.clone();
+            sent = self.services.clock.mono();
+            async move { in_time(timeout, RegistryClient::new(channel).broker_heartbeat(request)).await }
+        });
+        let answer = call.await?;
+        let verdict = match kafka_code(answer.error.as_ref()) {
+            ErrorCode::None if answer.fenced => HeartbeatAnswer::Fenced,
+            ErrorCode::None => HeartbeatAnswer::Granted { lease_ms: answer.lease_ms },
+            // Registering finds out why.
+            ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => HeartbeatAnswer::StaleBrokerEpoch,
+            code => {
+                warn!(%code, "the coordinator refuses our heartbeats");
+                HeartbeatAnswer::Fenced
+            }
+        };
+        let mut lease = self.lease.lock().expect("no code panics while it holds this lock");
+        lease.answered(sent, epoch, verdict);
+        self.services.lease.set(lease.until());
+        Ok(answer)
+    }
+
+    /// What is not to be counted on any more, by topic (REPLICATION G2).
+    fn offline_replicas(&self) -> Vec<v1::TopicPartitions> {
+        let mut topics: BTreeMap<[u8; 16], Vec<i32>> = BTreeMap::new();
+        for partition in self.services.partitions.all().into_iter().filter(|partition| partition.is_offline()) {
+            topics.entry(partition.topic_id.0).or_default().push(partition.tp().partition.0);
+        }
+        for (topic, partition) in self.services.partitions.unopened() {
+            topics.entry(topic.0).or_default().push(partition.0);
+        }
+        for replica in
+            self.services.partitions.integrity.withdrawals(self.services.node_id(), &self.services.next_image())
+        {
+            topics.entry(replica.topic_id[..].try_into().unwrap_or_default()).or_default().push(replica.partition);
+        }
+        let named = |(id, partitions): ([u8; 16], Vec<i32>)| v1::TopicPartitions {
+            topic_id: id.to_vec().into(),
+            partitions,
+            ..v1::TopicPartitions::default()
+        };
+        topics.into_iter().map(named).collect()
+    }
+
+    /// Asks the coordinator to move our leaderships away; gives up after a while.
+    pub async fn controlled_shutdown(&self, dirs: &Dirs) {
+        let ask = async {
+            loop {
+                let Some(epoch) = self.broker_epoch() else { return };
+                match self.heartbeat(epoch, dirs, Wish::Stop).await {
+                    Ok(answer) if answer.may_shut_down => return,
+                    Ok(_) => tokio::time::sleep(SHUTDOWN_PAUSE).await,
+                    Err(error) => {
+                        warn!(%error, "stopping without the coordinator's leave");
+                        return;
+                    }
+                }
+            }
+        };
+        if tokio::time::timeout(SHUTDOWN_WAIT, ask).await.is_err() {
+            warn!("the coordinator has not moved every leadership away; stopping all the same");
+        }
+    }
+}
+
+/// Opens the directories as `identity`.
+///
+/// # Errors
+/// As [`Dirs::open`].
+pub fn open_dirs(
+    disk: Arc<dyn Disk>,
+    config: &BrokerConfig,
+    identity: &Identity,
+    new_ids: &[thalweg_model::TopicId],
+) -> Result<Dirs, BrokerError> {
+    let reserve = config.properties.number("log.dir.reserve.bytes").unsigned_abs();
+    Ok(Dirs::open(disk, &config.log_dirs, identity, new_ids, reserve)?)
+}
+
+fn registration(config: &BrokerConfig, listeners: &[BoundListener]) -> v1::RegisterBrokerRequest {
+    v1::RegisterBrokerRequest {
+        cluster_id: String::new(),
+        broker_id: config.broker_id.unwrap_or(NodeId::NONE).0,
+        incarnation: 0,
+        boot_id: log_dirs::boot_id(),
+        log_dirs: Vec::new(),
+        endpoints: endpoints::all(listeners, &endpoints::interfaces()),
+        rack: config.rack.clone(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        process_id: uuid::Uuid::new_v4().as_bytes().to_vec().into(),
+        metadata_index: 0,
+        levels: Some(v1::Levels::ours()),
+    }
+}
+
+/// Whether this program understands what the cluster does since its level was raised (REPLICATION R4).
+fn check_level(level: u32) -> Result<(), CoordinatorError> {
+    let ours = v1::Levels::ours();
+    if level <= ours.max {
+        return Ok(());
+    }
+    let reason = format!(
+        "the cluster is at level {level} of thalweg.version, this broker knows levels up to {}; start the newer version",
+        ours.max
+    );
+    Err(CoordinatorError::Foreign { reason })
+}
+
+fn new_dir(id: [u8; 16]) -> v1::LogDir {
+    v1::LogDir { dir_id: id.to_vec().into(), clean_broker_epoch: -1, ..v1::LogDir::default() }
+}
+
+const BACKOFF_FIRST: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const CALL_PATIENCE: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+/// So short that a lease outlives a coordinator which falls silent: two of the others can be asked before it ends.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1500);
+const HEARTBEAT_PATIENCE: Duration = Duration::from_secs(2);
+const FENCED_PAUSE: Duration = Duration::from_millis(50);
+/// Until a process that ended without a word is fenced takes one session, if the coordinators have a leader.
+const DUPLICATE_SESSIONS: u32 = 3;
+const SHUTDOWN_PAUSE: Duration = Duration::from_millis(50);
+const SHUTDOWN_WAIT: Duration = Duration::from_secs(10);
+const FEED_MESSAGE_BYTES_MAX: usize = 64 << 20;

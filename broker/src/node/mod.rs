@@ -1,0 +1,9 @@
+//! Startup, wiring, periodic work and shutdown.
+
+pub mod broker;
+pub mod catalog;
+pub mod lifecycle;
+pub mod log_report;
+pub mod maintenance;
+pub mod shutdown;
+pub mod topic_metrics;

@@ -1,0 +1,20 @@
+//! The local replicas: workers, append, read, flush, delayed fetches, log directories and the scrub.
+
+pub mod ack;
+pub mod delayed_fetch;
+pub mod error_map;
+pub mod fetch_link;
+pub mod file_deleter;
+pub mod flusher;
+pub mod follower_watch;
+pub mod integrity;
+pub mod log_dirs;
+pub mod mailbox;
+pub mod partitions;
+pub mod prefetcher;
+pub mod reader;
+pub mod resources;
+pub mod scrubber;
+pub mod worker;
+pub mod worker_state;
+pub mod writer;

@@ -1,0 +1,151 @@
+//! Watches free space and file descriptors, for heartbeats and health checks (REPLICATION G8).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use thalweg_model::{PartitionIndex, TopicName, TopicPartition};
+use thalweg_proto::v1;
+use thalweg_storage::OpenError;
+use thalweg_world::Shortage;
+use thalweg_world::descriptors::{Budget, Purpose};
+use tracing::{info, warn};
+
+use super::log_dirs::Dirs;
+use crate::api::services::Services;
+
+/// What this broker lacks at present.
+#[derive(Debug, Default)]
+pub(crate) struct Resources(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    shortage: Option<String>,
+    /// Replicas whose logs could not be created or opened because of a shortage.
+    deferred: BTreeSet<(TopicName, PartitionIndex)>,
+}
+
+impl Resources {
+    /// Cause and remedy, while writes are refused.
+    pub fn shortage(&self) -> Option<String> {
+        self.state().shortage.clone()
+    }
+
+    pub fn set_deferred(&self, tp: &TopicPartition, is_deferred: bool) {
+        let key = (tp.topic.clone(), tp.partition);
+        match is_deferred {
+            true => self.state().deferred.insert(key),
+            false => self.state().deferred.remove(&key),
+        };
+    }
+
+    /// The deferred replicas, after forgetting those that are no longer wanted.
+    pub fn deferred(&self, is_wanted: impl Fn(&TopicName, PartitionIndex) -> bool) -> Vec<(TopicName, PartitionIndex)> {
+        let mut state = self.state();
+        state.deferred.retain(|(topic, index)| is_wanted(topic, *index));
+        state.deferred.iter().cloned().collect()
+    }
+
+    pub fn report(&self) -> v1::BrokerResources {
+        let budget = Budget::current();
+        v1::BrokerResources {
+            has_shortage: self.state().shortage.is_some(),
+            open_files_limit: budget.limit(),
+            replica_count_max: budget.replica_count_max(),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Replicas that cannot store their leader's records because of the shortage.
+pub(crate) fn stalled_replicas(services: &Services) -> Vec<v1::TopicPartitions> {
+    if services.resources.shortage().is_none() {
+        return Vec::new();
+    }
+    let mut topics: BTreeMap<[u8; 16], Vec<i32>> = BTreeMap::new();
+    for partition in services.partitions.all().iter().filter(|partition| partition.is_stalled()) {
+        topics.entry(partition.topic_id.0).or_default().push(partition.index.0);
+    }
+    let image = services.image();
+    for (name, index) in &services.resources.state().deferred {
+        if let Some(topic) = image.topic(name.as_str()) {
+            topics.entry(topic.id.0).or_default().push(index.0);
+        }
+    }
+    let named = |(id, partitions): ([u8; 16], Vec<i32>)| v1::TopicPartitions {
+        topic_id: id.to_vec().into(),
+        partitions,
+        ..v1::TopicPartitions::default()
+    };
+    topics.into_iter().map(named).collect()
+}
+
+/// Runs until it is dropped.
+pub(crate) async fn watch(services: Arc<Services>, dirs: Arc<Dirs>) {
+    loop {
+        let (services, dirs) = (Arc::clone(&services), Arc::clone(&dirs));
+        // Cancelled only at shutdown.
+        let _ = tokio::task::spawn_blocking(move || update(&services, &dirs)).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn update(services: &Services, dirs: &Dirs) {
+    let deferred_count = services.resources.state().deferred.len();
+    let found = find_shortage(dirs, deferred_count);
+    services.metrics.resource_shortage.set(i64::from(found.is_some()));
+    let before = std::mem::replace(&mut services.resources.state().shortage, found.clone());
+    match (before, found) {
+        (None, Some(cause)) => warn!(cause, "writes are refused until the shortage ends; reads continue"),
+        (Some(_), None) => {
+            info!("the shortage has ended; writes resume");
+            dirs.remove_deleted();
+        }
+        (None, None) | (Some(_), Some(_)) => {}
+    }
+}
+
+fn find_shortage(dirs: &Dirs, deferred_count: usize) -> Option<String> {
+    let working = dirs.all().iter().filter(|dir| !dir.is_offline());
+    let short: Vec<_> = working.filter_map(|dir| Some((dir.path(), dir.poll_shortage()?))).collect();
+    if let Some((path, _)) = short.iter().find(|(_, shortage)| *shortage == Shortage::Space) {
+        let (free_bytes, path) = (dirs.free_bytes(path).unwrap_or(0), path.display());
+        return Some(format!(
+            "the disk or quota of {path} is full ({free_bytes} bytes free); free or add space, lower retention, or delete topics"
+        ));
+    }
+    let budget = Budget::current();
+    // Kafka connections alone never reach the ceiling of gRPC, so a flood of them moves no leadership.
+    (!short.is_empty() || deferred_count > 0 || !budget.has_room(Purpose::Grpc)).then(|| {
+        format!(
+            "the limit of {} open files is reached ({} replicas hosted, {deferred_count} waiting); raise it (ulimit -n, \
+             LimitNOFILE), or move or delete partitions",
+            budget.limit(),
+            dirs.partition_count(),
+        )
+    })
+}
+
+/// Repeats a step of the broker's start while a shortage refuses it, or until `is_stopping`. Blocks.
+pub(crate) fn retry<T>(
+    is_stopping: impl Fn() -> bool,
+    mut step: impl FnMut() -> Result<T, OpenError>,
+) -> Result<T, OpenError> {
+    let mut is_logged = false;
+    loop {
+        match step() {
+            Err(error) if error.shortage().is_some() && !is_stopping() => {
+                if !std::mem::replace(&mut is_logged, true) {
+                    warn!(%error, "the broker's start waits for free space or file descriptors");
+                }
+                std::thread::sleep(POLL_INTERVAL);
+            }
+            other => return other,
+        }
+    }
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,0 +1,238 @@
+//! What the owner of a log does while another broker leads: copies its records.
+
+use bytes::Bytes;
+use thalweg_model::{LeaderEpoch, Offset};
+use thalweg_storage::{AppendError, AppendOrigin};
+use thalweg_wire::batch::{BatchHeader, Batches};
+use tracing::{debug, warn};
+
+use super::Owner;
+use crate::machine::follower::{FetchAnswer, FetchId, FollowerAction};
+use crate::partition::fetch_link::{AnswerDuty, FetchLink, Next};
+
+/// A leader's answer on its way into a log.
+#[derive(Debug)]
+pub struct Copied {
+    pub answer: FetchAnswer,
+    /// Whole batches, checked; empty unless the answer brings records.
+    pub records: Bytes,
+    /// Said when the answer is carried out.
+    pub duty: AnswerDuty,
+}
+
+impl Owner {
+    /// Follows through `link` from now on.
+    pub(super) fn follow(&mut self, link: FetchLink) {
+        self.unfollow();
+        self.link = Some(link);
+        self.ask_again();
+    }
+
+    /// Asks from where the log ends now, whatever was asked before.
+    pub fn ask_again(&mut self) {
+        if let Next::Ask(id, position) = self.next_fetch()
+            && let Some(link) = &self.link
+        {
+            link.ask(&self.partition, id, position);
+        }
+    }
+
+    pub(super) fn unfollow(&mut self) {
+        self.partition.publish_stalled(false);
+        self.end_refusal();
+        if let Some(link) = self.link.take() {
+            link.forget(&self.partition);
+        }
+    }
+
+    /// The leader has nothing but a higher watermark or log start; the fetch `id` stands.
+    pub fn marks_heard(&mut self, id: FetchId, high_watermark: Offset, leader_start: Offset) {
+        let stands =
+            self.replica.follower().and_then(|follower| follower.asked()).is_some_and(|(asked, _)| asked == id);
+        if stands {
+            self.copied_up_to(self.replica.log_end_offset(), high_watermark);
+            self.start_as(leader_start);
+        }
+    }
+
+    /// Carries out a leader's answer, and says what is asked next.
+    pub fn fetch_answered(&mut self, copied: Copied) {
+        let Copied { answer, records, duty } = copied;
+        let view = self.partition.view();
+        let log_start_offset = view.log_start_offset();
+        let end_of_epoch = |epoch| view.epoch_end_offset(epoch);
+        let action = self.replica.fetch_answered(duty.id(), answer, log_start_offset, end_of_epoch);
+        let action = self.align_with_first_batch(action, &records);
+        if self.refuses(action, answer.log_start_offset()) {
+            return duty.done(Next::Later);
+        }
+        let next = match action {
+            FollowerAction::Ignore => match self.replica.follower().map(|follower| follower.asked().is_some()) {
+                // Its answer will come.
+                Some(true) => Next::Stands,
+                Some(false) => self.next_fetch(),
+                None => Next::Gone,
+            },
+            FollowerAction::Append { high_watermark, log_start_offset } => {
+                self.append_copy(&records, high_watermark, log_start_offset)
+            }
+            FollowerAction::TruncateTo(to) if self.may_have_served(to) => {
+                self.cut(|owner| owner.log.truncate_committed_to(to).map(drop))
+            }
+            FollowerAction::TruncateTo(to) => self.cut(|owner| owner.log.truncate_to(to).map(drop)),
+            FollowerAction::StartAt(at) => self.cut(|owner| owner.log.truncate_fully_and_start_at(at)),
+            FollowerAction::Wait(error) => {
+                debug!(tp = %self.partition.tp(), %error, "the leader does not serve us, waiting");
+                Next::Later
+            }
+        };
+        duty.done(next);
+    }
+
+    /// A batch that covers lost offsets may begin before this log's end. The log is then truncated to where the batch begins.
+    fn align_with_first_batch(&self, action: FollowerAction, records: &[u8]) -> FollowerAction {
+        match (action, self.overlap(records)) {
+            (FollowerAction::Append { .. }, Some(base)) if self.log.log_end_offset() > self.log.log_start_offset() => {
+                FollowerAction::TruncateTo(base.max(self.log.log_start_offset()))
+            }
+            _ => action,
+        }
+    }
+
+    /// The base offset of the first batch, if it lies below the log's end.
+    fn overlap(&self, records: &[u8]) -> Option<Offset> {
+        BatchHeader::read(records).ok().map(|first| first.base_offset).filter(|base| *base < self.log.log_end_offset())
+    }
+
+    fn append_copy(&mut self, records: &[u8], high_watermark: Offset, leader_start: Offset) -> Next {
+        // The leader's log start lies inside this batch. The empty log takes the whole batch, and then that log start.
+        if let Some(base) = self.overlap(records) {
+            let next = self.cut(|owner| owner.log.truncate_fully_and_start_at(base));
+            if !matches!(next, Next::Ask(..)) {
+                return next;
+            }
+        }
+        let moment = self.env.clock.wall();
+        let had_unflushed = self.unflushed() > 0;
+        let mut refused = None;
+        let batches: Vec<&[u8]> = Batches::new(records).map_while(Result::ok).map(|(_, batch)| batch).collect();
+        if !batches.is_empty() {
+            let results = self.log.append_many(&batches, moment, LeaderEpoch::NONE, AppendOrigin::Replica);
+            refused = results.into_iter().find_map(Result::err);
+        }
+        let log_end_offset = self.partition.view().log_end_offset();
+        self.copied_up_to(log_end_offset, high_watermark);
+        if self.may_flush_late() {
+            self.log.write_out(records.len());
+        }
+        if !had_unflushed && self.unflushed() > 0 {
+            self.flush_due = self.due_after(self.env.clock.mono());
+        }
+        self.partition.publish_stalled(matches!(refused, Some(AppendError::DiskFull { .. })));
+        match refused {
+            None => {}
+            // The leader's log start still applies: it is how a full disk gets space back.
+            Some(AppendError::DiskFull { .. }) => {
+                return if self.start_as(leader_start) { Next::Later } else { Next::Gone };
+            }
+            Some(AppendError::LogDirOffline) => {
+                self.fail();
+                return Next::Gone;
+            }
+            Some(error) => {
+                warn!(tp = %self.partition.tp(), %error, "the leader's records cannot be appended, waiting");
+                return Next::Later;
+            }
+        }
+        if self.start_as(leader_start) { self.next_fetch() } else { Next::Gone }
+    }
+
+    /// Lets go of records that the leader has let go of; never of more than is committed (G9). `false`: the disk failed.
+    fn start_as(&mut self, leader_start: Offset) -> bool {
+        let start = leader_start.min(self.replica.high_watermark());
+        if start > self.partition.view().log_start_offset() {
+            if self.log.advance_log_start(start).is_err_and(|error| error.shortage().is_none()) {
+                self.fail();
+                return false;
+            }
+            self.log_started();
+        }
+        true
+    }
+
+    fn copied_up_to(&mut self, log_end_offset: Offset, leader_high_watermark: Offset) {
+        self.is_behind = leader_high_watermark > log_end_offset;
+        if let Some(high_watermark) = self.replica.copied(log_end_offset, leader_high_watermark) {
+            self.log.advance_high_watermark(high_watermark);
+            self.partition.publish_high_watermark(high_watermark);
+            self.partition.waiters.tell();
+        }
+    }
+
+    fn cut(&mut self, cut: impl FnOnce(&mut Owner) -> Result<(), thalweg_storage::LogError>) -> Next {
+        if self.log.check_room().is_err_and(|error| error.shortage().is_some()) {
+            self.partition.publish_stalled(true);
+            return Next::Later;
+        }
+        if let Err(error) = cut(self) {
+            warn!(tp = %self.partition.tp(), %error, "the log cannot be cut");
+            self.fail();
+            return Next::Gone;
+        }
+        self.end_refusal();
+        self.mark_log_start();
+        self.replica.truncated(super::ends_of(&self.partition));
+        self.publish_synced_counted();
+        self.partition.publish_high_watermark(self.replica.high_watermark());
+        self.next_fetch()
+    }
+
+    /// The leader epoch of the last record.
+    pub(super) fn last_epoch(&self) -> Option<LeaderEpoch> {
+        let view = self.partition.view();
+        let log_end_offset = view.log_end_offset();
+        view.epoch_for(log_end_offset.plus(-1)).filter(|_| log_end_offset > view.log_start_offset())
+    }
+
+    fn next_fetch(&mut self) -> Next {
+        match self.replica.next_fetch(self.log.log_start_offset(), self.last_epoch()) {
+            Some((id, position)) => Next::Ask(id, position),
+            None => Next::Gone,
+        }
+    }
+
+    /// After a flush: the standing fetch may report more.
+    pub(super) fn report_counted(&self, before: Offset) {
+        if self.replica.counted() == before {
+            return;
+        }
+        if let (Some(link), Some(follower)) = (&self.link, self.replica.follower())
+            && let Some((id, position)) = follower.asked()
+        {
+            link.ask(&self.partition, id, position);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_model::Timestamp;
+    use thalweg_wire::compression::Compression;
+    use thalweg_wire::records::RecordBatchBuilder;
+
+    use super::*;
+    use crate::partition::writer::testing::owner;
+
+    /// Goal: nobody is asked again and again to flush what is not there any more.
+    #[test]
+    fn records_that_were_cut_want_no_flush() {
+        let (_dir, mut owner) = owner();
+        let mut builder = RecordBatchBuilder::new(Compression::None);
+        builder.append(Timestamp(1), None, Some(b"v"), &[]);
+        let batch = builder.at(Offset::ZERO, LeaderEpoch(0)).build().unwrap();
+        owner.append_copy(&batch, Offset::ZERO, Offset::ZERO);
+        assert!(owner.flush_due().is_some());
+        owner.cut(|owner| owner.log.truncate_to(Offset::ZERO).map(drop));
+        assert_eq!(owner.flush_due(), None);
+    }
+}

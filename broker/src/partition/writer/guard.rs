@@ -1,0 +1,169 @@
+//! Applies [`crate::machine::loss_guard`] to one replica, and reports signs of damage.
+
+use std::time::Duration;
+
+use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, NodeId, Offset};
+use thalweg_proto::v1::WithdrawnReplica;
+use tracing::{debug, error, info};
+
+use super::Owner;
+use crate::machine::follower::{FetchPosition, FollowerAction};
+use crate::machine::image::PartitionImage;
+use crate::machine::loss_guard::{AcceptedLoss, Finding, LeaderCheck, first_committed_lost};
+use crate::partition::integrity::Cause;
+
+#[derive(Debug, Default)]
+pub(super) struct LossGuard {
+    accepted: AcceptedLoss,
+    /// The replica is in the ISR or the ELR.
+    is_eligible: bool,
+    /// Set until the log has been in sync with another replica: how long it waits for the ELR if it is elected.
+    unverified: Option<Duration>,
+    check: Option<Box<LeaderCheck>>,
+    is_ahead: bool,
+    /// For each follower: its fetch offset, and how often in a row it has asked for the records there.
+    repeats: Vec<(NodeId, Offset, u32)>,
+}
+
+impl LossGuard {
+    /// Whether the replica has been elected and must not serve yet.
+    pub fn is_waiting(&self) -> bool {
+        self.check.as_ref().is_some_and(|check| check.is_waiting())
+    }
+}
+
+impl Owner {
+    /// The log was opened from disk. `wait`: see [`LeaderCheck`].
+    pub(crate) fn set_unverified(&mut self, wait: Duration) {
+        self.guard.unverified = Some(wait);
+    }
+
+    /// Comes before the registration of the same image.
+    pub(crate) fn set_accepted_loss(&mut self, accepted: AcceptedLoss) {
+        self.guard.accepted = accepted;
+        self.mark_log_start();
+    }
+
+    pub(super) fn mark_log_start(&mut self) {
+        if self.guard.accepted != AcceptedLoss::Unknown
+            && let Err(error) = self.log.mark_log_start()
+        {
+            debug!(tp = %self.partition.tp(), %error, "no log start marker until the partition's next change");
+        }
+    }
+
+    /// Stops serving this replica and has it repaired.
+    pub(crate) fn take_out_of_service(&mut self, cause: Cause) {
+        self.partition.publish_offline();
+        self.partition.integrity().failed(self.partition.tp(), cause);
+        self.fail();
+    }
+
+    pub(super) fn guard_registered(&mut self, registration: &PartitionImage, now: MonoTime) {
+        let (guard, node) = (&mut self.guard, self.replica.node());
+        guard.is_eligible = registration.isr.contains(&node) || registration.elr.contains(&node);
+        let is_alone = registration.isr.len() == 1 && registration.replicas.len() > 1;
+        if registration.isr.contains(&node)
+            && (!is_alone || registration.recovering || guard.accepted == AcceptedLoss::Unknown)
+        {
+            guard.unverified = None;
+        }
+        match (guard.unverified.filter(|_| self.replica.leader().is_some()), &mut guard.check) {
+            (None, _) => guard.check = None,
+            (Some(_), Some(check)) => check.elr_changed(&registration.elr),
+            (Some(wait), None) => {
+                let deadline = (!wait.is_zero()).then(|| now.plus(wait));
+                guard.check =
+                    Some(Box::new(LeaderCheck::new(self.replica.log_end_offset(), &registration.elr, deadline)));
+            }
+        }
+    }
+
+    pub(super) fn guard_tick(&mut self, now: MonoTime) {
+        if let Some(check) = &mut self.guard.check {
+            check.tick(now);
+            self.publish_leader();
+        }
+    }
+
+    /// Whether the leader may serve this fetch.
+    pub(super) fn guard_fetch(&mut self, follower: NodeId, fetch: &FetchPosition) -> Result<(), ErrorCode> {
+        if self.guard.check.take_if(|check| check.is_over(self.replica.high_watermark())).is_some() {
+            self.guard.unverified = None;
+        }
+        let is_current = self.replica.leader().is_some_and(|leader| leader.epoch() == fetch.leader_epoch);
+        let Some(check) = self.guard.check.as_mut().filter(|_| is_current) else { return Ok(()) };
+        match check.fetched(follower, fetch, self.replica.log_end_offset(), self.guard.accepted) {
+            Finding::Nothing if check.is_waiting() => {}
+            Finding::Nothing => {
+                self.publish_leader();
+                return Ok(());
+            }
+            Finding::HandOver => {
+                info!(tp = %self.partition.tp(), %follower, "an eligible replica has a longer log; handing the lead to it");
+                let handover = WithdrawnReplica {
+                    topic_id: self.partition.topic_id.0.to_vec().into(),
+                    partition: self.partition.index.0,
+                    leader_epoch: fetch.leader_epoch.0,
+                    successor: Some(follower.0),
+                };
+                self.partition.integrity().state().handovers.insert(self.partition.tp(), handover);
+                self.partition.integrity().repair_wanted.notify_one();
+            }
+            Finding::Lacks(from) => self.take_out_of_service(Cause::Damage(format!(
+                "its log ends at offset {from}, and broker {follower} has committed records up to {}",
+                fetch.high_watermark
+            ))),
+        }
+        Err(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// A follower that asks for the same records again and again may be rejecting their checksum.
+    pub(super) fn count_repeats(&mut self, follower: NodeId, offset: Offset) {
+        if offset >= self.replica.log_end_offset() {
+            return;
+        }
+        match self.guard.repeats.iter_mut().find(|(id, ..)| *id == follower) {
+            Some((_, last, count)) if *last == offset => {
+                *count = count.wrapping_add(1);
+                if *count >= REPEATS_MIN && count.is_power_of_two() {
+                    self.partition.integrity().suspect(self.partition.tp(), offset);
+                }
+            }
+            Some(entry) => *entry = (follower, offset, 0),
+            None => self.guard.repeats.push((follower, offset, 0)),
+        }
+    }
+
+    /// Whether an operator may have given up committed records that this log holds.
+    fn may_lose_committed(&self) -> bool {
+        !self.guard.is_eligible && self.guard.accepted.may_cover(self.last_epoch().unwrap_or(LeaderEpoch::NONE))
+    }
+
+    /// Whether consumers may have been served records from `offset` on. After a restart the high watermark is only a lower bound.
+    pub(super) fn may_have_served(&self, offset: Offset) -> bool {
+        offset < self.replica.high_watermark()
+            || (self.guard.accepted != AcceptedLoss::Unknown && self.may_lose_committed())
+    }
+
+    /// Whether the follower must not carry out `action`. Reports it once.
+    pub(super) fn refuses(&mut self, action: FollowerAction, leader_start: Offset) -> bool {
+        let (start, high_watermark) = (self.log.log_start_offset().max(leader_start), self.replica.high_watermark());
+        let lost = first_committed_lost(action, start, high_watermark);
+        let Some(from) = lost.filter(|_| !self.may_lose_committed()) else { return false };
+        if !std::mem::replace(&mut self.guard.is_ahead, true) {
+            let reason = format!("the leader lacks the committed offsets {from} to {}", high_watermark.plus(-1));
+            error!(tp = %self.partition.tp(), reason, "refusing to truncate; see thalweg cluster health");
+            self.partition.integrity().state().ahead.insert(self.partition.tp(), reason);
+        }
+        true
+    }
+
+    pub(super) fn end_refusal(&mut self) {
+        if std::mem::take(&mut self.guard.is_ahead) {
+            self.partition.integrity().state().ahead.remove(&self.partition.tp());
+        }
+    }
+}
+
+const REPEATS_MIN: u32 = 4;

@@ -1,0 +1,121 @@
+//! What the owner of a log does for followers while it leads.
+
+use thalweg_model::{BrokerEpoch, ErrorCode, MonoTime};
+
+use super::{Owner, fail_all};
+use crate::machine::follower::FetchPosition;
+use crate::machine::isr::{IsrProposal, ProposalAnswer};
+use crate::machine::leader::{FetchVerdict, FollowerId};
+use crate::replication::isr::Outgoing;
+
+impl Owner {
+    /// A follower asks for what comes after its position. Accepted, it may move the watermark and change the ISR.
+    ///
+    /// # Errors
+    /// As [`crate::machine::replica::Replica::follower_fetched`].
+    pub fn follower_fetched(
+        &mut self,
+        now: MonoTime,
+        follower: FollowerId,
+        position: &FetchPosition,
+    ) -> Result<FetchVerdict, ErrorCode> {
+        self.guard_fetch(follower.id, position)?;
+        let view = self.partition.view();
+        let log_start_offset = view.log_start_offset();
+        let end_of_epoch = |epoch| view.epoch_end_offset(epoch);
+        let verdict = self.replica.follower_fetched(now, follower, position, log_start_offset, end_of_epoch)?;
+        self.count_repeats(follower.id, position.fetch_offset);
+        self.advance();
+        if self.replica.leader().is_some_and(|leader| !leader.is_complete()) {
+            self.consider_isr(now);
+        }
+        Ok(verdict)
+    }
+
+    /// From time to time, and when brokers come and go: looks whether the ISR should be another one.
+    pub fn tick(&mut self, now: MonoTime) {
+        if self.replica.leader().is_some() && !self.env.lease.may_lead(now) {
+            // Another broker may lead by now, and nobody can tell us: who waits here is to ask elsewhere.
+            fail_all(&mut self.by_high_watermark, ErrorCode::NotLeaderOrFollower);
+        }
+        self.guard_tick(now);
+        self.consider_isr(now);
+        let ends = super::ends_of(&self.partition);
+        self.partition.publish_replica_lag(self.replica.leader().map_or(0, |leader| leader.replica_lag(ends)));
+        self.by_counted.rest();
+        self.by_high_watermark.rest();
+    }
+
+    pub fn proposal_answered(&mut self, asked: &IsrProposal, answer: ProposalAnswer) {
+        self.replica.proposal_answered(asked, answer);
+        self.consider_isr(self.env.clock.mono());
+    }
+
+    pub(super) fn consider_isr(&mut self, now: MonoTime) {
+        if self.replica.leader().is_none() || !self.env.lease.may_lead(now) {
+            return;
+        }
+        let image = self.env.image.load();
+        let broker_epoch = image.brokers.get(&self.replica.node()).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
+        if let Some(proposal) = self.replica.proposal(now, broker_epoch, &image.brokers) {
+            // Fails only when the broker goes down.
+            let _ = self.env.proposals.send(Outgoing { partition: self.partition.clone(), proposal });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use thalweg_model::{LeaderEpoch, NodeId, Offset, PartitionEpoch, Timestamp};
+    use thalweg_wire::compression::Compression;
+    use thalweg_wire::records::RecordBatchBuilder;
+
+    use crate::machine::image::PartitionImage;
+    use crate::partition::ack::Acks;
+    use crate::partition::writer::testing::owner;
+    use crate::partition::writer::{Append, Moment, RequiredAcks};
+    use crate::transport::request_budget::ByteBudget;
+
+    use super::*;
+
+    /// Goal: a producer does not wait for a leader that is cut off until the way is open again (REPLICATION B4).
+    #[tokio::test]
+    async fn who_waits_for_followers_is_sent_away_when_the_lease_has_run_out() {
+        let (_dir, mut owner) = owner();
+        let two = vec![NodeId(2), NodeId(3)];
+        let registration = PartitionImage {
+            replicas: two.clone(),
+            isr: two,
+            leader: Some(NodeId(2)),
+            leader_epoch: LeaderEpoch(1),
+            partition_epoch: PartitionEpoch(0),
+            elr: vec![],
+            lost: vec![],
+            adding: vec![],
+            removing: vec![],
+            recovering: false,
+        };
+        owner.registered(&registration, None);
+        let mut builder = RecordBatchBuilder::new(Compression::None);
+        builder.append(Timestamp(1), None, Some(b"v"), &[]);
+        let (acks, mut duties) = Acks::new(1);
+        owner.enqueue(Append {
+            partition: Arc::clone(owner.partition()),
+            batch: builder.at(Offset::ZERO, LeaderEpoch(0)).build().unwrap(),
+            record_count: 1,
+            required: RequiredAcks::All,
+            ack: duties.next().unwrap(),
+            memory: Arc::new(ByteBudget::new(1).take(1).await),
+        });
+        let until = MonoTime(100);
+        owner.env.lease.set(until);
+        owner.write(Moment { mono: MonoTime(1), wall: Timestamp(1), may_lead: true });
+        owner.tick(MonoTime(99));
+        assert!(!acks.is_done(), "the follower may still come");
+        owner.tick(until);
+        assert!(acks.is_done());
+        assert_eq!(acks.take(ErrorCode::None)[0].error, ErrorCode::NotLeaderOrFollower);
+    }
+}

@@ -1,0 +1,551 @@
+//! Brings about what the image says: logs that should exist do, leaders lead, what is gone goes.
+//!
+//! One task at a time; by the time [`Reconciler::apply`] returns, the partitions serve as the image says.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use thalweg_model::{
+    ErrorCode, Offset, PartitionEpoch, PartitionIndex, TopicConfig, TopicId, TopicName, TopicPartition,
+};
+use thalweg_storage::{LogConfig, LogDir, OpenError, PartitionLog, ScrubError, is_damaged_topic_id};
+use tokio::task::JoinHandle;
+use tracing::{error, info, warn};
+
+use super::repair::ReplicaRepair;
+use super::replica_fetcher::Fetchers;
+use crate::api::services::Services;
+use crate::machine::image::{Changes, Image, TopicImage};
+use crate::machine::replica::ReplicaSettings;
+use crate::partition::integrity::{Cause, DamagedReplica, Job};
+use crate::partition::log_dirs::{Dirs, FoundLog};
+use crate::partition::partitions::{NewPartition, Partition};
+use crate::partition::writer::{Configuration, Owner, replica_of};
+use crate::transport::open_files;
+
+/// Owner of the set of local partitions.
+pub struct Reconciler {
+    services: Arc<Services>,
+    dirs: Arc<Dirs>,
+    /// Found at start and not yet claimed by the image; several, where directories were away for a while.
+    found: HashMap<TopicPartition, Vec<FoundLog>>,
+    is_first: bool,
+    fetchers: Fetchers,
+    /// Up to here the feed tells of earlier lives of this broker: it must not lead in their epochs, whose records a crash may
+    /// have taken.
+    registered_at: u64,
+    has_begun: bool,
+    /// Under way. Nobody waits for them but a log that is to be made, perhaps under the same name.
+    deletions: Vec<JoinHandle<()>>,
+    repair: ReplicaRepair,
+    /// Of `thalweg.version`, as the replicas know it.
+    level: u32,
+}
+
+/// A partition that should be here and is not yet.
+struct Wanted {
+    tp: TopicPartition,
+    topic_id: TopicId,
+    config: TopicConfig,
+    /// The replica is in neither the ISR nor the ELR, so it may begin an empty log.
+    is_spare: bool,
+    /// Nothing has happened to the partition since it was made, so that no directory can hold a log of it.
+    is_new: bool,
+    /// What is said of the topic is no older than this life.
+    is_current: bool,
+}
+
+/// Why a replica has no open log.
+enum Unopened {
+    /// Its files in this directory are damaged or missing.
+    Damaged(PathBuf, String),
+    /// There is no space or no file descriptor for it now.
+    Deferred,
+    /// The cause has been logged.
+    Other,
+}
+
+impl Reconciler {
+    /// `registered_at`: the index of this life's registration.
+    pub fn new(
+        services: Arc<Services>,
+        dirs: Arc<Dirs>,
+        found: Vec<FoundLog>,
+        fetchers: Fetchers,
+        registered_at: u64,
+    ) -> Reconciler {
+        let mut by_partition: HashMap<TopicPartition, Vec<FoundLog>> = HashMap::with_capacity(found.len());
+        for one in found {
+            by_partition.entry(one.log.topic_partition().clone()).or_default().push(one);
+        }
+        let (found, deletions) = (by_partition, Vec::new());
+        let repair = ReplicaRepair::new(Arc::clone(&services), Arc::clone(&dirs));
+        Reconciler {
+            repair,
+            level: 0,
+            services,
+            dirs,
+            found,
+            is_first: true,
+            fetchers,
+            registered_at,
+            has_begun: false,
+            deletions,
+        }
+    }
+
+    pub async fn apply(&mut self, image: &Image, changes: &Changes) {
+        let had_begun = self.has_begun;
+        self.remove(changes).await;
+        self.remove_moved(image, changes).await;
+        self.open(image, changes.partitions.iter()).await;
+        let configurations = self.configurations(image, changes);
+        if self.has_begun {
+            let changed = changes
+                .partitions
+                .iter()
+                .filter_map(|(topic, index)| self.services.partitions.partition(topic.as_str(), *index));
+            let changed = changed.collect();
+            self.register(image, changed, &configurations).await;
+        }
+        let is_registered = |partition: &Partition| {
+            self.has_begun && changes.partitions.contains(&(partition.topic.clone(), partition.index))
+        };
+        self.configure(&configurations, is_registered).await;
+        if !self.has_begun && image.index >= self.registered_at {
+            self.has_begun = true;
+            // What could not be opened while nobody knew whether it is counted on.
+            let named = |topic: &Arc<TopicImage>| {
+                let name = topic.name.clone();
+                topic.partitions.keys().map(move |index| (name.clone(), *index)).collect::<Vec<_>>()
+            };
+            let every: Vec<(TopicName, PartitionIndex)> = image.topics.values().flat_map(named).collect();
+            self.open(image, every.iter()).await;
+            let all = self.services.partitions.all();
+            self.register(image, all, &BTreeMap::new()).await;
+        }
+        if std::mem::take(&mut self.is_first) {
+            self.clear_unclaimed(image).await;
+            self.forget_missing(image).await;
+        }
+        if std::mem::replace(&mut self.level, image.level()) < image.level() && had_begun {
+            self.register(image, self.services.partitions.all(), &BTreeMap::new()).await;
+        }
+        self.repair(image).await;
+    }
+
+    /// Takes the next step for each damaged replica, and puts the repaired ones back into service.
+    pub(crate) async fn repair(&mut self, image: &Image) {
+        if !self.has_begun {
+            return;
+        }
+        let done: Vec<_> = self.repair.step(image).await.into_iter().map(|tp| (tp.topic, tp.partition)).collect();
+        self.open(image, done.iter()).await;
+        let opened =
+            done.iter().filter_map(|(topic, index)| self.services.partitions.partition(topic.as_str(), *index));
+        self.register(image, opened.collect(), &BTreeMap::new()).await;
+    }
+
+    /// Drops the checkpoint entries of removed directories that no replica needs. They would pass for a loss when the name is used
+    /// again.
+    async fn forget_missing(&self, image: &Image) {
+        let (services, dirs, image) = (Arc::clone(&self.services), Arc::clone(&self.dirs), image.clone());
+        let forgotten = tokio::task::spawn_blocking(move || {
+            let is_awaited = |tp: &TopicPartition| {
+                let registered = image.partition(tp.topic.as_str(), tp.partition);
+                registered.is_some_and(|registered| registered.replicas.contains(&services.node_id()))
+                    && services.partitions.partition(tp.topic.as_str(), tp.partition).is_none()
+            };
+            dirs.all().iter().filter(|dir| !dir.is_offline()).try_for_each(|dir| dir.forget_missing(is_awaited))
+        });
+        if let Ok(Err(error)) = forgotten.await {
+            warn!(%error, "the checkpoints still name partitions that are gone");
+        }
+    }
+
+    /// Repeats the deletions and openings that a shortage of space or file descriptors refused.
+    pub(crate) async fn retry_deferred(&mut self) {
+        self.deletions.retain(|deletion| !deletion.is_finished());
+        if self.deletions.is_empty() && !self.dirs.undeleted().is_empty() {
+            let dirs = Arc::clone(&self.dirs);
+            self.deletions.push(tokio::task::spawn_blocking(move || dirs.retry_deletions()));
+        }
+        let (services, image) = (Arc::clone(&self.services), Arc::clone(&self.services.image()));
+        let deferred = services.resources.deferred(|topic, index| self.wanted(&image, topic, index).is_some());
+        for chunk in deferred.chunks(OPENED_AT_A_TIME) {
+            self.open(&image, chunk.iter()).await;
+            let opened =
+                chunk.iter().filter_map(|(topic, index)| services.partitions.partition(topic.as_str(), *index));
+            let opened: Vec<_> = opened.collect();
+            if opened.is_empty() {
+                return;
+            }
+            if self.has_begun {
+                self.register(&image, opened, &BTreeMap::new()).await;
+            }
+        }
+    }
+
+    async fn remove(&mut self, changes: &Changes) {
+        for (name, id) in &changes.removed {
+            let partitions = self.services.partitions.remove(name, *id);
+            if partitions.is_empty() {
+                continue;
+            }
+            let mut gone = Vec::new();
+            for partition in &partitions {
+                let owner = self.services.workers().release(partition).await;
+                let log = owner.ok().map(|owner| owner.into_log(ErrorCode::UnknownTopicOrPartition));
+                gone.push((partition.dir.clone(), partition.tp(), log));
+            }
+            self.delete(gone);
+        }
+    }
+
+    /// Deletes logs, which are closed first. That waits for a disk several times: leaders that the next image names do not.
+    fn delete(&mut self, gone: Vec<(PathBuf, TopicPartition, Option<PartitionLog>)>) {
+        let dirs = Arc::clone(&self.dirs);
+        self.deletions.retain(|deletion| !deletion.is_finished());
+        self.deletions.push(tokio::task::spawn_blocking(move || {
+            for (path, tp, log) in gone {
+                drop(log);
+                dirs.delete(&path, &tp);
+            }
+            dirs.remove_deleted();
+        }));
+    }
+
+    /// Makes or opens the logs of partitions that have a replica here and are not known yet.
+    async fn open(&mut self, image: &Image, partitions: impl Iterator<Item = &(TopicName, PartitionIndex)>) {
+        let mut new = Vec::new();
+        for (topic, index) in partitions {
+            let Some(wanted) = self.wanted(image, topic, *index) else { continue };
+            if self.services.partitions.integrity.is_damaged(&wanted.tp) {
+                continue;
+            }
+            let found = self.found.remove(&wanted.tp).unwrap_or_default();
+            let (dirs, services) = (Arc::clone(&self.dirs), Arc::clone(&self.services));
+            new.push(move || open_one(&services, &dirs, wanted, found));
+        }
+        if !new.is_empty() {
+            for deletion in self.deletions.drain(..) {
+                // Cancelled only at shutdown.
+                let _ = deletion.await;
+            }
+        }
+        let mut added = Vec::new();
+        let mut new = new.into_iter();
+        while new.len() > 0 {
+            let opening: Vec<_> = new.by_ref().take(OPENED_AT_A_TIME).map(tokio::task::spawn_blocking).collect();
+            for opened in join_all(opening).await {
+                let Ok(Some(owner)) = opened else { continue };
+                added.push(Arc::clone(owner.partition()));
+                self.services.workers().give(owner);
+            }
+        }
+        if !added.is_empty() {
+            self.services.partitions.add(added);
+        }
+    }
+
+    fn wanted(&self, image: &Image, topic: &TopicName, index: PartitionIndex) -> Option<Wanted> {
+        let topic = image.topic(topic.as_str())?;
+        let registration = topic.partitions.get(&index)?;
+        let node = self.services.node_id();
+        let is_here = registration.replicas.contains(&node);
+        let is_counted_on = registration.isr.contains(&node) || registration.elr.contains(&node);
+        if !is_here || self.services.partitions.partition(topic.name.as_str(), index).is_some() {
+            return None;
+        }
+        let is_current = image.index >= self.registered_at;
+        Some(Wanted {
+            tp: TopicPartition::new(topic.name.clone(), index),
+            topic_id: topic.id,
+            config: self.services.topic_config(image, topic.name.as_str()),
+            is_spare: registration.replicas.len() > 1 && !is_counted_on && is_current,
+            is_new: registration.partition_epoch == PartitionEpoch(0) && is_current,
+            is_current,
+        })
+    }
+
+    /// Tells owners of logs what the coordinator says of their partitions.
+    async fn register(
+        &mut self,
+        image: &Image,
+        partitions: Vec<Arc<Partition>>,
+        configurations: &BTreeMap<TopicName, Configuration>,
+    ) {
+        let node = self.services.node_id();
+        let mut told = Vec::new();
+        for partition in partitions {
+            let Some(registered) = image.partition(partition.topic.as_str(), partition.index) else { continue };
+            let registration = registered.clone();
+            let accepted_loss = image.accepted_loss(partition.topic_id, partition.index);
+            let link = registered.leader.filter(|leader| *leader != node).map(|leader| self.fetchers.link(leader));
+            let services = Arc::clone(&self.services);
+            let configuration = configurations.get(&partition.topic).cloned();
+            told.push(async move {
+                let order = move |owner: &mut Owner| {
+                    let is_configured = configuration.is_some();
+                    if let Some(configuration) = configuration {
+                        owner.configure(configuration);
+                    }
+                    owner.set_accepted_loss(accepted_loss);
+                    owner.registered(&registration, link);
+                    if is_configured {
+                        owner.configured();
+                    }
+                };
+                // Gone means that its worker stopped: the broker is going down.
+                let _ = services.workers().ask(&partition, order).await;
+            });
+        }
+        join_all(told).await;
+    }
+
+    /// Gives up replicas that were moved to other brokers.
+    async fn remove_moved(&mut self, image: &Image, changes: &Changes) {
+        let node = self.services.node_id();
+        for (topic, index) in &changes.partitions {
+            let Some(registered) = image.partition(topic.as_str(), *index) else { continue };
+            if registered.replicas.contains(&node) {
+                continue;
+            }
+            let Some(partition) = self.services.partitions.partition(topic.as_str(), *index) else { continue };
+            self.services.partitions.remove_one(&partition);
+            let owner = self.services.workers().release(&partition).await;
+            let log = owner.ok().map(|owner| owner.into_log(ErrorCode::NotLeaderOrFollower));
+            info!(tp = %partition.tp(), "the replica here was moved away");
+            self.delete(vec![(partition.dir.clone(), partition.tp(), log)]);
+        }
+    }
+
+    /// Of topics that have partitions here and another configuration than before.
+    fn configurations(&self, image: &Image, changes: &Changes) -> BTreeMap<TopicName, Configuration> {
+        let is_here = |name: &&TopicName| self.services.partitions.topic(name.as_str()).is_some();
+        let configuration = |name: &TopicName| {
+            let topic = self.services.topic_config(image, name.as_str());
+            let (settings, log) = (replica_settings(&self.services, &topic), log_config(&self.services, &topic));
+            (name.clone(), Configuration { topic, settings, log })
+        };
+        changes.configs.iter().filter(is_here).map(configuration).collect()
+    }
+
+    /// Tells those that were not told with their registration. Returns when what was changed is in force: whoever changed it
+    /// is answered then.
+    async fn configure(
+        &self,
+        configurations: &BTreeMap<TopicName, Configuration>,
+        is_registered: impl Fn(&Partition) -> bool,
+    ) {
+        let mut told = Vec::new();
+        for (name, configuration) in configurations {
+            let Some(topic) = self.services.partitions.topic(name.as_str()) else { continue };
+            for partition in topic.partitions().filter(|partition| !is_registered(partition)) {
+                let (services, partition) = (Arc::clone(&self.services), Arc::clone(partition));
+                let configuration = configuration.clone();
+                told.push(async move {
+                    let order = move |owner: &mut Owner| {
+                        owner.configure(configuration);
+                        owner.configured();
+                    };
+                    // Gone means that its worker stopped: the broker is going down.
+                    let _ = services.workers().ask(&partition, order).await;
+                });
+            }
+        }
+        join_all(told).await;
+    }
+
+    /// Logs that nobody claims. Those of partitions that were moved away while this broker was away go; those of no topic, which
+    /// was deleted meanwhile or belongs to a lost coordinator, are set aside.
+    async fn clear_unclaimed(&mut self, image: &Image) {
+        let node = self.services.node_id();
+        let is_current = image.index >= self.registered_at;
+        let was_moved = |found: &FoundLog| {
+            let tp = found.log.topic_partition();
+            let topic = image.topic_by_id(found.log.topic_id());
+            let registered = topic.and_then(|topic| topic.partitions.get(&tp.partition));
+            is_current && registered.is_some_and(|registered| !registered.replicas.contains(&node))
+        };
+        let (moved, found): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.found).into_values().flatten().partition(|found| was_moved(found));
+        let mut gone = Vec::new();
+        for FoundLog { dir, log } in moved {
+            let tp = log.topic_partition().clone();
+            info!(%tp, "the replica here was moved away while this broker was");
+            self.dirs.count(dir.path());
+            gone.push((dir.path().to_owned(), tp, Some(log)));
+        }
+        if !gone.is_empty() {
+            self.delete(gone);
+        }
+        if found.is_empty() {
+            return;
+        }
+        let set_aside = tokio::task::spawn_blocking(move || found.into_iter().for_each(FoundLog::set_aside));
+        // Cancelled only at shutdown.
+        let _ = set_aside.await;
+    }
+}
+
+/// The configuration of a topic's logs on this broker.
+pub fn log_config(services: &Services, config: &TopicConfig) -> LogConfig {
+    LogConfig {
+        producer_id_expiration_ms: services.config.properties.number("producer.id.expiration.ms"),
+        ..LogConfig::from_topic(config)
+    }
+}
+
+fn replica_settings(services: &Services, config: &TopicConfig) -> ReplicaSettings {
+    ReplicaSettings {
+        durability: config.durability,
+        min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
+        lag_max: services.config.properties.millis("replica.lag.time.max.ms"),
+    }
+}
+
+fn open_one(services: &Services, dirs: &Dirs, wanted: Wanted, found: Vec<FoundLog>) -> Option<Owner> {
+    let log_config = log_config(services, &wanted.config);
+    let opened = match choose(found, wanted.topic_id) {
+        Some(mut found) => {
+            found.log.set_config(log_config);
+            dirs.count(found.dir.path());
+            Ok((found.dir, found.log))
+        }
+        None => open_or_create(dirs, &wanted, log_config),
+    };
+    services.resources.set_deferred(&wanted.tp, matches!(opened, Err(Unopened::Deferred)));
+    // The coordinator hears of a failure with the next heartbeat.
+    let (dir, log) = match opened.and_then(|(dir, log)| check_segments(dirs, dir, log)) {
+        Ok(opened) => opened,
+        Err(Unopened::Damaged(dir, reason)) => {
+            let (topic_id, cause) = (wanted.topic_id, Cause::Damage(reason));
+            services
+                .partitions
+                .note_damaged(wanted.tp, DamagedReplica { topic_id, dir, cause, active_epoch: None, job: Job::None });
+            return None;
+        }
+        // A replica that waits for room is not offline: that would put its records in doubt.
+        Err(Unopened::Deferred) => return None,
+        Err(Unopened::Other) => {
+            services.partitions.note_unopened(wanted.topic_id, wanted.tp.partition);
+            return None;
+        }
+    };
+    let stored = dir.high_watermark(&wanted.tp);
+    let partition = Partition::new(NewPartition {
+        worker: services.workers().owner_of(wanted.topic_id, wanted.tp.partition),
+        topic_id: wanted.topic_id,
+        index: wanted.tp.partition,
+        dir: dir.path().to_owned(),
+        view: log.view(),
+        high_watermark: stored.unwrap_or(Offset::ZERO).max(log.log_start_offset()).min(log.log_end_offset()),
+        topic: wanted.tp.topic,
+        config: wanted.config,
+    });
+    let settings = replica_settings(services, &partition.config());
+    let replica = replica_of(services.node_id(), settings, &partition);
+    // After a clean shutdown the recovery point has proved that the log is complete.
+    let is_proved = dir.clean_stop().is_some() && log.log_end_offset() > Offset::ZERO;
+    let mut owner = Owner::new(Arc::new(partition), log, replica, services.worker_env.clone());
+    owner.set_unverified(if is_proved { Duration::ZERO } else { settings.lag_max });
+    Some(owner)
+}
+
+fn check_segments(dirs: &Dirs, dir: Arc<LogDir>, log: PartitionLog) -> Result<(Arc<LogDir>, PartitionLog), Unopened> {
+    match log.snapshot().check_segment_ends() {
+        Ok(()) => {}
+        Err(ScrubError::Io(error)) => {
+            warn!(tp = %log.topic_partition(), %error, "the sealed segments are left to the scrub")
+        }
+        Err(ScrubError::Damaged(damage)) => {
+            dirs.discount(dir.path());
+            return Err(Unopened::Damaged(dir.path().to_owned(), damage.to_string()));
+        }
+    }
+    Ok((dir, log))
+}
+
+fn open_or_create(dirs: &Dirs, wanted: &Wanted, config: LogConfig) -> Result<(Arc<LogDir>, PartitionLog), Unopened> {
+    if dirs.undeleted().iter().any(|(_, tp)| *tp == wanted.tp) {
+        return Err(Unopened::Deferred);
+    }
+    // One that could not be opened at start, or was half made, is where it was.
+    for dir in dirs.all() {
+        match dir.open_partition(&wanted.tp, wanted.topic_id, config.clone()) {
+            Ok(log) => {
+                dirs.count(dir.path());
+                return Ok((Arc::clone(dir), log));
+            }
+            Err(OpenError::NotFound { .. } | OpenError::LogDirOffline) => {}
+            Err(error) if error.shortage().is_some() => return Err(Unopened::Deferred),
+            Err(error @ OpenError::Corrupt { .. }) => {
+                return Err(Unopened::Damaged(dir.path().to_owned(), error.to_string()));
+            }
+            // Of a deleted topic: only its damage has kept it so long.
+            Err(error @ OpenError::OtherTopicId { .. }) if wanted.is_current => {
+                match dir.set_aside_partition(&wanted.tp) {
+                    Ok(name) => warn!(tp = %wanted.tp, %error, %name, "a log is set aside, and another one begun"),
+                    Err(error) if error.shortage().is_some() => return Err(Unopened::Deferred),
+                    Err(error) => {
+                        error!(tp = %wanted.tp, %error, "a log cannot be set aside");
+                        return Err(Unopened::Other);
+                    }
+                }
+            }
+            Err(error) => {
+                error!(tp = %wanted.tp, %error, "a partition is not served: its log cannot be opened");
+                return Err(Unopened::Other);
+            }
+        }
+    }
+    let had_records = |dir: &&Arc<LogDir>| !dir.is_offline() && dir.flushed_offset(&wanted.tp) > Offset::ZERO;
+    if let Some(dir) = dirs.all().iter().find(had_records).filter(|_| !wanted.is_new) {
+        let (path, end) = (dir.path().join(wanted.tp.to_string()), dir.flushed_offset(&wanted.tp));
+        let reason = format!("{} is missing; it had records up to offset {end}", path.display());
+        return Err(Unopened::Damaged(dir.path().to_owned(), reason));
+    }
+    if !dirs.is_whole() && !wanted.is_spare && !wanted.is_new {
+        // An empty log in its place would pass for the one that is counted on.
+        error!(tp = %wanted.tp, "a partition is not served: its log may be in a log directory that does not work");
+        return Err(Unopened::Other);
+    }
+    if open_files::too_many_for_partition(dirs.partition_count()).is_some() {
+        return Err(Unopened::Deferred);
+    }
+    let Some(dir) = dirs.place() else {
+        error!(tp = %wanted.tp, "a partition cannot be made: no log directory works");
+        return Err(Unopened::Other);
+    };
+    match dir.create_partition(&wanted.tp, wanted.topic_id, config) {
+        Ok(log) => {
+            info!(tp = %wanted.tp, topic_id = %wanted.topic_id, dir = %dir.path().display(), "partition made");
+            Ok((dir, log))
+        }
+        Err(error) => {
+            dirs.discount(dir.path());
+            if error.shortage().is_some() {
+                return Err(Unopened::Deferred);
+            }
+            error!(tp = %wanted.tp, %error, "a partition cannot be made");
+            Err(Unopened::Other)
+        }
+    }
+}
+
+/// Of a partition's logs the one of this life of the topic; sets the others aside.
+fn choose(mut found: Vec<FoundLog>, topic_id: TopicId) -> Option<FoundLog> {
+    let at = found.iter().position(|one| one.log.topic_id() == topic_id);
+    let chosen = at.map(|at| found.swap_remove(at));
+    // One whose `partition.metadata` is damaged is closed, and opened again with the right id.
+    found.retain(|one| chosen.is_some() || !is_damaged_topic_id(one.log.topic_id(), topic_id));
+    found.into_iter().for_each(FoundLog::set_aside);
+    chosen
+}
+
+/// Partitions made or opened at a time: enough that the disk syncs for many at once; each has a thread meanwhile.
+const OPENED_AT_A_TIME: usize = 64;

@@ -1,0 +1,6 @@
+//! Framing, request memory and descriptor limits, shared by the listeners and the replica fetchers.
+
+pub mod frame_reader;
+pub mod open_files;
+pub mod peer;
+pub mod request_budget;

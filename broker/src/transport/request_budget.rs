@@ -1,0 +1,182 @@
+//! Bytes of requests in flight, over all connections: a connection that wants to read more waits until others are answered.
+//!
+//! No client can keep the budget from the others:
+//! - Bytes that were announced but have not arrived take at most half of it. Beyond that a share grows as its request arrives.
+//! - One request at a time may finish beyond the budget, so that partly received requests cannot deadlock.
+//! - Small requests have a reserve of their own.
+//! - While a request waits, connections that have held a large share for long are closed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+
+/// A bound on request bytes in memory. Clones share it.
+#[derive(Clone, Debug)]
+pub struct ByteBudget {
+    units: Arc<Semaphore>,
+    unit_count: u32,
+    small_units: Arc<Semaphore>,
+    overdraft: Arc<Semaphore>,
+    /// Notified each [`WAIT_MAX`] that a request waits.
+    starved: Arc<Notify>,
+}
+
+/// Some bytes of the budget; dropping gives them back.
+#[derive(Debug)]
+pub struct BudgetShare {
+    units: OwnedSemaphorePermit,
+    _overdraft: Option<OwnedSemaphorePermit>,
+    bytes: usize,
+    granted_at: Instant,
+}
+
+impl ByteBudget {
+    pub fn new(bytes: usize) -> ByteBudget {
+        let unit_count = u32::try_from(bytes / UNIT_BYTES).unwrap_or(u32::MAX).max(1);
+        let semaphore = |count: u32| Arc::new(Semaphore::new(count as usize));
+        ByteBudget {
+            units: semaphore(unit_count),
+            unit_count,
+            small_units: semaphore(unit_count / 16),
+            overdraft: semaphore(1),
+            starved: Arc::default(),
+        }
+    }
+
+    /// Waits for room. A request larger than the whole budget gets all of it: it is taken alone rather than never.
+    pub async fn take(&self, bytes: usize) -> BudgetShare {
+        BudgetShare::new(self.acquire(&self.units, self.units_of(bytes)).await, bytes)
+    }
+
+    /// The first share for a request of `size` bytes; it may cover only a part.
+    pub(crate) async fn begin(&self, size: usize) -> BudgetShare {
+        let count = self.units_of(size);
+        if self.units.available_permits() >= count as usize + self.unit_count as usize / 2
+            && let Ok(units) = Arc::clone(&self.units).try_acquire_many_owned(count)
+        {
+            return BudgetShare::new(units, size);
+        }
+        // Boxed, as every connection's task would carry the space for this rare wait.
+        Box::pin(async {
+            tokio::select! {
+                biased;
+                share = self.take(size.min(SMALL_BYTES_MAX)) => share,
+                units = self.acquire(&self.small_units, count), if size <= SMALL_BYTES_MAX => BudgetShare::new(units, size),
+            }
+        })
+        .await
+    }
+
+    /// Extends a share towards the `size` of its request. Cancellation loses nothing.
+    pub(crate) async fn grow(&self, share: &mut BudgetShare, size: usize) {
+        let step = share.bytes.min(STEP_BYTES_MAX).min(size - share.bytes);
+        tokio::select! {
+            biased;
+            units = self.acquire(&self.units, self.units_of(step)) => {
+                share.units.merge(units);
+                share.bytes += step;
+            }
+            permit = self.acquire(&self.overdraft, 1) => (share._overdraft, share.bytes) = (Some(permit), size),
+        }
+        share.granted_at = Instant::now();
+    }
+
+    /// Resolves when `share` is to be given up: it is large and old, and another request has been waiting.
+    pub(crate) async fn reclaimed(&self, share: Option<&BudgetShare>) {
+        let Some(share) = share.filter(|share| share.bytes >= RECLAIMED_BYTES_MIN) else {
+            return std::future::pending().await;
+        };
+        loop {
+            self.starved.notified().await;
+            if share.granted_at.elapsed() >= HOLD_MAX {
+                return;
+            }
+        }
+    }
+
+    async fn acquire(&self, from: &Arc<Semaphore>, count: u32) -> OwnedSemaphorePermit {
+        let mut acquiring = std::pin::pin!(Arc::clone(from).acquire_many_owned(count));
+        loop {
+            match tokio::time::timeout(WAIT_MAX, &mut acquiring).await {
+                Ok(permit) => return permit.expect("the budget is never closed"),
+                Err(_) => self.starved.notify_waiters(),
+            }
+        }
+    }
+
+    fn units_of(&self, bytes: usize) -> u32 {
+        u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX).clamp(1, self.unit_count)
+    }
+}
+
+impl BudgetShare {
+    fn new(units: OwnedSemaphorePermit, bytes: usize) -> BudgetShare {
+        BudgetShare { units, _overdraft: None, bytes, granted_at: Instant::now() }
+    }
+
+    /// How many bytes of its request it covers.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+const UNIT_BYTES: usize = 1 << 10;
+const SMALL_BYTES_MAX: usize = 32 << 10;
+const STEP_BYTES_MAX: usize = 1 << 20;
+const RECLAIMED_BYTES_MIN: usize = 16 << 10;
+const WAIT_MAX: Duration = Duration::from_secs(1);
+const HOLD_MAX: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_request_waits_until_others_are_answered() {
+        let budget = ByteBudget::new(10 << 10);
+        let first = budget.take(8 << 10).await;
+        assert!(budget.take(3 << 10).now_or_never().is_none());
+        drop(first);
+        assert!(budget.take(3 << 10).now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn partly_received_requests_that_fill_the_budget_finish_one_after_another() {
+        let (budget, size) = (ByteBudget::new(2 * SMALL_BYTES_MAX), 1 << 20);
+        let (mut first, mut second) = (budget.begin(size).await, budget.begin(size).await);
+        assert!(budget.begin(100).now_or_never().is_some(), "small requests have a reserve");
+        budget.grow(&mut first, size).now_or_never().unwrap();
+        assert_eq!(first.bytes(), size);
+        assert!(budget.grow(&mut second, size).now_or_never().is_none());
+        drop(first);
+        while second.bytes() < size {
+            budget.grow(&mut second, size).now_or_never().unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn an_old_share_is_reclaimed_only_while_another_request_waits() {
+        let budget = ByteBudget::new(1 << 20);
+        let mut held = budget.take(1 << 20).await;
+        held.granted_at -= HOLD_MAX;
+        let reclaimed = || tokio::time::timeout(10 * HOLD_MAX, budget.reclaimed(Some(&held)));
+        assert!(reclaimed().now_or_never().is_none());
+        tokio::select! {
+            _ = budget.begin(1 << 19) => panic!("there is no room"),
+            outcome = reclaimed() => outcome.unwrap(),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_request_larger_than_the_budget_is_taken_alone() {
+        let budget = ByteBudget::new(10 << 10);
+        let all = budget.take(1 << 30).await;
+        assert!(budget.take(1).now_or_never().is_none());
+        drop(all);
+        assert!(budget.take(1).now_or_never().is_some());
+    }
+}
