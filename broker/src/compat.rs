@@ -5,6 +5,7 @@ pub mod services {
 }
 
 pub mod tiers {
+    pub use crate::node::topic_metrics::MetricsDetail as Tier;
     pub use crate::node::topic_metrics::*;
 }
 
@@ -27,10 +28,8 @@ pub mod api {
 }
 
 pub mod shell {
-    pub use crate::api::connection_registry as arrivals;
     pub use crate::api::data::fetch_sessions as sessions;
     pub use crate::cluster::call_batcher as batcher;
-    pub use crate::cluster::coordinator_client as coordinators;
     pub use crate::cluster::endpoints;
     pub use crate::cluster::group_client as group_calls;
     pub use crate::cluster::producer_ids;
@@ -38,30 +37,62 @@ pub mod shell {
     pub use crate::network::connection;
     pub use crate::network::in_flight as pending;
     pub use crate::network::listener;
-    pub use crate::node::lifecycle;
     pub use crate::node::maintenance;
     pub use crate::node::shutdown as closing;
     pub use crate::partition::ack;
-    pub use crate::partition::delayed_fetch as fetch_wait;
-    pub use crate::partition::file_deleter as sweeper;
     pub use crate::partition::flusher;
-    pub use crate::partition::follower_watch as interest;
-    pub use crate::partition::log_dirs as dirs;
     pub use crate::partition::mailbox;
     pub use crate::partition::partitions;
-    pub use crate::partition::prefetcher as warmer;
     pub use crate::partition::reader;
     pub use crate::partition::worker;
     pub use crate::partition::worker_state as desk;
-    pub use crate::partition::writer as owner;
     pub use crate::replication::isr;
     pub use crate::replication::reconcile;
     pub use crate::transport::frame_reader as input;
     pub use crate::transport::open_files;
     pub use crate::transport::peer;
     pub use crate::transport::request_budget as budget;
+    pub mod arrivals {
+        pub use crate::api::connection_registry::ConnectionRegistry as Arrivals;
+        pub use crate::api::connection_registry::RegisteredConnection as Arrived;
+        pub use crate::api::connection_registry::*;
+    }
+    pub mod coordinators {
+        pub use crate::cluster::coordinator_client::CoordinatorClient as Coordinators;
+        pub use crate::cluster::coordinator_client::*;
+    }
+    pub mod dirs {
+        pub use crate::partition::log_dirs::LogDirs as Dirs;
+        pub use crate::partition::log_dirs::*;
+    }
+    pub mod fetch_wait {
+        pub use crate::partition::delayed_fetch::DelayedFetch as Parked;
+        pub use crate::partition::delayed_fetch::*;
+    }
     pub mod fetcher {
-        pub use crate::partition::fetch_link::{AnswerDuty, FetchLink, Next};
+        pub use crate::partition::fetch_link::{FetchCompletion as AnswerDuty, FetchLink, Next};
+        pub use crate::replication::replica_fetcher::ReplicaFetcherManager as Fetchers;
         pub use crate::replication::replica_fetcher::*;
+    }
+    pub mod interest {
+        pub use crate::partition::follower_watch::FollowerWatch as Interest;
+        pub use crate::partition::follower_watch::FollowerWatches as Interests;
+        pub use crate::partition::follower_watch::*;
+    }
+    pub mod lifecycle {
+        pub use crate::node::lifecycle::BrokerLifecycle as Life;
+        pub use crate::node::lifecycle::*;
+    }
+    pub mod owner {
+        pub use crate::partition::writer::PartitionWriter as Owner;
+        pub use crate::partition::writer::*;
+    }
+    pub mod sweeper {
+        pub use crate::partition::file_deleter::FileDeleter as Sweeper;
+        pub use crate::partition::file_deleter::*;
+    }
+    pub mod warmer {
+        pub use crate::partition::prefetcher::Prefetcher as Warmer;
+        pub use crate::partition::prefetcher::*;
     }
 }

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
-use thalweg_broker::Tier;
+use thalweg_broker::topic_metrics::MetricsDetail;
 use thalweg_world::descriptors::{BudgetedListener, BudgetedStream, Purpose};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 /// What the pages show; the node implements it over its parts.
 pub trait Status: Send + Sync + 'static {
     /// Metrics in the OpenMetrics text form, as many as `tier` has.
-    fn metrics(&self, tier: Tier) -> BoxFuture<'_, String>;
+    fn metrics(&self, tier: MetricsDetail) -> BoxFuture<'_, String>;
 
     /// `Err` with the reason, one sentence, while the node does not serve.
     fn ready(&self) -> Result<(), String>;
@@ -71,7 +71,7 @@ struct Asked {
 }
 
 async fn metrics(State(status): State<Arc<dyn Status>>, Query(asked): Query<Asked>) -> Response {
-    match asked.tier.as_deref().map_or(Ok(Tier::Node), str::parse) {
+    match asked.tier.as_deref().map_or(Ok(MetricsDetail::Node), str::parse) {
         Ok(tier) => {
             let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
             ([(header::CONTENT_TYPE, kind)], status.metrics(tier).await).into_response()
@@ -107,7 +107,7 @@ mod tests {
     }
 
     impl Status for Fake {
-        fn metrics(&self, tier: Tier) -> BoxFuture<'_, String> {
+        fn metrics(&self, tier: MetricsDetail) -> BoxFuture<'_, String> {
             Box::pin(async move { format!("thalweg_test{{tier=\"{tier:?}\"}} 1\n# EOF\n") })
         }
 

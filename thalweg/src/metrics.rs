@@ -11,7 +11,7 @@ use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::{Registry, Unit};
 use thalweg_broker::Services;
-use thalweg_broker::{Metrics, Readiness, Tier, topic_metrics};
+use thalweg_broker::{Metrics, Readiness, topic_metrics, topic_metrics::MetricsDetail};
 use thalweg_coordinator::{Coordinator, CoordinatorMetrics, MetricsSource};
 use tokio::sync::watch;
 
@@ -69,7 +69,7 @@ impl Exposition {
 }
 
 impl Status for Exposition {
-    fn metrics(&self, tier: Tier) -> BoxFuture<'_, String> {
+    fn metrics(&self, tier: MetricsDetail) -> BoxFuture<'_, String> {
         Box::pin(async move {
             let tiers = match &self.services {
                 // Before it has registered a broker leads nothing.
@@ -223,7 +223,7 @@ mod tests {
     #[tokio::test]
     async fn the_page_has_the_process_and_ends_as_open_metrics_must() {
         let exposition = Exposition::new(Some(Metrics::new()), None, None, watch::channel(Readiness::Starting).1);
-        let page = Status::metrics(&exposition, Tier::Partition).await;
+        let page = Status::metrics(&exposition, MetricsDetail::Partition).await;
         assert!(page.contains("process_resident_memory_bytes "), "{page}");
         assert!(page.contains("process_cpu_seconds_total "), "{page}");
         assert!(page.contains("thalweg_connections 0"), "{page}");

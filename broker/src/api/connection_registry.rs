@@ -1,4 +1,4 @@
-//! The ways that open connections came in, for whoever asks what their clients are told.
+//! Counts open connections by listener and addresses, for `thalweg doctor listeners`.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -9,10 +9,10 @@ use crate::config::ListenerConfig;
 
 /// Counts open connections by listener, where from and where to. No larger than there are connections.
 #[derive(Debug, Default)]
-pub struct Arrivals(Mutex<BTreeMap<Way, Open>>);
+pub struct ConnectionRegistry(Mutex<BTreeMap<Route, Open>>);
 
 /// A client's ports say nothing about its network.
-type Way = (String, IpAddr, SocketAddr);
+type Route = (String, IpAddr, SocketAddr);
 
 #[derive(Debug)]
 struct Open {
@@ -21,19 +21,19 @@ struct Open {
 }
 
 /// Counts until dropped.
-pub struct Arrived {
-    arrivals: Arc<Arrivals>,
-    way: Way,
+pub struct RegisteredConnection {
+    arrivals: Arc<ConnectionRegistry>,
+    way: Route,
 }
 
-impl Arrivals {
-    pub fn arrive(self: &Arc<Self>, connection: &ConnectionInfo) -> Arrived {
+impl ConnectionRegistry {
+    pub fn arrive(self: &Arc<Self>, connection: &ConnectionInfo) -> RegisteredConnection {
         let way = (connection.listener.name.clone(), connection.peer.ip().to_canonical(), connection.local);
         let mut ways = self.lock();
         let open =
             ways.entry(way.clone()).or_insert_with(|| Open { listener: Arc::clone(&connection.listener), count: 0 });
         open.count += 1;
-        Arrived { arrivals: Arc::clone(self), way }
+        RegisteredConnection { arrivals: Arc::clone(self), way }
     }
 
     /// Most connections first.
@@ -48,12 +48,12 @@ impl Arrivals {
         seen
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Way, Open>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Route, Open>> {
         self.0.lock().expect("no code panics while it holds this lock")
     }
 }
 
-impl Drop for Arrived {
+impl Drop for RegisteredConnection {
     fn drop(&mut self) {
         let mut ways = self.arrivals.lock();
         if let Some(open) = ways.get_mut(&self.way) {
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn ways_are_counted_while_connections_are_open_and_forgotten_with_the_last() {
-        let arrivals = Arc::new(Arrivals::default());
+        let arrivals = Arc::new(ConnectionRegistry::default());
         let listener = Arc::new(ListenerConfig {
             name: "a".into(),
             address: "0.0.0.0:1".parse().unwrap(),

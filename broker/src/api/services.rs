@@ -12,9 +12,9 @@ use thalweg_wire::inspect::ClientReport;
 use thalweg_world::Clock;
 use tokio::sync::{mpsc, watch};
 
-use super::connection_registry::Arrivals;
+use super::connection_registry::ConnectionRegistry;
 use super::data::fetch_sessions::SharedSessions;
-use crate::cluster::coordinator_client::Coordinators;
+use crate::cluster::coordinator_client::CoordinatorClient;
 use crate::cluster::endpoints;
 use crate::cluster::group_client::GroupCalls;
 use crate::cluster::producer_ids::ProducerIds;
@@ -25,9 +25,9 @@ use crate::machine::move_pace::MovePace;
 use crate::machine::suspects::Suspects;
 use crate::metrics::Metrics;
 use crate::partition::flusher::Flushers;
-use crate::partition::log_dirs::Dirs;
+use crate::partition::log_dirs::LogDirs;
 use crate::partition::partitions::Partitions;
-use crate::partition::prefetcher::Warmer;
+use crate::partition::prefetcher::Prefetcher;
 use crate::partition::resources::Resources;
 use crate::partition::worker::{LeaseCell, WorkerEnv, Workers};
 use crate::replication::isr::ProposalQueue;
@@ -38,20 +38,20 @@ pub struct Services {
     pub clock: Clock,
     /// This machine's, as of the start.
     pub own_addresses: Vec<IpAddr>,
-    pub coordinators: Arc<Coordinators>,
+    pub coordinators: Arc<CoordinatorClient>,
     /// The id of the coordinator in this process; set by the node that runs both.
     pub local_coordinator: OnceLock<u64>,
     pub groups: GroupCalls,
     pub metrics: Arc<Metrics>,
     pub partitions: Partitions,
     pub fetch_sessions: SharedSessions,
-    pub warmer: Warmer,
+    pub warmer: Prefetcher,
     pub producer_ids: ProducerIds,
     pub flushers: Arc<Flushers>,
     pub lease: Arc<LeaseCell>,
     pub worker_env: WorkerEnv,
     pub clients: SeenClients,
-    pub arrivals: Arc<Arrivals>,
+    pub arrivals: Arc<ConnectionRegistry>,
     /// For all that replicas moved here copy.
     pub move_pace: Mutex<MovePace>,
     pub suspects: Mutex<Suspects>,
@@ -59,7 +59,7 @@ pub struct Services {
     workers: Workers,
     /// Until the task that sends them takes it.
     proposals: Mutex<Option<ProposalQueue>>,
-    dirs: OnceLock<Arc<Dirs>>,
+    dirs: OnceLock<Arc<LogDirs>>,
     image: Arc<ArcSwap<Image>>,
     /// What is being brought about, or was.
     next_image: ArcSwap<Image>,
@@ -72,7 +72,7 @@ impl Services {
     /// # Errors
     /// A worker thread cannot be started.
     pub fn new(config: BrokerConfig, clock: Clock, metrics: Arc<Metrics>) -> io::Result<Services> {
-        let coordinators = Arc::new(Coordinators::new(config.coordinators.clone()));
+        let coordinators = Arc::new(CoordinatorClient::new(config.coordinators.clone()));
         let flushers = Arc::new(Flushers::new(config.log_dirs.iter().cloned(), &metrics));
         let lease = Arc::new(LeaseCell::default());
         let image = Arc::new(ArcSwap::from_pointee(Image::default()));
@@ -91,7 +91,7 @@ impl Services {
             fetch_sessions: SharedSessions::new(config.properties.size("max.incremental.fetch.session.cache.slots")),
             groups: GroupCalls::new(Arc::clone(&coordinators)),
             partitions: Partitions::default(),
-            warmer: Warmer::new(COLD_READS_MAX),
+            warmer: Prefetcher::new(COLD_READS_MAX),
             producer_ids: ProducerIds::default(),
             config,
             clock,
@@ -131,11 +131,11 @@ impl Services {
     }
 
     /// `None` before they are open.
-    pub fn dirs(&self) -> Option<&Arc<Dirs>> {
+    pub fn dirs(&self) -> Option<&Arc<LogDirs>> {
         self.dirs.get()
     }
 
-    pub(crate) fn set_dirs(&self, dirs: Dirs) -> Arc<Dirs> {
+    pub(crate) fn set_dirs(&self, dirs: LogDirs) -> Arc<LogDirs> {
         Arc::clone(self.dirs.get_or_init(|| Arc::new(dirs)))
     }
 

@@ -1,4 +1,4 @@
-//! Calls to the coordinators: whoever leads them is found by asking.
+//! Calls the leading coordinator, and follows redirects to it.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -11,7 +11,7 @@ use tonic::{Code, Status};
 
 /// The coordinators of this broker's cluster. One per broker; calls of any number of tasks share its connections.
 #[derive(Debug)]
-pub struct Coordinators {
+pub struct CoordinatorClient {
     seeds: Vec<String>,
     state: Mutex<State>,
 }
@@ -76,10 +76,10 @@ impl CoordinatorError {
     }
 }
 
-impl Coordinators {
+impl CoordinatorClient {
     /// `seeds` as `host:port`; at least one.
-    pub fn new(seeds: Vec<String>) -> Coordinators {
-        Coordinators { seeds, state: Mutex::default() }
+    pub fn new(seeds: Vec<String>) -> CoordinatorClient {
+        CoordinatorClient { seeds, state: Mutex::default() }
     }
 
     /// Runs a call against the leader, following redirections and waiting out elections for as long as `patience`.
@@ -97,7 +97,7 @@ impl Coordinators {
         self.call_on(Lane::Cluster, patience, call).await
     }
 
-    /// [`Coordinators::call`] on the connection of `lane`.
+    /// [`CoordinatorClient::call`] on the connection of `lane`.
     pub(crate) async fn call_on<T, F, Fut>(
         &self,
         lane: Lane,
@@ -278,11 +278,11 @@ const KEEP_ALIVE: Duration = Duration::from_secs(3);
 mod tests {
     use super::*;
 
-    fn coordinators() -> Coordinators {
-        Coordinators::new(["a", "a", "b", "c"].map(str::to_owned).to_vec())
+    fn coordinators() -> CoordinatorClient {
+        CoordinatorClient::new(["a", "a", "b", "c"].map(str::to_owned).to_vec())
     }
 
-    fn next(coordinators: &Coordinators) -> String {
+    fn next(coordinators: &CoordinatorClient) -> String {
         coordinators.address(&coordinators.state.lock().unwrap()).unwrap().to_owned()
     }
 
@@ -312,7 +312,7 @@ mod tests {
 
     #[test]
     fn coordinators_that_came_later_are_asked_when_those_of_the_configuration_are_gone() {
-        let coordinators = Coordinators::new(vec!["a".to_owned()]);
+        let coordinators = CoordinatorClient::new(vec!["a".to_owned()]);
         coordinators.know(vec!["a".to_owned(), "d".to_owned()]);
         let mut asked = Vec::new();
         for _ in 0..3 {

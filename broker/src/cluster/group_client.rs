@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 use tracing::{debug, warn};
 
 use super::call_batcher::{Batcher, Pace};
-use super::coordinator_client::{CoordinatorError, Coordinators, Lane};
+use super::coordinator_client::{CoordinatorClient, CoordinatorError, Lane};
 
 /// Calls of all members that this broker fronts. One per broker.
 ///
@@ -20,19 +20,19 @@ use super::coordinator_client::{CoordinatorError, Coordinators, Lane};
 /// one that makes it try again, unless the coordinator does not understand us. Dropping the future of any call but
 /// `heartbeat` and `commit` cancels it.
 pub struct GroupCalls {
-    coordinators: Arc<Coordinators>,
+    coordinators: Arc<CoordinatorClient>,
     patience: Duration,
     heartbeats: Batcher<v1::MemberHeartbeat, v1::KafkaError>,
     commits: Batcher<v1::GroupCommit, v1::GroupCommitResult>,
 }
 
 impl GroupCalls {
-    pub fn new(coordinators: Arc<Coordinators>) -> GroupCalls {
+    pub fn new(coordinators: Arc<CoordinatorClient>) -> GroupCalls {
         GroupCalls::with_patience(coordinators, PATIENCE)
     }
 
     /// `patience`: how long an election is waited out before the client is told to try again.
-    fn with_patience(coordinators: Arc<Coordinators>, patience: Duration) -> GroupCalls {
+    fn with_patience(coordinators: Arc<CoordinatorClient>, patience: Duration) -> GroupCalls {
         let heartbeats = {
             let coordinators = Arc::clone(&coordinators);
             Batcher::paced(Some(HEARTBEAT_PACE), HEARTBEATS_MAX, BATCH_BYTES_MAX, heartbeat_bytes, move |members| {
@@ -150,7 +150,7 @@ impl GroupCalls {
 }
 
 async fn send_heartbeats(
-    coordinators: Arc<Coordinators>,
+    coordinators: Arc<CoordinatorClient>,
     patience: Duration,
     request: v1::HeartbeatRequest,
 ) -> Result<Vec<v1::KafkaError>, CoordinatorError> {
@@ -159,7 +159,7 @@ async fn send_heartbeats(
 }
 
 async fn send_commits(
-    coordinators: Arc<Coordinators>,
+    coordinators: Arc<CoordinatorClient>,
     patience: Duration,
     request: v1::CommitRequest,
 ) -> Result<Vec<v1::GroupCommitResult>, CoordinatorError> {
@@ -169,7 +169,7 @@ async fn send_commits(
 
 /// One call to whoever leads. `deadline` is for each attempt; `None` for calls that wait for other members.
 async fn call<Q, A, F, Fut>(
-    coordinators: &Coordinators,
+    coordinators: &CoordinatorClient,
     patience: Duration,
     request: Q,
     deadline: Option<Duration>,
@@ -337,7 +337,7 @@ mod tests {
     }
 
     fn calls(seeds: &[&str]) -> GroupCalls {
-        GroupCalls::new(Arc::new(Coordinators::new(seeds.iter().map(|seed| (*seed).to_owned()).collect())))
+        GroupCalls::new(Arc::new(CoordinatorClient::new(seeds.iter().map(|seed| (*seed).to_owned()).collect())))
     }
 
     fn heartbeat(generation_id: i32) -> v1::MemberHeartbeat {
@@ -401,7 +401,7 @@ mod tests {
     #[tokio::test]
     async fn without_a_coordinator_everything_is_to_be_tried_again() {
         let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
-        let calls = GroupCalls::with_patience(Arc::new(Coordinators::new(vec![address])), Duration::ZERO);
+        let calls = GroupCalls::with_patience(Arc::new(CoordinatorClient::new(vec![address])), Duration::ZERO);
         let code = Err(ErrorCode::CoordinatorNotAvailable);
         assert_eq!(calls.heartbeat(heartbeat(0)).await, code);
         assert_eq!(calls.list(v1::ListRequest::default()).await.map(|_| v1::KafkaError::default()), code);

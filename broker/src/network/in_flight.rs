@@ -1,4 +1,4 @@
-//! Requests of one connection that were begun and wait for their answers.
+//! The in-flight requests of one connection.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};

@@ -13,22 +13,22 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info};
 
-use super::lifecycle::{self, Life};
+use super::lifecycle::{self, BrokerLifecycle};
 use super::maintenance;
 use super::shutdown;
 use crate::api::services::Services;
 use crate::network::listener::{BoundListener, ConnectionLimits};
-use crate::partition::log_dirs::{self, Dirs};
+use crate::partition::log_dirs::{self, LogDirs};
 use crate::transport::request_budget::ByteBudget;
 use crate::{BrokerConfig, BrokerError, Metrics, Readiness};
 
 /// A running broker.
 pub struct Broker {
-    life: Arc<Life>,
+    life: Arc<BrokerLifecycle>,
     local_addrs: Vec<SocketAddr>,
     ready: watch::Receiver<Readiness>,
     connections: TaskTracker,
-    main: JoinHandle<Option<Arc<Dirs>>>,
+    main: JoinHandle<Option<Arc<LogDirs>>>,
 }
 
 impl Broker {
@@ -60,7 +60,7 @@ impl Broker {
         let metrics = Metrics::new();
         let services = Arc::new(Services::new(config, clock, metrics).map_err(BrokerError::Threads)?);
         let (ready, watched) = watch::channel(Readiness::Starting);
-        let life = Life::new(services, ready, CancellationToken::new());
+        let life = BrokerLifecycle::new(services, ready, CancellationToken::new());
         let local_addrs = listeners.iter().map(|listener| listener.local).collect();
         let connections = TaskTracker::new();
         let main = tokio::spawn(run(Arc::clone(&life), disk, opened, listeners, connections.clone()));
@@ -137,12 +137,12 @@ impl Broker {
 }
 
 async fn run(
-    life: Arc<Life>,
+    life: Arc<BrokerLifecycle>,
     disk: Arc<dyn Disk>,
-    opened: Option<Dirs>,
+    opened: Option<LogDirs>,
     listeners: Vec<BoundListener>,
     connections: TaskTracker,
-) -> Option<Arc<Dirs>> {
+) -> Option<Arc<LogDirs>> {
     let dirs = match life.begin(disk, opened, &listeners).await {
         Ok(dirs) => dirs,
         Err(error) => {

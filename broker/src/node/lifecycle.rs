@@ -1,4 +1,4 @@
-//! A broker's life: open, recover, register, follow the feed, keep the lease; and its orderly end.
+//! The broker's lifecycle: recovery, registration, the metadata feed, heartbeats and controlled shutdown.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -26,15 +26,15 @@ use crate::error::BrokerError;
 use crate::machine::image::ImageBuilder;
 use crate::machine::lease::{HeartbeatAnswer, Lease};
 use crate::network::listener::BoundListener;
-use crate::partition::log_dirs::{self, Dirs, Identity};
+use crate::partition::log_dirs::{self, Identity, LogDirs};
 use crate::partition::resources;
 use crate::replication::isr;
 use crate::replication::reconcile::Reconciler;
-use crate::replication::replica_fetcher::Fetchers;
+use crate::replication::replica_fetcher::ReplicaFetcherManager;
 
 /// What a broker asks for with a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wish {
+enum HeartbeatIntent {
     Serve,
     /// Others are to lead until it can again.
     Withdraw,
@@ -50,7 +50,7 @@ struct Registrar {
 }
 
 /// The running parts that the lifecycle looks after.
-pub struct Life {
+pub struct BrokerLifecycle {
     pub services: Arc<Services>,
     pub ready: watch::Sender<Readiness>,
     pub stop: CancellationToken,
@@ -59,9 +59,13 @@ pub struct Life {
     lease: Mutex<Lease>,
 }
 
-impl Life {
-    pub fn new(services: Arc<Services>, ready: watch::Sender<Readiness>, stop: CancellationToken) -> Arc<Life> {
-        Arc::new(Life { services, ready, stop, tasks: TaskTracker::new(), lease: Mutex::default() })
+impl BrokerLifecycle {
+    pub fn new(
+        services: Arc<Services>,
+        ready: watch::Sender<Readiness>,
+        stop: CancellationToken,
+    ) -> Arc<BrokerLifecycle> {
+        Arc::new(BrokerLifecycle { services, ready, stop, tasks: TaskTracker::new(), lease: Mutex::default() })
     }
 
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
@@ -75,9 +79,9 @@ impl Life {
     pub async fn begin(
         self: &Arc<Self>,
         disk: Arc<dyn Disk>,
-        opened: Option<Dirs>,
+        opened: Option<LogDirs>,
         listeners: &[BoundListener],
-    ) -> Result<Arc<Dirs>, BrokerError> {
+    ) -> Result<Arc<LogDirs>, BrokerError> {
         let config = &self.services.config;
         let new_ids = log_dirs::new_directory_ids(config.log_dirs.len());
         let mut request = registration(config, listeners);
@@ -122,7 +126,7 @@ impl Life {
         // Cancelled only at shutdown; the next life then tells it again.
         let _ = noted.await;
         self.services.set_node_id(NodeId(answer.broker_id));
-        let fetchers = Fetchers::new(Arc::clone(&self.services), self.tasks.clone(), self.stop.clone());
+        let fetchers = ReplicaFetcherManager::new(Arc::clone(&self.services), self.tasks.clone(), self.stop.clone());
         let reconciler = Reconciler::new(Arc::clone(&self.services), Arc::clone(&dirs), found, fetchers, answer.index);
         if let Some(proposals) = self.services.take_proposals() {
             self.until_stop(isr::run(Arc::clone(&self.services), proposals));
@@ -294,13 +298,13 @@ impl Life {
             if changes.brokers {
                 // Who may be in sync depends on who lives.
                 let now = self.services.clock.mono();
-                self.services.workers().tell_all(move |owner| owner.tick(now));
+                self.services.workers().tell_all(move |writer| writer.tick(now));
             }
         }
     }
 
     /// Heartbeats, and registers again when the coordinator has forgotten this life.
-    async fn keep_lease(self: Arc<Self>, mut registrar: Registrar, dirs: Arc<Dirs>) {
+    async fn keep_lease(self: Arc<Self>, mut registrar: Registrar, dirs: Arc<LogDirs>) {
         let interval = Duration::from_millis(
             self.services.config.properties.number("broker.heartbeat.interval.ms").unsigned_abs(),
         );
@@ -318,8 +322,8 @@ impl Life {
             if is_withdrawn && !was_withdrawn {
                 error!("a disk has not ended a flush for replica.lag.time.max.ms; others are to lead until it does");
             }
-            let wish = if is_withdrawn { Wish::Withdraw } else { Wish::Serve };
-            let answer = self.heartbeat(epoch, &dirs, wish).await;
+            let intent = if is_withdrawn { HeartbeatIntent::Withdraw } else { HeartbeatIntent::Serve };
+            let answer = self.heartbeat(epoch, &dirs, intent).await;
             let unfenced = match &answer {
                 Ok(answer) => !answer.fenced && self.broker_epoch() == Some(epoch),
                 Err(error) => {
@@ -375,8 +379,8 @@ impl Life {
     async fn heartbeat(
         &self,
         epoch: BrokerEpoch,
-        dirs: &Dirs,
-        wish: Wish,
+        dirs: &LogDirs,
+        intent: HeartbeatIntent,
     ) -> Result<v1::BrokerHeartbeatResponse, CoordinatorError> {
         // In this order: what is said to be synced has heard of everything up to the index, and a log that fails in between is named
         // among those that are offline.
@@ -386,8 +390,8 @@ impl Life {
             broker_id: self.services.node_id().0,
             broker_epoch: epoch.0,
             metadata_index,
-            want_fence: wish == Wish::Withdraw,
-            want_shutdown: wish == Wish::Stop,
+            want_fence: intent == HeartbeatIntent::Withdraw,
+            want_shutdown: intent == HeartbeatIntent::Stop,
             offline_log_dirs: dirs.offline_ids().into_iter().map(|id| id.0.to_vec().into()).collect(),
             offline_replicas: self.offline_replicas(),
             levels: Some(v1::Levels::ours()),
@@ -396,7 +400,7 @@ impl Life {
             stalled_replicas: resources::stalled_replicas(&self.services),
         };
         // Leave to stop is a change that the coordinators agree on, which takes longer than a sign of life.
-        let timeout = if wish == Wish::Stop { CALL_TIMEOUT } else { HEARTBEAT_TIMEOUT };
+        let timeout = if intent == HeartbeatIntent::Stop { CALL_TIMEOUT } else { HEARTBEAT_TIMEOUT };
         let mut sent = self.services.clock.mono();
         let call = self.services.coordinators.call(HEARTBEAT_PATIENCE, |channel| {
             let request = request.clone();
@@ -443,11 +447,11 @@ impl Life {
     }
 
     /// Asks the coordinator to move our leaderships away; gives up after a while.
-    pub async fn controlled_shutdown(&self, dirs: &Dirs) {
+    pub async fn controlled_shutdown(&self, dirs: &LogDirs) {
         let ask = async {
             loop {
                 let Some(epoch) = self.broker_epoch() else { return };
-                match self.heartbeat(epoch, dirs, Wish::Stop).await {
+                match self.heartbeat(epoch, dirs, HeartbeatIntent::Stop).await {
                     Ok(answer) if answer.may_shut_down => return,
                     Ok(_) => tokio::time::sleep(SHUTDOWN_PAUSE).await,
                     Err(error) => {
@@ -466,15 +470,15 @@ impl Life {
 /// Opens the directories as `identity`.
 ///
 /// # Errors
-/// As [`Dirs::open`].
+/// As [`LogDirs::open`].
 pub fn open_dirs(
     disk: Arc<dyn Disk>,
     config: &BrokerConfig,
     identity: &Identity,
     new_ids: &[thalweg_model::TopicId],
-) -> Result<Dirs, BrokerError> {
+) -> Result<LogDirs, BrokerError> {
     let reserve = config.properties.number("log.dir.reserve.bytes").unsigned_abs();
-    Ok(Dirs::open(disk, &config.log_dirs, identity, new_ids, reserve)?)
+    Ok(LogDirs::open(disk, &config.log_dirs, identity, new_ids, reserve)?)
 }
 
 fn registration(config: &BrokerConfig, listeners: &[BoundListener]) -> v1::RegisterBrokerRequest {

@@ -1,4 +1,4 @@
-//! What a broker does by the clock: retention, closing old segments, checkpoints, gauges.
+//! Periodic work: retention, segment rolls, checkpoints and gauges.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,12 +13,17 @@ use tracing::{error, info, warn};
 use crate::Readiness;
 use crate::api::services::Services;
 use crate::metrics::DirLabel;
-use crate::partition::log_dirs::Dirs;
-use crate::partition::writer::Owner;
+use crate::partition::log_dirs::LogDirs;
+use crate::partition::writer::PartitionWriter;
 use crate::transport::open_files;
 
 /// Runs until `stop`.
-pub async fn run(services: Arc<Services>, dirs: Arc<Dirs>, ready: watch::Sender<Readiness>, stop: CancellationToken) {
+pub async fn run(
+    services: Arc<Services>,
+    dirs: Arc<LogDirs>,
+    ready: watch::Sender<Readiness>,
+    stop: CancellationToken,
+) {
     let every = |name: &str| {
         let period = Duration::from_millis(services.config.properties.number(name).unsigned_abs().max(1));
         let mut interval = tokio::time::interval_at(tokio::time::Instant::now() + period, period);
@@ -56,9 +61,9 @@ pub async fn run(services: Arc<Services>, dirs: Arc<Dirs>, ready: watch::Sender<
             _ = retention.tick() => retain(&services, &dirs).await,
             _ = in_sync.tick() => {
                 let now = services.clock.mono();
-                services.workers().tell_all(move |owner| owner.tick(now));
+                services.workers().tell_all(move |writer| writer.tick(now));
                 if open_files::are_scarce() {
-                    services.workers().tell_all(|owner| owner.log_mut().close_sealed());
+                    services.workers().tell_all(|writer| writer.log_mut().close_sealed());
                 }
                 let written_bytes = services.metrics.produced_bytes.get() + services.metrics.replicated_bytes.get();
                 if written_bytes - checkpointed_bytes >= CHECKPOINT_BYTES {
@@ -86,22 +91,22 @@ pub async fn run(services: Arc<Services>, dirs: Arc<Dirs>, ready: watch::Sender<
 }
 
 /// Closes segments that are old enough and deletes those that need not be kept, log by log.
-async fn retain(services: &Arc<Services>, dirs: &Arc<Dirs>) {
+async fn retain(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
     let now = services.clock.wall();
     let mut deleted = 0;
     for partition in services.partitions.all() {
-        let outcome = services.workers().ask(&partition, move |owner: &mut Owner| {
-            let high_watermark = owner.replica().high_watermark();
-            let rolled = owner.log_mut().roll_if_due(now);
-            let gone = owner.log_mut().apply_retention(now, high_watermark);
+        let outcome = services.workers().ask(&partition, move |writer: &mut PartitionWriter| {
+            let high_watermark = writer.replica().high_watermark();
+            let rolled = writer.log_mut().roll_if_due(now);
+            let gone = writer.log_mut().apply_retention(now, high_watermark);
             if matches!(rolled, Err(AppendError::LogDirOffline))
                 || gone.as_ref().is_err_and(|error| error.shortage().is_none())
             {
-                owner.fail();
+                writer.fail();
                 return (0, Vec::new());
             }
-            owner.log_started();
-            (gone.map_or(0, |gone| gone.len()), owner.log_mut().take_retired())
+            writer.log_started();
+            (gone.map_or(0, |gone| gone.len()), writer.log_mut().take_retired())
         });
         let Ok((count, retired)) = outcome.await else { continue };
         deleted += count;
@@ -115,9 +120,10 @@ async fn retain(services: &Arc<Services>, dirs: &Arc<Dirs>) {
 }
 
 /// Recovery begins at these after an unclean stop.
-async fn write_checkpoints(services: &Arc<Services>, dirs: &Arc<Dirs>) {
+async fn write_checkpoints(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
     for partition in services.partitions.all() {
-        let prepared = services.workers().ask(&partition, |owner: &mut Owner| owner.log_mut().prepare_checkpoint());
+        let prepared =
+            services.workers().ask(&partition, |writer: &mut PartitionWriter| writer.log_mut().prepare_checkpoint());
         if let Ok(Err(error)) = prepared.await
             && error.shortage().is_none()
         {
@@ -127,13 +133,13 @@ async fn write_checkpoints(services: &Arc<Services>, dirs: &Arc<Dirs>) {
     write_recovery_points(dirs).await;
 }
 
-async fn write_recovery_points(dirs: &Arc<Dirs>) {
+async fn write_recovery_points(dirs: &Arc<LogDirs>) {
     let dirs = Arc::clone(dirs);
     // Cancelled only at shutdown, which writes them itself.
     let _ = tokio::task::spawn_blocking(move || dirs.write_checkpoints()).await;
 }
 
-async fn write_high_watermarks(services: &Arc<Services>, dirs: &Arc<Dirs>) {
+async fn write_high_watermarks(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
     let mut by_dir: BTreeMap<std::path::PathBuf, OffsetCheckpoint> = BTreeMap::new();
     for partition in services.partitions.all() {
         by_dir.entry(partition.dir.clone()).or_default().insert(partition.tp(), partition.high_watermark());
@@ -153,7 +159,7 @@ async fn write_high_watermarks(services: &Arc<Services>, dirs: &Arc<Dirs>) {
 }
 
 /// An older copy of the registries is told from the present ones by how far they went.
-async fn write_metadata_index(services: &Arc<Services>, dirs: &Arc<Dirs>, written: &mut u64) {
+async fn write_metadata_index(services: &Arc<Services>, dirs: &Arc<LogDirs>, written: &mut u64) {
     let index = services.applied_index();
     if index <= *written {
         return;
@@ -165,7 +171,7 @@ async fn write_metadata_index(services: &Arc<Services>, dirs: &Arc<Dirs>, writte
 }
 
 /// Whether the next life will know of every failure.
-async fn note_failures(dirs: &Arc<Dirs>) -> bool {
+async fn note_failures(dirs: &Arc<LogDirs>) -> bool {
     if dirs.offline_ids().is_empty() {
         return true;
     }
@@ -180,7 +186,7 @@ fn is_counted_on(services: &Services) -> bool {
     partitions.into_iter().any(|partition| partition.isr.contains(&node) || partition.elr.contains(&node))
 }
 
-fn measure(services: &Arc<Services>, dirs: &Arc<Dirs>) {
+fn measure(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
     let metrics = &services.metrics;
     let all = services.partitions.all();
     let now = services.clock.mono();
@@ -219,7 +225,7 @@ fn measure(services: &Arc<Services>, dirs: &Arc<Dirs>) {
         if dir.is_offline() {
             // All its partitions, also those that nobody has written to since.
             for partition in all.iter().filter(|partition| partition.dir == dir.path() && !partition.is_offline()) {
-                services.workers().tell(partition, Owner::fail);
+                services.workers().tell(partition, PartitionWriter::fail);
             }
         }
         let label = DirLabel { dir: dir.path().display().to_string() };

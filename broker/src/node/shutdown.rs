@@ -1,4 +1,4 @@
-//! The end of a life: every log closed, every directory marked clean.
+//! Clean shutdown: closes every log and marks the directories clean.
 
 use std::sync::{Arc, Mutex};
 
@@ -7,16 +7,16 @@ use thalweg_storage::checkpoint::OffsetCheckpoint;
 use tracing::error;
 
 use crate::api::services::Services;
-use crate::partition::log_dirs::Dirs;
+use crate::partition::log_dirs::LogDirs;
 
 /// Closes every log and marks the directories clean. Blocks on nothing but disks.
-pub async fn close_logs(services: &Arc<Services>, dirs: &Arc<Dirs>, broker_epoch: Option<BrokerEpoch>) {
+pub async fn close_logs(services: &Arc<Services>, dirs: &Arc<LogDirs>, broker_epoch: Option<BrokerEpoch>) {
     let mut high_watermarks: Vec<OffsetCheckpoint> = dirs.all().iter().map(|_| Default::default()).collect();
     let mut logs = Vec::new();
     for partition in services.partitions.all() {
         let at = dirs.all().iter().position(|dir| dir.path() == partition.dir);
-        if let Ok(owner) = services.workers().release(&partition).await {
-            logs.push((partition.dir.clone(), owner.into_log(ErrorCode::NotLeaderOrFollower)));
+        if let Ok(writer) = services.workers().release(&partition).await {
+            logs.push((partition.dir.clone(), writer.into_log(ErrorCode::NotLeaderOrFollower)));
         }
         if let Some(checkpoint) = at.and_then(|at| high_watermarks.get_mut(at)) {
             checkpoint.insert(partition.tp(), partition.high_watermark());

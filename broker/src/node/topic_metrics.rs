@@ -22,21 +22,21 @@ use crate::partition::partitions::Partition;
 
 /// How much is told. Each holds what the ones before it do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Tier {
+pub enum MetricsDetail {
     #[default]
     Node,
     Topic,
     Partition,
 }
 
-impl FromStr for Tier {
+impl FromStr for MetricsDetail {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Tier, String> {
+    fn from_str(text: &str) -> Result<MetricsDetail, String> {
         match text {
-            "node" => Ok(Tier::Node),
-            "topic" => Ok(Tier::Topic),
-            "partition" => Ok(Tier::Partition),
+            "node" => Ok(MetricsDetail::Node),
+            "topic" => Ok(MetricsDetail::Topic),
+            "partition" => Ok(MetricsDetail::Partition),
             _ => Err(format!("'{text}' is no tier; there are node, topic and partition")),
         }
     }
@@ -84,17 +84,17 @@ struct Lag {
     seconds: i64,
 }
 
-/// The tiers above [`Tier::Node`], ready to be written out.
-pub async fn read(services: &Services, tier: Tier) -> Registry {
+/// The tiers above [`MetricsDetail::Node`], ready to be written out.
+pub async fn read(services: &Services, detail: MetricsDetail) -> Registry {
     let mut registry = Registry::with_prefix("thalweg");
-    if tier == Tier::Node {
+    if detail == MetricsDetail::Node {
         return registry;
     }
     let led = led(services);
     register_topics(&mut registry, &led);
     let lags = lags(services).await;
     register_groups(&mut registry, &lags);
-    if tier == Tier::Partition {
+    if detail == MetricsDetail::Partition {
         register_partitions(&mut registry, &led, &lags);
     }
     registry

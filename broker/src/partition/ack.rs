@@ -1,4 +1,4 @@
-//! How the owners of logs answer a produce request that waits on its connection.
+//! Completes a waiting produce request.
 
 use std::sync::Arc;
 use std::sync::Mutex;

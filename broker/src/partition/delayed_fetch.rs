@@ -1,4 +1,4 @@
-//! Fetches that wait for records: who is told when a partition's visible end moves.
+//! Fetches that wait for records, woken when a partition's visible end moves.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
 use std::sync::{Arc, Mutex};
@@ -24,7 +24,7 @@ pub struct FetchWaiters {
 
 /// A parked fetch ends: partitions that never told it may forget it.
 #[derive(Debug)]
-pub struct Parked(Arc<FetchWait>);
+pub struct DelayedFetch(Arc<FetchWait>);
 
 impl FetchWaiters {
     /// Registers for the next move, which is told as `index`. Look at the partition again afterwards: it may have moved just
@@ -65,9 +65,9 @@ impl FetchWait {
     }
 }
 
-impl Parked {
-    pub fn new() -> Parked {
-        Parked(Arc::new(FetchWait::default()))
+impl DelayedFetch {
+    pub fn new() -> DelayedFetch {
+        DelayedFetch(Arc::new(FetchWait::default()))
     }
 
     pub fn wait(&self) -> &Arc<FetchWait> {
@@ -85,13 +85,13 @@ impl Parked {
     }
 }
 
-impl Default for Parked {
-    fn default() -> Parked {
-        Parked::new()
+impl Default for DelayedFetch {
+    fn default() -> DelayedFetch {
+        DelayedFetch::new()
     }
 }
 
-impl Drop for Parked {
+impl Drop for DelayedFetch {
     fn drop(&mut self) {
         self.0.over.store(true, Ordering::Relaxed);
     }
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn a_parked_fetch_is_told_once_per_registration() {
-        let (waiters, parked) = (FetchWaiters::default(), Parked::new());
+        let (waiters, parked) = (FetchWaiters::default(), DelayedFetch::new());
         waiters.park(7, parked.wait());
         assert_eq!(parked.told().now_or_never(), None);
         waiters.tell();
@@ -118,7 +118,7 @@ mod tests {
     fn fetches_that_ended_elsewhere_do_not_pile_up() {
         let waiters = FetchWaiters::default();
         for _ in 0..10_000 {
-            waiters.park(0, Parked::new().wait());
+            waiters.park(0, DelayedFetch::new().wait());
         }
         assert!(waiters.parked.lock().unwrap().len() <= 8);
     }

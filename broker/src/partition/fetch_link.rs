@@ -1,4 +1,4 @@
-//! What owners of logs and a fetcher say to each other.
+//! Messages from partition writers to a replica fetcher.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub enum Next {
 
 /// The duty to say what is asked next. Dropped without a word: nothing.
 #[derive(Debug)]
-pub struct AnswerDuty {
+pub struct FetchCompletion {
     pub(crate) link: FetchLink,
     pub(crate) number: u64,
     pub(crate) id: FetchId,
@@ -56,7 +56,7 @@ impl FetchLink {
     }
 }
 
-impl AnswerDuty {
+impl FetchCompletion {
     /// The fetch that is answered.
     pub fn id(&self) -> FetchId {
         self.id
@@ -68,7 +68,7 @@ impl AnswerDuty {
     }
 }
 
-impl Drop for AnswerDuty {
+impl Drop for FetchCompletion {
     fn drop(&mut self) {
         if !self.is_done {
             self.link.send(Event::Done(self.number, Next::Gone));

@@ -19,22 +19,22 @@ use tracing::{error, warn};
 
 /// Whatever is left when it is dropped goes with the next start.
 #[derive(Debug)]
-pub struct Sweeper(Sender<Doomed>);
+pub struct FileDeleter(Sender<Deletion>);
 
 /// When a file or directory goes.
-type Doomed = (Instant, PathBuf);
+type Deletion = (Instant, PathBuf);
 
-impl Sweeper {
-    pub fn start(disk: Arc<dyn Disk>) -> Sweeper {
-        let (sender, doomed) = channel();
+impl FileDeleter {
+    pub fn start(disk: Arc<dyn Disk>) -> FileDeleter {
+        let (sender, deletions) = channel();
         let spawned = std::thread::Builder::new()
             .name("sweeper".to_owned())
             .stack_size(STACK_BYTES)
-            .spawn(move || run(&*disk, &doomed));
+            .spawn(move || run(&*disk, &deletions));
         if let Err(error) = spawned {
             error!(%error, "what is deleted takes space until the next start: no thread can be started for it");
         }
-        Sweeper(sender)
+        FileDeleter(sender)
     }
 
     /// A file, or a directory with all that is in it. To be given twice does no harm.
@@ -44,13 +44,13 @@ impl Sweeper {
     }
 }
 
-fn run(disk: &dyn Disk, doomed: &Receiver<Doomed>) {
-    let mut waiting: BTreeSet<Doomed> = BTreeSet::new();
+fn run(disk: &dyn Disk, deletions: &Receiver<Deletion>) {
+    let mut waiting: BTreeSet<Deletion> = BTreeSet::new();
     let mut rested = Instant::now();
     loop {
         let told = match waiting.first() {
-            None => doomed.recv().map_err(|_| RecvTimeoutError::Disconnected),
-            Some((at, _)) => doomed.recv_timeout((*at).max(rested).saturating_duration_since(Instant::now())),
+            None => deletions.recv().map_err(|_| RecvTimeoutError::Disconnected),
+            Some((at, _)) => deletions.recv_timeout((*at).max(rested).saturating_duration_since(Instant::now())),
         };
         match told {
             Ok(one) => {
@@ -67,7 +67,7 @@ fn run(disk: &dyn Disk, doomed: &Receiver<Doomed>) {
 }
 
 /// Takes one step on the path that is due first.
-fn sweep_first(disk: &dyn Disk, waiting: &mut BTreeSet<Doomed>) {
+fn sweep_first(disk: &dyn Disk, waiting: &mut BTreeSet<Deletion>) {
     let Some((at, path)) = waiting.pop_first() else { return };
     match remove_some(disk, &path) {
         Ok(Left::Nothing) => {}

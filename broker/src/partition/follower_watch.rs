@@ -1,4 +1,4 @@
-//! Followers that want to hear of a partition: who is told when it grows, its watermark moves or its leader goes.
+//! Wakes follower fetches when a partition grows, its high watermark moves or its leader changes.
 //!
 //! Unlike a consumer's wait, an interest stands for as long as its follower's session has the partition; it is told once and
 //! then again only after it has been looked at.
@@ -11,11 +11,11 @@ use crate::machine::follower_session::Slot;
 
 /// One session's interest in one partition. Dropping it ends it.
 #[derive(Debug)]
-pub struct Interest(Arc<Shared>);
+pub struct FollowerWatch(Arc<Shared>);
 
 /// The interests in one partition.
 #[derive(Debug, Default)]
-pub struct Interests {
+pub struct FollowerWatches {
     /// So that a partition without followers costs its writer one load.
     count: AtomicUsize,
     all: Mutex<Vec<Arc<Shared>>>,
@@ -29,9 +29,9 @@ struct Shared {
     is_over: AtomicBool,
 }
 
-impl Interests {
+impl FollowerWatches {
     /// From here on `wait` is told of the partition as `slot`. Look at the partition afterwards: it may have moved just before.
-    pub fn add(&self, slot: Slot, wait: &Arc<FetchWait>) -> Interest {
+    pub fn add(&self, slot: Slot, wait: &Arc<FetchWait>) -> FollowerWatch {
         let (is_told, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
         let shared = Arc::new(Shared { slot, wait: Arc::clone(wait), is_told, is_over });
         let mut all = self.all.lock().expect("no code panics while it holds this lock");
@@ -39,7 +39,7 @@ impl Interests {
         all.push(Arc::clone(&shared));
         self.count.store(all.len(), Ordering::SeqCst);
         fence(Ordering::SeqCst);
-        Interest(shared)
+        FollowerWatch(shared)
     }
 
     pub fn tell(&self) {
@@ -56,7 +56,7 @@ impl Interests {
     }
 }
 
-impl Interest {
+impl FollowerWatch {
     /// The session is about to look: what moves from here on is told again.
     pub fn looking(&self) {
         self.0.is_told.store(false, Ordering::SeqCst);
@@ -64,7 +64,7 @@ impl Interest {
     }
 }
 
-impl Drop for Interest {
+impl Drop for FollowerWatch {
     fn drop(&mut self) {
         self.0.is_over.store(true, Ordering::Release);
     }
@@ -75,25 +75,25 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::partition::delayed_fetch::Parked;
+    use crate::partition::delayed_fetch::DelayedFetch;
 
     #[test]
     fn an_interest_is_told_once_until_it_looks() {
-        let (interests, parked) = (Interests::default(), Parked::new());
-        let interest = interests.add(Slot(7), parked.wait());
+        let (interests, parked) = (FollowerWatches::default(), DelayedFetch::new());
+        let watch = interests.add(Slot(7), parked.wait());
         interests.tell();
         interests.tell();
         assert_eq!(parked.told().now_or_never(), Some(vec![7]));
         interests.tell();
         assert_eq!(parked.told().now_or_never(), None);
-        interest.looking();
+        watch.looking();
         interests.tell();
         assert_eq!(parked.told().now_or_never(), Some(vec![7]));
     }
 
     #[test]
     fn an_ended_interest_is_not_told_and_not_kept() {
-        let (interests, parked) = (Interests::default(), Parked::new());
+        let (interests, parked) = (FollowerWatches::default(), DelayedFetch::new());
         drop(interests.add(Slot(1), parked.wait()));
         interests.tell();
         assert_eq!(parked.told().now_or_never(), None);

@@ -18,20 +18,20 @@ use thalweg_world::disk::Disk;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
-use super::file_deleter::Sweeper;
+use super::file_deleter::FileDeleter;
 use super::resources;
 use crate::Readiness;
 
 /// Every usable log directory.
 #[derive(Debug)]
-pub struct Dirs {
+pub struct LogDirs {
     disk: Arc<dyn Disk>,
     dirs: Vec<Arc<LogDir>>,
     /// How many partitions each directory holds, in the order of `dirs`.
     loads: Vec<AtomicUsize>,
     /// A configured directory could not be opened: what it holds is not known.
     is_short: bool,
-    sweeper: Sweeper,
+    deleter: FileDeleter,
     /// Of this life; -1 before it is registered.
     broker_epoch: AtomicI64,
     /// Deletions that a shortage refused, with the position of the directory in `dirs`.
@@ -144,7 +144,7 @@ pub fn boot_id() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 
-impl Dirs {
+impl LogDirs {
     /// Opens every directory. One whose disk fails is left out as long as another works.
     ///
     /// # Errors
@@ -155,7 +155,7 @@ impl Dirs {
         identity: &Identity,
         new_ids: &[TopicId],
         reserve_bytes: u64,
-    ) -> Result<Dirs, LogDirError> {
+    ) -> Result<LogDirs, LogDirError> {
         let mut dirs = Vec::new();
         let mut failed = None;
         for (path, new_directory_id) in paths.iter().zip(new_ids) {
@@ -191,13 +191,13 @@ impl Dirs {
             }
         }
         let loads = dirs.iter().map(|_| AtomicUsize::new(0)).collect();
-        let sweeper = Sweeper::start(Arc::clone(&disk));
-        let dirs = Dirs {
+        let deleter = FileDeleter::start(Arc::clone(&disk));
+        let dirs = LogDirs {
             disk,
             dirs,
             loads,
             is_short,
-            sweeper,
+            deleter,
             broker_epoch: AtomicI64::new(-1),
             undeleted: Mutex::default(),
         };
@@ -266,7 +266,7 @@ impl Dirs {
         self.write_metadata_index(metadata_index);
     }
 
-    /// As [`Dirs::write_registration`], and waits out a shortage: a directory that served without it would pass for an old copy.
+    /// As [`LogDirs::write_registration`], and waits out a shortage: a directory that served without it would pass for an old copy.
     pub(crate) fn write_registration_retrying(&self, registration: Registration, is_stopping: impl Fn() -> bool) {
         self.broker_epoch.store(registration.broker_epoch, Ordering::Relaxed);
         for dir in self.dirs.iter().filter(|dir| !dir.is_offline()) {
@@ -377,7 +377,7 @@ impl Dirs {
         }
     }
 
-    /// Takes back what [`Dirs::place`] counted: the partition could not be made.
+    /// Takes back what [`LogDirs::place`] counted: the partition could not be made.
     pub fn discount(&self, path: &Path) {
         if let Some(load) = self.load(path) {
             load.fetch_sub(1, Ordering::Relaxed);
@@ -427,7 +427,7 @@ impl Dirs {
     pub fn remove_deleted(&self) {
         for dir in self.dirs.iter().filter(|dir| !dir.is_offline()) {
             match dir.deleted() {
-                Ok(deleted) => deleted.into_iter().for_each(|path| self.sweeper.remove(path, READERS_LEFT)),
+                Ok(deleted) => deleted.into_iter().for_each(|path| self.deleter.remove(path, READERS_LEFT)),
                 Err(error) => warn!(%error, "deleted partitions still take space"),
             }
         }
@@ -435,7 +435,7 @@ impl Dirs {
 
     /// Frees the space of a log's deleted segments, in the background and after some time.
     pub fn remove_retired(&self, retired: Vec<PathBuf>, after: Duration) {
-        retired.into_iter().for_each(|path| self.sweeper.remove(path, after));
+        retired.into_iter().for_each(|path| self.deleter.remove(path, after));
     }
 
     pub fn free_bytes(&self, path: &Path) -> Option<u64> {

@@ -12,7 +12,7 @@ use thalweg_model::{
 use thalweg_storage::ReadView;
 
 use super::delayed_fetch::FetchWaiters;
-use super::follower_watch::Interests;
+use super::follower_watch::FollowerWatches;
 use super::integrity::{DamagedReplica, Integrity};
 use crate::machine::traffic::Rate;
 
@@ -46,7 +46,7 @@ pub struct Partition {
     /// Consumers that wait for the visible end to move.
     pub waiters: FetchWaiters,
     /// Followers; told also when the log grows.
-    pub followers: Interests,
+    pub followers: FollowerWatches,
     replica_lag: AtomicI64,
     traffic: Traffic,
     /// That of the [`Partitions`] that it was added to.
@@ -120,7 +120,7 @@ impl Partition {
             is_arriving: AtomicBool::new(false),
             has_synced_counted: AtomicBool::new(true),
             waiters: FetchWaiters::default(),
-            followers: Interests::default(),
+            followers: FollowerWatches::default(),
             replica_lag: AtomicI64::new(0),
             traffic: Traffic::default(),
             integrity: OnceLock::new(),

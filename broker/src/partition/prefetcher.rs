@@ -8,13 +8,13 @@ use tracing::debug;
 
 /// A bound on threads that read cold ranges.
 #[derive(Clone, Debug)]
-pub struct Warmer {
+pub struct Prefetcher {
     threads: Arc<Semaphore>,
 }
 
-impl Warmer {
-    pub fn new(threads_max: usize) -> Warmer {
-        Warmer { threads: Arc::new(Semaphore::new(threads_max.max(1))) }
+impl Prefetcher {
+    pub fn new(threads_max: usize) -> Prefetcher {
+        Prefetcher { threads: Arc::new(Semaphore::new(threads_max.max(1))) }
     }
 
     /// Returns when the slices are in the page cache, or cannot be brought there (the send then says why).

@@ -8,7 +8,7 @@ use thalweg_world::disk;
 use thalweg_world::send::FileSlice;
 use tracing::error;
 
-use super::delayed_fetch::Parked;
+use super::delayed_fetch::DelayedFetch;
 use super::error_map;
 use super::partitions::{LocalTopic, Partition, Visible};
 use crate::api::services::Services;
@@ -116,7 +116,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Asks to be told, as `index`, when the partition's visible end moves.
-    pub fn park(&self, index: usize, parked: &Parked) {
+    pub fn park(&self, index: usize, parked: &DelayedFetch) {
         if let Some(Ok(partition)) = self.found.get(index) {
             partition.waiters.park(index, parked.wait());
         }

@@ -11,7 +11,7 @@ use thalweg_world::Shortage;
 use thalweg_world::descriptors::{Budget, Purpose};
 use tracing::{info, warn};
 
-use super::log_dirs::Dirs;
+use super::log_dirs::LogDirs;
 use crate::api::services::Services;
 
 /// What this broker lacks at present.
@@ -84,7 +84,7 @@ pub(crate) fn stalled_replicas(services: &Services) -> Vec<v1::TopicPartitions> 
 }
 
 /// Runs until it is dropped.
-pub(crate) async fn watch(services: Arc<Services>, dirs: Arc<Dirs>) {
+pub(crate) async fn watch(services: Arc<Services>, dirs: Arc<LogDirs>) {
     loop {
         let (services, dirs) = (Arc::clone(&services), Arc::clone(&dirs));
         // Cancelled only at shutdown.
@@ -93,7 +93,7 @@ pub(crate) async fn watch(services: Arc<Services>, dirs: Arc<Dirs>) {
     }
 }
 
-fn update(services: &Services, dirs: &Dirs) {
+fn update(services: &Services, dirs: &LogDirs) {
     let deferred_count = services.resources.state().deferred.len();
     let found = find_shortage(dirs, deferred_count);
     services.metrics.resource_shortage.set(i64::from(found.is_some()));
@@ -108,7 +108,7 @@ fn update(services: &Services, dirs: &Dirs) {
     }
 }
 
-fn find_shortage(dirs: &Dirs, deferred_count: usize) -> Option<String> {
+fn find_shortage(dirs: &LogDirs, deferred_count: usize) -> Option<String> {
     let working = dirs.all().iter().filter(|dir| !dir.is_offline());
     let short: Vec<_> = working.filter_map(|dir| Some((dir.path(), dir.poll_shortage()?))).collect();
     if let Some((path, _)) = short.iter().find(|(_, shortage)| *shortage == Shortage::Space) {

@@ -50,7 +50,7 @@ async fn check<T: Send + 'static>(
     check: impl Fn(&LogSnapshot) -> Result<T, ScrubError> + Clone + Send + 'static,
 ) -> Result<T, CheckError> {
     while !partition.is_offline() {
-        let snapshot = workers.ask(partition, |owner| owner.log().snapshot()).await.map_err(|_| CheckError::Gone)?;
+        let snapshot = workers.ask(partition, |writer| writer.log().snapshot()).await.map_err(|_| CheckError::Gone)?;
         let check = check.clone();
         let damage = match tokio::task::spawn_blocking(move || check(&snapshot)).await.map_err(|_| CheckError::Gone)? {
             Ok(result) => return Ok(result),
@@ -58,8 +58,8 @@ async fn check<T: Send + 'static>(
             Err(ScrubError::Damaged(damage)) => damage,
         };
         let reason = damage.to_string();
-        let confirmed = workers.ask(partition, move |owner| {
-            owner.log().confirms(&damage).then(|| owner.take_out_of_service(Cause::Damage(damage.to_string())))
+        let confirmed = workers.ask(partition, move |writer| {
+            writer.log().confirms(&damage).then(|| writer.take_out_of_service(Cause::Damage(damage.to_string())))
         });
         if confirmed.await.map_err(|_| CheckError::Gone)?.is_some() {
             return Err(CheckError::Damaged(reason));
@@ -106,7 +106,7 @@ async fn check_files(services: &Services) {
 
 async fn check_files_of(workers: &Workers, partition: &Arc<Partition>) {
     if let Ok(true) = check(workers, partition, LogSnapshot::check_files).await
-        && let Ok(Err(error)) = workers.ask(partition, |owner| owner.log_mut().prepare_checkpoint()).await
+        && let Ok(Err(error)) = workers.ask(partition, |writer| writer.log_mut().prepare_checkpoint()).await
     {
         warn!(tp = %partition.tp(), %error, "an index cannot be rebuilt");
     }

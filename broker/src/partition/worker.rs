@@ -15,8 +15,8 @@ use tracing::error;
 
 use super::flusher::Flushers;
 use super::partitions::Partition;
-use super::worker_state::{Desk, Message, Station};
-use super::writer::Owner;
+use super::worker_state::{Message, WorkerHandle, WorkerState};
+use super::writer::PartitionWriter;
 use crate::machine::image::Image;
 use crate::metrics::Metrics;
 use crate::replication::isr::ProposalSender;
@@ -25,8 +25,8 @@ pub use super::writer::{Append, RequiredAcks};
 
 /// Every worker thread of a broker.
 pub struct Workers {
-    stations: Vec<Arc<Station>>,
-    guests: Guests,
+    handles: Vec<Arc<WorkerHandle>>,
+    inline_permits: InlinePermits,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -51,7 +51,7 @@ pub struct Gone;
 
 /// How many threads of connections may write to logs themselves at a time: one less than there are, so that disks that stand still
 /// never take all of them.
-struct Guests(AtomicUsize);
+struct InlinePermits(AtomicUsize);
 
 impl LeaseCell {
     pub fn set(&self, until: MonoTime) {
@@ -63,7 +63,7 @@ impl LeaseCell {
     }
 }
 
-impl Guests {
+impl InlinePermits {
     fn receive<T>(&self, work: T, act: impl FnOnce(T) -> Result<(), T>) -> Result<(), T> {
         if self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, |free| free.checked_sub(1)).is_err() {
             return Err(work);
@@ -80,15 +80,19 @@ impl Workers {
     /// # Errors
     /// A thread cannot be started.
     pub fn start(count: usize, mailbox_bound: usize, env: &WorkerEnv) -> io::Result<Workers> {
-        let stations: Vec<Arc<Station>> =
-            (0..count.max(1)).map(|_| Arc::new(Station::new(mailbox_bound, env.clone()))).collect();
-        let mut threads = Vec::with_capacity(stations.len());
-        for (number, station) in stations.iter().enumerate() {
-            let worker = Worker { station: Arc::clone(station) };
+        let handles: Vec<Arc<WorkerHandle>> =
+            (0..count.max(1)).map(|_| Arc::new(WorkerHandle::new(mailbox_bound, env.clone()))).collect();
+        let mut threads = Vec::with_capacity(handles.len());
+        for (number, handle) in handles.iter().enumerate() {
+            let worker = Worker { handle: Arc::clone(handle) };
             threads.push(std::thread::Builder::new().name(format!("worker-{number}")).spawn(move || worker.run())?);
         }
         let net_threads = tokio::runtime::Handle::try_current().map_or(1, |net| net.metrics().num_workers());
-        Ok(Workers { stations, guests: Guests(AtomicUsize::new(net_threads - 1)), threads: Mutex::new(threads) })
+        Ok(Workers {
+            handles,
+            inline_permits: InlinePermits(AtomicUsize::new(net_threads - 1)),
+            threads: Mutex::new(threads),
+        })
     }
 
     /// Which worker owns a partition.
@@ -96,7 +100,7 @@ impl Workers {
         let low = u64::from_le_bytes(topic.0[8..].try_into().expect("eight of sixteen bytes"));
         let spread = low.wrapping_add(u64::from(partition.0.unsigned_abs())).wrapping_mul(0x9E37_79B9_7F4A_7C15);
         // Neighbouring partitions of one topic go to different workers.
-        ((spread >> 32) as usize).wrapping_add(partition.0.unsigned_abs() as usize) % self.stations.len()
+        ((spread >> 32) as usize).wrapping_add(partition.0.unsigned_abs() as usize) % self.handles.len()
     }
 
     /// Hands batches to the owners of their logs, in order; waits while too many wait there already.
@@ -107,25 +111,25 @@ impl Workers {
         while let Some(worker) = left.first().map(|append| append.partition.worker) {
             let (appends, others) = left.into_iter().partition(|append| append.partition.worker == worker);
             left = others;
-            self.append_at(&self.stations[worker], appends).await;
+            self.append_at(&self.handles[worker], appends).await;
         }
     }
 
-    async fn append_at(&self, station: &Arc<Station>, appends: Vec<Append>) {
+    async fn append_at(&self, handle: &Arc<WorkerHandle>, appends: Vec<Append>) {
         let bytes: usize = appends.iter().map(|append| append.batch.len()).sum();
         let appends = match bytes <= WRITTEN_HERE_MAX {
-            true => self.guests.receive(appends, |appends| station.visit(appends, Desk::append)),
+            true => self.inline_permits.receive(appends, |appends| handle.try_run_inline(appends, WorkerState::append)),
             false => Err(appends),
         };
         if let Err(appends) = appends {
-            station.mailbox.send_bounded(Message::Append(appends)).await;
+            handle.mailbox.send_bounded(Message::Append(appends)).await;
         }
     }
 
     /// Gives a log into the hands of its worker.
-    pub fn give(&self, owner: Owner) {
-        let worker = owner.partition().worker;
-        self.stations[worker].mailbox.send(Message::Take(Box::new(owner)));
+    pub fn give(&self, writer: PartitionWriter) {
+        let worker = writer.partition().worker;
+        self.handles[worker].mailbox.send(Message::Take(Box::new(writer)));
     }
 
     /// Runs `question` on the thread that owns the partition.
@@ -135,19 +139,19 @@ impl Workers {
     pub async fn ask<T: Send + 'static>(
         &self,
         partition: &Arc<Partition>,
-        question: impl FnOnce(&mut Owner) -> T + Send + 'static,
+        question: impl FnOnce(&mut PartitionWriter) -> T + Send + 'static,
     ) -> Result<T, Gone> {
         let (sender, receiver) = oneshot::channel();
-        self.tell(partition, move |owner| {
+        self.tell(partition, move |writer| {
             // Nobody waits any more: as good as answered.
-            let _ = sender.send(question(owner));
+            let _ = sender.send(question(writer));
         });
         receiver.await.map_err(|_| Gone)
     }
 
     /// As [`Workers::ask`], without waiting for it.
-    pub fn tell(&self, partition: &Arc<Partition>, order: impl FnOnce(&mut Owner) + Send + 'static) {
-        self.stations[partition.worker].mailbox.send(Message::Ask(Arc::clone(partition), Box::new(order)));
+    pub fn tell(&self, partition: &Arc<Partition>, order: impl FnOnce(&mut PartitionWriter) + Send + 'static) {
+        self.handles[partition.worker].mailbox.send(Message::Ask(Arc::clone(partition), Box::new(order)));
     }
 
     /// Runs `question` for many partitions, with one message per worker; answers in the order of `asked`. For what does not
@@ -155,21 +159,21 @@ impl Workers {
     pub async fn ask_each<Q: Send + 'static, T: Send + 'static>(
         &self,
         asked: Vec<(Arc<Partition>, Q)>,
-        question: impl Fn(&mut Owner, Q) -> T + Send + Sync + Clone + 'static,
+        question: impl Fn(&mut PartitionWriter, Q) -> T + Send + Sync + Clone + 'static,
     ) -> Vec<Result<T, Gone>> {
-        let mut by_worker: Vec<Vec<(usize, u64, Q)>> = self.stations.iter().map(|_| Vec::new()).collect();
+        let mut by_worker: Vec<Vec<(usize, u64, Q)>> = self.handles.iter().map(|_| Vec::new()).collect();
         let mut answers: Vec<Result<T, Gone>> = Vec::with_capacity(asked.len());
         for (index, (partition, asked)) in asked.into_iter().enumerate() {
             by_worker[partition.worker].push((index, partition.number, asked));
             answers.push(Err(Gone));
         }
         let mut receivers = Vec::new();
-        for (station, share) in self.stations.iter().zip(by_worker).filter(|(_, share)| !share.is_empty()) {
+        for (handle, share) in self.handles.iter().zip(by_worker).filter(|(_, share)| !share.is_empty()) {
             let (sender, receiver) = oneshot::channel();
             let question = question.clone();
-            station.mailbox.send(Message::Visit(Box::new(move |owners| {
+            handle.mailbox.send(Message::WithWriters(Box::new(move |writers| {
                 let answer =
-                    |(index, number, asked): (usize, u64, Q)| Some((index, question(owners.get_mut(&number)?, asked)));
+                    |(index, number, asked): (usize, u64, Q)| Some((index, question(writers.get_mut(&number)?, asked)));
                 let answers: Vec<(usize, T)> = share.into_iter().filter_map(answer).collect();
                 // Nobody waits any more: as good as answered.
                 let _ = sender.send(answers);
@@ -185,12 +189,12 @@ impl Workers {
     }
 
     /// Runs `order` for every log, without waiting for it. For what does not write to logs.
-    pub fn tell_all(&self, order: impl Fn(&mut Owner) + Send + Sync + Clone + 'static) {
-        for station in &self.stations {
+    pub fn tell_all(&self, order: impl Fn(&mut PartitionWriter) + Send + Sync + Clone + 'static) {
+        for handle in &self.handles {
             let order = order.clone();
-            station
-                .mailbox
-                .send(Message::Visit(Box::new(move |owners| owners.values_mut().for_each(|owner| order(owner)))));
+            handle.mailbox.send(Message::WithWriters(Box::new(move |writers| {
+                writers.values_mut().for_each(|writer| order(writer))
+            })));
         }
     }
 
@@ -198,16 +202,16 @@ impl Workers {
     ///
     /// # Errors
     /// Nobody owns it any more.
-    pub async fn release(&self, partition: &Arc<Partition>) -> Result<Box<Owner>, Gone> {
+    pub async fn release(&self, partition: &Arc<Partition>) -> Result<Box<PartitionWriter>, Gone> {
         let (sender, receiver) = oneshot::channel();
-        self.stations[partition.worker].mailbox.send(Message::Release(Arc::clone(partition), sender));
+        self.handles[partition.worker].mailbox.send(Message::Release(Arc::clone(partition), sender));
         receiver.await.map_err(|_| Gone)
     }
 
     /// Stops every worker after what waits has been done. Logs that were not released are dropped as they are. Blocks.
     pub fn stop(&self) {
-        for station in &self.stations {
-            station.mailbox.send(Message::Stop);
+        for handle in &self.handles {
+            handle.mailbox.send(Message::Stop);
         }
         let threads = std::mem::take(&mut *self.threads.lock().expect("no code panics while it holds this lock"));
         for thread in threads {
@@ -219,41 +223,41 @@ impl Workers {
 }
 
 struct Worker {
-    station: Arc<Station>,
+    handle: Arc<WorkerHandle>,
 }
 
 impl Worker {
     fn run(self) {
-        let station = &self.station;
+        let handle = &self.handle;
         let mut messages = Vec::new();
         let mut flushed = Vec::new();
         loop {
-            let patience = station.desk().patience();
-            station.mailbox.take(&mut messages, patience);
-            let mut desk = station.desk();
+            let patience = handle.state().patience();
+            handle.mailbox.take(&mut messages, patience);
+            let mut state = handle.state();
             let mut appends = 0;
             let mut stop = false;
             for message in messages.drain(..) {
                 match message {
                     Message::Append(group) => {
                         appends += 1;
-                        desk.append(group);
+                        state.append(group);
                     }
                     Message::Flushed(partition, outcome) => flushed.push((partition.number, outcome)),
                     other => {
                         // It must find what came before it done.
-                        desk.settle(station);
-                        stop |= desk.control(other, station);
+                        state.settle(handle);
+                        stop |= state.control(other, handle);
                     }
                 }
             }
-            station.mailbox.made_room(appends);
-            desk.settle(station);
-            let now = desk.now();
+            handle.mailbox.made_room(appends);
+            state.settle(handle);
+            let now = state.now();
             for (number, outcome) in flushed.drain(..) {
-                desk.flushed(number, outcome, now, station);
+                state.flushed(number, outcome, now, handle);
             }
-            desk.flush_due(now, station);
+            state.flush_due(now, handle);
             if stop {
                 return;
             }
@@ -263,13 +267,13 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        self.station.mailbox.close();
-        let mut desk = self.station.desk_after_panic();
+        self.handle.mailbox.close();
+        let mut state = self.handle.state_after_panic();
         if std::thread::panicking() {
             // The other workers go on.
-            desk.fail();
+            state.fail();
         }
-        desk.close();
+        state.close();
     }
 }
 

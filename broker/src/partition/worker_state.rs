@@ -1,4 +1,4 @@
-//! The logs of one worker and what is to be done to them: whoever holds the lock on it is the one thread that touches them.
+//! The logs of one worker. Only the thread that holds the state's lock touches them.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
@@ -12,71 +12,71 @@ use super::ack::AppendOutcome;
 use super::mailbox::Mailbox;
 use super::partitions::Partition;
 use super::worker::WorkerEnv;
-use super::writer::{Append, Moment, Owner};
+use super::writer::{Append, Moment, PartitionWriter};
 
-/// A desk and the inbox of the thread that works there.
+/// A worker's state and its mailbox.
 ///
-/// Others may work there for a moment while that thread sleeps (see [`Station::visit`]): a thread that has one small thing to do,
-/// and would only wake the worker for it and then wait.
-pub(super) struct Station {
+/// While the worker sleeps, another thread may run a small task on the state instead of waking it: see
+/// [`WorkerHandle::try_run_inline`].
+pub(super) struct WorkerHandle {
     pub mailbox: Mailbox<Message>,
-    desk: Mutex<Desk>,
+    state: Mutex<WorkerState>,
 }
 
-pub(super) struct Desk {
+pub(super) struct WorkerState {
     env: WorkerEnv,
     /// By the partition's number. Boxed: a table has up to twice as many places as entries, and an owner is some 1 KiB.
-    owners: Owners,
+    writers: Writers,
     /// Partitions with batches to be written.
     touched: Vec<u64>,
     /// When partitions whose records may wait for it want to be flushed.
     due: BTreeSet<(MonoTime, u64)>,
 }
 
-pub(super) type Question = Box<dyn FnOnce(&mut Owner) + Send>;
-pub(super) type Visit = Box<dyn FnOnce(&mut Owners) + Send>;
-pub(super) type Owners = HashMap<u64, Box<Owner>>;
+pub(super) type Question = Box<dyn FnOnce(&mut PartitionWriter) + Send>;
+pub(super) type WithWriters = Box<dyn FnOnce(&mut Writers) + Send>;
+pub(super) type Writers = HashMap<u64, Box<PartitionWriter>>;
 
 pub(super) enum Message {
     /// What one connection sent at a time.
     Append(Vec<Append>),
     Flushed(Arc<Partition>, FlushOutcome),
-    Take(Box<Owner>),
+    Take(Box<PartitionWriter>),
     Ask(Arc<Partition>, Question),
     /// Looks at any of a worker's logs; does not write to them.
-    Visit(Visit),
-    Release(Arc<Partition>, oneshot::Sender<Box<Owner>>),
+    WithWriters(WithWriters),
+    Release(Arc<Partition>, oneshot::Sender<Box<PartitionWriter>>),
     Stop,
 }
 
-impl Station {
-    pub fn new(mailbox_bound: usize, env: WorkerEnv) -> Station {
-        let desk = Desk { env, owners: HashMap::new(), touched: Vec::new(), due: BTreeSet::new() };
-        Station { mailbox: Mailbox::new(mailbox_bound), desk: Mutex::new(desk) }
+impl WorkerHandle {
+    pub fn new(mailbox_bound: usize, env: WorkerEnv) -> WorkerHandle {
+        let state = WorkerState { env, writers: HashMap::new(), touched: Vec::new(), due: BTreeSet::new() };
+        WorkerHandle { mailbox: Mailbox::new(mailbox_bound), state: Mutex::new(state) }
     }
 
     /// For the worker itself.
-    pub fn desk(&self) -> MutexGuard<'_, Desk> {
-        self.desk.lock().expect("a worker ends when a log of its own has panicked")
+    pub fn state(&self) -> MutexGuard<'_, WorkerState> {
+        self.state.lock().expect("a worker ends when a log of its own has panicked")
     }
 
-    /// As [`Station::desk`], after a panic too.
-    pub fn desk_after_panic(&self) -> MutexGuard<'_, Desk> {
-        self.desk.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    /// As [`WorkerHandle::state`], after a panic too.
+    pub fn state_after_panic(&self) -> MutexGuard<'_, WorkerState> {
+        self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    /// Does `work` here and now if the worker sleeps and nobody else is at its desk. It sleeps only when all that was sent before
+    /// Does `work` here and now if the worker sleeps and its state is not locked. It sleeps only when all that was sent before
     /// is done, so what one thread sends and does stays in its order.
-    pub fn visit<T>(self: &Arc<Self>, work: T, act: impl FnOnce(&mut Desk, T)) -> Result<(), T> {
-        let mut desk = match self.desk.try_lock() {
-            Ok(desk) if self.mailbox.is_asleep() => desk,
+    pub fn try_run_inline<T>(self: &Arc<Self>, work: T, act: impl FnOnce(&mut WorkerState, T)) -> Result<(), T> {
+        let mut state = match self.state.try_lock() {
+            Ok(state) if self.mailbox.is_asleep() => state,
             Ok(_) | Err(TryLockError::WouldBlock | TryLockError::Poisoned(_)) => return Err(work),
         };
-        let due = desk.due.first().map(|(due, _)| *due);
-        act(&mut desk, work);
-        desk.settle(self);
-        let sooner = desk.due.first().is_some_and(|(now, _)| due.is_none_or(|due| *now < due));
-        drop(desk);
+        let due = state.due.first().map(|(due, _)| *due);
+        act(&mut state, work);
+        state.settle(self);
+        let sooner = state.due.first().is_some_and(|(now, _)| due.is_none_or(|due| *now < due));
+        drop(state);
         if sooner {
             // It sleeps until a later moment.
             self.mailbox.nudge();
@@ -85,13 +85,13 @@ impl Station {
     }
 }
 
-impl Desk {
+impl WorkerState {
     pub fn append(&mut self, appends: Vec<Append>) {
         for append in appends {
             let number = append.partition.number;
-            match self.owners.get_mut(&number) {
-                Some(owner) => {
-                    if owner.enqueue(append) {
+            match self.writers.get_mut(&number) {
+                Some(writer) => {
+                    if writer.enqueue(append) {
                         self.touched.push(number);
                     }
                 }
@@ -102,7 +102,7 @@ impl Desk {
     }
 
     /// Writes what was appended, and starts the flushes that this asks for.
-    pub fn settle(&mut self, station: &Arc<Station>) {
+    pub fn settle(&mut self, handle: &Arc<WorkerHandle>) {
         if self.touched.is_empty() {
             return;
         }
@@ -110,44 +110,44 @@ impl Desk {
         let moment = Moment { mono, wall: self.env.clock.wall(), may_lead: self.env.lease.may_lead(mono) };
         let mut touched = std::mem::take(&mut self.touched);
         for number in touched.drain(..) {
-            if let Some(owner) = self.owners.get_mut(&number) {
-                let written = owner.write(moment);
+            if let Some(writer) = self.writers.get_mut(&number) {
+                let written = writer.write(moment);
                 let metrics = &self.env.metrics;
-                owner.partition().count_in(written.bytes);
+                writer.partition().count_in(written.bytes);
                 metrics.write_batches.inc();
                 metrics.produced_bytes.inc_by(written.bytes);
                 metrics.produced_records.inc_by(written.records);
             }
-            self.after(number, mono, station);
+            self.after(number, mono, handle);
         }
         self.touched = touched;
     }
 
-    pub fn flushed(&mut self, number: u64, outcome: FlushOutcome, now: MonoTime, station: &Arc<Station>) {
-        if let Some(owner) = self.owners.get_mut(&number) {
-            owner.flushed(outcome, now);
+    pub fn flushed(&mut self, number: u64, outcome: FlushOutcome, now: MonoTime, handle: &Arc<WorkerHandle>) {
+        if let Some(writer) = self.writers.get_mut(&number) {
+            writer.flushed(outcome, now);
         }
-        self.after(number, now, station);
+        self.after(number, now, handle);
     }
 
     /// Returns whether to stop.
-    pub fn control(&mut self, message: Message, station: &Arc<Station>) -> bool {
+    pub fn control(&mut self, message: Message, handle: &Arc<WorkerHandle>) -> bool {
         match message {
-            Message::Take(owner) => {
-                self.owners.insert(owner.partition().number, owner);
+            Message::Take(writer) => {
+                self.writers.insert(writer.partition().number, writer);
             }
             Message::Ask(partition, question) => {
-                if let Some(owner) = self.owners.get_mut(&partition.number) {
-                    question(owner);
+                if let Some(writer) = self.writers.get_mut(&partition.number) {
+                    question(writer);
                 }
-                self.after(partition.number, self.env.clock.mono(), station);
+                self.after(partition.number, self.env.clock.mono(), handle);
             }
-            Message::Visit(visit) => visit(&mut self.owners),
+            Message::WithWriters(task) => task(&mut self.writers),
             Message::Release(partition, sender) => {
-                if let Some(owner) = self.owners.remove(&partition.number) {
+                if let Some(writer) = self.writers.remove(&partition.number) {
                     self.due.retain(|(_, number)| *number != partition.number);
                     // Whoever asked has gone: the log closes here.
-                    let _ = sender.send(owner);
+                    let _ = sender.send(writer);
                 }
             }
             Message::Stop => return true,
@@ -165,47 +165,47 @@ impl Desk {
         self.due.first().map(|(due, _)| due.since(self.now()))
     }
 
-    pub fn flush_due(&mut self, now: MonoTime, station: &Arc<Station>) {
+    pub fn flush_due(&mut self, now: MonoTime, handle: &Arc<WorkerHandle>) {
         if self.due.first().is_none_or(|(due, _)| *due > now) {
             return;
         }
         // Each once: whoever is due again at once must not keep out what has arrived meanwhile.
         let later = self.due.split_off(&(now.plus(Duration::from_nanos(1)), 0));
         for (_, number) in std::mem::replace(&mut self.due, later) {
-            self.after(number, now, station);
+            self.after(number, now, handle);
         }
     }
 
     /// A broken invariant: what stands here is not served any more.
     pub fn fail(&mut self) {
-        self.owners.values_mut().for_each(|owner| owner.fail());
+        self.writers.values_mut().for_each(|writer| writer.fail());
     }
 
     /// Drops what is left: nobody works here any more.
     pub fn close(&mut self) {
-        self.owners.clear();
+        self.writers.clear();
     }
 
     /// Starts the flush that a partition wants now, or notes when it will want one.
-    fn after(&mut self, number: u64, now: MonoTime, station: &Arc<Station>) {
-        let Some(owner) = self.owners.get_mut(&number) else { return };
-        if let Some(ticket) = owner.wanted_flush(now) {
-            let partition = Arc::clone(owner.partition());
-            self.flush(partition, ticket, station);
-        } else if let Some(due) = owner.flush_due() {
+    fn after(&mut self, number: u64, now: MonoTime, handle: &Arc<WorkerHandle>) {
+        let Some(writer) = self.writers.get_mut(&number) else { return };
+        if let Some(ticket) = writer.wanted_flush(now) {
+            let partition = Arc::clone(writer.partition());
+            self.flush(partition, ticket, handle);
+        } else if let Some(due) = writer.flush_due() {
             self.due.insert((due, number));
         }
     }
 
-    fn flush(&self, partition: Arc<Partition>, ticket: FlushTicket, station: &Arc<Station>) {
-        let station = Arc::clone(station);
+    fn flush(&self, partition: Arc<Partition>, ticket: FlushTicket, handle: &Arc<WorkerHandle>) {
+        let handle = Arc::clone(handle);
         let dir = partition.dir.clone();
         let done = Box::new(move |outcome| {
-            let told = station.visit((partition, outcome), |desk, (partition, outcome)| {
-                desk.flushed(partition.number, outcome, desk.now(), &station);
+            let told = handle.try_run_inline((partition, outcome), |state, (partition, outcome)| {
+                state.flushed(partition.number, outcome, state.now(), &handle);
             });
             if let Err((partition, outcome)) = told {
-                station.mailbox.send(Message::Flushed(partition, outcome));
+                handle.mailbox.send(Message::Flushed(partition, outcome));
             }
         });
         self.env.flushers.flush(&dir, ticket, done);

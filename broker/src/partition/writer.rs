@@ -1,4 +1,4 @@
-//! One log and its replica machine, in the hands of the worker thread that owns them.
+//! The single writer of one replica: its log and its replica machine.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +62,7 @@ pub struct Configuration {
 }
 
 /// Everything that only one thread may touch of a partition.
-pub struct Owner {
+pub struct PartitionWriter {
     partition: Arc<Partition>,
     log: PartitionLog,
     replica: Replica,
@@ -98,9 +98,9 @@ pub struct Written {
     pub records: u64,
 }
 
-impl Owner {
-    pub fn new(partition: Arc<Partition>, log: PartitionLog, replica: Replica, env: WorkerEnv) -> Owner {
-        Owner {
+impl PartitionWriter {
+    pub fn new(partition: Arc<Partition>, log: PartitionLog, replica: Replica, env: WorkerEnv) -> PartitionWriter {
+        PartitionWriter {
             partition,
             log,
             replica,
@@ -140,7 +140,7 @@ impl Owner {
             .filter(|_| !self.flush_under_way && self.unflushed() > 0 && !self.partition.is_offline())
     }
 
-    /// Puts a batch aside for the next [`Owner::write`]; whether it is the first.
+    /// Puts a batch aside for the next [`PartitionWriter::write`]; whether it is the first.
     pub fn enqueue(&mut self, append: Append) -> bool {
         self.inbox.push(append);
         self.inbox.len() == 1
@@ -378,7 +378,7 @@ impl Owner {
         fail_all(&mut self.by_counted, error);
     }
 
-    /// Takes another configuration; [`Owner::configured`] does what follows from it. Where the image has a new registration, too,
+    /// Takes another configuration; [`PartitionWriter::configured`] does what follows from it. Where the image has a new registration, too,
     /// that comes in between: `min.insync.replicas` is never held against the ISR of another time. Else: 1. a leader is
     /// replaced and does not hear of it; 2. the number is lowered; 3. it hears of both, the number first; 4. alone in its old
     /// epoch, it passes for enough.
@@ -493,7 +493,7 @@ fn fail_all(waiters: &mut Waiters<(Ack, AppendOutcome)>, error: ErrorCode) {
     }
 }
 
-impl std::fmt::Debug for Owner {
+impl std::fmt::Debug for PartitionWriter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Owner").field("tp", &self.partition.tp()).field("replica", &self.replica).finish()
     }

@@ -15,7 +15,7 @@ use crate::api::services::Services;
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::machine::isr::{IsrProposal, ProposalAnswer};
 use crate::partition::partitions::Partition;
-use crate::partition::writer::Owner;
+use crate::partition::writer::PartitionWriter;
 
 /// A proposal on its way to the coordinator. One per partition at a time, which bounds the queue.
 #[derive(Debug)]
@@ -51,8 +51,8 @@ pub async fn run(services: Arc<Services>, mut queue: ProposalQueue) {
             }
             for (one, answer) in call.into_iter().zip(answers) {
                 let Outgoing { partition, proposal } = one;
-                services.workers().tell(&partition, move |owner: &mut Owner| {
-                    owner.proposal_answered(&proposal, answer);
+                services.workers().tell(&partition, move |writer: &mut PartitionWriter| {
+                    writer.proposal_answered(&proposal, answer);
                 });
             }
         }

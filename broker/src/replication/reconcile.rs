@@ -16,24 +16,24 @@ use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
 use super::repair::ReplicaRepair;
-use super::replica_fetcher::Fetchers;
+use super::replica_fetcher::ReplicaFetcherManager;
 use crate::api::services::Services;
 use crate::machine::image::{Changes, Image, TopicImage};
 use crate::machine::replica::ReplicaSettings;
 use crate::partition::integrity::{Cause, DamagedReplica, Job};
-use crate::partition::log_dirs::{Dirs, FoundLog};
+use crate::partition::log_dirs::{FoundLog, LogDirs};
 use crate::partition::partitions::{NewPartition, Partition};
-use crate::partition::writer::{Configuration, Owner, replica_of};
+use crate::partition::writer::{Configuration, PartitionWriter, replica_of};
 use crate::transport::open_files;
 
 /// Owner of the set of local partitions.
 pub struct Reconciler {
     services: Arc<Services>,
-    dirs: Arc<Dirs>,
+    dirs: Arc<LogDirs>,
     /// Found at start and not yet claimed by the image; several, where directories were away for a while.
     found: HashMap<TopicPartition, Vec<FoundLog>>,
     is_first: bool,
-    fetchers: Fetchers,
+    fetchers: ReplicaFetcherManager,
     /// Up to here the feed tells of earlier lives of this broker: it must not lead in their epochs, whose records a crash may
     /// have taken.
     registered_at: u64,
@@ -72,9 +72,9 @@ impl Reconciler {
     /// `registered_at`: the index of this life's registration.
     pub fn new(
         services: Arc<Services>,
-        dirs: Arc<Dirs>,
+        dirs: Arc<LogDirs>,
         found: Vec<FoundLog>,
-        fetchers: Fetchers,
+        fetchers: ReplicaFetcherManager,
         registered_at: u64,
     ) -> Reconciler {
         let mut by_partition: HashMap<TopicPartition, Vec<FoundLog>> = HashMap::with_capacity(found.len());
@@ -197,8 +197,8 @@ impl Reconciler {
             }
             let mut gone = Vec::new();
             for partition in &partitions {
-                let owner = self.services.workers().release(partition).await;
-                let log = owner.ok().map(|owner| owner.into_log(ErrorCode::UnknownTopicOrPartition));
+                let writer = self.services.workers().release(partition).await;
+                let log = writer.ok().map(|writer| writer.into_log(ErrorCode::UnknownTopicOrPartition));
                 gone.push((partition.dir.clone(), partition.tp(), log));
             }
             self.delete(gone);
@@ -241,9 +241,9 @@ impl Reconciler {
         while new.len() > 0 {
             let opening: Vec<_> = new.by_ref().take(OPENED_AT_A_TIME).map(tokio::task::spawn_blocking).collect();
             for opened in join_all(opening).await {
-                let Ok(Some(owner)) = opened else { continue };
-                added.push(Arc::clone(owner.partition()));
-                self.services.workers().give(owner);
+                let Ok(Some(writer)) = opened else { continue };
+                added.push(Arc::clone(writer.partition()));
+                self.services.workers().give(writer);
             }
         }
         if !added.is_empty() {
@@ -288,15 +288,15 @@ impl Reconciler {
             let services = Arc::clone(&self.services);
             let configuration = configurations.get(&partition.topic).cloned();
             told.push(async move {
-                let order = move |owner: &mut Owner| {
+                let order = move |writer: &mut PartitionWriter| {
                     let is_configured = configuration.is_some();
                     if let Some(configuration) = configuration {
-                        owner.configure(configuration);
+                        writer.configure(configuration);
                     }
-                    owner.set_accepted_loss(accepted_loss);
-                    owner.registered(&registration, link);
+                    writer.set_accepted_loss(accepted_loss);
+                    writer.registered(&registration, link);
                     if is_configured {
-                        owner.configured();
+                        writer.configured();
                     }
                 };
                 // Gone means that its worker stopped: the broker is going down.
@@ -316,8 +316,8 @@ impl Reconciler {
             }
             let Some(partition) = self.services.partitions.partition(topic.as_str(), *index) else { continue };
             self.services.partitions.remove_one(&partition);
-            let owner = self.services.workers().release(&partition).await;
-            let log = owner.ok().map(|owner| owner.into_log(ErrorCode::NotLeaderOrFollower));
+            let writer = self.services.workers().release(&partition).await;
+            let log = writer.ok().map(|writer| writer.into_log(ErrorCode::NotLeaderOrFollower));
             info!(tp = %partition.tp(), "the replica here was moved away");
             self.delete(vec![(partition.dir.clone(), partition.tp(), log)]);
         }
@@ -348,9 +348,9 @@ impl Reconciler {
                 let (services, partition) = (Arc::clone(&self.services), Arc::clone(partition));
                 let configuration = configuration.clone();
                 told.push(async move {
-                    let order = move |owner: &mut Owner| {
-                        owner.configure(configuration);
-                        owner.configured();
+                    let order = move |writer: &mut PartitionWriter| {
+                        writer.configure(configuration);
+                        writer.configured();
                     };
                     // Gone means that its worker stopped: the broker is going down.
                     let _ = services.workers().ask(&partition, order).await;
@@ -408,7 +408,7 @@ fn replica_settings(services: &Services, config: &TopicConfig) -> ReplicaSetting
     }
 }
 
-fn open_one(services: &Services, dirs: &Dirs, wanted: Wanted, found: Vec<FoundLog>) -> Option<Owner> {
+fn open_one(services: &Services, dirs: &LogDirs, wanted: Wanted, found: Vec<FoundLog>) -> Option<PartitionWriter> {
     let log_config = log_config(services, &wanted.config);
     let opened = match choose(found, wanted.topic_id) {
         Some(mut found) => {
@@ -451,12 +451,16 @@ fn open_one(services: &Services, dirs: &Dirs, wanted: Wanted, found: Vec<FoundLo
     let replica = replica_of(services.node_id(), settings, &partition);
     // After a clean shutdown the recovery point has proved that the log is complete.
     let is_proved = dir.clean_stop().is_some() && log.log_end_offset() > Offset::ZERO;
-    let mut owner = Owner::new(Arc::new(partition), log, replica, services.worker_env.clone());
-    owner.set_unverified(if is_proved { Duration::ZERO } else { settings.lag_max });
-    Some(owner)
+    let mut writer = PartitionWriter::new(Arc::new(partition), log, replica, services.worker_env.clone());
+    writer.set_unverified(if is_proved { Duration::ZERO } else { settings.lag_max });
+    Some(writer)
 }
 
-fn check_segments(dirs: &Dirs, dir: Arc<LogDir>, log: PartitionLog) -> Result<(Arc<LogDir>, PartitionLog), Unopened> {
+fn check_segments(
+    dirs: &LogDirs,
+    dir: Arc<LogDir>,
+    log: PartitionLog,
+) -> Result<(Arc<LogDir>, PartitionLog), Unopened> {
     match log.snapshot().check_segment_ends() {
         Ok(()) => {}
         Err(ScrubError::Io(error)) => {
@@ -470,7 +474,7 @@ fn check_segments(dirs: &Dirs, dir: Arc<LogDir>, log: PartitionLog) -> Result<(A
     Ok((dir, log))
 }
 
-fn open_or_create(dirs: &Dirs, wanted: &Wanted, config: LogConfig) -> Result<(Arc<LogDir>, PartitionLog), Unopened> {
+fn open_or_create(dirs: &LogDirs, wanted: &Wanted, config: LogConfig) -> Result<(Arc<LogDir>, PartitionLog), Unopened> {
     if dirs.undeleted().iter().any(|(_, tp)| *tp == wanted.tp) {
         return Err(Unopened::Deferred);
     }

@@ -15,11 +15,11 @@ use crate::api::services::Services;
 use crate::machine::image::Image;
 use crate::machine::repair::RepairStep;
 use crate::partition::integrity::{Cause, DamagedReplica, Job};
-use crate::partition::log_dirs::Dirs;
+use crate::partition::log_dirs::LogDirs;
 
 pub(super) struct ReplicaRepair {
     services: Arc<Services>,
-    dirs: Arc<Dirs>,
+    dirs: Arc<LogDirs>,
     jobs: JoinSet<()>,
     /// At most one call to the coordinator is in flight.
     call: JoinSet<()>,
@@ -28,7 +28,7 @@ pub(super) struct ReplicaRepair {
 }
 
 impl ReplicaRepair {
-    pub fn new(services: Arc<Services>, dirs: Arc<Dirs>) -> ReplicaRepair {
+    pub fn new(services: Arc<Services>, dirs: Arc<LogDirs>) -> ReplicaRepair {
         ReplicaRepair { services, dirs, jobs: JoinSet::new(), call: JoinSet::new(), copies: None }
     }
 
@@ -52,14 +52,14 @@ impl ReplicaRepair {
             let found = partitions.partition(tp.topic.as_str(), tp.partition);
             let Some(partition) = found.filter(|partition| partition.is_offline()) else { continue };
             let Some(dir) = self.dirs.at(&partition.dir).filter(|dir| !dir.is_offline()).cloned() else { continue };
-            let Ok(owner) = self.services.workers().release(&partition).await else { continue };
-            let (topic_id, active_epoch) = (partition.topic_id, owner.replica().known_epoch());
+            let Ok(writer) = self.services.workers().release(&partition).await else { continue };
+            let (topic_id, active_epoch) = (partition.topic_id, writer.replica().known_epoch());
             let is_damage = matches!(cause, Cause::Damage(_));
             let replica = DamagedReplica { topic_id, dir: partition.dir.clone(), cause, active_epoch, job: Job::None };
             partitions.integrity.damaged(tp.clone(), replica);
             partitions.remove_one(&partition);
             self.dirs.discount(&partition.dir);
-            let log = owner.into_log(ErrorCode::KafkaStorageError);
+            let log = writer.into_log(ErrorCode::KafkaStorageError);
             let closed = spawn_blocking(move || {
                 drop(log);
                 if is_damage && let Err(error) = dir.mark_damaged(&tp) {

@@ -30,20 +30,20 @@ use crate::cluster::unreachable;
 use crate::machine::follower::{EpochEnd, FetchAnswer, FetchId, FetchPosition};
 use crate::machine::move_pace::{AnswerTimes, Limit, MovePace};
 use crate::partition::fetch_link::Event;
-use crate::partition::fetch_link::{AnswerDuty, FetchLink, Next};
+use crate::partition::fetch_link::{FetchCompletion, FetchLink, Next};
 use crate::partition::partitions::Partition;
-use crate::partition::writer::{Copied, Owner};
+use crate::partition::writer::{Copied, PartitionWriter};
 use crate::transport::peer::{Peer, PeerError};
 
 /// The fetchers of this broker, one per leader that it has ever followed.
-pub struct Fetchers {
+pub struct ReplicaFetcherManager {
     services: Arc<Services>,
     tasks: TaskTracker,
     stop: CancellationToken,
     links: HashMap<NodeId, FetchLink>,
 }
 
-struct Fetcher {
+struct ReplicaFetcher {
     leader: NodeId,
     services: Arc<Services>,
     link: FetchLink,
@@ -84,10 +84,10 @@ enum FetchError {
     Refused(ErrorCode),
 }
 
-impl Fetchers {
+impl ReplicaFetcherManager {
     /// Each fetcher is one of `tasks`, until `stop`.
-    pub fn new(services: Arc<Services>, tasks: TaskTracker, stop: CancellationToken) -> Fetchers {
-        Fetchers { services, tasks, stop, links: HashMap::new() }
+    pub fn new(services: Arc<Services>, tasks: TaskTracker, stop: CancellationToken) -> ReplicaFetcherManager {
+        ReplicaFetcherManager { services, tasks, stop, links: HashMap::new() }
     }
 
     /// To the fetcher of this leader, which is started if there is none.
@@ -96,7 +96,7 @@ impl Fetchers {
         let start = || {
             let (sender, events) = mpsc::unbounded_channel();
             let link = FetchLink(sender);
-            let fetcher = Fetcher::new(leader, Arc::clone(services), link.clone(), events);
+            let fetcher = ReplicaFetcher::new(leader, Arc::clone(services), link.clone(), events);
             let stop = stop.clone();
             tasks.spawn(async move {
                 tokio::select! {
@@ -110,14 +110,14 @@ impl Fetchers {
     }
 }
 
-impl Fetcher {
+impl ReplicaFetcher {
     fn new(
         leader: NodeId,
         services: Arc<Services>,
         link: FetchLink,
         events: mpsc::UnboundedReceiver<Event>,
-    ) -> Fetcher {
-        Fetcher {
+    ) -> ReplicaFetcher {
+        ReplicaFetcher {
             leader,
             link,
             events,
@@ -226,7 +226,7 @@ impl Fetcher {
     /// Asks owners anew where a leader could not serve for a while.
     fn wake(&mut self) {
         for partition in self.entries.awake(Instant::now()) {
-            self.services.workers().tell(&partition, Owner::ask_again);
+            self.services.workers().tell(&partition, PartitionWriter::ask_again);
         }
     }
 
@@ -369,8 +369,8 @@ impl Fetcher {
             let end = EpochEnd { epoch, end_offset: Offset(data.diverging_epoch.end_offset) };
             FetchAnswer::Diverging { end, log_start_offset }
         } else if records.is_empty() {
-            self.services.workers().tell(&partition, move |owner| {
-                owner.marks_heard(id, high_watermark, log_start_offset);
+            self.services.workers().tell(&partition, move |writer| {
+                writer.marks_heard(id, high_watermark, log_start_offset);
             });
             return;
         } else {
@@ -387,9 +387,9 @@ impl Fetcher {
             }
         };
         self.entries.in_hand(partition.number);
-        let duty = AnswerDuty { link: self.link.clone(), number: partition.number, id, is_done: false };
+        let duty = FetchCompletion { link: self.link.clone(), number: partition.number, id, is_done: false };
         let copied = Copied { answer, records, duty };
-        self.services.workers().tell(&partition, move |owner| owner.fetch_answered(copied));
+        self.services.workers().tell(&partition, move |writer| writer.fetch_answered(copied));
     }
 
     fn disconnect(&mut self) {

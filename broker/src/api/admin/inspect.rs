@@ -21,7 +21,7 @@ use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
 use crate::partition::partitions::Partition;
-use crate::partition::writer::Owner;
+use crate::partition::writer::PartitionWriter;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRequest) -> InspectResponse {
     let answer = match InspectKind::from_code(request.kind) {
@@ -140,10 +140,10 @@ async fn topic(services: &Services, name: &str) -> Result<TopicReport, Refused> 
     led.retain(|partition| partition.topic.as_str() == name && partition.leader_epoch().is_some());
     led.sort_by_key(|partition| partition.index);
     for partition in led {
-        let asked = services.workers().ask(&partition, move |owner: &mut Owner| {
-            let high_watermark = owner.replica().high_watermark();
-            let segments = owner.log().explain_retention(now, high_watermark)?;
-            Ok::<_, LogError>((segments, owner.log().config().clone()))
+        let asked = services.workers().ask(&partition, move |writer: &mut PartitionWriter| {
+            let high_watermark = writer.replica().high_watermark();
+            let segments = writer.log().explain_retention(now, high_watermark)?;
+            Ok::<_, LogError>((segments, writer.log().config().clone()))
         });
         let Ok(Ok((segments, config))) = asked.await else {
             return Err((ErrorCode::KafkaStorageError, Some(format!("{} cannot be read", partition.tp()))));

@@ -10,7 +10,7 @@ use tracing::info;
 use crate::api::admin_calls::Refusal;
 use crate::api::services::Services;
 use crate::cluster::quorum_probe;
-use crate::partition::log_dirs::Dirs;
+use crate::partition::log_dirs::LogDirs;
 
 pub async fn quorum(services: &Services) -> QuorumReport {
     let cluster_id = Arc::clone(&services.image().cluster_id);
@@ -39,7 +39,7 @@ pub async fn delete_stray(services: &Services, name: String) -> Result<(), Refus
             format!("{topic}-{index} has no leader, so {name} may hold its last copy; recover the partition first");
         return Err((ErrorCode::PolicyViolation, message));
     }
-    let delete = move |dirs: &Dirs| {
+    let delete = move |dirs: &LogDirs| {
         let stray = strays(dirs).into_iter().find(|stray| stray.name == name);
         let stray = stray.ok_or_else(|| (ErrorCode::InvalidRequest, format!("there is no stray directory {name}")))?;
         let path = Path::new(&stray.log_dir).join(&stray.name);
@@ -54,13 +54,16 @@ pub async fn delete_stray(services: &Services, name: String) -> Result<(), Refus
 }
 
 /// `None` before the directories are open, and at shutdown.
-async fn on_disks<T: Send + 'static>(services: &Services, work: impl FnOnce(&Dirs) -> T + Send + 'static) -> Option<T> {
+async fn on_disks<T: Send + 'static>(
+    services: &Services,
+    work: impl FnOnce(&LogDirs) -> T + Send + 'static,
+) -> Option<T> {
     let dirs = Arc::clone(services.dirs()?);
     tokio::task::spawn_blocking(move || work(&dirs)).await.ok()
 }
 
 /// Leaves out offline log directories, and the damaged copies that a repair removes by itself.
-fn strays(dirs: &Dirs) -> Vec<Stray> {
+fn strays(dirs: &LogDirs) -> Vec<Stray> {
     let list = |path: &Path| dirs.disk().list(path).unwrap_or_default();
     let mut strays = Vec::new();
     for dir in dirs.all().iter().filter(|dir| !dir.is_offline()) {

@@ -147,7 +147,7 @@ async fn rebuild(services: &Services, tp: &TopicPartition) -> Result<(), Refusal
             format!("no other replica of {tp} is in sync, so there is nothing to copy from"),
         ));
     }
-    let taken = services.workers().ask(&partition, |owner| owner.take_out_of_service(Cause::Operator));
+    let taken = services.workers().ask(&partition, |writer| writer.take_out_of_service(Cause::Operator));
     taken.await.map_err(|_| not_here(tp))
 }
 

@@ -13,7 +13,7 @@ use thalweg_wire::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::partition::error_map;
-use crate::partition::writer::Owner;
+use crate::partition::writer::PartitionWriter;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let topics = join_all(request.topics.iter().map(|topic| delete_in(services, topic))).await;
@@ -41,14 +41,14 @@ async fn delete(services: &Services, topic: &str, asked: &DeleteRecordsPartition
         return Err(ErrorCode::PolicyViolation);
     }
     let wanted = Offset(asked.offset);
-    let moved = services.workers().ask(&partition, move |owner: &mut Owner| {
-        let high_watermark = owner.replica().high_watermark();
+    let moved = services.workers().ask(&partition, move |writer: &mut PartitionWriter| {
+        let high_watermark = writer.replica().high_watermark();
         let until = if wanted == TO_HIGH_WATERMARK { high_watermark } else { wanted };
         if until < Offset::ZERO || until > high_watermark {
             return Err(ErrorCode::OffsetOutOfRange);
         }
-        let start = owner.log_mut().advance_log_start(until).map_err(|error| error_map::log(&error))?;
-        owner.log_started();
+        let start = writer.log_mut().advance_log_start(until).map_err(|error| error_map::log(&error))?;
+        writer.log_started();
         Ok(start)
     });
     let start = moved.await.map_err(|_| ErrorCode::NotLeaderOrFollower)??;

@@ -35,7 +35,7 @@ use crate::api::context::{CloseReason, Reply, RequestContext};
 use crate::api::services::Services;
 use crate::machine::delayed::Delayed;
 use crate::machine::fetch_session::{Answered, FetchPlan, PartitionKey, SessionRequest, TopicKey, Wanted};
-use crate::partition::delayed_fetch::Parked;
+use crate::partition::delayed_fetch::DelayedFetch;
 use crate::partition::reader::{PartitionRead, ReadBounds, Reader};
 
 /// # Errors
@@ -86,7 +86,7 @@ fn is_enough(reads: &[PartitionRead], min_bytes: i32) -> bool {
 
 /// Waits until enough is there or the time is up.
 async fn wait(reader: &Reader<'_>, reads: &[PartitionRead], min_bytes: i32, deadline: Instant) {
-    let parked = Parked::new();
+    let parked = DelayedFetch::new();
     let mut delayed = Delayed::new(min(min_bytes), reads.iter().map(PartitionRead::bytes).collect());
     let mut look: Vec<usize> = (0..reads.len()).collect();
     let time = tokio::time::sleep_until(deadline);

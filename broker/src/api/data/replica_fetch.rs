@@ -27,9 +27,9 @@ use crate::api::services::Services;
 use crate::machine::follower::{EpochEnd, FetchPosition};
 use crate::machine::follower_session::{Asked, FollowerRequest, FollowerSession, Looked, Slot};
 use crate::machine::leader::{FetchVerdict, FollowerId};
-use crate::partition::delayed_fetch::Parked;
+use crate::partition::delayed_fetch::DelayedFetch;
 use crate::partition::error_map;
-use crate::partition::follower_watch::Interest;
+use crate::partition::follower_watch::FollowerWatch;
 use crate::partition::partitions::Partition;
 use crate::partition::reader;
 
@@ -38,14 +38,14 @@ use crate::partition::reader;
 pub struct FollowerConnection {
     session: FollowerSession,
     places: BTreeMap<Slot, Place>,
-    parked: Parked,
+    parked: DelayedFetch,
 }
 
 /// A partition of the session, if it is here.
 #[derive(Debug)]
 struct Place {
     partition: Result<Arc<Partition>, ErrorCode>,
-    interest: Option<Interest>,
+    watch: Option<FollowerWatch>,
 }
 
 /// What one partition's share of the answer is.
@@ -176,7 +176,7 @@ impl FollowerConnection {
         let now = services.clock.mono();
         let answers = services
             .workers()
-            .ask_each(asked, move |owner, position: FetchPosition| owner.follower_fetched(now, follower, &position));
+            .ask_each(asked, move |writer, position: FetchPosition| writer.follower_fetched(now, follower, &position));
         for (slot, answer) in slots.into_iter().zip(answers.await) {
             verdicts.insert(slot, answer.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)));
         }
@@ -197,8 +197,8 @@ impl FollowerConnection {
             None => ErrorCode::UnknownTopicId,
             Some(topic) => services.absent(topic.name.as_str(), asked.partition),
         });
-        let interest = partition.as_ref().ok().map(|partition| partition.followers.add(slot, self.parked.wait()));
-        self.places.insert(slot, Place { partition: partition.clone(), interest });
+        let watch = partition.as_ref().ok().map(|partition| partition.followers.add(slot, self.parked.wait()));
+        self.places.insert(slot, Place { partition: partition.clone(), watch });
         partition
     }
 
@@ -275,8 +275,8 @@ impl Place {
             Ok(partition) => partition,
             Err(code) => return error(*code),
         };
-        if let Some(interest) = &self.interest {
-            interest.looking();
+        if let Some(watch) = &self.watch {
+            watch.looking();
         }
         let position = &asked.position;
         if let Err(code) = partition.check_leader(position.leader_epoch) {

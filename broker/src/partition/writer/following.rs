@@ -6,9 +6,9 @@ use thalweg_storage::{AppendError, AppendOrigin};
 use thalweg_wire::batch::{BatchHeader, Batches};
 use tracing::{debug, warn};
 
-use super::Owner;
+use super::PartitionWriter;
 use crate::machine::follower::{FetchAnswer, FetchId, FollowerAction};
-use crate::partition::fetch_link::{AnswerDuty, FetchLink, Next};
+use crate::partition::fetch_link::{FetchCompletion, FetchLink, Next};
 
 /// A leader's answer on its way into a log.
 #[derive(Debug)]
@@ -17,10 +17,10 @@ pub struct Copied {
     /// Whole batches, checked; empty unless the answer brings records.
     pub records: Bytes,
     /// Said when the answer is carried out.
-    pub duty: AnswerDuty,
+    pub duty: FetchCompletion,
 }
 
-impl Owner {
+impl PartitionWriter {
     /// Follows through `link` from now on.
     pub(super) fn follow(&mut self, link: FetchLink) {
         self.unfollow();
@@ -77,10 +77,10 @@ impl Owner {
                 self.append_copy(&records, high_watermark, log_start_offset)
             }
             FollowerAction::TruncateTo(to) if self.may_have_served(to) => {
-                self.cut(|owner| owner.log.truncate_committed_to(to).map(drop))
+                self.cut(|writer| writer.log.truncate_committed_to(to).map(drop))
             }
-            FollowerAction::TruncateTo(to) => self.cut(|owner| owner.log.truncate_to(to).map(drop)),
-            FollowerAction::StartAt(at) => self.cut(|owner| owner.log.truncate_fully_and_start_at(at)),
+            FollowerAction::TruncateTo(to) => self.cut(|writer| writer.log.truncate_to(to).map(drop)),
+            FollowerAction::StartAt(at) => self.cut(|writer| writer.log.truncate_fully_and_start_at(at)),
             FollowerAction::Wait(error) => {
                 debug!(tp = %self.partition.tp(), %error, "the leader does not serve us, waiting");
                 Next::Later
@@ -107,7 +107,7 @@ impl Owner {
     fn append_copy(&mut self, records: &[u8], high_watermark: Offset, leader_start: Offset) -> Next {
         // The leader's log start lies inside this batch. The empty log takes the whole batch, and then that log start.
         if let Some(base) = self.overlap(records) {
-            let next = self.cut(|owner| owner.log.truncate_fully_and_start_at(base));
+            let next = self.cut(|writer| writer.log.truncate_fully_and_start_at(base));
             if !matches!(next, Next::Ask(..)) {
                 return next;
             }
@@ -169,7 +169,7 @@ impl Owner {
         }
     }
 
-    fn cut(&mut self, cut: impl FnOnce(&mut Owner) -> Result<(), thalweg_storage::LogError>) -> Next {
+    fn cut(&mut self, cut: impl FnOnce(&mut PartitionWriter) -> Result<(), thalweg_storage::LogError>) -> Next {
         if self.log.check_room().is_err_and(|error| error.shortage().is_some()) {
             self.partition.publish_stalled(true);
             return Next::Later;
@@ -221,18 +221,18 @@ mod tests {
     use thalweg_wire::records::RecordBatchBuilder;
 
     use super::*;
-    use crate::partition::writer::testing::owner;
+    use crate::partition::writer::testing::writer;
 
     /// Goal: nobody is asked again and again to flush what is not there any more.
     #[test]
     fn records_that_were_cut_want_no_flush() {
-        let (_dir, mut owner) = owner();
+        let (_dir, mut writer) = writer();
         let mut builder = RecordBatchBuilder::new(Compression::None);
         builder.append(Timestamp(1), None, Some(b"v"), &[]);
         let batch = builder.at(Offset::ZERO, LeaderEpoch(0)).build().unwrap();
-        owner.append_copy(&batch, Offset::ZERO, Offset::ZERO);
-        assert!(owner.flush_due().is_some());
-        owner.cut(|owner| owner.log.truncate_to(Offset::ZERO).map(drop));
-        assert_eq!(owner.flush_due(), None);
+        writer.append_copy(&batch, Offset::ZERO, Offset::ZERO);
+        assert!(writer.flush_due().is_some());
+        writer.cut(|writer| writer.log.truncate_to(Offset::ZERO).map(drop));
+        assert_eq!(writer.flush_due(), None);
     }
 }

@@ -6,7 +6,7 @@ use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, NodeId, Offset};
 use thalweg_proto::v1::WithdrawnReplica;
 use tracing::{debug, error, info};
 
-use super::Owner;
+use super::PartitionWriter;
 use crate::machine::follower::{FetchPosition, FollowerAction};
 use crate::machine::image::PartitionImage;
 use crate::machine::loss_guard::{AcceptedLoss, Finding, LeaderCheck, first_committed_lost};
@@ -32,7 +32,7 @@ impl LossGuard {
     }
 }
 
-impl Owner {
+impl PartitionWriter {
     /// The log was opened from disk. `wait`: see [`LeaderCheck`].
     pub(crate) fn set_unverified(&mut self, wait: Duration) {
         self.guard.unverified = Some(wait);

@@ -2,13 +2,13 @@
 
 use thalweg_model::{BrokerEpoch, ErrorCode, MonoTime};
 
-use super::{Owner, fail_all};
+use super::{PartitionWriter, fail_all};
 use crate::machine::follower::FetchPosition;
 use crate::machine::isr::{IsrProposal, ProposalAnswer};
 use crate::machine::leader::{FetchVerdict, FollowerId};
 use crate::replication::isr::Outgoing;
 
-impl Owner {
+impl PartitionWriter {
     /// A follower asks for what comes after its position. Accepted, it may move the watermark and change the ISR.
     ///
     /// # Errors
@@ -74,7 +74,7 @@ mod tests {
 
     use crate::machine::image::PartitionImage;
     use crate::partition::ack::Acks;
-    use crate::partition::writer::testing::owner;
+    use crate::partition::writer::testing::writer;
     use crate::partition::writer::{Append, Moment, RequiredAcks};
     use crate::transport::request_budget::ByteBudget;
 
@@ -83,7 +83,7 @@ mod tests {
     /// Goal: a producer does not wait for a leader that is cut off until the way is open again (REPLICATION B4).
     #[tokio::test]
     async fn who_waits_for_followers_is_sent_away_when_the_lease_has_run_out() {
-        let (_dir, mut owner) = owner();
+        let (_dir, mut writer) = writer();
         let two = vec![NodeId(2), NodeId(3)];
         let registration = PartitionImage {
             replicas: two.clone(),
@@ -97,12 +97,12 @@ mod tests {
             removing: vec![],
             recovering: false,
         };
-        owner.registered(&registration, None);
+        writer.registered(&registration, None);
         let mut builder = RecordBatchBuilder::new(Compression::None);
         builder.append(Timestamp(1), None, Some(b"v"), &[]);
         let (acks, mut duties) = Acks::new(1);
-        owner.enqueue(Append {
-            partition: Arc::clone(owner.partition()),
+        writer.enqueue(Append {
+            partition: Arc::clone(writer.partition()),
             batch: builder.at(Offset::ZERO, LeaderEpoch(0)).build().unwrap(),
             record_count: 1,
             required: RequiredAcks::All,
@@ -110,11 +110,11 @@ mod tests {
             memory: Arc::new(ByteBudget::new(1).take(1).await),
         });
         let until = MonoTime(100);
-        owner.env.lease.set(until);
-        owner.write(Moment { mono: MonoTime(1), wall: Timestamp(1), may_lead: true });
-        owner.tick(MonoTime(99));
+        writer.env.lease.set(until);
+        writer.write(Moment { mono: MonoTime(1), wall: Timestamp(1), may_lead: true });
+        writer.tick(MonoTime(99));
         assert!(!acks.is_done(), "the follower may still come");
-        owner.tick(until);
+        writer.tick(until);
         assert!(acks.is_done());
         assert_eq!(acks.take(ErrorCode::None)[0].error, ErrorCode::NotLeaderOrFollower);
     }

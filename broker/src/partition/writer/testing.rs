@@ -12,7 +12,7 @@ use thalweg_world::Clock;
 use thalweg_world::disk::SimDisk;
 use tokio::sync::mpsc;
 
-use super::{Owner, replica_of};
+use super::{PartitionWriter, replica_of};
 use crate::machine::replica::ReplicaSettings;
 use crate::metrics::Metrics;
 use crate::partition::flusher::Flushers;
@@ -20,7 +20,7 @@ use crate::partition::partitions::{NewPartition, Partition};
 use crate::partition::worker::WorkerEnv;
 
 /// On broker 2, of a topic whose records may wait for their flush, with an empty log.
-pub fn owner() -> (LogDir, Owner) {
+pub fn writer() -> (LogDir, PartitionWriter) {
     let (topic, topic_id) = (TopicName::new("t").unwrap(), TopicId([1; 16]));
     let identity = DirIdentity { cluster_id: "c".into(), node_id: NodeId(2), new_directory_id: TopicId([2; 16]) };
     let dir = LogDir::open(Arc::new(SimDisk::new()), Path::new("/data"), &identity, LogDirConfig::default()).unwrap();
@@ -48,5 +48,5 @@ pub fn owner() -> (LogDir, Owner) {
         image: Arc::default(),
         proposals: mpsc::unbounded_channel().0,
     };
-    (dir, Owner::new(partition, log, replica, env))
+    (dir, PartitionWriter::new(partition, log, replica, env))
 }
