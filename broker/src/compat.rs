@@ -30,7 +30,6 @@ pub mod api {
 pub mod shell {
     pub use crate::api::data::fetch_sessions as sessions;
     pub use crate::cluster::call_batcher as batcher;
-    pub use crate::cluster::endpoints;
     pub use crate::cluster::group_client as group_calls;
     pub use crate::cluster::producer_ids;
     pub use crate::cluster::unreachable;
@@ -44,9 +43,7 @@ pub mod shell {
     pub use crate::partition::mailbox;
     pub use crate::partition::partitions;
     pub use crate::partition::reader;
-    pub use crate::partition::worker;
     pub use crate::partition::worker_state as desk;
-    pub use crate::replication::isr;
     pub use crate::replication::reconcile;
     pub use crate::transport::frame_reader as input;
     pub use crate::transport::open_files;
@@ -65,6 +62,10 @@ pub mod shell {
         pub use crate::partition::log_dirs::LogDirs as Dirs;
         pub use crate::partition::log_dirs::*;
     }
+    pub mod endpoints {
+        pub use crate::cluster::endpoints::*;
+        pub use crate::network::advertised::all;
+    }
     pub mod fetch_wait {
         pub use crate::partition::delayed_fetch::DelayedFetch as Parked;
         pub use crate::partition::delayed_fetch::*;
@@ -78,6 +79,10 @@ pub mod shell {
         pub use crate::partition::follower_watch::FollowerWatch as Interest;
         pub use crate::partition::follower_watch::FollowerWatches as Interests;
         pub use crate::partition::follower_watch::*;
+    }
+    pub mod isr {
+        pub use crate::partition::isr_queue::*;
+        pub use crate::replication::isr::*;
     }
     pub mod lifecycle {
         pub use crate::node::lifecycle::BrokerLifecycle as Life;
@@ -94,5 +99,47 @@ pub mod shell {
     pub mod warmer {
         pub use crate::partition::prefetcher::Prefetcher as Warmer;
         pub use crate::partition::prefetcher::*;
+    }
+    pub mod worker {
+        pub use crate::cluster::lease::LeaseCell;
+        pub use crate::partition::worker::*;
+    }
+}
+
+/// Method calls reach these through `Deref`; paths such as `Services::node_id` do not.
+mod services_methods {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use arc_swap::Guard;
+    use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicConfig};
+
+    use crate::machine::image::Image;
+    use crate::partition::log_dirs::LogDirs;
+    use crate::partition::worker::Workers;
+
+    macro_rules! forward {
+        ($($name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)+) => {
+            $(pub fn $name(&self, $($argument: $kind),*) -> $result { (**self).$name($($argument),*) })+
+        };
+    }
+
+    #[doc(hidden)]
+    impl crate::Services {
+        forward! {
+            checkpoint_log_starts(dir: &Path) -> impl Future<Output = Result<(), ErrorCode>>;
+            dirs() -> Option<&Arc<LogDirs>>;
+            workers() -> &Workers;
+            may_lead() -> bool;
+            is_cut_off(node: NodeId) -> bool;
+            node_id() -> NodeId;
+            image() -> Guard<Arc<Image>>;
+            next_image() -> Guard<Arc<Image>>;
+            applied_index() -> u64;
+            applied(index: u64) -> impl Future<Output = ()>;
+            absent(topic: &str, index: PartitionIndex) -> ErrorCode;
+            running_number(node: NodeId, name: &str) -> i64;
+            topic_config(image: &Image, topic: &str) -> TopicConfig;
+        }
     }
 }

@@ -3,7 +3,7 @@
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_proto::v1;
 
-use super::data::metadata::kafka_code;
+use crate::cluster::rpc::kafka_code;
 use crate::machine::image::{BrokerImage, Image};
 
 /// The broker that clients are sent to for a group; `None` if none is live and `reachable`.

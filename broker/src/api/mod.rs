@@ -123,17 +123,6 @@ pub(crate) fn patience(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0)).clamp(PATIENCE_MIN, PATIENCE_MAX)
 }
 
-/// A call with a deadline; past it the answer counts as lost.
-pub(crate) async fn in_time<T>(
-    limit: Duration,
-    call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-) -> Result<tonic::Response<T>, tonic::Status> {
-    match tokio::time::timeout(limit, call).await {
-        Ok(result) => result,
-        Err(_) => Err(tonic::Status::deadline_exceeded("the coordinator did not answer in time")),
-    }
-}
-
 /// Whether a request waits for others for so long that it must not outlive its client: end of input cancels it.
 pub fn ends_with_input(key: ApiKey) -> bool {
     matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup)

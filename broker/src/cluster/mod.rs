@@ -1,9 +1,12 @@
 //! The broker's view of the cluster: coordinator clients, the metadata image and the lease.
 
 pub mod call_batcher;
+pub mod context;
 pub mod coordinator_client;
 pub mod endpoints;
 pub mod group_client;
+pub mod lease;
 pub mod producer_ids;
 pub mod quorum_probe;
+pub mod rpc;
 pub mod unreachable;

@@ -9,8 +9,8 @@ use thalweg_proto::v1::registry_client::RegistryClient;
 use tokio::sync::Mutex;
 use tracing::warn;
 
-use crate::api::data::metadata::kafka_code;
-use crate::api::services::Services;
+use super::context::ClusterContext;
+use super::rpc::kafka_code;
 
 /// What is left of the current block. What is left when the broker stops is never used.
 #[derive(Debug, Default)]
@@ -21,22 +21,22 @@ pub struct ProducerIds {
 impl ProducerIds {
     /// # Errors
     /// `COORDINATOR_NOT_AVAILABLE`: no block can be had now; the client tries again.
-    pub async fn next(&self, services: &Services) -> Result<ProducerId, ErrorCode> {
+    pub async fn next(&self, cluster: &ClusterContext) -> Result<ProducerId, ErrorCode> {
         // Held across the call on purpose: everybody who comes meanwhile needs its outcome.
         let mut left = self.left.lock().await;
         if left.is_empty() {
-            *left = allocate(services).await?;
+            *left = allocate(cluster).await?;
         }
         left.next().map(ProducerId).ok_or(ErrorCode::CoordinatorNotAvailable)
     }
 }
 
-async fn allocate(services: &Services) -> Result<Range<i64>, ErrorCode> {
-    let image = services.image();
-    let broker_epoch = image.brokers.get(&services.node_id()).map_or(-1, |broker| broker.epoch.0);
-    let request = v1::AllocateProducerIdsRequest { broker_id: services.node_id().0, broker_epoch };
+async fn allocate(cluster: &ClusterContext) -> Result<Range<i64>, ErrorCode> {
+    let image = cluster.image();
+    let broker_epoch = image.brokers.get(&cluster.node_id()).map_or(-1, |broker| broker.epoch.0);
+    let request = v1::AllocateProducerIdsRequest { broker_id: cluster.node_id().0, broker_epoch };
     drop(image);
-    let call = services
+    let call = cluster
         .coordinators
         .call(PATIENCE, |channel| async move { RegistryClient::new(channel).allocate_producer_ids(request).await });
     let block = tokio::time::timeout(PATIENCE, call).await.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;

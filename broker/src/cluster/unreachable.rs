@@ -11,29 +11,29 @@ use thalweg_proto::v1::registry_client::RegistryClient;
 use tokio::net::TcpStream;
 use tracing::{debug, info};
 
+use super::context::ClusterContext;
 use super::endpoints;
-use crate::api::in_time;
-use crate::api::services::Services;
+use super::rpc::in_time;
 use crate::machine::suspects::Suspects;
 
 /// `leader` refuses connections: clients are not sent there until one stands again, for a short while at most. A connection that
 /// only ended is no reason: that happens in planned moves too, and another stands at once.
-pub fn suspect(services: &Services, leader: NodeId) {
-    if let Some(broker) = services.image().brokers.get(&leader) {
-        lock(&services.suspects).refused(services.clock.mono(), leader, broker.epoch);
+pub fn suspect(cluster: &ClusterContext, leader: NodeId) {
+    if let Some(broker) = cluster.image().brokers.get(&leader) {
+        lock(&cluster.suspects).refused(cluster.clock.mono(), leader, broker.epoch);
     }
 }
 
 /// A connection to `leader` stands.
-pub fn trust(services: &Services, leader: NodeId) {
-    lock(&services.suspects).answers(leader);
+pub fn trust(cluster: &ClusterContext, leader: NodeId) {
+    lock(&cluster.suspects).answers(leader);
 }
 
 /// Whether clients should not be sent to `leader` at the moment.
-pub fn is_suspect(services: &Services, leader: NodeId) -> bool {
-    let image = services.image();
-    let now = services.clock.mono();
-    image.brokers.get(&leader).is_some_and(|broker| lock(&services.suspects).holds(now, leader, broker.epoch))
+pub fn is_suspect(cluster: &ClusterContext, leader: NodeId) -> bool {
+    let image = cluster.image();
+    let now = cluster.clock.mono();
+    image.brokers.get(&leader).is_some_and(|broker| lock(&cluster.suspects).holds(now, leader, broker.epoch))
 }
 
 fn lock(suspects: &Mutex<Suspects>) -> MutexGuard<'_, Suspects> {
@@ -41,10 +41,10 @@ fn lock(suspects: &Mutex<Suspects>) -> MutexGuard<'_, Suspects> {
 }
 
 /// Reports that `suspect` refused a connection. Whether there is nothing more to report: it is fenced, or unknown.
-pub async fn report(services: &Services, suspect: NodeId) -> bool {
+pub async fn report(cluster: &ClusterContext, suspect: NodeId) -> bool {
     let request = {
-        let image = services.image();
-        let node = services.node_id();
+        let image = cluster.image();
+        let node = cluster.node_id();
         let (Some(own), Some(other)) = (image.brokers.get(&node), image.brokers.get(&suspect)) else { return true };
         if other.fenced {
             return true;
@@ -56,7 +56,7 @@ pub async fn report(services: &Services, suspect: NodeId) -> bool {
             suspect_epoch: other.epoch.0,
         }
     };
-    let answered = services.coordinators.call(PATIENCE, |channel| {
+    let answered = cluster.coordinators.call(PATIENCE, |channel| {
         in_time(PATIENCE, async move { RegistryClient::new(channel).report_unreachable(request).await })
     });
     match answered.await {
@@ -74,18 +74,18 @@ pub async fn report(services: &Services, suspect: NodeId) -> bool {
 }
 
 /// Looks whether `suspect`, whose connection to us has ended, still listens; reports it as long as it does not, for a while.
-pub async fn look_after(services: &Services, suspect: NodeId) {
+pub async fn look_after(cluster: &ClusterContext, suspect: NodeId) {
     for _ in 0..LOOKS_MAX {
         let endpoint = {
-            let image = services.image();
+            let image = cluster.image();
             let broker = image.brokers.get(&suspect).filter(|broker| !broker.fenced);
-            broker.and_then(|broker| endpoints::between(services, broker))
+            broker.and_then(|broker| endpoints::between(cluster, broker))
         };
         let Some(endpoint) = endpoint else { return };
         let tried = tokio::time::timeout(PATIENCE, TcpStream::connect((endpoint.host.as_str(), endpoint.port))).await;
         match tried {
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
-                if report(services, suspect).await {
+                if report(cluster, suspect).await {
                     return;
                 }
             }

@@ -1,5 +1,6 @@
 //! Listeners and client connections.
 
+pub mod advertised;
 pub mod connection;
 pub mod in_flight;
 pub mod listener;

@@ -16,18 +16,21 @@ use tracing::{error, info, warn};
 
 use super::{catalog, log_report};
 use crate::Readiness;
-use crate::api::data::metadata::kafka_code;
-use crate::api::in_time;
 use crate::api::services::Services;
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::endpoints;
+use crate::cluster::rpc::in_time;
+use crate::cluster::rpc::kafka_code;
 use crate::config::BrokerConfig;
 use crate::error::BrokerError;
 use crate::machine::image::ImageBuilder;
 use crate::machine::lease::{HeartbeatAnswer, Lease};
+use crate::network::advertised;
 use crate::network::listener::BoundListener;
 use crate::partition::log_dirs::{self, Identity, LogDirs};
+use crate::partition::manager::HasReplicaManager;
 use crate::partition::resources;
+use crate::partition::scrubber;
 use crate::replication::isr;
 use crate::replication::reconcile::Reconciler;
 use crate::replication::replica_fetcher::ReplicaFetcherManager;
@@ -133,9 +136,9 @@ impl BrokerLifecycle {
         }
         self.tasks.spawn(Arc::clone(self).follow_feed(reconciler));
         self.services.reached(answer.index).await;
-        self.until_stop(resources::watch(Arc::clone(&self.services), Arc::clone(&dirs)));
+        self.until_stop(resources::watch(self.services.replica_manager(), Arc::clone(&dirs)));
         self.tasks.spawn(catalog::keep(Arc::clone(&self.services), disk, self.stop.clone()));
-        self.until_stop(crate::partition::scrubber::run(Arc::clone(&self.services)));
+        self.until_stop(scrubber::run(self.services.replica_manager()));
         self.until_stop(Arc::clone(self).keep_lease(registrar, Arc::clone(&dirs)));
         Ok(dirs)
     }
@@ -488,7 +491,7 @@ fn registration(config: &BrokerConfig, listeners: &[BoundListener]) -> v1::Regis
         incarnation: 0,
         boot_id: log_dirs::boot_id(),
         log_dirs: Vec::new(),
-        endpoints: endpoints::all(listeners, &endpoints::interfaces()),
+        endpoints: advertised::all(listeners, &endpoints::interfaces()),
         rack: config.rack.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         process_id: uuid::Uuid::new_v4().as_bytes().to_vec().into(),

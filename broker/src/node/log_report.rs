@@ -13,9 +13,9 @@ use tonic::{Code, Response};
 use tracing::warn;
 
 use super::catalog;
-use crate::api::in_time;
 use crate::api::services::Services;
 use crate::cluster::coordinator_client::CoordinatorError;
+use crate::cluster::rpc::in_time;
 use crate::partition::log_dirs::FoundLog;
 
 /// Returns once the broker may register, with the logs that it keeps. Without a recovery this costs one small request.

@@ -10,14 +10,14 @@ use tracing::error;
 
 use super::delayed_fetch::DelayedFetch;
 use super::error_map;
+use super::manager::ReplicaManager;
 use super::partitions::{LocalTopic, Partition, Visible};
-use crate::api::services::Services;
 use crate::machine::fetch_session::{TopicKey, Wanted};
 use crate::machine::follower::EpochEnd;
 
 /// The partitions of one fetch, found once.
 pub struct Reader<'a> {
-    services: &'a Services,
+    manager: &'a ReplicaManager,
     bounds: ReadBounds,
     wanted: &'a [Wanted],
     found: Vec<Result<Arc<Partition>, ErrorCode>>,
@@ -65,19 +65,19 @@ impl PartitionRead {
 }
 
 impl<'a> Reader<'a> {
-    pub fn new(services: &'a Services, bounds: ReadBounds, wanted: &'a [Wanted]) -> Reader<'a> {
+    pub fn new(manager: &'a ReplicaManager, bounds: ReadBounds, wanted: &'a [Wanted]) -> Reader<'a> {
         let mut topic: Option<(&TopicKey, Option<Arc<LocalTopic>>)> = None;
         let mut found = Vec::with_capacity(wanted.len());
         for wanted in wanted {
             let key = &wanted.key.topic;
             // Partitions of one topic mostly stand together.
             if topic.as_ref().is_none_or(|(last, _)| *last != key) {
-                topic = Some((key, local_topic(services, key)));
+                topic = Some((key, local_topic(manager, key)));
             }
             let local = topic.as_ref().and_then(|(_, local)| local.as_ref());
-            found.push(find(services, wanted, local));
+            found.push(find(manager, wanted, local));
         }
-        Reader { services, bounds, wanted, found }
+        Reader { manager, bounds, wanted, found }
     }
 
     /// Reads every partition within the bounds, in order: what comes first is given first. The disk is waited for on other threads.
@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
                 Ok(look) => match disk::without_waiting(|| look.records()) {
                     Err(error) if error.would_wait() => {
                         let found = look.clone();
-                        let read = self.services.warmer.run(move || found.records()).await;
+                        let read = self.manager.warmer.run(move || found.records()).await;
                         read.map_or_else(|| look.failed(ErrorCode::NotLeaderOrFollower), |read| look.answer(read))
                     }
                     read => look.answer(read),
@@ -139,7 +139,7 @@ impl<'a> Reader<'a> {
         };
         let refused = |error| PartitionRead::failed(error, NOTHING_VISIBLE);
         let partition = found.as_ref().map_err(|error| refused(*error))?;
-        if !self.services.may_lead() {
+        if !self.manager.may_lead() {
             return Err(refused(ErrorCode::NotLeaderOrFollower));
         }
         let leads = partition.check_reader(wanted.current_leader_epoch, self.bounds.may_follow).map_err(refused)?;
@@ -227,12 +227,12 @@ impl Reader<'_> {
     /// An in-sync replica in the client's rack, if the leader stands elsewhere.
     fn nearer(&self, partition: &Partition) -> Option<NodeId> {
         let rack = self.bounds.client_rack.as_deref()?;
-        let image = self.services.image();
+        let image = self.manager.image();
         let stands_there = |id: &NodeId| {
             let broker = image.brokers.get(id).filter(|broker| !broker.fenced && !broker.shutting_down);
             broker.is_some_and(|broker| broker.rack.as_deref() == Some(rack))
         };
-        if stands_there(&self.services.node_id()) {
+        if stands_there(&self.manager.node_id()) {
             return None;
         }
         let isr = &image.partition(partition.topic.as_str(), partition.index)?.isr;
@@ -288,28 +288,32 @@ pub(crate) fn file_slice(slice: LogSlice) -> FileSlice {
     FileSlice { file: slice.file, position: slice.position, length: slice.len as u64 }
 }
 
-fn local_topic(services: &Services, key: &TopicKey) -> Option<Arc<LocalTopic>> {
+fn local_topic(manager: &ReplicaManager, key: &TopicKey) -> Option<Arc<LocalTopic>> {
     match key {
-        TopicKey::Name(name) => services.partitions.topic(name.as_str()),
-        TopicKey::Id(id) => services.partitions.topic_by_id(*id),
+        TopicKey::Name(name) => manager.partitions.topic(name.as_str()),
+        TopicKey::Id(id) => manager.partitions.topic_by_id(*id),
     }
 }
 
-fn find(services: &Services, wanted: &Wanted, local: Option<&Arc<LocalTopic>>) -> Result<Arc<Partition>, ErrorCode> {
+fn find(
+    manager: &ReplicaManager,
+    wanted: &Wanted,
+    local: Option<&Arc<LocalTopic>>,
+) -> Result<Arc<Partition>, ErrorCode> {
     let by_name = matches!(wanted.key.topic, TopicKey::Name(_));
     if let Some(partition) = local.and_then(|local| local.partition(wanted.key.partition)) {
         // A session by name goes on with the life that it began with.
         let other_life = by_name && !wanted.topic_id.is_zero() && wanted.topic_id != partition.topic_id;
         return if other_life { Err(ErrorCode::InconsistentTopicId) } else { Ok(Arc::clone(partition)) };
     }
-    let image = services.image();
+    let image = manager.image();
     let (topic, unknown) = match &wanted.key.topic {
         TopicKey::Name(name) => (image.topic(name.as_str()), ErrorCode::UnknownTopicOrPartition),
         TopicKey::Id(id) => (image.topic_by_id(*id), ErrorCode::UnknownTopicId),
     };
     match topic {
         None => Err(unknown),
-        Some(topic) => Err(services.absent(topic.name.as_str(), wanted.key.partition)),
+        Some(topic) => Err(manager.absent(topic.name.as_str(), wanted.key.partition)),
     }
 }
 

@@ -12,7 +12,7 @@ use thalweg_world::descriptors::{Budget, Purpose};
 use tracing::{info, warn};
 
 use super::log_dirs::LogDirs;
-use crate::api::services::Services;
+use super::manager::ReplicaManager;
 
 /// What this broker lacks at present.
 #[derive(Debug, Default)]
@@ -61,16 +61,16 @@ impl Resources {
 }
 
 /// Replicas that cannot store their leader's records because of the shortage.
-pub(crate) fn stalled_replicas(services: &Services) -> Vec<v1::TopicPartitions> {
-    if services.resources.shortage().is_none() {
+pub(crate) fn stalled_replicas(manager: &ReplicaManager) -> Vec<v1::TopicPartitions> {
+    if manager.resources.shortage().is_none() {
         return Vec::new();
     }
     let mut topics: BTreeMap<[u8; 16], Vec<i32>> = BTreeMap::new();
-    for partition in services.partitions.all().iter().filter(|partition| partition.is_stalled()) {
+    for partition in manager.partitions.all().iter().filter(|partition| partition.is_stalled()) {
         topics.entry(partition.topic_id.0).or_default().push(partition.index.0);
     }
-    let image = services.image();
-    for (name, index) in &services.resources.state().deferred {
+    let image = manager.image();
+    for (name, index) in &manager.resources.state().deferred {
         if let Some(topic) = image.topic(name.as_str()) {
             topics.entry(topic.id.0).or_default().push(index.0);
         }
@@ -84,20 +84,20 @@ pub(crate) fn stalled_replicas(services: &Services) -> Vec<v1::TopicPartitions> 
 }
 
 /// Runs until it is dropped.
-pub(crate) async fn watch(services: Arc<Services>, dirs: Arc<LogDirs>) {
+pub(crate) async fn watch(manager: Arc<ReplicaManager>, dirs: Arc<LogDirs>) {
     loop {
-        let (services, dirs) = (Arc::clone(&services), Arc::clone(&dirs));
+        let (manager, dirs) = (Arc::clone(&manager), Arc::clone(&dirs));
         // Cancelled only at shutdown.
-        let _ = tokio::task::spawn_blocking(move || update(&services, &dirs)).await;
+        let _ = tokio::task::spawn_blocking(move || update(&manager, &dirs)).await;
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn update(services: &Services, dirs: &LogDirs) {
-    let deferred_count = services.resources.state().deferred.len();
+fn update(manager: &ReplicaManager, dirs: &LogDirs) {
+    let deferred_count = manager.resources.state().deferred.len();
     let found = find_shortage(dirs, deferred_count);
-    services.metrics.resource_shortage.set(i64::from(found.is_some()));
-    let before = std::mem::replace(&mut services.resources.state().shortage, found.clone());
+    manager.metrics.resource_shortage.set(i64::from(found.is_some()));
+    let before = std::mem::replace(&mut manager.resources.state().shortage, found.clone());
     match (before, found) {
         (None, Some(cause)) => warn!(cause, "writes are refused until the shortage ends; reads continue"),
         (Some(_), None) => {

@@ -12,9 +12,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
 
 use super::integrity::Cause;
+use super::manager::ReplicaManager;
 use super::partitions::Partition;
 use super::worker::Workers;
-use crate::api::services::Services;
 
 /// Why a check has no result.
 #[derive(Debug, thiserror::Error)]
@@ -29,8 +29,8 @@ pub(crate) enum CheckError {
 }
 
 /// Runs until it is dropped.
-pub(crate) async fn run(services: Arc<Services>) {
-    tokio::join!(check_suspects(&services), check_files(&services), scrub(&services));
+pub(crate) async fn run(manager: Arc<ReplicaManager>) {
+    tokio::join!(check_suspects(&manager), check_files(&manager), scrub(&manager));
 }
 
 /// Verifies the first `bytes_max` of `offsets`. Also returns the log start, from which it began if that is higher.
@@ -68,32 +68,32 @@ async fn check<T: Send + 'static>(
     Err(CheckError::Gone)
 }
 
-async fn check_suspects(services: &Services) {
-    let integrity = &services.partitions.integrity;
+async fn check_suspects(manager: &ReplicaManager) {
+    let integrity = &manager.partitions.integrity;
     // A follower rejects a whole response for one bad batch in it.
-    let bytes_max = services.config.properties.number("replica.fetch.max.bytes").unsigned_abs();
+    let bytes_max = manager.config.properties.number("replica.fetch.max.bytes").unsigned_abs();
     loop {
         integrity.scrub_wanted.notified().await;
         let suspects = std::mem::take(&mut integrity.state().suspects);
         for (tp, offset) in suspects {
-            let Some(partition) = services.partitions.partition(tp.topic.as_str(), tp.partition) else { continue };
-            let result = verify(services.workers(), &partition, offset..Offset::MAX, bytes_max).await;
+            let Some(partition) = manager.partitions.partition(tp.topic.as_str(), tp.partition) else { continue };
+            let result = verify(manager.workers(), &partition, offset..Offset::MAX, bytes_max).await;
             debug!(%tp, %offset, ?result, "checked a suspect offset");
-            check_files_of(services.workers(), &partition).await;
+            check_files_of(manager.workers(), &partition).await;
         }
         sleep(SUSPECTS_PAUSE).await;
     }
 }
 
-async fn check_files(services: &Services) {
+async fn check_files(manager: &ReplicaManager) {
     loop {
         sleep(FILES_PAUSE).await;
         let mut segment_count = 0;
         // Weak, so that the files of a partition that is deleted meanwhile are closed.
-        let partitions: Vec<_> = services.partitions.all().iter().map(Arc::downgrade).collect();
+        let partitions: Vec<_> = manager.partitions.all().iter().map(Arc::downgrade).collect();
         for partition in partitions {
             if let Some(partition) = partition.upgrade() {
-                check_files_of(services.workers(), &partition).await;
+                check_files_of(manager.workers(), &partition).await;
                 segment_count += partition.view().segment_count();
             }
             while segment_count >= SEGMENTS_PER_PAUSE {
@@ -112,9 +112,9 @@ async fn check_files_of(workers: &Workers, partition: &Arc<Partition>) {
     }
 }
 
-async fn scrub(services: &Services) {
-    let interval = services.config.properties.millis("log.scrub.interval.ms").min(INTERVAL_MAX);
-    let rate = services.config.properties.number("log.scrub.bytes.per.second").unsigned_abs();
+async fn scrub(manager: &ReplicaManager) {
+    let interval = manager.config.properties.millis("log.scrub.interval.ms").min(INTERVAL_MAX);
+    let rate = manager.config.properties.number("log.scrub.bytes.per.second").unsigned_abs();
     let mut next_pass = Instant::now() + interval.min(FIRST_PASS_DELAY);
     if rate == 0 {
         return;
@@ -122,26 +122,26 @@ async fn scrub(services: &Services) {
     loop {
         sleep_until(next_pass).await;
         next_pass = Instant::now() + interval;
-        let mut partitions: Vec<_> = services.partitions.all().iter().map(Arc::downgrade).collect();
+        let mut partitions: Vec<_> = manager.partitions.all().iter().map(Arc::downgrade).collect();
         // Progress is not stored: in random order a broker that restarts often still reaches every partition.
         partitions.shuffle(&mut rand::rng());
         for partition in partitions {
             if let Some(partition) = partition.upgrade() {
-                scrub_partition(services, &partition, rate).await;
+                scrub_partition(manager, &partition, rate).await;
             }
         }
-        services.metrics.scrub_passes.inc();
+        manager.metrics.scrub_passes.inc();
     }
 }
 
-async fn scrub_partition(services: &Services, partition: &Arc<Partition>, rate: u64) {
+async fn scrub_partition(manager: &ReplicaManager, partition: &Arc<Partition>, rate: u64) {
     let (mut from, to) = (partition.view().log_start_offset(), partition.view().log_end_offset());
     let mut attempts = 0;
     while from < to.min(partition.view().log_end_offset()) {
-        match verify(services.workers(), partition, from..to, STEP_BYTES.min(rate)).await {
+        match verify(manager.workers(), partition, from..to, STEP_BYTES.min(rate)).await {
             Ok((_, verified)) => {
                 (from, attempts) = (verified.next_offset, 0);
-                services.metrics.scrubbed_bytes.inc_by(verified.bytes);
+                manager.metrics.scrubbed_bytes.inc_by(verified.bytes);
                 sleep(Duration::from_secs_f64(verified.bytes as f64 / rate as f64)).await;
             }
             Err(CheckError::Unreadable(_)) if attempts < ATTEMPTS_MAX => {

@@ -3,23 +3,24 @@
 //! One drain of the mailbox is one write per log, so that load makes batches by itself. Nothing here waits for a disk's sync.
 
 use std::io;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use arc_swap::ArcSwap;
-use thalweg_model::{MonoTime, PartitionIndex, TopicId};
+use thalweg_model::{PartitionIndex, TopicId};
 use thalweg_world::Clock;
 use tokio::sync::oneshot;
 use tracing::error;
 
 use super::flusher::Flushers;
+use super::isr_queue::ProposalSender;
 use super::partitions::Partition;
 use super::worker_state::{Message, WorkerHandle, WorkerState};
 use super::writer::PartitionWriter;
+use crate::cluster::lease::LeaseCell;
 use crate::machine::image::Image;
 use crate::metrics::Metrics;
-use crate::replication::isr::ProposalSender;
 
 pub use super::writer::{Append, RequiredAcks};
 
@@ -41,10 +42,6 @@ pub struct WorkerEnv {
     pub proposals: ProposalSender,
 }
 
-/// Until when the broker may lead, for threads that only need to know that.
-#[derive(Debug, Default)]
-pub struct LeaseCell(AtomicU64);
-
 /// The worker has stopped, or does not own the partition any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gone;
@@ -52,16 +49,6 @@ pub struct Gone;
 /// How many threads of connections may write to logs themselves at a time: one less than there are, so that disks that stand still
 /// never take all of them.
 struct InlinePermits(AtomicUsize);
-
-impl LeaseCell {
-    pub fn set(&self, until: MonoTime) {
-        self.0.store(until.0, Ordering::Release);
-    }
-
-    pub fn may_lead(&self, now: MonoTime) -> bool {
-        now.0 < self.0.load(Ordering::Acquire)
-    }
-}
 
 impl InlinePermits {
     fn receive<T>(&self, work: T, act: impl FnOnce(T) -> Result<(), T>) -> Result<(), T> {

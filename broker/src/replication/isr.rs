@@ -6,29 +6,19 @@ use std::time::Duration;
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
-use tokio::sync::mpsc;
 use tracing::{debug, info, warn};
 
-use crate::api::data::metadata::kafka_code;
-use crate::api::in_time;
-use crate::api::services::Services;
 use crate::cluster::coordinator_client::CoordinatorError;
-use crate::machine::isr::{IsrProposal, ProposalAnswer};
-use crate::partition::partitions::Partition;
+use crate::cluster::rpc::in_time;
+use crate::cluster::rpc::kafka_code;
+use crate::machine::isr::ProposalAnswer;
+use crate::partition::isr_queue::{Outgoing, ProposalQueue};
+use crate::partition::manager::{HasReplicaManager, ReplicaManager};
 use crate::partition::writer::PartitionWriter;
 
-/// A proposal on its way to the coordinator. One per partition at a time, which bounds the queue.
-#[derive(Debug)]
-pub struct Outgoing {
-    pub partition: Arc<Partition>,
-    pub proposal: IsrProposal,
-}
-
-pub type ProposalSender = mpsc::UnboundedSender<Outgoing>;
-pub type ProposalQueue = mpsc::UnboundedReceiver<Outgoing>;
-
 /// Sends what leaders propose: one call for everything that has come together meanwhile.
-pub async fn run(services: Arc<Services>, mut queue: ProposalQueue) {
+pub async fn run(broker: Arc<impl HasReplicaManager>, mut queue: ProposalQueue) {
+    let manager = broker.replica_manager();
     let mut backoff = BACKOFF_FIRST;
     while let Some(first) = queue.recv().await {
         let mut outgoing = vec![first];
@@ -42,7 +32,7 @@ pub async fn run(services: Arc<Services>, mut queue: ProposalQueue) {
             let life = outgoing[0].proposal.broker_epoch;
             let (call, rest) = outgoing.into_iter().partition(|one| one.proposal.broker_epoch == life);
             outgoing = rest;
-            let answers = ask(&services, &call).await;
+            let answers = ask(&manager, &call).await;
             if answers.contains(&ProposalAnswer::Retry) {
                 tokio::time::sleep(backoff).await;
                 backoff = (backoff * 2).min(BACKOFF_MAX);
@@ -51,7 +41,7 @@ pub async fn run(services: Arc<Services>, mut queue: ProposalQueue) {
             }
             for (one, answer) in call.into_iter().zip(answers) {
                 let Outgoing { partition, proposal } = one;
-                services.workers().tell(&partition, move |writer: &mut PartitionWriter| {
+                manager.workers().tell(&partition, move |writer: &mut PartitionWriter| {
                     writer.proposal_answered(&proposal, answer);
                 });
             }
@@ -59,13 +49,13 @@ pub async fn run(services: Arc<Services>, mut queue: ProposalQueue) {
     }
 }
 
-async fn ask(services: &Services, call: &[Outgoing]) -> Vec<ProposalAnswer> {
+async fn ask(manager: &ReplicaManager, call: &[Outgoing]) -> Vec<ProposalAnswer> {
     let request = v1::AlterIsrRequest {
-        broker_id: services.node_id().0,
+        broker_id: manager.node_id().0,
         broker_epoch: call.first().map_or(-1, |one| one.proposal.broker_epoch.0),
         partitions: call.iter().map(partition_isr).collect(),
     };
-    let answered = services.coordinators.call(PATIENCE, |channel| {
+    let answered = manager.coordinators.call(PATIENCE, |channel| {
         let request = request.clone();
         async move { in_time(CALL_TIMEOUT, RegistryClient::new(channel).alter_isr(request)).await }
     });
@@ -89,18 +79,18 @@ async fn ask(services: &Services, call: &[Outgoing]) -> Vec<ProposalAnswer> {
             // An answer that leaves a partition out decides nothing about it.
             results.next().map_or(ErrorCode::NotController, |result| kafka_code(result.error.as_ref()))
         };
-        told(services, one, code)
+        told(manager, one, code)
     };
     call.iter().map(answer).collect()
 }
 
-fn told(services: &Services, one: &Outgoing, code: ErrorCode) -> ProposalAnswer {
+fn told(manager: &ReplicaManager, one: &Outgoing, code: ErrorCode) -> ProposalAnswer {
     let tp = one.partition.tp();
     let isr: Vec<i32> = one.proposal.isr.iter().map(|member| member.id.0).collect();
     match code {
         ErrorCode::None => {
             info!(%tp, ?isr, leader_epoch = %one.proposal.leader_epoch, "in-sync replicas change");
-            count(services, one);
+            count(manager, one);
             ProposalAnswer::Decided
         }
         ErrorCode::NotController => ProposalAnswer::Retry,
@@ -113,14 +103,14 @@ fn told(services: &Services, one: &Outgoing, code: ErrorCode) -> ProposalAnswer 
 }
 
 /// Against the image: what is decided now reaches it later.
-fn count(services: &Services, one: &Outgoing) {
-    let image = services.image();
+fn count(manager: &ReplicaManager, one: &Outgoing) {
+    let image = manager.image();
     let Some(before) = image.partition(one.partition.topic.as_str(), one.partition.index) else { return };
     let after = &one.proposal.isr;
     let joined = after.iter().filter(|member| !before.isr.contains(&member.id)).count();
     let left = before.isr.iter().filter(|id| after.iter().all(|member| member.id != **id)).count();
-    services.metrics.isr_expands.inc_by(joined as u64);
-    services.metrics.isr_shrinks.inc_by(left as u64);
+    manager.metrics.isr_expands.inc_by(joined as u64);
+    manager.metrics.isr_shrinks.inc_by(left as u64);
 }
 
 fn partition_isr(one: &Outgoing) -> v1::PartitionIsr {

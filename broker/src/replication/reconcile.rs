@@ -17,18 +17,18 @@ use tracing::{error, info, warn};
 
 use super::repair::ReplicaRepair;
 use super::replica_fetcher::ReplicaFetcherManager;
-use crate::api::services::Services;
 use crate::machine::image::{Changes, Image, TopicImage};
 use crate::machine::replica::ReplicaSettings;
 use crate::partition::integrity::{Cause, DamagedReplica, Job};
 use crate::partition::log_dirs::{FoundLog, LogDirs};
+use crate::partition::manager::{HasReplicaManager, ReplicaManager};
 use crate::partition::partitions::{NewPartition, Partition};
 use crate::partition::writer::{Configuration, PartitionWriter, replica_of};
 use crate::transport::open_files;
 
 /// Owner of the set of local partitions.
 pub struct Reconciler {
-    services: Arc<Services>,
+    manager: Arc<ReplicaManager>,
     dirs: Arc<LogDirs>,
     /// Found at start and not yet claimed by the image; several, where directories were away for a while.
     found: HashMap<TopicPartition, Vec<FoundLog>>,
@@ -71,22 +71,23 @@ enum Unopened {
 impl Reconciler {
     /// `registered_at`: the index of this life's registration.
     pub fn new(
-        services: Arc<Services>,
+        broker: Arc<impl HasReplicaManager>,
         dirs: Arc<LogDirs>,
         found: Vec<FoundLog>,
         fetchers: ReplicaFetcherManager,
         registered_at: u64,
     ) -> Reconciler {
+        let manager = broker.replica_manager();
         let mut by_partition: HashMap<TopicPartition, Vec<FoundLog>> = HashMap::with_capacity(found.len());
         for one in found {
             by_partition.entry(one.log.topic_partition().clone()).or_default().push(one);
         }
         let (found, deletions) = (by_partition, Vec::new());
-        let repair = ReplicaRepair::new(Arc::clone(&services), Arc::clone(&dirs));
+        let repair = ReplicaRepair::new(Arc::clone(&manager), Arc::clone(&dirs));
         Reconciler {
             repair,
             level: 0,
-            services,
+            manager,
             dirs,
             found,
             is_first: true,
@@ -107,7 +108,7 @@ impl Reconciler {
             let changed = changes
                 .partitions
                 .iter()
-                .filter_map(|(topic, index)| self.services.partitions.partition(topic.as_str(), *index));
+                .filter_map(|(topic, index)| self.manager.partitions.partition(topic.as_str(), *index));
             let changed = changed.collect();
             self.register(image, changed, &configurations).await;
         }
@@ -124,7 +125,7 @@ impl Reconciler {
             };
             let every: Vec<(TopicName, PartitionIndex)> = image.topics.values().flat_map(named).collect();
             self.open(image, every.iter()).await;
-            let all = self.services.partitions.all();
+            let all = self.manager.partitions.all();
             self.register(image, all, &BTreeMap::new()).await;
         }
         if std::mem::take(&mut self.is_first) {
@@ -132,7 +133,7 @@ impl Reconciler {
             self.forget_missing(image).await;
         }
         if std::mem::replace(&mut self.level, image.level()) < image.level() && had_begun {
-            self.register(image, self.services.partitions.all(), &BTreeMap::new()).await;
+            self.register(image, self.manager.partitions.all(), &BTreeMap::new()).await;
         }
         self.repair(image).await;
     }
@@ -144,20 +145,19 @@ impl Reconciler {
         }
         let done: Vec<_> = self.repair.step(image).await.into_iter().map(|tp| (tp.topic, tp.partition)).collect();
         self.open(image, done.iter()).await;
-        let opened =
-            done.iter().filter_map(|(topic, index)| self.services.partitions.partition(topic.as_str(), *index));
+        let opened = done.iter().filter_map(|(topic, index)| self.manager.partitions.partition(topic.as_str(), *index));
         self.register(image, opened.collect(), &BTreeMap::new()).await;
     }
 
     /// Drops the checkpoint entries of removed directories that no replica needs. They would pass for a loss when the name is used
     /// again.
     async fn forget_missing(&self, image: &Image) {
-        let (services, dirs, image) = (Arc::clone(&self.services), Arc::clone(&self.dirs), image.clone());
+        let (manager, dirs, image) = (Arc::clone(&self.manager), Arc::clone(&self.dirs), image.clone());
         let forgotten = tokio::task::spawn_blocking(move || {
             let is_awaited = |tp: &TopicPartition| {
                 let registered = image.partition(tp.topic.as_str(), tp.partition);
-                registered.is_some_and(|registered| registered.replicas.contains(&services.node_id()))
-                    && services.partitions.partition(tp.topic.as_str(), tp.partition).is_none()
+                registered.is_some_and(|registered| registered.replicas.contains(&manager.node_id()))
+                    && manager.partitions.partition(tp.topic.as_str(), tp.partition).is_none()
             };
             dirs.all().iter().filter(|dir| !dir.is_offline()).try_for_each(|dir| dir.forget_missing(is_awaited))
         });
@@ -173,12 +173,11 @@ impl Reconciler {
             let dirs = Arc::clone(&self.dirs);
             self.deletions.push(tokio::task::spawn_blocking(move || dirs.retry_deletions()));
         }
-        let (services, image) = (Arc::clone(&self.services), Arc::clone(&self.services.image()));
-        let deferred = services.resources.deferred(|topic, index| self.wanted(&image, topic, index).is_some());
+        let (manager, image) = (Arc::clone(&self.manager), Arc::clone(&self.manager.image()));
+        let deferred = manager.resources.deferred(|topic, index| self.wanted(&image, topic, index).is_some());
         for chunk in deferred.chunks(OPENED_AT_A_TIME) {
             self.open(&image, chunk.iter()).await;
-            let opened =
-                chunk.iter().filter_map(|(topic, index)| services.partitions.partition(topic.as_str(), *index));
+            let opened = chunk.iter().filter_map(|(topic, index)| manager.partitions.partition(topic.as_str(), *index));
             let opened: Vec<_> = opened.collect();
             if opened.is_empty() {
                 return;
@@ -191,13 +190,13 @@ impl Reconciler {
 
     async fn remove(&mut self, changes: &Changes) {
         for (name, id) in &changes.removed {
-            let partitions = self.services.partitions.remove(name, *id);
+            let partitions = self.manager.partitions.remove(name, *id);
             if partitions.is_empty() {
                 continue;
             }
             let mut gone = Vec::new();
             for partition in &partitions {
-                let writer = self.services.workers().release(partition).await;
+                let writer = self.manager.workers().release(partition).await;
                 let log = writer.ok().map(|writer| writer.into_log(ErrorCode::UnknownTopicOrPartition));
                 gone.push((partition.dir.clone(), partition.tp(), log));
             }
@@ -223,12 +222,12 @@ impl Reconciler {
         let mut new = Vec::new();
         for (topic, index) in partitions {
             let Some(wanted) = self.wanted(image, topic, *index) else { continue };
-            if self.services.partitions.integrity.is_damaged(&wanted.tp) {
+            if self.manager.partitions.integrity.is_damaged(&wanted.tp) {
                 continue;
             }
             let found = self.found.remove(&wanted.tp).unwrap_or_default();
-            let (dirs, services) = (Arc::clone(&self.dirs), Arc::clone(&self.services));
-            new.push(move || open_one(&services, &dirs, wanted, found));
+            let (dirs, manager) = (Arc::clone(&self.dirs), Arc::clone(&self.manager));
+            new.push(move || open_one(&manager, &dirs, wanted, found));
         }
         if !new.is_empty() {
             for deletion in self.deletions.drain(..) {
@@ -243,28 +242,28 @@ impl Reconciler {
             for opened in join_all(opening).await {
                 let Ok(Some(writer)) = opened else { continue };
                 added.push(Arc::clone(writer.partition()));
-                self.services.workers().give(writer);
+                self.manager.workers().give(writer);
             }
         }
         if !added.is_empty() {
-            self.services.partitions.add(added);
+            self.manager.partitions.add(added);
         }
     }
 
     fn wanted(&self, image: &Image, topic: &TopicName, index: PartitionIndex) -> Option<Wanted> {
         let topic = image.topic(topic.as_str())?;
         let registration = topic.partitions.get(&index)?;
-        let node = self.services.node_id();
+        let node = self.manager.node_id();
         let is_here = registration.replicas.contains(&node);
         let is_counted_on = registration.isr.contains(&node) || registration.elr.contains(&node);
-        if !is_here || self.services.partitions.partition(topic.name.as_str(), index).is_some() {
+        if !is_here || self.manager.partitions.partition(topic.name.as_str(), index).is_some() {
             return None;
         }
         let is_current = image.index >= self.registered_at;
         Some(Wanted {
             tp: TopicPartition::new(topic.name.clone(), index),
             topic_id: topic.id,
-            config: self.services.topic_config(image, topic.name.as_str()),
+            config: self.manager.topic_config(image, topic.name.as_str()),
             is_spare: registration.replicas.len() > 1 && !is_counted_on && is_current,
             is_new: registration.partition_epoch == PartitionEpoch(0) && is_current,
             is_current,
@@ -278,14 +277,14 @@ impl Reconciler {
         partitions: Vec<Arc<Partition>>,
         configurations: &BTreeMap<TopicName, Configuration>,
     ) {
-        let node = self.services.node_id();
+        let node = self.manager.node_id();
         let mut told = Vec::new();
         for partition in partitions {
             let Some(registered) = image.partition(partition.topic.as_str(), partition.index) else { continue };
             let registration = registered.clone();
             let accepted_loss = image.accepted_loss(partition.topic_id, partition.index);
             let link = registered.leader.filter(|leader| *leader != node).map(|leader| self.fetchers.link(leader));
-            let services = Arc::clone(&self.services);
+            let manager = Arc::clone(&self.manager);
             let configuration = configurations.get(&partition.topic).cloned();
             told.push(async move {
                 let order = move |writer: &mut PartitionWriter| {
@@ -300,7 +299,7 @@ impl Reconciler {
                     }
                 };
                 // Gone means that its worker stopped: the broker is going down.
-                let _ = services.workers().ask(&partition, order).await;
+                let _ = manager.workers().ask(&partition, order).await;
             });
         }
         join_all(told).await;
@@ -308,15 +307,15 @@ impl Reconciler {
 
     /// Gives up replicas that were moved to other brokers.
     async fn remove_moved(&mut self, image: &Image, changes: &Changes) {
-        let node = self.services.node_id();
+        let node = self.manager.node_id();
         for (topic, index) in &changes.partitions {
             let Some(registered) = image.partition(topic.as_str(), *index) else { continue };
             if registered.replicas.contains(&node) {
                 continue;
             }
-            let Some(partition) = self.services.partitions.partition(topic.as_str(), *index) else { continue };
-            self.services.partitions.remove_one(&partition);
-            let writer = self.services.workers().release(&partition).await;
+            let Some(partition) = self.manager.partitions.partition(topic.as_str(), *index) else { continue };
+            self.manager.partitions.remove_one(&partition);
+            let writer = self.manager.workers().release(&partition).await;
             let log = writer.ok().map(|writer| writer.into_log(ErrorCode::NotLeaderOrFollower));
             info!(tp = %partition.tp(), "the replica here was moved away");
             self.delete(vec![(partition.dir.clone(), partition.tp(), log)]);
@@ -325,10 +324,10 @@ impl Reconciler {
 
     /// Of topics that have partitions here and another configuration than before.
     fn configurations(&self, image: &Image, changes: &Changes) -> BTreeMap<TopicName, Configuration> {
-        let is_here = |name: &&TopicName| self.services.partitions.topic(name.as_str()).is_some();
+        let is_here = |name: &&TopicName| self.manager.partitions.topic(name.as_str()).is_some();
         let configuration = |name: &TopicName| {
-            let topic = self.services.topic_config(image, name.as_str());
-            let (settings, log) = (replica_settings(&self.services, &topic), log_config(&self.services, &topic));
+            let topic = self.manager.topic_config(image, name.as_str());
+            let (settings, log) = (replica_settings(&self.manager, &topic), log_config(&self.manager, &topic));
             (name.clone(), Configuration { topic, settings, log })
         };
         changes.configs.iter().filter(is_here).map(configuration).collect()
@@ -343,9 +342,9 @@ impl Reconciler {
     ) {
         let mut told = Vec::new();
         for (name, configuration) in configurations {
-            let Some(topic) = self.services.partitions.topic(name.as_str()) else { continue };
+            let Some(topic) = self.manager.partitions.topic(name.as_str()) else { continue };
             for partition in topic.partitions().filter(|partition| !is_registered(partition)) {
-                let (services, partition) = (Arc::clone(&self.services), Arc::clone(partition));
+                let (manager, partition) = (Arc::clone(&self.manager), Arc::clone(partition));
                 let configuration = configuration.clone();
                 told.push(async move {
                     let order = move |writer: &mut PartitionWriter| {
@@ -353,7 +352,7 @@ impl Reconciler {
                         writer.configured();
                     };
                     // Gone means that its worker stopped: the broker is going down.
-                    let _ = services.workers().ask(&partition, order).await;
+                    let _ = manager.workers().ask(&partition, order).await;
                 });
             }
         }
@@ -363,7 +362,7 @@ impl Reconciler {
     /// Logs that nobody claims. Those of partitions that were moved away while this broker was away go; those of no topic, which
     /// was deleted meanwhile or belongs to a lost coordinator, are set aside.
     async fn clear_unclaimed(&mut self, image: &Image) {
-        let node = self.services.node_id();
+        let node = self.manager.node_id();
         let is_current = image.index >= self.registered_at;
         let was_moved = |found: &FoundLog| {
             let tp = found.log.topic_partition();
@@ -393,23 +392,23 @@ impl Reconciler {
 }
 
 /// The configuration of a topic's logs on this broker.
-pub fn log_config(services: &Services, config: &TopicConfig) -> LogConfig {
+pub fn log_config(manager: &ReplicaManager, config: &TopicConfig) -> LogConfig {
     LogConfig {
-        producer_id_expiration_ms: services.config.properties.number("producer.id.expiration.ms"),
+        producer_id_expiration_ms: manager.config.properties.number("producer.id.expiration.ms"),
         ..LogConfig::from_topic(config)
     }
 }
 
-fn replica_settings(services: &Services, config: &TopicConfig) -> ReplicaSettings {
+fn replica_settings(manager: &ReplicaManager, config: &TopicConfig) -> ReplicaSettings {
     ReplicaSettings {
         durability: config.durability,
         min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
-        lag_max: services.config.properties.millis("replica.lag.time.max.ms"),
+        lag_max: manager.config.properties.millis("replica.lag.time.max.ms"),
     }
 }
 
-fn open_one(services: &Services, dirs: &LogDirs, wanted: Wanted, found: Vec<FoundLog>) -> Option<PartitionWriter> {
-    let log_config = log_config(services, &wanted.config);
+fn open_one(manager: &ReplicaManager, dirs: &LogDirs, wanted: Wanted, found: Vec<FoundLog>) -> Option<PartitionWriter> {
+    let log_config = log_config(manager, &wanted.config);
     let opened = match choose(found, wanted.topic_id) {
         Some(mut found) => {
             found.log.set_config(log_config);
@@ -418,13 +417,13 @@ fn open_one(services: &Services, dirs: &LogDirs, wanted: Wanted, found: Vec<Foun
         }
         None => open_or_create(dirs, &wanted, log_config),
     };
-    services.resources.set_deferred(&wanted.tp, matches!(opened, Err(Unopened::Deferred)));
+    manager.resources.set_deferred(&wanted.tp, matches!(opened, Err(Unopened::Deferred)));
     // The coordinator hears of a failure with the next heartbeat.
     let (dir, log) = match opened.and_then(|(dir, log)| check_segments(dirs, dir, log)) {
         Ok(opened) => opened,
         Err(Unopened::Damaged(dir, reason)) => {
             let (topic_id, cause) = (wanted.topic_id, Cause::Damage(reason));
-            services
+            manager
                 .partitions
                 .note_damaged(wanted.tp, DamagedReplica { topic_id, dir, cause, active_epoch: None, job: Job::None });
             return None;
@@ -432,13 +431,13 @@ fn open_one(services: &Services, dirs: &LogDirs, wanted: Wanted, found: Vec<Foun
         // A replica that waits for room is not offline: that would put its records in doubt.
         Err(Unopened::Deferred) => return None,
         Err(Unopened::Other) => {
-            services.partitions.note_unopened(wanted.topic_id, wanted.tp.partition);
+            manager.partitions.note_unopened(wanted.topic_id, wanted.tp.partition);
             return None;
         }
     };
     let stored = dir.high_watermark(&wanted.tp);
     let partition = Partition::new(NewPartition {
-        worker: services.workers().owner_of(wanted.topic_id, wanted.tp.partition),
+        worker: manager.workers().owner_of(wanted.topic_id, wanted.tp.partition),
         topic_id: wanted.topic_id,
         index: wanted.tp.partition,
         dir: dir.path().to_owned(),
@@ -447,11 +446,11 @@ fn open_one(services: &Services, dirs: &LogDirs, wanted: Wanted, found: Vec<Foun
         topic: wanted.tp.topic,
         config: wanted.config,
     });
-    let settings = replica_settings(services, &partition.config());
-    let replica = replica_of(services.node_id(), settings, &partition);
+    let settings = replica_settings(manager, &partition.config());
+    let replica = replica_of(manager.node_id(), settings, &partition);
     // After a clean shutdown the recovery point has proved that the log is complete.
     let is_proved = dir.clean_stop().is_some() && log.log_end_offset() > Offset::ZERO;
-    let mut writer = PartitionWriter::new(Arc::new(partition), log, replica, services.worker_env.clone());
+    let mut writer = PartitionWriter::new(Arc::new(partition), log, replica, manager.worker_env.clone());
     writer.set_unverified(if is_proved { Duration::ZERO } else { settings.lag_max });
     Some(writer)
 }

@@ -10,15 +10,15 @@ use thalweg_storage::{LogConfig, LogDir, OpenError};
 use tokio::task::{JoinSet, spawn_blocking};
 use tracing::{error, info, warn};
 
-use crate::api::in_time;
-use crate::api::services::Services;
+use crate::cluster::rpc::in_time;
 use crate::machine::image::Image;
 use crate::machine::repair::RepairStep;
 use crate::partition::integrity::{Cause, DamagedReplica, Job};
 use crate::partition::log_dirs::LogDirs;
+use crate::partition::manager::ReplicaManager;
 
 pub(super) struct ReplicaRepair {
-    services: Arc<Services>,
+    manager: Arc<ReplicaManager>,
     dirs: Arc<LogDirs>,
     jobs: JoinSet<()>,
     /// At most one call to the coordinator is in flight.
@@ -28,8 +28,8 @@ pub(super) struct ReplicaRepair {
 }
 
 impl ReplicaRepair {
-    pub fn new(services: Arc<Services>, dirs: Arc<LogDirs>) -> ReplicaRepair {
-        ReplicaRepair { services, dirs, jobs: JoinSet::new(), call: JoinSet::new(), copies: None }
+    pub fn new(manager: Arc<ReplicaManager>, dirs: Arc<LogDirs>) -> ReplicaRepair {
+        ReplicaRepair { manager, dirs, jobs: JoinSet::new(), call: JoinSet::new(), copies: None }
     }
 
     /// Takes the next step for each damaged replica. Returns the partitions whose logs can be opened or created now.
@@ -46,13 +46,13 @@ impl ReplicaRepair {
 
     /// Closes the logs that failed on a disk that works.
     async fn close_failed(&self) {
-        let partitions = &self.services.partitions;
+        let partitions = &self.manager.partitions;
         let failed = std::mem::take(&mut partitions.integrity.state().failed);
         for (tp, cause) in failed {
             let found = partitions.partition(tp.topic.as_str(), tp.partition);
             let Some(partition) = found.filter(|partition| partition.is_offline()) else { continue };
             let Some(dir) = self.dirs.at(&partition.dir).filter(|dir| !dir.is_offline()).cloned() else { continue };
-            let Ok(writer) = self.services.workers().release(&partition).await else { continue };
+            let Ok(writer) = self.manager.workers().release(&partition).await else { continue };
             let (topic_id, active_epoch) = (partition.topic_id, writer.replica().known_epoch());
             let is_damage = matches!(cause, Cause::Damage(_));
             let replica = DamagedReplica { topic_id, dir: partition.dir.clone(), cause, active_epoch, job: Job::None };
@@ -74,20 +74,20 @@ impl ReplicaRepair {
     /// Below level 8 heartbeats alone report damaged replicas, and their repair waits for the next leader epoch or restart.
     fn withdraw(&mut self, image: &Image) {
         self.call.try_join_next();
-        let (services, node) = (Arc::clone(&self.services), self.services.node_id());
+        let (manager, node) = (Arc::clone(&self.manager), self.manager.node_id());
         let Some(broker) =
             image.brokers.get(&node).filter(|_| self.call.is_empty() && image.level() >= LEVEL_OF_REPAIR)
         else {
             return;
         };
-        let mut replicas = services.partitions.integrity.withdrawals(node, image);
-        replicas.extend(std::mem::take(&mut services.partitions.integrity.state().handovers).into_values());
+        let mut replicas = manager.partitions.integrity.withdrawals(node, image);
+        replicas.extend(std::mem::take(&mut manager.partitions.integrity.state().handovers).into_values());
         if replicas.is_empty() {
             return;
         }
         let request = v1::WithdrawReplicasRequest { broker_id: node.0, broker_epoch: broker.epoch.0, replicas };
         self.call.spawn(async move {
-            let call = services.coordinators.call(CALL_TIMEOUT, |channel| {
+            let call = manager.coordinators.call(CALL_TIMEOUT, |channel| {
                 let request = request.clone();
                 async move { in_time(CALL_TIMEOUT, ReplicasClient::new(channel).withdraw_replicas(request)).await }
             });
@@ -99,11 +99,11 @@ impl ReplicaRepair {
 
     fn start_jobs(&mut self, image: &Image) -> Vec<TopicPartition> {
         while self.jobs.try_join_next().is_some() {}
-        let (services, integrity) = (&self.services, &self.services.partitions.integrity);
+        let (manager, integrity) = (&self.manager, &self.manager.partitions.integrity);
         let mut state = integrity.state();
         let mut done = Vec::new();
         for (tp, replica) in &mut state.damaged {
-            let step = replica.next_step(tp, services.node_id(), image);
+            let step = replica.next_step(tp, manager.node_id(), image);
             match (&replica.job, step) {
                 (Job::Done, _) => done.push(tp.clone()),
                 (Job::Running, _) | (_, RepairStep::Wait | RepairStep::Withdraw(_)) => {}
@@ -112,7 +112,7 @@ impl ReplicaRepair {
                         continue;
                     };
                     replica.job = Job::Running;
-                    let config = LogConfig::from_topic(&services.topic_config(image, tp.topic.as_str()));
+                    let config = LogConfig::from_topic(&manager.topic_config(image, tp.topic.as_str()));
                     let (integrity, tp, replica) = (Arc::clone(integrity), tp.clone(), replica.clone());
                     self.jobs.spawn(async move {
                         let name = tp.clone();
@@ -141,8 +141,8 @@ impl ReplicaRepair {
             }
         }
         state.damaged.retain(|_, replica| !matches!(replica.job, Job::Done));
-        services.metrics.replicas_repaired.inc_by(done.len() as u64);
-        services.metrics.replicas_damaged.set((state.damaged.len() + state.ahead.len()) as i64);
+        manager.metrics.replicas_repaired.inc_by(done.len() as u64);
+        manager.metrics.replicas_damaged.set((state.damaged.len() + state.ahead.len()) as i64);
         done
     }
 
@@ -154,7 +154,7 @@ impl ReplicaRepair {
             let list = move || dirs.all().iter().flat_map(|dir| dir.damaged_copies().unwrap_or_default()).collect();
             self.copies = spawn_blocking(list).await.ok();
         }
-        let (services, dirs) = (&self.services, &self.dirs);
+        let (manager, dirs) = (&self.manager, &self.dirs);
         let Some(copies) = &mut self.copies else { return };
         copies.retain(|(tp, path)| {
             let is_named = |name: &str| {
@@ -165,10 +165,10 @@ impl ReplicaRepair {
                 .topics()
                 .filter(|topic| is_named(topic.name.as_str()))
                 .filter_map(|topic| topic.partitions.get(&tp.partition));
-            let hosted = partitions.filter(|partition| partition.replicas.contains(&services.node_id()));
-            let reserve = services.config.properties.number("log.dir.reserve.bytes").unsigned_abs();
+            let hosted = partitions.filter(|partition| partition.replicas.contains(&manager.node_id()));
+            let reserve = manager.config.properties.number("log.dir.reserve.bytes").unsigned_abs();
             let is_full = dirs.free_bytes(path).is_some_and(|free| free <= reserve.saturating_mul(2));
-            let mut copying = hosted.filter(|partition| !partition.isr.contains(&services.node_id()));
+            let mut copying = hosted.filter(|partition| !partition.isr.contains(&manager.node_id()));
             let is_needed = copying.any(|partition| !is_full || partition.isr.len() < 2);
             if !is_needed {
                 info!(%tp, path = %path.display(), "deleting the damaged copy");

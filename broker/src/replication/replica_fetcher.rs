@@ -24,20 +24,20 @@ use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 
 use self::entries::Entries;
-use crate::api::services::Services;
 use crate::cluster::endpoints;
 use crate::cluster::unreachable;
 use crate::machine::follower::{EpochEnd, FetchAnswer, FetchId, FetchPosition};
 use crate::machine::move_pace::{AnswerTimes, Limit, MovePace};
 use crate::partition::fetch_link::Event;
 use crate::partition::fetch_link::{FetchCompletion, FetchLink, Next};
+use crate::partition::manager::{HasReplicaManager, ReplicaManager};
 use crate::partition::partitions::Partition;
 use crate::partition::writer::{Copied, PartitionWriter};
 use crate::transport::peer::{Peer, PeerError};
 
 /// The fetchers of this broker, one per leader that it has ever followed.
 pub struct ReplicaFetcherManager {
-    services: Arc<Services>,
+    manager: Arc<ReplicaManager>,
     tasks: TaskTracker,
     stop: CancellationToken,
     links: HashMap<NodeId, FetchLink>,
@@ -45,7 +45,7 @@ pub struct ReplicaFetcherManager {
 
 struct ReplicaFetcher {
     leader: NodeId,
-    services: Arc<Services>,
+    manager: Arc<ReplicaManager>,
     link: FetchLink,
     events: mpsc::UnboundedReceiver<Event>,
     entries: Entries,
@@ -86,17 +86,22 @@ enum FetchError {
 
 impl ReplicaFetcherManager {
     /// Each fetcher is one of `tasks`, until `stop`.
-    pub fn new(services: Arc<Services>, tasks: TaskTracker, stop: CancellationToken) -> ReplicaFetcherManager {
-        ReplicaFetcherManager { services, tasks, stop, links: HashMap::new() }
+    pub fn new(
+        broker: Arc<impl HasReplicaManager>,
+        tasks: TaskTracker,
+        stop: CancellationToken,
+    ) -> ReplicaFetcherManager {
+        let manager = broker.replica_manager();
+        ReplicaFetcherManager { manager, tasks, stop, links: HashMap::new() }
     }
 
     /// To the fetcher of this leader, which is started if there is none.
     pub fn link(&mut self, leader: NodeId) -> FetchLink {
-        let (services, tasks, stop) = (&self.services, &self.tasks, &self.stop);
+        let (manager, tasks, stop) = (&self.manager, &self.tasks, &self.stop);
         let start = || {
             let (sender, events) = mpsc::unbounded_channel();
             let link = FetchLink(sender);
-            let fetcher = ReplicaFetcher::new(leader, Arc::clone(services), link.clone(), events);
+            let fetcher = ReplicaFetcher::new(leader, Arc::clone(manager), link.clone(), events);
             let stop = stop.clone();
             tasks.spawn(async move {
                 tokio::select! {
@@ -113,7 +118,7 @@ impl ReplicaFetcherManager {
 impl ReplicaFetcher {
     fn new(
         leader: NodeId,
-        services: Arc<Services>,
+        manager: Arc<ReplicaManager>,
         link: FetchLink,
         events: mpsc::UnboundedReceiver<Event>,
     ) -> ReplicaFetcher {
@@ -127,10 +132,10 @@ impl ReplicaFetcher {
             in_flight: VecDeque::new(),
             next_request: 0,
             hold: None,
-            pace: MovePace::new(services.clock.mono(), u64::MAX),
+            pace: MovePace::new(manager.clock.mono(), u64::MAX),
             answer_times: AnswerTimes::default(),
             is_failing: false,
-            services,
+            manager,
         }
     }
 
@@ -150,8 +155,8 @@ impl ReplicaFetcher {
             if let FetchError::Peer(PeerError::Io(cause)) = &error
                 && cause.kind() == std::io::ErrorKind::ConnectionRefused
             {
-                unreachable::suspect(&self.services, self.leader);
-                unreachable::report(&self.services, self.leader).await;
+                unreachable::suspect(&self.manager, self.leader);
+                unreachable::report(&self.manager, self.leader).await;
             }
             // A leader that is gone refuses the next connection, mostly at once, and clients ask where it is in the same
             // milliseconds: whoever knows by then names none.
@@ -210,7 +215,7 @@ impl ReplicaFetcher {
             Event::Ask(partition, id, position) => self.entries.ask(&partition, id, position),
             Event::Forget(number) => self.entries.forget(number),
             Event::Done(number, next) => {
-                let wait_max = self.services.config.properties.millis("replica.fetch.backoff.ms");
+                let wait_max = self.manager.config.properties.millis("replica.fetch.backoff.ms");
                 self.entries.done(number, next, wait_max);
                 self.entries.pay(number);
             }
@@ -226,7 +231,7 @@ impl ReplicaFetcher {
     /// Asks owners anew where a leader could not serve for a while.
     fn wake(&mut self) {
         for partition in self.entries.awake(Instant::now()) {
-            self.services.workers().tell(&partition, PartitionWriter::ask_again);
+            self.manager.workers().tell(&partition, PartitionWriter::ask_again);
         }
     }
 
@@ -248,18 +253,18 @@ impl ReplicaFetcher {
 
     async fn connect(&self) -> Result<Peer, FetchError> {
         let address = {
-            let image = self.services.image();
-            image.brokers.get(&self.leader).and_then(|broker| endpoints::between(&self.services, broker))
+            let image = self.manager.image();
+            image.brokers.get(&self.leader).and_then(|broker| endpoints::between(&self.manager, broker))
         };
         let address = address.ok_or(FetchError::NoAddress)?;
         let peer = Peer::connect(&address.host, address.port, CONNECT_TIMEOUT).await?;
-        unreachable::trust(&self.services, self.leader);
+        unreachable::trust(&self.manager, self.leader);
         info!(leader = %self.leader, host = %address.host, port = address.port, "fetching from this leader");
         Ok(peer)
     }
 
     fn request(&mut self, number: u64) -> FetchRequest {
-        let properties = &self.services.config.properties;
+        let properties = &self.manager.config.properties;
         let bytes_max = i32::try_from(properties.number("replica.fetch.max.bytes")).unwrap_or(i32::MAX);
         let is_first = self.session_epoch == 0;
         let mut topics: BTreeMap<_, Vec<FetchPartition>> = BTreeMap::new();
@@ -279,8 +284,8 @@ impl ReplicaFetcher {
             let topic_id = thalweg_model::TopicId(id);
             ForgottenTopic { topic_id, partitions, ..Default::default() }
         };
-        let node = self.services.node_id();
-        let life = self.services.image().brokers.get(&node).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
+        let node = self.manager.node_id();
+        let life = self.manager.image().brokers.get(&node).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
         FetchRequest {
             replica_state: ReplicaState { replica_id: node.0, replica_epoch: life.0 },
             max_wait_ms: i32::try_from(properties.number("replica.fetch.wait.max.ms")).unwrap_or(i32::MAX),
@@ -324,9 +329,9 @@ impl ReplicaFetcher {
                 }
             }
         }
-        self.services.metrics.replicated_bytes.inc_by(bytes as u64);
+        self.manager.metrics.replicated_bytes.inc_by(bytes as u64);
         // Behind a full answer there is more at once.
-        let is_full = bytes >= self.services.config.properties.size("replica.fetch.max.bytes") / 2;
+        let is_full = bytes >= self.manager.config.properties.size("replica.fetch.max.bytes") / 2;
         self.hold = (bytes > 0 && !is_full).then(|| Instant::now() + HOLD_MAX);
         Ok(())
     }
@@ -334,19 +339,19 @@ impl ReplicaFetcher {
     /// Takes note of what a replica on its way in has copied in an answer that took so long, when it lacked `lag` records; how
     /// long it is to leave off.
     fn moved(&mut self, partition: &Partition, bytes: usize, lag: i64, took: Duration) -> Option<Duration> {
-        let (services, now) = (&self.services, self.services.clock.mono());
-        services.metrics.moved_bytes.inc_by(bytes as u64);
+        let (manager, now) = (&self.manager, self.manager.clock.mono());
+        manager.metrics.moved_bytes.inc_by(bytes as u64);
         // A full piece was there before it was asked for: nobody waited for records.
         let is_slow = bytes >= MOVE_BYTES_MAX as usize / 2 && self.answer_times.is_slow(took);
-        let is_strained = is_slow || services.flushers.oldest_seconds() > STRAIN_SECONDS;
+        let is_strained = is_slow || manager.flushers.oldest_seconds() > STRAIN_SECONDS;
         let limit = |node, name| {
-            let rate_max = u64::try_from(services.running_number(node, name)).unwrap_or(1);
+            let rate_max = u64::try_from(manager.running_number(node, name)).unwrap_or(1);
             Limit { rate_max, is_strained }
         };
-        let ours = limit(services.node_id(), "follower.replication.throttled.rate");
+        let ours = limit(manager.node_id(), "follower.replication.throttled.rate");
         let theirs = limit(self.leader, "leader.replication.throttled.rate");
         let is_stuck = self.entries.is_stuck(partition.number, now, lag);
-        let mut pace = services.move_pace.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pace = manager.move_pace.lock().unwrap_or_else(PoisonError::into_inner);
         let here = pace.copied(now, bytes as u64, ours);
         let there = self.pace.copied(now, bytes as u64, theirs);
         for (pace, limit) in [(&mut *pace, ours), (&mut self.pace, theirs)] {
@@ -369,7 +374,7 @@ impl ReplicaFetcher {
             let end = EpochEnd { epoch, end_offset: Offset(data.diverging_epoch.end_offset) };
             FetchAnswer::Diverging { end, log_start_offset }
         } else if records.is_empty() {
-            self.services.workers().tell(&partition, move |writer| {
+            self.manager.workers().tell(&partition, move |writer| {
                 writer.marks_heard(id, high_watermark, log_start_offset);
             });
             return;
@@ -381,7 +386,7 @@ impl ReplicaFetcher {
             Ok(len) => Bytes::copy_from_slice(&records[..len]),
             Err(reason) => {
                 warn!(tp = %partition.tp(), leader = %self.leader, reason, "the leader's records are not taken");
-                let wait_max = self.services.config.properties.millis("replica.fetch.backoff.ms");
+                let wait_max = self.manager.config.properties.millis("replica.fetch.backoff.ms");
                 self.entries.done(partition.number, Next::Later, wait_max);
                 return;
             }
@@ -389,7 +394,7 @@ impl ReplicaFetcher {
         self.entries.in_hand(partition.number);
         let duty = FetchCompletion { link: self.link.clone(), number: partition.number, id, is_done: false };
         let copied = Copied { answer, records, duty };
-        self.services.workers().tell(&partition, move |writer| writer.fetch_answered(copied));
+        self.manager.workers().tell(&partition, move |writer| writer.fetch_answered(copied));
     }
 
     fn disconnect(&mut self) {
@@ -402,7 +407,7 @@ impl ReplicaFetcher {
 
     /// From a request to its answer, the wait for records included.
     fn timeout(&self) -> Duration {
-        let properties = &self.services.config.properties;
+        let properties = &self.manager.config.properties;
         properties.millis("replica.fetch.wait.max.ms") + properties.millis("replica.socket.timeout.ms")
     }
 }

@@ -15,8 +15,8 @@ use thalweg_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use crate::api::admin_calls::ANSWER_BYTES_MAX;
 use crate::api::context::RequestContext;
-use crate::api::data::metadata::kafka_code;
 use crate::api::services::Services;
+use crate::cluster::rpc::kafka_code;
 use crate::machine::image::{ConfigScope, Image};
 
 pub async fn handle(services: &Services, _: &RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
@@ -72,7 +72,7 @@ async fn create(
     let call = services.coordinators.call(patience, |channel| {
         let request = request.clone();
         let mut client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-        async move { crate::api::in_time(patience, client.create_topics(request)).await }
+        async move { crate::cluster::rpc::in_time(patience, client.create_topics(request)).await }
     });
     let response = match call.await {
         Ok(response) => response,

@@ -14,8 +14,8 @@ use thalweg_wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
 use crate::api::admin_calls::ANSWER_BYTES_MAX;
 use crate::api::context::RequestContext;
-use crate::api::data::metadata::kafka_code;
 use crate::api::services::Services;
+use crate::cluster::rpc::kafka_code;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let asked: Vec<DeleteTopicState> = if cx.version() >= ID_VERSION_MIN {
@@ -53,7 +53,7 @@ async fn delete(services: &Services, topics: &[&DeleteTopicState], patience: Dur
     let call = services.coordinators.call(patience, |channel| {
         let request = request.clone();
         let mut client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-        async move { crate::api::in_time(patience, client.delete_topics(request)).await }
+        async move { crate::cluster::rpc::in_time(patience, client.delete_topics(request)).await }
     });
     match call.await {
         Ok(response) => {

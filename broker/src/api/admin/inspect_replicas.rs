@@ -12,8 +12,8 @@ use thalweg_storage::LogConfig;
 use thalweg_wire::replicas::{ReplicaChecksum, ReplicaExtent, ReplicaProblem, ReplicaRequest};
 
 use crate::api::admin_calls::{self, Refusal, refused};
-use crate::api::in_time;
 use crate::api::services::Services;
+use crate::cluster::rpc::in_time;
 use crate::partition::integrity::{Cause, Job};
 use crate::partition::partitions::Partition;
 use crate::partition::scrubber::{self, CheckError};

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 
 use thalweg_model::ErrorCode;
 
-use crate::api::services::Services;
+use crate::cluster::context::ClusterContext;
 use crate::machine::fetch_session::{Answered, FetchPlan, FetchSessions, SessionRequest};
 
 /// Shared by every connection.
@@ -20,10 +20,10 @@ impl SharedSessions {
 
     /// # Errors
     /// As [`FetchSessions::begin`].
-    pub fn begin(&self, services: &Services, request: SessionRequest) -> Result<FetchPlan, ErrorCode> {
+    pub fn begin(&self, cluster: &ClusterContext, request: SessionRequest) -> Result<FetchPlan, ErrorCode> {
         let mut sessions = self.sessions.lock().expect("no code panics while it holds this lock");
-        let plan = sessions.begin(services.clock.mono(), request, || rand::random_range(1..=i32::MAX));
-        services.metrics.fetch_sessions.set(i64::try_from(sessions.session_count()).unwrap_or(i64::MAX));
+        let plan = sessions.begin(cluster.clock.mono(), request, || rand::random_range(1..=i32::MAX));
+        cluster.metrics.fetch_sessions.set(i64::try_from(sessions.session_count()).unwrap_or(i64::MAX));
         plan
     }
 

@@ -21,6 +21,7 @@ use crate::api::admin_calls::ANSWER_BYTES_MAX;
 use crate::api::authorized_operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS, told};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
+use crate::cluster::rpc::kafka_code;
 use crate::cluster::unreachable;
 use crate::machine::image::{Image, PartitionImage, TopicImage};
 
@@ -197,12 +198,6 @@ fn refused(topic: MetadataRequestTopic) -> MetadataResponseTopic {
         topic_id: topic.topic_id,
         ..Default::default()
     }
-}
-
-/// The code within a coordinator's answer; absent means success.
-pub(crate) fn kafka_code(error: Option<&v1::KafkaError>) -> ErrorCode {
-    let code = error.map_or(0, |error| error.code);
-    i16::try_from(code).ok().and_then(ErrorCode::from_code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
 const CREATE_TIMEOUT_MS: i32 = 10_000;

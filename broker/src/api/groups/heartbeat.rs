@@ -4,8 +4,8 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use crate::api::context::RequestContext;
-use crate::api::data::metadata::kafka_code;
 use crate::api::services::Services;
+use crate::cluster::rpc::kafka_code;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {
     let member = v1::MemberHeartbeat {

@@ -11,8 +11,8 @@ use thalweg_wire::messages::join_group::JoinGroupResponseMember;
 use thalweg_wire::messages::{JoinGroupRequest, JoinGroupResponse};
 
 use crate::api::context::RequestContext;
-use crate::api::data::metadata::kafka_code;
 use crate::api::services::Services;
+use crate::cluster::rpc::kafka_code;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
     let member_id = request.member_id.clone();

@@ -9,8 +9,8 @@ use thalweg_wire::messages::leave_group::MemberResponse;
 use thalweg_wire::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
 use crate::api::context::RequestContext;
-use crate::api::data::metadata::kafka_code;
 use crate::api::services::Services;
+use crate::cluster::rpc::kafka_code;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {
     if request.group_id.is_empty() {

@@ -9,9 +9,9 @@ use thalweg_wire::messages::list_groups::ListedGroup;
 use thalweg_wire::messages::{ListGroupsRequest, ListGroupsResponse};
 
 use crate::api::context::RequestContext;
-use crate::api::data::metadata::kafka_code;
 use crate::api::group_gateway::front_of;
 use crate::api::services::Services;
+use crate::cluster::rpc::kafka_code;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {
     let forwarded = v1::ListRequest { states: request.states_filter, types: request.types_filter };

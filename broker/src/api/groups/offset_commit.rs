@@ -13,8 +13,8 @@ use thalweg_wire::messages::offset_commit::{
 use thalweg_wire::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use crate::api::context::RequestContext;
-use crate::api::data::metadata::kafka_code;
 use crate::api::services::Services;
+use crate::cluster::rpc::kafka_code;
 use crate::machine::image::Image;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetCommitRequest) -> OffsetCommitResponse {

@@ -9,9 +9,9 @@ use thalweg_wire::messages::offset_delete::{OffsetDeleteResponsePartition, Offse
 use thalweg_wire::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use crate::api::context::RequestContext;
-use crate::api::data::metadata::kafka_code;
 use crate::api::group_gateway::by_topic;
 use crate::api::services::Services;
+use crate::cluster::rpc::kafka_code;
 use crate::machine::image::Image;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: OffsetDeleteRequest) -> OffsetDeleteResponse {

@@ -16,9 +16,9 @@ use thalweg_wire::messages::offset_fetch::{
 use thalweg_wire::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
 use crate::api::context::RequestContext;
-use crate::api::data::metadata::kafka_code;
 use crate::api::group_gateway::by_topic;
 use crate::api::services::Services;
+use crate::cluster::rpc::kafka_code;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
     let asked = groups(cx.version(), request.group_id, request.topics, request.groups);

@@ -8,8 +8,8 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use crate::api::context::RequestContext;
-use crate::api::data::metadata::kafka_code;
 use crate::api::services::Services;
+use crate::cluster::rpc::kafka_code;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
     if cx.version() >= 5 && (request.protocol_type.is_none() || request.protocol_name.is_none()) {

@@ -6,7 +6,7 @@ use super::{PartitionWriter, fail_all};
 use crate::machine::follower::FetchPosition;
 use crate::machine::isr::{IsrProposal, ProposalAnswer};
 use crate::machine::leader::{FetchVerdict, FollowerId};
-use crate::replication::isr::Outgoing;
+use crate::partition::isr_queue::Outgoing;
 
 impl PartitionWriter {
     /// A follower asks for what comes after its position. Accepted, it may move the watermark and change the ISR.

@@ -1,0 +1,151 @@
+//! The broker's configuration and its view of the cluster.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use arc_swap::{ArcSwap, Guard};
+use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicConfig};
+use thalweg_world::Clock;
+use tokio::sync::watch;
+
+use super::coordinator_client::CoordinatorClient;
+use super::endpoints;
+use super::lease::LeaseCell;
+use crate::config::BrokerConfig;
+use crate::machine::image::{ConfigScope, Image};
+use crate::machine::suspects::Suspects;
+use crate::metrics::Metrics;
+
+/// One per broker. It knows nothing of local replicas or of client connections.
+pub struct ClusterContext {
+    pub config: BrokerConfig,
+    pub clock: Clock,
+    pub metrics: Arc<Metrics>,
+    /// This machine's, as of the start.
+    pub own_addresses: Vec<IpAddr>,
+    pub coordinators: Arc<CoordinatorClient>,
+    /// The id of the coordinator in this process; set by the node that runs both.
+    pub local_coordinator: OnceLock<u64>,
+    pub lease: Arc<LeaseCell>,
+    pub suspects: Mutex<Suspects>,
+    pub(crate) image: Arc<ArcSwap<Image>>,
+    /// What is being brought about, or was.
+    next_image: ArcSwap<Image>,
+    /// The coordinator's index that this broker has brought about: logs exist, leaders lead.
+    applied: watch::Sender<u64>,
+    node_id: OnceLock<NodeId>,
+}
+
+impl ClusterContext {
+    pub(crate) fn new(config: BrokerConfig, clock: Clock, metrics: Arc<Metrics>) -> ClusterContext {
+        ClusterContext {
+            coordinators: Arc::new(CoordinatorClient::new(config.coordinators.clone())),
+            config,
+            clock,
+            metrics,
+            own_addresses: endpoints::interfaces().into_iter().map(|interface| interface.address).collect(),
+            local_coordinator: OnceLock::new(),
+            lease: Arc::default(),
+            suspects: Mutex::default(),
+            image: Arc::default(),
+            next_image: ArcSwap::default(),
+            applied: watch::Sender::new(0),
+            node_id: OnceLock::new(),
+        }
+    }
+
+    /// Whether the broker's lease stands (REPLICATION B4).
+    pub fn may_lead(&self) -> bool {
+        self.lease.may_lead(self.clock.mono())
+    }
+
+    /// Whether `node` is this broker, and the coordinators have been silent for so long that clients are better off elsewhere.
+    pub fn is_cut_off(&self, node: NodeId) -> bool {
+        node == self.node_id() && !self.may_lead()
+    }
+
+    /// This broker. Nothing is served before the coordinator has said who it is.
+    ///
+    /// # Panics
+    /// Before the first registration: an error of the program.
+    pub fn node_id(&self) -> NodeId {
+        *self.node_id.get().expect("listeners start after registration")
+    }
+
+    pub(crate) fn set_node_id(&self, id: NodeId) {
+        self.node_id.get_or_init(|| id);
+    }
+
+    /// The cluster as of now. Take it once per request, so that one answer does not mix two states.
+    pub fn image(&self) -> Guard<Arc<Image>> {
+        self.image.load()
+    }
+
+    pub(crate) fn set_image(&self, image: Arc<Image>) {
+        self.image.store(image);
+    }
+
+    /// The newest that is known of the cluster, though partitions here may not all serve accordingly yet. Whoever stops leading
+    /// refuses clients a moment before [`ClusterContext::image`] says why; they are to hear who leads now, not to come back once more.
+    pub fn next_image(&self) -> Guard<Arc<Image>> {
+        self.next_image.load()
+    }
+
+    pub(crate) fn set_next_image(&self, image: Arc<Image>) {
+        self.next_image.store(image);
+    }
+
+    pub(crate) fn set_applied(&self, index: u64) {
+        self.applied.send_if_modified(|applied| {
+            let moved = index > *applied;
+            *applied = (*applied).max(index);
+            moved
+        });
+    }
+
+    pub fn applied_index(&self) -> u64 {
+        *self.applied.borrow()
+    }
+
+    /// As [`ClusterContext::applied`], for as long as it takes.
+    pub(crate) async fn reached(&self, index: u64) {
+        // The sender lives as long as `self`.
+        let _ = self.applied.subscribe().wait_for(|applied| *applied >= index).await;
+    }
+
+    /// Waits until this broker has brought about what the coordinator committed at `index`, so that a topic serves as soon as
+    /// its creation is answered. Gives up after a while: the operation itself has succeeded.
+    pub async fn applied(&self, index: u64) {
+        let mut applied = self.applied.subscribe();
+        let reached = applied.wait_for(|applied| *applied >= index);
+        // Either outcome is answered the same way.
+        let _ = tokio::time::timeout(APPLIED_WAIT, reached).await;
+    }
+
+    /// Why a partition is not among the local ones: it does not exist (3), its log cannot be opened (56), or it is led
+    /// elsewhere (6).
+    pub fn absent(&self, topic: &str, index: PartitionIndex) -> ErrorCode {
+        match self.image().partition(topic, index) {
+            None => ErrorCode::UnknownTopicOrPartition,
+            Some(found) if found.leader == Some(self.node_id()) => ErrorCode::KafkaStorageError,
+            Some(_) => ErrorCode::NotLeaderOrFollower,
+        }
+    }
+
+    /// A number that may change while brokers run, as it holds for broker `node`: its own before that of all brokers before
+    /// what this one's file says.
+    pub fn running_number(&self, node: NodeId, name: &str) -> i64 {
+        let image = self.image();
+        let set = [ConfigScope::Broker(node), ConfigScope::BrokerDefault];
+        let set = set.iter().find_map(|scope| image.overrides(scope).get(name)?.parse().ok());
+        set.unwrap_or_else(|| self.config.properties.number(name))
+    }
+
+    /// A topic's configuration on this broker.
+    pub fn topic_config(&self, image: &Image, topic: &str) -> TopicConfig {
+        image.topic_config(topic, self.node_id(), &self.config.properties.topic_defaults())
+    }
+}
+
+const APPLIED_WAIT: Duration = Duration::from_secs(10);

@@ -1,0 +1,23 @@
+//! Deadlines and error codes of coordinator calls.
+
+use std::time::Duration;
+
+use thalweg_model::ErrorCode;
+use thalweg_proto::v1;
+
+/// A call with a deadline; past it the answer counts as lost.
+pub(crate) async fn in_time<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+) -> Result<tonic::Response<T>, tonic::Status> {
+    match tokio::time::timeout(limit, call).await {
+        Ok(result) => result,
+        Err(_) => Err(tonic::Status::deadline_exceeded("the coordinator did not answer in time")),
+    }
+}
+
+/// The code within a coordinator's answer; absent means success.
+pub(crate) fn kafka_code(error: Option<&v1::KafkaError>) -> ErrorCode {
+    let code = error.map_or(0, |error| error.code);
+    i16::try_from(code).ok().and_then(ErrorCode::from_code).unwrap_or(ErrorCode::UnknownServerError)
+}
