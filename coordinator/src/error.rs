@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use openraft::errors::ForwardToLeader;
 
-use crate::shell::types::TypeConfig;
+use crate::shell::raft::types::TypeConfig;
 
 #[derive(Debug, thiserror::Error)]
 pub enum CoordinatorError {

@@ -2,6 +2,7 @@
 //!
 //! `registry` is the replicated, pure state; `planner` says, as pure, what should lie elsewhere; `session` the leader's pure, short-lived state; `shell` does the I/O.
 
+mod compat;
 pub mod error;
 pub mod metrics;
 pub mod planner;
@@ -17,8 +18,9 @@ pub use error::CoordinatorError;
 pub use metrics::CoordinatorMetrics;
 pub use settings::CoordinatorSettings;
 pub use shell::coordinator::{Coordinator, CoordinatorConfig, Joined, MetricsSource};
-pub use shell::feed::FeedLimits;
-pub use shell::formation::CoordinatorPeer;
+pub use shell::membership::formation::CoordinatorPeer;
+pub use shell::raft::feed::FeedLimits;
+pub use shell::raft::identity::stored_node_id;
 pub use store::{KvStore, MemStore};
 pub use timing::{RaftTiming, TimingError};
 pub use token::JoinToken;

@@ -88,7 +88,7 @@ pub(crate) fn append_timeout(election_timeout: Duration, bytes: usize) -> Durati
     election_timeout * 5 + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND_MIN)
 }
 
-/// Every leader's [`crate::shell::batcher::LEASE`] relies on this lower bound.
+/// Every leader's [`crate::shell::raft::proposer::LEASE`] relies on this lower bound.
 const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(600);
 const ELECTION_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 const HEARTBEAT_INTERVAL_MIN: Duration = Duration::from_millis(10);

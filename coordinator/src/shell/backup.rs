@@ -8,9 +8,9 @@ use thalweg_model::Timestamp;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{Applied, BackupHeader, BrokerRecord, ClusterRecord, Record};
 
-use super::codec::{self, invalid};
-use super::snapshot::{Reader, read_frame, write_frame};
-use super::state_machine::{contexts, progress_from, read_applied};
+use super::raft::codec::{self, invalid};
+use super::raft::snapshot::{Reader, read_frame, write_frame};
+use super::raft::state_machine::{contexts, progress_from, read_applied};
 use crate::registry::Machine;
 use crate::registry::recovery::Source;
 use crate::registry::state::State;
@@ -136,7 +136,7 @@ impl Registries {
     }
 
     fn checked(state: State, source: Source) -> io::Result<Registries> {
-        super::state_machine::check_level(&state, crate::registry::features::LEVEL).map_err(unsupported)?;
+        super::raft::state_machine::check_level(&state, crate::registry::features::LEVEL).map_err(unsupported)?;
         state.cluster_id().ok_or_else(|| invalid("the registries are empty"))?;
         Ok(Registries { state, source })
     }

@@ -18,11 +18,11 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::batcher::{Batcher, Raft, confirm_lead, confirm_lease};
-use super::members::{Members, MembersError};
-use super::staffing::Staffing;
-use super::state_machine::Shared;
-use super::types::{Answers, CoordinatorNode};
+use super::membership::members::{Members, MembersError};
+use super::membership::voter_manager::Staffing;
+use super::raft::proposer::{Batcher, Raft, confirm_lead, confirm_lease};
+use super::raft::state_machine::Shared;
+use super::raft::types::{Answers, CoordinatorNode};
 use crate::error::ProposeError;
 use crate::metrics::CoordinatorMetrics;
 use crate::registry::{configs, features};
@@ -412,7 +412,7 @@ impl LeaderRunner {
             tokio::select! {
                 biased;
                 changed = raft.changed() => if changed.is_err() { return false },
-                () = super::timers::blocked(&self.raft) => return true,
+                () = super::raft::timers::blocked(&self.raft) => return true,
             }
         }
     }

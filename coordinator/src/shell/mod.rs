@@ -1,32 +1,14 @@
 //! Everything that touches the network, the disk or a clock.
+//!
+//! Each module uses only those after it: `coordinator`, `grpc`, `leader`, `restore`, `backup`, `membership`, `raft`.
 
-mod appends;
 pub mod backup;
-pub mod batcher;
-mod blocking;
-pub mod codec;
-pub mod connections;
-pub mod contact;
 pub mod coordinator;
-mod fair_stream;
-pub mod feed;
-pub mod formation;
-pub mod identity;
+pub(crate) mod grpc;
 pub mod leader;
-pub mod log_store;
-pub mod members;
-pub mod network;
-mod newest_snapshot;
-mod queued_store;
-pub mod raft_codec;
-mod recent;
+pub(crate) mod membership;
+pub(crate) mod raft;
 pub mod restore;
-pub mod services;
-pub mod snapshot;
-mod staffing;
-pub mod state_machine;
-mod store_monitor;
-mod timers;
-pub mod types;
-mod unwritten;
-mod vote_guard;
+
+#[doc(hidden)]
+pub use crate::compat::*;

@@ -9,10 +9,10 @@ use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{Applied, CoordinatorRecord, LogId, Membership, RaftNode, Record, Vote, VoterSet};
 
 use super::backup::Registries;
-use super::formation::CoordinatorPeer;
-use super::identity::Identity;
-use super::log_store::{PURGED, VOTE};
-use super::state_machine::APPLIED;
+use super::membership::formation::CoordinatorPeer;
+use super::raft::identity::Identity;
+use super::raft::log_store::{PURGED, VOTE};
+use super::raft::state_machine::APPLIED;
 use crate::registry::{keys, recovery};
 use crate::store::{Batch, KvStore, Space};
 

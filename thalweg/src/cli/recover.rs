@@ -8,9 +8,9 @@ use clap::Args;
 use thalweg_broker::{Identity, stored_identity};
 use thalweg_coordinator::registry::features::{LEVEL_OF_RECOVERY, VERSION};
 use thalweg_coordinator::shell::backup::Registries;
-use thalweg_coordinator::shell::identity::stored_node_id;
 use thalweg_coordinator::shell::restore::restore;
 use thalweg_coordinator::store::Snapshots;
+use thalweg_coordinator::stored_node_id;
 use thalweg_coordinator::{CoordinatorPeer, MemStore};
 use thalweg_world::disk::RealDisk;
 

@@ -173,7 +173,7 @@ mod tests {
     use openraft::EntryPayload;
 
     use super::*;
-    use crate::shell::types::Entry;
+    use crate::shell::raft::types::Entry;
 
     fn id(term: u64, index: u64) -> v1::LogId {
         v1::LogId { term, node_id: 1, index }

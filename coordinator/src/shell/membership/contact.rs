@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use openraft::Instant;
 use openraft::async_runtime::WatchReceiver;
 
-use super::batcher::Raft;
+use crate::shell::raft::proposer::Raft;
 
 /// A snapshot of this node's contact with the other members.
 #[derive(Clone, Debug)]
@@ -15,11 +15,11 @@ pub struct Contact {
     id: u64,
     voters: Vec<u64>,
     /// Empty unless this node leads; `u64::MAX` for a member that never responded in this term.
-    pub(super) silent_ms: BTreeMap<u64, u64>,
+    pub(crate) silent_ms: BTreeMap<u64, u64>,
 }
 
 impl Contact {
-    pub(super) fn read(raft: &Raft) -> Contact {
+    pub(crate) fn read(raft: &Raft) -> Contact {
         let metrics = raft.metrics();
         let now = metrics.borrow_watched();
         let others = now.heartbeat.iter().flatten().filter(|(id, _)| **id != now.id);

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 use super::{Services, mismatch, refusal};
 use crate::registry::Outcome;
 use crate::session::{Call, Life, Reply};
-use crate::shell::connections::Connection;
+use crate::shell::grpc::connections::Connection;
 
 #[tonic::async_trait]
 impl Registry for Services {

@@ -78,8 +78,8 @@ mod tests {
 
     use super::*;
     use crate::session::command;
-    use crate::shell::codec::log_id_from;
-    use crate::shell::types::Commands;
+    use crate::shell::raft::codec::log_id_from;
+    use crate::shell::raft::types::Commands;
 
     fn entry(index: u64, length: usize) -> Entry {
         let id = thalweg_proto::v1::LogId { term: 1, node_id: 1, index };

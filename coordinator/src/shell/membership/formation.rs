@@ -26,10 +26,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use tracing::{info, warn};
 
-use super::batcher::Raft;
-use super::identity::Identity;
-use super::network::Network;
-use super::types::CoordinatorNode;
+use crate::shell::raft::identity::Identity;
+use crate::shell::raft::network::Network;
+use crate::shell::raft::proposer::Raft;
+use crate::shell::raft::types::CoordinatorNode;
 use view::{Answers, Known, Step, View, known, who_knows};
 
 pub use peer::{CoordinatorPeer, peer_list};

@@ -13,13 +13,13 @@ use openraft::{Instant as _, RaftState};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use super::batcher::{Raft, may_be_asked};
 use super::identity::Identity;
+use super::proposer::{Raft, may_be_asked};
 use super::types::TypeConfig;
 use crate::timing::{RaftTiming, TimerReset};
 
 /// openraft's configuration with the fields set that [`run`] depends on.
-pub(super) fn raft_config(timing: RaftTiming) -> openraft::Config {
+pub(crate) fn raft_config(timing: RaftTiming) -> openraft::Config {
     let timeout_ms = u64::try_from(timing.election_timeout().as_millis()).expect("RaftTiming bounds it");
     openraft::Config {
         // The deadline of a heartbeat. After a lost one, the next still arrives within the election timeout.
@@ -35,14 +35,14 @@ pub(super) fn raft_config(timing: RaftTiming) -> openraft::Config {
 }
 
 /// The [`RaftTiming::election_timeout`] that `raft` was configured with.
-pub(super) fn election_timeout(raft: &Raft) -> Duration {
+pub(crate) fn election_timeout(raft: &Raft) -> Duration {
     Duration::from_millis(raft.config().election_timeout_max)
 }
 
 /// Reads Raft's state after all earlier requests were handled. `None` if Raft has stopped.
 ///
 /// Unlike `Raft::with_raft_state`, this can be cancelled without an error in the log.
-pub(super) async fn read_state<T: Send + 'static>(
+pub(crate) async fn read_state<T: Send + 'static>(
     raft: &Raft,
     read: impl FnOnce(&RaftState<TypeConfig>) -> T + Send + 'static,
 ) -> Option<T> {
@@ -58,7 +58,7 @@ pub(super) async fn read_state<T: Send + 'static>(
 ///
 /// Raft blocks while it saves a vote to a disk that is full or hangs. Its metrics then still show the role that it had before,
 /// although another node leads.
-pub(super) async fn blocked(raft: &Raft) {
+pub(crate) async fn blocked(raft: &Raft) {
     let interval = election_timeout(raft);
     loop {
         sleep(interval).await;
@@ -70,7 +70,7 @@ pub(super) async fn blocked(raft: &Raft) {
 }
 
 /// Runs until Raft stops.
-pub(super) async fn run(raft: Raft, me: Arc<Identity>, timing: RaftTiming) {
+pub(crate) async fn run(raft: Raft, me: Arc<Identity>, timing: RaftTiming) {
     let mut election = ElectionTimer { timing, attempted_at: Instant::now(), jitter: rand::random() };
     let mut metrics = raft.server_metrics();
     while may_be_asked(&raft) {

@@ -16,8 +16,8 @@ use super::blocking::{blocking, blocking_if};
 use super::feed::{Feed, FeedLimits};
 use super::identity::Positions;
 use super::newest_snapshot::NewestSnapshot;
+use super::pending_offsets::Unwritten;
 use super::types::{Answers, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
-use super::unwritten::Unwritten;
 use super::{codec, snapshot};
 use crate::registry::context::{Context, Seed};
 use crate::registry::hash::StateHash;
@@ -83,7 +83,7 @@ impl StateMachine {
     }
 
     /// Keeps the recovery index in `positions` up to date.
-    pub(super) fn reporting_to(self, positions: Arc<Positions>) -> StateMachine {
+    pub(crate) fn reporting_to(self, positions: Arc<Positions>) -> StateMachine {
         positions.set_recovery_index(self.shared.machine().state().recovery_index());
         StateMachine { positions, ..self }
     }
@@ -295,7 +295,7 @@ fn install(
 }
 
 /// Whether this node can go on with a state (REPLICATION R4).
-pub(super) fn check_level(state: &State, level_max: u32) -> io::Result<()> {
+pub(crate) fn check_level(state: &State, level_max: u32) -> io::Result<()> {
     let level = state.feature_level(features::VERSION);
     if level <= level_max {
         return Ok(());
@@ -323,7 +323,7 @@ fn meta_from(applied: &Applied) -> io::Result<SnapshotMeta> {
     })
 }
 
-pub(super) fn progress_from(applied: &Applied) -> Progress {
+pub(crate) fn progress_from(applied: &Applied) -> Progress {
     Progress {
         next_index: applied.last_applied.as_ref().map_or(0, |id| id.index + 1),
         hash: StateHash(applied.hash),
@@ -343,6 +343,6 @@ fn applied_to(last: Option<LogId>, membership: &StoredMembership, progress: Prog
     }
 }
 
-pub(super) const APPLIED: &[u8] = b"applied";
+pub(crate) const APPLIED: &[u8] = b"applied";
 const GENERATION: &[u8] = b"generation";
 const INSTALL_BATCH: usize = 1_000;

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use super::blocking::blocking;
 use crate::store::{Batch, KvStore, Op, Snapshots, Space, View, Visit};
 
-pub(super) struct QueuedStore {
+pub(crate) struct QueuedStore {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }

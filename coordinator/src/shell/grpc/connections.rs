@@ -14,8 +14,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::server::Connected;
 use tracing::warn;
 
-use super::leader::Sessions;
 use crate::session::{Event, Life};
+use crate::shell::leader::Sessions;
 
 /// An accepted connection. Whoever holds its [`Connection`] notices when it ends.
 pub struct Tracked {
@@ -85,7 +85,7 @@ impl Tracked {
 }
 
 /// The connections of the gRPC listener that the descriptor budget admits.
-pub(super) fn incoming(listener: TcpListener) -> impl Stream<Item = io::Result<Tracked>> {
+pub(crate) fn incoming(listener: TcpListener) -> impl Stream<Item = io::Result<Tracked>> {
     stream::unfold(BudgetedListener::new(listener, Purpose::Grpc), |listener| async move {
         let (stream, slot) = listener.accept().await.0.into_parts();
         // Responses are small and leave in several pieces; each would wait for the peer to acknowledge the one before.

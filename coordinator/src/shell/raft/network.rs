@@ -31,7 +31,7 @@ use tracing::{info, warn};
 use super::appends::Appends;
 use super::codec::{log_id_to, vote_to};
 use super::identity::Identity;
-use super::raft_codec as raft;
+use super::rpc_codec as raft;
 use super::types::{CoordinatorNode, TypeConfig, Vote};
 use crate::store::SnapshotFile;
 use crate::timing::{RaftTiming, append_timeout};
@@ -80,7 +80,7 @@ impl Network {
         Network::with_timing(me, RaftTiming::default())
     }
 
-    pub(super) fn with_timing(me: Arc<Identity>, timing: RaftTiming) -> Network {
+    pub(crate) fn with_timing(me: Arc<Identity>, timing: RaftTiming) -> Network {
         Network { me, timing, shared: Arc::default() }
     }
 
@@ -101,7 +101,7 @@ impl Network {
     }
 
     /// Whether the last request to a node failed or was refused.
-    pub(super) fn is_failing(&self, id: u64) -> bool {
+    pub(crate) fn is_failing(&self, id: u64) -> bool {
         let shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
         shared.unreachable.contains(&id) || shared.refusals.contains_key(&id)
     }
@@ -392,7 +392,7 @@ fn nonsense(cause: &io::Error) -> RPCError<TypeConfig> {
 /// Metadata of a refusal that ends the caller.
 pub const SUPERSEDED: &str = "thalweg-superseded";
 /// Metadata of an append whose response confirms only the leader, not that entries are durable.
-pub(super) const HEARTBEAT: &str = "thalweg-heartbeat";
+pub(crate) const HEARTBEAT: &str = "thalweg-heartbeat";
 /// Of one part of a snapshot.
 pub const PART_BYTES: usize = 1 << 20;
 const PARTS_QUEUED: usize = 4;

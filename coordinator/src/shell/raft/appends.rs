@@ -50,8 +50,8 @@ mod tests {
     use thalweg_proto::v1;
 
     use super::*;
-    use crate::shell::codec::{log_id_from, vote_from};
-    use crate::shell::types::Entry;
+    use crate::shell::raft::codec::{log_id_from, vote_from};
+    use crate::shell::raft::types::Entry;
 
     /// As a leader sends it when `committed` is the last committed index.
     fn request(committed: u64, entries: &[u64]) -> AppendEntriesRequest<TypeConfig> {

@@ -4,7 +4,7 @@ mod admin;
 mod group;
 mod nodes;
 pub mod raft;
-pub(super) mod recovery;
+pub(crate) mod recovery;
 mod registry;
 mod replicas;
 
@@ -14,15 +14,15 @@ use thalweg_proto::v1::KafkaError;
 use thalweg_world::Clock;
 use tonic::{Code, Status};
 
-use super::batcher::{Batcher, Raft, Settled, confirm_lead};
 use super::connections::Connections;
-use super::leader::Sessions;
-use super::members::Members;
-use super::state_machine::Shared;
 use crate::error::ProposeError;
 use crate::registry::{Outcome, error};
 use crate::session::{Call, Reply, command};
 use crate::settings::CoordinatorSettings;
+use crate::shell::leader::Sessions;
+use crate::shell::membership::members::Members;
+use crate::shell::raft::proposer::{Batcher, Raft, Settled, confirm_lead};
+use crate::shell::raft::state_machine::Shared;
 
 /// What every service works with.
 #[derive(Clone)]

@@ -13,14 +13,14 @@ use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{AdmitCoordinator, KafkaError, Levels, NodeLevels, OfferCoordinator, RetireCoordinator};
 use tracing::{info, warn};
 
-use super::batcher::{Batcher, Raft};
-use super::identity::Identity;
-use super::network::Network;
-use super::state_machine::Shared;
-use super::types::{CoordinatorNode, Membership, TypeConfig};
 use crate::error::ProposeError;
 use crate::registry::{Outcome, error, features};
 use crate::session::command;
+use crate::shell::raft::identity::Identity;
+use crate::shell::raft::network::Network;
+use crate::shell::raft::proposer::{Batcher, Raft};
+use crate::shell::raft::state_machine::Shared;
+use crate::shell::raft::types::{CoordinatorNode, Membership, TypeConfig};
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -264,7 +264,7 @@ impl Members {
             }
         };
         let told = || refused(ErrorCode::RequestTimedOut, format!("coordinator {to} has not taken the lead over"));
-        tokio::time::timeout(super::timers::election_timeout(&self.raft) * TRANSFER_TIMEOUTS, moved)
+        tokio::time::timeout(crate::shell::raft::timers::election_timeout(&self.raft) * TRANSFER_TIMEOUTS, moved)
             .await
             .ok()
             .flatten()
@@ -349,7 +349,7 @@ impl Members {
     }
 
     /// Makes one change of the membership, and returns once it is committed.
-    pub(super) async fn change(&self, change: ChangeMembers<u64, CoordinatorNode>) -> Result<(), MembersError> {
+    pub(crate) async fn change(&self, change: ChangeMembers<u64, CoordinatorNode>) -> Result<(), MembersError> {
         let changed = tokio::time::timeout(CHANGE_TIMEOUT, self.raft.change_membership(change, false)).await;
         match changed {
             Ok(Ok(_)) => Ok(()),

@@ -17,7 +17,7 @@ use crate::registry::adoption::{awaited, superseded};
 use crate::registry::recovery::{Source, must_report};
 use crate::registry::state::State;
 use crate::shell::backup::Registries;
-use crate::shell::network::PART_BYTES;
+use crate::shell::raft::network::PART_BYTES;
 
 pub struct RecoveryService {
     services: Services,

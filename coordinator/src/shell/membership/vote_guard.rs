@@ -11,14 +11,14 @@ use openraft::async_runtime::WatchReceiver;
 use thalweg_proto::v1::IdentifyResponse;
 use tokio::time::{Instant, sleep};
 
-use super::batcher::Raft;
-use super::codec::{log_id_from, log_id_to, membership_to};
 use super::formation::CoordinatorPeer;
-use super::identity::{Identity, Voting};
-use super::network::Network;
-use super::types::LogId;
+use crate::shell::raft::codec::{log_id_from, log_id_to, membership_to};
+use crate::shell::raft::identity::{Identity, Voting};
+use crate::shell::raft::network::Network;
+use crate::shell::raft::proposer::Raft;
+use crate::shell::raft::types::LogId;
 
-pub(super) struct VoteGuard {
+pub(crate) struct VoteGuard {
     pub me: Arc<Identity>,
     pub raft: Raft,
     pub network: Network,
@@ -65,7 +65,7 @@ impl VoteGuard {
 }
 
 /// The part of an Identify response that describes this node's data.
-pub(super) fn describe(raft: &Raft, me: &Identity) -> IdentifyResponse {
+pub(crate) fn describe(raft: &Raft, me: &Identity) -> IdentifyResponse {
     let metrics = raft.metrics();
     let now = metrics.borrow_watched();
     IdentifyResponse {

@@ -21,8 +21,8 @@ use super::{Services, mismatch, refusal};
 use crate::registry::context::{Context, Seed};
 use crate::registry::{Outcome, decide, error, ok, topics};
 use crate::session::{Call, Reply};
-use crate::shell::contact::Contact;
-use crate::shell::members::MembersError;
+use crate::shell::membership::contact::Contact;
+use crate::shell::membership::members::MembersError;
 
 #[tonic::async_trait]
 impl Admin for Services {

@@ -19,7 +19,7 @@ use tonic::transport::server::Connected;
 ///
 /// hyper's graceful shutdown waits without a limit for a connection that has not sent its preface. A network partition just
 /// after the TCP handshake leaves such a connection behind.
-pub(super) struct FairStream<S> {
+pub(crate) struct FairStream<S> {
     stream: S,
     /// Read since the task last yielded.
     turn_bytes: usize,
@@ -31,7 +31,7 @@ pub(super) struct FairStream<S> {
 }
 
 /// Wraps each connection of a listener.
-pub(super) fn incoming<S>(
+pub(crate) fn incoming<S>(
     accepted: impl Stream<Item = io::Result<S>>,
     stop: CancellationToken,
 ) -> impl Stream<Item = io::Result<FairStream<S>>> {

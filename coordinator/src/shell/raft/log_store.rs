@@ -17,8 +17,8 @@ use thalweg_proto::v1;
 use tokio::sync::oneshot;
 
 use super::codec;
+use super::entry_cache::Recent;
 use super::identity::Positions;
-use super::recent::Recent;
 use super::types::{Entry, LogId, TypeConfig, Vote};
 use crate::store::{Batch, KvStore, Space};
 
@@ -42,7 +42,7 @@ impl LogStore {
     }
 
     /// Keeps the log end in `positions` up to date.
-    pub(super) fn reporting_to(self, positions: Arc<Positions>) -> LogStore {
+    pub(crate) fn reporting_to(self, positions: Arc<Positions>) -> LogStore {
         LogStore { positions, ..self }
     }
 
@@ -260,8 +260,8 @@ fn stopped() -> io::Error {
     io::Error::other("the log's sync thread has stopped")
 }
 
-pub(super) const VOTE: &[u8] = b"vote";
-pub(super) const PURGED: &[u8] = b"purged";
+pub(crate) const VOTE: &[u8] = b"vote";
+pub(crate) const PURGED: &[u8] = b"purged";
 const COMMITTED: &[u8] = b"committed";
 /// Behind every index.
 const END: [u8; 9] = [0xFF; 9];

@@ -84,7 +84,7 @@ mod tests {
     use prost::Message;
 
     use super::*;
-    use crate::shell::state_machine::APPLIED;
+    use crate::shell::raft::state_machine::APPLIED;
     use crate::store::{Batch, MemStore};
 
     fn snapshot_at(store: &dyn KvStore, index: u64) -> (Applied, SnapshotFile) {

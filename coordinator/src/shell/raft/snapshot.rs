@@ -89,7 +89,7 @@ pub fn write_frame(out: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// `None` at the end of the source, if that is where a frame would start.
-pub(super) fn read_frame(source: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
+pub(crate) fn read_frame(source: &mut impl Read) -> io::Result<Option<Vec<u8>>> {
     let mut head = Vec::with_capacity(8);
     source.by_ref().take(8).read_to_end(&mut head)?;
     let Ok(head) = <[u8; 8]>::try_from(head.as_slice()) else {

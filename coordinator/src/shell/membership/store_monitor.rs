@@ -5,13 +5,13 @@ use std::sync::Arc;
 use openraft::async_runtime::WatchReceiver;
 use tracing::{error, warn};
 
-use super::batcher::may_be_asked;
 use super::members::Members;
-use super::queued_store::QueuedStore;
-use super::timers::election_timeout;
+use crate::shell::raft::proposer::may_be_asked;
+use crate::shell::raft::queued_store::QueuedStore;
+use crate::shell::raft::timers::election_timeout;
 
 /// Runs until Raft stops.
-pub(super) async fn run(store: Arc<QueuedStore>, members: Members) {
+pub(crate) async fn run(store: Arc<QueuedStore>, members: Members) {
     let raft = &members.raft;
     let interval = election_timeout(raft);
     let mut snapshot_at_bytes = SNAPSHOT_EVERY_BYTES;

@@ -29,14 +29,14 @@ pub struct Identity {
     lives: Mutex<BTreeMap<Bytes, u64>>,
     store: Arc<dyn KvStore>,
     failure: watch::Sender<Option<String>>,
-    pub(super) positions: Arc<Positions>,
+    pub(crate) positions: Arc<Positions>,
     voting: Mutex<Voting>,
     is_outdated: AtomicBool,
 }
 
 /// Which candidates this node may support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Voting {
+pub(crate) enum Voting {
     /// None: it has not compared its log with the others yet.
     Suspended,
     /// Those with a log up to this entry, which its own log lacks.
@@ -46,7 +46,7 @@ pub(super) enum Voting {
 
 /// How far this node's data goes. Kept in memory, so that Identify waits for neither Raft nor the disk.
 #[derive(Default)]
-pub(super) struct Positions {
+pub(crate) struct Positions {
     log_end: Mutex<Option<LogId>>,
     recovery_index: AtomicU64,
 }
@@ -214,15 +214,15 @@ impl Identity {
         Ok(())
     }
 
-    pub(super) fn voting(&self) -> Voting {
+    pub(crate) fn voting(&self) -> Voting {
         *self.voting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn set_voting(&self, voting: Voting) {
+    pub(crate) fn set_voting(&self, voting: Voting) {
         *self.voting.lock().unwrap_or_else(PoisonError::into_inner) = voting;
     }
 
-    pub(super) fn may_vote_for(&self, candidate_log_end: Option<LogId>) -> bool {
+    pub(crate) fn may_vote_for(&self, candidate_log_end: Option<LogId>) -> bool {
         match self.voting() {
             Voting::Suspended => self.positions.log_end().is_none(),
             Voting::From(floor) => candidate_log_end >= Some(floor),
@@ -236,20 +236,20 @@ impl Identity {
         self.voting() == Voting::Free && self.is_listed_in(membership)
     }
 
-    pub(super) fn is_listed_in(&self, membership: &Membership) -> bool {
+    pub(crate) fn is_listed_in(&self, membership: &Membership) -> bool {
         membership
             .get_node(&self.node_id)
             .is_some_and(|node| node.identity.is_empty() || node.identity == self.identity)
     }
 
     /// The node cannot go on with this store, and can with an empty one.
-    pub(super) fn fail_as_outdated(&self, reason: String) {
+    pub(crate) fn fail_as_outdated(&self, reason: String) {
         self.set_voting(Voting::Suspended);
         self.is_outdated.store(true, Ordering::SeqCst);
         self.fail(reason);
     }
 
-    pub(super) fn is_outdated(&self) -> bool {
+    pub(crate) fn is_outdated(&self) -> bool {
         self.is_outdated.load(Ordering::SeqCst)
     }
 

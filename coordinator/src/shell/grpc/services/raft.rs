@@ -12,14 +12,14 @@ use thalweg_proto::v1::raft_server::Raft as RaftService;
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::shell::batcher::Raft;
-use crate::shell::codec::{invalid, log_id_from, vote_to};
-use crate::shell::identity::{Identity, Refusal};
-use crate::shell::network::{HEARTBEAT, PART_BYTES, SUPERSEDED};
-use crate::shell::raft_codec as codec;
-use crate::shell::timers::read_state;
-use crate::shell::types::Vote;
-use crate::shell::vote_guard::describe;
+use crate::shell::membership::vote_guard::describe;
+use crate::shell::raft::codec::{invalid, log_id_from, vote_to};
+use crate::shell::raft::identity::{Identity, Refusal};
+use crate::shell::raft::network::{HEARTBEAT, PART_BYTES, SUPERSEDED};
+use crate::shell::raft::proposer::Raft;
+use crate::shell::raft::rpc_codec as codec;
+use crate::shell::raft::timers::read_state;
+use crate::shell::raft::types::Vote;
 use crate::store::{KvStore, SnapshotFile};
 
 pub struct RaftPeers {

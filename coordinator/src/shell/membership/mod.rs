@@ -1,0 +1,8 @@
+//! Forming the Raft group and changing its members.
+
+pub mod contact;
+pub mod formation;
+pub mod members;
+pub mod store_monitor;
+pub mod vote_guard;
+pub mod voter_manager;

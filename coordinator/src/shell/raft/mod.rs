@@ -1,0 +1,19 @@
+//! The adapter for openraft: log, state machine, snapshots, transport and timers.
+
+pub mod appends;
+pub mod blocking;
+pub mod codec;
+pub mod entry_cache;
+pub mod feed;
+pub mod identity;
+pub mod log_store;
+pub mod network;
+pub mod newest_snapshot;
+pub mod pending_offsets;
+pub mod proposer;
+pub mod queued_store;
+pub mod rpc_codec;
+pub mod snapshot;
+pub mod state_machine;
+pub mod timers;
+pub mod types;
