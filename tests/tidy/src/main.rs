@@ -2,6 +2,8 @@
 //!
 //! Prints each breach as `path:line: what` and exits 1 if there is any.
 
+mod layers;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,6 +26,7 @@ fn main() -> Result<ExitCode> {
         let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
         let name = path.strip_prefix(&root).unwrap_or(path).display().to_string();
         check_file(&name, &text, &mut breaches);
+        layers::check(&name, &text, &mut breaches);
     }
     for breach in &breaches {
         #[expect(clippy::print_stdout, reason = "a command's output")]
