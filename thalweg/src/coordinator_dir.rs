@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use thalweg_coordinator::{CoordinatorPeer, KvStore};
+use thalweg_coordinator::{CoordinatorPeer, KvStore, MemStore};
 use thalweg_coordinator_rocks::RocksStore;
 use thalweg_storage::checkpoint;
 use thalweg_world::Clock;
@@ -35,6 +35,11 @@ impl CoordinatorDir {
             return Err(io::Error::new(io::ErrorKind::InvalidData, String::from_utf8_lossy(&reason)));
         }
         RocksStore::open_with_mark(&self.store_path(), &self.data_dir.join(MARK))
+    }
+
+    /// As [`thalweg_coordinator_rocks::salvage`].
+    pub fn salvage(&self) -> io::Result<MemStore> {
+        thalweg_coordinator_rocks::salvage(&self.store_path(), &self.data_dir.join(MARK))
     }
 
     /// Makes [`CoordinatorDir::open`] refuse this store from now on.

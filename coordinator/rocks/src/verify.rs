@@ -16,7 +16,7 @@ pub(crate) fn verify(path: &Path, mark: Option<Position>) -> io::Result<()> {
         return Err(damaged(format!("damage was found while it was in use: {}", String::from_utf8_lossy(&note))));
     }
     let dir = path.join("db");
-    let (has_wal, has_tables) = (has_file(&dir, "log")?, has_file(&dir, "sst")?);
+    let (has_wal, has_tables) = (newest_file(&dir, "log")?.is_some(), newest_file(&dir, "sst")?.is_some());
     if !dir.join("CURRENT").try_exists()? {
         let is_new = mark.is_none() && !has_wal && !has_tables;
         return if is_new { Ok(()) } else { Err(damaged("the database or its file CURRENT is missing")) };
@@ -37,9 +37,7 @@ pub(crate) fn verify(path: &Path, mark: Option<Position>) -> io::Result<()> {
                 mark.sequence, found.sequence
             )));
         }
-        if found.oldest_wal < mark.oldest_wal || !mark.manifest.is_intact(&dir)? {
-            return Err(damaged("the MANIFEST is damaged, shortened or an old copy"));
-        }
+        check_manifest(&db, &dir, mark)?;
     }
     // Reading a block verifies its checksum.
     read_all(&db, |_, _, _| {})
@@ -49,13 +47,28 @@ pub(crate) fn verify(path: &Path, mark: Option<Position>) -> io::Result<()> {
 ///
 /// # Errors
 /// `InvalidData`: a table or the MANIFEST is damaged or missing. Other kinds: the disk failed.
-pub fn salvage(path: &Path) -> io::Result<MemStore> {
-    let db = open_read_only(&path.join("db"), DBRecoveryMode::PointInTime)?;
+pub fn salvage(path: &Path, mark_path: &Path) -> io::Result<MemStore> {
+    let dir = path.join("db");
+    let db = open_read_only(&dir, DBRecoveryMode::PointInTime)?;
+    if let Some(mark) = Position::read(mark_path)? {
+        // An old copy of the whole directory is consistent. An old MANIFEST with a current log lacks the writes in between.
+        let is_old_copy = newest_file(&dir, "log")?.is_some_and(|number| number < mark.oldest_wal);
+        if !is_old_copy {
+            check_manifest(&db, &dir, mark)?;
+        }
+    }
     let mut batch = Batch::default();
     read_all(&db, |space, key, value| batch.put(space, key, value))?;
     let store = MemStore::new();
     store.write(batch)?;
     Ok(store)
+}
+
+fn check_manifest(db: &DB, dir: &Path, mark: Position) -> io::Result<()> {
+    if position(db)?.oldest_wal < mark.oldest_wal || !mark.manifest.is_intact(dir)? {
+        return Err(damaged("the MANIFEST is damaged, shortened or an old copy"));
+    }
+    Ok(())
 }
 
 fn open_read_only(dir: &Path, mode: DBRecoveryMode) -> io::Result<DB> {
@@ -83,13 +96,16 @@ fn read_all(db: &DB, mut visit: impl FnMut(Space, &[u8], &[u8])) -> io::Result<(
     Ok(())
 }
 
-fn has_file(dir: &Path, extension: &str) -> io::Result<bool> {
+/// The highest file number with this extension.
+fn newest_file(dir: &Path, extension: &str) -> io::Result<Option<u64>> {
+    let mut newest = None;
     for entry in fs::read_dir(dir)? {
-        if entry?.path().extension().is_some_and(|found| found == extension) {
-            return Ok(true);
+        let path = entry?.path();
+        if path.extension().is_some_and(|found| found == extension) {
+            newest = newest.max(path.file_stem().and_then(|stem| stem.to_str()?.parse::<u64>().ok()));
         }
     }
-    Ok(false)
+    Ok(newest)
 }
 
 fn damaged(message: impl Into<String>) -> io::Error {

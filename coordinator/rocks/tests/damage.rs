@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use thalweg_coordinator::store::{Batch, KvStore, Space, View};
-use thalweg_coordinator_rocks::RocksStore;
+use thalweg_coordinator_rocks::{RocksStore, salvage};
 
 /// Three runs of ten synced writes: the first two are in tables, the last is in the write-ahead log.
 fn filled() -> tempfile::TempDir {
@@ -24,7 +24,7 @@ fn put(store: &RocksStore, key: u8) {
     store.write(batch).unwrap();
 }
 
-fn is_complete(store: &RocksStore) -> bool {
+fn is_complete(store: &impl View) -> bool {
     (0..30).all(|key| store.value(Space::Log, &[key]).is_ok_and(|value| value == Some(vec![key; 50])))
 }
 
@@ -94,4 +94,28 @@ fn without_a_mark_only_an_incomplete_last_record_is_a_torn_tail() {
     assert_eq!(RocksStore::open(dir.path()).err().map(|cause| cause.kind()), Some(ErrorKind::InvalidData));
     fs::write(&path, [&bytes[..], &bytes[..20]].concat()).unwrap();
     assert!(is_complete(&RocksStore::open(dir.path()).unwrap()));
+}
+
+#[test]
+fn salvage_refuses_a_shortened_manifest() {
+    let dir = filled();
+    let mark = dir.path().join("synced");
+    assert!(is_complete(&salvage(dir.path(), &mark).unwrap()));
+    let path = dir.path().join("db").join(fs::read_to_string(dir.path().join("db/CURRENT")).unwrap().trim_end());
+    let bytes = fs::read(&path).unwrap();
+    for length in (0..bytes.len()).rev().step_by(bytes.len() / 20) {
+        fs::write(&path, &bytes[..length]).unwrap();
+        assert_eq!(
+            salvage(dir.path(), &mark).err().map(|cause| cause.kind()),
+            Some(ErrorKind::InvalidData),
+            "{length}"
+        );
+    }
+}
+
+#[test]
+fn salvage_accepts_an_old_copy_of_the_whole_store() {
+    let (old, new) = (filled(), filled());
+    drop(RocksStore::open(new.path()).unwrap());
+    assert!(is_complete(&salvage(old.path(), &new.path().join("synced")).unwrap()));
 }

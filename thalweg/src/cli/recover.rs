@@ -187,7 +187,7 @@ impl StoppedNode {
     fn open(mut config: NodeConfig) -> Result<StoppedNode, Failure> {
         let lock = node::lock_data_dir(&config.data_dir).map_err(failed)?;
         let dir = CoordinatorDir::new(&config.data_dir);
-        let store = thalweg_coordinator_rocks::salvage(&dir.store_path());
+        let store = dir.salvage();
         let stored_id = store.as_ref().ok().and_then(|store| stored_node_id(store));
         config.coordinator.id = config.coordinator.id.or(stored_id);
         let broker = stored_identity(&RealDisk, &node::log_dirs(&config)).map_err(failed)?;
