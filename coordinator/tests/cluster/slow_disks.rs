@@ -101,6 +101,25 @@ async fn a_leader_whose_disk_hangs_transfers_leadership() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_stays_while_a_majority_cannot_sync() {
+    let nodes = Nodes::three().await;
+    let leader = nodes.leader().await;
+    let blocked = [leader, leader % 3 + 1];
+    blocked.iter().for_each(|id| nodes.sync_ms[id].store(u64::MAX, Ordering::Relaxed));
+    tokio::spawn(create_topic(nodes.channel(leader), "t".into()));
+    // More than ten election timeouts.
+    tokio::time::sleep(Duration::from_secs(15)).await;
+    let mut registry = RegistryClient::new(nodes.channel(leader));
+    within("the same leader to serve a feed", async {
+        while registry.feed(FeedRequest::default()).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    })
+    .await;
+    blocked.iter().for_each(|id| nodes.sync_ms[id].store(0, Ordering::Relaxed));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_command_above_the_limit_is_refused_with_the_limit() {
     let nodes = Nodes::new(&[1]).started().await;
     let offset = CommitOffset { topic: "t".into(), metadata: "m".repeat(4_096), ..CommitOffset::default() };

@@ -15,6 +15,7 @@ pub(crate) async fn run(store: Arc<QueuedStore>, members: Members) {
     let raft = &members.raft;
     let interval = election_timeout(raft);
     let mut snapshot_at_bytes = SNAPSHOT_EVERY_BYTES;
+    let mut log_end = None;
     loop {
         tokio::time::sleep(interval).await;
         if !may_be_asked(raft) {
@@ -23,7 +24,9 @@ pub(crate) async fn run(store: Arc<QueuedStore>, members: Members) {
         // Heartbeats do not depend on the disk, so followers never replace a leader whose disk hangs.
         let age = store.sync_age();
         let is_leader = raft.server_metrics().borrow_watched().state.is_leader();
-        if age > interval * HUNG_AFTER_TIMEOUTS && is_leader && members.membership().voter_ids().count() > 1 {
+        // Under load, followers always lack the newest entries.
+        let earlier_end = std::mem::replace(&mut log_end, raft.metrics().borrow_watched().last_log_index);
+        if age > interval * HUNG_AFTER_TIMEOUTS && is_leader && others_can_elect(&members, earlier_end) {
             error!(?age, "a sync of the coordinator's disk has not finished; transferring leadership");
             if let Err(cause) = members.transfer_leader(None).await {
                 warn!(?cause, "leadership transfer not confirmed");
@@ -39,6 +42,22 @@ pub(crate) async fn run(store: Arc<QueuedStore>, members: Members) {
             }
         }
     }
+}
+
+/// Whether a quorum without this node is reachable and has synced the log up to `index`. A transfer cannot be cancelled: if the
+/// other disks are full too, no vote can be saved, and the cluster would have no leader to renew broker leases.
+fn others_can_elect(members: &Members, index: Option<u64>) -> bool {
+    let matched = members.raft.metrics().borrow_watched().replication.clone().unwrap_or_default();
+    let is_ready = |id: u64| {
+        id != members.me.node_id
+            && !members.network.is_unreachable(id)
+            && matched.get(&id).copied().flatten().map(|last| last.index) >= index
+    };
+    let membership = members.membership();
+    membership
+        .get_joint_config()
+        .iter()
+        .all(|voters| voters.iter().filter(|id| is_ready(**id)).count() > voters.len() / 2)
 }
 
 /// In election timeouts.
