@@ -52,6 +52,24 @@ pub fn superseded(state: &State, report: &LogReport) -> Vec<TopicPartitions> {
     topics.collect()
 }
 
+/// Removes the logs of deleted topics from complete reports; the brokers then set them aside. A topic was deleted if the newest
+/// source lacks it and an older one lists it. `listed` has the topics of all reported catalogs.
+pub(crate) fn omit_deleted(state: &State, command: &mut AdoptLogs, listed: &BTreeSet<TopicId>) {
+    let registered: BTreeSet<TopicId> = state.topics().map(|(_, topic)| topic.id).collect();
+    let live = match state.recovery().and_then(|recovery| newer_catalog(recovery, command)) {
+        Some(catalog) => topic_ids(catalog).collect(),
+        None => registered.clone(),
+    };
+    let is_deleted = |id: TopicId| !live.contains(&id) && (listed.contains(&id) || registered.contains(&id));
+    for report in &mut command.reports {
+        report.topics.retain(|topic| !topic_id(&topic.topic_id).is_ok_and(is_deleted));
+    }
+}
+
+pub(crate) fn topic_ids(catalog: &Catalog) -> impl Iterator<Item = TopicId> {
+    catalog.topics.iter().filter_map(|topic| topic_id(&topic.topic_id).ok())
+}
+
 pub(super) fn adopt(state: &State, context: &Context, command: &AdoptLogs) -> (Outcome, Vec<Record>) {
     let Some(recovery) = state.recovery() else { return (Outcome::Done, Vec::new()) };
     let reports = command.reports.iter().filter_map(|report| Some((report.broker.as_ref()?, report)));
@@ -153,7 +171,11 @@ impl Draft<'_> {
         let mut unknown: Vec<_> = held.iter().filter(|(id, _)| self.state.topic_name(**id).is_none()).collect();
         unknown.sort_by_key(|(_, (_, partitions))| Reverse(partitions.values().map(BTreeMap::len).sum::<usize>()));
         for (id, (name, _)) in unknown {
-            if self.state.topic(name).is_some_and(|topic| held.contains_key(&topic.id)) {
+            if self
+                .state
+                .topic(name)
+                .is_some_and(|topic| held.contains_key(&topic.id) || self.has_absent_replica(topic.id))
+            {
                 continue;
             }
             self.add_topic(name, *id, false);
@@ -162,6 +184,14 @@ impl Draft<'_> {
                 self.put(Kind::Config(ConfigRecord { resource: Resource::Topic.into(), name, key, value }));
             }
         }
+    }
+
+    /// Whether the topic may have logs that were not reported.
+    fn has_absent_replica(&self, id: TopicId) -> bool {
+        let partitions = (0..).map_while(|index| self.state.partition(id, index));
+        partitions
+            .flat_map(|partition| &partition.replicas)
+            .any(|broker| self.recovery.absent_brokers.contains(&broker.0))
     }
 
     fn add_topic(&mut self, name: &str, id: TopicId, internal: bool) {

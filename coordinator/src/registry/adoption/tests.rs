@@ -70,17 +70,17 @@ fn the_latest_epoch_wins_over_a_longer_log_and_over_the_old_assignment() {
 
 #[test]
 fn a_recreated_topic_without_a_catalog_is_adopted_with_retention_off() {
-    let mut state = recovered(&[2, 3], NOW);
-    assert!(apply(&mut state, vec![report(1, &[(NEW, 1, 0, 5), (NEW, i32::MAX, 0, 5)])], None));
+    let mut state = recovered(&[3], NOW);
+    assert!(apply(&mut state, vec![report(1, &[(NEW, 1, 0, 5), (NEW, i32::MAX, 0, 5)]), report(2, &[])], None));
     assert_eq!((state.topic("t").unwrap().id, state.partitions().count()), (NEW, 2));
     assert_eq!(state.config(Resource::Topic, "t").unwrap()["retention.ms"], "-1");
     assert_eq!(replicas_and_candidates(&state, NEW, 0), (vec![1], vec![]), "an empty log must not lead");
 
-    let late = report(2, &[(NEW, 0, 0, 7), (NEW, 1, 0, 9)]);
+    let late = report(3, &[(NEW, 0, 0, 7), (NEW, 1, 0, 9)]);
     assert_eq!(superseded(&state, &late)[0].partitions, [1]);
     assert!(!apply(&mut state, vec![late], None));
-    assert!(apply(&mut state, vec![report(2, &[(NEW, 0, 0, 7)])], None));
-    assert_eq!(replicas_and_candidates(&state, NEW, 0), (vec![2], vec![2]));
+    assert!(apply(&mut state, vec![report(3, &[(NEW, 0, 0, 7)])], None));
+    assert_eq!(replicas_and_candidates(&state, NEW, 0), (vec![3], vec![3]));
 }
 
 #[test]
@@ -101,4 +101,29 @@ fn a_second_restore_of_one_backup_starts_above_the_first() {
     assert_eq!(second.next_producer_id() - first.next_producer_id(), 60_000_000);
     assert_eq!(second.recovery_index() - first.recovery_index(), 60_000_000);
     assert_eq!(second.last_generation("unknown") - first.last_generation("unknown"), 60);
+}
+
+#[test]
+fn a_topic_with_a_replica_on_an_absent_broker_keeps_its_name() {
+    let mut state = recovered(&[1, 2], NOW);
+    assert!(apply(&mut state, vec![report(3, &[(NEW, 0, 0, 5)])], None));
+    assert_eq!(state.topic("t").unwrap().id, OLD);
+}
+
+#[test]
+fn a_topic_that_only_an_older_source_lists_stays_deleted() {
+    let adopted = |held: TopicId, listed: &[TopicId], index: u64| {
+        let mut state = recovered(&[], NOW);
+        let mut command = AdoptLogs {
+            reports: vec![report(1, &[]), report(2, &[]), report(3, &[(held, 0, 0, 5)])],
+            catalog: Some(Catalog { index, brokers: vec![1, 2, 3], ..Catalog::default() }),
+        };
+        omit_deleted(&state, &mut command, &listed.iter().copied().collect());
+        assert!(apply(&mut state, command.reports, command.catalog));
+        state.topic("t").map(|topic| topic.id)
+    };
+    assert_eq!(adopted(NEW, &[NEW], 9), Some(OLD), "deleted before the backup");
+    assert_eq!(adopted(OLD, &[], 20), None, "deleted after the backup");
+    assert_eq!(adopted(NEW, &[NEW], 20), None, "created and deleted after the backup");
+    assert_eq!(adopted(NEW, &[], 20), Some(NEW), "newer than every catalog");
 }

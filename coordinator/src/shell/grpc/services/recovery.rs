@@ -1,10 +1,12 @@
 //! Backups, and the brokers' log reports after a recovery.
 
+use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use openraft::async_runtime::WatchReceiver;
+use thalweg_model::TopicId;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::recovery_server::Recovery;
 use thalweg_proto::v1::{
@@ -13,7 +15,7 @@ use thalweg_proto::v1::{
 use tonic::{Request, Response, Status};
 
 use super::Services;
-use crate::registry::adoption::{awaited, superseded};
+use crate::registry::adoption::{awaited, omit_deleted, superseded, topic_ids};
 use crate::registry::recovery::{Source, must_report};
 use crate::registry::state::State;
 use crate::shell::backup::Registries;
@@ -22,7 +24,8 @@ use crate::shell::raft::network::PART_BYTES;
 pub struct RecoveryService {
     services: Services,
     /// Not replicated: brokers repeat their reports until they are adopted.
-    collected: Mutex<AdoptLogs>,
+    /// The set has the topics of every reported catalog.
+    collected: Mutex<(AdoptLogs, BTreeSet<TopicId>)>,
 }
 
 impl RecoveryService {
@@ -32,13 +35,19 @@ impl RecoveryService {
 
     /// The command once all reports are in, or else the brokers that are missing.
     fn collect(&self, state: &State, report: LogReport, catalog: Option<Catalog>) -> Result<AdoptLogs, Vec<i32>> {
-        let mut collected = self.collected.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = self.collected.lock().unwrap_or_else(PoisonError::into_inner);
+        let (collected, listed) = &mut *guard;
+        listed.extend(catalog.iter().flat_map(topic_ids));
         let id = |report: &LogReport| report.broker.as_ref().map(|broker| broker.broker_id);
         collected.reports.retain(|earlier| id(earlier) != id(&report));
         collected.reports.push(report);
         collected.catalog = collected.catalog.take().into_iter().chain(catalog).max_by_key(|catalog| catalog.index);
-        let missing = awaited(state, &collected);
-        if missing.is_empty() { Ok(std::mem::take(&mut *collected)) } else { Err(missing) }
+        let missing = awaited(state, collected);
+        if !missing.is_empty() {
+            return Err(missing);
+        }
+        omit_deleted(state, collected, &std::mem::take(listed));
+        Ok(std::mem::take(collected))
     }
 }
 
