@@ -118,6 +118,10 @@ impl KvStore for RocksStore {
         Ok(())
     }
 
+    fn write_sequence(&self) -> u64 {
+        self.db.latest_sequence_number()
+    }
+
     fn view(&self) -> io::Result<Box<dyn View + '_>> {
         Ok(Box::new(Frozen { store: self, snapshot: self.db.snapshot() }))
     }

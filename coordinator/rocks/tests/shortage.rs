@@ -7,9 +7,32 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use thalweg_coordinator::store::{Batch, KvStore, ReopeningStore, Space, View, shortage_of};
 use thalweg_coordinator_rocks::RocksStore;
 
+#[test]
+fn a_lack_of_descriptors_loses_no_acknowledged_write() {
+    writes_wait_for_descriptors_and_none_is_lost();
+    a_store_that_reopens_without_its_writes_fails_for_good();
+}
+
+fn a_store_that_reopens_without_its_writes_fails_for_good() {
+    let dir = tempfile::tempdir().unwrap();
+    let (empty, limit) = (dir.path().join("empty"), getrlimit(Resource::Nofile));
+    let open = move || {
+        setrlimit(Resource::Nofile, limit).unwrap();
+        Ok(Arc::new(RocksStore::open(&empty)?) as Arc<dyn KvStore>)
+    };
+    let store = ReopeningStore::new(Arc::new(RocksStore::open(dir.path()).unwrap()), open, Default::default());
+    setrlimit(Resource::Nofile, Rlimit { current: Some(3), ..limit }).unwrap();
+    let written = (0..12).try_for_each(|key| {
+        let mut batch = Batch::default();
+        batch.put(Space::Log, [key], vec![key; 1 << 20]);
+        store.write(batch)
+    });
+    assert!(written.unwrap_err().to_string().contains("lost unsynced writes"));
+    assert!(store.sync().is_err());
+}
+
 /// Goal: no write is lost or fails. Method: write more than a memtable holds while no file can be opened; the limit returns once
 /// reopening has failed, too.
-#[test]
 fn writes_wait_for_descriptors_and_none_is_lost() {
     let dir = tempfile::tempdir().unwrap();
     let (path, limit) = (dir.path().to_owned(), getrlimit(Resource::Nofile));

@@ -99,6 +99,11 @@ pub trait KvStore: View + Send + Sync + 'static {
     /// The disk failed; what was written before may be lost, and the node must stop.
     fn sync(&self) -> io::Result<()>;
 
+    /// A number that grows with each write and is kept across reopening; 0 if the store has none.
+    fn write_sequence(&self) -> u64 {
+        0
+    }
+
     /// All keyspaces as of now.
     ///
     /// # Errors

@@ -5,6 +5,7 @@
 //! Any other error of a write, and every failed fsync, is final.
 
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -20,6 +21,8 @@ pub struct ReopeningStore {
     /// `None` once reopening has failed for good. Locked while the store is reopened.
     store: Mutex<Option<Arc<dyn KvStore>>>,
     condition: Mutex<Condition>,
+    /// [`KvStore::write_sequence`] after the last successful write.
+    written: AtomicU64,
     open: Box<Open>,
     snapshots: Snapshots,
     stop: CancellationToken,
@@ -38,7 +41,7 @@ enum Condition {
 }
 
 impl ReopeningStore {
-    /// `open` must recover every batch that was written. After `stop`, calls fail instead of waiting.
+    /// The store fails for good if `open` loses a written batch. After `stop`, calls fail instead of waiting.
     pub fn new(
         store: Arc<dyn KvStore>,
         open: impl Fn() -> io::Result<Arc<dyn KvStore>> + Send + Sync + 'static,
@@ -48,6 +51,7 @@ impl ReopeningStore {
             snapshots: store.snapshots().same_dir(),
             store: Mutex::new(Some(store)),
             condition: Mutex::new(Condition::Working),
+            written: AtomicU64::new(0),
             open: Box::new(open),
             stop,
         }
@@ -96,12 +100,20 @@ impl ReopeningStore {
             }
         }
         *store = None;
-        let opened =
-            self.retry(&self.open).inspect_err(|error| *lock(&self.condition) = Condition::Failed(error.to_string()));
+        let opened = self.reopen().inspect_err(|error| *lock(&self.condition) = Condition::Failed(error.to_string()));
         *store = Some(opened?);
         *lock(&self.condition) = Condition::Working;
         info!("the coordinator's store accepts writes again");
         Ok(())
+    }
+
+    /// Opening discards an unreadable tail that was not synced. The next sync would report those batches as durable.
+    fn reopen(&self) -> io::Result<Arc<dyn KvStore>> {
+        let store = self.retry(&self.open)?;
+        if store.write_sequence() < self.written.load(Ordering::SeqCst) {
+            return Err(io::Error::other("the store lost unsynced writes when it was reopened; restart the node"));
+        }
+        Ok(store)
     }
 
     fn retry<T>(&self, mut step: impl FnMut() -> io::Result<T>) -> io::Result<T> {
@@ -148,7 +160,11 @@ impl View for ReopeningStore {
 
 impl KvStore for ReopeningStore {
     fn write(&self, batch: Batch) -> io::Result<()> {
-        self.change(|store| store.write(batch.clone()))
+        self.change(|store| {
+            store.write(batch.clone())?;
+            self.written.fetch_max(store.write_sequence(), Ordering::SeqCst);
+            Ok(())
+        })
     }
 
     fn sync(&self) -> io::Result<()> {
