@@ -32,6 +32,11 @@ impl ManifestPrefix {
         })
     }
 
+    /// Whether the current MANIFEST in `dir` is a later file. Each opening for writing starts one.
+    pub fn is_superseded(self, dir: &Path) -> bool {
+        open_current(dir).is_ok_and(|(number, _)| number > self.number)
+    }
+
     /// Whether the current MANIFEST in `dir` starts with this prefix or is a later file.
     pub fn is_intact(self, dir: &Path) -> io::Result<bool> {
         let (number, file) = open_current(dir)?;

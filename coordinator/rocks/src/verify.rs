@@ -22,7 +22,9 @@ pub(crate) fn verify(path: &Path, mark: Option<Position>) -> io::Result<()> {
         return if is_new { Ok(()) } else { Err(damaged("the database or its file CURRENT is missing")) };
     }
     // Without a mark, only an incomplete last record is known to be a torn tail.
-    let mode = match mark {
+    // The same holds for a stale mark, which a release without marks leaves. A power cut between opening and the new mark
+    // leaves one too, but the new MANIFEST no longer needs the torn log.
+    let mode = match mark.filter(|mark| !mark.manifest.is_superseded(&dir)) {
         Some(_) => DBRecoveryMode::PointInTime,
         None if has_tables && !has_wal => return Err(damaged("the write-ahead log is missing")),
         None => DBRecoveryMode::TolerateCorruptedTailRecords,

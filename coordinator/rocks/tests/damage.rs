@@ -119,3 +119,33 @@ fn salvage_accepts_an_old_copy_of_the_whole_store() {
     drop(RocksStore::open(new.path()).unwrap());
     assert!(is_complete(&salvage(old.path(), &new.path().join("synced")).unwrap()));
 }
+
+#[test]
+fn a_stale_mark_does_not_excuse_damage_in_a_later_log() {
+    let dir = filled();
+    let stale = fs::read(dir.path().join("synced")).unwrap();
+    let store = RocksStore::open(dir.path()).unwrap();
+    (30..40).for_each(|key| put(&store, key));
+    store.sync().unwrap();
+    drop(store);
+    fs::write(dir.path().join("synced"), stale).unwrap();
+    let (path, bytes) = wal(dir.path());
+    fs::write(path, flipped(&bytes, bytes.len() / 2 + 20)).unwrap();
+    assert_eq!(RocksStore::open(dir.path()).err().map(|cause| cause.kind()), Some(ErrorKind::InvalidData));
+}
+
+/// Method: open a store with a torn log, then put back that log and the mark from before the opening.
+#[test]
+fn a_second_power_cut_before_the_new_mark_is_no_damage() {
+    let dir = filled();
+    let store = RocksStore::open(dir.path()).unwrap();
+    (30..40).for_each(|key| put(&store, key));
+    drop(store);
+    let stale = fs::read(dir.path().join("synced")).unwrap();
+    let (path, bytes) = wal(dir.path());
+    for _ in 0..2 {
+        fs::write(&path, flipped(&bytes, bytes.len() / 2 + 20)).unwrap();
+        fs::write(dir.path().join("synced"), &stale).unwrap();
+        assert!(is_complete(&RocksStore::open(dir.path()).unwrap()));
+    }
+}
