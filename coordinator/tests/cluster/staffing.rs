@@ -107,6 +107,31 @@ async fn joined_coordinators_vote_when_they_are_wanted_and_replace_who_is_gone()
     assert!(want(&nodes, "coordinators", "3", "1").await.message.contains("the cluster's"));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rebuilt_spare_gets_a_retriable_error_below_level_8() {
+    let mut nodes = Nodes::new(&[1]);
+    nodes.levels.insert(1, Levels { max: 7, ..Levels::ours() });
+    let mut nodes = nodes.started().await;
+    let token = token(&nodes).await;
+    let id = join_and_start(&mut nodes, &token).await;
+    within("an offer", until_spare(&nodes, id)).await;
+    nodes.kill(id);
+    nodes.wipe(id);
+    nodes.start(id).await;
+    let refused = within("the leader to reach the node", async {
+        loop {
+            let request = OfferRequest { id, address: nodes.address(id) };
+            let error = NodesClient::new(nodes.channel(1)).offer(request).await.unwrap().into_inner().error.unwrap();
+            if !error.message.contains("no coordinator answers") {
+                return error;
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    })
+    .await;
+    assert!(refused.code == 7 && refused.message.contains("finalize"), "{refused:?}");
+}
+
 /// Goal: a leader that dies in the middle of a change leaves no cluster that hangs on one node. Method: the first step of growing
 /// from one to three is in its log alone; it comes back with one of the others; then it dies for good.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

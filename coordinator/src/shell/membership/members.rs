@@ -193,8 +193,21 @@ impl Members {
     /// As of [`Members::add`], and of a cluster whose level knows no spare ones.
     pub async fn take_offer(&self, id: u64, address: String) -> Result<(), MembersError> {
         let node = self.identified(id, address).await?;
+        let recorded = self.shared.machine().state().coordinator(id).cloned();
         if self.level() >= features::LEVEL_OF_RECOVERY {
             self.admit(id, &node).await?;
+        } else if let Some(old) = recorded.filter(|old| !old.removed && old.identity != node.identity) {
+            // At this level the record cannot be bound to new data, so the node can be a voter but not a spare.
+            if self.membership().get_node(&id).is_some() {
+                return self.add(id, node.address).await;
+            }
+            self.check_is_gone(id, &old.address, &old.identity).await?;
+            let message = format!(
+                "coordinator {id} was rebuilt and cannot be a spare below level {} of thalweg.version; finalize the upgrade, \
+                 or make it a voter with `thalweg coordinator add`",
+                features::LEVEL_OF_RECOVERY
+            );
+            return Err(refused(ErrorCode::RequestTimedOut, message));
         }
         let offer = OfferCoordinator { id, identity: node.identity, address: node.address };
         let is_known = {
