@@ -290,6 +290,8 @@ fn install(
         }
     }
     store.write(batch)?;
+    // A truncation may still be queued. After a crash, the snapshot must not stand beside the conflicting entries.
+    store.sync()?;
     newest.publish(&applied, copy)?;
     Ok((applied, state))
 }
