@@ -13,6 +13,7 @@ use thalweg_model::TopicId;
 use thalweg_proto::v1::RaftParties;
 use tokio::sync::watch;
 
+use super::blocking::blocking;
 use super::codec;
 use super::types::{CoordinatorNode, LogId, Membership};
 use crate::error::CoordinatorError;
@@ -25,6 +26,8 @@ pub struct Identity {
     /// How many times this data has been opened.
     life: u64,
     cluster: Mutex<Option<Bytes>>,
+    /// Held while the cluster id is synced, so that readers of `cluster` do not wait for the disk.
+    binding: Mutex<()>,
     /// The latest life of each member that has been heard from, by identity.
     lives: Mutex<BTreeMap<Bytes, u64>>,
     store: Arc<dyn KvStore>,
@@ -124,6 +127,7 @@ impl Identity {
             identity,
             life,
             cluster,
+            binding: Mutex::default(),
             lives,
             store,
             failure: watch::Sender::new(None),
@@ -144,20 +148,26 @@ impl Identity {
     /// # Errors
     /// It belongs to another one, or the store failed.
     pub fn bind(&self, cluster: &Bytes) -> Result<(), Refusal> {
-        let mut bound = self.cluster.lock().unwrap_or_else(PoisonError::into_inner);
-        match &*bound {
-            Some(known) if known == cluster => Ok(()),
-            Some(_) => Err(Refusal::OtherCluster),
-            None if cluster.len() != 16 => Err(Refusal::Anonymous),
-            None => {
-                let mut batch = Batch::default();
-                batch.put(Space::Meta, CLUSTER, cluster.to_vec());
-                let stored = self.store.write(batch).and_then(|()| self.store.sync());
-                stored.map_err(|cause| Refusal::Store(cause.to_string()))?;
-                *bound = Some(cluster.clone());
-                Ok(())
-            }
+        let known = match self.cluster() {
+            Some(known) => known,
+            None if cluster.len() != 16 => return Err(Refusal::Anonymous),
+            None => blocking(|| self.store_cluster(cluster)).map_err(|cause| Refusal::Store(cause.to_string()))?,
+        };
+        if known == *cluster { Ok(()) } else { Err(Refusal::OtherCluster) }
+    }
+
+    /// Returns the stored id, which is another one if a concurrent call came first.
+    fn store_cluster(&self, cluster: &Bytes) -> io::Result<Bytes> {
+        let _binding = self.binding.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = self.cluster() {
+            return Ok(known);
         }
+        let mut batch = Batch::default();
+        batch.put(Space::Meta, CLUSTER, cluster.to_vec());
+        self.store.write(batch)?;
+        self.store.sync()?;
+        *self.cluster.lock().unwrap_or_else(PoisonError::into_inner) = Some(cluster.clone());
+        Ok(cluster.clone())
     }
 
     /// A store that was written before clusters had ids of their own here takes the one in its registries.

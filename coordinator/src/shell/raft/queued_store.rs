@@ -78,17 +78,18 @@ impl QueuedStore {
     }
 }
 
+/// A read of the inner store can wait for as long as a shortage lasts.
 impl View for QueuedStore {
     fn value(&self, space: Space, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
-        self.drained()?.value(space, key)
+        blocking(|| self.drained()?.value(space, key))
     }
 
     fn scan(&self, space: Space, from: &[u8], visit: Visit<'_>) -> io::Result<()> {
-        self.drained()?.scan(space, from, visit)
+        blocking(|| self.drained()?.scan(space, from, visit))
     }
 
     fn last(&self, space: Space) -> io::Result<Option<(Vec<u8>, Vec<u8>)>> {
-        self.drained()?.last(space)
+        blocking(|| self.drained()?.last(space))
     }
 }
 
@@ -120,7 +121,7 @@ impl KvStore for QueuedStore {
     }
 
     fn view(&self) -> io::Result<Box<dyn View + '_>> {
-        self.drained()?.view()
+        blocking(|| self.drained()?.view())
     }
 
     fn snapshots(&self) -> &Snapshots {
