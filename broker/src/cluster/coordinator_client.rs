@@ -32,7 +32,9 @@ struct State {
 pub(crate) enum Lane {
     /// The broker's lease, the feed, ISR changes and administration.
     Cluster,
-    /// Members' heartbeats, offsets and other short group requests.
+    /// Batches of members' heartbeats and offset commits.
+    Batches,
+    /// Other short group requests, one for each client request.
     Groups,
     /// JoinGroup and SyncGroup: thousands at a time, and possibly large.
     Rebalances,

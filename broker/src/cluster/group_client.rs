@@ -134,7 +134,7 @@ impl GroupCalls {
         F: Fn(GroupClient<Channel>, Request<Q>) -> Fut,
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
-        let call = call(&self.coordinators, self.patience, request, Some(SHORT_CALL_MAX), send);
+        let call = call(&self.coordinators, self.patience, request, Lane::Groups, send);
         call.await.map_err(|error| to_client(&error))
     }
 
@@ -144,7 +144,7 @@ impl GroupCalls {
         F: Fn(GroupClient<Channel>, Request<Q>) -> Fut,
         Fut: Future<Output = Result<Response<A>, Status>>,
     {
-        let call = call(&self.coordinators, self.patience, request, None, send);
+        let call = call(&self.coordinators, self.patience, request, Lane::Rebalances, send);
         call.await.map_err(|error| to_client(&error))
     }
 }
@@ -155,7 +155,7 @@ async fn send_heartbeats(
     request: v1::HeartbeatRequest,
 ) -> Result<Vec<v1::KafkaError>, CoordinatorError> {
     let send = |mut client: GroupClient<Channel>, request| async move { client.heartbeat(request).await };
-    Ok(call(&coordinators, patience, request, Some(SHORT_CALL_MAX), send).await?.errors)
+    Ok(call(&coordinators, patience, request, Lane::Batches, send).await?.errors)
 }
 
 async fn send_commits(
@@ -164,15 +164,15 @@ async fn send_commits(
     request: v1::CommitRequest,
 ) -> Result<Vec<v1::GroupCommitResult>, CoordinatorError> {
     let send = |mut client: GroupClient<Channel>, request| async move { client.commit(request).await };
-    Ok(call(&coordinators, patience, request, Some(SHORT_CALL_MAX), send).await?.groups)
+    Ok(call(&coordinators, patience, request, Lane::Batches, send).await?.groups)
 }
 
-/// One call to whoever leads. `deadline` is for each attempt; `None` for calls that wait for other members.
+/// One call to whoever leads. Each attempt has a deadline, except for calls that wait for other members.
 async fn call<Q, A, F, Fut>(
     coordinators: &CoordinatorClient,
     patience: Duration,
     request: Q,
-    deadline: Option<Duration>,
+    lane: Lane,
     send: F,
 ) -> Result<A, CoordinatorError>
 where
@@ -182,13 +182,12 @@ where
 {
     let attempt = |channel| {
         let mut request = Request::new(request.clone());
-        if let Some(deadline) = deadline {
-            request.set_timeout(deadline);
+        if lane != Lane::Rebalances {
+            request.set_timeout(SHORT_CALL_MAX);
         }
         // Every offset of a large group comes in one answer.
         send(GroupClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX), request)
     };
-    let lane = if deadline.is_some() { Lane::Groups } else { Lane::Rebalances };
     coordinators.call_on(lane, patience, attempt).await
 }
 

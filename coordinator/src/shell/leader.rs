@@ -20,6 +20,7 @@ use tracing::{info, warn};
 
 use super::membership::members::{Members, MembersError};
 use super::membership::voter_manager::Staffing;
+use super::raft::blocking::{blocking, blocking_if};
 use super::raft::proposer::{Batcher, Raft, confirm_lead, confirm_lease};
 use super::raft::state_machine::Shared;
 use super::raft::types::{Answers, CoordinatorNode};
@@ -100,6 +101,16 @@ fn turn_away(asked: &mut mpsc::Receiver<Asked>) {
     asked.close();
     while let Ok(call) = asked.try_recv() {
         call.turn_away();
+    }
+}
+
+/// Each reply wakes a task. Heartbeats and other groups' requests must run between those of a large rebalance.
+async fn send_paced(replies: Vec<(oneshot::Sender<Answer>, Reply)>) {
+    for (count, (waiting, reply)) in (1_usize..).zip(replies) {
+        drop(waiting.send(Ok(reply)));
+        if count.is_multiple_of(REPLIES_AT_ONCE) {
+            tokio::task::yield_now().await;
+        }
     }
 }
 
@@ -253,10 +264,8 @@ impl LeaderRunner {
     }
 
     async fn lead(&self, term: u64, asked: &mut mpsc::Receiver<Asked>, noticed: &mut mpsc::UnboundedReceiver<Event>) {
-        let mut session = {
-            let machine = self.shared.machine();
-            Session::restore(self.settings.clone(), &machine, self.clock.mono())
-        };
+        let mut session =
+            blocking(|| Session::restore(self.settings.clone(), &self.shared.machine(), self.clock.mono()));
         let mut replies: BTreeMap<Ticket, oneshot::Sender<Answer>> = BTreeMap::new();
         let mut proposed: FuturesUnordered<BoxFuture<'_, Proposed>> = FuturesUnordered::new();
         let mut probes: FuturesUnordered<BoxFuture<'_, Option<Life>>> = FuturesUnordered::new();
@@ -320,10 +329,13 @@ impl LeaderRunner {
                 () = tokio::time::sleep(timer) => events.push(Event::Tick),
             }
             let (mut proposals, mut commands) = (Vec::new(), Vec::new());
-            for effect in self.step(&mut session, &mut events).await {
-                // A rebalance wakes a task for each member; Raft's tasks must run in between.
-                tokio::task::consume_budget().await;
+            let is_busy = replies.len().max(events.len()) > QUICK_STEP_MAX;
+            let mut paced = Vec::new();
+            for effect in blocking_if(is_busy, || self.step(&mut session, &mut events)) {
                 match effect {
+                    Effect::Reply(ticket, reply @ (Reply::Join(_) | Reply::Sync(_) | Reply::Leave(_))) if is_busy => {
+                        paced.extend(replies.remove(&ticket).map(|waiting| (waiting, reply)));
+                    }
                     Effect::Reply(ticket, reply) => {
                         if let Some(waiting) = replies.remove(&ticket) {
                             // Whoever asked may have gone away.
@@ -336,6 +348,10 @@ impl LeaderRunner {
                         commands.push(command);
                     }
                 }
+            }
+            if !paced.is_empty() {
+                // It waits for nothing, so it ends by itself.
+                tokio::spawn(send_paced(paced));
             }
             if !commands.is_empty() {
                 let batcher = &self.batcher;
@@ -364,17 +380,9 @@ impl LeaderRunner {
         confirm_lead(&self.raft).await
     }
 
-    async fn step(&self, session: &mut Session, events: &mut Vec<Event>) -> Vec<Effect> {
+    fn step(&self, session: &mut Session, events: &mut Vec<Event>) -> Vec<Effect> {
         let mut effects = Vec::new();
-        let now = self.clock.mono();
-        let mut events = events.drain(..);
-        loop {
-            session.on_all(now, &self.shared.machine(), events.by_ref().take(EVENTS_AT_ONCE), &mut effects);
-            if events.as_slice().is_empty() {
-                break;
-            }
-            tokio::task::yield_now().await;
-        }
+        session.on_all(self.clock.mono(), &self.shared.machine(), events.drain(..), &mut effects);
         self.metrics.groups_with_members.store(session.group_count() as u64, Ordering::Relaxed);
         self.metrics.rebalances.store(session.rebalance_count(), Ordering::Relaxed);
         effects
@@ -420,7 +428,8 @@ impl LeaderRunner {
 
 /// All waiting calls share one round trip to the followers, so a large group does not delay brokers' heartbeats.
 const CALLS_MAX: usize = 65_536;
-/// The session handles this many events before other tasks run.
-const EVENTS_AT_ONCE: usize = 256;
+/// With more events or waiting calls than this, a step of the session leaves the runtime's thread.
+const QUICK_STEP_MAX: usize = 256;
+const REPLIES_AT_ONCE: usize = 16;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PREPARE_INTERVAL: Duration = Duration::from_millis(100);

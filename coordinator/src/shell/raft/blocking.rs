@@ -12,6 +12,6 @@ pub(crate) fn blocking<T>(work: impl FnOnce() -> T) -> T {
 }
 
 /// [`blocking`] if `is_long`. The thread switch costs more than short work does.
-pub(super) fn blocking_if<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
+pub(crate) fn blocking_if<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
     if is_long { blocking(work) } else { work() }
 }

@@ -172,7 +172,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         while let Some((entry, responder)) = entries.try_next().await? {
             let is_long = matches!(&entry.payload, EntryPayload::Normal(commands) if commands.may_take_long());
-            let answers = blocking_if(is_long, || self.apply_entry(&entry))?;
+            let is_locked = self.shared.machine.try_write().is_err();
+            let answers = blocking_if(is_long || is_locked, || self.apply_entry(&entry))?;
             if let Some(responder) = responder {
                 responder.send(answers);
             }
