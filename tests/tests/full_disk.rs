@@ -1,5 +1,7 @@
 //! A single node on a small file system that something else fills to the last byte.
 
+#![allow(clippy::print_stdout, reason = "says which tests cannot run here")]
+
 use std::env;
 use std::fs::{self, File};
 use std::io::Write;

@@ -278,6 +278,7 @@ impl Nodes {
 }
 
 impl Drop for Nodes {
+    #[allow(clippy::print_stderr, reason = "the kept files explain a failure")]
     fn drop(&mut self) {
         (1..=4).for_each(|id| self.kill(id));
         if thread::panicking() {
