@@ -178,6 +178,13 @@ fn moves() -> impl Strategy<Value = Kind> {
             Kind::MarkBroker(MarkBroker { broker_id, cordoned, draining })
         }),
         1 => broker_id().prop_map(|broker_id| Kind::UnregisterBroker(UnregisterBroker { broker_id })),
+        2 => (broker_id(), 0..8i64, prop::option::of(broker_id())).prop_map(|(broker_id, broker_epoch, successor)| {
+            let replicas = vec![WithdrawnReplica { successor, ..WithdrawnReplica::default() }];
+            Kind::WithdrawReplicas(WithdrawReplicasRequest { broker_id, broker_epoch, replicas })
+        }),
+        2 => (name(), 0..3i32, broker_id()).prop_map(|(topic, partition, broker_id)| {
+            Kind::ElectReplica(ElectReplicaRequest { topic, partition, broker_id })
+        }),
         1 => (0..2i32).prop_map(|election| {
             Kind::ElectLeaders(ElectLeadersRequest { election, all: true, ..ElectLeadersRequest::default() })
         }),
@@ -276,6 +283,18 @@ fn with_current_epochs(state: &State, kind: Kind) -> Kind {
         Kind::FenceBroker(mut command) => {
             command.broker_epoch = current(command.broker_id, command.broker_epoch);
             Kind::FenceBroker(command)
+        }
+        Kind::WithdrawReplicas(mut command) => {
+            command.broker_epoch = current(command.broker_id, command.broker_epoch);
+            let successor = command.replicas[0].successor;
+            let replicas = state.partitions().map(|(topic, partition, now)| WithdrawnReplica {
+                topic_id: topic.0.to_vec().into(),
+                partition,
+                leader_epoch: now.leader_epoch.0,
+                successor,
+            });
+            command.replicas = replicas.collect();
+            Kind::WithdrawReplicas(command)
         }
         Kind::MarkSynced(mut command) => {
             command.broker_epoch = current(command.broker_id, command.broker_epoch);
