@@ -4,6 +4,8 @@
 //! after compaction. So the log has no gaps, and offsets below the recovery point are not assigned twice. The unreadable bytes are
 //! kept in a `.lost` file beside their segment. An interrupted salvage can be run again.
 
+mod bad_sectors;
+
 use std::io;
 use std::ops::Range;
 
@@ -11,6 +13,7 @@ use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_wire::batch::{self, BATCH_HEADER_BYTES, HeaderBytes};
 use thalweg_world::disk::{DiskFile, OpenMode};
 
+use self::bad_sectors::SkipBadSectors;
 use crate::batch_reader::{BatchReader, copy};
 use crate::place::{self, DAMAGE_MARKER, LOG, LOG_START, LOST, OFFSET_INDEX, Place, TIME_INDEX};
 use crate::{damage, leader_epochs, start_marker};
@@ -97,10 +100,10 @@ impl<'a> Salvage<'a> {
 
     /// Returns the offset after the segment's last intact batch.
     fn plan_segment(&mut self, base: Offset, next_base: Offset) -> io::Result<Offset> {
-        let file = self.place.open(base, LOG, OpenMode::Read)?;
+        let file = SkipBadSectors(self.place.open(base, LOG, OpenMode::Read)?);
         let len = file.len()?;
         let limit = next_base.min(base.plus(i64::from(i32::MAX)));
-        let mut reader = BatchReader::new(&*file, len);
+        let mut reader = BatchReader::new(&file, len);
         let (mut pieces, mut position, mut next) = (Vec::new(), 0, base);
         while position < len {
             let follows_damage = matches!(pieces.last(), Some(Piece::Drop(_)));
@@ -109,7 +112,7 @@ impl<'a> Salvage<'a> {
                 (header.base_offset == next || (may_skip && header.base_offset > next)) && header.next_offset() <= limit
             });
             let Some(header) = header else {
-                let resume = next_batch(&mut reader, &*file, position..len, next)?;
+                let resume = next_batch(&mut reader, &file, position..len, next)?;
                 pieces.push(Piece::Drop(position..resume));
                 position = resume;
                 continue;
@@ -186,14 +189,14 @@ impl<'a> Salvage<'a> {
     }
 
     fn write(&self, base: Offset, pieces: &[Piece], new: &dyn DiskFile) -> io::Result<()> {
-        let old = || self.place.open(base, LOG, OpenMode::Read);
+        let old = || self.place.open(base, LOG, OpenMode::Read).map(SkipBadSectors);
         for piece in pieces {
             match piece {
-                Piece::Keep(range) => copy(&*old()?, range.clone(), new, new.len()?)?,
+                Piece::Keep(range) => copy(&old()?, range.clone(), new, new.len()?)?,
                 Piece::Header(bytes) => new.write_at(bytes, new.len()?)?,
                 Piece::Drop(range) => {
                     let lost = self.place.open(base, LOST, OpenMode::CreateOrWrite)?;
-                    copy(&*old()?, range.clone(), &*lost, lost.len()?)?;
+                    copy(&old()?, range.clone(), &*lost, lost.len()?)?;
                     lost.sync_data()?;
                 }
             }

@@ -233,4 +233,4 @@ impl Verified {
 
 const MISSING: &str = "the file is missing";
 const RECORDS_MISSING: &str = "records are missing before the next segment";
-const EIO: i32 = 5;
+pub(crate) const EIO: i32 = 5;
