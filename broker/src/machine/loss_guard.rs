@@ -52,6 +52,8 @@ pub fn first_committed_lost(
 pub(crate) struct LeaderCheck {
     /// When the replica was elected.
     log_end_offset: Offset,
+    /// Of its last record then.
+    last_epoch: LeaderEpoch,
     /// Members of the ELR whose logs may be longer.
     unheard: Vec<NodeId>,
     /// `None` once it has passed.
@@ -69,8 +71,13 @@ pub(crate) enum Finding {
 }
 
 impl LeaderCheck {
-    pub fn new(log_end_offset: Offset, elr: &[NodeId], deadline: Option<MonoTime>) -> LeaderCheck {
-        LeaderCheck { log_end_offset, unheard: elr.to_vec(), deadline }
+    pub fn new(
+        log_end_offset: Offset,
+        last_epoch: LeaderEpoch,
+        elr: &[NodeId],
+        deadline: Option<MonoTime>,
+    ) -> LeaderCheck {
+        LeaderCheck { log_end_offset, last_epoch, unheard: elr.to_vec(), deadline }
     }
 
     /// Whether the leader must not serve clients or followers yet.
@@ -99,17 +106,19 @@ impl LeaderCheck {
         log_end_offset: Offset,
         accepted: AcceptedLoss,
     ) -> Finding {
-        let lacks_committed = fetch.high_watermark.min(fetch.fetch_offset) > self.log_end_offset;
-        // A longer log is normal after a crash, and alone no reason to give up records written with acks=1 since.
-        let is_better =
-            lacks_committed || (fetch.fetch_offset > log_end_offset && log_end_offset == self.log_end_offset);
-        if is_better && self.unheard.contains(&follower) {
+        let epoch = fetch.last_fetched_epoch;
+        let is_unheard = self.unheard.contains(&follower);
+        if fetch.high_watermark.min(fetch.fetch_offset) > self.log_end_offset
+            && (is_unheard || !accepted.may_cover(epoch))
+        {
+            return Finding::Lacks(self.log_end_offset);
+        }
+        // A longer log is normal after a crash, and alone no reason to give up newer records that were written with acks=1.
+        let has_newer = log_end_offset > self.log_end_offset || (epoch != LeaderEpoch::NONE && epoch < self.last_epoch);
+        if is_unheard && fetch.fetch_offset > log_end_offset && !has_newer {
             return Finding::HandOver;
         }
         self.unheard.retain(|id| *id != follower);
-        if lacks_committed && !accepted.may_cover(fetch.last_fetched_epoch) {
-            return Finding::Lacks(self.log_end_offset);
-        }
         Finding::Nothing
     }
 }
@@ -119,7 +128,7 @@ mod tests {
     use super::*;
 
     fn check() -> LeaderCheck {
-        LeaderCheck::new(Offset(10), &[NodeId(2)], Some(MonoTime(100)))
+        LeaderCheck::new(Offset(10), LeaderEpoch(3), &[NodeId(2)], Some(MonoTime(100)))
     }
 
     fn fetch(end: i64, high_watermark: i64) -> FetchPosition {
@@ -150,7 +159,8 @@ mod tests {
         let finding = |fetch, end| check().fetched(NodeId(2), &fetch, Offset(end), AcceptedLoss::Never);
         assert_eq!(finding(fetch(12, 0), 10), Finding::HandOver);
         assert_eq!(finding(fetch(12, 0), 11), Finding::Nothing);
-        assert_eq!(finding(fetch(12, 12), 20), Finding::HandOver);
+        assert_eq!(finding(fetch(12, 12), 20), Finding::Lacks(Offset(10)));
+        assert_eq!(finding(FetchPosition { last_fetched_epoch: LeaderEpoch(2), ..fetch(12, 0) }, 10), Finding::Nothing);
     }
 
     #[test]

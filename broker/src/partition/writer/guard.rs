@@ -60,6 +60,7 @@ impl PartitionWriter {
     }
 
     pub(super) fn guard_registered(&mut self, registration: &PartitionImage, now: MonoTime) {
+        let last_epoch = self.last_epoch().unwrap_or(LeaderEpoch::NONE);
         let (guard, node) = (&mut self.guard, self.replica.node());
         guard.is_eligible = registration.isr.contains(&node) || registration.elr.contains(&node);
         let is_alone = registration.isr.len() == 1 && registration.replicas.len() > 1;
@@ -73,8 +74,12 @@ impl PartitionWriter {
             (Some(_), Some(check)) => check.elr_changed(&registration.elr),
             (Some(wait), None) => {
                 let deadline = (!wait.is_zero()).then(|| now.plus(wait));
-                guard.check =
-                    Some(Box::new(LeaderCheck::new(self.replica.log_end_offset(), &registration.elr, deadline)));
+                guard.check = Some(Box::new(LeaderCheck::new(
+                    self.replica.log_end_offset(),
+                    last_epoch,
+                    &registration.elr,
+                    deadline,
+                )));
             }
         }
     }
