@@ -254,3 +254,28 @@ fn a_follower_copies_a_batch_that_the_log_start_lies_in() {
     cli.ok("partition transfer-leader t --to 3");
     assert_eq!(cli.ok("topic consume t -e").out, "c\n");
 }
+
+#[test]
+fn with_every_copy_damaged_one_is_salvaged_and_the_others_are_kept() {
+    let (mut cluster, cli) = start(3, 2, &[]);
+    produce(&cli, "abcd");
+    for broker in 0..3 {
+        cluster.stop(broker);
+        shorten(&cluster.log_dir(broker));
+    }
+    (0..3).for_each(|broker| cluster.restart(broker));
+
+    // A directory in the place of the temporary file makes the first salvage fail.
+    let obstacle = cluster.log_dir(0).join(format!("{SEGMENT}.tmp"));
+    fs::create_dir(&obstacle).unwrap();
+    cli.ok("partition elect --unclean t --broker 1 --yes");
+    until("health reports it", || cli.run("cluster health").out.contains("could not be rewritten"));
+    until("another can be elected", || {
+        cli.run("partition elect --unclean t --broker 2 --yes").err.contains("led by broker 2")
+    });
+
+    cluster.until_in_sync("t", 3);
+    produce(&cli, "e");
+    assert_eq!(consume(&cli), "ae");
+    until("the other copy is kept", || cli.run("broker strays 3").out.contains("t-0"));
+}

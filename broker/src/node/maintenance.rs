@@ -99,9 +99,11 @@ async fn retain(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
             let high_watermark = writer.replica().high_watermark();
             let rolled = writer.log_mut().roll_if_due(now);
             let gone = writer.log_mut().apply_retention(now, high_watermark);
-            if matches!(rolled, Err(AppendError::LogDirOffline))
-                || gone.as_ref().is_err_and(|error| error.shortage().is_none())
-            {
+            if gone.as_ref().is_err_and(|error| error.shortage().is_none()) {
+                // The scrubber tells a shortened index, which is rebuilt, from lost records.
+                writer.partition().integrity().suspect(writer.partition().tp(), writer.log().log_start_offset());
+            }
+            if matches!(rolled, Err(AppendError::LogDirOffline)) {
                 writer.fail();
                 return (0, Vec::new());
             }

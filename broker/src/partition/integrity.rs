@@ -102,6 +102,14 @@ impl Integrity {
         self.repair_wanted.notify_one();
     }
 
+    /// The replica gives up the lead, so that the operator can remove the cause or elect another one.
+    pub fn salvage_failed(&self, tp: &TopicPartition, epoch: LeaderEpoch, error: &str) {
+        if let Some(replica) = self.state().damaged.get_mut(tp) {
+            replica.active_epoch = Some(epoch);
+            replica.cause = Cause::Damage(format!("its files could not be rewritten: {error}"));
+        }
+    }
+
     /// The damaged replicas that the cluster may still count on.
     pub fn withdrawals(&self, node: NodeId, image: &Image) -> Vec<WithdrawnReplica> {
         let state = self.state();

@@ -12,6 +12,7 @@ use tracing::{error, info, warn};
 
 use crate::cluster::rpc::in_time;
 use crate::machine::image::Image;
+use crate::machine::loss_guard::AcceptedLoss;
 use crate::machine::repair::RepairStep;
 use crate::partition::integrity::{Cause, DamagedReplica, Job};
 use crate::partition::log_dirs::LogDirs;
@@ -131,7 +132,10 @@ impl ReplicaRepair {
                         {
                             Ok(()) => integrity.job_ended(&tp, Job::Done),
                             Err(error) => {
-                                error!(%tp, error, "the replica cannot be repaired, trying again");
+                                error!(%tp, error, "the replica cannot be repaired");
+                                if let RepairStep::Salvage(epoch) = step {
+                                    integrity.salvage_failed(&tp, epoch, &error);
+                                }
                                 tokio::time::sleep(RETRY_PAUSE).await;
                                 integrity.job_ended(&tp, Job::None);
                             }
@@ -161,10 +165,16 @@ impl ReplicaRepair {
                 name == tp.topic.as_str()
                     || (tp.topic.as_str().len() >= SHORTENED_LEN_MIN && name.starts_with(tp.topic.as_str()))
             };
-            let partitions = image
-                .topics()
-                .filter(|topic| is_named(topic.name.as_str()))
-                .filter_map(|topic| topic.partitions.get(&tp.partition));
+            let topics = || image.topics().filter(|topic| is_named(topic.name.as_str()));
+            if topics().any(|topic| matches!(image.accepted_loss(topic.id, tp.partition), AcceptedLoss::At(_))) {
+                warn!(%tp, "keeping the damaged copy as stray data: it may hold records that an unclean election gave up");
+                let dir = path.parent().and_then(|parent| dirs.at(parent));
+                if let Some(Err(error)) = dir.map(|dir| dir.keep_damaged_copy(tp, path)) {
+                    warn!(%tp, %error, path = %path.display(), "the damaged copy keeps its name");
+                }
+                return false;
+            }
+            let partitions = topics().filter_map(|topic| topic.partitions.get(&tp.partition));
             let hosted = partitions.filter(|partition| partition.replicas.contains(&manager.node_id()));
             let reserve = manager.config.properties.number("log.dir.reserve.bytes").unsigned_abs();
             let is_full = dirs.free_bytes(path).is_some_and(|free| free <= reserve.saturating_mul(2));

@@ -2,14 +2,14 @@
 
 use std::io;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use thalweg_model::{LeaderEpoch, Offset, TopicPartition};
 use thalweg_world::disk::OpenMode;
 
-use super::{LogDir, POINT_UNKNOWN, aside_name};
+use super::{LogDir, POINT_UNKNOWN, STRAY_DIR_SUFFIX, aside_name};
 use crate::config::LogConfig;
 use crate::error::OpenError;
 use crate::place::{DAMAGE_MARKER, Place};
@@ -52,6 +52,15 @@ impl LogDir {
             Some((TopicPartition::from_dir_name(name)?, self.path().join(&entry.name)))
         });
         Ok(copies.collect())
+    }
+
+    /// Turns one of [`LogDir::damaged_copies`] into ordinary stray data, which only an operator deletes.
+    ///
+    /// # Errors
+    /// It cannot be renamed.
+    pub fn keep_damaged_copy(&self, tp: &TopicPartition, path: &Path) -> io::Result<()> {
+        let number = self.delete_count.fetch_add(1, Ordering::Relaxed);
+        self.state.disk.rename(path, &self.path().join(aside_name(tp, self.incarnation, number, STRAY_DIR_SUFFIX)))
     }
 
     /// Removes the checkpoint entries of partitions that have no directory, unless `is_kept`.
