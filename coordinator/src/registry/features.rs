@@ -116,7 +116,11 @@ pub fn raise(state: &State, command: &RaiseLevel) -> (Outcome, Vec<Record>) {
         }
     }
     let feature = FeatureRecord { name: VERSION.to_owned(), level };
-    (Outcome::Done, vec![Record { kind: Some(record::Kind::Feature(feature)) }])
+    let mut records = vec![Record { kind: Some(record::Kind::Feature(feature)) }];
+    if (now + 1..=level).contains(&thalweg_proto::LEVEL_OF_REPAIR) {
+        records.extend(super::replicas::unrecorded_losses(state));
+    }
+    (Outcome::Done, records)
 }
 
 fn incapable(id: NodeId, broker: &BrokerRecord, levels: Option<Levels>, level: u32) -> Option<String> {

@@ -72,11 +72,24 @@ pub(super) fn elect(state: &State, context: &Context, request: &ElectReplicaRequ
 pub(super) fn election_records(state: &State, topic: TopicId, index: i32, elected: &Partition) -> Vec<Record> {
     let mut records = vec![partition_record(topic, index, elected)];
     if elected.recovering && state.feature_level(features::VERSION) >= LEVEL_OF_REPAIR {
-        let loss =
-            AcceptedLossRecord { topic_id: id_bytes(topic), partition: index, leader_epoch: elected.leader_epoch.0 };
-        records.push(Record { kind: Some(Kind::AcceptedLoss(loss)) });
+        records.push(loss_record(topic, index, elected));
     }
     records
+}
+
+/// Below level 8 unclean elections left no record. A replica that is down and not eligible may have missed one.
+pub(super) fn unrecorded_losses(state: &State) -> impl Iterator<Item = Record> {
+    state.partitions().filter_map(|(topic, index, partition)| {
+        let is_away =
+            |id: &NodeId| !state.is_eligible(*id) && !partition.isr.contains(id) && !partition.elr.contains(id);
+        (partition.recovering || partition.replicas.iter().any(is_away)).then(|| loss_record(topic, index, partition))
+    })
+}
+
+fn loss_record(topic: TopicId, index: i32, partition: &Partition) -> Record {
+    let loss =
+        AcceptedLossRecord { topic_id: id_bytes(topic), partition: index, leader_epoch: partition.leader_epoch.0 };
+    Record { kind: Some(Kind::AcceptedLoss(loss)) }
 }
 
 /// Whether the cluster can do without this broker's disks: each of its partitions has another replica that may lead.
@@ -99,6 +112,15 @@ mod tests {
 
     fn ids<const N: usize>(ids: [i32; N]) -> Vec<NodeId> {
         ids.map(NodeId).to_vec()
+    }
+
+    #[test]
+    fn only_a_partition_with_an_absent_replica_may_have_an_unrecorded_loss() {
+        let (mut state, topic) = (State::default(), TopicId([1; 16]));
+        let short = Partition { isr: ids([1]), ..Partition::new(ids([1, 2])) };
+        state.replay(&partition_record(topic, 0, &Partition::new(ids([1, 2])))).unwrap();
+        state.replay(&partition_record(topic, 1, &short)).unwrap();
+        assert_eq!(unrecorded_losses(&state).collect::<Vec<_>>(), [loss_record(topic, 1, &short)]);
     }
 
     #[test]
