@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use super::partitions::Partition;
 use crate::machine::isr::IsrProposal;
 
-/// A proposal on its way to the coordinator. One per partition at a time, which bounds the queue.
+/// A proposal on its way to the coordinator. One per partition epoch, which bounds the queue.
 #[derive(Debug)]
 pub struct Outgoing {
     pub partition: Arc<Partition>,

@@ -1,9 +1,10 @@
 //! Asks the coordinator for other in-sync replicas, for all partitions led here (REPLICATION L5-L7, KIP-497).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_model::ErrorCode;
+use thalweg_model::{BrokerEpoch, ErrorCode};
 use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
 use tracing::{debug, info, warn};
@@ -27,11 +28,10 @@ pub async fn run(broker: Arc<impl HasReplicaManager>, mut queue: ProposalQueue) 
         {
             outgoing.push(next);
         }
-        // One call speaks for one life of this broker.
         while !outgoing.is_empty() {
-            let life = outgoing[0].proposal.broker_epoch;
-            let (call, rest) = outgoing.into_iter().partition(|one| one.proposal.broker_epoch == life);
-            outgoing = rest;
+            let call = take_call(&mut outgoing, |one| {
+                (one.proposal.broker_epoch, (one.partition.topic_id, one.partition.index))
+            });
             let answers = ask(&manager, &call).await;
             if answers.contains(&ProposalAnswer::Retry) {
                 tokio::time::sleep(backoff).await;
@@ -47,6 +47,17 @@ pub async fn run(broker: Arc<impl HasReplicaManager>, mut queue: ProposalQueue) 
             }
         }
     }
+}
+
+/// Takes the proposals of one call: those of one broker epoch, and the first of each partition. The coordinator refuses a second one
+/// without raising the partition epoch, and its leader would wait for that for ever.
+fn take_call<T, P: Ord>(outgoing: &mut Vec<T>, key: impl Fn(&T) -> (BrokerEpoch, P)) -> Vec<T> {
+    let (mut call_epoch, mut partitions) = (None, BTreeSet::new());
+    let fits = |one: &mut T| {
+        let (epoch, partition) = key(one);
+        *call_epoch.get_or_insert(epoch) == epoch && partitions.insert(partition)
+    };
+    outgoing.extract_if(.., fits).collect()
 }
 
 async fn ask(manager: &ReplicaManager, call: &[Outgoing]) -> Vec<ProposalAnswer> {
@@ -135,3 +146,15 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_has_one_broker_epoch_and_names_each_partition_once() {
+        let mut outgoing = vec![(1, "a"), (1, "a"), (2, "c"), (1, "b")];
+        let call = take_call(&mut outgoing, |(epoch, partition)| (BrokerEpoch(*epoch), *partition));
+        assert_eq!((call, outgoing), (vec![(1, "a"), (1, "b")], vec![(1, "a"), (2, "c")]));
+    }
+}
