@@ -279,3 +279,17 @@ fn with_every_copy_damaged_one_is_salvaged_and_the_others_are_kept() {
     assert_eq!(consume(&cli), "ae");
     until("the other copy is kept", || cli.run("broker strays 3").out.contains("t-0"));
 }
+
+#[test]
+fn a_copy_that_was_set_aside_can_be_elected_when_its_source_is_damaged_too() {
+    let (mut cluster, cli) = start(2, 1, &["log.scrub.bytes.per.second = 0"]);
+    produce(&cli, "abcd");
+    cluster.stop(1);
+    open(&cluster.log_dir(1)).set_len(17_000).unwrap();
+    open(&cluster.log_dir(0)).write_all_at(&[b'!'; 12_000], 100).unwrap();
+    cluster.restart(1);
+    until("the better copy is offered", || cli.run("partition elect --unclean -n").out.contains("elect broker 2"));
+    assert!(cli.ok("partition elect --unclean --yes").out.contains("Lost: offsets 3."));
+    cluster.until_in_sync("t", 2);
+    assert_eq!(consume(&cli), "abc");
+}

@@ -45,6 +45,9 @@ pub(crate) enum Cause {
     Io,
     #[error("an operator asked for a rebuild")]
     Operator,
+    /// The path of the damaged copy, which is put back.
+    #[error("it was damaged, and the replica that it was copying is gone or damaged too")]
+    NoSource(PathBuf),
 }
 
 #[derive(Clone, Debug)]

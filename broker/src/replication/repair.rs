@@ -42,6 +42,7 @@ impl ReplicaRepair {
             self.copies = None;
         }
         self.remove_copies(image).await;
+        self.restore_copies(image);
         done
     }
 
@@ -55,21 +56,54 @@ impl ReplicaRepair {
             let Some(dir) = self.dirs.at(&partition.dir).filter(|dir| !dir.is_offline()).cloned() else { continue };
             let Ok(writer) = self.manager.workers().release(&partition).await else { continue };
             let (topic_id, active_epoch) = (partition.topic_id, writer.replica().known_epoch());
-            let is_damage = matches!(cause, Cause::Damage(_));
-            let replica = DamagedReplica { topic_id, dir: partition.dir.clone(), cause, active_epoch, job: Job::None };
+            let replica = DamagedReplica {
+                topic_id,
+                dir: partition.dir.clone(),
+                cause: cause.clone(),
+                active_epoch,
+                job: Job::Running,
+            };
             partitions.integrity.damaged(tp.clone(), replica);
             partitions.remove_one(&partition);
             self.dirs.discount(&partition.dir);
             let log = writer.into_log(ErrorCode::KafkaStorageError);
             let closed = spawn_blocking(move || {
                 drop(log);
-                if is_damage && let Err(error) = dir.mark_damaged(&tp) {
+                let marked = match cause {
+                    Cause::Damage(_) => dir.mark_damaged(&tp),
+                    Cause::NoSource(copy) => dir.restore_damaged_copy(&tp, &copy),
+                    Cause::Io | Cause::Operator => Ok(()),
+                };
+                if let Err(error) = marked {
                     warn!(%tp, %error, "the damage cannot be recorded; after a restart only the scrub finds it again");
                 }
+                partition.integrity().job_ended(&tp, Job::None);
             });
             // Cancelled only at shutdown.
             let _ = closed.await;
         }
+    }
+
+    /// With no replica left that may lead, a rebuild cannot finish. If the damaged copy holds more than was copied so far, it becomes
+    /// the replica again, so that an unclean election can choose it.
+    fn restore_copies(&mut self, image: &Image) {
+        let (manager, dirs) = (&self.manager, &self.dirs);
+        let Some(copies) = &mut self.copies else { return };
+        copies.retain(|(tp, path)| {
+            let registered = image.partition(tp.topic.as_str(), tp.partition);
+            let has_no_source = registered.is_some_and(|found| found.isr.is_empty() && found.elr.is_empty());
+            let partition = manager.partitions.partition(tp.topic.as_str(), tp.partition);
+            let Some(partition) = partition.filter(|found| has_no_source && path.starts_with(&found.dir)) else {
+                return true;
+            };
+            let bytes = dirs.at(&partition.dir).and_then(|dir| dir.damaged_copy_bytes(path, partition.topic_id).ok());
+            let is_better = bytes.is_some_and(|bytes| bytes > partition.view().size_bytes());
+            if is_better {
+                let cause = Cause::NoSource(path.clone());
+                manager.workers().tell(&partition, |writer| writer.take_out_of_service(cause));
+            }
+            !is_better
+        });
     }
 
     /// Below level 8 heartbeats alone report damaged replicas, and their repair waits for the next leader epoch or restart.
@@ -166,7 +200,13 @@ impl ReplicaRepair {
                     || (tp.topic.as_str().len() >= SHORTENED_LEN_MIN && name.starts_with(tp.topic.as_str()))
             };
             let topics = || image.topics().filter(|topic| is_named(topic.name.as_str()));
-            if topics().any(|topic| matches!(image.accepted_loss(topic.id, tp.partition), AcceptedLoss::At(_))) {
+            let partitions = topics().filter_map(|topic| topic.partitions.get(&tp.partition));
+            let hosted = partitions.filter(|partition| partition.replicas.contains(&manager.node_id()));
+            let reserve = manager.config.properties.number("log.dir.reserve.bytes").unsigned_abs();
+            let is_full = dirs.free_bytes(path).is_some_and(|free| free <= reserve.saturating_mul(2));
+            let mut copying = hosted.filter(|partition| !partition.isr.contains(&manager.node_id()));
+            let is_needed = copying.any(|partition| !is_full || partition.isr.len() < 2);
+            if !is_needed && topics().any(|topic| matches!(image.accepted_loss(topic.id, tp.partition), AcceptedLoss::At(_))) {
                 warn!(%tp, "keeping the damaged copy as stray data: it may hold records that an unclean election gave up");
                 let dir = path.parent().and_then(|parent| dirs.at(parent));
                 if let Some(Err(error)) = dir.map(|dir| dir.keep_damaged_copy(tp, path)) {
@@ -174,12 +214,6 @@ impl ReplicaRepair {
                 }
                 return false;
             }
-            let partitions = topics().filter_map(|topic| topic.partitions.get(&tp.partition));
-            let hosted = partitions.filter(|partition| partition.replicas.contains(&manager.node_id()));
-            let reserve = manager.config.properties.number("log.dir.reserve.bytes").unsigned_abs();
-            let is_full = dirs.free_bytes(path).is_some_and(|free| free <= reserve.saturating_mul(2));
-            let mut copying = hosted.filter(|partition| !partition.isr.contains(&manager.node_id()));
-            let is_needed = copying.any(|partition| !is_full || partition.isr.len() < 2);
             if !is_needed {
                 info!(%tp, path = %path.display(), "deleting the damaged copy");
                 dirs.remove_retired(vec![path.clone()], if is_full { Duration::ZERO } else { DELETE_DELAY });

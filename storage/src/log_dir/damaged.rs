@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use thalweg_model::{LeaderEpoch, Offset, TopicPartition};
+use thalweg_model::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use thalweg_world::disk::OpenMode;
 
-use super::{LogDir, POINT_UNKNOWN, STRAY_DIR_SUFFIX, aside_name};
+use super::{LogDir, POINT_UNKNOWN, STRAY_DIR_SUFFIX, aside_name, read_topic_id};
 use crate::config::LogConfig;
 use crate::error::OpenError;
-use crate::place::{DAMAGE_MARKER, Place};
+use crate::place::{DAMAGE_MARKER, LOG, Place};
 use crate::salvage::{Salvage, Survey};
 
 impl LogDir {
@@ -52,6 +52,30 @@ impl LogDir {
             Some((TopicPartition::from_dir_name(name)?, self.path().join(&entry.name)))
         });
         Ok(copies.collect())
+    }
+
+    /// The bytes of the segments in one of [`LogDir::damaged_copies`]; 0 if it belongs to another topic.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub fn damaged_copy_bytes(&self, path: &Path, topic_id: TopicId) -> io::Result<u64> {
+        if read_topic_id(&*self.state.disk, path)? != Some(topic_id) {
+            return Ok(0);
+        }
+        Ok(self.state.disk.list(path)?.iter().filter(|entry| entry.name.ends_with(LOG)).map(|entry| entry.len).sum())
+    }
+
+    /// Exchanges a closed log with one of [`LogDir::damaged_copies`], which is then marked as damaged.
+    ///
+    /// # Errors
+    /// A directory cannot be renamed. Both are kept.
+    pub fn restore_damaged_copy(&self, tp: &TopicPartition, path: &Path) -> io::Result<()> {
+        let disk = &self.state.disk;
+        disk.open(&path.join(DAMAGE_MARKER), OpenMode::CreateOrWrite)?;
+        disk.sync_dir(path)?;
+        self.set_aside_damaged(tp).map_err(io::Error::other)?;
+        disk.rename(path, &self.place(tp).dir)?;
+        disk.sync_dir(self.path())
     }
 
     /// Turns one of [`LogDir::damaged_copies`] into ordinary stray data, which only an operator deletes.
