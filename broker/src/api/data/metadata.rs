@@ -23,7 +23,7 @@ use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::cluster::unreachable;
-use crate::machine::image::{Image, PartitionImage, TopicImage};
+use crate::machine::image::{BrokerImage, Image, PartitionImage, TopicImage};
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
     let asked = request.topics.filter(|topics| cx.version() > 0 || !topics.is_empty());
@@ -172,7 +172,7 @@ fn withhold(topics: &mut [MetadataResponseTopic], is_suspect: impl Fn(NodeId) ->
 
 /// Live brokers with the address of the listener that the request came in on.
 fn live_brokers(services: &Services, cx: &RequestContext, image: &Image) -> Vec<MetadataResponseBroker> {
-    let live = image.live_brokers().filter_map(|(id, broker)| {
+    let live = listed_brokers(image).filter_map(|(id, broker)| {
         let (host, port) = cx.address_of(services, id, broker)?;
         Some(MetadataResponseBroker { node_id: id.0, host, port: i32::from(port), rack: broker.rack.clone() })
     });
@@ -200,12 +200,32 @@ fn refused(topic: MetadataRequestTopic) -> MetadataResponseTopic {
     }
 }
 
+/// The live brokers, or all of them when none is live. librdkafka forgets every broker that a response leaves out, so after an empty
+/// list it would not find the cluster again.
+fn listed_brokers(image: &Image) -> impl Iterator<Item = (NodeId, &BrokerImage)> {
+    let is_all_fenced = image.live_brokers().next().is_none();
+    image.brokers.iter().filter(move |(_, broker)| is_all_fenced || !broker.fenced).map(|(id, broker)| (*id, broker))
+}
+
 const CREATE_TIMEOUT_MS: i32 = 10_000;
 const CREATE_PATIENCE: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_list_of_brokers_is_never_empty() {
+        let listed = |fenced: [bool; 2]| {
+            let broker = |(id, fenced)| v1::record::Kind::Broker(v1::BrokerRecord { id, fenced, ..Default::default() });
+            let records = (1..).zip(fenced).map(|one| v1::Record { kind: Some(broker(one)) }).collect();
+            let mut builder = crate::machine::image::ImageBuilder::default();
+            builder.apply(&v1::FeedItem { records, ..Default::default() });
+            listed_brokers(&builder.image()).map(|(id, _)| id.0).collect::<Vec<_>>()
+        };
+        assert_eq!(listed([true, false]), [2]);
+        assert_eq!(listed([true, true]), [1, 2]);
+    }
 
     #[test]
     fn a_leader_that_has_just_gone_is_not_named_and_the_others_are() {
