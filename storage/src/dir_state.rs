@@ -240,19 +240,21 @@ impl DirState {
         self.write(&mut self.checkpoints())
     }
 
-    /// Makes sure that the stored recovery point and high watermark are not above `offset`, before a log is cut there.
+    /// Before committed records are truncated: else those that replace them would pass for committed after a restart.
+    pub fn lower_high_watermark(&self, tp: &TopicPartition, offset: Offset) -> io::Result<()> {
+        let mut checkpoints = self.checkpoints();
+        if checkpoints.high_watermarks.get(tp).is_none_or(|high_watermark| high_watermark <= offset) {
+            return Ok(());
+        }
+        checkpoints.high_watermarks.insert(tp.clone(), offset);
+        self.write_high_watermarks(&mut checkpoints)
+    }
+
+    /// Makes sure that the stored recovery point is not above `offset`, before a log is cut there.
     ///
     /// The view must show the lower flushed offset already: whoever writes the file next reads it there.
     pub fn lower_recovery_point(&self, tp: &TopicPartition, offset: Offset) -> io::Result<()> {
         let mut checkpoints = self.checkpoints();
-        // Else the records that replace the truncated ones would pass for committed after a restart.
-        if checkpoints.high_watermarks.get(tp).is_some_and(|high_watermark| high_watermark > offset) {
-            checkpoints.high_watermarks.insert(tp.clone(), offset);
-            checkpoints.are_high_watermarks_unsaved = true;
-        }
-        if checkpoints.are_high_watermarks_unsaved {
-            self.write_high_watermarks(&mut checkpoints)?;
-        }
         if !checkpoints.are_points_unsaved && checkpoints.recovery_points.get(tp).is_none_or(|point| point <= offset) {
             return Ok(());
         }

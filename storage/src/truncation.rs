@@ -39,6 +39,7 @@ impl PartitionLog {
     /// # Errors
     /// [`LogError::LogDirOffline`].
     pub fn truncate_committed_to(&mut self, offset: Offset) -> Result<Offset, LogError> {
+        self.change(|log| log.dir.lower_high_watermark(&log.tp, offset))?;
         self.truncate(offset, |segment, position| {
             let old = &**segment.log()?;
             segment.place.replace_log(segment.base_offset, |new| batch_reader::copy(old, 0..position, new, 0))
@@ -96,6 +97,7 @@ impl PartitionLog {
         let epoch_file = Arc::clone(&self.epoch_file);
         let _alone = epoch_file.cut();
         self.change(|log| {
+            log.dir.lower_high_watermark(&log.tp, offset)?;
             log.lower(Offset::ZERO)?;
             log.epochs = LeaderEpochs::default();
             log.place.remove_named(leader_epochs::FILE_NAME)?;

@@ -6,7 +6,7 @@ use support::*;
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_storage::{AppendOrigin, LogConfig, LogDir, OpenError, PartitionLog, ScrubError};
 use thalweg_wire::batch::{BATCH_HEADER_BYTES, Batches};
-use thalweg_world::disk::{Disk, SimDisk};
+use thalweg_world::disk::{Disk, SimDisk, Survival};
 
 const ALL: std::ops::Range<Offset> = Offset::ZERO..Offset::MAX;
 
@@ -131,11 +131,13 @@ fn a_changed_digit_in_the_log_start_checkpoint_deletes_nothing() {
 
 #[test]
 fn a_slice_keeps_its_bytes_when_committed_records_are_truncated_and_replaced() {
-    let (_disk, _dir, mut log) = filled();
+    let (_disk, dir, mut log) = filled();
+    dir.write_high_watermarks([(tp(), Offset(60))].into_iter().collect()).unwrap();
     let slice = log.view().read(Offset::ZERO, Offset::MAX, usize::MAX, true).unwrap();
     let (served, before) = (slice.read().unwrap(), records(&log));
     assert_eq!(log.truncate_committed_to(Offset(4)).unwrap(), Offset(4));
     assert_eq!(records(&log), before[..2]);
+    assert_eq!(dir.high_watermark(&tp()), Some(Offset(4)));
     append(&mut log, batch(99, 5)).unwrap();
     assert_eq!(slice.read().unwrap(), served);
 }
@@ -147,4 +149,55 @@ fn a_follower_takes_a_batch_that_is_larger_than_a_segment_may_be_now() {
     assert!(append(&mut log, large.clone()).is_err());
     log.append(&large, Timestamp(1000), LeaderEpoch::NONE, AppendOrigin::Replica).unwrap();
     assert!(contents(&log.view()).ends_with(&large));
+}
+
+/// The disk after a power cut, with the last five unsynced operations kept or lost in every combination.
+fn power_cuts(disk: &SimDisk) -> impl Iterator<Item = SimDisk> {
+    let count = disk.pending().len();
+    (0..1 << count.min(5)).map(move |lost: u32| {
+        disk.crash(&mut |index| {
+            if count - index <= 5 && lost >> (count - index - 1) & 1 == 1 { Survival::Lost } else { Survival::Kept }
+        })
+    })
+}
+
+#[test]
+fn no_power_cut_makes_a_log_with_a_start_marker_look_damaged() {
+    for stop in 0.. {
+        let (disk, _dir, mut log) = filled();
+        log.advance_log_start(Offset(2)).unwrap();
+        log.set_config(LogConfig { retention_bytes: 1500, ..small_config() });
+        disk.power_off_after(stop);
+        let is_done = log.apply_retention(Timestamp(1000), Offset(60)).is_ok_and(|gone| !gone.is_empty())
+            && log.truncate_committed_to(Offset(40)).is_ok()
+            && log.truncate_fully_and_start_at(Offset(100)).is_ok();
+        for disk in power_cuts(&disk) {
+            let log = open_log(&open_dir(&disk).unwrap(), small_config()).unwrap();
+            log.snapshot().check_segment_ends().unwrap();
+            log.snapshot().verify(ALL, u64::MAX).unwrap();
+        }
+        assert!(stop < 1000);
+        if is_done {
+            break;
+        }
+    }
+}
+
+#[test]
+fn a_salvage_can_be_repeated_after_any_power_cut() {
+    for stop in 0.. {
+        let (disk, dir, log) = filled();
+        let intact = records(&log).split_off(1);
+        drop(log);
+        disk.corrupt(&segments(&disk)[0], |bytes| bytes[70] ^= 1).unwrap();
+        disk.power_off_after(stop);
+        let is_done = dir.salvage(&tp(), &small_config(), LeaderEpoch(7)).is_ok();
+        for disk in power_cuts(&disk) {
+            assert!(salvage(&open_dir(&disk).unwrap(), intact.clone()) <= 2);
+        }
+        assert!(stop < 1000);
+        if is_done {
+            break;
+        }
+    }
 }
