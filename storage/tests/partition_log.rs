@@ -483,7 +483,7 @@ fn a_follower_takes_the_leaders_bytes_as_they_are() {
     assert_eq!(follower.view().epoch_end_offset(LeaderEpoch(3)), Some((LeaderEpoch(0), Offset(10))));
 }
 
-/// Goal: a copy has no holes. Method: the second of three batches is larger than the follower's segments.
+/// Goal: a copy has no holes. Method: the second of three batches lacks its last byte.
 #[test]
 fn behind_a_batch_that_a_copy_cannot_take_nothing_is_taken() {
     let (_disk, _dir, mut leader) = new_log(LogConfig::default());
@@ -491,12 +491,12 @@ fn behind_a_batch_that_a_copy_cannot_take_nothing_is_taken() {
         append(&mut leader, batch(0, records)).unwrap();
     }
     let bytes = contents(&leader.view());
-    let batches: Vec<&[u8]> = thalweg_wire::batch::Batches::new(&bytes).map(|found| found.unwrap().1).collect();
-    let segment_bytes = u32::try_from(batches[1].len() - 1).unwrap();
-    let (_disk, _dir, mut follower) = new_log(LogConfig { segment_bytes, ..LogConfig::default() });
+    let mut batches: Vec<&[u8]> = thalweg_wire::batch::Batches::new(&bytes).map(|found| found.unwrap().1).collect();
+    batches[1] = &batches[1][..batches[1].len() - 1];
+    let (_disk, _dir, mut follower) = new_log(LogConfig::default());
     let results = follower.append_many(&batches, Timestamp(1), LeaderEpoch(0), AppendOrigin::Replica);
     assert!(results[0].is_ok());
-    assert!(matches!(results[1], Err(AppendError::BatchTooLarge { .. })));
+    assert!(matches!(results[1], Err(AppendError::Malformed(_))));
     assert!(matches!(results[2], Err(AppendError::OffsetOutOfOrder { log_end_offset: Offset(1), .. })));
     assert_eq!(follower.log_end_offset(), Offset(1));
 }
@@ -646,7 +646,8 @@ fn a_flush_that_outlasts_its_deleted_partition_does_no_harm_but_a_name_that_vani
     let ticket = log.flush_ticket().unwrap();
     disk.rename(&dir_path().join("topic-0"), &dir_path().join("elsewhere")).unwrap();
     let outcome = ticket.sync();
-    assert!(log.flushed(outcome).is_err() && dir.is_offline());
+    assert!(log.flushed(outcome).is_err());
+    assert!(!dir.is_offline(), "only that log is affected");
 }
 
 /// Goal: a directory that was made stays made. Method: several levels of it are new, and the power is cut at once; then again
