@@ -55,6 +55,8 @@ struct Released {
     expected: Value,
     cli: Cli,
     nodes: Vec<Child>,
+    /// The killed followers had not stored the last trim, so its records return if one of them leads first.
+    has_unstored_trim: bool,
     /// The directories store their addresses. Tests that need the same ones take turns by holding this port.
     _turn: TcpListener,
 }
@@ -71,7 +73,14 @@ impl Released {
         let broker = string(&expected["broker"]);
         let (host, _) = broker.split_once(':').expect("an address has a port");
         let turn = until(|| TcpListener::bind((host, TURN_PORT)).map_err(|error| error.to_string()));
-        Released { cli: Cli::at(broker), dir, expected, nodes: Vec::new(), _turn: turn }
+        Released {
+            cli: Cli::at(broker),
+            dir,
+            expected,
+            nodes: Vec::new(),
+            has_unstored_trim: archive == "three-nodes-killed",
+            _turn: turn,
+        }
     }
 
     fn start(&mut self) {
@@ -133,7 +142,9 @@ impl Released {
             for (partition, records) in array(&expected["partitions"]).iter().enumerate() {
                 let read =
                     self.until_ok(&format!("topic consume {topic} -p {partition} -o beginning -e -f %o|%k:%s\n"));
-                let read: Value = read.lines().map(|line| line.replacen('|', " ", 1)).collect();
+                let is_untrimmed = self.has_unstored_trim && topic == "trimmed" && read.starts_with("14|");
+                let kept = read.lines().skip(if is_untrimmed { 7 } else { 0 });
+                let read: Value = kept.map(|line| line.replacen('|', " ", 1)).collect();
                 assert_eq!(&read, records, "{topic}-{partition} on node {leader}");
             }
         }
