@@ -406,12 +406,13 @@ fn digest(batches: &[CommandBatch]) -> u64 {
 /// digest it gave. If this fails, nodes of two versions would drift apart: put the change behind a feature level.
 #[test]
 fn recorded_commands_still_give_the_recorded_state() {
-    let recordings: [(&[u8], &str); 5] = [
+    let recordings: [(&[u8], &str); 6] = [
         (include_bytes!("golden/level-1.bin"), include_str!("golden/level-1.digest")),
         (include_bytes!("golden/level-4.bin"), include_str!("golden/level-4.digest")),
         (include_bytes!("golden/level-5.bin"), include_str!("golden/level-5.digest")),
         (include_bytes!("golden/level-6.bin"), include_str!("golden/level-6.digest")),
         (include_bytes!("golden/level-7.bin"), include_str!("golden/level-7.digest")),
+        (include_bytes!("golden/level-8.bin"), include_str!("golden/level-8.digest")),
     ];
     for (bytes, recorded) in recordings {
         let batches = entries(bytes);
