@@ -10,13 +10,19 @@ pub mod v1 {
 
 /// The levels of the feature `thalweg.version` that this program can work at (REPLICATION R4). A new one comes with whatever is
 /// added to commands or records; none was given up yet.
-pub const LEVELS: RangeInclusive<u32> = 1..=8;
+pub const LEVELS: RangeInclusive<u32> = 1..=9;
 
 /// The level at which brokers heed `log.durability`, since the coordinators do.
 pub const LEVEL_OF_ONE_DURABILITY: u32 = 6;
 
 /// The level of the `Replicas` service, of records of accepted losses, and of log start markers.
 pub const LEVEL_OF_REPAIR: u32 = 8;
+
+/// The level at which logs are compacted. Older binaries treat the resulting offset gaps as damage.
+pub const LEVEL_OF_COMPACTION: u32 = 9;
+
+/// The level of the transaction registry and the transaction APIs.
+pub const LEVEL_OF_TRANSACTIONS: u32 = 9;
 
 /// The refusal for a broker process that started before the registries were recovered. A node restarts when it gets it.
 pub const RESTART_AFTER_RECOVERY: &str = "the registries were recovered; the broker must restart and report its logs";
