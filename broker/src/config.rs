@@ -9,7 +9,7 @@ pub use network::Network;
 pub use properties::{Properties, Property, PropertyError, Scope};
 use thalweg_model::NodeId;
 
-use crate::machine::addresses::narrowest;
+use self::network::narrowest;
 
 pub mod network;
 pub mod properties;

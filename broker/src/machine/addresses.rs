@@ -3,7 +3,7 @@
 use core::net::IpAddr;
 
 use super::image::{BrokerImage, Endpoint};
-use crate::config::Network;
+pub use crate::config::network::narrowest;
 
 /// How somebody came: all that is known of which networks they are in.
 #[derive(Clone, Copy, Debug)]
@@ -28,20 +28,6 @@ impl Arrival<'_> {
         let first = || of_listener().find(|endpoint| endpoint.clients.is_none());
         ruled.or_else(for_all).or_else(nearby).or_else(first)
     }
-}
-
-/// Of the values whose network contains one of the addresses the one with the narrowest; the first of equals.
-pub fn narrowest<T>(values: impl Iterator<Item = (Option<Network>, T)>, addresses: &[IpAddr]) -> Option<T> {
-    let mut best: Option<(u8, T)> = None;
-    for (network, value) in values {
-        let Some(network) = network.filter(|network| addresses.iter().any(|address| network.contains(*address))) else {
-            continue;
-        };
-        if best.as_ref().is_none_or(|(prefix, _)| *prefix < network.prefix()) {
-            best = Some((network.prefix(), value));
-        }
-    }
-    best.map(|(_, value)| value)
 }
 
 #[cfg(test)]

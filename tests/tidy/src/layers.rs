@@ -49,8 +49,8 @@ const LAYERS: [(&str, &str, &[&str]); 2] = [
             "partition",
             "cluster",
             "transport",
-            "machine config",
-            "metrics error readiness",
+            "machine",
+            "config metrics error readiness",
         ],
     ),
     (
