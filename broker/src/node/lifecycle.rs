@@ -1,5 +1,7 @@
 //! The broker's lifecycle: recovery, registration, the metadata feed, heartbeats and controlled shutdown.
 
+mod registration;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,18 +16,17 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
+use self::registration::{Registrar, new_dir, registration};
 use super::{catalog, log_report};
 use crate::Readiness;
 use crate::api::services::Services;
 use crate::cluster::coordinator_client::CoordinatorError;
-use crate::cluster::endpoints;
 use crate::cluster::rpc::in_time;
 use crate::cluster::rpc::kafka_code;
 use crate::config::BrokerConfig;
 use crate::error::BrokerError;
 use crate::machine::image::ImageBuilder;
 use crate::machine::lease::{HeartbeatAnswer, Lease};
-use crate::network::advertised;
 use crate::network::listener::BoundListener;
 use crate::partition::log_dirs::{self, Identity, LogDirs};
 use crate::partition::manager::HasReplicaManager;
@@ -42,14 +43,6 @@ enum HeartbeatIntent {
     /// Others are to lead until it can again.
     Withdraw,
     Stop,
-}
-
-/// What a registration needs to be told again and again.
-#[derive(Clone, Debug)]
-struct Registrar {
-    request: v1::RegisterBrokerRequest,
-    /// This process has been registered before.
-    is_registered: bool,
 }
 
 /// The running parts that the lifecycle looks after.
@@ -153,77 +146,6 @@ impl BrokerLifecycle {
                 () = task => {}
             }
         });
-    }
-
-    /// Registers. Waits for a coordinator as long as it takes, and for another life of this broker to be fenced a few times as
-    /// long as the coordinator may take for that.
-    ///
-    /// # Errors
-    /// [`BrokerError::Refused`]: waiting would not help.
-    async fn register(&self, registrar: &mut Registrar) -> Result<v1::RegisterBrokerResponse, BrokerError> {
-        let mut backoff = BACKOFF_FIRST;
-        let patience = DUPLICATE_SESSIONS * self.services.config.properties.millis("broker.session.timeout.ms");
-        let mut duplicate_since = None;
-        let mut wanted = registrar.request.clone();
-        loop {
-            let result = self.services.coordinators.call(CALL_PATIENCE, |channel| {
-                let request = wanted.clone();
-                async move { in_time(CALL_TIMEOUT, RegistryClient::new(channel).register_broker(request)).await }
-            });
-            match result.await {
-                Ok(answer) => match kafka_code(answer.error.as_ref()) {
-                    ErrorCode::None => {
-                        let mut lease = self.lease.lock().expect("no code panics while it holds this lock");
-                        lease.registered(BrokerEpoch(answer.broker_epoch));
-                        info!(broker_id = answer.broker_id, broker_epoch = answer.broker_epoch, "registered");
-                        (registrar.is_registered, registrar.request.incarnation) = (true, wanted.incarnation);
-                        return Ok(answer);
-                    }
-                    code => {
-                        let reason = answer.error.map(|error| error.message).unwrap_or_default();
-                        match code {
-                            ErrorCode::InvalidRegistration
-                                if answer.index >= wanted.incarnation.max(1) && !registrar.is_registered =>
-                            {
-                                warn!(
-                                    "the log directories are an old copy; their replicas catch up from the other brokers"
-                                );
-                                wanted.incarnation = answer.index + 1;
-                                let mut dirs = self.services.dirs().into_iter().flat_map(|dirs| dirs.all());
-                                if dirs.any(|dir| dir.store_incarnation(wanted.incarnation).is_err()) {
-                                    return Err(BrokerError::Refused { reason });
-                                }
-                            }
-                            ErrorCode::InconsistentClusterId | ErrorCode::InvalidRegistration => {
-                                return Err(BrokerError::Refused { reason });
-                            }
-                            ErrorCode::DuplicateBrokerRegistration => match duplicate_since {
-                                None => {
-                                    warn!(
-                                        reason,
-                                        ?patience,
-                                        "registration refused; waiting for the other to be fenced"
-                                    );
-                                    duplicate_since = Some(tokio::time::Instant::now());
-                                }
-                                Some(since) if since.elapsed() >= patience => {
-                                    return Err(BrokerError::Refused { reason });
-                                }
-                                Some(_) => {}
-                            },
-                            // Our directories are new to the cluster: now we know whose place we take.
-                            ErrorCode::StaleBrokerEpoch => {
-                                wanted.metadata_index = wanted.metadata_index.max(answer.index)
-                            }
-                            code => warn!(%code, reason, "registration refused, trying again"),
-                        }
-                    }
-                },
-                Err(error) => warn!(%error, "no coordinator takes our registration, trying again"),
-            }
-            tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
-        }
     }
 
     /// Applies committed records as they come, from wherever the image stands.
@@ -484,22 +406,6 @@ pub fn open_dirs(
     Ok(LogDirs::open(disk, &config.log_dirs, identity, new_ids, reserve)?)
 }
 
-fn registration(config: &BrokerConfig, listeners: &[BoundListener]) -> v1::RegisterBrokerRequest {
-    v1::RegisterBrokerRequest {
-        cluster_id: String::new(),
-        broker_id: config.broker_id.unwrap_or(NodeId::NONE).0,
-        incarnation: 0,
-        boot_id: log_dirs::boot_id(),
-        log_dirs: Vec::new(),
-        endpoints: advertised::all(listeners, &endpoints::interfaces()),
-        rack: config.rack.clone(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        process_id: uuid::Uuid::new_v4().as_bytes().to_vec().into(),
-        metadata_index: 0,
-        levels: Some(v1::Levels::ours()),
-    }
-}
-
 /// Whether this program understands what the cluster does since its level was raised (REPLICATION R4).
 fn check_level(level: u32) -> Result<(), CoordinatorError> {
     let ours = v1::Levels::ours();
@@ -513,10 +419,6 @@ fn check_level(level: u32) -> Result<(), CoordinatorError> {
     Err(CoordinatorError::Foreign { reason })
 }
 
-fn new_dir(id: [u8; 16]) -> v1::LogDir {
-    v1::LogDir { dir_id: id.to_vec().into(), clean_broker_epoch: -1, ..v1::LogDir::default() }
-}
-
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -526,8 +428,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1500);
 const HEARTBEAT_PATIENCE: Duration = Duration::from_secs(2);
 const FENCED_PAUSE: Duration = Duration::from_millis(50);
-/// Until a process that ended without a word is fenced takes one session, if the coordinators have a leader.
-const DUPLICATE_SESSIONS: u32 = 3;
 const SHUTDOWN_PAUSE: Duration = Duration::from_millis(50);
 const SHUTDOWN_WAIT: Duration = Duration::from_secs(10);
 const FEED_MESSAGE_BYTES_MAX: usize = 64 << 20;

@@ -1,0 +1,119 @@
+//! Registers the broker with the coordinators.
+
+use thalweg_model::{BrokerEpoch, ErrorCode, NodeId};
+use thalweg_proto::v1;
+use thalweg_proto::v1::registry_client::RegistryClient;
+use tracing::{info, warn};
+
+use super::{BACKOFF_FIRST, BACKOFF_MAX, BrokerLifecycle, CALL_PATIENCE, CALL_TIMEOUT};
+use crate::cluster::endpoints;
+use crate::cluster::rpc::{in_time, kafka_code};
+use crate::config::BrokerConfig;
+use crate::error::BrokerError;
+use crate::network::advertised;
+use crate::network::listener::BoundListener;
+use crate::partition::log_dirs;
+
+/// The state that is kept between registrations.
+#[derive(Clone, Debug)]
+pub(super) struct Registrar {
+    pub request: v1::RegisterBrokerRequest,
+    /// This process has been registered before.
+    pub is_registered: bool,
+}
+
+impl BrokerLifecycle {
+    /// Registers. Waits for a coordinator as long as it takes, and for another life of this broker to be fenced a few times as
+    /// long as the coordinator may take for that.
+    ///
+    /// # Errors
+    /// [`BrokerError::Refused`]: waiting would not help.
+    pub(super) async fn register(&self, registrar: &mut Registrar) -> Result<v1::RegisterBrokerResponse, BrokerError> {
+        let mut backoff = BACKOFF_FIRST;
+        let patience = DUPLICATE_SESSIONS * self.services.config.properties.millis("broker.session.timeout.ms");
+        let mut duplicate_since = None;
+        let mut wanted = registrar.request.clone();
+        loop {
+            let result = self.services.coordinators.call(CALL_PATIENCE, |channel| {
+                let request = wanted.clone();
+                async move { in_time(CALL_TIMEOUT, RegistryClient::new(channel).register_broker(request)).await }
+            });
+            match result.await {
+                Ok(answer) => match kafka_code(answer.error.as_ref()) {
+                    ErrorCode::None => {
+                        let mut lease = self.lease.lock().expect("no code panics while it holds this lock");
+                        lease.registered(BrokerEpoch(answer.broker_epoch));
+                        info!(broker_id = answer.broker_id, broker_epoch = answer.broker_epoch, "registered");
+                        (registrar.is_registered, registrar.request.incarnation) = (true, wanted.incarnation);
+                        return Ok(answer);
+                    }
+                    code => {
+                        let reason = answer.error.map(|error| error.message).unwrap_or_default();
+                        match code {
+                            ErrorCode::InvalidRegistration
+                                if answer.index >= wanted.incarnation.max(1) && !registrar.is_registered =>
+                            {
+                                warn!(
+                                    "the log directories are an old copy; their replicas catch up from the other brokers"
+                                );
+                                wanted.incarnation = answer.index + 1;
+                                let mut dirs = self.services.dirs().into_iter().flat_map(|dirs| dirs.all());
+                                if dirs.any(|dir| dir.store_incarnation(wanted.incarnation).is_err()) {
+                                    return Err(BrokerError::Refused { reason });
+                                }
+                            }
+                            ErrorCode::InconsistentClusterId | ErrorCode::InvalidRegistration => {
+                                return Err(BrokerError::Refused { reason });
+                            }
+                            ErrorCode::DuplicateBrokerRegistration => match duplicate_since {
+                                None => {
+                                    warn!(
+                                        reason,
+                                        ?patience,
+                                        "registration refused; waiting for the other to be fenced"
+                                    );
+                                    duplicate_since = Some(tokio::time::Instant::now());
+                                }
+                                Some(since) if since.elapsed() >= patience => {
+                                    return Err(BrokerError::Refused { reason });
+                                }
+                                Some(_) => {}
+                            },
+                            // Our directories are new to the cluster: now we know whose place we take.
+                            ErrorCode::StaleBrokerEpoch => {
+                                wanted.metadata_index = wanted.metadata_index.max(answer.index)
+                            }
+                            code => warn!(%code, reason, "registration refused, trying again"),
+                        }
+                    }
+                },
+                Err(error) => warn!(%error, "no coordinator takes our registration, trying again"),
+            }
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+        }
+    }
+}
+
+pub(super) fn registration(config: &BrokerConfig, listeners: &[BoundListener]) -> v1::RegisterBrokerRequest {
+    v1::RegisterBrokerRequest {
+        cluster_id: String::new(),
+        broker_id: config.broker_id.unwrap_or(NodeId::NONE).0,
+        incarnation: 0,
+        boot_id: log_dirs::boot_id(),
+        log_dirs: Vec::new(),
+        endpoints: advertised::all(listeners, &endpoints::interfaces()),
+        rack: config.rack.clone(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        process_id: uuid::Uuid::new_v4().as_bytes().to_vec().into(),
+        metadata_index: 0,
+        levels: Some(v1::Levels::ours()),
+    }
+}
+
+pub(super) fn new_dir(id: [u8; 16]) -> v1::LogDir {
+    v1::LogDir { dir_id: id.to_vec().into(), clean_broker_epoch: -1, ..v1::LogDir::default() }
+}
+
+/// Until a process that ended without a word is fenced takes one session, if the coordinators have a leader.
+const DUPLICATE_SESSIONS: u32 = 3;
