@@ -161,7 +161,7 @@ impl BrokerLifecycle {
             match outcome {
                 Ok(()) => backoff = BACKOFF_FIRST,
                 Err(CoordinatorError::Foreign { reason }) => {
-                    return self.fail(&BrokerError::Refused { reason });
+                    return self.fail(&self.refused(&reason));
                 }
                 Err(error) => {
                     warn!(%error, "the coordinator's feed broke, reading on from index {}", builder.image().index)

@@ -59,11 +59,11 @@ impl BrokerLifecycle {
                                 wanted.incarnation = answer.index + 1;
                                 let mut dirs = self.services.dirs().into_iter().flat_map(|dirs| dirs.all());
                                 if dirs.any(|dir| dir.store_incarnation(wanted.incarnation).is_err()) {
-                                    return Err(BrokerError::Refused { reason });
+                                    return Err(self.refused(&reason));
                                 }
                             }
                             ErrorCode::InconsistentClusterId | ErrorCode::InvalidRegistration => {
-                                return Err(BrokerError::Refused { reason });
+                                return Err(self.refused(&reason));
                             }
                             ErrorCode::DuplicateBrokerRegistration => match duplicate_since {
                                 None => {
@@ -75,7 +75,7 @@ impl BrokerLifecycle {
                                     duplicate_since = Some(tokio::time::Instant::now());
                                 }
                                 Some(since) if since.elapsed() >= patience => {
-                                    return Err(BrokerError::Refused { reason });
+                                    return Err(self.refused(&reason));
                                 }
                                 Some(_) => {}
                             },
@@ -92,6 +92,14 @@ impl BrokerLifecycle {
             tokio::time::sleep(backoff).await;
             backoff = (backoff * 2).min(BACKOFF_MAX);
         }
+    }
+
+    /// Names the log directories, which hold the refused identity. The reason may quote a damaged file, so it is escaped.
+    pub(super) fn refused(&self, reason: &str) -> BrokerError {
+        let escaped = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
+        let reason: String = reason.chars().map(escaped).collect();
+        let dirs: Vec<String> = self.services.config.log_dirs.iter().map(|dir| dir.display().to_string()).collect();
+        BrokerError::Refused { reason: format!("{reason} (log directories: {})", dirs.join(", ")) }
     }
 }
 
