@@ -1,0 +1,92 @@
+//! Recovers a log's leader epochs from `leader-epoch-checkpoint` and the batches.
+
+use std::io;
+use std::sync::Arc;
+
+use thalweg_model::{LeaderEpoch, Offset};
+
+use super::scan::Scanned;
+use super::{Recovery, RecoveryPoint};
+use crate::batch_walk::BatchWalk;
+use crate::error::OpenError;
+use crate::leader_epochs::{self, EpochEntry, LeaderEpochs};
+use crate::segment::Segment;
+
+impl Recovery<'_> {
+    /// The epoch file as far as it was flushed, and behind that what the records say; if the two do not fit, the epochs that the whole
+    /// log tells.
+    pub(super) fn recover_epochs(
+        &mut self,
+        segments: &[Arc<Segment>],
+        scanned: &[Scanned],
+        log_start_offset: Offset,
+    ) -> Result<LeaderEpochs, OpenError> {
+        let path = self.place.dir.join(leader_epochs::FILE_NAME);
+        let log_end_offset = segments.last().map_or(Offset::ZERO, |segment| segment.end().next_offset);
+        let stored = LeaderEpochs::read(&*self.place.disk, &path).ok().flatten();
+        let starts = scanned.iter().flat_map(|found| &found.epoch_starts).filter(|entry| entry.epoch >= LeaderEpoch(0));
+        let starts: Vec<EpochEntry> = starts.copied().collect();
+        let whole = stored.filter(|epochs| epochs.reaches(log_start_offset));
+        let (mut epochs, mut changed) = match whole.and_then(|stored| self.with_scanned(stored, &starts)) {
+            Some(found) => found,
+            None => (self.epochs_of_log(segments, scanned).map_err(|error| self.io(error))?, true),
+        };
+        if changed && epochs.entries().is_empty() {
+            return Ok(epochs);
+        }
+        changed |= epochs.truncate_from_start(log_start_offset);
+        // Last: an epoch that the line above let begin at the very end has no records either.
+        changed |= epochs.truncate_from_end(log_end_offset);
+        if changed {
+            self.report.rebuilt_count += 1;
+            self.synced(epochs.write(&*self.place.disk, &path))?;
+        }
+        epochs.shrink();
+        Ok(epochs)
+    }
+
+    /// The epochs that were saved, made to agree with the scanned batches' own (`starts`), and whether that took a change. `None`: not
+    /// even those of flushed records agree.
+    fn with_scanned(&self, stored: LeaderEpochs, starts: &[EpochEntry]) -> Option<(LeaderEpochs, bool)> {
+        let Some(first) = starts.first() else { return Some((stored, false)) };
+        let is_known = |entry: &EpochEntry| stored.epoch_for(entry.start_offset) == Some(entry.epoch);
+        // One that has no records, and was forgotten after the file was written.
+        let is_empty = |entry: &EpochEntry| {
+            entry.start_offset > first.start_offset && starts.iter().all(|start| start.epoch != entry.epoch)
+        };
+        if starts.iter().all(is_known) && !stored.entries().iter().any(is_empty) {
+            return Some((stored, false));
+        }
+        let mut epochs = stored;
+        let is_unflushed = matches!(self.recovery_point, RecoveryPoint::Known(point) if first.start_offset >= point);
+        epochs.truncate_from_end(first.start_offset.plus(i64::from(!is_unflushed)));
+        let before = epochs.latest().map_or(LeaderEpoch::NONE, |last| last.epoch);
+        if before != first.epoch && (before > first.epoch || !is_unflushed) {
+            return None;
+        }
+        for start in starts {
+            epochs.assign(start.epoch, start.start_offset);
+        }
+        Some((epochs, true))
+    }
+
+    /// The epochs that batches carry. What was scanned is proven; headers before it must not contradict it.
+    fn epochs_of_log(&self, segments: &[Arc<Segment>], scanned: &[Scanned]) -> io::Result<LeaderEpochs> {
+        let mut epochs = LeaderEpochs::default();
+        let proven = || scanned.iter().flat_map(|found| &found.epoch_starts);
+        let first = proven().next().copied();
+        for segment in segments {
+            let mut walk = BatchWalk::new(&**segment.log()?, 0, u64::from(segment.end().size));
+            while let Some(found) = walk.next_batch()? {
+                let (epoch, start_offset) = (found.header.leader_epoch, found.header.base_offset);
+                if first.is_none_or(|first| start_offset < first.start_offset && epoch <= first.epoch) {
+                    epochs.assign(epoch, start_offset);
+                }
+            }
+        }
+        for entry in proven() {
+            epochs.assign(entry.epoch, entry.start_offset);
+        }
+        Ok(epochs)
+    }
+}
