@@ -7,6 +7,7 @@
 pub mod codec;
 pub mod api;
 pub mod batch;
+pub mod compaction;
 pub mod compression;
 pub mod error;
 pub mod fetch_response;
