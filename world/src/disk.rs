@@ -90,6 +90,11 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     /// When the file was last written, by the wall clock; `None` if that is not known.
     fn modified(&self) -> io::Result<Option<Timestamp>>;
 
+    /// Sets what [`DiskFile::modified`] returns until the next write.
+    fn set_modified(&self, _time: Timestamp) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// For sendfile; `None` if the kernel does not know this file.
     fn fd(&self) -> Option<BorrowedFd<'_>>;
 }
@@ -173,5 +178,7 @@ mod tests {
         let file = RealDisk.open(&root.path().join("f"), OpenMode::CreateNew).unwrap();
         assert!(file.fd().is_some());
         assert!(file.modified().unwrap().unwrap().0 > 1_700_000_000_000);
+        file.set_modified(Timestamp(5000)).unwrap();
+        assert_eq!(file.modified().unwrap(), Some(Timestamp(5000)));
     }
 }

@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{FallocateFlags, FlockOperation};
 use rustix::io::{Errno, ReadWriteFlags};
@@ -155,6 +155,10 @@ impl DiskFile for RealFile {
     fn modified(&self) -> io::Result<Option<Timestamp>> {
         let since = self.0.metadata()?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(i64::try_from(since.as_millis()).ok().map(Timestamp))
+    }
+
+    fn set_modified(&self, time: Timestamp) -> io::Result<()> {
+        self.0.set_modified(UNIX_EPOCH + Duration::from_millis(u64::try_from(time.0).unwrap_or(0)))
     }
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {

@@ -362,6 +362,13 @@ impl DiskFile for SimFile {
         }
     }
 
+    fn set_modified(&self, time: Timestamp) -> io::Result<()> {
+        if let Some(Node::File { modified, .. }) = self.disk.state().nodes.get_mut(&self.id) {
+            *modified = Some(time);
+        }
+        Ok(())
+    }
+
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         None
     }
