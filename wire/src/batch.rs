@@ -188,6 +188,10 @@ impl Attributes {
         self.with(CONTROL_BIT, yes)
     }
 
+    pub(crate) fn with_delete_horizon(self) -> Attributes {
+        self.with(DELETE_HORIZON_BIT, true)
+    }
+
     fn with(self, bit: i16, yes: bool) -> Attributes {
         Attributes(if yes { self.0 | bit } else { self.0 & !bit })
     }

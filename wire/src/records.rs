@@ -14,10 +14,12 @@ use crate::compression::{Compression, decompress};
 mod builder;
 mod check;
 mod control;
+mod rewrite;
 
 pub use builder::{BuildError, RecordBatchBuilder};
 pub use check::{CheckedBatch, ProduceRules, TimestampWindow, check_produced};
 pub use control::ControlRecord;
+pub use rewrite::{RawRecord, UnpackedBatch, replace_header, rewrite_batch, stored_unpacked_bytes_max};
 
 /// One record; keys, values and headers are slices of the unpacked batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
