@@ -146,13 +146,18 @@ impl PartitionLog {
             return Ok(AppendInfo { base_offset, last_offset, log_append_time, duplicate: true });
         }
         self.dir.take_room(header.size_bytes())?;
+        if header.base_offset > self.active.next_offset {
+            self.change(PartitionLog::mark_gaps).map_err(|error| self.dir.append_error(&error))?;
+        }
         if self.must_roll(&header, now) {
             self.write_staged(batches, staged, results, origin)?;
             self.roll(now)?;
             staged.position = self.active.size;
         }
         staged.before.get_or_insert_with(|| self.active.clone());
-        self.assign_epoch(header.leader_epoch, header.base_offset);
+        // A gap at the start of the log belongs to the epoch of the first batch.
+        let is_first = self.active.next_offset == self.log_start_offset();
+        self.assign_epoch(header.leader_epoch, if is_first { self.active.next_offset } else { header.base_offset });
         let mut log_append_time = Timestamp::NONE;
         let mut stamped = None;
         if origin == AppendOrigin::Client {
@@ -188,7 +193,9 @@ impl PartitionLog {
         let log_end_offset = self.active.next_offset;
         // The epoch of a leader's batch never falls either; recovery would take it for stale bytes.
         let is_stale = self.epochs.latest().is_some_and(|last| header.leader_epoch < last.epoch);
-        if origin == AppendOrigin::Replica && (header.base_offset < log_end_offset || is_stale) {
+        // No segment could hold it. The cleaner leaves no such gap, because it keeps the last batch of each segment.
+        let is_too_far = header.last_offset().since(log_end_offset) > i64::from(i32::MAX);
+        if origin == AppendOrigin::Replica && (header.base_offset < log_end_offset || is_stale || is_too_far) {
             return Err(AppendError::OffsetOutOfOrder { base_offset: header.base_offset, log_end_offset });
         }
         Ok(header)

@@ -15,6 +15,8 @@ pub const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
 pub const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
 /// Log starts that lie inside a segment (delete-records).
 pub const LOG_START: &str = "log-start-offset-checkpoint";
+/// Up to where each compacted partition is cleaned.
+pub const CLEANER: &str = "cleaner-offset-checkpoint";
 
 pub use crate::offset_checkpoint::OffsetCheckpoint;
 

@@ -12,6 +12,7 @@ use thalweg_world::disk::{Disk, DiskLock};
 use tracing::error;
 
 use crate::checkpoint::{self, HIGH_WATERMARK, LOG_START, OffsetCheckpoint, RECOVERY_POINT};
+use crate::cleaner::checkpoint::CleanerCheckpoint;
 use crate::error::{AppendError, LogError, OpenError};
 use crate::failure_mark::{self, FailureMarks};
 use crate::log_reader::ReadView;
@@ -23,6 +24,7 @@ pub(crate) struct DirState {
     pub disk: Arc<dyn Disk>,
     pub path: PathBuf,
     pub room: Room,
+    pub cleaned: CleanerCheckpoint,
     /// Set by the first failed write or sync, for good (REPLICATION G2).
     offline: AtomicBool,
     /// An earlier life's disk failed and the coordinator may not know: what was not flushed then is not to be believed.
@@ -51,12 +53,13 @@ impl DirState {
         disk: Arc<dyn Disk>,
         path: PathBuf,
         reserve_bytes: u64,
-        [recovery_points, log_starts, high_watermarks]: [OffsetCheckpoint; 3],
+        [recovery_points, log_starts, high_watermarks, cleaned]: [OffsetCheckpoint; 4],
         marks: &FailureMarks,
         lock: Box<dyn DiskLock>,
     ) -> DirState {
         DirState {
             room: Room::new(Arc::clone(&disk), path.clone(), reserve_bytes),
+            cleaned: CleanerCheckpoint::new(Arc::clone(&disk), path.join(checkpoint::CLEANER), cleaned),
             disk,
             path,
             offline: AtomicBool::new(false),
@@ -200,6 +203,7 @@ impl DirState {
 
     /// Forgets a partition that was deleted.
     pub fn forget(&self, tp: &TopicPartition) -> io::Result<()> {
+        self.cleaned.lower(tp, Offset::ZERO)?;
         let mut checkpoints = self.checkpoints();
         checkpoints.open.remove(tp);
         let known = checkpoints.recovery_points.remove(tp) | checkpoints.log_starts.remove(tp);

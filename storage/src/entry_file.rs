@@ -33,9 +33,18 @@ impl EntryFile {
             base_offset,
             suffix,
             entry_len,
-            file: SegmentFile::default(),
+            file: SegmentFile::unopened(place),
             count: AtomicU32::new(UNKNOWN),
         }
+    }
+
+    /// See [`crate::segment::Segment::adopt`].
+    pub fn adopt(&self, file_of: impl Fn(&str) -> Option<Arc<dyn DiskFile>>) -> io::Result<()> {
+        match file_of(self.suffix) {
+            Some(file) => self.file.adopt(&self.place, self.base_offset, self.suffix, file),
+            None => self.count.store(0, Ordering::Release),
+        }
+        self.count().map(drop)
     }
 
     /// How many entries there are. A file that does not exist has none.

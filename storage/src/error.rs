@@ -44,6 +44,7 @@ pub enum OpenError {
     AlreadyOpen { partition: TopicPartition },
     #[error("{partition} is not in this log dir")]
     NotFound { partition: TopicPartition },
+    /// No longer returned: recovery completes or discards an interrupted swap.
     #[error("{path} is the rest of an unfinished compaction; start the broker that wrote it once and stop it cleanly")]
     UnfinishedCompaction { path: PathBuf },
     #[error("the log dir is offline after an i/o error")]

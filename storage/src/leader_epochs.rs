@@ -70,6 +70,14 @@ impl LeaderEpochs {
         true
     }
 
+    /// Lets the first epoch begin at `start`, for a log that begins with a gap; returns whether it began later. The cleaner keeps
+    /// the last batch of each epoch, so a gap belongs to the epoch of the batch after it.
+    pub(crate) fn extend_to(&mut self, start: Offset) -> bool {
+        let Some(first) = self.entries.first_mut().filter(|first| first.start_offset > start) else { return false };
+        first.start_offset = start;
+        true
+    }
+
     /// Whether it says something of every offset from `start` on; an empty list, that none of the records has an epoch.
     ///
     /// Not so after a crash between the two files that a log's start is in: the list has moved up, the start has not. The epochs

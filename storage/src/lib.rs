@@ -2,13 +2,14 @@
 //!
 //! A [`LogDir`] holds the partitions of one disk. A [`PartitionLog`] is the one writer of a partition;
 //! its [`ReadView`] is what everyone else reads, without locks. [`recovery`] makes a log whole after a
-//! stop of any kind. Rules are cited from REPLICATION 3.7 (G1 to G9).
+//! stop of any kind, and [`cleaner`] compacts it. Rules are cited from REPLICATION 3.7 (G1 to G9).
 
 mod active;
 mod append;
 mod batch_reader;
 mod batch_walk;
 pub mod checkpoint;
+pub mod cleaner;
 mod config;
 mod damage;
 mod dir_identity;
@@ -18,6 +19,7 @@ mod epoch_file;
 mod error;
 mod failure_mark;
 mod flush;
+mod gaps;
 mod index_builder;
 mod leader_epochs;
 mod log_dir;

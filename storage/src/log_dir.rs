@@ -94,11 +94,12 @@ impl LogDir {
         let log_starts = read_checkpoint(&*disk, path, LOG_START).map_err(io)?;
         // 0 is a lower bound too.
         let high_watermarks = read_checkpoint(&*disk, path, HIGH_WATERMARK).map_err(io)?;
+        let cleaned = read_checkpoint(&*disk, path, checkpoint::CLEANER).map_err(io)?.unwrap_or_default();
         let state = DirState::new(
             disk,
             path.to_owned(),
             config.reserve_bytes,
-            [recovery_points, log_starts.unwrap_or_default(), high_watermarks.unwrap_or_default()],
+            [recovery_points, log_starts.unwrap_or_default(), high_watermarks.unwrap_or_default(), cleaned],
             &marks,
             lock,
         );

@@ -1,8 +1,9 @@
 //! Reads a log without locks, while its one writer appends.
 
+use std::cmp::Reverse;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
@@ -10,21 +11,22 @@ use thalweg_world::disk::DiskFile;
 
 use crate::batch_walk::{BatchWalk, FoundBatch, Step};
 use crate::error::ReadError;
+use crate::gaps::Gaps;
 use crate::leader_epochs::LeaderEpochs;
 use crate::segment::{Segment, SegmentEnd};
 use crate::txn_index::AbortedTxn;
 
 /// What everyone but the writer sees of a log. Cheap to share; never blocks the writer.
 ///
-/// A slice stays readable after retention deleted its segment. Only a slice above the high watermark can be
+/// A slice stays readable after retention or the cleaner removed its segment. Only a slice above the high watermark can be
 /// disturbed by truncation; see [`crate::PartitionLog::truncate_to`].
 #[derive(Debug)]
 pub struct ReadView {
     /// Never empty; ascending; the last is the active one.
     segments: ArcSwap<Vec<Arc<Segment>>>,
     epochs: ArcSwap<LeaderEpochs>,
-    /// Offsets may have gaps.
-    compact: AtomicBool,
+    gaps: ArcSwap<Gaps>,
+    cleaned_offset: AtomicI64,
     log_start_offset: AtomicI64,
     flushed_offset: AtomicI64,
     /// `i64::MAX` when no transaction is open.
@@ -39,7 +41,7 @@ pub struct LogSlice {
     pub position: u64,
     /// 0 when there is nothing to read.
     pub len: usize,
-    /// The base offset of the first batch; may be below the offset asked for.
+    /// The base offset of the first batch; may be below the offset asked for, or above it after compaction.
     pub first_offset: Offset,
     /// Where to read on, exclusive end of the last batch.
     pub next_offset: Offset,
@@ -79,12 +81,13 @@ impl ReadView {
         segments: Vec<Arc<Segment>>,
         epochs: LeaderEpochs,
         log_start_offset: Offset,
-        compact: bool,
+        gaps: Gaps,
     ) -> ReadView {
         ReadView {
             segments: ArcSwap::from_pointee(segments),
             epochs: ArcSwap::from_pointee(epochs),
-            compact: AtomicBool::new(compact),
+            gaps: ArcSwap::from_pointee(gaps),
+            cleaned_offset: AtomicI64::new(0),
             log_start_offset: AtomicI64::new(log_start_offset.0),
             flushed_offset: AtomicI64::new(log_start_offset.0),
             first_unstable_offset: AtomicI64::new(i64::MAX),
@@ -143,6 +146,16 @@ impl ReadView {
         max_bytes: usize,
         at_least_one: bool,
     ) -> Result<LogSlice, ReadError> {
+        self.across_swaps(|| self.try_read(from, upper_bound, max_bytes, at_least_one))
+    }
+
+    fn try_read(
+        &self,
+        from: Offset,
+        upper_bound: Offset,
+        max_bytes: usize,
+        at_least_one: bool,
+    ) -> Result<LogSlice, ReadError> {
         let segments = self.segments.load();
         let log_end_offset = active(&segments).end().next_offset;
         self.in_range(from, log_end_offset)?;
@@ -154,8 +167,8 @@ impl ReadView {
             match self.lost_race(from, segment.find(from, end))? {
                 Some(first) if first.header.last_offset() >= upper_bound => break,
                 Some(first) => return slice(segment, end, &first, upper_bound, max_bytes, at_least_one),
-                // Compaction may have emptied the rest of a segment; nothing else may.
-                None if self.compact.load(Ordering::Relaxed) => index += 1,
+                // Kafka's cleaner may have emptied the rest of a segment; nothing else may.
+                None if self.gaps().may_end_before(end.next_offset) => index += 1,
                 // A truncation under way has cut the file already; its segments are not these any more.
                 None if !Arc::ptr_eq(&segments, &self.segments.load()) => break,
                 None => return Err(ReadError::Corrupt { offset: from }),
@@ -170,6 +183,14 @@ impl ReadView {
     /// # Errors
     /// [`ReadError::Corrupt`]: a batch there does not decode.
     pub fn offset_for_timestamp(
+        &self,
+        timestamp: Timestamp,
+        bound: Offset,
+    ) -> Result<Option<TimestampOffset>, ReadError> {
+        self.across_swaps(|| self.try_offset_for_timestamp(timestamp, bound))
+    }
+
+    fn try_offset_for_timestamp(
         &self,
         timestamp: Timestamp,
         bound: Offset,
@@ -209,24 +230,32 @@ impl ReadView {
     /// # Errors
     /// As [`ReadView::offset_for_timestamp`].
     pub fn max_timestamp(&self, bound: Offset) -> Result<Option<TimestampOffset>, ReadError> {
+        self.across_swaps(|| self.try_max_timestamp(bound))
+    }
+
+    fn try_max_timestamp(&self, bound: Offset) -> Result<Option<TimestampOffset>, ReadError> {
         let segments = self.segments.load();
-        let mut largest = None;
-        for segment in segments.iter() {
-            let end = segment.end();
-            if segment.base_offset >= bound {
-                break;
-            }
-            let of_segment = if end.next_offset <= bound {
-                segment.max_timestamp(end)?
-            } else {
-                segment.max_timestamp_below(bound, end)?
-            };
-            largest = largest.max(of_segment);
+        let offsets = self.log_start_offset()..bound;
+        let mut candidates = Vec::new();
+        for segment in segments.iter().take_while(|segment| segment.base_offset < bound) {
+            candidates.push((segment.max_timestamp(segment.end())?, segment));
         }
-        match largest {
-            Some(timestamp) if timestamp >= Timestamp(0) => self.offset_for_timestamp(timestamp, bound),
+        candidates.sort_by_key(|(indexed, _)| Reverse(*indexed));
+        let record_at = |largest| match largest {
+            Some(timestamp) if timestamp >= Timestamp(0) => self.try_offset_for_timestamp(timestamp, bound),
             _ => Ok(None),
+        };
+        if let Some(found) = record_at(candidates.first().and_then(|(indexed, _)| *indexed))? {
+            return Ok(Some(found));
         }
+        // The largest timestamp belongs to a marker, to a batch that compaction emptied, or to a batch outside `offsets`.
+        let mut largest = None;
+        for (indexed, segment) in candidates {
+            if indexed > largest.max(Some(Timestamp::NONE)) {
+                largest = largest.max(segment.max_timestamp_within(&offsets, segment.end())?);
+            }
+        }
+        record_at(largest)
     }
 
     /// The largest epoch not above `epoch`, and its exclusive end (REPLICATION L3).
@@ -250,6 +279,10 @@ impl ReadView {
     /// # Errors
     /// What the disk says.
     pub fn aborted_transactions(&self, from: Offset, to: Offset) -> Result<Vec<AbortedTxn>, ReadError> {
+        self.across_swaps(|| self.try_aborted_transactions(from, to))
+    }
+
+    fn try_aborted_transactions(&self, from: Offset, to: Offset) -> Result<Vec<AbortedTxn>, ReadError> {
         let segments = self.segments.load();
         let mut aborted = Vec::new();
         // The marker stands at or after the records, perhaps in a later segment.
@@ -266,9 +299,26 @@ impl ReadView {
         Ok(aborted)
     }
 
-    /// Once allowed, gaps stay allowed: they do not go away with the cleanup policy.
-    pub(crate) fn allow_gaps(&self, compact: bool) {
-        self.compact.fetch_or(compact, Ordering::Relaxed);
+    /// Exclusive, and at least the log start. Below it each key has one record at most, and no data is transactional.
+    pub fn cleaned_offset(&self) -> Offset {
+        Offset(self.cleaned_offset.load(Ordering::Acquire)).max(self.log_start_offset())
+    }
+
+    /// Whether compaction may have removed offsets, here or in the log that this one copies. Outlives `cleanup.policy`.
+    pub fn has_gaps(&self) -> bool {
+        self.gaps().are_allowed()
+    }
+
+    pub(crate) fn gaps(&self) -> Gaps {
+        **self.gaps.load()
+    }
+
+    pub(crate) fn publish_gaps(&self, gaps: Gaps) {
+        self.gaps.store(Arc::new(gaps));
+    }
+
+    pub(crate) fn publish_cleaned(&self, offset: Offset) {
+        self.cleaned_offset.store(offset.0, Ordering::Release);
     }
 
     pub(crate) fn publish_segments(&self, segments: Vec<Arc<Segment>>) {
@@ -289,6 +339,19 @@ impl ReadView {
 
     pub(crate) fn publish_first_unstable(&self, offset: Option<Offset>) {
         self.first_unstable_offset.store(offset.map_or(i64::MAX, |offset| offset.0), Ordering::Release);
+    }
+
+    /// Repeats a read that could not reopen a file because the cleaner had replaced it. The new segment is published by then.
+    fn across_swaps<T>(&self, read: impl Fn() -> Result<T, ReadError>) -> Result<T, ReadError> {
+        loop {
+            let segments = self.segments.load();
+            match read() {
+                Err(ReadError::Io(error))
+                    if error.kind() == io::ErrorKind::Interrupted && !Arc::ptr_eq(&segments, &self.segments.load()) => {
+                }
+                other => return other,
+            }
+        }
     }
 
     fn in_range(&self, from: Offset, log_end_offset: Offset) -> Result<(), ReadError> {

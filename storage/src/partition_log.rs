@@ -13,12 +13,14 @@ use thalweg_world::disk::{DiskFile, OpenMode};
 use tracing::{debug, warn};
 
 use crate::active::ActiveSegment;
+use crate::cleaner::CleanerState;
 use crate::config::LogConfig;
 use crate::dir_state::DirState;
 use crate::entry_file::EntryFile;
 use crate::epoch_file::EpochFile;
 use crate::error::{AppendError, LogError, OpenError};
 use crate::flush::{FlushOutcome, FlushTicket};
+use crate::gaps::Gaps;
 use crate::index_builder::IndexBuilder;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log_reader::ReadView;
@@ -65,6 +67,7 @@ pub struct PartitionLog {
     pub(crate) flushing: bool,
     /// Goes up when the log is cut: tickets of before say nothing about it any more.
     pub(crate) generation: u64,
+    pub(crate) cleaner: CleanerState,
     report: RecoveryReport,
 }
 
@@ -91,13 +94,28 @@ impl PartitionLog {
         recovery_point: RecoveryPoint,
         log_start_checkpoint: Offset,
     ) -> Result<PartitionLog, OpenError> {
-        let recovered = recovery::recover(&place, &dir, &config, recovery_point, log_start_checkpoint)?;
+        let gaps = Gaps::unmarked(config.compact, dir.cleaned.offset(&tp));
+        let recovered = recovery::recover(&place, &dir, &config, gaps, recovery_point, log_start_checkpoint)?;
         let active = active_of(&recovered.segments, recovered.builder.clone(), &config)
             .map_err(|source| OpenError::Io { path: place.dir.clone(), source })?;
         let Recovered {
-            segments, epochs, producers, snapshots, log_start_offset, start_marker, retired, report, ..
+            segments,
+            epochs,
+            producers,
+            snapshots,
+            log_start_offset,
+            start_marker,
+            retired,
+            gaps,
+            report,
+            ..
         } = recovered;
-        let view = Arc::new(ReadView::new(segments.clone(), epochs.clone(), log_start_offset, config.compact));
+        let view = Arc::new(ReadView::new(segments.clone(), epochs.clone(), log_start_offset, gaps));
+        if dir.cleaned.offset(&tp) > active.next_offset {
+            // The entry describes other files than these.
+            dir.cleaned.lower(&tp, Offset::ZERO).map_err(|cause| dir.open_error("writing checkpoints", cause))?;
+        }
+        view.publish_cleaned(dir.cleaned.offset(&tp));
         // Recovery synced whatever it found.
         view.publish_flushed(active.next_offset);
         view.publish_first_unstable(producers.first_unstable_offset());
@@ -124,6 +142,7 @@ impl PartitionLog {
             retired,
             flushing: false,
             generation: 0,
+            cleaner: CleanerState::default(),
             report,
         })
     }
@@ -142,7 +161,10 @@ impl PartitionLog {
 
     /// Takes over a changed topic configuration; segments that exist stay as they are.
     pub fn set_config(&mut self, config: LogConfig) {
-        self.view.allow_gaps(config.compact);
+        self.view.publish_gaps(self.view.gaps().with_policy(config.compact));
+        if !config.compact {
+            self.cleaner.void_job();
+        }
         self.config = config;
     }
 
@@ -434,7 +456,7 @@ impl PartitionLog {
         let mut has_changed = false;
         for segment in &mut self.segments[..sealed_count] {
             // What a reader found wrong is still to be made again.
-            if segment.is_open() && !segment.is_index_damaged() {
+            if segment.is_open() && !segment.is_index_damaged() && !self.cleaner.is_swapping() {
                 *segment = Arc::new(Segment::new(&self.place, segment.base_offset, segment.end()));
                 has_changed = true;
             }
@@ -478,7 +500,7 @@ impl PartitionLog {
         if self.dir.is_offline() {
             return Err(LogError::LogDirOffline);
         }
-        change(self).map_err(|cause| self.dir.log_error("changing a log", cause))
+        self.finish_swap().and_then(|()| change(self)).map_err(|cause| self.dir.log_error("changing a log", cause))
     }
 }
 
@@ -486,6 +508,7 @@ impl Drop for PartitionLog {
     fn drop(&mut self) {
         // A flush may be saving epochs: it must not find another log's directory under this name.
         self.epoch_file.close();
+        self.cleaner.void_job();
         self.place.close();
         self.dir.unregister(&self.tp);
     }

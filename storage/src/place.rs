@@ -1,9 +1,10 @@
 //! Where a log lives, and how its files are called.
 
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use thalweg_model::Offset;
 use thalweg_world::disk::{Disk, DiskFile, OpenMode};
@@ -17,15 +18,53 @@ pub(crate) struct Place {
     closed: AtomicBool,
     /// The base offset of the active segment; -1 during recovery.
     active_base: AtomicI64,
+    /// Held by [`Place::while_open`].
+    closing: Mutex<()>,
+    /// Counts the cleaner's swaps. A segment remembers the value at its creation.
+    version: AtomicU64,
+    /// Offsets whose files were replaced, with the version of the swap.
+    replaced: Mutex<Vec<(Range<Offset>, u64)>>,
 }
 
 impl Place {
     pub fn new(disk: Arc<dyn Disk>, dir: PathBuf) -> Place {
-        Place { disk, dir, closed: AtomicBool::new(false), active_base: AtomicI64::new(-1) }
+        let (closed, closing, version, replaced) = Default::default();
+        Place { disk, dir, closed, active_base: AtomicI64::new(-1), closing, version, replaced }
     }
 
     pub fn close(&self) {
+        let _closing = self.closing.lock().unwrap_or_else(PoisonError::into_inner);
         self.closed.store(true, Ordering::Release);
+    }
+
+    /// Lets another thread than the writer change a name, unless the directory may belong to another log by now.
+    pub fn while_open<T>(&self, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let _closing = self.closing.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.is_closed() { Err(io::ErrorKind::NotFound.into()) } else { change() }
+    }
+
+    pub fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    pub fn next_version(&self) -> u64 {
+        self.version.fetch_add(1, Ordering::AcqRel) + 1
+    }
+
+    /// To be called before the files of the segments in `offsets` are renamed. Forgets swaps below the log's `first_base`.
+    pub fn mark_replaced(&self, offsets: Range<Offset>, version: u64, first_base: Offset) {
+        let mut replaced = self.replaced.lock().unwrap_or_else(PoisonError::into_inner);
+        replaced.retain(|(old, _)| old.end > first_base && (old.start < offsets.start || old.end > offsets.end));
+        replaced.push((offsets, version));
+    }
+
+    /// Fails with `Interrupted` if the file names of a segment that was created at `version` no longer refer to its files.
+    pub fn check_not_replaced(&self, base_offset: Offset, version: u64) -> io::Result<()> {
+        let replaced = self.replaced.lock().unwrap_or_else(PoisonError::into_inner);
+        if replaced.iter().any(|(offsets, swapped)| *swapped > version && offsets.contains(&base_offset)) {
+            return Err(io::Error::new(io::ErrorKind::Interrupted, "the cleaner has replaced the segment"));
+        }
+        Ok(())
     }
 
     pub fn is_closed(&self) -> bool {
@@ -109,6 +148,8 @@ pub(crate) const TXN_INDEX: &str = ".txnindex";
 pub(crate) const SNAPSHOT: &str = ".snapshot";
 /// See [`crate::start_marker`].
 pub(crate) const LOG_START: &str = ".start";
+/// See [`crate::gaps`].
+pub(crate) const GAPS: &str = ".gaps";
 /// The bytes that a salvage removed from a segment.
 pub(crate) const LOST: &str = ".lost";
 /// An empty file: the log was found damaged while it was open.

@@ -150,7 +150,7 @@ fn extent_of(segment: &Segment) -> SegmentAge {
     SegmentAge { base_offset, next_offset, size_bytes: u64::from(end.size), newest: None }
 }
 
-fn newest_of(segment: &Segment) -> io::Result<Option<Timestamp>> {
+pub(crate) fn newest_of(segment: &Segment) -> io::Result<Option<Timestamp>> {
     let largest = segment.max_timestamp(segment.end())?.filter(|timestamp| *timestamp >= Timestamp(0));
     let written = segment.log()?.modified()?;
     Ok(match (largest, written) {

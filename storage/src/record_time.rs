@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use thalweg_model::{Offset, Timestamp};
-use thalweg_wire::records::{ProduceRules, Records};
+use thalweg_wire::records::{Records, stored_unpacked_bytes_max};
 use thalweg_world::disk::DiskFile;
 
 use crate::batch_walk::FoundBatch;
@@ -24,7 +24,8 @@ pub(crate) fn first_at_least(
     if file.read_at(&mut bytes, found.position)? < bytes.len() {
         return Err(corrupt());
     }
-    let records = Records::open(&Bytes::from(bytes), ProduceRules::UNPACKED_BYTES_MAX).map_err(|_| corrupt())?;
+    let records =
+        Records::open(&Bytes::from(bytes), stored_unpacked_bytes_max(&found.header)).map_err(|_| corrupt())?;
     for record in records {
         let record = record.map_err(|_| corrupt())?;
         if record.timestamp >= timestamp && record.offset >= from {

@@ -22,9 +22,11 @@ use tracing::{info, warn};
 use self::scan::Scanned;
 use crate::batch_reader;
 use crate::batch_walk::BatchWalk;
+use crate::cleaner::swap;
 use crate::config::LogConfig;
 use crate::dir_state::DirState;
 use crate::error::OpenError;
+use crate::gaps::Gaps;
 use crate::index_builder::IndexBuilder;
 use crate::leader_epochs::LeaderEpochs;
 use crate::offset_index;
@@ -57,6 +59,7 @@ pub(crate) struct Recovered {
     pub start_marker: Option<Offset>,
     /// Files of segments that were deleted.
     pub retired: Vec<PathBuf>,
+    pub gaps: Gaps,
     pub report: RecoveryReport,
 }
 
@@ -79,11 +82,12 @@ pub(crate) fn recover(
     place: &Arc<Place>,
     dir: &DirState,
     config: &LogConfig,
+    gaps: Gaps,
     recovery_point: RecoveryPoint,
     log_start_checkpoint: Offset,
 ) -> Result<Recovered, OpenError> {
     let recovery =
-        Recovery { place, dir, config, recovery_point, retired: Vec::new(), report: RecoveryReport::default() };
+        Recovery { place, dir, config, gaps, recovery_point, retired: Vec::new(), report: RecoveryReport::default() };
     recovery.run(log_start_checkpoint)
 }
 
@@ -91,6 +95,7 @@ pub(crate) struct Recovery<'a> {
     place: &'a Arc<Place>,
     dir: &'a DirState,
     config: &'a LogConfig,
+    gaps: Gaps,
     recovery_point: RecoveryPoint,
     retired: Vec<PathBuf>,
     report: RecoveryReport,
@@ -107,6 +112,11 @@ pub(crate) struct Files {
 impl Recovery<'_> {
     fn run(mut self, log_start_checkpoint: Offset) -> Result<Recovered, OpenError> {
         let mut files = self.list()?;
+        if files.names.iter().any(|name| name.ends_with(SWAP)) {
+            self.synced(swap::recover(self.place, &files.names))?;
+            files = self.list()?;
+        }
+        self.gaps = self.gaps.with_marker(files.names.iter());
         let start_marker = self.check_markers(&files)?;
         let log_start_checkpoint = start_marker.unwrap_or(log_start_checkpoint);
         self.remove_leftovers(&files, start_marker)?;
@@ -161,7 +171,7 @@ impl Recovery<'_> {
             let dir = self.place.dir.display();
             info!(%dir, scanned_bytes, cut_bytes, rebuilt_count, %log_end_offset, "log recovered");
         }
-        let Recovery { report, retired, .. } = self;
+        let Recovery { report, retired, gaps, .. } = self;
         Ok(Recovered {
             segments,
             builder,
@@ -171,6 +181,7 @@ impl Recovery<'_> {
             log_start_offset,
             start_marker,
             retired,
+            gaps,
             report,
         })
     }
@@ -197,8 +208,6 @@ impl Recovery<'_> {
                 files.logs.push((base, entry.len));
             } else if let Some(offset) = place::offset_of(&entry.name, SNAPSHOT) {
                 files.snapshots.insert(offset);
-            } else if entry.name.ends_with(SWAP) {
-                return Err(OpenError::UnfinishedCompaction { path: self.place.dir.join(entry.name) });
             }
             files.names.insert(entry.name);
         }

@@ -58,6 +58,14 @@ impl Room {
         Ok(spare)
     }
 
+    /// The free bytes that the cleaner must leave. It stays clear of the reserve, so that it causes no refused append. If the disk
+    /// is nearly full already it may use half of the reserve, because cleaning is how a compacted log frees space.
+    pub fn cleaner_floor(&self) -> io::Result<u64> {
+        let reserve = self.reserve_bytes;
+        let is_nearly_full = self.disk.free_bytes(&self.path)? < reserve.saturating_add(reserve / 4);
+        Ok(if is_nearly_full { reserve / 2 } else { reserve.saturating_add(reserve / 8) })
+    }
+
     /// Notes that an operation was refused.
     pub fn note(&self, shortage: Shortage) {
         *self.refused.lock().unwrap_or_else(PoisonError::into_inner) = Some(shortage);

@@ -1,7 +1,7 @@
 //! Makes a damaged log usable again after an operator has accepted the loss.
 //!
 //! Every intact batch is kept at its offset. Lost offsets are covered by batches without records, which consumers skip as they do
-//! after compaction. So the log has no gaps, and offsets below the recovery point are not assigned twice. The unreadable bytes are
+//! after compaction. So the log gets no gaps, and offsets below the recovery point are not assigned twice. The unreadable bytes are
 //! kept in a `.lost` file beside their segment. An interrupted salvage can be run again.
 
 mod bad_sectors;
@@ -15,6 +15,7 @@ use thalweg_world::disk::{DiskFile, OpenMode};
 
 use self::bad_sectors::SkipBadSectors;
 use crate::batch_reader::{BatchReader, copy};
+use crate::gaps::Gaps;
 use crate::place::{self, DAMAGE_MARKER, LOG, LOG_START, LOST, OFFSET_INDEX, Place, TIME_INDEX};
 use crate::{damage, leader_epochs, start_marker};
 
@@ -30,7 +31,7 @@ pub struct Survey {
 /// A survey, and the files to write.
 pub(crate) struct Salvage<'a> {
     place: &'a Place,
-    is_compacted: bool,
+    gaps: Gaps,
     /// The epoch in which the log is going to lead.
     leader_epoch: LeaderEpoch,
     survey: Survey,
@@ -55,7 +56,7 @@ impl<'a> Salvage<'a> {
     pub fn plan(
         place: &'a Place,
         known: Range<Offset>,
-        is_compacted: bool,
+        gaps: Gaps,
         leader_epoch: LeaderEpoch,
     ) -> io::Result<Salvage<'a>> {
         let entries = match place.disk.list(&place.dir) {
@@ -63,12 +64,13 @@ impl<'a> Salvage<'a> {
             other => other?,
         };
         let bases: Vec<Offset> = entries.iter().filter_map(|entry| place::offset_of(&entry.name, LOG)).collect();
+        let gaps = gaps.with_marker(entries.iter().map(|entry| &entry.name));
         let marker = start_marker::find(entries.iter().map(|entry| &entry.name));
         let start = marker.unwrap_or(known.start.max(bases.first().copied().unwrap_or(Offset::ZERO)));
         let first_base = bases.first().copied().unwrap_or(known.end.max(start));
         let mut salvage = Salvage {
             place,
-            is_compacted,
+            gaps,
             leader_epoch,
             survey: Survey { offsets: start..start, lost: Vec::new() },
             last_epoch: LeaderEpoch::NONE,
@@ -84,7 +86,7 @@ impl<'a> Salvage<'a> {
         for (number, base) in bases.iter().enumerate() {
             let next_base = bases.get(number + 1).copied();
             end = salvage.plan_segment(*base, next_base.unwrap_or(Offset::MAX))?;
-            if let Some(next_base) = next_base.filter(|_| !is_compacted) {
+            if let Some(next_base) = next_base.filter(|next_base| !gaps.may_end_before(*next_base)) {
                 salvage.fill_segments(end..next_base, salvage.last_epoch);
             }
         }
@@ -108,7 +110,7 @@ impl<'a> Salvage<'a> {
         while position < len {
             let follows_damage = matches!(pieces.last(), Some(Piece::Drop(_)));
             let header = reader.verified(position)?.ok().filter(|header| {
-                let may_skip = follows_damage || self.is_compacted;
+                let may_skip = follows_damage || self.gaps.are_allowed();
                 (header.base_offset == next || (may_skip && header.base_offset > next)) && header.next_offset() <= limit
             });
             let Some(header) = header else {
@@ -137,7 +139,10 @@ impl<'a> Salvage<'a> {
             }
             (position, next, self.last_timestamp) = (end, header.next_offset(), header.max_timestamp);
         }
-        if self.is_compacted && next_base < Offset::MAX && matches!(pieces.last(), Some(Piece::Drop(_))) {
+        if self.gaps.may_end_before(next_base)
+            && next_base < Offset::MAX
+            && matches!(pieces.last(), Some(Piece::Drop(_)))
+        {
             self.lose(next..next_base);
         }
         if pieces.iter().any(|piece| !matches!(piece, Piece::Keep(_))) {

@@ -10,6 +10,7 @@ use thalweg_model::{LeaderEpoch, Offset};
 use thalweg_wire::batch::BatchHeader;
 
 use crate::batch_reader::BatchReader;
+use crate::gaps::Gaps;
 use crate::leader_epochs::LeaderEpochs;
 use crate::partition_log::PartitionLog;
 use crate::place::{self, LOG, Place};
@@ -19,11 +20,13 @@ use crate::segment::{Segment, SegmentEnd};
 /// [`PartitionLog::confirms`].
 #[derive(Debug)]
 pub struct LogSnapshot {
-    place: Arc<Place>,
-    segments: Vec<(Arc<Segment>, SegmentEnd)>,
-    epochs: LeaderEpochs,
+    pub(crate) place: Arc<Place>,
+    pub(crate) segments: Vec<(Arc<Segment>, SegmentEnd)>,
+    pub(crate) epochs: LeaderEpochs,
     offsets: Range<Offset>,
-    is_compacted: bool,
+    gaps: Gaps,
+    /// See [`Place::check_not_replaced`].
+    version: u64,
     generation: u64,
 }
 
@@ -42,7 +45,7 @@ pub struct LogDamage {
 pub enum ScrubError {
     #[error("{0}")]
     Damaged(LogDamage),
-    /// Says nothing about the log, for example when no file descriptor is free.
+    /// Says nothing about the log, for example when no file descriptor is free or the cleaner has replaced a segment.
     #[error(transparent)]
     Io(io::Error),
 }
@@ -70,7 +73,8 @@ impl PartitionLog {
             segments: self.segments.iter().map(|segment| (Arc::clone(segment), segment.end())).collect(),
             epochs: self.epochs.clone(),
             offsets: self.log_start_offset()..self.view.log_end_offset(),
-            is_compacted: self.config.compact,
+            gaps: self.view.gaps(),
+            version: self.place.version() - u64::from(self.cleaner.is_swapping()),
             generation: self.generation,
         }
     }
@@ -126,8 +130,9 @@ impl LogSnapshot {
     /// See [`ScrubError`].
     pub fn check_segment_ends(&self) -> Result<(), ScrubError> {
         let sealed = &self.segments[..self.segments.len() - 1];
-        for (segment, end) in
-            sealed.iter().filter(|(_, end)| !self.is_compacted && end.next_offset > self.offsets.start)
+        for (segment, end) in sealed
+            .iter()
+            .filter(|(_, end)| !self.gaps.may_end_before(end.next_offset) && end.next_offset > self.offsets.start)
         {
             let (base, last) = (segment.base_offset, end.next_offset.plus(-1));
             let found = Segment::new(&self.place, base, *end).find(last, *end);
@@ -179,35 +184,58 @@ impl LogSnapshot {
                 Ok(header) => header,
                 Err(detail) => return Ok(Err(detail)),
             };
-            // No CRC covers the offset and the epoch.
-            if header.base_offset < expected || header.next_offset() > end.next_offset {
-                return Ok(Err("the batch's offset is out of order"));
+            if let Err(detail) = self.check_header(&header, expected, end) {
+                return Ok(Err(detail));
             }
-            if header.base_offset >= self.offsets.start
-                && header.leader_epoch != LeaderEpoch::NONE
-                && self.epochs.epoch_for(header.base_offset).is_some_and(|epoch| epoch != header.leader_epoch)
-            {
-                return Ok(Err("the batch's leader epoch differs from leader-epoch-checkpoint"));
-            }
-            // A gap is either left by compaction or a raised offset. Only the next batch tells which, so the step goes on.
+            // A gap is either left by compaction or a raised offset. Only the next batch tells which.
             let follows_gap = header.base_offset > expected;
             position += header.size_bytes() as u64;
             expected = header.next_offset();
             if expected > done.next_offset && done.next_offset < to {
                 done.add(&header);
             }
-            if !follows_gap && (done.next_offset >= to || done.bytes >= bytes_max) {
+            if (done.next_offset >= to || done.bytes >= bytes_max)
+                && (!follows_gap || reader.header(position)?.is_some_and(|next| next.base_offset >= expected))
+            {
                 return Ok(Ok(()));
             }
         }
-        if expected < end.next_offset && !self.is_compacted {
-            return Ok(Err(RECORDS_MISSING));
+        if let Err(detail) = self.check_end(expected, end) {
+            return Ok(Err(detail));
         }
         done.next_offset = done.next_offset.max(end.next_offset.min(to));
         Ok(Ok(()))
     }
 
-    fn unreadable(&self, base_offset: Offset, offset: Offset, error: io::Error) -> ScrubError {
+    /// Checks the fields that no CRC covers. `expected` is the offset after the batch before.
+    pub(crate) fn check_header(
+        &self,
+        header: &BatchHeader,
+        expected: Offset,
+        end: SegmentEnd,
+    ) -> Result<(), &'static str> {
+        if header.base_offset < expected || header.next_offset() > end.next_offset {
+            return Err("the batch's offset is out of order");
+        }
+        if header.base_offset >= self.offsets.start
+            && header.leader_epoch != LeaderEpoch::NONE
+            && self.epochs.epoch_for(header.base_offset).is_some_and(|epoch| epoch != header.leader_epoch)
+        {
+            return Err("the batch's leader epoch differs from leader-epoch-checkpoint");
+        }
+        Ok(())
+    }
+
+    /// Checks a segment whose batches end at `reached`.
+    pub(crate) fn check_end(&self, reached: Offset, end: SegmentEnd) -> Result<(), &'static str> {
+        if reached < end.next_offset && !self.gaps.may_end_before(end.next_offset) {
+            Err(RECORDS_MISSING)
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(crate) fn unreadable(&self, base_offset: Offset, offset: Offset, error: io::Error) -> ScrubError {
         match error.kind() {
             io::ErrorKind::NotFound => self.damaged(base_offset, offset, MISSING),
             _ if error.raw_os_error() == Some(EIO) => self.damaged(base_offset, offset, "the disk cannot read it"),
@@ -215,7 +243,10 @@ impl LogSnapshot {
         }
     }
 
-    fn damaged(&self, base_offset: Offset, offset: Offset, detail: &'static str) -> ScrubError {
+    pub(crate) fn damaged(&self, base_offset: Offset, offset: Offset, detail: &'static str) -> ScrubError {
+        if let Err(error) = self.place.check_not_replaced(base_offset, self.version) {
+            return ScrubError::Io(error);
+        }
         let path = self.place.path(base_offset, LOG);
         ScrubError::Damaged(LogDamage { path, base_offset, offset, detail, generation: self.generation })
     }

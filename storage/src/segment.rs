@@ -1,6 +1,7 @@
 //! One segment: a `.log` file, what is known of its end, and its indexes. Shared by the writer and all readers.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -46,11 +47,18 @@ impl Segment {
             offset_index: OffsetIndex::unopened(place, base_offset),
             time_index: TimeIndex::unopened(place, base_offset),
             txn_index: TxnIndex::unopened(place, base_offset),
-            log: SegmentFile::default(),
+            log: SegmentFile::unopened(place),
             end: AtomicU64::new(pack(relative(base_offset, end.next_offset), end.size)),
             recent: Default::default(),
             index_damaged: AtomicBool::new(false),
         }
+    }
+
+    /// Takes the open files of a cleaned segment by their suffix. No file is opened by name until [`Segment::release`].
+    pub fn adopt(&self, file_of: impl Fn(&str) -> Option<Arc<dyn DiskFile>>) -> io::Result<()> {
+        self.log.adopt(&self.place, self.base_offset, LOG, file_of(LOG).ok_or(io::ErrorKind::NotFound)?);
+        let indexes = [self.offset_index.file(), self.time_index.file(), self.txn_index.file()];
+        indexes.into_iter().try_for_each(|index| index.adopt(&file_of))
     }
 
     /// The `.log` file, opened at its first use.
@@ -122,6 +130,17 @@ impl Segment {
         Ok(None)
     }
 
+    /// The position and the offset after the last batch that lies wholly below `offset`.
+    pub fn end_below(&self, offset: Offset, end: SegmentEnd) -> io::Result<(u64, Offset)> {
+        let indexed = self.indexed_before(offset.plus(-1), end)?;
+        let mut walk = BatchWalk::new(&**self.log()?, indexed.map_or(0, |found| found.position), u64::from(end.size));
+        let mut below = (0, self.base_offset);
+        while let Some(found) = walk.next_batch()?.filter(|found| found.header.last_offset() < offset) {
+            below = (found.end(), found.header.next_offset());
+        }
+        Ok(below)
+    }
+
     /// The batch of the last index entry that is at most at `offset`. An entry that is not true counts as none.
     pub fn indexed_before(&self, offset: Offset, end: SegmentEnd) -> io::Result<Option<FoundBatch>> {
         let Some(entry) = self.index_entry_before(offset, end)? else { return Ok(None) };
@@ -159,15 +178,20 @@ impl Segment {
         Ok(largest)
     }
 
-    /// As [`Segment::max_timestamp`], for batches below `bound`.
-    pub fn max_timestamp_below(&self, bound: Offset, end: SegmentEnd) -> io::Result<Option<Timestamp>> {
+    /// As [`Segment::max_timestamp`], for batches that end within `offsets` and have records for consumers.
+    pub fn max_timestamp_within(&self, offsets: &Range<Offset>, end: SegmentEnd) -> io::Result<Option<Timestamp>> {
         let mut largest = None;
         let mut walk = BatchWalk::new(&**self.log()?, 0, u64::from(end.size));
         while let Some(found) = walk.next_batch()? {
-            if found.header.last_offset() >= bound {
+            if found.header.last_offset() >= offsets.end {
                 break;
             }
-            largest = largest.max(Some(found.header.max_timestamp));
+            if found.header.last_offset() >= offsets.start
+                && found.header.record_count > 0
+                && !found.header.is_control()
+            {
+                largest = largest.max(Some(found.header.max_timestamp));
+            }
         }
         Ok(largest)
     }

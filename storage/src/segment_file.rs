@@ -17,8 +17,12 @@ use thalweg_world::disk::{DiskFile, OpenMode};
 use crate::place::Place;
 
 /// A segment's file, opened at its first use.
-#[derive(Debug, Default)]
-pub(crate) struct SegmentFile(OnceLock<(Arc<Evictable>, Arc<dyn DiskFile>)>);
+#[derive(Debug)]
+pub(crate) struct SegmentFile {
+    /// See [`Place::check_not_replaced`].
+    version: u64,
+    file: OnceLock<(Arc<Evictable>, Arc<dyn DiskFile>)>,
+}
 
 #[derive(Debug)]
 struct Evictable {
@@ -26,10 +30,22 @@ struct Evictable {
     place: Arc<Place>,
     base_offset: Offset,
     suffix: &'static str,
+    version: u64,
     open: ArcSwapOption<Arc<dyn DiskFile>>,
 }
 
 impl SegmentFile {
+    pub fn unopened(place: &Place) -> SegmentFile {
+        SegmentFile { version: place.version(), file: OnceLock::new() }
+    }
+
+    /// Takes an open file that does not have its final name yet. It stays open until [`SegmentFile::release`].
+    pub fn adopt(&self, place: &Arc<Place>, base_offset: Offset, suffix: &'static str, open: Arc<dyn DiskFile>) {
+        let file = self.evictable(place, base_offset, suffix);
+        file.open.store(Some(Arc::new(open)));
+        self.file.get_or_init(|| (Arc::clone(&file), file));
+    }
+
     /// A handle that reopens the file if it was closed meanwhile. It has no [`DiskFile::fd`].
     pub fn handle(
         &self,
@@ -38,30 +54,34 @@ impl SegmentFile {
         suffix: &'static str,
         mode: OpenMode,
     ) -> io::Result<&Arc<dyn DiskFile>> {
-        if let Some((_, handle)) = self.0.get() {
+        if let Some((_, handle)) = self.file.get() {
             return Ok(handle);
         }
-        let (place, open) = (Arc::clone(place), ArcSwapOption::empty());
-        let file = Arc::new_cyclic(|this| Evictable { this: Weak::clone(this), place, base_offset, suffix, open });
+        let file = self.evictable(place, base_offset, suffix);
         file.open(mode)?;
-        Ok(&self.0.get_or_init(|| (Arc::clone(&file), file)).1)
+        Ok(&self.file.get_or_init(|| (Arc::clone(&file), file)).1)
     }
 
     /// The file itself, which stays open as long as it is held. [`SegmentFile::handle`] must have succeeded before.
     pub fn pinned(&self) -> io::Result<Arc<dyn DiskFile>> {
-        self.0.get().ok_or(io::ErrorKind::NotFound)?.0.with(|file| Ok(Arc::clone(file)))
+        self.file.get().ok_or(io::ErrorKind::NotFound)?.0.with(|file| Ok(Arc::clone(file)))
     }
 
     /// The file itself, if it is open now.
     pub fn opened(&self) -> Option<Arc<dyn DiskFile>> {
-        self.0.get()?.0.open.load().as_deref().cloned()
+        self.file.get()?.0.open.load().as_deref().cloned()
     }
 
     /// Lets the file be closed, after its segment was sealed.
     pub fn release(&self) {
-        if let (Some((evictable, _)), Some(file)) = (self.0.get(), self.opened()) {
+        if let (Some((evictable, _)), Some(file)) = (self.file.get(), self.opened()) {
             evictable.enqueue(&*file);
         }
+    }
+
+    fn evictable(&self, place: &Arc<Place>, base_offset: Offset, suffix: &'static str) -> Arc<Evictable> {
+        let (place, version, open) = (Arc::clone(place), self.version, ArcSwapOption::empty());
+        Arc::new_cyclic(|this| Evictable { this: Weak::clone(this), place, base_offset, suffix, version, open })
     }
 }
 
@@ -82,10 +102,13 @@ impl Evictable {
         let file = match open() {
             Err(error) if Shortage::of(&error) == Some(Shortage::Descriptors) => {
                 evict(0);
-                open()?
+                open()
             }
-            other => other?,
+            other => other,
         };
+        // After the open, because a swap is noted before its renames. Also if it failed: a missing index would pass for empty.
+        self.place.check_not_replaced(self.base_offset, self.version)?;
+        let file = file?;
         self.open.store(Some(Arc::new(Arc::clone(&file))));
         self.enqueue(&*file);
         Ok(file)

@@ -17,7 +17,7 @@ use crate::segment::Segment;
 impl PartitionLog {
     /// Removes every batch that reaches to `offset` or beyond, and all that follows from them, as one step (F2).
     ///
-    /// Returns the new log end, which may lie below `offset` if that is inside a batch. Durable on return.
+    /// Returns the new log end, which may lie below `offset` if that is inside a batch, or in or after a gap. Durable on return.
     ///
     /// The segment is shortened in place, which changes bytes that sendfile has lent to a socket. That is safe for uncommitted
     /// records: only followers receive them, and they verify each batch. Use [`PartitionLog::truncate_committed_to`] otherwise.
@@ -60,6 +60,7 @@ impl PartitionLog {
         let segment = Arc::clone(&self.segments[holder]);
         let end = segment.end();
         let (position, new_end) = match self.change(|_| segment.find(offset, end))? {
+            _ if self.view.has_gaps() => self.change(|_| segment.end_below(offset, end))?,
             Some(found) => (found.position, found.header.base_offset),
             None => (u64::from(end.size), end.next_offset.min(offset)),
         };
@@ -113,6 +114,7 @@ impl PartitionLog {
 
     /// Makes sure that no checkpoint promises more than `end`, before the log is cut there.
     fn lower(&mut self, end: Offset) -> io::Result<()> {
+        self.lower_cleaned(end)?;
         self.generation += 1;
         if self.flushed_offset() > end {
             self.view.publish_flushed(end);
@@ -123,7 +125,8 @@ impl PartitionLog {
     /// Opens the log anew after a cut: everything derived is derived again.
     fn reload(&mut self, log_end_offset: Offset, log_start_offset: Offset) -> Result<(), LogError> {
         let point = RecoveryPoint::Known(log_end_offset);
-        let recovered = recovery::recover(&self.place, &self.dir, &self.config, point, log_start_offset);
+        let recovered =
+            recovery::recover(&self.place, &self.dir, &self.config, self.view.gaps(), point, log_start_offset);
         let recovered = match recovered {
             Ok(recovered) => recovered,
             Err(error) if error.shortage().is_some() => return Err(LogError::Open(error)),

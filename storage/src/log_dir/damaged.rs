@@ -12,6 +12,7 @@ use thalweg_world::disk::OpenMode;
 use super::{LogDir, POINT_UNKNOWN, STRAY_DIR_SUFFIX, aside_name, read_topic_id};
 use crate::config::LogConfig;
 use crate::error::OpenError;
+use crate::gaps::Gaps;
 use crate::place::{DAMAGE_MARKER, LOG, Place};
 use crate::salvage::{Salvage, Survey};
 
@@ -105,7 +106,7 @@ impl LogDir {
     /// # Errors
     /// A file cannot be read.
     pub fn survey(&self, tp: &TopicPartition, config: &LogConfig) -> io::Result<Survey> {
-        Salvage::plan(&self.place(tp), self.known_offsets(tp), config.compact, LeaderEpoch(i32::MAX))
+        Salvage::plan(&self.place(tp), self.known_offsets(tp), self.gaps(tp, config), LeaderEpoch(i32::MAX))
             .map(Salvage::into_survey)
     }
 
@@ -118,9 +119,13 @@ impl LogDir {
         place.disk.create_dir_all(&place.dir)?;
         place.disk.sync_dir(self.path())?;
         self.mark_damaged(tp)?;
-        let salvage = Salvage::plan(&place, self.known_offsets(tp), config.compact, leader_epoch)?;
+        let salvage = Salvage::plan(&place, self.known_offsets(tp), self.gaps(tp, config), leader_epoch)?;
         salvage.apply()?;
         Ok(salvage.into_survey())
+    }
+
+    fn gaps(&self, tp: &TopicPartition, config: &LogConfig) -> Gaps {
+        Gaps::unmarked(config.compact, self.state.cleaned.offset(tp))
     }
 
     fn known_offsets(&self, tp: &TopicPartition) -> Range<Offset> {

@@ -34,6 +34,7 @@ impl Recovery<'_> {
         if changed && epochs.entries().is_empty() {
             return Ok(epochs);
         }
+        changed |= self.gaps.are_allowed() && epochs.extend_to(log_start_offset);
         changed |= epochs.truncate_from_start(log_start_offset);
         // Last: an epoch that the line above let begin at the very end has no records either.
         changed |= epochs.truncate_from_end(log_end_offset);

@@ -68,7 +68,7 @@ impl Recovery<'_> {
         let mut expected = Expected {
             base_offset,
             offset: found.end.next_offset,
-            gaps: self.config.compact,
+            gaps: self.gaps.are_allowed(),
             leader_epoch: epoch.unwrap_or(LeaderEpoch::NONE),
         };
         let file = &**segment.log()?;
@@ -187,7 +187,7 @@ impl Recovery<'_> {
     pub(super) fn check_order(&self, scanned: &[Scanned]) -> Result<(), OpenError> {
         for pair in scanned.windows(2) {
             let (end, next) = (pair[0].end, pair[1].base_offset);
-            let gap = next > end.next_offset && !self.config.compact;
+            let gap = next > end.next_offset && !self.gaps.may_end_before(next);
             if next < end.next_offset || gap {
                 let (base, size) = (pair[0].base_offset, u64::from(end.size));
                 return Err(self.corrupt(base, size, end.next_offset, "the next segment does not begin here"));

@@ -1,0 +1,312 @@
+//! One pass over a log, run outside its writer.
+
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{fmt, io, mem};
+
+use thalweg_model::{Offset, TopicPartition};
+use thalweg_world::Shortage;
+
+use super::filter::{Filter, Filtered, Removed};
+use super::mapping::Mapping;
+use super::output::{CleanedFiles, Output};
+use super::rules::CleaningRules;
+use super::source::Source;
+use super::status::Horizons;
+use super::{CleanError, CleanStats, CleanerInput, JobError, Meter, uncleanable};
+use crate::config::LogConfig;
+use crate::dir_state::DirState;
+use crate::error::{LogError, ReadError};
+use crate::log_reader::ReadView;
+use crate::partition_log::PartitionLog;
+use crate::place::CLEANED;
+use crate::pruning::newest_of;
+use crate::scrub::LogSnapshot;
+
+/// A pass that has more to do. A log has one at a time; dropping it cancels it.
+pub struct CleaningJob(pub(super) Box<Pass>);
+
+/// The result of [`CleaningJob::run`], for [`PartitionLog::install_cleaned`]. Dropping it removes its files.
+#[derive(Debug)]
+#[must_use = "the log does not change until the step is installed"]
+pub struct CleanedStep {
+    /// Declared first: the files must be removed before the end of the job lets another one start.
+    pub(super) outcome: Outcome,
+    pub(super) job: CleaningJob,
+}
+
+#[derive(Debug)]
+pub(super) enum Outcome {
+    Segment { files: CleanedFiles, offsets: Range<Offset>, source_count: usize, removed: Removed },
+    Finished(Horizons),
+}
+
+pub(super) struct Pass {
+    /// Set by the writer when the pass no longer applies to the log.
+    pub is_void: Arc<AtomicBool>,
+    pub stats: CleanStats,
+    /// With all the offsets that the pass would map in unlimited memory.
+    pub rules: CleaningRules,
+    tp: TopicPartition,
+    log: LogSnapshot,
+    view: Arc<ReadView>,
+    dir: Arc<DirState>,
+    config: LogConfig,
+    producer_offsets: Vec<Offset>,
+    /// `None` before the first run and after the last.
+    filter: Option<Filter>,
+    /// The number of the next segment to clean.
+    next: usize,
+}
+
+impl PartitionLog {
+    /// A job, if cleaning is due and this log has no other job.
+    ///
+    /// # Errors
+    /// A [`LogError::shortage`], or [`LogError::LogDirOffline`].
+    pub fn cleaning_job(&mut self, input: &CleanerInput) -> Result<Option<CleaningJob>, LogError> {
+        let CleanerInput { now, removal_offset, config, .. } = *input;
+        let status = self.cleaner_status(input)?;
+        if status.due.is_none() || self.cleaner.job.strong_count() > 0 {
+            return Ok(None);
+        }
+        self.change(PartitionLog::finish_rollback)?;
+        let is_void = Arc::new(AtomicBool::new(false));
+        self.cleaner.job = Arc::downgrade(&is_void);
+        let dirty = status.cleaned_offset..status.cleanable_offset;
+        let producer_offsets =
+            self.producers.producers.values().flat_map(|producer| {
+                producer.batches.iter().map(|batch| batch.last_offset).chain([producer.last_touch])
+            });
+        Ok(Some(CleaningJob(Box::new(Pass {
+            is_void,
+            stats: CleanStats {
+                read_bytes: 0,
+                written_bytes: 0,
+                freed_bytes: 0,
+                removed_record_count: 0,
+                key_count: 0,
+                map_bytes: 0,
+                cleaned_offset: dirty.start,
+                is_complete: false,
+            },
+            rules: CleaningRules { now, delete_retention_ms: config.delete_retention_ms, dirty, removal_offset },
+            tp: self.tp.clone(),
+            log: self.snapshot(),
+            view: self.view(),
+            dir: Arc::clone(&self.dir),
+            config: self.config.clone(),
+            producer_offsets: producer_offsets.collect(),
+            filter: None,
+            next: 0,
+        }))))
+    }
+}
+
+impl CleaningJob {
+    /// Works until a new segment is ready or the pass is finished. Blocks on the disk.
+    ///
+    /// The first call allocates the key map, within `memory_bytes`. `pace` gets the bytes of each read and write; it may
+    /// sleep, or cancel the job.
+    ///
+    /// # Errors
+    /// See [`CleanError`]. The job's files are removed.
+    pub fn run(
+        mut self,
+        memory_bytes: usize,
+        pace: &mut dyn FnMut(u64) -> ControlFlow<()>,
+    ) -> Result<CleanedStep, CleanError> {
+        let (is_void, dir) = (Arc::clone(&self.0.is_void), Arc::clone(&self.0.dir));
+        let mut pace = |bytes| match is_void.load(Ordering::Acquire) || dir.is_offline() {
+            true => ControlFlow::Break(()),
+            false => pace(bytes),
+        };
+        let mut meter = Meter { pace: &mut pace, stats: self.0.stats };
+        let outcome = self.0.advance(memory_bytes, &mut meter).map_err(|error| self.0.classify(error))?;
+        self.0.stats = meter.stats;
+        Ok(CleanedStep { outcome, job: self })
+    }
+}
+
+impl fmt::Debug for CleaningJob {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CleaningJob").field("tp", &self.0.tp).field("rules", &self.0.rules).finish_non_exhaustive()
+    }
+}
+
+impl CleanedStep {
+    /// The offset after the last expired tombstone or marker that installing this step removes.
+    pub fn removed_below(&self) -> Option<Offset> {
+        match &self.outcome {
+            Outcome::Segment { removed, .. } => removed.expired_below,
+            Outcome::Finished(_) => None,
+        }
+    }
+}
+
+impl Pass {
+    fn advance(&mut self, memory_bytes: usize, meter: &mut Meter<'_>) -> Result<Outcome, JobError> {
+        meter.report(0)?;
+        let mut filter = match self.filter.take() {
+            Some(filter) => filter,
+            None => self.begin(memory_bytes, meter)?,
+        };
+        let end = filter.rules.dirty.end;
+        while let Some(group) = self.next_group(end)? {
+            let files = self.clean(group.clone(), &mut filter, meter)?;
+            self.next = group.end;
+            if let Some(files) = files {
+                let sources = &self.log.segments[group];
+                let source_bytes: u64 = sources.iter().map(|(_, end)| u64::from(end.size)).sum();
+                let offsets = files.base_offset..sources[sources.len() - 1].1.next_offset;
+                let removed = mem::take(&mut filter.removed);
+                meter.stats.freed_bytes += source_bytes.saturating_sub(u64::from(files.size));
+                meter.stats.removed_record_count += removed.record_count;
+                self.filter = Some(filter);
+                return Ok(Outcome::Segment { files, offsets, source_count: sources.len(), removed });
+            }
+        }
+        self.dir.cleaned.raise(&self.tp, end, &self.is_void)?;
+        (meter.stats.cleaned_offset, meter.stats.is_complete) = (end, end == self.rules.dirty.end);
+        Ok(Outcome::Finished(filter.horizons))
+    }
+
+    fn begin(&mut self, memory_bytes: usize, meter: &mut Meter<'_>) -> Result<Filter, JobError> {
+        // Recovery would take a leftover `.cleaned` file as a sign that a later swap was not committed.
+        let place = &self.log.place;
+        for entry in place.disk.list(&place.dir)?.iter().filter(|entry| entry.name.ends_with(CLEANED)) {
+            place.while_open(|| place.remove_named(&entry.name))?;
+        }
+        // A pass may end inside a segment, whose index is then rewritten whole.
+        let dirty = self.rules.dirty.clone();
+        let ends = self.log.segments.iter().map(|(_, end)| end.next_offset);
+        let to = ends.filter(|end| *end >= dirty.end).min().unwrap_or(dirty.end);
+        let aborted = self.view.aborted_transactions(Offset::ZERO, to).map_err(|error| match error {
+            ReadError::Io(error) => JobError::Io(error),
+            ReadError::Corrupt { offset } | ReadError::OutOfRange { offset, .. } => uncleanable(offset, error),
+        })?;
+        let map_bytes = memory_bytes - memory_bytes / BUFFER_SHARE_DIVISOR;
+        let mapping = Mapping::build(&self.log, dirty, aborted, map_bytes, meter)?;
+        meter.stats.key_count = mapping.keys.key_count() as u64;
+        meter.stats.map_bytes = mapping.keys.size_bytes() as u64;
+        let rules = CleaningRules { dirty: mapping.offsets.clone(), ..self.rules.clone() };
+        let epoch_starts = self.log.epochs.entries().iter().map(|entry| entry.start_offset).collect();
+        Ok(Filter::new(rules, mapping, mem::take(&mut self.producer_offsets), epoch_starts))
+    }
+
+    /// The numbers of the next sealed segments below `end` that fit into one.
+    fn next_group(&mut self, end: Offset) -> io::Result<Option<Range<usize>>> {
+        let sealed = &self.log.segments[..self.log.segments.len() - 1];
+        let sealed = &sealed[..sealed.partition_point(|(segment, _)| segment.base_offset < end)];
+        let log_start_offset = self.view.log_start_offset();
+        self.next = self.next.max(sealed.partition_point(|(_, end)| end.next_offset <= log_start_offset));
+        let Some((first, first_end)) = sealed.get(self.next) else { return Ok(None) };
+        let config = &self.config;
+        let indexed_bytes_max =
+            u64::from(config.index_entries_max()) * u64::from(config.index_interval_bytes).max(BATCH_BYTES_MIN);
+        let (mut bytes, mut count) = (u64::from(first_end.size), 1);
+        // Retention goes by a segment's newest record. Merging across these periods would postpone it again and again.
+        let period = |segment| match config.delete && config.retention_ms >= 0 {
+            true => newest_of(segment)
+                .map(|time| time.map(|time| time.0 / config.segment_ms.min(config.retention_ms).max(1))),
+            false => Ok(None),
+        };
+        for (segment, end) in &sealed[self.next + 1..] {
+            bytes += u64::from(end.size);
+            if bytes > u64::from(config.segment_bytes).min(indexed_bytes_max)
+                || end.next_offset.since(first.base_offset) > i64::from(i32::MAX)
+                || period(segment)? != period(first)?
+            {
+                break;
+            }
+            count += 1;
+        }
+        Ok(Some(self.next..self.next + count))
+    }
+
+    /// Writes the segments of `group` as one. `None`: it is one segment, and nothing in it changes.
+    fn clean(
+        &self,
+        group: Range<usize>,
+        filter: &mut Filter,
+        meter: &mut Meter<'_>,
+    ) -> Result<Option<CleanedFiles>, JobError> {
+        let mut output = (group.len() > 1).then(|| self.begin_output(group.start, 0, filter, meter)).transpose()?;
+        let size_of = |number: usize| u64::from(self.log.segments[number].1.size);
+        let last = group.clone().rfind(|number| size_of(*number) > 0);
+        let (mut modified, mut rewritten) = (None, Vec::new());
+        for number in group {
+            let mut source = Source::open(&self.log, number, Offset::ZERO)?;
+            modified = modified.max(source.file.modified()?);
+            while let Some((found, bytes)) = source.next(meter)? {
+                if output.is_none() && found.header.base_offset >= filter.rules.dirty.end {
+                    break;
+                }
+                let is_end = Some(number) == last && found.end() == size_of(number);
+                let filtered = filter.apply(&found.header, bytes, is_end, &mut rewritten);
+                let filtered = filtered.map_err(|error| uncleanable(found.header.base_offset, error))?;
+                if output.is_none() && filtered != Filtered::Unchanged {
+                    output = Some(self.begin_output(number, found.position, filter, meter)?);
+                }
+                match (&mut output, filtered) {
+                    (Some(output), Filtered::Unchanged) => output.append(bytes, &filter.mapping, meter)?,
+                    (Some(output), Filtered::Rewritten) => output.append(&rewritten, &filter.mapping, meter)?,
+                    (None, _) | (_, Filtered::Dropped) => {}
+                }
+            }
+        }
+        output.map(|output| output.finish(modified, meter)).transpose()
+    }
+
+    /// Creates the files that replace segment `number`, with a copy of its batches before `position`.
+    fn begin_output(
+        &self,
+        number: usize,
+        position: u64,
+        filter: &Filter,
+        meter: &mut Meter<'_>,
+    ) -> Result<Output, JobError> {
+        let base_offset = self.log.segments[number].0.base_offset;
+        let mut output = Output::create(&self.log.place, &self.dir, base_offset, self.config.index_interval_bytes)?;
+        if position > 0 {
+            let mut source = Source::open(&self.log, number, base_offset)?;
+            while let Some((_, bytes)) = source.next(meter)?.filter(|(found, _)| found.position < position) {
+                output.append(bytes, &filter.mapping, meter)?;
+            }
+        }
+        Ok(output)
+    }
+
+    fn classify(&self, error: JobError) -> CleanError {
+        let base_offset = self.log.segments[self.next].0.base_offset;
+        let error = match error {
+            JobError::Clean(CleanError::Cancelled)
+                if !self.is_void.load(Ordering::Acquire) && !self.dir.is_offline() =>
+            {
+                return CleanError::Cancelled;
+            }
+            JobError::Clean(error) => error,
+            JobError::Io(error) => match (Shortage::of(&error), error.kind()) {
+                // Not noted in the log dir: there may be room for producers, though not for a copy of a segment.
+                (Some(shortage), _) => CleanError::Shortage(shortage),
+                (None, io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData) => {
+                    CleanError::Uncleanable { offset: base_offset, detail: error.to_string() }
+                }
+                (None, io::ErrorKind::Interrupted) => CleanError::Stale,
+                (None, _) => self.dir.log_error("cleaning a log", error).into(),
+            },
+        };
+        if self.dir.is_offline() {
+            CleanError::LogDirOffline
+        } else if self.is_void.load(Ordering::Acquire) || base_offset < self.view.first_base_offset() {
+            CleanError::Stale
+        } else {
+            error
+        }
+    }
+}
+
+/// This fraction of a job's memory is left for its I/O buffers and index entries.
+const BUFFER_SHARE_DIVISOR: usize = 16;
+const BATCH_BYTES_MIN: u64 = thalweg_wire::batch::BATCH_HEADER_BYTES as u64;
