@@ -5,7 +5,7 @@ mod support;
 use support::*;
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_storage::{AppendError, AppendOrigin, LogConfig, PartitionLog, ReadView};
-use thalweg_world::disk::{Fault, Operation, Survival};
+use thalweg_world::disk::{Fault, Operation, SimDisk, Survival};
 
 /// First offsets of epochs 0 to 9, as far as they are known.
 fn starts(view: &ReadView) -> Vec<(i32, i64)> {
@@ -140,4 +140,44 @@ fn a_start_that_falls_back_brings_the_epochs_below_it_back() {
     assert_eq!(log.log_start_offset(), Offset(0));
     assert_eq!(log.view().epoch_end_offset(LeaderEpoch(0)), Some((LeaderEpoch(0), Offset(20))));
     assert_eq!(log.view().epoch_end_offset(LeaderEpoch(1)), Some((LeaderEpoch(1), Offset(60))));
+}
+
+/// A closed log of several segments with epochs 1, 3 and 6 from offsets 0, 20 and 40.
+fn three_epochs() -> SimDisk {
+    let (disk, dir, mut log) = new_log(small_config());
+    for epoch in [1, 3, 6] {
+        append_in(&mut log, epoch, 20);
+    }
+    log.close().unwrap();
+    dir.write_checkpoints().unwrap();
+    disk.crash(&mut |_| Survival::Kept)
+}
+
+#[test]
+fn a_changed_digit_in_the_checkpoint_is_corrected_from_the_batches() {
+    let (intact, file) = (three_epochs(), partition_path("leader-epoch-checkpoint"));
+    let text = intact.contents(&file).unwrap();
+    for position in (0..text.len()).filter(|position| text[*position].is_ascii_digit()) {
+        for digit in b'0'..=b'9' {
+            let disk = intact.fork();
+            disk.corrupt(&file, |bytes| bytes[position] = digit).unwrap();
+            let dir = open_dir(&disk).unwrap();
+            let log = open_log(&dir, small_config()).unwrap();
+            assert_eq!(starts(&log.view())[1..], [(1, 0), (3, 20), (6, 40)], "{} at {position}", digit as char);
+            assert_eq!(disk.contents(&file).unwrap(), text);
+        }
+    }
+}
+
+#[test]
+fn a_batch_with_an_epoch_out_of_order_does_not_change_the_checkpoint() {
+    let disk = three_epochs();
+    let header = stamped(&batch(0, 1), Offset(20), LeaderEpoch(3))[..16].to_vec();
+    let find = |bytes: &[u8]| bytes.windows(16).position(|window| window == header);
+    let (path, at) = disk.dump().into_iter().find_map(|(path, bytes)| Some((path, find(&bytes)?))).unwrap();
+    disk.corrupt(&path, |bytes| bytes[at + 15] = 5).unwrap();
+    let dir = open_dir(&disk).unwrap();
+    let log = open_log(&dir, small_config()).unwrap();
+    assert_eq!(starts(&log.view())[1..], [(1, 0), (3, 20), (6, 40)]);
+    assert!(log.snapshot().verify(Offset::ZERO..Offset::MAX, u64::MAX).is_err());
 }

@@ -4,10 +4,11 @@ use std::io;
 use std::sync::Arc;
 
 use thalweg_model::{LeaderEpoch, Offset};
+use tracing::warn;
 
 use super::scan::Scanned;
 use super::{Recovery, RecoveryPoint};
-use crate::batch_walk::BatchWalk;
+use crate::batch_walk::{BatchWalk, FoundBatch};
 use crate::error::OpenError;
 use crate::leader_epochs::{self, EpochEntry, LeaderEpochs};
 use crate::segment::Segment;
@@ -31,6 +32,12 @@ impl Recovery<'_> {
             Some(found) => found,
             None => (self.epochs_of_log(segments, scanned).map_err(|error| self.io(error))?, true),
         };
+        if !matches_batches(&epochs, segments, log_start_offset).map_err(|error| self.io(error))?
+            && let Some(rebuilt) = consistent_epochs(segments).map_err(|error| self.io(error))?
+        {
+            warn!(path = %path.display(), "rebuilding leader epochs that differ from the batches");
+            (epochs, changed) = (rebuilt, true);
+        }
         if changed && epochs.entries().is_empty() {
             return Ok(epochs);
         }
@@ -90,4 +97,53 @@ impl Recovery<'_> {
         }
         Ok(epochs)
     }
+}
+
+/// Compares `epochs` with the batches on both sides of each epoch start, and with the last batch. The file has no checksum.
+fn matches_batches(epochs: &LeaderEpochs, segments: &[Arc<Segment>], log_start_offset: Offset) -> io::Result<bool> {
+    let Some(active) = segments.last() else { return Ok(true) };
+    // The first entry is covered by the batch before the second one, or by the last batch.
+    let starts = epochs.entries().iter().skip(1).map(|entry| entry.start_offset);
+    let mut probes: Vec<Offset> = starts.flat_map(|start| [start.plus(-1), start]).collect();
+    probes.push(active.end().next_offset.plus(-1));
+    probes.sort_unstable();
+    let mut probes = probes.into_iter().filter(|offset| *offset >= log_start_offset).peekable();
+    for segment in segments {
+        let end = segment.end();
+        // A temporary handle, so that the files are closed afterwards.
+        let segment = Segment::new(&segment.place, segment.base_offset, end);
+        while let Some(offset) = probes.next_if(|offset| *offset < end.next_offset) {
+            let Some(FoundBatch { header, .. }) = segment.find(offset, end)? else { continue };
+            let offsets = [header.base_offset.max(log_start_offset), header.last_offset()];
+            if header.leader_epoch >= LeaderEpoch(0)
+                && offsets.into_iter().any(|offset| epochs.epoch_for(offset) != Some(header.leader_epoch))
+            {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}
+
+/// Reads the epochs from all batch headers. `None` if the headers contradict each other: then a segment is damaged, which the
+/// scrub reports.
+fn consistent_epochs(segments: &[Arc<Segment>]) -> io::Result<Option<LeaderEpochs>> {
+    let mut epochs = LeaderEpochs::default();
+    let (mut epoch, mut next_offset) = (LeaderEpoch::NONE, Offset::ZERO);
+    for segment in segments {
+        let size = u64::from(segment.end().size);
+        let mut walk = BatchWalk::new(&**segment.log()?, 0, size);
+        let mut position = 0;
+        while let Some(found) = walk.next_batch()? {
+            if found.header.leader_epoch < epoch || found.header.base_offset < next_offset {
+                return Ok(None);
+            }
+            (epoch, next_offset, position) = (found.header.leader_epoch, found.header.next_offset(), found.end());
+            epochs.assign(epoch, found.header.base_offset);
+        }
+        if position < size {
+            return Ok(None);
+        }
+    }
+    Ok(Some(epochs))
 }
