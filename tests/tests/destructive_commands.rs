@@ -3,8 +3,9 @@
 use std::fs::File;
 use std::process::Command;
 
-use kafka_protocol::messages::OffsetCommitRequest;
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::{DeleteRecordsRequest, OffsetCommitRequest};
 use thalweg_tests::calls::{group_id, topic_name};
 use thalweg_tests::node::binary;
 use thalweg_tests::{Cli, Cluster, Node};
@@ -136,4 +137,25 @@ fn a_topic_that_gains_replicas_requires_the_clusters_min_isr() {
     cli.ok("partition move t --to 1,2");
     let described = cli.ok("topic describe t").out;
     assert!(described.lines().any(|line| line.starts_with("min in-sync") && line.ends_with(" 2")), "{described}");
+}
+
+#[test]
+fn a_trim_is_acknowledged_only_when_the_in_sync_followers_have_it() {
+    let cluster = Cluster::start(2, &["replica.lag.time.max.ms = 600000", "broker.session.timeout.ms = 60000"]);
+    let cli = Cli::at(&cluster.addrs());
+    cli.ok("topic create t -p 1 -r 2");
+    cluster.until_in_sync("t", 2);
+    cli.ok("partition transfer-leader t --to 1");
+    cli.ok_with("topic produce t", "x\n".repeat(10).as_bytes());
+    let mut conn = cluster.conn();
+    let mut trim = |offset, timeout_ms| {
+        let partition = DeleteRecordsPartition::default().with_offset(offset);
+        let topic = DeleteRecordsTopic::default().with_name(topic_name("t")).with_partitions(vec![partition]);
+        let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(timeout_ms);
+        conn.call(2, &request).topics[0].partitions[0].error_code
+    };
+    assert_eq!(trim(3, 60_000), 0);
+    assert!(cluster.log_dir(1).join("t-0/00000000000000000003.start").exists());
+    cluster.pause(1);
+    assert_eq!(trim(6, 200), 7, "REQUEST_TIMED_OUT");
 }

@@ -45,6 +45,7 @@ struct Progress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Fetched {
     counted: Offset,
+    log_start_offset: Offset,
     log_end_offset: Offset,
     broker_epoch: BrokerEpoch,
 }
@@ -210,6 +211,12 @@ impl Leader {
         self.isr.maximal().map(counted).collect::<Option<Vec<Offset>>>()?.into_iter().min()
     }
 
+    /// Whether every follower in the maximal ISR has reported a log start of at least `offset`.
+    pub(crate) fn followers_start_at(&self, offset: Offset) -> bool {
+        let start_of = |id: NodeId| Some(self.followers.get(&id)?.fetched?.log_start_offset);
+        self.isr.maximal().filter(|id| *id != self.node).all(|id| start_of(id) >= Some(offset))
+    }
+
     /// How many records the replicas lack that lack most: 0 when all have everything. A replica that has not fetched yet
     /// lacks everything.
     pub fn replica_lag(&self, log: LogEnds) -> i64 {
@@ -325,7 +332,8 @@ impl Progress {
     fn fetched(&mut self, now: MonoTime, broker_epoch: BrokerEpoch, fetch: &FetchPosition, log_end_offset: Offset) {
         // A follower cannot count what it does not have, whatever it says.
         let counted = fetch.counted.min(fetch.fetch_offset);
-        self.fetched = Some(Fetched { counted, log_end_offset: fetch.fetch_offset, broker_epoch });
+        let log_start_offset = fetch.log_start_offset;
+        self.fetched = Some(Fetched { counted, log_start_offset, log_end_offset: fetch.fetch_offset, broker_epoch });
         if counted >= log_end_offset {
             self.caught_up_at = now;
         } else if counted >= self.mark.0 {

@@ -2,6 +2,11 @@
 //!
 //! -1 means the high watermark; beyond it, or below -1, is error 1. The answer names the new start, once it is durable. A topic
 //! that is only compacted keeps the last record of each key, so its records are not deleted by offset (44, as Kafka does).
+//!
+//! The response also waits for the in-sync followers, so that a failover does not bring the records back.
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset};
@@ -9,20 +14,23 @@ use thalweg_wire::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsTopic, DeleteRecordsTopicResult,
 };
 use thalweg_wire::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
+use tokio::time::Instant;
 
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::partition::error_map;
+use crate::partition::partitions::Partition;
 use crate::partition::writer::PartitionWriter;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
-    let topics = join_all(request.topics.iter().map(|topic| delete_in(services, topic))).await;
+    let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let topics = join_all(request.topics.iter().map(|topic| delete_in(services, topic, deadline))).await;
     DeleteRecordsResponse { topics, ..Default::default() }
 }
 
-async fn delete_in(services: &Services, topic: &DeleteRecordsTopic) -> DeleteRecordsTopicResult {
+async fn delete_in(services: &Services, topic: &DeleteRecordsTopic, deadline: Instant) -> DeleteRecordsTopicResult {
     let results = topic.partitions.iter().map(|partition| async {
-        let (low_watermark, error) = match delete(services, &topic.name, partition).await {
+        let (low_watermark, error) = match delete(services, &topic.name, partition, deadline).await {
             Ok(start) => (start, ErrorCode::None),
             Err(error) => (Offset::NONE, error),
         };
@@ -35,7 +43,12 @@ async fn delete_in(services: &Services, topic: &DeleteRecordsTopic) -> DeleteRec
     DeleteRecordsTopicResult { name: topic.name.clone(), partitions: join_all(results).await }
 }
 
-async fn delete(services: &Services, topic: &str, asked: &DeleteRecordsPartition) -> Result<Offset, ErrorCode> {
+async fn delete(
+    services: &Services,
+    topic: &str,
+    asked: &DeleteRecordsPartition,
+    deadline: Instant,
+) -> Result<Offset, ErrorCode> {
     let partition = crate::api::leader(services, topic, asked.partition_index, LeaderEpoch::NONE)?;
     if !partition.config().cleanup_policy.delete {
         return Err(ErrorCode::PolicyViolation);
@@ -53,7 +66,36 @@ async fn delete(services: &Services, topic: &str, asked: &DeleteRecordsPartition
     });
     let start = moved.await.map_err(|_| ErrorCode::NotLeaderOrFollower)??;
     services.checkpoint_log_starts(&partition.dir).await?;
+    if services.image().level() >= LEVEL_OF_REPORTED_LOG_START {
+        wait_for_followers(services, &partition, start, deadline).await?;
+    }
     Ok(start)
 }
 
+async fn wait_for_followers(
+    services: &Services,
+    partition: &Arc<Partition>,
+    start: Offset,
+    deadline: Instant,
+) -> Result<(), ErrorCode> {
+    let mut pause = POLL_INTERVAL_MIN;
+    loop {
+        let is_done = services.workers().ask(partition, move |writer: &mut PartitionWriter| {
+            writer.replica().leader().map(|leader| leader.followers_start_at(start))
+        });
+        if is_done.await.ok().flatten().ok_or(ErrorCode::NotLeaderOrFollower)? {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            return Err(ErrorCode::RequestTimedOut);
+        }
+        tokio::time::sleep_until(deadline.min(Instant::now() + pause)).await;
+        pause = (pause * 2).min(POLL_INTERVAL_MAX);
+    }
+}
+
+/// Older followers report their log start only after they receive records.
+const LEVEL_OF_REPORTED_LOG_START: u32 = 9;
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);
 const TO_HIGH_WATERMARK: Offset = Offset(-1);

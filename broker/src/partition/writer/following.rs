@@ -51,7 +51,21 @@ impl PartitionWriter {
             self.replica.follower().and_then(|follower| follower.asked()).is_some_and(|(asked, _)| asked == id);
         if stands {
             self.copied_up_to(self.replica.log_end_offset(), high_watermark);
-            self.start_as(leader_start);
+            if self.start_as(leader_start) && self.log.log_start_offset() >= leader_start {
+                self.report_log_start();
+            }
+        }
+    }
+
+    /// Repeats the standing fetch if the log start has moved since: DeleteRecords waits for that on the leader.
+    fn report_log_start(&self) {
+        if let (Some(link), Some(follower)) = (&self.link, self.replica.follower())
+            && let Some((id, mut position)) = follower.asked()
+            && position.log_start_offset < self.log.log_start_offset()
+        {
+            position.log_start_offset = self.log.log_start_offset();
+            position.high_watermark = self.replica.high_watermark();
+            link.ask(&self.partition, id, position);
         }
     }
 
