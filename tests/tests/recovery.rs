@@ -138,10 +138,11 @@ fn one_survivor_becomes_a_quorum_and_the_others_return_with_or_without_data() {
     nodes.cli().ok("partition move only-on-2:0 --to 2");
     nodes.cli().ok_with("topic produce only-on-2", b"x\n");
     nodes.until("node 1 to have every entry", |nodes| nodes.cli().run("coordinator transfer 1").code == 0);
-    let recover = format!("coordinator recover --config {} --without-brokers 2,3 --yes", nodes.config(1).display());
+    let recover = format!("coordinator recover --config {} --without-brokers 2,3,7 --yes", nodes.config(1).display());
     assert!(Cli::nowhere().run(&recover).err.contains("another thalweg process"));
     [1, 2, 3].into_iter().for_each(|id| nodes.kill(id));
     let shown = Cli::nowhere().ok(&recover).err;
+    assert!(shown.contains("no broker 7") && !shown.contains("no broker 2"), "{shown}");
     assert!(shown.contains("only-on-2:0"), "{shown}");
 
     nodes.start(1);

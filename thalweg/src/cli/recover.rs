@@ -157,6 +157,9 @@ impl Target {
         note("  - records whose in-sync replicas are all lost or unreadable: the furthest remaining log leads");
         if !self.without_brokers.is_empty() {
             note(&format!("  - acknowledged records that only brokers {} have", list(&self.without_brokers)));
+            for id in self.without_brokers.iter().filter(|id| state.brokers().all(|(known, _)| known.0 != **id)) {
+                note(&format!("    (these registries have no broker {id}: check the id, unless that broker is newer)"));
+            }
             let stranded = state.partitions().filter(|(_, _, partition)| {
                 partition.isr.iter().chain(&partition.elr).all(|id| self.without_brokers.contains(&id.0))
             });
