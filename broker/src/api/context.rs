@@ -92,7 +92,7 @@ impl RequestContext {
     }
 
     pub(super) fn decode<M: Message>(&self, body: &Bytes) -> Result<M, CloseReason> {
-        let mut reader = Reader::with_memory_limit(body.clone(), decoded_bytes_max(body.len()));
+        let mut reader = Reader::with_memory_limit(body.clone(), decoded_bytes_max(body.len())).with_lossy_strings();
         M::decode(&mut reader, self.version()).map_err(|source| CloseReason::Malformed {
             api: self.header.api_key,
             version: self.version(),

@@ -15,6 +15,7 @@ pub struct Reader {
     end: usize,
     memory_left: usize,
     field: &'static str,
+    is_lossy: bool,
 }
 
 impl Reader {
@@ -27,7 +28,13 @@ impl Reader {
     /// A reader with another limit, in bytes; for answers of a server that the caller trusts with its memory.
     pub fn with_memory_limit(frame: Bytes, memory_limit: usize) -> Reader {
         let end = frame.len();
-        Reader { frame, position: 0, end, memory_left: memory_limit, field: "start" }
+        Reader { frame, position: 0, end, memory_left: memory_limit, field: "start", is_lossy: false }
+    }
+
+    /// Reads invalid UTF-8 in strings as U+FFFD, as Kafka does, so that a handler can refuse the name with an error code.
+    #[must_use]
+    pub fn with_lossy_strings(self) -> Reader {
+        Reader { is_lossy: true, ..self }
     }
 
     pub fn position(&self) -> usize {
@@ -127,8 +134,18 @@ impl Reader {
     pub fn string(&mut self, length: usize) -> Result<String, DecodeError> {
         self.need(length)?;
         self.charge(length)?;
-        let text = std::str::from_utf8(self.slice(length)?).map(str::to_owned);
-        text.map_err(|_| self.error(DecodeErrorKind::NotUtf8))
+        // A replaced byte takes three, and the result must still fit the 16-bit length of a response's string.
+        let may_replace = self.is_lossy && length <= i16::MAX as usize / 3;
+        let bytes = self.slice(length)?;
+        match std::str::from_utf8(bytes) {
+            Ok(text) => Ok(text.to_owned()),
+            Err(_) if may_replace => {
+                let text = String::from_utf8_lossy(bytes).into_owned();
+                self.charge(text.capacity().saturating_sub(length))?;
+                Ok(text)
+            }
+            Err(_) => Err(self.error(DecodeErrorKind::NotUtf8)),
+        }
     }
 
     /// Takes `length` bytes as a slice of the frame; copies nothing.
