@@ -123,13 +123,17 @@ impl<'a> Reader<'a> {
     }
 
     /// How many bytes the partition could give now; `None` if it cannot be read.
+    ///
+    /// If the next batch does not fit, the whole size limit counts: waiting would add nothing to the response.
     pub fn available(&self, index: usize) -> Option<u64> {
-        let read = self.read(index, self.bounds.bytes_max, true);
-        (!read.error.is_error()).then(|| read.bytes())
-    }
-
-    fn read(&self, index: usize, bytes_left: usize, at_least_one: bool) -> PartitionRead {
-        self.look(index, bytes_left, at_least_one).map_or_else(|read| read, |look| look.answer(look.records()))
+        let look = match self.look(index, self.bounds.bytes_max, true) {
+            Ok(look) => look,
+            Err(read) => return (!read.error.is_error()).then_some(0),
+        };
+        let slices = slices(&look.partition, look.from, look.bound(), look.bytes_max, true).ok()?;
+        let bytes: usize = slices.iter().map(|slice| slice.len).sum();
+        let is_full = slices.last().is_some_and(|last| last.next_offset < look.bound());
+        Some(if is_full { bytes.max(look.bytes_max) } else { bytes } as u64)
     }
 
     /// What is to be read of a partition; `Err`: its answer, for which nothing is read.
@@ -180,10 +184,14 @@ struct Look {
 type Records = (Vec<FileSlice>, Option<Vec<AbortedTxn>>);
 
 impl Look {
+    /// The end of what the consumer may see, exclusive.
+    fn bound(&self) -> Offset {
+        if self.committed_only { self.visible.last_stable_offset } else { self.visible.high_watermark }
+    }
+
     /// Finds the records, and with `committed_only` the aborted transactions among them.
     fn records(&self) -> Result<Records, ReadError> {
-        let visible = &self.visible;
-        let bound = if self.committed_only { visible.last_stable_offset } else { visible.high_watermark };
+        let bound = self.bound();
         let slices = slices(&self.partition, self.from, bound, self.bytes_max, self.at_least_one)?;
         let aborted = self.committed_only.then(|| aborted(&self.partition, self.from, &slices)).transpose()?;
         Ok((slices.into_iter().map(file_slice).collect(), aborted))

@@ -56,7 +56,9 @@ pub async fn handle(
     }
     let impossible = take_impossible(cx.version(), &mut request);
     let bounds = bounds(services, cx.version(), &request);
-    let (min_bytes, max_wait_ms) = (request.min_bytes, request.max_wait_ms);
+    // A full response is enough, whatever `min_bytes` asks for.
+    let min_bytes = request.min_bytes.min(i32::try_from(bounds.bytes_max.max(1)).unwrap_or(i32::MAX));
+    let max_wait_ms = request.max_wait_ms;
     let plan = match services.fetch_sessions.begin(services, session_request(services, cx.version(), request)) {
         Ok(plan) => plan,
         Err(error) => return encode(cx, refused(error)),
