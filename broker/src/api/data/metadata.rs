@@ -2,6 +2,7 @@
 //!
 //! - Topics null asks for all, empty for none; in version 0 empty asks for all.
 //! - A missing topic is created if both the request and `auto.create.topics.enable` allow it; the answer comes when it serves.
+//!   Kafka's internal topics are never created this way.
 //! - From version 12 on topics can be asked for by id; 10 and 11 have the fields but must not use them (error 42).
 //! - The controller is a live broker of the list: any broker forwards what a controller does.
 
@@ -67,8 +68,11 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataR
 async fn create_missing(services: &Services, topics: &[MetadataRequestTopic]) -> BTreeMap<String, ErrorCode> {
     let image = services.image();
     let names = topics.iter().filter(|topic| topic.topic_id.is_zero()).filter_map(|topic| topic.name.as_deref());
-    let missing: BTreeSet<&str> =
-        names.filter(|name| image.topic(name).is_none() && TopicName::new(name).is_ok()).collect();
+    let missing: BTreeSet<&str> = names
+        .filter(|name| {
+            image.topic(name).is_none() && TopicName::new(name).is_ok() && !KAFKA_INTERNAL_TOPICS.contains(name)
+        })
+        .collect();
     if missing.is_empty() {
         return BTreeMap::new();
     }
@@ -207,6 +211,9 @@ fn listed_brokers(image: &Image) -> impl Iterator<Item = (NodeId, &BrokerImage)>
     image.brokers.iter().filter(move |(_, broker)| is_all_fenced || !broker.fenced).map(|(id, broker)| (*id, broker))
 }
 
+/// Kafka's brokers write these topics. Here they would stay empty, and their readers would wait without an error.
+const KAFKA_INTERNAL_TOPICS: [&str; 5] =
+    ["__cluster_metadata", "__consumer_offsets", "__remote_log_metadata", "__share_group_state", "__transaction_state"];
 const CREATE_TIMEOUT_MS: i32 = 10_000;
 const CREATE_PATIENCE: Duration = Duration::from_secs(10);
 
