@@ -335,6 +335,30 @@ fn topics_are_deleted_by_id_and_each_once() {
     assert_eq!(deleted[4].name, "t");
 }
 
+/// Goal: before level 9, old and new coordinators decide alike.
+#[test]
+fn kafkas_topic_rules_begin_at_level_9() {
+    for (level, new_value, conflict, is_kept) in [(8, 40, 0, false), (9, 0, 40, true)] {
+        let mut cluster = Cluster::at_level(level, 1);
+        cluster.create_one(topic("t", 1, 1));
+        for (key, value) in [("remote.storage.enable", "false"), ("cleanup.policy", "")] {
+            let (code, message) = cluster.create_one(configured(key, 1, &[(key, value)]));
+            assert_eq!((code, message.contains("upgrade finalize")), (new_value, level == 8), "{key}");
+            assert_eq!(cluster.alter(vec![on_topic("t", vec![change(key, Op::Set, Some(value))])])[0].0, new_value);
+        }
+        let delete = change("local.retention.ms", Op::Delete, None);
+        assert_eq!(cluster.alter(vec![on_topic("t", vec![delete])])[0].0, new_value);
+        let lags = [("min.compaction.lag.ms", "2"), ("max.compaction.lag.ms", "1")];
+        assert_eq!(cluster.create_one(configured("lags", 1, &lags)).0, conflict);
+
+        let topic_id = bytes::Bytes::copy_from_slice(&cluster.state().topic("t").unwrap().id.0);
+        let topics =
+            vec![TopicRef { topic_id, ..TopicRef::default() }, TopicRef { name: "t".into(), ..TopicRef::default() }];
+        cluster.apply(Kind::DeleteTopics(DeleteTopics { topics }));
+        assert_eq!(cluster.state().topic("t").is_some(), is_kept);
+    }
+}
+
 #[test]
 fn partitions_are_only_added() {
     let mut cluster = Cluster::new(2);

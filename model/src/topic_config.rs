@@ -1,8 +1,12 @@
 //! What can be set on a topic, under Kafka's names.
 
+mod unsupported;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
+
+pub use unsupported::{is_fixed, is_removed, why_ignored};
 
 /// When a record counts as stored (REPLICATION 3.1, 3.8).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -57,7 +61,7 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// `cleanup.policy`: a set, never both false (KIP-71).
+/// `cleanup.policy`: a set (KIP-71). The empty set keeps every record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanupPolicy {
     pub delete: bool,
@@ -136,6 +140,7 @@ impl TopicConfig {
                 return Err(TopicConfigError::UnknownKey { key: name.clone(), nearest: nearest_key(name) });
             }
         }
+        unsupported::check_fixed(overrides)?;
         let values = Values { overrides };
         let config = TopicConfig {
             cleanup_policy: values.read("cleanup.policy", parse_cleanup_policy)?,
@@ -268,6 +273,9 @@ fn parse_compression_type(text: &str) -> Result<CompressionType, &'static str> {
 
 fn parse_cleanup_policy(text: &str) -> Result<CleanupPolicy, &'static str> {
     let mut policy = CleanupPolicy { delete: false, compact: false };
+    if text.is_empty() {
+        return Ok(policy);
+    }
     for word in text.split(',') {
         match word.trim() {
             "delete" => policy.delete = true,
@@ -303,12 +311,15 @@ const SEGMENT_BYTES_MIN: i32 = 1 << 20;
 /// Every key a topic takes, in the order of names. `durability` is ours; the others are Kafka's (4.4).
 pub const KEYS: &[ConfigKey] = &[
     entry("cleanup.policy", ConfigType::List, "delete", "delete old segments, compact by key, or both"),
+    entry("compression.gzip.level", ConfigType::Int, "-1", "fixed: brokers compress at the default level"),
+    entry("compression.lz4.level", ConfigType::Int, "9", "fixed: brokers compress at the default level"),
     entry(
         "compression.type",
         ConfigType::String,
         "producer",
         "what batches are stored as; producer leaves them as sent",
     ),
+    entry("compression.zstd.level", ConfigType::Int, "3", "fixed: brokers compress at the default level"),
     entry("delete.retention.ms", ConfigType::Long, "86400000", "how long compaction keeps a tombstone"),
     entry(
         "durability",
@@ -316,6 +327,7 @@ pub const KEYS: &[ConfigKey] = &[
         "flushed",
         "flushed: acknowledged means on disk; replicated: in the page cache of the in-sync replicas",
     ),
+    entry("errors.deadletterqueue.group.enable", ConfigType::Boolean, "false", "fixed: there are no share groups"),
     entry("file.delete.delay.ms", ConfigType::Long, "60000", "how long a deleted segment's file stays"),
     entry("flush.messages", ConfigType::Long, "9223372036854775807", "flush after this many records"),
     entry("flush.ms", ConfigType::Long, "5", "flush at the latest this long after the first unflushed record"),
@@ -323,21 +335,24 @@ pub const KEYS: &[ConfigKey] = &[
         "follower.replication.throttled.replicas",
         ConfigType::List,
         "",
-        "understood for Kafka's tools; whichever replicas are on their way in are held back, and no others",
+        "has no effect and gives a warning: the throttle rates apply to every replica that is being moved",
     ),
     entry("index.interval.bytes", ConfigType::Int, "4096", "bytes of log between two index entries"),
     entry(
         "leader.replication.throttled.replicas",
         ConfigType::List,
         "",
-        "understood for Kafka's tools; whichever replicas are on their way in are held back, and no others",
+        "has no effect and gives a warning: the throttle rates apply to every replica that is being moved",
     ),
+    entry("local.retention.bytes", ConfigType::Long, "-2", "fixed: there is no tiered storage"),
+    entry("local.retention.ms", ConfigType::Long, "-2", "fixed: there is no tiered storage"),
     entry(
         "max.compaction.lag.ms",
         ConfigType::Long,
         "9223372036854775807",
         "the longest that a record stays uncompacted",
     ),
+    entry("max.decompressed.message.bytes", ConfigType::Int, "2147483639", "fixed: the limit is 128 MiB per batch"),
     entry("max.message.bytes", ConfigType::Int, "1048588", "the largest batch accepted, as sent"),
     entry("message.timestamp.after.max.ms", ConfigType::Long, "3600000", "how far a timestamp may lie in the future"),
     entry(
@@ -360,7 +375,17 @@ pub const KEYS: &[ConfigKey] = &[
     ),
     entry("min.compaction.lag.ms", ConfigType::Long, "0", "the shortest that a record stays uncompacted"),
     entry("min.insync.replicas", ConfigType::Int, "1", "fewer in-sync replicas than this refuse acks=all"),
-    entry("preallocate", ConfigType::Boolean, "false", "reserve a segment's space when it is created"),
+    entry(
+        "preallocate",
+        ConfigType::Boolean,
+        "false",
+        "true has no effect and gives a warning: segment files grow as records are appended",
+    ),
+    entry("remote.copy.lag.bytes", ConfigType::Long, "-1", "fixed: there is no tiered storage"),
+    entry("remote.copy.lag.ms", ConfigType::Long, "0", "fixed: there is no tiered storage"),
+    entry("remote.log.copy.disable", ConfigType::Boolean, "false", "nothing is copied: there is no tiered storage"),
+    entry("remote.log.delete.on.disable", ConfigType::Boolean, "false", "there is no remote data to delete"),
+    entry("remote.storage.enable", ConfigType::Boolean, "false", "fixed: there is no tiered storage"),
     entry("retention.bytes", ConfigType::Long, "-1", "bytes kept per partition; -1 for no limit"),
     entry("retention.ms", ConfigType::Long, "604800000", "how long records are kept; -1 for ever"),
     entry("segment.bytes", ConfigType::Int, "1073741824", "a segment is closed at this size"),
@@ -371,7 +396,7 @@ pub const KEYS: &[ConfigKey] = &[
         "unclean.leader.election.enable",
         ConfigType::Boolean,
         "false",
-        "understood for Kafka's tools, and without effect: a replica that may lack acknowledged records leads only when an operator asks for an unclean election",
+        "true has no effect and gives a warning: only an operator starts an unclean election",
     ),
 ];
 

@@ -143,6 +143,13 @@ impl Properties {
     }
 }
 
+/// Logs a warning if the value of a topic key or broker property is accepted without effect. `resource` says where it is set.
+pub(crate) fn warn_if_ignored(resource: &str, key: &str, value: &str) {
+    if let Some(reason) = topic_config::why_ignored(key, value) {
+        tracing::warn!(resource, key, reason, "this setting has no effect");
+    }
+}
+
 /// Looks a property up by its exact name.
 pub fn property(name: &str) -> Option<&'static Property> {
     PROPERTIES.iter().find(|property| property.name == name)
@@ -178,6 +185,10 @@ pub fn check(property: &'static Property, value: &str) -> Result<(), PropertyErr
             if number < property.least || number > most {
                 return Err(invalid(format!("a number from {} to {most}", property.least)));
             }
+        }
+        // An older broker would read an empty default as `delete`.
+        ConfigType::List if property.name == "log.cleanup.policy" && value.trim().is_empty() => {
+            return Err(invalid("a list of delete and compact; only a topic's own policy may be empty".to_owned()));
         }
         ConfigType::Boolean | ConfigType::String | ConfigType::Double | ConfigType::List => {}
     }
@@ -302,7 +313,7 @@ pub const PROPERTIES: &[Property] = &[
     number("log.message.timestamp.after.max.ms", Long, "3600000", 0, TopicDefault("message.timestamp.after.max.ms"), "how far a timestamp may lie in the future"),
     number("log.message.timestamp.before.max.ms", Long, "9223372036854775807", 0, TopicDefault("message.timestamp.before.max.ms"), "how far a timestamp may lie in the past"),
     other("log.message.timestamp.type", Text, "CreateTime", TopicDefault("message.timestamp.type"), "whose clock stamps records: the producer's or the broker's"),
-    other("log.preallocate", Boolean, "false", TopicDefault("preallocate"), "reserve a segment's space when it is created"),
+    other("log.preallocate", Boolean, "false", TopicDefault("preallocate"), "true has no effect and gives a warning: segment files grow as records are appended"),
     number("log.retention.bytes", Long, "-1", -1, TopicDefault("retention.bytes"), "bytes kept per partition; -1 for no limit"),
     number("log.retention.check.interval.ms", Long, "300000", 1, Broker, "how often old segments are looked for"),
     number("log.retention.ms", Long, "604800000", -1, TopicDefault("retention.ms"), "how long records are kept; -1 for ever"),
@@ -337,7 +348,7 @@ pub const PROPERTIES: &[Property] = &[
     number("replica.lag.time.max.ms", Long, "10000", 1, Broker, "a follower that lacks something for longer than this leaves the in-sync replicas"),
     number("replica.socket.timeout.ms", Int, "30000", 1, Broker, "a leader that takes this long to answer a follower counts as gone"),
     number("socket.request.max.bytes", Int, "104857600", 1_024, Broker, "the largest request accepted"),
-    other("unclean.leader.election.enable", Boolean, "false", TopicDefault("unclean.leader.election.enable"), "understood for Kafka's tools, and without effect: a replica that may lack acknowledged records leads only when an operator asks for an unclean election"),
+    other("unclean.leader.election.enable", Boolean, "false", TopicDefault("unclean.leader.election.enable"), "true has no effect and gives a warning: only an operator starts an unclean election"),
 ];
 
 #[cfg(test)]
@@ -355,8 +366,7 @@ mod tests {
     #[test]
     fn every_topic_key_has_a_broker_default_of_the_same_value() {
         for key in topic_config::KEYS {
-            // Replicas of one topic, so nothing that all topics could have.
-            if key.name.ends_with("replication.throttled.replicas") {
+            if key.name.ends_with("replication.throttled.replicas") || topic_config::is_fixed(key.name) {
                 assert!(default_of_topic_key(key.name).is_none());
                 continue;
             }

@@ -40,6 +40,9 @@ impl Broker {
     pub fn start(config: BrokerConfig, disk: Arc<dyn Disk>, clock: Clock) -> Result<Broker, BrokerError> {
         let mut config = config;
         check(&config)?;
+        for (key, value) in config.properties.topic_defaults() {
+            crate::config::properties::warn_if_ignored("this node's topic defaults", &key, &value);
+        }
         // Before recovery, which opens every log.
         thalweg_world::descriptors::Budget::raise();
         let listeners = bind(&config)?;

@@ -15,7 +15,7 @@ use super::context::Context;
 use super::durability::{self, DURABILITY};
 use super::min_isr::{self, MIN_ISR};
 use super::state::State;
-use super::{error, features, ok};
+use super::{error, features, ok, topic_values};
 
 /// What is set on a topic; `None` if nothing is.
 pub fn of_topic<'a>(state: &'a State, name: &str) -> Option<&'a BTreeMap<String, String>> {
@@ -97,6 +97,9 @@ fn alter_one(state: &State, request: &ConfigResource) -> Result<Vec<Record>, Kaf
         if !seen.insert(&change.key) {
             return Err(error(ErrorCode::InvalidRequest, format!("{} is changed more than once", change.key)));
         }
+        if resource == Resource::Topic && change.op == Op::Delete as i32 {
+            topic_values::check_key(state, &change.key)?;
+        }
         apply(resource, change, &mut after)?;
     }
     if resource == Resource::Broker && state.feature_level(features::VERSION) >= features::LEVEL_OF_CLUSTER_KEYS {
@@ -110,8 +113,7 @@ fn alter_one(state: &State, request: &ConfigResource) -> Result<Vec<Record>, Kaf
         }
     }
     if resource == Resource::Topic {
-        let config = TopicConfig::from_overrides(&after);
-        let config = config.map_err(|cause| error(ErrorCode::InvalidConfig, cause.to_string()))?;
+        let config = topic_values::check(state, before, &after)?;
         if after.contains_key(MIN_ISR) && after.get(MIN_ISR) != before.get(MIN_ISR) {
             min_isr::check(config.min_insync_replicas, replication_factor(state, &request.name))?;
         }

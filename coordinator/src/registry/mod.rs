@@ -29,6 +29,7 @@ mod replicas;
 pub(crate) mod resources;
 pub mod state;
 pub mod tokens;
+mod topic_values;
 pub mod topics;
 
 use prost::Message;

@@ -16,7 +16,7 @@ use super::min_isr::{self, MIN_ISR};
 use super::placement::{Candidate, place};
 use super::resources::ReplicaCounts;
 use super::state::{State, Topic, id_bytes, partition_record, topic_id};
-use super::{configs, error, features, ok};
+use super::{configs, error, features, ok, topic_values};
 
 /// Creates topics, each on its own: one that is refused does not stop the others.
 pub fn create(
@@ -68,12 +68,19 @@ pub fn create(
 
 /// Deletes topics with all that hangs on them: partitions, configuration, every group's offsets.
 pub fn delete(state: &State, topics: &[TopicRef]) -> (Vec<DeletedTopic>, Vec<Record>) {
+    let found = |is_by_id: bool| -> BTreeSet<TopicId> {
+        let named = topics.iter().filter(|topic| topic.name.is_empty() == is_by_id);
+        named.filter_map(|topic| Some(find(state, topic).ok()?.1)).collect()
+    };
+    // The broker checks this too, but it may not know a new topic's id yet.
+    let is_checked = state.feature_level(features::VERSION) >= LEVEL_OF_NAME_OR_ID;
+    let named_both_ways = if is_checked { &found(true) & &found(false) } else { BTreeSet::new() };
     let mut gone: BTreeSet<TopicId> = BTreeSet::new();
     let mut results = Vec::with_capacity(topics.len());
     let mut records = Vec::new();
     for topic in topics {
         match find(state, topic) {
-            Ok((name, id)) if gone.insert(id) => {
+            Ok((name, id)) if !named_both_ways.contains(&id) && gone.insert(id) => {
                 results.push(DeletedTopic { name: name.to_owned(), topic_id: id_bytes(id), error: Some(ok()) });
                 records.extend(removal(state, name, id));
             }
@@ -175,7 +182,7 @@ fn plan(
         let message = format!("topic '{name}' would be told from '{other}' only by '.' and '_', which metrics cannot");
         return Err(error(ErrorCode::InvalidTopicException, message));
     }
-    let config = check_configs(&topic.configs)?;
+    let config = check_configs(state, &topic.configs)?;
     let replicas = if topic.assignments.is_empty() {
         check_count(topic.partitions, partitions_max)?;
         let brokers = Candidates::of(state);
@@ -295,7 +302,7 @@ fn removal(state: &State, name: &str, id: TopicId) -> Vec<Record> {
     records
 }
 
-fn check_configs(configs: &[ConfigEntry]) -> Result<TopicConfig, KafkaError> {
+fn check_configs(state: &State, configs: &[ConfigEntry]) -> Result<TopicConfig, KafkaError> {
     let mut overrides = BTreeMap::new();
     for entry in configs {
         let Some(value) = &entry.value else { continue };
@@ -303,7 +310,7 @@ fn check_configs(configs: &[ConfigEntry]) -> Result<TopicConfig, KafkaError> {
             return Err(error(ErrorCode::InvalidConfig, format!("{} is set more than once", entry.key)));
         }
     }
-    TopicConfig::from_overrides(&overrides).map_err(|cause| error(ErrorCode::InvalidConfig, cause.to_string()))
+    topic_values::check(state, &BTreeMap::new(), &overrides)
 }
 
 fn check_count(partitions: i32, partitions_max: i32) -> Result<(), KafkaError> {
@@ -447,3 +454,5 @@ fn next_seed(seed: &mut Seed) -> Seed {
 const LEVEL_OF_ELIGIBLE_AT_FIRST: u32 = 4;
 /// From this level every new topic inherits `min.insync.replicas`; [`min_isr::bounded`] caps it at the replica count.
 const LEVEL_OF_INHERITED_MIN_ISR: u32 = 8;
+/// From this level on, a request that names a topic both by name and by id does not delete it.
+const LEVEL_OF_NAME_OR_ID: u32 = 9;

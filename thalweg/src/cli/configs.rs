@@ -3,9 +3,10 @@
 use clap::Args;
 use serde_json::{Value, json};
 use thalweg_client::admin::{ConfigChange, ConfigEntry, ConfigSource};
+use thalweg_model::topic_config;
 
 use super::failure::Failure;
-use super::output::Table;
+use super::output::{Table, note};
 use super::topic::key_value;
 
 /// At least one change of a configuration.
@@ -39,6 +40,22 @@ impl Changes {
     }
 }
 
+/// Prints a warning if the cluster accepts this value without effect.
+pub fn warn_if_ignored(key: &str, value: &str) {
+    if let Some(reason) = topic_config::why_ignored(key, value) {
+        note(&format!("warning: {key}={value} has no effect: {reason}"));
+    }
+}
+
+/// [`warn_if_ignored`] for each value that the changes add.
+pub fn warn_of_ignored_changes(changes: &[ConfigChange]) {
+    for change in changes {
+        if let ConfigChange::Set(key, value) | ConfigChange::Append(key, value) = change {
+            warn_if_ignored(key, value);
+        }
+    }
+}
+
 /// The settings as a table: all of them, or those that are not at their default.
 pub fn print_configs(configs: &[ConfigEntry], all: bool) -> Result<(), Failure> {
     let mut table = Table::new(&["CONFIG", "VALUE", "SOURCE"]);
@@ -54,7 +71,11 @@ pub fn print_configs(configs: &[ConfigEntry], all: bool) -> Result<(), Failure> 
     if hidden_count > 0 {
         table.row(vec![format!("({hidden_count} at their default; -a shows them)")]);
     }
-    table.print()
+    table.print()?;
+    for entry in configs {
+        warn_if_ignored(&entry.name, entry.value.as_deref().unwrap_or_default());
+    }
+    Ok(())
 }
 
 pub fn config_value(entry: &ConfigEntry) -> Value {

@@ -3,6 +3,9 @@
 //! What is not named goes back to its default. Unknown keys and bad values are 40, a missing topic 3, a null value, a
 //! resource or key that is named twice, or a broker's fixed key 42; a refused resource stays as it was.
 
+use std::collections::HashMap;
+
+use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
 use thalweg_wire::messages::alter_configs::{AlterConfigsResource, AlterConfigsResourceResponse};
 use thalweg_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
@@ -12,6 +15,7 @@ use crate::api::admin_calls::{self, Refusal};
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
+use crate::config::properties::warn_if_ignored;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let checked = request.resources.into_iter().map(|resource| {
@@ -57,9 +61,17 @@ pub(super) struct Outcome {
 /// Has the coordinators make those changes that passed this broker's checks; one outcome for each, in order.
 pub(super) async fn alter(
     services: &Services,
-    checked: Vec<((i8, String), Result<v1::ConfigResource, Refusal>)>,
+    mut checked: Vec<((i8, String), Result<v1::ConfigResource, Refusal>)>,
     validate_only: bool,
 ) -> Vec<Outcome> {
+    // The coordinators would not see that a resource is named twice if this broker refuses one of the two.
+    let mut mentions: HashMap<(i8, String), usize> = HashMap::new();
+    for (id, _) in &checked {
+        *mentions.entry(id.clone()).or_default() += 1;
+    }
+    for (id, resource) in checked.iter_mut().filter(|(id, _)| mentions.get(id) != Some(&1)) {
+        *resource = Err((ErrorCode::InvalidRequest, format!("'{}' is named more than once", id.1)));
+    }
     let resources: Vec<_> = checked.iter().filter_map(|(_, resource)| resource.as_ref().ok().cloned()).collect();
     let count = resources.len();
     let altered = if resources.is_empty() {
@@ -74,7 +86,15 @@ pub(super) async fn alter(
     .into_iter();
     let outcomes = checked.into_iter().map(|((resource_type, resource_name), resource)| {
         let (code, error_message) = match resource {
-            Ok(_) => decided.next().unwrap_or((thalweg_model::ErrorCode::UnknownServerError, None)),
+            Ok(resource) => {
+                let (code, message) = decided.next().unwrap_or((ErrorCode::UnknownServerError, None));
+                if !code.is_error() && !validate_only {
+                    for change in &resource.changes {
+                        warn_if_ignored(&resource.name, &change.key, change.value());
+                    }
+                }
+                (code, message)
+            }
             Err((code, message)) => (code, Some(message)),
         };
         Outcome { error_code: code.code(), error_message, resource_type, resource_name }

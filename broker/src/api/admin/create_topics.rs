@@ -7,16 +7,18 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use thalweg_model::{ErrorCode, TopicId, topic_config};
+use thalweg_model::{ErrorCode, TopicId};
 use thalweg_proto::v1;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfigs, CreatableTopicResult};
 use thalweg_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
+use super::describe_configs::topic_entries;
 use crate::api::admin_calls::ANSWER_BYTES_MAX;
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
+use crate::config::properties::warn_if_ignored;
 use crate::machine::image::{ConfigScope, Image};
 
 pub async fn handle(services: &Services, _: &RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
@@ -93,6 +95,9 @@ async fn create(
             Some(asked) => asked.configs.iter().filter_map(|c| Some((c.name.clone(), c.value.clone()?))).collect(),
             None => image.overrides(&ConfigScope::Topic(topic.name.clone())).clone(),
         };
+        if !validate_only && !kafka_code(topic.error.as_ref()).is_error() {
+            own.iter().for_each(|(key, value)| warn_if_ignored(&topic.name, key, value));
+        }
         (topic.name.clone(), result(services, &image, topic, &own))
     });
     results.collect()
@@ -132,32 +137,20 @@ fn result(
         error_message: None,
         num_partitions: topic.partitions,
         replication_factor: i16::try_from(topic.replication_factor).unwrap_or(-1),
-        configs: Some(configs(services, image, &topic.name, own)),
+        configs: Some(configs(services, image, own)),
         name: topic.name,
         ..Default::default()
     }
 }
 
 /// Every topic key with its value and where it comes from (KIP-525). `own`: what the topic sets itself.
-fn configs(
-    services: &Services,
-    image: &Image,
-    topic: &str,
-    own: &BTreeMap<String, String>,
-) -> Vec<CreatableTopicConfigs> {
-    let defaults = services.config.properties.topic_defaults();
-    let mut merged = image.topic_overrides(topic, services.node_id(), &defaults);
-    merged.extend(own.iter().map(|(key, value)| (key.clone(), value.clone())));
-    let entries = topic_config::KEYS.iter().map(|key| CreatableTopicConfigs {
-        name: key.name.to_owned(),
-        value: Some(merged.get(key.name).cloned().unwrap_or_else(|| key.default.to_owned())),
-        read_only: false,
-        config_source: match (own.contains_key(key.name), defaults.contains_key(key.name)) {
-            (true, _) => SOURCE_TOPIC,
-            (false, true) => SOURCE_STATIC_BROKER,
-            (false, false) => SOURCE_DEFAULT,
-        },
-        is_sensitive: false,
+fn configs(services: &Services, image: &Image, own: &BTreeMap<String, String>) -> Vec<CreatableTopicConfigs> {
+    let entries = topic_entries(services, image, own).into_iter().map(|entry| CreatableTopicConfigs {
+        name: entry.name,
+        value: entry.value,
+        read_only: entry.read_only,
+        config_source: entry.config_source,
+        is_sensitive: entry.is_sensitive,
     });
     entries.collect()
 }
@@ -171,7 +164,3 @@ fn failed(name: &str, code: ErrorCode, message: String) -> CreatableTopicResult 
         ..Default::default()
     }
 }
-
-const SOURCE_TOPIC: i8 = 1;
-const SOURCE_STATIC_BROKER: i8 = 4;
-const SOURCE_DEFAULT: i8 = 5;

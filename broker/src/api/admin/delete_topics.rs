@@ -3,7 +3,7 @@
 //! A topic named with both name and id, or twice, is error 42; an unknown one 3 (100 by id). The answer comes when this broker
 //! has taken the topics out of sight.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use thalweg_model::{ErrorCode, TopicId};
@@ -24,20 +24,37 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: DeleteTop
         let by_name = |name| DeleteTopicState { name: Some(name), topic_id: TopicId::ZERO };
         request.topic_names.into_iter().map(by_name).collect()
     };
-    let mut mentions: HashMap<(Option<&str>, TopicId), usize> = HashMap::new();
+    let image = services.image();
+    // A topic has one identity whether the request gives its name or its id.
+    let identity = |topic: &DeleteTopicState| {
+        let by_name = topic.name.as_deref().filter(|_| topic.topic_id.is_zero()).and_then(|name| image.topic(name));
+        by_name.map_or_else(|| (topic.name.clone(), topic.topic_id), |found| (None, found.id))
+    };
+    let mut mentions: HashMap<(Option<String>, TopicId), usize> = HashMap::new();
     for topic in &asked {
-        *mentions.entry((topic.name.as_deref(), topic.topic_id)).or_default() += 1;
+        *mentions.entry(identity(topic)).or_default() += 1;
     }
     let is_valid = |topic: &&DeleteTopicState| {
         let names_one = topic.name.is_some() == topic.topic_id.is_zero();
-        names_one && mentions.get(&(topic.name.as_deref(), topic.topic_id)) == Some(&1)
+        names_one && mentions.get(&identity(topic)) == Some(&1)
     };
     let (valid, invalid): (Vec<&DeleteTopicState>, Vec<&DeleteTopicState>) = asked.iter().partition(is_valid);
     let mut responses = delete(services, &valid, crate::api::patience(request.timeout_ms)).await;
-    responses.extend(invalid.into_iter().map(|topic| {
-        let message = "a topic must be named once, by its name or by its id".to_owned();
-        failed(topic.name.clone(), topic.topic_id, ErrorCode::InvalidRequest, message)
-    }));
+    // One result per topic, with the name and the id if the request gave both.
+    let mut refused = BTreeMap::new();
+    for topic in invalid {
+        let result = refused.entry(identity(topic)).or_insert_with(|| {
+            let message = "a topic must be named once, by its name or by its id".to_owned();
+            failed(None, TopicId::ZERO, ErrorCode::InvalidRequest, message)
+        });
+        if topic.name.is_some() {
+            result.name.clone_from(&topic.name);
+        }
+        if !topic.topic_id.is_zero() {
+            result.topic_id = topic.topic_id;
+        }
+    }
+    responses.extend(refused.into_values());
     DeleteTopicsResponse { responses, ..Default::default() }
 }
 

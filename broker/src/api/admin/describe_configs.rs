@@ -6,7 +6,7 @@
 //! - Version 3 adds the type and, on request, a sentence of documentation (KIP-569).
 //! - A broker without a name stands for what is set for all brokers. Another broker is 42, a missing topic 3, another kind 42.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::topic_config::{self, ConfigKey, ConfigType};
 use thalweg_model::{ErrorCode, NodeId, TopicName};
@@ -41,6 +41,23 @@ pub async fn handle(
     let once =
         request.resources.into_iter().filter(|asked| seen.insert((asked.resource_type, asked.resource_name.clone())));
     DescribeConfigsResponse { results: once.map(|asked| view.answer(asked)).collect(), ..Default::default() }
+}
+
+/// Every key of a topic that sets `overrides`, without synonyms or documentation. The topic need not exist.
+pub(super) fn topic_entries(
+    services: &Services,
+    image: &Image,
+    overrides: &BTreeMap<String, String>,
+) -> Vec<DescribeConfigsResourceResult> {
+    let view = View {
+        image,
+        properties: &services.config.properties,
+        own: services.node_id(),
+        own_text: services.node_id().to_string(),
+        include_synonyms: false,
+        include_documentation: false,
+    };
+    view.topic_entries(overrides)
 }
 
 /// What one request sees.
@@ -102,7 +119,10 @@ impl View<'_> {
         if self.image.topic(name).is_none() {
             return Err((ErrorCode::UnknownTopicOrPartition, format!("there is no topic '{name}'")));
         }
-        let overrides = self.image.overrides(&ConfigScope::Topic(name.to_owned()));
+        Ok(self.topic_entries(self.image.overrides(&ConfigScope::Topic(name.to_owned()))))
+    }
+
+    fn topic_entries(&self, overrides: &BTreeMap<String, String>) -> Vec<DescribeConfigsResourceResult> {
         let entry = |key: &'static ConfigKey| {
             let property = properties::default_of_topic_key(key.name);
             let own = overrides.get(key.name).map(|value| Level { name: key.name, value, source: Source::Topic });
@@ -111,9 +131,16 @@ impl View<'_> {
             levels.extend(property.and_then(|property| self.static_level(property)));
             let name = property.map_or(key.name, |property| property.name);
             levels.push(Level { name, value: key.default, source: Source::Default });
-            self.entry(key.name, key.kind, key.doc, false, &levels)
+            let mut read_only = false;
+            if key.name == "durability" {
+                // MirrorMaker copies each value that is neither a default nor read-only, and Kafka refuses this key. The
+                // coordinators store `log.durability` even if nobody set it.
+                levels.retain(|level| level.source != Source::DynamicDefaultBroker || level.value != key.default);
+                read_only = levels.first().is_some_and(|level| level.source == Source::DynamicDefaultBroker);
+            }
+            self.entry(key.name, key.kind, key.doc, read_only, &levels)
         };
-        Ok(topic_config::KEYS.iter().map(entry).collect())
+        topic_config::KEYS.iter().map(entry).collect()
     }
 
     fn broker(&self, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
@@ -331,7 +358,7 @@ mod tests {
     #[test]
     fn every_topic_key_that_all_topics_could_have_has_a_broker_property_with_the_same_default() {
         let of_one_topic = |key: &&ConfigKey| key.name.ends_with("replication.throttled.replicas");
-        for key in topic_config::KEYS.iter().filter(|key| !of_one_topic(key)) {
+        for key in topic_config::KEYS.iter().filter(|key| !of_one_topic(key) && !topic_config::is_fixed(key.name)) {
             let property = properties::default_of_topic_key(key.name).unwrap_or_else(|| panic!("{}", key.name));
             assert_eq!((property.default, property.kind), (key.default, key.kind), "{}", key.name);
         }

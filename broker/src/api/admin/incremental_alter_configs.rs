@@ -2,8 +2,8 @@
 //!
 //! What is not named stays. Errors as for AlterConfigs; APPEND and SUBTRACT of what is no list are 40.
 
-use thalweg_model::ErrorCode;
-use thalweg_proto::v1;
+use thalweg_model::{ErrorCode, topic_config};
+use thalweg_proto::{LEVEL_OF_COMPACTION, v1};
 use thalweg_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, AlterableConfig,
 };
@@ -44,6 +44,8 @@ fn changes(services: &Services, resource: AlterConfigsResource) -> Result<v1::Co
         let (image, properties) = (services.image(), &services.config.properties);
         configs.map(|config| broker_change(&image, properties, &scope, config)).collect::<Result<_, _>>()?
     } else {
+        let level = services.image().level();
+        let configs = configs.filter(|config| !deletes_unsettable_key(config, level));
         configs.map(|config| topic_change(services, &resource.resource_name, config)).collect::<Result<_, _>>()?
     };
     Ok(v1::ConfigResource {
@@ -54,10 +56,17 @@ fn changes(services: &Services, resource: AlterConfigsResource) -> Result<v1::Co
     })
 }
 
+/// MirrorMaker deletes every key that is at its default in the source cluster. If no topic here can have the key, there is nothing
+/// to do, and the coordinators would refuse the whole change.
+fn deletes_unsettable_key(config: &AlterableConfig, level: u32) -> bool {
+    let is_too_new = topic_config::is_fixed(&config.name) && level < LEVEL_OF_COMPACTION;
+    config.config_operation == OPERATION_DELETE && (is_too_new || topic_config::is_removed(&config.name))
+}
+
 fn change(config: AlterableConfig) -> Result<v1::ConfigChange, Refusal> {
     let op = match config.config_operation {
         0 => Op::Set,
-        1 => Op::Delete,
+        OPERATION_DELETE => Op::Delete,
         2 => Op::Append,
         3 => Op::Subtract,
         unknown => {
@@ -106,6 +115,8 @@ fn broker_change(
     check_broker_value(scope, &change.key, change.value.as_deref())?;
     Ok(change)
 }
+
+const OPERATION_DELETE: i8 = 1;
 
 #[cfg(test)]
 mod tests {

@@ -50,7 +50,8 @@ async fn delete(
     deadline: Instant,
 ) -> Result<Offset, ErrorCode> {
     let partition = crate::api::leader(services, topic, asked.partition_index, LeaderEpoch::NONE)?;
-    if !partition.config().cleanup_policy.delete {
+    let policy = partition.config().cleanup_policy;
+    if policy.compact && !policy.delete {
         return Err(ErrorCode::PolicyViolation);
     }
     let wanted = Offset(asked.offset);

@@ -5,7 +5,7 @@ use thalweg_client::Client;
 use thalweg_client::admin::{ConfigChange, ConfigEntry, ConfigResource};
 use thalweg_model::NodeId;
 
-use crate::cli::configs::{Changes, config_value, print_configs};
+use crate::cli::configs::{Changes, config_value, print_configs, warn_of_ignored_changes};
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, note, print_line, print_value};
@@ -101,6 +101,7 @@ impl Set {
             changes.push(ConfigChange::Set(key.clone(), value.clone()));
         }
         client.admin().alter_configs(&resource, &changes, self.dry_run).await?;
+        warn_of_ignored_changes(&changes);
         let whose = self.broker.map_or("all brokers".to_owned(), |id| format!("broker {id}"));
         note(&format!("{} the configuration of {whose}", if self.dry_run { "could change" } else { "changed" }));
         Ok(())

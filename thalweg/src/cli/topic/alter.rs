@@ -3,7 +3,7 @@
 use clap::Args;
 use thalweg_client::admin::ConfigResource;
 
-use crate::cli::configs::Changes;
+use crate::cli::configs::{Changes, warn_of_ignored_changes};
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::note;
@@ -31,6 +31,7 @@ impl Alter {
             admin.alter_configs(&ConfigResource::Topic(name.clone()), &changes, self.dry_run).await?;
             note(&format!("{} topic {name}", if self.dry_run { "could alter" } else { "altered" }));
         }
+        warn_of_ignored_changes(&changes);
         Ok(())
     }
 }

@@ -6,6 +6,7 @@ use thalweg_client::{ClientError, NewTopic};
 use thalweg_model::ErrorCode;
 
 use super::key_value;
+use crate::cli::configs::warn_if_ignored;
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Format, Output, Table, note, print_value};
@@ -75,6 +76,7 @@ impl Create {
                 "id": topic.id.to_string(),
             }));
         }
+        self.configs.iter().for_each(|(key, value)| warn_if_ignored(key, value));
         if self.dry_run {
             note("nothing was created: --dry-run");
         }

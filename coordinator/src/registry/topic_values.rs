@@ -1,0 +1,53 @@
+//! Which configuration values a topic accepts at the cluster's level.
+
+use std::collections::BTreeMap;
+
+use thalweg_model::{ErrorCode, TopicConfig, topic_config};
+use thalweg_proto::v1::KafkaError;
+
+use super::state::State;
+use super::{error, features};
+
+/// Checks all overrides of a topic as they are `after` a change. `before` is empty for a new topic.
+pub(super) fn check(
+    state: &State,
+    before: &BTreeMap<String, String>,
+    after: &BTreeMap<String, String>,
+) -> Result<TopicConfig, KafkaError> {
+    let config =
+        TopicConfig::from_overrides(after).map_err(|cause| error(ErrorCode::InvalidConfig, cause.to_string()))?;
+    if state.feature_level(features::VERSION) < LEVEL {
+        after.keys().try_for_each(|key| check_key(state, key))?;
+        if !config.cleanup_policy.delete && !config.cleanup_policy.compact {
+            return Err(not_finalized("an empty cleanup.policy"));
+        }
+        return Ok(config);
+    }
+    // A conflict that an earlier level stored does not block changes of other keys.
+    let is_changed = [MIN_LAG, MAX_LAG].iter().any(|key| before.get(*key) != after.get(*key));
+    let (min, max) = (config.min_compaction_lag_ms, config.max_compaction_lag_ms);
+    if is_changed && min > max {
+        return Err(error(ErrorCode::InvalidConfig, format!("{MIN_LAG} ({min}) must not exceed {MAX_LAG} ({max})")));
+    }
+    Ok(config)
+}
+
+/// Refuses a key that older coordinators do not know, while they may still apply the same entry.
+pub(super) fn check_key(state: &State, key: &str) -> Result<(), KafkaError> {
+    if topic_config::is_fixed(key) && state.feature_level(features::VERSION) < LEVEL {
+        return Err(not_finalized(key));
+    }
+    Ok(())
+}
+
+fn not_finalized(subject: &str) -> KafkaError {
+    let message = format!(
+        "{subject} needs level {LEVEL} of thalweg.version: upgrade every node, then run `thalweg cluster upgrade finalize`"
+    );
+    error(ErrorCode::InvalidConfig, message)
+}
+
+/// From this level on, topics know every key of Kafka 4.4.
+const LEVEL: u32 = thalweg_proto::LEVEL_OF_COMPACTION;
+const MIN_LAG: &str = "min.compaction.lag.ms";
+const MAX_LAG: &str = "max.compaction.lag.ms";
