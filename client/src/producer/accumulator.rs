@@ -1,13 +1,14 @@
 //! Which records leave when, in which batch and with which sequence: the producer without its I/O.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_model::{ErrorCode, MonoTime, NodeId, Offset, ProducerEpoch, Timestamp, TopicPartition};
+use thalweg_model::{ErrorCode, MonoTime, NodeId, Offset, Timestamp, TopicPartition};
 
 use super::batch::{Batch, BatchId, ID_ROOM, Identity, Sequence};
 use super::delivery::{Delivery, Fate, Outcome};
+use super::queue::{Queue, Sendable};
 use super::record::BatchRecord;
 use crate::error::ClientError;
 
@@ -67,19 +68,6 @@ pub(crate) struct Plan {
     pub(crate) identity_wanted: bool,
     /// When to plan again at the latest.
     pub(crate) next_at: Option<MonoTime>,
-}
-
-#[derive(Debug, Default)]
-struct Queue {
-    /// In order of ids; only the last may be open.
-    waiting: VecDeque<Batch>,
-    in_flight: Vec<Batch>,
-    identity: Option<Identity>,
-    /// The broker has written something under `identity`, so it knows which sequence is next.
-    established: bool,
-    next_sequence: i32,
-    gap: bool,
-    retry_at: Option<MonoTime>,
 }
 
 impl Accumulator {
@@ -316,178 +304,6 @@ impl Accumulator {
         Some((queue, batch))
     }
 }
-
-enum Sendable {
-    Yes,
-    No,
-    At(MonoTime),
-    NeedsIdentity,
-}
-
-impl Queue {
-    /// Whether nothing would be lost by forgetting the partition. Sequences must be remembered.
-    fn is_idle(&self) -> bool {
-        self.waiting.is_empty() && self.in_flight.is_empty() && self.identity.is_none()
-    }
-
-    /// The batch to send next: the first; but when there is a gap, first those that have a sequence of before it.
-    /// The broker only says of them whether it has them: it takes nothing new behind a gap.
-    fn next_index(&self) -> usize {
-        let before_gap = self.waiting.iter().position(|batch| self.gap && batch.sequence.is_some());
-        before_gap.unwrap_or(0)
-    }
-
-    fn sendable(&self, config: &AccumulatorConfig, identity: Option<Identity>, now: MonoTime) -> Sendable {
-        let Some(next) = self.waiting.get(self.next_index()) else { return Sendable::No };
-        let in_flight_max = if config.idempotent { IN_FLIGHT_MAX } else { 1 };
-        if self.in_flight.len() >= in_flight_max {
-            return Sendable::No;
-        }
-        if let Some(retry_at) = self.retry_at.filter(|at| *at > now) {
-            return Sendable::At(retry_at);
-        }
-        let linger_ends = next.created.plus(config.linger);
-        if !next.closed && linger_ends > now {
-            return Sendable::At(linger_ends);
-        }
-        if config.idempotent {
-            if next.sequence.is_some() {
-                // A retry: alone, or before everything that is under way.
-                return if self.in_flight.iter().any(|batch| batch.id < next.id) {
-                    Sendable::No
-                } else {
-                    Sendable::Yes
-                };
-            }
-            let is_alone = self.in_flight.is_empty();
-            if !is_alone && (self.gap || !self.established) {
-                return Sendable::No;
-            }
-            if identity.is_none() && (self.identity.is_none() || self.gap) {
-                return Sendable::NeedsIdentity;
-            }
-        }
-        Sendable::Yes
-    }
-
-    /// Moves the next batch into flight and gives it a sequence if it has none.
-    fn take(&mut self, tp: &TopicPartition, producer: &mut Option<Identity>, idempotent: bool) -> Outbound {
-        let mut batch = self.waiting.remove(self.next_index()).expect("sendable says there is one");
-        batch.closed = true;
-        if idempotent && batch.sequence.is_none() {
-            batch.sequence = self.next_sequence(producer, batch.records.len());
-        }
-        let outbound =
-            Outbound { tp: tp.clone(), id: batch.id, records: Arc::clone(&batch.records), sequence: batch.sequence };
-        self.retry_at = None;
-        self.in_flight.push(batch);
-        outbound
-    }
-
-    fn next_sequence(&mut self, producer: &mut Option<Identity>, record_count: usize) -> Option<Sequence> {
-        if self.gap {
-            if self.identity == *producer {
-                bump(producer);
-            }
-            self.gap = false;
-            self.identity = None;
-        }
-        if self.identity != *producer && self.in_flight.is_empty() && producer.is_some() {
-            self.identity = *producer;
-            self.established = false;
-            self.next_sequence = 0;
-        }
-        let identity = self.identity.or(*producer)?;
-        let base = self.next_sequence;
-        self.next_sequence = sequence_after(base, record_count);
-        Some(Sequence { identity, base })
-    }
-
-    /// Whether an earlier batch than `id` has not got its answer.
-    fn is_anything_before(&self, id: BatchId) -> bool {
-        let waiting = self.waiting.iter().filter(|batch| batch.sequence.is_some());
-        self.in_flight.iter().chain(waiting).any(|batch| batch.id < id)
-    }
-
-    /// `batch` will not use its sequence. If it was the last one given out, and surely not written, the next
-    /// batch takes it; else there is a gap.
-    fn note_sequence_free(&mut self, batch: &Batch) {
-        let Some(sequence) = batch.sequence else { return };
-        if self.identity != Some(sequence.identity) {
-            return;
-        }
-        let after = sequence_after(sequence.base, batch.records.len());
-        if after == self.next_sequence && !batch.maybe_written {
-            self.next_sequence = sequence.base;
-        } else {
-            self.gap = true;
-        }
-    }
-
-    /// Behind a gap: what waits and was surely not written will get a new sequence.
-    fn strip_sequences(&mut self) {
-        for batch in self.waiting.iter_mut().filter(|batch| !batch.maybe_written) {
-            batch.sequence = None;
-        }
-    }
-
-    /// Into its place by id.
-    fn put_back(&mut self, batch: Batch) {
-        let at = self.waiting.iter().position(|other| other.id > batch.id).unwrap_or(self.waiting.len());
-        self.waiting.insert(at, batch);
-    }
-
-    /// Puts two halves in the place of a batch that is too large.
-    fn split(&mut self, batch: &Batch) {
-        let at = batch.records.len() / 2;
-        let id_room = batch.id_room / 2;
-        let half = |id, records: &[BatchRecord]| {
-            let charged_bytes = records.iter().map(BatchRecord::bytes_max).sum::<usize>();
-            let mut half = Batch::new(id, batch.created);
-            half.id_room = id_room;
-            half.records = Arc::new(records.to_vec());
-            half.bytes += charged_bytes;
-            half.charged_bytes = charged_bytes;
-            half.closed = true;
-            half
-        };
-        let first = half(batch.id, &batch.records[..at]);
-        let second = half(batch.id + id_room, &batch.records[at..]);
-        batch.outcome.set(Fate::Split { at, first: Arc::clone(&first.outcome), second: Arc::clone(&second.outcome) });
-        self.put_back(second);
-        self.put_back(first);
-    }
-
-    /// Fails what waited too long; returns its bytes.
-    fn expire(&mut self, tp: &TopicPartition, now: MonoTime, delivery_timeout: Duration) -> usize {
-        let mut freed = 0;
-        while self.waiting.front().is_some_and(|batch| now.since(batch.created) >= delivery_timeout) {
-            let Some(batch) = self.waiting.pop_front() else { break };
-            self.note_sequence_free(&batch);
-            let last = batch.last_error.clone();
-            let error = batch.timed_out(tp, delivery_timeout, last);
-            freed += batch.finish(Fate::Failed(error));
-        }
-        freed
-    }
-}
-
-/// The next epoch of the same producer id; `None` when there is none left.
-fn bump(producer: &mut Option<Identity>) {
-    *producer = producer.and_then(|identity| {
-        let epoch = identity.epoch.0.checked_add(1).filter(|epoch| *epoch < i16::MAX)?;
-        Some(Identity { epoch: ProducerEpoch(epoch), ..identity })
-    });
-}
-
-/// Sequences run from 0 to 2^31-1 and then start again at 0.
-fn sequence_after(base: i32, record_count: usize) -> i32 {
-    let next = (i64::from(base) + i64::try_from(record_count).unwrap_or(0)) % (i64::from(i32::MAX) + 1);
-    i32::try_from(next).unwrap_or(0)
-}
-
-/// As many as a broker remembers per producer and partition.
-const IN_FLIGHT_MAX: usize = 5;
 
 #[cfg(test)]
 #[path = "accumulator_model.rs"]

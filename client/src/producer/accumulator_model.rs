@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use thalweg_model::{PartitionIndex, ProducerId, TopicName};
+use thalweg_model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 
 use super::*;
+use crate::producer::queue::IN_FLIGHT_MAX;
 use crate::producer::record::BATCH_HEADER_BYTES;
 
 /// A partition as a broker keeps it: its log, and what it knows of the producer (KIP-98).

@@ -5,6 +5,7 @@ mod batch;
 mod delivery;
 mod encode;
 mod partitioner;
+mod queue;
 mod record;
 mod sender;
 
