@@ -33,17 +33,29 @@ pub(crate) enum Lane {
     /// Joins wait for the whole group; heartbeats must not wait behind them.
     Join(OwnerId),
     Group(OwnerId),
+    Transaction(OwnerId),
 }
 
 /// A producer or consumer: what one of them waits for must not hold up another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OwnerId(u64);
 
+/// What a coordinator is looked up for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum CoordinatorKey {
+    Group(String),
+    Transaction(String),
+}
+
 impl Lane {
     fn owner(self) -> Option<OwnerId> {
         match self {
             Lane::Control => None,
-            Lane::Produce(owner) | Lane::Fetch(owner) | Lane::Join(owner) | Lane::Group(owner) => Some(owner),
+            Lane::Produce(owner)
+            | Lane::Fetch(owner)
+            | Lane::Join(owner)
+            | Lane::Group(owner)
+            | Lane::Transaction(owner) => Some(owner),
         }
     }
 }
@@ -274,11 +286,15 @@ impl Client {
     /// # Errors
     /// After retries within the request timeout.
     pub(crate) async fn find_group_coordinator(&self, group_id: &str) -> Result<NodeId> {
-        let request = FindCoordinatorRequest {
-            key: group_id.to_owned(),
-            key_type: 0,
-            coordinator_keys: vec![group_id.to_owned()],
+        self.find_coordinator(&CoordinatorKey::Group(group_id.to_owned())).await
+    }
+
+    pub(crate) async fn find_coordinator(&self, key: &CoordinatorKey) -> Result<NodeId> {
+        let (key_type, kind, key) = match key {
+            CoordinatorKey::Group(id) => (0, "group", id),
+            CoordinatorKey::Transaction(id) => (1, "transactional id", id),
         };
+        let request = FindCoordinatorRequest { key: key.clone(), key_type, coordinator_keys: vec![key.clone()] };
         self.retrying(|| async {
             let connection = self.any_connection().await?;
             let answer = connection.call(&request, Duration::ZERO).await?;
@@ -287,7 +303,7 @@ impl Client {
                 None => (answer.error_code, answer.node_id, answer.error_message),
             };
             self.note(&connection, code != ErrorCode::CoordinatorNotAvailable as i16);
-            ClientError::check(code, || format!("coordinator of group {group_id}"), message)?;
+            ClientError::check(code, || format!("coordinator of {kind} {key}"), message)?;
             let node = NodeId(node);
             if !self.metadata().brokers.contains_key(&node) {
                 self.refresh_metadata().await?;

@@ -57,7 +57,9 @@
 //! # }
 //! ```
 //!
-//! Whole programs are in `examples/`: `write_lines`, `work_in_group` and `look_after_topic`.
+//! [`TransactionalProducer`] writes records and a group's offsets atomically. Read them with [`Isolation::ReadCommitted`].
+//!
+//! Whole programs are in `examples/`: `write_lines`, `work_in_group`, `copy_exactly_once` and `look_after_topic`.
 
 mod backoff;
 mod client;
@@ -74,10 +76,13 @@ pub mod producer;
 pub use admin::{Admin, NewTopic};
 pub use client::Client;
 pub use config::{ClientConfig, Compression};
-pub use consumer::{Consumer, ConsumerConfig, OffsetReset, RecordSet, StartAt};
+pub use consumer::{Consumer, ConsumerConfig, GroupMetadata, OffsetReset, RecordSet, StartAt};
 pub use error::{ClientError, Result};
 pub use metadata::{BrokerInfo, Metadata, PartitionInfo, TopicInfo};
 pub use offsets::{Isolation, ListedOffset, OffsetSpec};
-pub use producer::{Acks, Delivered, Delivery, Header, Producer, ProducerConfig, ProducerRecord};
+pub use producer::{
+    Acks, Delivered, Delivery, Header, Producer, ProducerConfig, ProducerRecord, TransactionConfig, TransactionError,
+    TransactionalProducer,
+};
 pub use thalweg_model::{ErrorCode, Offset, Timestamp, TopicPartition};
 pub use thalweg_wire::records::{Record, RecordHeader, RecordHeaders};

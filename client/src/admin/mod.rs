@@ -10,6 +10,7 @@ mod moves;
 mod quorum;
 mod replicas;
 mod topics;
+mod transactions;
 
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ pub use moves::Reassignment;
 pub use quorum::QuorumMember;
 pub use thalweg_wire::{inspect as report, placement};
 pub use topics::{NewTopic, TopicCreated};
+pub use transactions::{OpenTransaction, TransactionDescription, TransactionListing};
 
 use crate::client::Client;
 use crate::error::{ClientError, Result};

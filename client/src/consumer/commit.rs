@@ -1,6 +1,6 @@
 //! Committed offsets: stored by the group's coordinator, read when partitions are taken up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
@@ -55,7 +55,8 @@ impl Consumer {
         Ok(tokio::spawn(async move { shared.commit(&positions).await }))
     }
 
-    /// The group's stored offsets of these partitions; one without is left out.
+    /// The group's stored offsets of these partitions; one without is left out. Waits, up to the request timeout, for
+    /// open transactions that hold one of these offsets.
     ///
     /// # Errors
     /// There is no group, or its coordinator does not answer.
@@ -84,7 +85,7 @@ impl Consumer {
         });
     }
 
-    fn need_group(&self) -> Result<&Group> {
+    pub(super) fn need_group(&self) -> Result<&Group> {
         self.group.as_ref().ok_or_else(|| ClientError::InvalidUse {
             what: "a consumer without a group has no committed offsets".to_owned(),
             remedy: "set group_id".to_owned(),
@@ -145,6 +146,26 @@ impl Shared {
         &self,
         partitions: Option<&[TopicPartition]>,
     ) -> Result<BTreeMap<TopicPartition, CommittedOffset>> {
+        self.fetch_offsets(partitions, |response| committed_of(&self.group_id, response)).await
+    }
+
+    /// Does not wait for open transactions: the second value has the partitions whose offset one of them holds (KIP-447).
+    pub(super) async fn committed_or_unstable(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<(BTreeMap<TopicPartition, CommittedOffset>, BTreeSet<TopicPartition>)> {
+        self.fetch_offsets(Some(partitions), |mut response| {
+            let unstable = take_unstable(&mut response)?;
+            Ok((committed_of(&self.group_id, response)?, unstable))
+        })
+        .await
+    }
+
+    async fn fetch_offsets<T>(
+        &self,
+        partitions: Option<&[TopicPartition]>,
+        read: impl Fn(OffsetFetchResponse) -> Result<T>,
+    ) -> Result<T> {
         let mut topics: Option<BTreeMap<&str, Vec<i32>>> = partitions.map(|_| BTreeMap::new());
         for tp in partitions.into_iter().flatten() {
             if let Some(topics) = &mut topics {
@@ -176,7 +197,7 @@ impl Shared {
         };
         self.retrying(|| async {
             let answer = self.call(Lane::Group(self.owner), &request, FETCH_VERSION_WITH_NAMES, Duration::ZERO).await?;
-            committed_of(&self.group_id, answer)
+            read(answer)
         })
         .await
     }
@@ -222,6 +243,22 @@ pub(crate) fn commit_topics<'a>(
         ..OffsetCommitRequestTopic::default()
     };
     topics.into_iter().map(topic).collect()
+}
+
+fn take_unstable(response: &mut OffsetFetchResponse) -> Result<BTreeSet<TopicPartition>> {
+    let code = ErrorCode::UnstableOffsetCommit as i16;
+    let mut unstable = BTreeSet::new();
+    for topic in &mut response.topics {
+        for partition in topic.partitions.extract_if(.., |partition| partition.error_code == code) {
+            unstable.insert(topic_partition(&topic.name, partition.partition_index)?);
+        }
+    }
+    for topic in response.groups.iter_mut().flat_map(|group| &mut group.topics) {
+        for partition in topic.partitions.extract_if(.., |partition| partition.error_code == code) {
+            unstable.insert(topic_partition(&topic.name, partition.partition_index)?);
+        }
+    }
+    Ok(unstable)
 }
 
 /// The offsets in an answer; partitions without one are left out.

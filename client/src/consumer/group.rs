@@ -28,6 +28,8 @@ pub(super) struct Group {
     pub(super) topics: Option<BTreeSet<String>>,
     /// What `topics` are the matches of; `None` if they were named.
     pub(super) pattern: Option<TopicPattern>,
+    /// The generation of the last assignment that a poll applied.
+    pub(super) assigned_in: Option<Generation>,
     joining: Option<JoinHandle<Result<Joined>>>,
     /// Partition counts that the last assignment was made from, if we made it.
     counts: Option<BTreeMap<String, i32>>,
@@ -85,6 +87,7 @@ impl Group {
             shared,
             topics: None,
             pattern: None,
+            assigned_in: None,
             joining: None,
             counts: None,
             counts_checked: Instant::now(),
@@ -388,7 +391,8 @@ impl Consumer {
         }
         let Some(group) = &mut self.group else { return Ok(()) };
         debug!(group = group.shared.group_id, assignor = joined.assignor.name(), ?wanted, "assigned");
-        let generation_id = group.shared.membership().generation().generation_id;
+        let generation = group.shared.membership().generation();
+        let generation_id = generation.generation_id;
         *group.shared.held() = Held { partitions: joined.partitions, generation_id };
         group.counts = joined.counts;
         group.counts_checked = Instant::now();
@@ -402,6 +406,9 @@ impl Consumer {
         }
         let added: BTreeSet<TopicPartition> = wanted.difference(&had).cloned().collect();
         self.positions.assign(wanted.into_iter().map(|tp| (tp, Start::Committed)));
+        if let Some(group) = self.group.as_mut().filter(|_| generation_id >= 0) {
+            group.assigned_in = Some(generation);
+        }
         self.tell(Rebalance::Assigned(added));
         Ok(())
     }

@@ -5,6 +5,7 @@ mod commit;
 mod config;
 mod fetcher;
 mod group;
+mod group_metadata;
 mod join;
 mod membership;
 mod pattern;
@@ -24,6 +25,7 @@ pub use assignor::Assignor;
 pub use commit::CommittedOffset;
 pub(crate) use commit::committed_of;
 pub use config::{ConsumerConfig, OffsetReset, Rebalance, RebalanceListener};
+pub use group_metadata::GroupMetadata;
 pub use records::{RecordSet, collect};
 
 use crate::client::{Client, OwnerId};
@@ -161,6 +163,11 @@ impl Consumer {
         self.positions.position(tp)
     }
 
+    /// All known positions, as a commit stores them.
+    pub fn positions(&self) -> BTreeMap<TopicPartition, Offset> {
+        self.positions.positions()
+    }
+
     /// The log's end as of the last fetch; exclusive.
     pub fn high_watermark(&self, tp: &TopicPartition) -> Option<Offset> {
         self.positions.high_watermark(tp)
@@ -180,7 +187,8 @@ impl Consumer {
         if self.positions.set_paused(tp, false) { Ok(()) } else { Err(not_assigned(tp)) }
     }
 
-    /// The next records, of one partition; `None` if none come within `timeout`.
+    /// The next records, of one partition; `None` if none come within `timeout`. The set is empty if the position only
+    /// moved over transaction markers, aborted records or compacted batches.
     ///
     /// A group member must poll at least once in `max_poll_interval`: joining, committing and giving up partitions
     /// happens here. What an earlier poll gave counts as processed. Dropping the future loses nothing.
@@ -255,9 +263,13 @@ impl Consumer {
         let retry_at = now.plus(RETRY_PAUSE);
         let wanted = self.positions.want_committed(now);
         if let (false, Some(group)) = (wanted.is_empty(), &self.group) {
-            match group.committed(Some(&wanted)).await {
-                Ok(committed) => {
+            match group.shared.committed_or_unstable(&wanted).await {
+                Ok((committed, unstable)) => {
                     for tp in &wanted {
+                        if unstable.contains(tp) {
+                            self.positions.on_start_failed(tp, retry_at);
+                            continue;
+                        }
                         let offset = committed.get(tp).map(|committed| committed.offset);
                         let policy = self.config.offset_reset.spec();
                         if offset.is_none() && policy.is_none() {

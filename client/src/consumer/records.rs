@@ -88,6 +88,10 @@ impl RecordSet {
                 detail,
             };
             verify_crc(&batch).map_err(|error| corrupt(error.to_string()))?;
+            // Compaction keeps the header of a batch for its producer state; there is nothing to decompress.
+            if header.record_count == 0 {
+                continue;
+            }
             let mut records = Records::open(&batch, UNPACKED_BYTES_MAX).map_err(|error| corrupt(error.to_string()))?;
             if self.aborted.hides(&header, &mut records) {
                 continue;
@@ -171,6 +175,7 @@ const UNPACKED_BYTES_MAX: usize = 256 << 20;
 #[cfg(test)]
 mod tests {
     use thalweg_model::{LeaderEpoch, PartitionIndex, ProducerEpoch, Timestamp, TopicName};
+    use thalweg_wire::batch::{BATCH_HEADER_BYTES, LOG_OVERHEAD_BYTES};
     use thalweg_wire::compression::Compression;
     use thalweg_wire::records::RecordBatchBuilder;
 
@@ -242,6 +247,36 @@ mod tests {
         let set = set(&parts, 0, &[(7, 4), (7, 0)]);
         assert_eq!(set.next_offset, Offset(6));
         assert_eq!(values(set), ["plain", "committed"]);
+    }
+
+    /// The batch after compaction has removed its records from `record_count` on; it still covers ten offsets.
+    fn compacted(batch: &Bytes, record_count: i32) -> Bytes {
+        let mut bytes = batch[..if record_count == 0 { BATCH_HEADER_BYTES } else { batch.len() }].to_vec();
+        let length = i32::try_from(bytes.len() - LOG_OVERHEAD_BYTES).unwrap();
+        // The length, the last offset delta and the record count.
+        for (position, field) in [(8, length), (23, 9), (57, record_count)] {
+            bytes[position..position + 4].copy_from_slice(&field.to_be_bytes());
+        }
+        let crc = crc32c::crc32c(&bytes[21..]);
+        bytes[17..21].copy_from_slice(&crc.to_be_bytes());
+        bytes.into()
+    }
+
+    #[test]
+    fn the_position_moves_over_gaps_removed_records_and_empty_batches() {
+        let mut gzip = RecordBatchBuilder::new(Compression::Gzip).at(Offset(60), LeaderEpoch(0));
+        gzip.append(Timestamp(1), None, None, &[]);
+        let parts = [
+            compacted(&batch(5, &["a"], None), 1),
+            compacted(&abort(20, 7), 0),
+            compacted(&batch(40, &["b"], Some(7)), 1),
+            compacted(&gzip.build().unwrap(), 0),
+        ];
+        for (from, expected) in [(0, &["a", "b"][..]), (6, &["b"]), (41, &[])] {
+            let set = set(&parts, from, &[]);
+            assert_eq!(set.next_offset, Offset(70));
+            assert_eq!(values(set), expected);
+        }
     }
 
     #[test]

@@ -139,6 +139,16 @@ impl Connection {
         self.shared.version(R::KEY, &ours)
     }
 
+    /// The highest version in `ours` that the broker offers.
+    pub(crate) fn version_in<R: Request>(&self, ours: &RangeInclusive<i16>) -> Result<i16> {
+        self.shared.version(R::KEY, ours)
+    }
+
+    /// The cluster's `transaction.version` when the connection was opened.
+    pub(crate) fn transaction_version(&self) -> i16 {
+        self.shared.offered.transaction_version
+    }
+
     /// Sends a request and waits for its answer; `extra` is how long the broker may hold it back.
     pub(crate) async fn call<R: Request>(&self, request: &R, extra: Duration) -> Result<R::Response> {
         self.call_at_most(request, i16::MAX, extra).await

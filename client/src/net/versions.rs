@@ -10,12 +10,16 @@ use thalweg_wire::messages::ApiVersionsResponse;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OfferedVersions {
     ranges: BTreeMap<i16, (i16, i16)>,
+    /// The finalized level of `transaction.version`; 0 if there is none.
+    pub(super) transaction_version: i16,
 }
 
 impl OfferedVersions {
     pub(crate) fn from_answer(answer: &ApiVersionsResponse) -> OfferedVersions {
         let ranges = answer.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
-        OfferedVersions { ranges }
+        let feature = answer.finalized_features.iter().find(|feature| feature.name == "transaction.version");
+        let feature = feature.filter(|_| answer.finalized_features_epoch >= 0);
+        OfferedVersions { ranges, transaction_version: feature.map_or(0, |feature| feature.max_version_level) }
     }
 
     /// The highest version in both ranges; `None` if there is none.
@@ -40,7 +44,7 @@ mod tests {
 
     #[test]
     fn the_highest_version_that_both_know_is_taken() {
-        let offered = OfferedVersions { ranges: [(1, (4, 16)), (2, (5, 3))].into() };
+        let offered = OfferedVersions { ranges: [(1, (4, 16)), (2, (5, 3))].into(), transaction_version: 0 };
         assert_eq!(offered.highest_common(ApiKey::Fetch, &(0..=12)), Some(12));
         assert_eq!(offered.highest_common(ApiKey::Fetch, &(4..=18)), Some(16));
         assert_eq!(offered.highest_common(ApiKey::Fetch, &(0..=3)), None);

@@ -27,6 +27,9 @@ use crate::error::ClientError;
 /// refuses the later ones (45). As they come back they lose their sequences, and when none is left the partition
 /// goes on from sequence 0 under the producer's next epoch (KIP-360). A batch that may have been written never
 /// gets a second sequence, so that no record is written twice.
+///
+/// The coordinator owns the epoch of a transactional producer, so a gap cannot be closed here. The first batch that
+/// fails stops all partitions until [`Accumulator::restart_transactional`].
 #[derive(Debug)]
 pub(crate) struct Accumulator {
     config: AccumulatorConfig,
@@ -36,6 +39,9 @@ pub(crate) struct Accumulator {
     next_id: u64,
     /// Bytes of batches that are done, to be given back.
     freed_bytes: usize,
+    is_transactional: bool,
+    /// Invariant: `None` unless transactional.
+    failure: Option<ClientError>,
 }
 
 #[derive(Clone, Debug)]
@@ -72,7 +78,15 @@ pub(crate) struct Plan {
 
 impl Accumulator {
     pub(crate) fn new(config: AccumulatorConfig) -> Accumulator {
-        Accumulator { config, identity: None, partitions: BTreeMap::new(), next_id: 0, freed_bytes: 0 }
+        Accumulator {
+            config,
+            identity: None,
+            partitions: BTreeMap::new(),
+            next_id: 0,
+            freed_bytes: 0,
+            is_transactional: false,
+            failure: None,
+        }
     }
 
     /// Adds a record. The second value says whether there is something new to plan.
@@ -107,6 +121,26 @@ impl Accumulator {
         self.identity = Some(identity);
     }
 
+    /// Starts every partition at sequence 0 under an epoch from the coordinator. No batch may be pending.
+    pub(crate) fn restart_transactional(&mut self, identity: Identity) {
+        self.is_transactional = true;
+        self.identity = Some(identity);
+        self.failure = None;
+        self.partitions.clear();
+    }
+
+    /// The error that stopped the transaction's batches.
+    pub(crate) fn failure(&self) -> Option<&ClientError> {
+        self.failure.as_ref()
+    }
+
+    /// Sends nothing more: waiting batches fail with the next plan. No effect without transactions.
+    pub(crate) fn fail_transaction(&mut self, error: &ClientError) {
+        if self.is_transactional {
+            self.failure.get_or_insert_with(|| error.clone());
+        }
+    }
+
     /// Closes all open batches; returns what is to be awaited until everything appended so far is done.
     pub(crate) fn flush(&mut self) -> Vec<Arc<Outcome>> {
         let mut outcomes = Vec::new();
@@ -136,7 +170,17 @@ impl Accumulator {
         let mut requests: BTreeMap<NodeId, Vec<(usize, Vec<Outbound>)>> = BTreeMap::new();
         let mut wake_at = |at: MonoTime| plan.next_at = Some(plan.next_at.map_or(at, |next| next.min(at)));
         for (tp, queue) in &mut self.partitions {
-            self.freed_bytes += queue.expire(tp, now, self.config.delivery_timeout);
+            let (freed_bytes, expired) = queue.expire(tp, now, self.config.delivery_timeout);
+            self.freed_bytes += freed_bytes;
+            if self.is_transactional && self.failure.is_none() && expired.is_some() {
+                self.failure = expired;
+                wake_at(now);
+            }
+            if let Some(failure) = &self.failure {
+                for batch in queue.waiting.drain(..) {
+                    self.freed_bytes += batch.finish(Fate::Failed(failure.clone()));
+                }
+            }
             if let Some(batch) = queue.waiting.front() {
                 wake_at(batch.created.plus(self.config.delivery_timeout));
             }
@@ -205,6 +249,7 @@ impl Accumulator {
     ) {
         let delivery_timeout = self.config.delivery_timeout;
         let retry_backoff = self.config.retry_backoff;
+        let is_transactional = self.is_transactional;
         let can_split = |batch: &Batch| batch.records.len() > 1 && !batch.maybe_written;
         let Some((queue, mut batch)) = self.take_in_flight(tp, id) else { return };
         batch.maybe_written |= sent && error.is_outcome_unknown();
@@ -233,7 +278,7 @@ impl Accumulator {
                 }
             }
             Some(ErrorCode::InvalidProducerEpoch | ErrorCode::UnknownProducerId)
-                if batch.sequence.is_some() && !batch.maybe_written =>
+                if batch.sequence.is_some() && !batch.maybe_written && !is_transactional =>
             {
                 queue.gap = true;
                 batch.sequence = None;
@@ -243,8 +288,12 @@ impl Accumulator {
                 return;
             }
             Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) if can_split(&batch) => {
-                queue.note_sequence_free(&batch);
-                queue.split(&batch);
+                if is_transactional {
+                    queue.split(&batch, batch.sequence);
+                } else {
+                    queue.note_sequence_free(&batch);
+                    queue.split(&batch, None);
+                }
                 return;
             }
             _ => {}
@@ -266,11 +315,13 @@ impl Accumulator {
             },
             error => error,
         };
+        self.fail_transaction(&error);
         self.freed_bytes += batch.finish(Fate::Failed(error));
     }
 
     /// Fails everything that is not done: the producer ends.
     pub(crate) fn fail_all(&mut self, error: &ClientError) {
+        self.fail_transaction(error);
         for (_, queue) in std::mem::take(&mut self.partitions) {
             for batch in queue.in_flight.into_iter().chain(queue.waiting) {
                 self.freed_bytes += batch.finish(Fate::Failed(error.clone()));
@@ -280,6 +331,9 @@ impl Accumulator {
 
     /// Fails what waits for a topic that turned out not to exist, or not to be ours to write.
     pub(crate) fn fail_topic(&mut self, topic: &str, error: &ClientError) {
+        if self.partitions.iter().any(|(tp, queue)| tp.topic.as_str() == topic && !queue.waiting.is_empty()) {
+            self.fail_transaction(error);
+        }
         for (tp, queue) in &mut self.partitions {
             if tp.topic.as_str() == topic {
                 for batch in std::mem::take(&mut queue.waiting) {

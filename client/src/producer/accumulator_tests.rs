@@ -371,3 +371,62 @@ fn a_request_stays_below_its_limit_and_holds_a_partition_once() {
         assert_eq!(partitions.len(), batches.len());
     }
 }
+
+fn transactional(per_batch: usize) -> Bench {
+    let mut bench = Bench::new(per_batch, true);
+    bench.machine.restart_transactional(Identity { producer_id: ProducerId(7), epoch: ProducerEpoch(4) });
+    bench.establish();
+    bench
+}
+
+/// Goal: a fenced producer never continues under an epoch that it made up.
+#[test]
+fn a_failed_batch_stops_the_transaction_until_the_next_epoch() {
+    for code in [ErrorCode::InvalidProducerEpoch, ErrorCode::UnknownProducerId, ErrorCode::InvalidRecord] {
+        let mut bench = transactional(1);
+        bench.append(2);
+        let sent = bench.sent();
+        bench.fail(&sent[0], code);
+        bench.fail(&sent[1], ErrorCode::OutOfOrderSequenceNumber);
+        bench.append(1);
+        assert!(bench.sent().is_empty());
+        assert_eq!(bench.machine.failure().and_then(ClientError::code), Some(code));
+        assert!((1..4).all(|record| matches!(bench.fate(record), Some(Fate::Failed(_)))));
+        bench.machine.restart_transactional(Identity { producer_id: ProducerId(7), epoch: ProducerEpoch(9) });
+        bench.append(1);
+        let sent = bench.sent();
+        assert_eq!((bases(&sent), epochs(&sent)), (vec![0], vec![9]));
+    }
+}
+
+#[test]
+fn an_expired_batch_or_a_missing_topic_stops_the_transaction() {
+    let mut bench = transactional(1);
+    bench.append(1);
+    bench.pass_ms(10_000);
+    bench.append(1);
+    assert!(bench.sent().is_empty());
+    assert!(matches!(bench.machine.failure(), Some(ClientError::DeliveryTimedOut { .. })));
+
+    let mut bench = transactional(1);
+    bench.machine.fail_topic("t", &ClientError::Closed);
+    assert_eq!(bench.machine.failure(), None);
+    bench.append(1);
+    bench.machine.fail_topic("t", &ClientError::Closed);
+    assert_eq!(bench.machine.failure(), Some(&ClientError::Closed));
+}
+
+#[test]
+fn halves_of_a_transactional_batch_keep_its_sequences_and_epoch() {
+    let mut bench = transactional(4);
+    bench.append(8);
+    let sent = bench.sent();
+    bench.fail(&sent[0], ErrorCode::MessageTooLarge);
+    bench.fail(&sent[1], ErrorCode::OutOfOrderSequenceNumber);
+    for base in [1, 3, 5] {
+        let sent = bench.sent();
+        assert_eq!((bases(&sent), epochs(&sent)), (vec![base], vec![4]));
+        bench.write(&sent[0], base.into());
+    }
+    assert!((0..9).all(|record| bench.is_written(record)));
+}

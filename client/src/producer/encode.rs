@@ -17,10 +17,14 @@ pub(super) fn encode_batch(
     records: &[BatchRecord],
     compression: Compression,
     sequence: Option<Sequence>,
+    is_transactional: bool,
 ) -> Result<Bytes> {
     let mut builder = RecordBatchBuilder::new(compression);
     if let Some(Sequence { identity, base }) = sequence {
         builder = builder.producer(identity.producer_id, identity.epoch, base);
+    }
+    if is_transactional {
+        builder = builder.transactional();
     }
     for record in records {
         let headers: Vec<(&str, Option<&[u8]>)> =

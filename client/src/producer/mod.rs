@@ -8,6 +8,7 @@ mod partitioner;
 mod queue;
 mod record;
 mod sender;
+mod transaction;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,6 +21,7 @@ use tokio::task::JoinHandle;
 pub use delivery::{Delivered, Delivery};
 pub use partitioner::{murmur2, partition_of_key};
 pub use record::{Header, ProducerRecord};
+pub use transaction::{TransactionConfig, TransactionError, TransactionalProducer};
 
 use crate::client::{Client, OwnerId};
 use crate::config::Compression;
@@ -29,6 +31,7 @@ use accumulator::{Accumulator, AccumulatorConfig};
 use partitioner::StickyPartitioner;
 use record::BatchRecord;
 use sender::Sender;
+use transaction::Session;
 
 /// What it takes for a record to count as written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,6 +111,8 @@ pub(crate) struct Shared {
     client: Client,
     owner: OwnerId,
     config: ProducerConfig,
+    /// Present in a transactional producer. Its lock is taken after `state`.
+    session: Option<Arc<Session>>,
     state: Mutex<State>,
     /// One permit per free byte of the buffer.
     room: Semaphore,
@@ -135,7 +140,10 @@ impl Producer {
     /// # Errors
     /// The settings contradict each other.
     pub fn new(client: &Client, config: ProducerConfig) -> Result<Producer> {
-        let config = checked(config)?;
+        Ok(Producer::start(client, checked(config)?, None))
+    }
+
+    fn start(client: &Client, config: ProducerConfig, session: Option<Arc<Session>>) -> Producer {
         let accumulator = Accumulator::new(AccumulatorConfig {
             batch_bytes: config.batch_bytes,
             request_bytes_max: config.request_bytes_max,
@@ -149,11 +157,12 @@ impl Producer {
             owner: client.new_owner(),
             room: Semaphore::new(config.buffer_bytes),
             config,
+            session,
             state: Mutex::new(State { accumulator, topics: BTreeMap::new(), closing: false }),
             changed: Notify::new(),
         });
         let task = tokio::spawn(Sender::new(Arc::clone(&shared)).run());
-        Ok(Producer { shared, task })
+        Producer { shared, task }
     }
 
     /// Hands a record over and returns its fate. Waits for the topic's metadata and for room in the buffer.
@@ -232,6 +241,9 @@ impl Producer {
                 .ok_or_else(|| ClientError::NoLeader { topic: topic.to_owned(), partition: 0 })?,
         };
         let tp = TopicPartition::new(known.name.clone(), PartitionIndex(partition));
+        if let Some(session) = &self.shared.session {
+            session.machine().on_record(&tp);
+        }
         Ok(accumulator.append(&tp, record, now))
     }
 

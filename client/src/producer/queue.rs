@@ -10,6 +10,7 @@ use super::accumulator::{AccumulatorConfig, Outbound};
 use super::batch::{Batch, BatchId, Identity, Sequence};
 use super::delivery::Fate;
 use super::record::BatchRecord;
+use crate::error::ClientError;
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
@@ -144,11 +145,11 @@ impl Queue {
         self.waiting.insert(at, batch);
     }
 
-    /// Puts two halves in the place of a batch that is too large.
-    pub(super) fn split(&mut self, batch: &Batch) {
+    /// Puts two halves in the place of a batch that is too large. They share the range that starts at `sequence`.
+    pub(super) fn split(&mut self, batch: &Batch, sequence: Option<Sequence>) {
         let at = batch.records.len() / 2;
         let id_room = batch.id_room / 2;
-        let half = |id, records: &[BatchRecord]| {
+        let half = |id, records: &[BatchRecord], skipped_count| {
             let charged_bytes = records.iter().map(BatchRecord::bytes_max).sum::<usize>();
             let mut half = Batch::new(id, batch.created);
             half.id_room = id_room;
@@ -156,26 +157,33 @@ impl Queue {
             half.bytes += charged_bytes;
             half.charged_bytes = charged_bytes;
             half.closed = true;
+            half.sequence = sequence.map(|whole| Sequence { base: sequence_after(whole.base, skipped_count), ..whole });
             half
         };
-        let first = half(batch.id, &batch.records[..at]);
-        let second = half(batch.id + id_room, &batch.records[at..]);
+        let first = half(batch.id, &batch.records[..at], 0);
+        let second = half(batch.id + id_room, &batch.records[at..], at);
         batch.outcome.set(Fate::Split { at, first: Arc::clone(&first.outcome), second: Arc::clone(&second.outcome) });
         self.put_back(second);
         self.put_back(first);
     }
 
-    /// Fails what waited too long; returns its bytes.
-    pub(super) fn expire(&mut self, tp: &TopicPartition, now: MonoTime, delivery_timeout: Duration) -> usize {
-        let mut freed = 0;
+    /// Fails what waited too long; returns its bytes and the first error.
+    pub(super) fn expire(
+        &mut self,
+        tp: &TopicPartition,
+        now: MonoTime,
+        delivery_timeout: Duration,
+    ) -> (usize, Option<ClientError>) {
+        let (mut freed, mut first_error) = (0, None);
         while self.waiting.front().is_some_and(|batch| now.since(batch.created) >= delivery_timeout) {
             let Some(batch) = self.waiting.pop_front() else { break };
             self.note_sequence_free(&batch);
             let last = batch.last_error.clone();
             let error = batch.timed_out(tp, delivery_timeout, last);
+            first_error.get_or_insert_with(|| error.clone());
             freed += batch.finish(Fate::Failed(error));
         }
-        freed
+        (freed, first_error)
     }
 }
 

@@ -267,13 +267,18 @@ enum Submitted {
 
 async fn submit(shared: &Shared, node: NodeId, batches: &[Outbound]) -> std::result::Result<Submitted, Failure> {
     let unsent = |error| Failure { error, sent: false };
-    let encoded = encode_all(batches, shared.config.compression).await.map_err(unsent)?;
+    let encoded = encode_all(batches, shared.config.compression, shared.session.is_some()).await.map_err(unsent)?;
     let connection = shared.client.connection(node, Lane::Produce(shared.owner)).await.map_err(unsent)?;
     let topic_ids = topic_ids(&shared.client, batches);
-    let version = version(&connection, topic_ids.is_some()).map_err(unsent)?;
+    let version = version(shared, &connection, topic_ids.is_some()).map_err(unsent)?;
+    if let Some(session) = &shared.session
+        && version <= LAST_VERSION_OF_TRANSACTIONS_V1
+    {
+        session.add_partitions().await.map_err(unsent)?;
+    }
     let topic_ids = topic_ids.unwrap_or_default();
     let request = ProduceRequest {
-        transactional_id: None,
+        transactional_id: shared.session.as_ref().map(|session| session.transactional_id().to_owned()),
         acks: shared.config.acks.code(),
         timeout_ms: millis(shared.client.config().request_timeout),
         topic_data: topic_data(batches, encoded, &topic_ids),
@@ -288,8 +293,13 @@ async fn submit(shared: &Shared, node: NodeId, batches: &[Outbound]) -> std::res
 }
 
 /// Versions from 13 on name topics by id.
-fn version(connection: &Connection, ids_known: bool) -> Result<i16> {
-    connection.version_of::<ProduceRequest>(if ids_known { i16::MAX } else { LAST_VERSION_WITH_NAMES })
+fn version(shared: &Shared, connection: &Connection, ids_known: bool) -> Result<i16> {
+    connection.version_of::<ProduceRequest>(match &shared.session {
+        Some(session) if !session.is_v2() => LAST_VERSION_OF_TRANSACTIONS_V1,
+        // With acks=0 no response would tell us that a recreated topic has a new id.
+        _ if !ids_known || shared.config.acks == Acks::None => LAST_VERSION_WITH_NAMES,
+        _ => i16::MAX,
+    })
 }
 
 /// Ids of the batches' topics; `None` unless all are known.
@@ -316,12 +326,14 @@ fn topic_data(batches: &[Outbound], encoded: Vec<Bytes>, ids: &BTreeMap<String, 
     topics.into_iter().map(topic).collect()
 }
 
-async fn encode_all(batches: &[Outbound], compression: Compression) -> Result<Vec<Bytes>> {
+async fn encode_all(batches: &[Outbound], compression: Compression, is_transactional: bool) -> Result<Vec<Bytes>> {
     let batches = batches.to_vec();
     let encode = move || {
         batches
             .iter()
-            .map(|batch| encode_batch(batch.tp.topic.as_str(), &batch.records, compression, batch.sequence))
+            .map(|batch| {
+                encode_batch(batch.tp.topic.as_str(), &batch.records, compression, batch.sequence, is_transactional)
+            })
             .collect()
     };
     if compression == Compression::None {
@@ -399,10 +411,12 @@ fn is_metadata_stale(code: ErrorCode) -> bool {
     )
 }
 
-fn millis(duration: Duration) -> i32 {
+pub(super) fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 
 const LAST_VERSION_WITH_NAMES: i16 = 12;
+/// Later versions add their partitions to the transaction (KIP-890).
+const LAST_VERSION_OF_TRANSACTIONS_V1: i16 = 11;
 /// A look around when nothing is to be expected.
 const IDLE_WAIT: Duration = Duration::from_secs(10);
