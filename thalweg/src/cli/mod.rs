@@ -35,6 +35,7 @@ mod time;
 mod top;
 mod topic;
 mod traffic;
+mod txn;
 mod yaml;
 
 use std::process::ExitCode;
@@ -52,6 +53,9 @@ pub enum Command {
     /// Look at, move and delete consumer groups
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// List, describe and abort transactions
+    #[command(subcommand)]
+    Txn(txn::TxnCommand),
     /// Look at the cluster as a whole: what it is, whether it is well, how it is configured
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -69,7 +73,7 @@ pub enum Command {
     /// Measure how fast the cluster is from here
     #[command(subcommand)]
     Perf(perf::PerfCommand),
-    /// Find what is wrong with listeners, disks, limits, clocks, topics and clients
+    /// Find what is wrong with listeners, disks, limits, clocks, topics, transactions and clients
     Doctor(doctor::Doctor),
     /// Say whether the node on this machine serves: exit code 0 if so (for containers and service managers)
     Health(health::Health),
@@ -108,6 +112,7 @@ fn carry_out(command: Command, whole: impl FnOnce() -> clap::Command) -> Result<
     match command {
         Command::Topic(command) => in_runtime(topic::run(command)),
         Command::Group(command) => in_runtime(group::run(command)),
+        Command::Txn(command) => in_runtime(txn::run(command)),
         Command::Cluster(command) => in_runtime(cluster::run(command)),
         Command::Broker(command) => in_runtime(broker::run(command)),
         Command::Partition(command) => in_runtime(partition::run(command)),

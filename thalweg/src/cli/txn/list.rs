@@ -1,0 +1,47 @@
+//! `thalweg txn list`.
+
+use clap::Args;
+use serde_json::json;
+use thalweg_client::admin::TransactionListing;
+
+use super::{is_open, quoted};
+use crate::cli::connect::Connection;
+use crate::cli::failure::Failure;
+use crate::cli::output::{Output, Table, print_value};
+
+#[derive(Debug, Args)]
+pub struct List {
+    /// Only ids that contain this
+    filter: Option<String>,
+    /// Only ids whose transaction is ongoing or waits for its markers
+    #[arg(long)]
+    open: bool,
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl List {
+    pub async fn run(self) -> Result<(), Failure> {
+        let mut listings = self.connection.open().await?.admin().transactions().await?;
+        let filter = self.filter.unwrap_or_default();
+        listings
+            .retain(|listing| listing.transactional_id.contains(&filter) && (!self.open || is_open(&listing.state)));
+        if self.output.format.is_data() {
+            let entry = |listing: &TransactionListing| {
+                json!({
+                    "transactional_id": listing.transactional_id,
+                    "state": listing.state,
+                    "producer_id": listing.producer_id.0,
+                })
+            };
+            return print_value(self.output.format, &listings.iter().map(entry).collect());
+        }
+        let mut table = Table::new(&["TRANSACTIONAL-ID", "STATE", "PRODUCER-ID"]);
+        for listing in listings {
+            table.row(vec![quoted(&listing.transactional_id), listing.state, listing.producer_id.0.to_string()]);
+        }
+        table.print()
+    }
+}
