@@ -223,4 +223,5 @@ def main():
     notes.file.close()
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -12,7 +12,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 NOT_RUN = 77
-OURS = ("thalweg-history", "thalweg-load", "thalweg-crashfs")
+OURS = ("thalweg-history", "thalweg-load", "thalweg-txn-load", "thalweg-crashfs")
 
 
 def venv():
@@ -58,6 +58,8 @@ def thalweg():
 def build():
     """Our own programs for these tests, if they are missing or older than their source. Before `enter`: inside there is no
     way out. Not left to cargo alone: it would build half the world anew for the other features of fewer crates."""
+    if os.environ.get("CHAOS_BIN_DIR"):
+        return
     sources = [path for folder in ("tests/chaos/src", "tests/crashfs/src", "client/src") for path in (ROOT / folder).rglob("*.rs")]
     newest = max(path.stat().st_mtime for path in sources)
     if all(Path(ours(name)).exists() and Path(ours(name)).stat().st_mtime > newest for name in OURS):
@@ -68,8 +70,8 @@ def build():
 
 
 def ours(name):
-    """A program that `build` has built."""
-    return str(target() / "debug" / name)
+    """A program that `build` has built, or the one in CHAOS_BIN_DIR."""
+    return str(Path(os.environ.get("CHAOS_BIN_DIR") or target() / "debug") / name)
 
 
 def target():

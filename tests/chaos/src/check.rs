@@ -39,6 +39,7 @@ macro_rules! kinds {
         }
     };
 }
+pub(crate) use kinds;
 
 kinds! {
     LostWrite "lost-write" "an acknowledged record is nowhere in the log, which goes on behind its offset",

@@ -141,12 +141,12 @@ impl Event {
     }
 }
 
-fn next<T: FromStr>(words: &mut SplitAsciiWhitespace<'_>) -> Option<T> {
+pub(crate) fn next<T: FromStr>(words: &mut SplitAsciiWhitespace<'_>) -> Option<T> {
     words.next()?.parse().ok()
 }
 
 /// `Some(None)` for the word `none`.
-fn unless(words: &mut SplitAsciiWhitespace<'_>, none: &str) -> Option<Option<u64>> {
+pub(crate) fn unless(words: &mut SplitAsciiWhitespace<'_>, none: &str) -> Option<Option<u64>> {
     match words.next()? {
         word if word == none => Some(None),
         word => Some(Some(word.parse().ok()?)),

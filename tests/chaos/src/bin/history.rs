@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use clap::Parser;
 use thalweg_chaos::check::{Kind, Report, check};
 use thalweg_chaos::history::{ClientHistory, Micros};
-use thalweg_chaos::made;
+use thalweg_chaos::{made, transactions};
 
 /// Finds in the histories of clients what must never happen; exit code 1 if anything did.
 #[derive(Parser)]
@@ -27,11 +27,17 @@ struct Options {
     /// Names every rule
     #[arg(long)]
     rules: bool,
+    /// The histories, or rules, are those of a transactional run
+    #[arg(long, conflicts_with_all = ["allow", "make"])]
+    transactions: bool,
 }
 
 fn main() -> Result<ExitCode> {
     let options = Options::parse();
     let mut out = std::io::stdout().lock();
+    if options.transactions {
+        return check_transactions(&options, &mut out);
+    }
     if options.rules {
         for kind in Kind::ALL {
             writeln!(out, "{:22} {}", kind.name(), kind.rule())?;
@@ -56,6 +62,30 @@ fn main() -> Result<ExitCode> {
     write!(out, "{}", told(&report, &options))?;
     let is_good = report.breaches(&options.allow) == 0 && report.figures.acknowledged > 0;
     Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn check_transactions(options: &Options, out: &mut impl Write) -> Result<ExitCode> {
+    if options.rules {
+        for kind in transactions::Kind::ALL {
+            writeln!(out, "{:22} {}", kind.name(), kind.rule())?;
+        }
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut histories = Vec::new();
+    for path in &options.files {
+        let text = std::fs::read_to_string(path).with_context(|| path.display().to_string())?;
+        let history = transactions::History::parse(&text).map_err(anyhow::Error::msg);
+        histories.push(history.with_context(|| path.display().to_string())?);
+    }
+    let report = transactions::check(&histories);
+    for (kind, found) in &report.anomalies {
+        writeln!(out, "FAILED: {}: {} ({})", kind.name(), found.len(), kind.rule())?;
+        for anomaly in found.iter().take(options.show) {
+            writeln!(out, "    {anomaly}")?;
+        }
+    }
+    writeln!(out, "{report}")?;
+    Ok(if report.anomalies.is_empty() && report.committed_count > 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn told(report: &Report, options: &Options) -> String {
