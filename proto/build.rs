@@ -2,8 +2,18 @@
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
-        "common", "record", "registry", "admin", "group", "command", "snapshot", "raft", "nodes", "recovery",
+        "common",
+        "record",
+        "registry",
+        "admin",
+        "group",
+        "command",
+        "snapshot",
+        "raft",
+        "nodes",
+        "recovery",
         "replicas",
+        "transaction",
     ]
     .map(|name| format!("proto/thalweg/v1/{name}.proto"));
     println!("cargo:rerun-if-changed=proto");
