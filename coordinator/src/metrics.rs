@@ -3,6 +3,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use thalweg_proto::v1::TransactionalIdRecord;
+use thalweg_proto::v1::transactional_id_record::Phase;
+
+use crate::registry::transactions::Transactions;
+
 /// Plain counters; whoever exports them reads them.
 #[derive(Debug, Default)]
 pub struct CoordinatorMetrics {
@@ -28,6 +33,42 @@ pub struct CoordinatorMetrics {
     pub entries: AtomicU64,
     /// From handing an entry to Raft until it is applied.
     pub commit_latency: Histogram,
+}
+
+/// Every coordinator counts the decisions that it applies.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct TransactionMetrics {
+    pub ids: AtomicU64,
+    pub open: AtomicU64,
+    /// Decided, with markers outstanding.
+    pub ending: AtomicU64,
+    pub committed: AtomicU64,
+    pub aborted: AtomicU64,
+    /// The part of `aborted` that a timeout or an operator caused.
+    pub timed_out: AtomicU64,
+}
+
+impl TransactionMetrics {
+    /// A transaction is written in a prepare phase exactly once.
+    pub(crate) fn count(&self, record: &TransactionalIdRecord) {
+        let counter = match record.phase() {
+            Phase::PrepareCommit => &self.committed,
+            Phase::PrepareAbort => &self.aborted,
+            Phase::Empty | Phase::Ongoing | Phase::CompleteCommit | Phase::CompleteAbort => return,
+        };
+        counter.fetch_add(1, Ordering::Relaxed);
+        if record.previous.is_some_and(|previous| previous.timed_out) {
+            self.timed_out.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn refresh(&self, transactions: &Transactions) {
+        let count = |phase| transactions.count_in(phase) as u64;
+        self.ids.store(transactions.id_count() as u64, Ordering::Relaxed);
+        self.open.store(count(Phase::Ongoing), Ordering::Relaxed);
+        self.ending.store(count(Phase::PrepareCommit) + count(Phase::PrepareAbort), Ordering::Relaxed);
+    }
 }
 
 /// Counts durations by upper bound.

@@ -12,6 +12,7 @@ use thalweg_coordinator::registry::{Machine, features};
 use thalweg_coordinator::session::command;
 use thalweg_model::Timestamp;
 use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::*;
 
 /// Applies an entry; returns its records and, as text, its outcomes.
@@ -231,6 +232,83 @@ fn nodes() -> impl Strategy<Value = Kind> {
     ]
 }
 
+/// The producer's epoch is relative to the current one; see [`aim_transaction`].
+fn transactions() -> impl Strategy<Value = Kind> {
+    let producer = || {
+        let epoch = prop_oneof![6 => Just(0), 1 => Just(-1)];
+        (prop::sample::select(vec!["x", "y"]), epoch).prop_map(|(id, producer_epoch)| {
+            Some(TransactionalProducer { transactional_id: id.into(), producer_id: 0, producer_epoch })
+        })
+    };
+    let key = || {
+        (0..2i64, prop_oneof![6 => Just(0), 1 => Just(-1)])
+            .prop_map(|(producer_id, number)| TransactionKey { producer_id, number })
+    };
+    let action = prop_oneof![
+        3 => (producer(), any::<bool>(), 0..9i32).prop_map(|(producer, is_new, timeout_ms)| {
+            let producer = producer.map(|old| TransactionalProducer { producer_id: -i64::from(is_new), ..old });
+            Action::Init(InitTransactionsRequest { producer, timeout_ms, timeout_ms_max: 9, expiration_ms: 5 })
+        }),
+        5 => (producer(), prop::collection::vec(0..9i32, 0..3), 0..5u8).prop_map(|(producer, picks, mode)| {
+            let pick = |partition| TransactionPartition { partition, ..TransactionPartition::default() };
+            let (partitions, group_id) = (picks.into_iter().map(pick).collect(), (mode < 2).then(|| "g".into()));
+            Action::Add(AddToTransactionRequest { producer, partitions, group_id, verify_only: mode == 4 })
+        }),
+        5 => (producer(), 0..3i32, any::<i64>(), 0..4u8).prop_map(|(producer, partition, offset, mode)| {
+            let offsets = vec![CommitOffset { partition, offset, ..CommitOffset::default() }];
+            let commit = GroupCommit { group_id: "g".into(), generation_id: -1, offsets, ..GroupCommit::default() };
+            Action::Stage(StageOffsetsRequest { producer, commit: Some(commit), adds_group: mode > 0 })
+        }),
+        5 => (producer(), prop::bool::weighted(0.7), any::<bool>()).prop_map(|(producer, commit, bumps_epoch)| {
+            Action::End(EndTransactionRequest { producer, commit, bumps_epoch })
+        }),
+        1 => producer().prop_map(|producer| Action::Abort(AbortTransactionRequest { producer })),
+        1 => key().prop_map(Action::TimeOut),
+        8 => key().prop_map(Action::Complete),
+        1 => Just(Action::Expire(ExpireTransactionalIds::default())),
+    ];
+    action.prop_map(|action| Kind::Transaction(TransactionCommand { action: Some(action) }))
+}
+
+/// Points a command at producers, transactions and partitions that exist.
+fn aim_transaction(state: &State, action: &mut Action) {
+    let pick = |at: i32| state.partitions().nth(at as usize % state.partitions().count().max(1));
+    let producer = match action {
+        Action::Init(request) => &mut request.producer,
+        Action::End(request) => &mut request.producer,
+        Action::Abort(request) => &mut request.producer,
+        Action::Add(request) => {
+            for wanted in &mut request.partitions {
+                let Some((topic, index, _)) = pick(wanted.partition) else { continue };
+                (wanted.topic_id, wanted.partition) = (topic.0.to_vec().into(), index);
+            }
+            &mut request.producer
+        }
+        Action::Stage(request) => {
+            for wanted in request.commit.iter_mut().flat_map(|commit| &mut commit.offsets) {
+                let Some((topic, index, _)) = pick(wanted.partition) else { continue };
+                (wanted.topic, wanted.partition) = (state.topic_name(topic).unwrap().into(), index);
+            }
+            &mut request.producer
+        }
+        Action::TimeOut(key) | Action::Complete(key) => {
+            if let Some(latest) = state.transactions().all().nth(key.producer_id as usize).and_then(|id| id.latest) {
+                *key = TransactionKey { producer_id: latest.producer_id, number: latest.number + key.number };
+            }
+            return;
+        }
+        Action::Expire(command) => {
+            return command.producer_ids.extend(state.transactions().all().map(|id| id.producer_id));
+        }
+    };
+    if let Some(producer) = producer.as_mut().filter(|producer| producer.producer_id >= 0)
+        && let Some(stored) = state.transactions().by_id(&producer.transactional_id)
+    {
+        producer.producer_id = stored.producer_id;
+        producer.producer_epoch += stored.producer_epoch;
+    }
+}
+
 fn kind() -> impl Strategy<Value = Kind> {
     let broker = (1..4i32, 0..200i64);
     prop_oneof![
@@ -252,6 +330,7 @@ fn kind() -> impl Strategy<Value = Kind> {
         3 => isr(),
         3 => moves(),
         3 => nodes(),
+        16 => transactions(),
     ]
 }
 
@@ -327,6 +406,10 @@ fn with_current_epochs(state: &State, kind: Kind) -> Kind {
             command.broker_epoch = current(command.broker_id, command.broker_epoch);
             Kind::AlterIsr(command)
         }
+        Kind::Transaction(mut command) => {
+            command.action.iter_mut().for_each(|action| aim_transaction(state, action));
+            Kind::Transaction(command)
+        }
         other => other,
     }
 }
@@ -352,7 +435,7 @@ proptest! {
     /// store holds, one from a copy of all records; outcomes, states and rolling hashes are equal at every entry.
     #[test]
     fn three_nodes_with_different_pasts_agree(
-        entries in prop::collection::vec((prop::collection::vec(kind(), 1..4), any::<(u64, u64)>()), 1..40),
+        entries in prop::collection::vec((prop::collection::vec(kind(), 1..4), any::<(u64, u64)>()), 1..100),
     ) {
         let mut nodes = [Machine::default(), Machine::default(), Machine::default()];
         let mut held = BTreeMap::new();
@@ -433,7 +516,7 @@ fn record_commands() {
     let mut machine = Machine::default();
     let mut bytes = Vec::new();
     let mut batches = Vec::new();
-    for i in 0..600u64 {
+    for i in 0..1_500u64 {
         let kind = kind().new_tree(&mut runner).unwrap().current();
         let kind = match i {
             0 => features::founding([5; 16], features::LEVEL - 1),

@@ -10,6 +10,7 @@ use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::group_client::GroupClient;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::registry_client::RegistryClient;
+use thalweg_proto::v1::transactions_client::TransactionsClient;
 use thalweg_proto::v1::*;
 use thalweg_world::Clock;
 use tonic::transport::Channel;
@@ -377,6 +378,79 @@ async fn groups_members_and_offsets_outlive_a_restart() {
         MemberHeartbeat { group_id: "g".into(), generation_id: 1, member_id: member.member_id, instance_id: None };
     let answer = group.heartbeat(HeartbeatRequest { members: vec![heartbeat] }).await.unwrap().into_inner();
     assert_eq!(answer.errors[0].code, 0);
+    coordinator.shutdown().await;
+}
+
+/// The offset of `t-0` and its error code.
+async fn fetch_stable(channel: &Channel) -> (i64, i32) {
+    let topics = vec![TopicPartitions { topic: "t".into(), partitions: vec![0], ..TopicPartitions::default() }];
+    let groups = vec![FetchGroupOffsets { group_id: "g".into(), topics, ..FetchGroupOffsets::default() }];
+    let response =
+        GroupClient::new(channel.clone()).fetch_offsets(FetchOffsetsRequest { groups, require_stable: true }).await;
+    let offset = response.unwrap().into_inner().groups.remove(0).offsets.remove(0);
+    (offset.offset, offset.error.unwrap().code)
+}
+
+/// Goal: each phase of a transaction is durable. Method: a power cut after each. Creating a topic writes the deferred records to
+/// the store, so that their later removal is tested too.
+#[tokio::test]
+async fn a_transaction_continues_after_power_cuts() {
+    let store = Arc::new(MemStore::new());
+    let (coordinator, channel) = start(&store).await;
+    join_broker(&channel, 1).await;
+    let topic_id = create(&channel, &["t"]).await.topics.remove(0).topic_id;
+    let partitions = vec![TransactionPartition { topic_id, partition: 1 }];
+    let at = |producer_id, producer_epoch| {
+        Some(TransactionalProducer { transactional_id: "x".into(), producer_id, producer_epoch })
+    };
+    let add = |producer| AddToTransactionRequest { producer, partitions: partitions.clone(), ..Default::default() };
+    let mut client = TransactionsClient::new(channel.clone());
+    let init = InitTransactionsRequest {
+        producer: at(-1, -1),
+        timeout_ms: 900_000,
+        timeout_ms_max: 900_000,
+        expiration_ms: 900_000,
+    };
+    client.init_transactions(init).await.unwrap();
+    client.add_to_transaction(add(at(0, 0))).await.unwrap();
+    let offsets = vec![CommitOffset { topic: "t".into(), offset: 7, ..CommitOffset::default() }];
+    let commit = Some(GroupCommit { group_id: "g".into(), generation_id: -1, offsets, ..GroupCommit::default() });
+    client.stage_offsets(StageOffsetsRequest { producer: at(0, 0), commit, adds_group: true }).await.unwrap();
+    create(&channel, &["u"]).await;
+    coordinator.shutdown().await;
+
+    let store = Arc::new(store.power_cut());
+    let (coordinator, channel) = start(&store).await;
+    assert_eq!(fetch_stable(&channel).await, (-1, 88));
+    let end = EndTransactionRequest { producer: at(0, 0), commit: true, bumps_epoch: true };
+    TransactionsClient::new(channel.clone()).end_transaction(end).await.unwrap();
+    let metrics = coordinator.metrics();
+    let counts = [&metrics.transactions().open, &metrics.transactions().ending, &metrics.transactions().committed];
+    assert_eq!(counts.map(|count| count.load(std::sync::atomic::Ordering::Relaxed)), [0, 1, 1]);
+    create(&channel, &["v"]).await;
+    coordinator.shutdown().await;
+    store.sync().unwrap();
+
+    let (coordinator, channel) = start(&Arc::new(store.power_cut())).await;
+    assert_eq!(fetch_stable(&channel).await, (7, 0));
+    let mut client = TransactionsClient::new(channel);
+    let mut stream = client.watch_markers(WatchMarkersRequest { broker_id: 1 }).await.unwrap().into_inner();
+    let mut written = Vec::new();
+    for _ in 0..30 {
+        if written.is_empty() {
+            written = stream.message().await.unwrap().unwrap().markers;
+        }
+    }
+    let marker = TransactionMarker {
+        producer_id: 0,
+        producer_epoch: 1,
+        transaction_number: 1,
+        commit: true,
+        partitions: partitions.clone(),
+    };
+    assert_eq!(written, [marker]);
+    client.report_markers(ReportMarkersRequest { written, failed: Vec::new() }).await.unwrap();
+    assert_eq!(client.add_to_transaction(add(at(0, 1))).await.unwrap().into_inner().transaction_number, 2);
     coordinator.shutdown().await;
 }
 

@@ -282,6 +282,10 @@ impl ImageBuilder {
             | Kind::Coordinator(_)
             | Kind::Token(_)
             | Kind::TokenRemoved(_)
+            | Kind::TransactionalId(_)
+            | Kind::TransactionalIdRemoved(_)
+            | Kind::TransactionPartition(_)
+            | Kind::StagedOffset(_)
             | Kind::Recovery(_)
             | Kind::NodeIds(_) => {}
         }

@@ -83,6 +83,7 @@ pub fn delete(state: &State, group_id: &str) -> (Outcome, Vec<Record>) {
         return refused(ErrorCode::NonEmptyGroup, message);
     }
     let mut records = offsets::removals(state, group_id);
+    records.extend(state.transactions().staged().group_removals(group_id));
     records.push(removed(group_id));
     (Outcome::Done, records)
 }

@@ -67,6 +67,21 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
         Kind::PlanRemoved(_) => vec![Op::Delete { key: vec![PLAN] }],
         Kind::Token(token) => vec![put(Key::new(TOKEN).rest(&token.id))],
         Kind::TokenRemoved(removed) => vec![Op::Delete { key: Key::new(TOKEN).rest(&removed.id) }],
+        Kind::TransactionalId(record) => vec![put(Key::new(TRANSACTIONAL_ID).rest(&record.transactional_id))],
+        Kind::TransactionalIdRemoved(removed) => {
+            vec![Op::Delete { key: Key::new(TRANSACTIONAL_ID).rest(&removed.transactional_id) }]
+        }
+        Kind::TransactionPartition(record) => {
+            let key = Key::new(TRANSACTION_PARTITION).raw(&record.producer_id.to_be_bytes());
+            let key = key.raw(&record.topic_id).int(record.partition).end();
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
+        Kind::StagedOffset(record) => {
+            let offset = record.offset.as_ref().ok_or(ReplayError::UnknownKind)?;
+            let key = Key::new(STAGED_OFFSET).raw(&record.producer_id.to_be_bytes());
+            let key = key.text(&offset.group_id).text(&offset.topic).int(offset.partition).end();
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
         Kind::Recovery(_) => vec![put(vec![RECOVERY])],
         Kind::NodeIds(_) => vec![put(vec![NODE_IDS])],
         Kind::Offset(offset) => vec![put(offset_key(&offset.group_id, &offset.topic, offset.partition))],
@@ -128,3 +143,6 @@ const PLAN: u8 = 15;
 const TOKEN: u8 = 17;
 const NODE_IDS: u8 = 19;
 const RECOVERY: u8 = 55;
+const TRANSACTIONAL_ID: u8 = 75;
+const TRANSACTION_PARTITION: u8 = 77;
+const STAGED_OFFSET: u8 = 78;

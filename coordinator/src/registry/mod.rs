@@ -31,15 +31,16 @@ pub mod state;
 pub mod tokens;
 mod topic_values;
 pub mod topics;
+pub mod transactions;
 
 use prost::Message;
 use thalweg_model::invariant::InvariantId;
-use thalweg_model::{ErrorCode, NodeId, check};
+use thalweg_model::{ErrorCode, NodeId, Timestamp, check};
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
-    AllocateProducerIdsResponse, AlterIsrResponse, AlteredConfig, Command, CreatedTopic, DeleteOffsetsResponse,
-    DeletedTopic, ElectedPartition, GroupCommitResult, GrownTopic, KafkaError, ReassignedPartition, Record,
-    RegisterBrokerResponse,
+    AddToTransactionResponse, AllocateProducerIdsResponse, AlterIsrResponse, AlteredConfig, Command, CreatedTopic,
+    DeleteOffsetsResponse, DeletedTopic, ElectedPartition, GroupCommitResult, GrownTopic, KafkaError, ProducerResponse,
+    ReassignedPartition, Record, RegisterBrokerResponse,
 };
 
 use context::Context;
@@ -85,6 +86,10 @@ pub enum Outcome {
     ElectedLeaders(Vec<ElectedPartition>),
     Reassigned(Vec<ReassignedPartition>),
     Admitted(tokens::Admitted),
+    Producer(ProducerResponse),
+    AddedToTransaction(AddToTransactionResponse),
+    /// Transactional ids were checked for expiry at this time.
+    CheckedExpiry(Timestamp),
 }
 
 /// Why a node cannot go on applying. It must stop: going on would make its copy differ from the others'.
@@ -253,6 +258,10 @@ pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Re
         Kind::SaveAssignment(command) => groups::save_assignment(state, command),
         Kind::ReplaceMember(command) => groups::replace_member(state, command),
         Kind::CommitOffsets(command) => offsets::commit(state, context, command),
+        Kind::Transaction(command) => match &command.action {
+            Some(action) => transactions::decide(state, context, action),
+            None => (Outcome::Refused(error(ErrorCode::InvalidRequest, "no request")), Vec::new()),
+        },
         Kind::DeleteGroup(command) => groups::delete(state, &command.group_id),
         Kind::DeleteOffsets(command) => offsets::delete(state, command),
         Kind::ExpireOffsets(command) => offsets::expire(state, context, command),

@@ -15,11 +15,25 @@ use super::{Outcome, error, ok};
 /// Commits offsets of one group. The member and its generation must be the stored ones; without a member, the group must
 /// be empty or new.
 pub fn commit(state: &State, context: &Context, commit: &GroupCommit) -> (Outcome, Vec<Record>) {
-    let stored = state.group(&commit.group_id);
-    if let Err(refused) = check_member(stored, commit) {
+    if let Err(refused) = check_member(state.group(&commit.group_id), commit) {
         let errors = commit.offsets.iter().map(|_| refused.clone()).collect();
         return (Outcome::Committed(GroupCommitResult { errors }), Vec::new());
     }
+    let (result, mut records) = commit_records(state, context, commit);
+    // A transaction that commits later must not replace this offset with one that it staged earlier.
+    let staged = state.transactions().staged();
+    for offset in &commit.offsets {
+        records.extend(staged.removals(&commit.group_id, &offset.topic, offset.partition, u64::MAX));
+    }
+    (Outcome::Committed(result), records)
+}
+
+/// The offsets of existing partitions, preceded by the group if it is new.
+pub(super) fn commit_records(
+    state: &State,
+    context: &Context,
+    commit: &GroupCommit,
+) -> (GroupCommitResult, Vec<Record>) {
     let mut records = Vec::with_capacity(commit.offsets.len());
     let mut errors = Vec::with_capacity(commit.offsets.len());
     for offset in &commit.offsets {
@@ -43,7 +57,7 @@ pub fn commit(state: &State, context: &Context, commit: &GroupCommit) -> (Outcom
             })),
         });
     }
-    if stored.is_none() && !records.is_empty() {
+    if state.group(&commit.group_id).is_none() && !records.is_empty() {
         let group = GroupRecord {
             group_id: commit.group_id.clone(),
             assigned: true,
@@ -52,7 +66,7 @@ pub fn commit(state: &State, context: &Context, commit: &GroupCommit) -> (Outcom
         };
         records.insert(0, group_record(group));
     }
-    (Outcome::Committed(GroupCommitResult { errors }), records)
+    (GroupCommitResult { errors }, records)
 }
 
 /// Deletes single offsets of a group.
@@ -78,6 +92,7 @@ pub fn delete(state: &State, command: &DeleteOffsets) -> (Outcome, Vec<Record>) 
         if state.offset(&command.group_id, topic, partition).is_some() {
             records.push(removal(&command.group_id, topic, partition));
         }
+        records.extend(state.transactions().staged().removals(&command.group_id, topic, partition, u64::MAX));
         offsets.push(DeletedOffset { topic: topic.clone(), partition, error: Some(outcome) });
     }
     (Outcome::DeletedOffsets(DeleteOffsetsResponse { error: Some(ok()), offsets }), records)
@@ -87,6 +102,7 @@ pub fn delete(state: &State, command: &DeleteOffsets) -> (Outcome, Vec<Record>) 
 /// (KIP-211). A group that only commits, without ever having had members, keeps each offset from its commit on.
 pub fn expire(state: &State, context: &Context, command: &ExpireOffsets) -> (Outcome, Vec<Record>) {
     let mut records = Vec::new();
+    let staged = state.transactions().staged();
     for group_id in &command.group_ids {
         let Some(group) = state.group(group_id).filter(|group| group.members.is_empty()) else { continue };
         let since = |committed: &CommittedOffset| match group.protocol_type.is_empty() {
@@ -97,18 +113,28 @@ pub fn expire(state: &State, context: &Context, command: &ExpireOffsets) -> (Out
         let mut kept = 0;
         for (topic, partitions) in state.offsets_of(group_id).into_iter().flatten() {
             for (partition, committed) in partitions {
-                if is_old(since(committed)) {
+                if is_old(since(committed)) && !is_unstable(state, group_id, topic, *partition) {
                     records.push(removal(group_id, topic, *partition));
                 } else {
                     kept += 1;
                 }
             }
         }
-        if kept == 0 && is_old(group.changed_at_ms) {
+        if kept == 0 && is_old(group.changed_at_ms) && !staged.has_group(group_id) {
             records.push(removed(group_id));
         }
     }
     (Outcome::Done, records)
+}
+
+/// Whether an open transaction may still change this offset (KIP-447).
+pub fn is_unstable(state: &State, group_id: &str, topic: &str, partition: i32) -> bool {
+    state.transactions().staged().at(group_id, topic, partition).any(|(_, staged)| has_topic(state, &staged.offset))
+}
+
+/// False if the offset's topic was deleted, even if a new one has its name.
+pub(super) fn has_topic(state: &State, offset: &OffsetRecord) -> bool {
+    state.topic(&offset.topic).is_some_and(|topic| topic.id.0[..] == offset.topic_id)
 }
 
 /// The removal of every offset of a group.

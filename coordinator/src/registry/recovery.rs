@@ -12,7 +12,7 @@ use thalweg_proto::v1::{
 };
 
 use super::state::State;
-use super::{features, tokens};
+use super::{features, tokens, transactions};
 
 /// Where the old registries end.
 #[derive(Clone, Copy, Debug, Default)]
@@ -107,6 +107,8 @@ fn reset(kind: Kind, epoch_floor: i32, now: Timestamp) -> Option<Kind> {
             ..group
         })),
         Kind::Offset(offset) => Some(Kind::Offset(OffsetRecord { committed_at_ms: now.0, ..offset })),
+        Kind::TransactionalId(record) => Some(Kind::TransactionalId(transactions::retired(record, now))),
+        Kind::StagedOffset(_) => None,
         // A token may have been revoked since, and a plan cancelled.
         Kind::Token(_) | Kind::Plan(_) => None,
         Kind::Cluster(_)
@@ -118,6 +120,8 @@ fn reset(kind: Kind, epoch_floor: i32, now: Timestamp) -> Option<Kind> {
         | Kind::ProducerIds(_)
         | Kind::NodeIds(_)
         | Kind::Recovery(_)
+        | Kind::TransactionPartition(_)
+        | Kind::TransactionalIdRemoved(_)
         | Kind::BrokerRemoved(_)
         | Kind::TopicRemoved(_)
         | Kind::GroupRemoved(_)

@@ -13,6 +13,7 @@ use thalweg_proto::v1::{
 };
 
 use super::election::Partition;
+use super::transactions::Transactions;
 
 /// The registries. Only [`State::replay`] changes them, so records are all that a copy needs.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -33,6 +34,7 @@ pub struct State {
     tokens: BTreeMap<String, TokenRecord>,
     node_ids: NodeIdsRecord,
     recovery: Option<RecoveryRecord>,
+    transactions: Transactions,
 }
 
 /// A group's offsets by topic and partition.
@@ -154,6 +156,10 @@ impl State {
         self.offsets.iter().map(|(group, offsets)| (group.as_str(), offsets))
     }
 
+    pub fn transactions(&self) -> &Transactions {
+        &self.transactions
+    }
+
     /// Every id below it is given out.
     pub fn next_producer_id(&self) -> i64 {
         self.next_producer_id
@@ -255,6 +261,10 @@ impl State {
                 self.tokens.remove(&removed.id);
             }
             Kind::Recovery(recovery) => self.recovery = Some(recovery.clone()),
+            Kind::TransactionalId(record) => self.transactions.replay_id(record),
+            Kind::TransactionalIdRemoved(removed) => self.transactions.remove_id(&removed.transactional_id),
+            Kind::TransactionPartition(record) => self.transactions.replay_partition(record)?,
+            Kind::StagedOffset(record) => self.transactions.replay_staged(record)?,
             Kind::NodeIds(ids) => self.node_ids = *ids,
             Kind::OffsetRemoved(removed) => {
                 remove_offset(&mut self.offsets, &removed.group_id, &removed.topic, removed.partition);
@@ -344,6 +354,7 @@ impl State {
             .chain(self.tokens.values().cloned().map(Kind::Token))
             .chain((self.node_ids != NodeIdsRecord::default()).then_some(Kind::NodeIds(self.node_ids)))
             .chain(self.recovery.iter().cloned().map(Kind::Recovery))
+            .chain(self.transactions.records())
             .map(|kind| Record { kind: Some(kind) })
     }
 
@@ -418,6 +429,10 @@ pub fn is_fed(record: &Record) -> bool {
             | Kind::Coordinator(_)
             | Kind::Token(_)
             | Kind::TokenRemoved(_)
+            | Kind::TransactionalId(_)
+            | Kind::TransactionalIdRemoved(_)
+            | Kind::TransactionPartition(_)
+            | Kind::StagedOffset(_)
             | Kind::Recovery(_)
             | Kind::NodeIds(_),
         )

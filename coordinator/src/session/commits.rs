@@ -42,10 +42,7 @@ impl Session {
                 parts.push(vec![Some(refused); commit.offsets.len()]);
                 continue;
             }
-            let known: Vec<Option<KafkaError>> =
-                commit.offsets.iter().map(|offset| self.oversized(&offset.metadata)).collect();
-            let mut refused = known.iter().map(Option::is_some);
-            commit.offsets.retain(|_| !refused.next().unwrap_or(false));
+            let known = self.remove_oversized(&mut commit);
             if !commit.offsets.is_empty() {
                 self.groups.committing(now, &commit);
                 proposed.push((position, commit));
@@ -198,6 +195,14 @@ impl Session {
             return Err(error(ErrorCode::InvalidGroupId, "a group id cannot be empty; set group.id"));
         }
         self.groups.check_commit(now, state, commit)
+    }
+
+    /// Removes the offsets whose metadata is too large. Returns, for each offset given, its error if it was removed.
+    pub(super) fn remove_oversized(&self, commit: &mut GroupCommit) -> Vec<Option<KafkaError>> {
+        let errors: Vec<_> = commit.offsets.iter().map(|offset| self.oversized(&offset.metadata)).collect();
+        let mut refused = errors.iter().map(Option::is_some);
+        commit.offsets.retain(|_| !refused.next().unwrap_or(false));
+        errors
     }
 
     fn oversized(&self, metadata: &str) -> Option<KafkaError> {

@@ -387,7 +387,7 @@ impl Group {
 
     /// # Errors
     /// FENCED_INSTANCE_ID if the instance has moved on, UNKNOWN_MEMBER_ID, then ILLEGAL_GENERATION.
-    fn check(&self, id: &str, instance: Option<&str>, generation: Option<i32>) -> Result<(), KafkaError> {
+    pub(super) fn check(&self, id: &str, instance: Option<&str>, generation: Option<i32>) -> Result<(), KafkaError> {
         if let Some(instance) = instance {
             match self.instances.get(instance) {
                 None => return Err(self.unknown(id)),

@@ -10,11 +10,13 @@ mod groups;
 mod growth;
 mod journal;
 mod levels;
+mod markers;
 mod plans;
 mod progress;
 mod subscription;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use std::collections::BTreeMap;
 
@@ -22,6 +24,7 @@ use thalweg_model::{MonoTime, NodeId, Timestamp};
 use thalweg_proto::v1;
 use thalweg_proto::v1::Command;
 use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::transaction_command::Action;
 
 use crate::registry::context::{Context, Seed};
 use crate::registry::{Machine, Outcome};
@@ -86,6 +89,14 @@ pub enum Call {
         level: u32,
         validate_only: bool,
     },
+    /// A request of a producer or an operator.
+    Transaction(Action),
+    /// Waits for markers. `stream` comes from the previous reply; `None` starts a stream.
+    PollMarkers {
+        broker: NodeId,
+        stream: Option<Ticket>,
+    },
+    ReportMarkers(v1::ReportMarkersRequest),
 }
 
 impl Call {
@@ -104,8 +115,11 @@ impl Call {
             | Call::List(_)
             | Call::Explain(_)
             | Call::DescribeLevels
+            | Call::PollMarkers { .. }
+            | Call::ReportMarkers(_)
+            | Call::Transaction(Action::Add(_))
             | Call::RaiseLevel { .. } => true,
-            Call::Leave(_) | Call::Commit(_) | Call::Delete(_) | Call::DeleteOffsets(_) => false,
+            Call::Leave(_) | Call::Commit(_) | Call::Delete(_) | Call::DeleteOffsets(_) | Call::Transaction(_) => false,
         }
     }
 
@@ -116,6 +130,8 @@ impl Call {
     pub fn needs_lease_only(&self) -> bool {
         match self {
             Call::Heartbeat(_) | Call::Commit(_) => true,
+            // Decisions go through the log, and partitions ignore an outdated transaction number or marker (T1, T3).
+            Call::Transaction(_) | Call::PollMarkers { .. } | Call::ReportMarkers(_) => true,
             Call::ReportUnreachable(_)
             | Call::RegisterBroker(_)
             | Call::BrokerHeartbeat(_)
@@ -159,6 +175,10 @@ pub enum Reply {
     Explain(v1::ExplainResponse),
     DescribeLevels(Vec<v1::NodeLevels>),
     RaiseLevel(v1::RaiseLevelResponse),
+    Transaction(Outcome),
+    /// The stream to poll next, and markers. `None`: the stream has ended.
+    PollMarkers(Option<(Ticket, v1::MarkerBatch)>),
+    ReportMarkers,
 }
 
 /// Why a command was proposed.
@@ -194,6 +214,12 @@ enum Purpose {
         ticket: Ticket,
         level: u32,
     },
+    Transaction {
+        transactional_id: String,
+        call: Option<Ticket>,
+    },
+    /// Reads the clock of the log, by which transactional ids expire.
+    TransactionClock,
     Unwatched,
 }
 
@@ -204,6 +230,7 @@ pub struct Session {
     groups: groups::Groups,
     plan: plans::PlanRun,
     growth: growth::Growth,
+    transactions: transactions::TransactionSessions,
     proposals: BTreeMap<ProposalId, Purpose>,
     next_proposal: u64,
     gathered: BTreeMap<Ticket, commits::Gathered>,
@@ -220,6 +247,7 @@ impl Session {
             groups: groups::Groups::restore(machine.state(), now),
             plan: plans::PlanRun::restore(machine, now),
             growth: growth::Growth::restore(&settings, now),
+            transactions: transactions::TransactionSessions::restore(machine.state(), now),
             proposals: BTreeMap::new(),
             next_proposal: 0,
             gathered: BTreeMap::new(),
@@ -266,7 +294,7 @@ impl Session {
         let brokers = self.brokers.next_deadline();
         let groups = self.groups.next_deadline();
         let growth = self.growth.next_deadline();
-        [brokers, groups, plan, growth, Some(self.next_preferred)]
+        [brokers, groups, plan, growth, self.transactions.next_deadline(), Some(self.next_preferred)]
             .into_iter()
             .flatten()
             .fold(self.next_expiry, MonoTime::min)
@@ -315,6 +343,9 @@ impl Session {
                 let call = group::GroupCall::Join { request, fresh_id };
                 self.group_call(now, machine, ticket, call, out);
             }
+            Call::Transaction(action) => self.transaction_call(now, machine, ticket, action, out),
+            Call::PollMarkers { broker, stream } => self.transactions.markers.poll(now, ticket, broker, stream, out),
+            Call::ReportMarkers(report) => self.markers_reported(now, machine, ticket, &report, out),
             Call::Sync(request) => self.group_call(now, machine, ticket, group::GroupCall::Sync(request), out),
             Call::Leave(request) => self.group_call(now, machine, ticket, group::GroupCall::Leave(request), out),
         }
@@ -323,6 +354,7 @@ impl Session {
     fn withdraw(&mut self, now: MonoTime, ticket: Ticket) {
         self.gathered.remove(&ticket);
         self.groups.withdraw(now, ticket);
+        self.transactions.withdraw(ticket);
     }
 
     fn settled(
@@ -354,6 +386,10 @@ impl Session {
                 self.settle_common(machine, out);
                 self.level_raised(machine, ticket, level, outcome, feed_index, out);
             }
+            Purpose::Transaction { transactional_id, call } => {
+                self.transaction_settled(now, machine, &transactional_id, call, outcome, out);
+            }
+            Purpose::TransactionClock => self.transaction_clock_read(now, machine.state(), &outcome, out),
             Purpose::Unwatched => {}
         }
     }
@@ -364,6 +400,7 @@ impl Session {
         self.tick_groups(now, machine, out);
         self.tick_plan(now, machine, out);
         self.tick_growth(now, machine, out);
+        self.tick_transactions(now, machine, out);
         if now >= self.next_expiry {
             self.next_expiry = now.plus_ms(u64::from(self.settings.offsets_retention_check_interval_ms));
             self.expire_offsets(machine.state(), out);

@@ -15,6 +15,7 @@ use thalweg_proto::v1::raft_server::RaftServer;
 use thalweg_proto::v1::recovery_server::RecoveryServer;
 use thalweg_proto::v1::registry_server::RegistryServer;
 use thalweg_proto::v1::replicas_server::ReplicasServer;
+use thalweg_proto::v1::transactions_server::TransactionsServer;
 use thalweg_world::Clock;
 use tokio::net::TcpListener;
 use tokio::task::{JoinError, JoinHandle};
@@ -42,7 +43,7 @@ use super::raft::queued_store::QueuedStore;
 use super::raft::state_machine::{Shared, StateMachine};
 use super::raft::timers;
 use crate::error::CoordinatorError;
-use crate::metrics::CoordinatorMetrics;
+use crate::metrics::{CoordinatorMetrics, TransactionMetrics};
 use crate::settings::CoordinatorSettings;
 use crate::store::KvStore;
 use crate::timing::RaftTiming;
@@ -365,6 +366,11 @@ impl MetricsSource {
         Contact::read(&self.raft)
     }
 
+    pub fn transactions(&self) -> &TransactionMetrics {
+        self.shared.transaction_metrics.refresh(self.shared.machine().state().transactions());
+        &self.shared.transaction_metrics
+    }
+
     /// Counters, brought up to date.
     pub fn read(&self) -> &CoordinatorMetrics {
         let raft = self.raft.metrics();
@@ -410,6 +416,7 @@ async fn serve(listener: TcpListener, services: Services, peers: RaftPeers, stop
         .add_service(RaftServer::new(peers).max_decoding_message_size(RAFT_BYTES_MAX))
         .add_service(RegistryServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(ReplicasServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(TransactionsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(GroupServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(NodesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(RecoveryServer::new(RecoveryService::new(services.clone())).max_decoding_message_size(limit))

@@ -9,6 +9,7 @@ mod levels;
 mod plans;
 mod rebalance;
 mod statics;
+mod transactions;
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Committed offsets that were applied and are not in the store yet.
+//! Committed offsets and transaction records that were applied and are not in the store yet.
 //!
 //! Of many commits only the last counts, and the log has them all: after a crash they are applied again. So the store gets
 //! them together, each partition's newest one, with the index up to which they are complete (REPLICATION R2).
@@ -9,6 +9,7 @@ use crate::registry::keys::Op;
 
 #[derive(Default)]
 pub struct Unwritten {
+    /// An empty value deletes the key; no record is empty.
     offsets: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Keys and values.
     bytes: usize,
@@ -32,7 +33,11 @@ impl Unwritten {
         }
     }
 
-    /// An entry that changed nothing but offsets was applied. Whether it is time to write: this takes room, and applying it
+    pub fn delete(&mut self, key: &[u8]) {
+        self.put(key, &[]);
+    }
+
+    /// An entry that changed only such records was applied. Whether it is time to write: this takes room, and applying it
     /// again takes time.
     pub fn is_enough_with(&mut self, command_count: usize) -> bool {
         self.command_count += command_count;
@@ -42,7 +47,10 @@ impl Unwritten {
     /// What is to be written; then nothing is left.
     pub fn take(&mut self) -> impl Iterator<Item = Op> + use<> {
         let taken = std::mem::take(self);
-        taken.offsets.into_iter().map(|(key, value)| Op::Put { key, value })
+        taken
+            .offsets
+            .into_iter()
+            .map(|(key, value)| if value.is_empty() { Op::Delete { key } } else { Op::Put { key, value } })
     }
 }
 

@@ -14,6 +14,7 @@ use openraft::{Instant as _, LinearizerOption, ReadPolicy};
 use prost::Message;
 use rand::RngExt;
 use thalweg_model::ErrorCode;
+use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{Command, CommandBatch};
 use thalweg_world::Clock;
 use tokio::sync::{mpsc, oneshot};
@@ -206,7 +207,8 @@ async fn run(
         let Draft { commands, waiters, bytes } = draft;
         metrics.commands.fetch_add(commands.len() as u64, Ordering::Relaxed);
         metrics.entries.fetch_add(1, Ordering::Relaxed);
-        let answered_count = commands.len();
+        // A transactional producer writes to partitions between two commands, so the next entry does not wait for it.
+        let answered_count = commands.iter().filter(|one| !matches!(one.kind, Some(Kind::Transaction(_)))).count();
         let stamped = stamp(commands, &clock, default_min_isr);
         let start = Instant::now();
         let entry = blocking_if(bytes > BYTES_MAX, || Commands::new(stamped));

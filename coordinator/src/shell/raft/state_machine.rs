@@ -19,6 +19,7 @@ use super::newest_snapshot::NewestSnapshot;
 use super::pending_offsets::Unwritten;
 use super::types::{Answers, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use super::{codec, snapshot};
+use crate::metrics::TransactionMetrics;
 use crate::registry::context::{Context, Seed};
 use crate::registry::hash::StateHash;
 use crate::registry::state::{ReplayError, State, is_fed};
@@ -29,6 +30,7 @@ use crate::store::{Batch, KvStore, SnapshotFile, Space, View, retry_blocking};
 pub struct Shared {
     machine: RwLock<Machine>,
     pub feed: Feed,
+    pub(crate) transaction_metrics: TransactionMetrics,
 }
 
 impl Shared {
@@ -70,7 +72,11 @@ impl StateMachine {
         let machine = Machine::restored(state, progress_from(&applied));
         let feed = Feed::new(machine.feed_index(), limits);
         Ok(StateMachine {
-            shared: Arc::new(Shared { machine: RwLock::new(machine), feed }),
+            shared: Arc::new(Shared {
+                machine: RwLock::new(machine),
+                feed,
+                transaction_metrics: TransactionMetrics::default(),
+            }),
             generation,
             applied: applied.last_applied.as_ref().map(codec::log_id_from),
             membership: codec::stored_membership_from(&applied)?,
@@ -143,6 +149,17 @@ impl StateMachine {
             self.unwritten.put(&key, bytes);
             return Ok(());
         }
+        if let Some(Kind::TransactionalId(record)) = &record.kind {
+            self.shared.transaction_metrics.count(record);
+        }
+        if let Some(Kind::TransactionalId(_) | Kind::TransactionPartition(_) | Kind::StagedOffset(_)) = &record.kind {
+            match &keys::ops_of(record, bytes)?[..] {
+                [keys::Op::Put { key, value }] => self.unwritten.put(key, value),
+                [keys::Op::Delete { key }] => self.unwritten.delete(key),
+                _ => return Err(ReplayError::UnknownKind),
+            }
+            return Ok(());
+        }
         // What was committed before comes first: it may be removed here.
         batch.ops.extend(self.unwritten.take().map(|op| (self.generation, op)));
         batch.ops.extend(keys::ops_of(record, bytes)?.into_iter().map(|op| (self.generation, op)));
@@ -172,8 +189,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         while let Some((entry, responder)) = entries.try_next().await? {
             let is_long = matches!(&entry.payload, EntryPayload::Normal(commands) if commands.may_take_long());
-            let is_locked = self.shared.machine.try_write().is_err();
-            let answers = blocking_if(is_long || is_locked, || self.apply_entry(&entry))?;
+            // A short command can end a transaction of many partitions.
+            let is_small = |machine: &Machine| machine.state().transactions().item_count() <= QUICK_ITEMS_MAX;
+            let is_quick = self.shared.machine.try_write().is_ok_and(|machine| is_small(&machine));
+            let answers = blocking_if(is_long || !is_quick, || self.apply_entry(&entry))?;
             if let Some(responder) = responder {
                 responder.send(answers);
             }
@@ -348,4 +367,6 @@ fn applied_to(last: Option<LogId>, membership: &StoredMembership, progress: Prog
 
 pub(crate) const APPLIED: &[u8] = b"applied";
 const GENERATION: &[u8] = b"generation";
+/// Partitions and staged offsets of all transactions.
+const QUICK_ITEMS_MAX: usize = 2_000;
 const INSTALL_BATCH: usize = 1_000;

@@ -68,8 +68,8 @@ impl Commands {
 
     /// Whether applying may take long. Except for an offset commit, a small command can rewrite a large part of the state.
     pub(super) fn may_take_long(&self) -> bool {
-        let is_commit = |command: &Command| matches!(command.kind, Some(Kind::CommitOffsets(_)));
-        self.bytes.len() > QUICK_BYTES_MAX || !self.batch.commands.iter().all(is_commit)
+        let is_quick = |command: &Command| matches!(command.kind, Some(Kind::CommitOffsets(_) | Kind::Transaction(_)));
+        self.bytes.len() > QUICK_BYTES_MAX || !self.batch.commands.iter().all(is_quick)
     }
 
     pub fn batch(&self) -> &CommandBatch {

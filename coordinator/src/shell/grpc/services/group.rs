@@ -1,5 +1,6 @@
 //! What brokers call for members of groups.
 
+use thalweg_model::ErrorCode;
 use thalweg_proto::v1::group_server::Group;
 use thalweg_proto::v1::{
     CommitRequest, CommitResponse, DeleteOffsetsRequest, DeleteOffsetsResponse, DeleteRequest, DeleteResponse,
@@ -10,8 +11,8 @@ use thalweg_proto::v1::{
 use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch};
-use crate::registry::ok;
 use crate::registry::state::{CommittedOffset, State};
+use crate::registry::{error, offsets, ok};
 use crate::session::{Call, Reply};
 
 #[tonic::async_trait]
@@ -60,7 +61,10 @@ impl Group for Services {
         self.barrier().await?;
         let machine = self.shared.machine();
         let groups = request.get_ref().groups.iter();
-        let groups = groups.map(|wanted| fetch(machine.state(), wanted)).collect();
+        let mut groups: Vec<_> = groups.map(|wanted| fetch(machine.state(), wanted)).collect();
+        if request.get_ref().require_stable {
+            groups.iter_mut().for_each(|group| hide_unstable(machine.state(), group));
+        }
         Ok(Response::new(FetchOffsetsResponse { groups }))
     }
 
@@ -122,6 +126,15 @@ fn fetch(state: &State, wanted: &FetchGroupOffsets) -> FetchedGroup {
             .collect()
     };
     FetchedGroup { group_id: wanted.group_id.clone(), error: Some(ok()), offsets }
+}
+
+fn hide_unstable(state: &State, group: &mut FetchedGroup) {
+    for offset in &mut group.offsets {
+        if offsets::is_unstable(state, &group.group_id, &offset.topic, offset.partition) {
+            let unstable = error(ErrorCode::UnstableOffsetCommit, "an open transaction may change this offset; retry");
+            *offset = FetchedOffset { error: Some(unstable), ..fetched(&offset.topic, offset.partition, None) };
+        }
+    }
 }
 
 fn fetched(topic: &str, partition: i32, committed: Option<&CommittedOffset>) -> FetchedOffset {

@@ -7,6 +7,7 @@ pub mod raft;
 pub(crate) mod recovery;
 mod registry;
 mod replicas;
+mod transactions;
 
 use std::sync::Arc;
 

@@ -1,0 +1,127 @@
+//! The stored state of transactions, with its indexes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use thalweg_model::TopicId;
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::transactional_id_record::Phase;
+use thalweg_proto::v1::{StagedOffsetRecord, TransactionPartitionRecord, TransactionalIdRecord};
+
+use super::staged::StagedOffsets;
+use crate::registry::state::{ReplayError, id_bytes, topic_id};
+
+/// A topic and a partition index.
+pub(crate) type PartitionKey = (TopicId, i32);
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Transactions {
+    ids: BTreeMap<String, TransactionalIdRecord>,
+    /// By the current producer id and by that of the latest transaction.
+    ids_by_producer: BTreeMap<i64, String>,
+    id_bytes: usize,
+    phase_counts: [usize; 6],
+    partitions: BTreeSet<(i64, PartitionKey)>,
+    staged: StagedOffsets,
+}
+
+impl Transactions {
+    pub fn by_id(&self, transactional_id: &str) -> Option<&TransactionalIdRecord> {
+        self.ids.get(transactional_id)
+    }
+
+    pub fn by_producer(&self, producer_id: i64) -> Option<&TransactionalIdRecord> {
+        self.ids.get(self.ids_by_producer.get(&producer_id)?)
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &TransactionalIdRecord> {
+        self.ids.values()
+    }
+
+    pub(super) fn after(&self, transactional_id: &str) -> impl Iterator<Item = &TransactionalIdRecord> {
+        self.ids.range::<str, _>((Bound::Excluded(transactional_id), Bound::Unbounded)).map(|(_, record)| record)
+    }
+
+    /// Sorted. May include partitions of deleted topics.
+    pub(crate) fn partitions_of(&self, producer_id: i64) -> impl Iterator<Item = PartitionKey> {
+        let from = self.partitions.range((producer_id, (TopicId([0; 16]), i32::MIN))..);
+        from.take_while(move |(owner, _)| *owner == producer_id).map(|(_, key)| *key)
+    }
+
+    pub(super) fn has_partition(&self, producer_id: i64, key: PartitionKey) -> bool {
+        self.partitions.contains(&(producer_id, key))
+    }
+
+    pub(crate) fn staged(&self) -> &StagedOffsets {
+        &self.staged
+    }
+
+    pub(crate) fn id_count(&self) -> usize {
+        self.ids.len()
+    }
+
+    pub(super) fn id_bytes(&self) -> usize {
+        self.id_bytes
+    }
+
+    pub(crate) fn count_in(&self, phase: Phase) -> usize {
+        self.phase_counts[phase as usize]
+    }
+
+    /// Partitions and staged offsets of all transactions.
+    pub(crate) fn item_count(&self) -> usize {
+        self.partitions.len() + self.staged.count()
+    }
+
+    pub(crate) fn replay_id(&mut self, record: &TransactionalIdRecord) {
+        let id = &record.transactional_id;
+        self.remove_id(id);
+        self.id_bytes += id.len();
+        self.phase_counts[record.phase() as usize] += 1;
+        for producer_id in producer_ids(record) {
+            self.ids_by_producer.entry(producer_id).or_insert_with(|| id.clone());
+        }
+        self.ids.insert(id.clone(), record.clone());
+    }
+
+    pub(crate) fn remove_id(&mut self, transactional_id: &str) {
+        let Some(record) = self.ids.remove(transactional_id) else { return };
+        self.id_bytes -= transactional_id.len();
+        self.phase_counts[record.phase() as usize] -= 1;
+        for producer_id in producer_ids(&record) {
+            self.ids_by_producer.remove(&producer_id);
+        }
+    }
+
+    pub(crate) fn replay_partition(&mut self, record: &TransactionPartitionRecord) -> Result<(), ReplayError> {
+        let entry = (record.producer_id, (topic_id(&record.topic_id)?, record.partition));
+        if record.removed {
+            self.partitions.remove(&entry);
+        } else {
+            self.partitions.insert(entry);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn replay_staged(&mut self, record: &StagedOffsetRecord) -> Result<(), ReplayError> {
+        self.staged.replay(record)
+    }
+
+    pub(crate) fn records(&self) -> impl Iterator<Item = Kind> {
+        let partitions = self.partitions.iter().map(|(producer_id, key)| partition_record(*producer_id, *key, false));
+        self.all().cloned().map(Kind::TransactionalId).chain(partitions).chain(self.staged.records())
+    }
+}
+
+pub(super) fn partition_record(producer_id: i64, (topic, partition): PartitionKey, removed: bool) -> Kind {
+    Kind::TransactionPartition(TransactionPartitionRecord {
+        producer_id,
+        topic_id: id_bytes(topic),
+        partition,
+        removed,
+    })
+}
+
+fn producer_ids(record: &TransactionalIdRecord) -> impl Iterator<Item = i64> {
+    record.latest.map(|latest| latest.producer_id).into_iter().chain([record.producer_id])
+}
