@@ -43,7 +43,7 @@ pub struct LogSlice {
     pub len: usize,
     /// The base offset of the first batch; may be below the offset asked for, or above it after compaction.
     pub first_offset: Offset,
-    /// Where to read on, exclusive end of the last batch.
+    /// Where to read on: the exclusive end of the last batch, or of a gap after it.
     pub next_offset: Offset,
     /// It ends where its file did: only then may there be more within the same bounds, in the next file.
     pub to_segment_end: bool,

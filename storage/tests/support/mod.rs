@@ -129,7 +129,11 @@ pub fn contents_from(view: &ReadView, from: Offset, max_bytes: usize) -> Vec<u8>
         let part = slice.read().unwrap();
         let headers: Vec<_> = Batches::new(&part).map(|batch| batch.unwrap().0).collect();
         assert_eq!(headers[0].base_offset, slice.first_offset);
-        assert_eq!(headers.last().unwrap().next_offset(), slice.next_offset);
+        let end = headers.last().unwrap().next_offset();
+        if end != slice.next_offset {
+            assert!(view.has_gaps(), "{end} is not {}", slice.next_offset);
+            assert_eq!(view.read(end, Offset::MAX, 1, true).unwrap().first_offset, slice.next_offset);
+        }
         bytes.extend_from_slice(&part);
         from = slice.next_offset;
     }
