@@ -40,4 +40,5 @@ pub(crate) mod repair;
 pub mod replica;
 pub mod suspects;
 pub mod traffic;
+pub mod txn_gate;
 pub mod waiters;
