@@ -55,6 +55,10 @@ pub struct Metrics {
     pub oldest_unflushed_seconds: Gauge<f64, AtomicU64>,
     pub log_dir_free_bytes: Family<DirLabel, Gauge>,
     pub metadata_index: Gauge<i64, AtomicI64>,
+    pub(crate) commit_markers: Counter,
+    pub(crate) abort_markers: Counter,
+    pub(crate) hanging_transactions_ended: Counter,
+    pub(crate) oldest_open_transaction_seconds: Gauge,
     pub fenced: Gauge,
     pub(crate) resource_shortage: Gauge,
 }
@@ -154,6 +158,18 @@ impl Metrics {
                 "metadata_index",
                 "the coordinator's log index that this broker has brought about",
                 Gauge::default(),
+            ),
+            commit_markers: counter(r, "commit_markers", "commit markers appended to partitions led here"),
+            abort_markers: counter(r, "abort_markers", "abort markers appended to partitions led here"),
+            hanging_transactions_ended: counter(
+                r,
+                "hanging_transactions_ended",
+                "transactions ended because they were open in a log but not in the registry",
+            ),
+            oldest_open_transaction_seconds: gauge(
+                r,
+                "oldest_open_transaction_seconds",
+                "age of the oldest open transaction in partitions led here",
             ),
             fenced: gauge(r, "fenced", "1 while this broker may not lead"),
             resource_shortage: gauge(

@@ -59,7 +59,7 @@ pub use log_dir::{FoundPartition, LogDir, LogDirConfig, is_damaged_topic_id};
 pub use log_reader::{LogSlice, ReadView, TimestampOffset};
 pub use meta_properties::MetaProperties;
 pub use partition_log::{PartitionLog, ProducerInfo};
-pub use producer_state::{Marker, ProducedBatch, ProducerState, Verdict};
+pub use producer_state::{Marker, ProducedBatch, ProducerState, TransactionState, Verdict};
 pub use pruning::DeletedSegment;
 pub use recent_batches::StoredBatch;
 pub use registration::Registration;

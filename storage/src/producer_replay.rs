@@ -91,7 +91,8 @@ pub(crate) fn produced(header: &BatchHeader, marker: Option<Marker>) -> Produced
         base_offset: header.base_offset,
         last_offset: header.last_offset(),
         max_timestamp: header.max_timestamp,
-        transactional: header.is_transactional(),
+        // Compaction may leave a control batch without its record. It opens no transaction.
+        transactional: header.is_transactional() && !header.is_control(),
         marker,
     }
 }

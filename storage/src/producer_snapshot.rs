@@ -141,7 +141,8 @@ impl Reader<'_> {
             batches,
             open_txn: (first >= Offset::ZERO).then_some(first),
             last_time: timestamp.0.max(0),
-            last_touch: last_offset,
+            // A producer that has only a marker has no last offset.
+            last_touch: last_offset.max(Offset::ZERO),
         };
         Some((id, producer))
     }

@@ -57,6 +57,18 @@ pub struct ProducedBatch {
     pub marker: Option<Marker>,
 }
 
+/// The part of a producer's state that decides on its transactional batches and markers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TransactionState {
+    pub epoch: ProducerEpoch,
+    /// The highest of its markers; `-1` without one.
+    pub coordinator_epoch: i32,
+    pub is_open: bool,
+    /// The last offset of its last batch or marker.
+    pub last_offset: Offset,
+}
+
 /// A transaction's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
@@ -150,6 +162,21 @@ impl ProducerState {
         };
         self.bound(config);
         aborted
+    }
+
+    /// `None` for an unknown producer.
+    pub fn transaction_state(&self, id: ProducerId) -> Option<TransactionState> {
+        self.producers.get(&id).map(|producer| TransactionState {
+            epoch: producer.epoch,
+            coordinator_epoch: producer.coordinator_epoch,
+            is_open: producer.open_txn.is_some(),
+            last_offset: producer.last_touch,
+        })
+    }
+
+    /// The first offset and producer of each transaction without a marker, oldest first.
+    pub fn open_transactions(&self) -> impl Iterator<Item = (Offset, ProducerId)> {
+        self.open.iter().map(|(first_offset, id)| (*first_offset, *id))
     }
 
     /// The first offset whose transaction is open or decided only at or above the high watermark.

@@ -6,10 +6,25 @@
 use std::io;
 
 use crate::active::ActiveSegment;
+use crate::error::AppendError;
 use crate::partition_log::PartitionLog;
 use crate::producer_replay;
+use crate::producer_state::ProducerState;
 
 impl PartitionLog {
+    /// The producer state. Call [`PartitionLog::restore_producers`] before it decides on an append.
+    pub fn producers(&self) -> &ProducerState {
+        &self.producers
+    }
+
+    /// Removes the batches of a refused write from the producer state, if that is still to be done.
+    ///
+    /// # Errors
+    /// [`AppendError::LogDirOffline`], [`AppendError::DiskFull`].
+    pub fn restore_producers(&mut self) -> Result<(), AppendError> {
+        self.change(PartitionLog::finish_rollback).map_err(|error| self.dir.append_error(&error))
+    }
+
     /// Returns to `before`, the state ahead of the first batch that was not written.
     pub(crate) fn roll_back(&mut self, before: ActiveSegment) {
         self.active = before;

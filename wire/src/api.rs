@@ -71,8 +71,7 @@ macro_rules! none_or {
 
 apis! {
     /// Listed from 0 because old librdkafka compresses only then (KAFKA-18659); 0-2 are refused all the same.
-    /// 12 and 13 come with transactions of the second kind (KIP-890).
-    0 Produce known 3..=13, flexible 9, served 0..=11;
+    0 Produce known 3..=13, flexible 9, served 0..=13;
     1 Fetch known 4..=18, flexible 12, served 4..=18;
     2 ListOffsets known 1..=11, flexible 6, served 1..=10;
     3 Metadata known 0..=13, flexible 9, served 0..=13;
@@ -94,13 +93,13 @@ apis! {
     20 DeleteTopics known 1..=6, flexible 4, served 1..=6;
     21 DeleteRecords known 0..=2, flexible 2, served 0..=2;
     /// Kafka marks 6 as unstable.
-    22 InitProducerId known 0..=5, flexible 2, served 0..=4;
+    22 InitProducerId known 0..=5, flexible 2, served 0..=5;
     23 OffsetForLeaderEpoch known 2..=4, flexible 4, served 2..=4;
-    24 AddPartitionsToTxn known 0..=5, flexible 3;
-    25 AddOffsetsToTxn known 0..=4, flexible 3;
-    26 EndTxn known 0..=5, flexible 3;
-    27 WriteTxnMarkers known 1..=2, flexible 1;
-    28 TxnOffsetCommit known 0..=6, flexible 3;
+    24 AddPartitionsToTxn known 0..=5, flexible 3, served 0..=3;
+    25 AddOffsetsToTxn known 0..=4, flexible 3, served 0..=4;
+    26 EndTxn known 0..=5, flexible 3, served 0..=5;
+    27 WriteTxnMarkers known 1..=2, flexible 1, served 1..=2;
+    28 TxnOffsetCommit known 0..=6, flexible 3, served 0..=5;
     32 DescribeConfigs known 1..=4, flexible 4, served 1..=4;
     33 AlterConfigs known 0..=2, flexible 2, served 0..=2;
     34 AlterReplicaLogDirs known 1..=2, flexible 2, served 1..=2;
@@ -118,8 +117,8 @@ apis! {
     60 DescribeCluster known 0..=2, flexible 0, served 0..=2;
     61 DescribeProducers known 0..=0, flexible 0, served 0..=0;
     64 UnregisterBroker known 0..=0, flexible 0, served 0..=0;
-    65 DescribeTransactions known 0..=0, flexible 0;
-    66 ListTransactions known 0..=2, flexible 0;
+    65 DescribeTransactions known 0..=0, flexible 0, served 0..=0;
+    66 ListTransactions known 0..=2, flexible 0, served 0..=2;
     68 ConsumerGroupHeartbeat known 0..=1, flexible 0;
     69 ConsumerGroupDescribe known 0..=1, flexible 0;
     74 ListConfigResources known 0..=1, flexible 0, served 0..=1;
@@ -199,7 +198,7 @@ mod tests {
             let lowest = if *key == ApiKey::Produce { 0 } else { *known.start() };
             assert_eq!(*advertised.start(), lowest, "{key}");
         }
-        assert_eq!(ApiKey::Produce.accepted_versions(), Some(3..=11));
+        assert_eq!(ApiKey::Produce.accepted_versions(), Some(3..=13));
         assert!(!ApiKey::Produce.accepts(2) && !ApiKey::Produce.accepts(12) && ApiKey::Produce.accepts(3));
     }
 

@@ -4,12 +4,13 @@
 //!   down (KIP-511); see [`unsupported`].
 //! - From version 3 on the client names itself; a name or version that breaks Kafka's pattern is error 42.
 //! - Inspect, which is our own, is listed to our own client only: no other need cope with a key that it does not know.
-//! - The one feature is thalweg.version, from version 3 on. Its three tags stand together or not at all: librdkafka before 2.2
+//! - Features are listed from version 3 on. transaction.version follows from thalweg.version, and switches clients to KIP-890.
+//!   The three tags stand together or not at all: librdkafka before 2.2
 //!   misreads tagged fields, and copes with these. The epoch is the level itself: like the level it only rises.
 
 use bytes::{Bytes, BytesMut};
 use thalweg_model::ErrorCode;
-use thalweg_proto::LEVELS;
+use thalweg_proto::{LEVEL_OF_TRANSACTIONS, LEVELS};
 use thalweg_wire::ApiKey;
 use thalweg_wire::header::{self, EncodeFrameError};
 use thalweg_wire::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
@@ -41,12 +42,18 @@ fn with_features(response: ApiVersionsResponse, level: u32) -> ApiVersionsRespon
     };
     // A range in Kafka's words, of which only the upper end means anything since KIP-778.
     let finalized_key = FinalizedFeatureKey { name, max_version_level: finalized, min_version_level: finalized };
-    ApiVersionsResponse {
+    let mut response = ApiVersionsResponse {
         supported_features: vec![supported],
         finalized_features_epoch: i64::from(finalized),
         finalized_features: vec![finalized_key],
         ..response
+    };
+    if level >= LEVEL_OF_TRANSACTIONS {
+        let name = "transaction.version".to_owned();
+        response.supported_features.push(SupportedFeatureKey { name: name.clone(), min_version: 2, max_version: 2 });
+        response.finalized_features.push(FinalizedFeatureKey { name, max_version_level: 2, min_version_level: 2 });
     }
+    response
 }
 
 /// The answer to a version that we do not know.

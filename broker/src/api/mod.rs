@@ -17,6 +17,7 @@ pub(crate) mod groups;
 pub(crate) mod services;
 #[cfg(test)]
 pub(crate) mod testing;
+mod transactions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,6 +77,13 @@ handlers! {
     SyncGroup => groups::sync_group(SyncGroupRequest);
     DescribeGroups => groups::describe_groups(DescribeGroupsRequest);
     ListGroups => groups::list_groups(ListGroupsRequest);
+    AddPartitionsToTxn => transactions::add_partitions_to_txn(AddPartitionsToTxnRequest);
+    AddOffsetsToTxn => transactions::add_offsets_to_txn(AddOffsetsToTxnRequest);
+    EndTxn => transactions::end_txn(EndTxnRequest);
+    WriteTxnMarkers => transactions::write_txn_markers(WriteTxnMarkersRequest);
+    TxnOffsetCommit => transactions::txn_offset_commit(TxnOffsetCommitRequest);
+    DescribeTransactions => transactions::describe_transactions(DescribeTransactionsRequest);
+    ListTransactions => transactions::list_transactions(ListTransactionsRequest);
     DescribeConfigs => admin::describe_configs(DescribeConfigsRequest);
     AlterConfigs => admin::alter_configs(AlterConfigsRequest);
     CreatePartitions => admin::create_partitions(CreatePartitionsRequest);

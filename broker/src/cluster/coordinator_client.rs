@@ -32,12 +32,14 @@ struct State {
 pub(crate) enum Lane {
     /// The broker's lease, the feed, ISR changes and administration.
     Cluster,
-    /// Batches of members' heartbeats and offset commits.
+    /// Batches of members' heartbeats and offset commits, and transaction markers.
     Batches,
     /// Other short group requests, one for each client request.
     Groups,
     /// JoinGroup and SyncGroup: thousands at a time, and possibly large.
     Rebalances,
+    /// Requests of transactional producers.
+    Transactions,
 }
 
 /// Why a call to the coordinators has no answer.

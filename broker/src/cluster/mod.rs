@@ -9,4 +9,5 @@ pub mod lease;
 pub mod producer_ids;
 pub mod quorum_probe;
 pub mod rpc;
+pub(crate) mod txn_client;
 pub mod unreachable;

@@ -348,6 +348,8 @@ pub const PROPERTIES: &[Property] = &[
     number("replica.lag.time.max.ms", Long, "10000", 1, Broker, "a follower that lacks something for longer than this leaves the in-sync replicas"),
     number("replica.socket.timeout.ms", Int, "30000", 1, Broker, "a leader that takes this long to answer a follower counts as gone"),
     number("socket.request.max.bytes", Int, "104857600", 1_024, Broker, "the largest request accepted"),
+    number("transaction.max.timeout.ms", Int, "900000", 1, Broker, "the largest transaction.timeout.ms that a producer may request"),
+    number("transactional.id.expiration.ms", Int, "604800000", 1, Broker, "how long an idle transactional id is kept; applies from the producer's next start"),
     other("unclean.leader.election.enable", Boolean, "false", TopicDefault("unclean.leader.election.enable"), "true has no effect and gives a warning: only an operator starts an unclean election"),
 ];
 

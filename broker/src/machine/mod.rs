@@ -41,4 +41,5 @@ pub mod replica;
 pub mod suspects;
 pub mod traffic;
 pub mod txn_gate;
+pub(crate) mod verifications;
 pub mod waiters;

@@ -129,7 +129,7 @@ impl Connection {
                     true => {
                         let mut appends = Vec::new();
                         self.begin(frame, &mut appends)?;
-                        self.services.workers().append(appends).await;
+                        api::produce::append(&self.services, appends).await;
                     }
                     false => self.answer_alone(frame, stop).await?,
                 }
@@ -187,7 +187,7 @@ impl Connection {
         let mut appends = Vec::new();
         let taken = self.take_with(first, &mut appends);
         // Also before the connection ends because of what came behind them.
-        self.services.workers().append(appends).await;
+        api::produce::append(&self.services, appends).await;
         taken
     }
 

@@ -19,6 +19,8 @@ use super::shutdown;
 use crate::api::services::Services;
 use crate::network::listener::{BoundListener, ConnectionLimits};
 use crate::partition::log_dirs::{self, LogDirs};
+use crate::partition::manager::HasReplicaManager;
+use crate::replication::txn_markers;
 use crate::transport::request_budget::ByteBudget;
 use crate::{BrokerConfig, BrokerError, Metrics, Readiness};
 
@@ -169,6 +171,7 @@ async fn run(
         () = life.stop.cancelled() => return Some(dirs),
         _ = ready.wait_for(Readiness::is_ready) => {}
     }
+    life.tasks.spawn(txn_markers::run(services.replica_manager(), life.stop.clone()));
     for listener in listeners {
         info!(listener = %listener.config.name, address = %listener.local, "listening");
         let (services, limits, budget) = (Arc::clone(services), Arc::clone(&limits), budget.clone());

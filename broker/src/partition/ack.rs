@@ -8,6 +8,8 @@ use std::task::{Context, Poll};
 use futures_util::task::AtomicWaker;
 use thalweg_model::{ErrorCode, Offset, Timestamp};
 
+use super::txn_write::TxnWrite;
+
 /// What becomes of one partition's batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppendOutcome {
@@ -54,6 +56,8 @@ pub struct Ack {
     acks: Arc<Acks>,
     index: usize,
     answered: bool,
+    /// Set for a transactional batch or a marker.
+    pub(crate) transactional: Option<Box<TxnWrite>>,
 }
 
 impl Acks {
@@ -66,7 +70,7 @@ impl Acks {
         });
         let duties = (0..count).map({
             let acks = Arc::clone(&acks);
-            move |index| Ack { acks: Arc::clone(&acks), index, answered: false }
+            move |index| Ack { acks: Arc::clone(&acks), index, answered: false, transactional: None }
         });
         (acks, duties)
     }

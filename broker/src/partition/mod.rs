@@ -17,6 +17,7 @@ pub mod prefetcher;
 pub mod reader;
 pub mod resources;
 pub mod scrubber;
+pub(crate) mod txn_write;
 pub mod worker;
 pub mod worker_state;
 pub mod writer;

@@ -212,7 +212,7 @@ impl Partition {
         let high_watermark = self.high_watermark().max(log_start_offset);
         Visible {
             high_watermark,
-            last_stable_offset: self.view.last_stable_offset().min(high_watermark),
+            last_stable_offset: self.view.last_stable_offset().clamp(log_start_offset, high_watermark),
             log_start_offset,
         }
     }

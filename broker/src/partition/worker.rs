@@ -136,6 +136,21 @@ impl Workers {
         receiver.await.map_err(|_| Gone)
     }
 
+    /// As [`Workers::ask`], but on the calling thread if the worker sleeps. `question` must do no I/O.
+    pub(crate) async fn ask_inline<T: Send + 'static>(
+        &self,
+        partition: &Arc<Partition>,
+        question: impl FnOnce(&mut PartitionWriter) -> T + Send + 'static,
+    ) -> Result<T, Gone> {
+        let mut answer = None;
+        let ran = self.handles[partition.worker]
+            .try_run_inline(question, |state, question| answer = state.writer(partition).map(question));
+        match ran {
+            Ok(()) => answer.ok_or(Gone),
+            Err(question) => self.ask(partition, question).await,
+        }
+    }
+
     /// As [`Workers::ask`], without waiting for it.
     pub fn tell(&self, partition: &Arc<Partition>, order: impl FnOnce(&mut PartitionWriter) + Send + 'static) {
         self.handles[partition.worker].mailbox.send(Message::Ask(Arc::clone(partition), Box::new(order)));

@@ -86,6 +86,10 @@ impl WorkerHandle {
 }
 
 impl WorkerState {
+    pub fn writer(&mut self, partition: &Partition) -> Option<&mut PartitionWriter> {
+        self.writers.get_mut(&partition.number).map(Box::as_mut)
+    }
+
     pub fn append(&mut self, appends: Vec<Append>) {
         for append in appends {
             let number = append.partition.number;

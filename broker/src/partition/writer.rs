@@ -4,12 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_model::{Durability, ErrorCode, LeaderEpoch, MonoTime, NodeId, Timestamp, TopicConfig};
-use thalweg_storage::{AppendError, AppendInfo, AppendOrigin, FlushOutcome, FlushTicket, LogConfig, PartitionLog};
+use thalweg_model::{Durability, ErrorCode, MonoTime, NodeId, Timestamp, TopicConfig};
+use thalweg_storage::{FlushOutcome, FlushTicket, LogConfig, PartitionLog};
 use tracing::error;
 
 use super::ack::{Ack, AppendOutcome};
-use super::error_map;
 use super::fetch_link::FetchLink;
 use super::integrity::Cause;
 use super::partitions::Partition;
@@ -18,14 +17,17 @@ use crate::machine::follower::Follower;
 use crate::machine::image::PartitionImage;
 use crate::machine::leader::Leader;
 use crate::machine::replica::{Change, LogEnds, Replica, ReplicaSettings};
+use crate::machine::verifications::Verifications;
 use crate::machine::waiters::Waiters;
 use crate::transport::request_budget::BudgetShare;
 
+mod appending;
 mod following;
 mod guard;
 mod leading;
 #[cfg(test)]
 mod testing;
+mod transactions;
 
 pub use following::Copied;
 
@@ -69,6 +71,7 @@ pub struct PartitionWriter {
     by_counted: Waiters<(Ack, AppendOutcome)>,
     by_high_watermark: Waiters<(Ack, AppendOutcome)>,
     inbox: Vec<Append>,
+    verifications: Verifications,
     flush_under_way: bool,
     /// Where records may wait for a flush: its latest moment.
     flush_due: Option<MonoTime>,
@@ -99,7 +102,9 @@ pub struct Written {
 }
 
 impl PartitionWriter {
-    pub fn new(partition: Arc<Partition>, log: PartitionLog, replica: Replica, env: WorkerEnv) -> PartitionWriter {
+    pub fn new(partition: Arc<Partition>, mut log: PartitionLog, replica: Replica, env: WorkerEnv) -> PartitionWriter {
+        // Recovery counts every replayed transaction as unstable.
+        log.advance_high_watermark(replica.high_watermark());
         PartitionWriter {
             partition,
             log,
@@ -107,6 +112,7 @@ impl PartitionWriter {
             by_counted: Waiters::default(),
             by_high_watermark: Waiters::default(),
             inbox: Vec::new(),
+            verifications: Verifications::default(),
             flush_under_way: false,
             flush_due: None,
             flush_retry: None,
@@ -138,91 +144,6 @@ impl PartitionWriter {
         self.flush_retry
             .or(self.flush_due)
             .filter(|_| !self.flush_under_way && self.unflushed() > 0 && !self.partition.is_offline())
-    }
-
-    /// Puts a batch aside for the next [`PartitionWriter::write`]; whether it is the first.
-    pub fn enqueue(&mut self, append: Append) -> bool {
-        self.inbox.push(append);
-        self.inbox.len() == 1
-    }
-
-    /// Appends everything that was put aside, as one write; returns what is new in the log.
-    pub fn write(&mut self, moment: Moment) -> Written {
-        let mut written = Written::default();
-        let mut appends = std::mem::take(&mut self.inbox);
-        let Some(epoch) = self.admit(&mut appends, moment) else { return written };
-        if appends.is_empty() {
-            return written;
-        }
-        let batches: Vec<&[u8]> = appends.iter().map(|append| &append.batch[..]).collect();
-        let results = self.log.append_many(&batches, moment.wall, epoch, AppendOrigin::Client);
-        let had_unflushed = self.unflushed() > 0;
-        self.replica.appended(moment.mono, self.partition.view().log_end_offset());
-        if !had_unflushed && self.unflushed() > 0 {
-            self.flush_due = self.due_after(moment.mono);
-        }
-        for (append, result) in appends.into_iter().zip(results) {
-            if result.as_ref().is_ok_and(|info| !info.duplicate) {
-                written.bytes += append.batch.len() as u64;
-                written.records += u64::from(append.record_count.unsigned_abs());
-            }
-            self.conclude(append, result);
-        }
-        self.advance();
-        self.partition.followers.tell();
-        written
-    }
-
-    /// Refuses what must not be appended now; `None` if that is everything.
-    fn admit(&mut self, appends: &mut Vec<Append>, moment: Moment) -> Option<LeaderEpoch> {
-        let refuse_all = |appends: &mut Vec<Append>, error| {
-            appends.drain(..).for_each(|append| append.ack.answer(AppendOutcome::failed(error)));
-        };
-        if self.partition.is_offline() {
-            refuse_all(appends, ErrorCode::KafkaStorageError);
-            return None;
-        }
-        let epoch = match self.replica.admit(moment.may_lead && !self.guard.is_waiting(), false) {
-            Ok(epoch) => epoch,
-            Err(error) => {
-                refuse_all(appends, error);
-                return None;
-            }
-        };
-        if let Err(error) = self.replica.admit(moment.may_lead, true) {
-            let (refused, kept) = appends.drain(..).partition(|append| append.required == RequiredAcks::All);
-            *appends = kept;
-            let mut refused: Vec<Append> = refused;
-            refuse_all(&mut refused, error);
-        }
-        Some(epoch)
-    }
-
-    fn conclude(&mut self, append: Append, result: Result<AppendInfo, AppendError>) {
-        let info = match result {
-            Ok(info) => info,
-            Err(error) => {
-                if matches!(error, AppendError::LogDirOffline) {
-                    self.fail();
-                }
-                append.ack.answer(AppendOutcome::failed_because(error_map::append(&error), error.to_string()));
-                return;
-            }
-        };
-        let outcome = AppendOutcome {
-            error: ErrorCode::None,
-            message: None,
-            record_indexes: Vec::new(),
-            base_offset: info.base_offset,
-            log_append_time: info.log_append_time,
-            log_start_offset: self.partition.view().log_start_offset(),
-        };
-        let until = info.last_offset.plus(1);
-        match append.required {
-            RequiredAcks::None => append.ack.answer(outcome),
-            RequiredAcks::Leader => self.by_counted.park(until, (append.ack, outcome)),
-            RequiredAcks::All => self.by_high_watermark.park(until, (append.ack, outcome)),
-        }
     }
 
     /// Lets everybody know how far things have come.
@@ -374,6 +295,8 @@ impl PartitionWriter {
 
     /// Whoever waits here for records to be counted waits in vain.
     fn fail_waiters(&mut self, error: ErrorCode) {
+        // The log may be truncated before this replica leads again.
+        self.verifications = Verifications::default();
         fail_all(&mut self.by_high_watermark, error);
         fail_all(&mut self.by_counted, error);
     }

@@ -1,6 +1,8 @@
-//! Follower fetchers, ISR proposals, repair, and reconciling the local replicas with metadata.
+//! Follower fetchers, ISR proposals, repair, transaction markers, and reconciling the local replicas with metadata.
 
+pub(crate) mod hanging_txns;
 pub mod isr;
 pub mod reconcile;
 pub mod repair;
 pub mod replica_fetcher;
+pub(crate) mod txn_markers;

@@ -112,6 +112,12 @@ impl ByteBudget {
 }
 
 impl BudgetShare {
+    /// For data that no request brought.
+    pub(crate) fn empty() -> BudgetShare {
+        let units = Arc::new(Semaphore::new(0)).try_acquire_many_owned(0).expect("zero permits are always available");
+        BudgetShare::new(units, 0)
+    }
+
     fn new(units: OwnedSemaphorePermit, bytes: usize) -> BudgetShare {
         BudgetShare { units, _overdraft: None, bytes, granted_at: Instant::now() }
     }

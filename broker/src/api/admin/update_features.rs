@@ -1,6 +1,6 @@
 //! UpdateFeatures (key 57, versions 0-2): raises the level of thalweg.version (KIP-584).
 //!
-//! The one feature there is. Lower than now, or above what some node can do, is 95 with the node's name; another feature is 95
+//! No other can be updated. Lower than now, or above what some node can do, is 95 with the node's name; another feature is 95
 //! too, as in Kafka. All updates of a request stand or fall together, so there is one at most, and an error is that of the whole.
 
 use thalweg_model::ErrorCode;
@@ -51,7 +51,7 @@ fn wanted(updates: &[FeatureUpdateKey]) -> Result<u32, Refusal> {
         return Err((ErrorCode::InvalidRequest, message));
     };
     if update.feature != VERSION_FEATURE {
-        return invalid(format!("there is no feature '{}' here; there is {VERSION_FEATURE}", update.feature));
+        return invalid(format!("feature '{}' cannot be updated; only {VERSION_FEATURE} can", update.feature));
     }
     match u32::try_from(update.max_version_level) {
         Ok(level @ 1..) => Ok(level),

@@ -1,4 +1,4 @@
-//! Produce (key 0, versions 3-11; 0-2 are advertised but refused): appends record batches.
+//! Produce (key 0, versions 3-13; 0-2 are advertised but refused): appends record batches.
 //!
 //! - Two phases: [`start`] decodes and validates in the order of the connection; the answer comes when the logs
 //!   have said what became of each batch, or when `timeout_ms` has passed (error 7; the records may still be there).
@@ -8,6 +8,8 @@
 //!   right offset and epoch. The records are copied only for clients that leave out the largest timestamp.
 //! - A partition named twice is refused (42): Kafka loses one of the batches.
 //! - From version 10 on, error 6 names the current leader (KIP-951).
+//! - A transactional batch is verified first, and acks 1 counts as -1. From version 12 on it adds its partition to the transaction.
+//! - Version 13 names topics by id; an unknown id is error 100.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -16,13 +18,16 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_model::topic_config::TimestampType;
-use thalweg_model::{ErrorCode, LeaderEpoch, PartitionIndex, Timestamp, TopicConfig};
+use thalweg_model::{
+    ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicConfig, TopicId,
+};
 use thalweg_wire::ApiKey;
-use thalweg_wire::batch::{self, BatchError};
+use thalweg_wire::batch::{self, BatchError, BatchHeader};
 use thalweg_wire::error::ToErrorCode;
 use thalweg_wire::header;
 use thalweg_wire::messages::produce::{
-    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceData,
+    TopicProduceResponse,
 };
 use thalweg_wire::messages::{ProduceRequest, ProduceResponse};
 use thalweg_wire::records::{ProduceRules, TimestampWindow, check_produced};
@@ -31,8 +36,10 @@ use tokio::time::Instant;
 use super::recompress::{recompress, wanted_codec};
 use crate::api::context::{CloseReason, RequestContext};
 use crate::api::services::Services;
+use crate::api::transactions::verification;
 use crate::partition::ack::{Acks, AppendOutcome};
-use crate::partition::partitions::Partition;
+use crate::partition::partitions::{LocalTopic, Partition};
+use crate::partition::txn_write::{TxnBatch, TxnWrite};
 use crate::partition::worker::{Append, RequiredAcks};
 use crate::transport::request_budget::BudgetShare;
 
@@ -52,6 +59,7 @@ pub struct PendingProduce {
 #[derive(Debug)]
 struct Topic {
     name: String,
+    id: TopicId,
     partitions: Vec<i32>,
 }
 
@@ -81,19 +89,30 @@ pub fn start(
     let memory = Arc::new(memory);
     let mut topics = Vec::with_capacity(request.topic_data.len());
     let mut seen = HashSet::new();
-    for topic in request.topic_data.into_iter().filter(|topic| !topic.partition_data.is_empty()) {
-        let local = services.partitions.topic(&topic.name);
+    let mut transaction = Transaction { id: request.transactional_id.map(Arc::from), producer: None };
+    for mut topic in request.topic_data.into_iter().filter(|topic| !topic.partition_data.is_empty()) {
+        let local = find_topic(services, cx.version(), &mut topic);
         let partitions = topic.partition_data.iter().map(|data| data.index).collect();
         for data in topic.partition_data {
-            let Some(ack) = duties.next() else { break };
+            let Some(mut ack) = duties.next() else { break };
             let repeated = count > 1 && !seen.insert((topic.name.clone(), data.index));
             let partition = local.as_ref().and_then(|local| local.partition(PartitionIndex(data.index)));
             let checked = match (required, partition) {
+                _ if cx.version() >= TOPIC_ID_VERSION_MIN && topic.name.is_empty() => {
+                    Err(AppendOutcome::failed(ErrorCode::UnknownTopicId))
+                }
                 _ if repeated => Err(AppendOutcome::failed(ErrorCode::InvalidRequest)),
                 (None, _) => Err(AppendOutcome::failed(ErrorCode::InvalidRequiredAcks)),
                 (Some(_), None) => Err(AppendOutcome::failed(services.absent(&topic.name, PartitionIndex(data.index)))),
-                (Some(required), Some(partition)) => check(services, cx.version(), partition, data.records)
-                    .map(|(batch, record_count)| (Arc::clone(partition), required, batch, record_count)),
+                (Some(required), Some(partition)) => {
+                    check(services, cx.version(), partition, data.records).and_then(|(batch, header)| {
+                        ack.transactional = transaction.write_of(&header, cx.version())?;
+                        // A commit must not include records that a new leader lacks.
+                        let is_raised = header.is_transactional() && required == RequiredAcks::Leader;
+                        let required = if is_raised { RequiredAcks::All } else { required };
+                        Ok((Arc::clone(partition), required, batch, header.record_count))
+                    })
+                }
             };
             match checked {
                 Err(outcome) => ack.answer(outcome),
@@ -103,11 +122,57 @@ pub fn start(
                 }
             }
         }
-        topics.push(Topic { name: topic.name, partitions });
+        topics.push(Topic { name: topic.name, id: topic.topic_id, partitions });
     }
     drop(duties);
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     Ok(PendingProduce { cx, required, topics, acks, deadline: Instant::now() + timeout, expired: false })
+}
+
+/// Passes the batches that [`start`] collected to their logs, in order.
+pub(crate) async fn append(services: &Services, mut appends: Vec<Append>) {
+    if appends.iter().any(|append| append.ack.transactional.is_some()) {
+        // Boxed, so that other connections do not carry its state.
+        appends = Box::pin(verification::verify(services, appends)).await;
+    }
+    services.workers().append(appends).await;
+}
+
+/// Also fills in the name of a topic that is given by id. It stays empty if the id is unknown.
+fn find_topic(services: &Services, version: i16, topic: &mut TopicProduceData) -> Option<Arc<LocalTopic>> {
+    if version < TOPIC_ID_VERSION_MIN {
+        return services.partitions.topic(&topic.name);
+    }
+    topic.name = services.next_image().topic_by_id(topic.topic_id)?.name.as_str().to_owned();
+    services.partitions.topic(&topic.name).filter(|local| local.id == topic.topic_id)
+}
+
+/// The transaction of one request.
+struct Transaction {
+    id: Option<Arc<str>>,
+    /// Of the first transactional batch.
+    producer: Option<(ProducerId, ProducerEpoch)>,
+}
+
+impl Transaction {
+    /// `None` for a batch that is not transactional.
+    fn write_of(&mut self, header: &BatchHeader, produce_version: i16) -> Result<Option<Box<TxnWrite>>, AppendOutcome> {
+        if !header.is_transactional() {
+            return Ok(None);
+        }
+        let BatchHeader { producer_id, producer_epoch: epoch, base_sequence, .. } = *header;
+        let Some(transactional_id) = self.id.clone() else {
+            let message = "the batch is transactional, but the request has no transactional id".to_owned();
+            return Err(AppendOutcome::failed_because(ErrorCode::TransactionalIdAuthorizationFailed, message));
+        };
+        if *self.producer.get_or_insert((producer_id, epoch)) != (producer_id, epoch) {
+            let message = "the transactional batches of a request must have one producer id and epoch".to_owned();
+            return Err(AppendOutcome::failed_because(ErrorCode::InvalidProducerIdMapping, message));
+        }
+        let batch =
+            TxnBatch { transactional_id, producer_id, epoch, base_sequence, produce_version, verified_number: None };
+        Ok(Some(Box::new(TxnWrite::Batch(batch))))
+    }
 }
 
 impl PendingProduce {
@@ -149,22 +214,19 @@ impl PendingProduce {
     }
 }
 
-/// Validates one batch by its topic's rules; returns it with the number of its records.
+/// Validates one batch by its topic's rules; returns it with the header that the producer sent.
 fn check(
     services: &Services,
     version: i16,
     partition: &Partition,
     batch: Option<Bytes>,
-) -> Result<(Bytes, i32), AppendOutcome> {
+) -> Result<(Bytes, BatchHeader), AppendOutcome> {
     partition.check_leader(LeaderEpoch::NONE).map_err(AppendOutcome::failed)?;
     let config = partition.config();
     let now = services.clock.wall();
     let mut batch = batch.unwrap_or_default();
     let rules = rules(&config, version, now);
     let checked = check_produced(&batch, &rules).map_err(refused)?;
-    if checked.header.is_transactional() {
-        return Err(AppendOutcome::failed(ErrorCode::InvalidTxnState));
-    }
     if config.message_timestamp_type == TimestampType::CreateTime
         && (checked.header.max_timestamp != checked.max_timestamp
             || checked.header.timestamp_type() == TimestampType::LogAppendTime)
@@ -184,7 +246,7 @@ fn check(
             return Err(AppendOutcome::failed_because(ErrorCode::MessageTooLarge, message));
         }
     }
-    Ok((batch, checked.header.record_count))
+    Ok((batch, checked.header))
 }
 
 fn mended(batch: &[u8], max_timestamp: Timestamp) -> Bytes {
@@ -232,7 +294,7 @@ fn respond(
         TopicProduceResponse {
             partition_responses: partition_responses.collect(),
             name: topic.name,
-            ..Default::default()
+            topic_id: topic.id,
         }
     });
     let responses = responses.collect();
@@ -290,3 +352,4 @@ impl Leaders<'_> {
 }
 
 const LEADER_VERSION_MIN: i16 = 10;
+const TOPIC_ID_VERSION_MIN: i16 = 13;

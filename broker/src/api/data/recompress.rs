@@ -29,6 +29,9 @@ pub fn recompress(batch: &Bytes, codec: Compression) -> Result<Bytes, BatchError
     if header.producer_id.is_some() {
         builder = builder.producer(header.producer_id, header.producer_epoch, header.base_sequence);
     }
+    if header.is_transactional() {
+        builder = builder.transactional();
+    }
     for record in records {
         let record = record?;
         let headers: Vec<RecordHeader> = record.headers.iter().collect();

@@ -1,9 +1,10 @@
-//! FindCoordinator (key 10, versions 0-6): which broker fronts a group.
+//! FindCoordinator (key 10, versions 0-6): which broker fronts a group or a transactional id.
 //!
 //! - Addresses are those of the listener that the request came in on, as in Metadata.
 //! - An error's node is -1, its host empty, its port -1.
-//! - Transactional ids have no coordinator yet: 53, on which every client gives up at once and shows the message; 15 would
-//!   have them try again until their time is up. Share groups and unknown kinds: 42.
+//! - Before transactions are enabled, the code is one that makes the client fail at once and show the message: 35 for the Java
+//!   client, and 53 up to version 2, which librdkafka sends.
+//! - Share groups and unknown kinds: 42.
 //! - Version 4 asks for several keys at once (KIP-699).
 
 use thalweg_model::{ErrorCode, NodeId};
@@ -13,6 +14,7 @@ use thalweg_wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::front_of;
 use crate::api::services::Services;
+use crate::cluster::txn_client;
 use crate::machine::image::Image;
 
 pub async fn handle(
@@ -46,9 +48,9 @@ fn find(
 ) -> Result<(NodeId, String, u16), (ErrorCode, &'static str)> {
     match key_type {
         KEY_GROUP => {}
-        KEY_TRANSACTION => {
-            return Err((ErrorCode::TransactionalIdAuthorizationFailed, "transactions are not served yet"));
-        }
+        KEY_TRANSACTION if txn_client::is_enabled(services) => {}
+        KEY_TRANSACTION if cx.version() >= 3 => return Err((ErrorCode::UnsupportedVersion, txn_client::NOT_ENABLED)),
+        KEY_TRANSACTION => return Err((ErrorCode::TransactionalIdAuthorizationFailed, txn_client::NOT_ENABLED)),
         KEY_SHARE => return Err((ErrorCode::InvalidRequest, "share groups are not served")),
         _ => return Err((ErrorCode::InvalidRequest, "unknown kind of coordinator")),
     }

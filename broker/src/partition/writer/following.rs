@@ -196,6 +196,7 @@ impl PartitionWriter {
         self.end_refusal();
         self.mark_log_start();
         self.replica.truncated(super::ends_of(&self.partition));
+        self.log.advance_high_watermark(self.replica.high_watermark());
         self.publish_synced_counted();
         self.partition.publish_high_watermark(self.replica.high_watermark());
         self.next_fetch()

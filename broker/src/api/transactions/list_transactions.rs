@@ -1,0 +1,75 @@
+//! ListTransactions (key 66, versions 0-2): the transactional ids for which FindCoordinator names this broker.
+//!
+//! Clients ask every broker. Version 1 filters by duration (KIP-994), and 2 by a pattern that must match the whole id (KIP-1152).
+
+use regex::{Regex, RegexBuilder};
+use thalweg_model::ErrorCode;
+use thalweg_proto::v1;
+use thalweg_wire::messages::list_transactions::TransactionState;
+use thalweg_wire::messages::{ListTransactionsRequest, ListTransactionsResponse};
+
+use crate::api::context::RequestContext;
+use crate::api::group_gateway::front_of;
+use crate::api::services::Services;
+use crate::cluster::txn_client;
+
+pub async fn handle(
+    services: &Services,
+    cx: &RequestContext,
+    request: ListTransactionsRequest,
+) -> ListTransactionsResponse {
+    if !txn_client::is_enabled(services) {
+        return ListTransactionsResponse::default();
+    }
+    let listed = list(services, cx, request).await;
+    listed.unwrap_or_else(|code| ListTransactionsResponse { error_code: code.code(), ..Default::default() })
+}
+
+async fn list(
+    services: &Services,
+    cx: &RequestContext,
+    request: ListTransactionsRequest,
+) -> Result<ListTransactionsResponse, ErrorCode> {
+    let pattern = request.transactional_id_pattern.as_deref().filter(|text| !text.is_empty());
+    let pattern = pattern.map(|text| compile(text).ok_or(ErrorCode::InvalidRegularExpression)).transpose()?;
+    let mut forwarded = v1::ListTransactionsRequest {
+        states: request.state_filters,
+        producer_ids: request.producer_id_filters,
+        duration_ms_min: Some(request.duration_filter).filter(|duration| *duration >= 0),
+        after: String::new(),
+    };
+    let image = services.image.load_full();
+    let mut response = ListTransactionsResponse::default();
+    loop {
+        let page = txn_client::list_transactions(services, forwarded.clone()).await?;
+        let next = page.transactions.last().filter(|_| page.has_more).map(|last| last.transactional_id.clone());
+        response.unknown_state_filters = page.unknown_states;
+        for v1::DescribedTransaction { transactional_id, producer_id, state, .. } in page.transactions {
+            let front = front_of(&image, &transactional_id, |id, broker| cx.address_of(services, id, broker).is_some());
+            if front == Some(services.node_id())
+                && pattern.as_ref().is_none_or(|pattern| pattern.is_match(&transactional_id))
+            {
+                response.transaction_states.push(TransactionState {
+                    transactional_id,
+                    producer_id,
+                    transaction_state: state,
+                });
+            }
+        }
+        let Some(after) = next else { return Ok(response) };
+        forwarded.after = after;
+    }
+}
+
+fn compile(pattern: &str) -> Option<Regex> {
+    if pattern.len() > PATTERN_BYTES_MAX {
+        return None;
+    }
+    let build = |text: &str| RegexBuilder::new(text).size_limit(COMPILED_BYTES_MAX).build().ok();
+    // First alone: `a)(b` is valid only inside the group.
+    build(pattern)?;
+    build(&format!("^(?:{pattern})$"))
+}
+
+const PATTERN_BYTES_MAX: usize = 4096;
+const COMPILED_BYTES_MAX: usize = 4 << 20;

@@ -1,0 +1,112 @@
+//! A leader's appends, from its inbox to the acknowledgements that wait.
+
+use thalweg_model::{ErrorCode, LeaderEpoch};
+use thalweg_storage::{AppendError, AppendInfo, AppendOrigin};
+
+use super::{Append, Moment, PartitionWriter, RequiredAcks, Written};
+use crate::partition::ack::AppendOutcome;
+use crate::partition::error_map;
+
+impl PartitionWriter {
+    /// Puts a batch aside for the next [`PartitionWriter::write`]; whether it is the first.
+    pub fn enqueue(&mut self, append: Append) -> bool {
+        self.inbox.push(append);
+        self.inbox.len() == 1
+    }
+
+    /// Appends everything that was put aside, as one write; returns what is new in the log.
+    pub fn write(&mut self, moment: Moment) -> Written {
+        let mut written = Written::default();
+        let mut appends = std::mem::take(&mut self.inbox);
+        let Some(epoch) = self.admit(&mut appends, moment) else { return written };
+        if appends.is_empty() {
+            return written;
+        }
+        if self.involves_transactions(&appends) {
+            self.write_gated(appends, epoch, moment, &mut written);
+        } else {
+            self.write_run(appends, epoch, moment, &mut written);
+        }
+        self.advance();
+        self.partition.followers.tell();
+        written
+    }
+
+    pub(super) fn write_run(
+        &mut self,
+        appends: Vec<Append>,
+        epoch: LeaderEpoch,
+        moment: Moment,
+        written: &mut Written,
+    ) {
+        let batches: Vec<&[u8]> = appends.iter().map(|append| &append.batch[..]).collect();
+        let results = self.log.append_many(&batches, moment.wall, epoch, AppendOrigin::Client);
+        let had_unflushed = self.unflushed() > 0;
+        self.replica.appended(moment.mono, self.partition.view().log_end_offset());
+        if !had_unflushed && self.unflushed() > 0 {
+            self.flush_due = self.due_after(moment.mono);
+        }
+        for (append, result) in appends.into_iter().zip(results) {
+            if result.as_ref().is_ok_and(|info| !info.duplicate) {
+                written.bytes += append.batch.len() as u64;
+                written.records += u64::from(append.record_count.unsigned_abs());
+                if let Some(write) = &append.ack.transactional {
+                    self.appended_transactional(write);
+                }
+            }
+            self.conclude(append, result);
+        }
+    }
+
+    /// Refuses what must not be appended now; `None` if that is everything.
+    fn admit(&mut self, appends: &mut Vec<Append>, moment: Moment) -> Option<LeaderEpoch> {
+        let refuse_all = |appends: &mut Vec<Append>, error| {
+            appends.drain(..).for_each(|append| append.ack.answer(AppendOutcome::failed(error)));
+        };
+        if self.partition.is_offline() {
+            refuse_all(appends, ErrorCode::KafkaStorageError);
+            return None;
+        }
+        let epoch = match self.replica.admit(moment.may_lead && !self.guard.is_waiting(), false) {
+            Ok(epoch) => epoch,
+            Err(error) => {
+                refuse_all(appends, error);
+                return None;
+            }
+        };
+        if let Err(error) = self.replica.admit(moment.may_lead, true) {
+            let (refused, kept) = appends.drain(..).partition(|append| append.required == RequiredAcks::All);
+            *appends = kept;
+            let mut refused: Vec<Append> = refused;
+            refuse_all(&mut refused, error);
+        }
+        Some(epoch)
+    }
+
+    pub(super) fn conclude(&mut self, append: Append, result: Result<AppendInfo, AppendError>) {
+        let info = match result {
+            Ok(info) => info,
+            Err(error) => {
+                if matches!(error, AppendError::LogDirOffline) {
+                    self.fail();
+                }
+                append.ack.answer(AppendOutcome::failed_because(error_map::append(&error), error.to_string()));
+                return;
+            }
+        };
+        let outcome = AppendOutcome {
+            error: ErrorCode::None,
+            message: None,
+            record_indexes: Vec::new(),
+            base_offset: info.base_offset,
+            log_append_time: info.log_append_time,
+            log_start_offset: self.partition.view().log_start_offset(),
+        };
+        let until = info.last_offset.plus(1);
+        match append.required {
+            RequiredAcks::None => append.ack.answer(outcome),
+            RequiredAcks::Leader => self.by_counted.park(until, (append.ack, outcome)),
+            RequiredAcks::All => self.by_high_watermark.park(until, (append.ack, outcome)),
+        }
+    }
+}
