@@ -93,6 +93,13 @@ groups:
         annotations:
           summary: "{{ $labels.group }} is {{ $value }} s behind in {{ $labels.topic }}"
           remedy: "thalweg group describe GROUP; thalweg group explain GROUP"
+      - alert: ThalwegTransactionOpen
+        expr: "thalweg_oldest_open_transaction_seconds > 900"
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "a transaction on {{ $labels.instance }} has held read_committed consumers back for {{ $value }} s"
+          remedy: "thalweg doctor; thalweg txn describe ID; thalweg txn abort ID"
       - alert: ThalwegConnectionsRefused
         expr: "rate(thalweg_connections_refused_total[5m]) > 0"
         for: 1m

@@ -199,6 +199,14 @@ pub const ALERTS: &[Alert] = &[
         remedy: "thalweg group describe GROUP; thalweg group explain GROUP",
     },
     Alert {
+        name: "ThalwegTransactionOpen",
+        expression: "thalweg_oldest_open_transaction_seconds > 900",
+        lasting: "1m",
+        severity: "warning",
+        summary: "a transaction on {{ $labels.instance }} has held read_committed consumers back for {{ $value }} s",
+        remedy: "thalweg doctor; thalweg txn describe ID; thalweg txn abort ID",
+    },
+    Alert {
         name: "ThalwegConnectionsRefused",
         expression: "rate(thalweg_connections_refused_total[5m]) > 0",
         lasting: "1m",
