@@ -48,6 +48,7 @@ mod start_marker;
 mod time_index;
 mod truncation;
 mod txn_index;
+mod txn_repair;
 
 pub use append::{AppendInfo, AppendOrigin};
 pub use config::LogConfig;

@@ -287,13 +287,8 @@ impl ReadView {
         let mut aborted = Vec::new();
         // The marker stands at or after the records, perhaps in a later segment.
         for segment in segments.iter().skip(holding(&segments, from)) {
-            for txn in segment.txn_index.entries()? {
-                if txn.last_offset >= from && txn.first_offset < to {
-                    aborted.push(txn);
-                }
-                if txn.last_stable_offset >= to {
-                    return Ok(aborted);
-                }
+            if segment.txn_index.collect(from, to, &mut aborted)? {
+                break;
             }
         }
         Ok(aborted)

@@ -29,6 +29,7 @@ use crate::producer_snapshot;
 use crate::producer_state::ProducerState;
 use crate::recovery::{self, Recovered, RecoveryPoint, RecoveryReport};
 use crate::segment::{Segment, SegmentEnd};
+use crate::txn_repair;
 
 /// The single writer of a partition's files; owned by one thread.
 ///
@@ -423,8 +424,8 @@ impl PartitionLog {
     fn write_snapshot(&mut self) -> io::Result<Arc<dyn DiskFile>> {
         self.finish_rollback()?;
         let offset = self.active.next_offset;
+        let bytes = producer_snapshot::encode(&self.producers, &txn_repair::digests(&self.segments)?);
         let file = self.place.open(offset, SNAPSHOT, OpenMode::CreateOrWrite)?;
-        let bytes = producer_snapshot::encode(&self.producers);
         // Not truncated first: on a full disk an existing snapshot would not get its space back.
         if let Err(error) = file.write_at(&bytes, 0).and_then(|()| file.set_len(bytes.len() as u64)) {
             if Shortage::of(&error).is_some() && !self.snapshots.contains(&offset) {
@@ -457,7 +458,7 @@ impl PartitionLog {
         for segment in &mut self.segments[..sealed_count] {
             // What a reader found wrong is still to be made again.
             if segment.is_open() && !segment.is_index_damaged() && !self.cleaner.is_swapping() {
-                *segment = Arc::new(Segment::new(&self.place, segment.base_offset, segment.end()));
+                *segment = Arc::new(segment.reopened());
                 has_changed = true;
             }
         }
@@ -478,7 +479,7 @@ impl PartitionLog {
                 log.dir.room.probe()?;
                 log.place.remove(old.base_offset, OFFSET_INDEX)?;
                 log.place.remove(old.base_offset, TIME_INDEX)?;
-                let fresh = Arc::new(Segment::new(&log.place, old.base_offset, old.end()));
+                let fresh = Arc::new(old.reopened());
                 let is_active = number + 1 == log.segments.len();
                 let builder = recovery::rebuild_indexes(&fresh, &log.config, !is_active)?;
                 if is_active {

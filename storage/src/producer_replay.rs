@@ -11,19 +11,20 @@ use thalweg_wire::records::{ControlRecord, Records};
 use thalweg_world::disk::DiskFile;
 use tracing::warn;
 
-use crate::batch_walk::{BatchWalk, FoundBatch};
+use crate::batch_walk::{BatchWalk, FoundBatch, Step};
 use crate::checkpoint;
 use crate::config::LogConfig;
 use crate::place::{Place, SNAPSHOT};
 use crate::producer_snapshot;
 use crate::producer_state::{Marker, ProducedBatch, ProducerState};
 use crate::segment::Segment;
-use crate::txn_index;
+use crate::txn_index::{AbortedTxn, Digests};
 
 /// A state and the offset up to which it knows the log.
 pub(crate) struct Loaded {
     pub offset: Offset,
     pub state: ProducerState,
+    pub digests: Digests,
 }
 
 pub(crate) struct Replayed {
@@ -44,8 +45,8 @@ pub(crate) fn load_snapshot(
             Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
             other => other?,
         };
-        if let Some(state) = bytes.and_then(|bytes| producer_snapshot::decode(&bytes, offset, config)) {
-            return Ok(Some(Loaded { offset, state }));
+        if let Some((state, digests)) = bytes.and_then(|bytes| producer_snapshot::decode(&bytes, offset, config)) {
+            return Ok(Some(Loaded { offset, state, digests }));
         }
         warn!(path = %path.display(), "removing a producer snapshot that cannot be read; its state comes from the log");
         place.remove(offset, SNAPSHOT)?;
@@ -56,30 +57,43 @@ pub(crate) fn load_snapshot(
 
 /// Applies every batch from the snapshot's offset on, and makes the transaction indexes agree.
 pub(crate) fn replay(segments: &[Arc<Segment>], config: &LogConfig, loaded: Option<Loaded>) -> io::Result<Replayed> {
-    let Loaded { offset, state } = loaded.unwrap_or(Loaded { offset: Offset::ZERO, state: ProducerState::default() });
+    let (offset, state) = starting_point(loaded);
     let mut replayed = Replayed { state, txn_indexes_changed: 0 };
     let begin = segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1);
     for segment in &segments[begin..] {
-        let end = segment.end();
-        let mut aborted = Vec::new();
-        if let Some(first) = segment.find(offset, end)? {
-            let file = &**segment.log()?;
-            let mut walk = BatchWalk::new(file, first.position, u64::from(end.size));
-            while let Some(found) = walk.next_batch()? {
-                let batch = produced(&found.header, marker_of(file, &found)?);
-                aborted.extend(replayed.state.apply(&batch, config));
-            }
-        }
-        let known = segment.txn_index.entries()?;
-        let kept = known.iter().take_while(|entry| entry.last_offset < offset).count();
-        let count = segment.txn_index.file().count()? as usize;
-        if known[kept..] != aborted || count != known.len() {
-            let kept = u32::try_from(kept).unwrap_or(u32::MAX);
-            segment.txn_index.file().replace_from(kept, &txn_index::encode(&aborted))?;
-            replayed.txn_indexes_changed += 1;
-        }
+        let mut aborted = segment.txn_index.entries()?;
+        aborted.retain(|entry| entry.last_offset < offset);
+        apply_segment(segment, offset, config, &mut replayed.state, &mut aborted)?;
+        replayed.txn_indexes_changed += u32::from(segment.txn_index.replace(aborted)?);
     }
     Ok(replayed)
+}
+
+pub(crate) fn starting_point(loaded: Option<Loaded>) -> (Offset, ProducerState) {
+    loaded.map_or_else(|| (Offset::ZERO, ProducerState::default()), |loaded| (loaded.offset, loaded.state))
+}
+
+/// Applies the segment's batches from `from` on. Returns `false` if damaged bytes ended the walk.
+pub(crate) fn apply_segment(
+    segment: &Segment,
+    from: Offset,
+    config: &LogConfig,
+    state: &mut ProducerState,
+    aborted: &mut Vec<AbortedTxn>,
+) -> io::Result<bool> {
+    let end = segment.end();
+    let Some(first) = segment.find(from, end)? else { return Ok(end.size == 0 || from > segment.base_offset) };
+    let file = &**segment.log()?;
+    let mut walk = BatchWalk::new(file, first.position, u64::from(end.size));
+    loop {
+        match walk.next()? {
+            Step::Batch(found) => {
+                aborted.extend(state.apply(&produced(&found.header, marker_of(file, &found)?), config))
+            }
+            Step::End => return Ok(true),
+            Step::Invalid => return Ok(false),
+        }
+    }
 }
 
 /// What the producer state has to know of a batch.

@@ -5,15 +5,17 @@
 //! offset of its open transaction i64 (-1: none). Big endian. Kafka keeps one batch per producer there
 //! and ignores what follows the producers; we put the other four batches there, so that a repeat is
 //! known after a restart as it was before (REPLICATION P3). A snapshot by Kafka has no such part.
+//! If the log has aborted transactions, the digests of its transaction indexes come last.
 
 use thalweg_model::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 use crate::config::LogConfig;
 use crate::producer_state::{Producer, ProducerState};
 use crate::recent_batches::{BATCHES_KEPT, RecentBatches, StoredBatch};
+use crate::txn_index::Digests;
 
 /// The bytes of a snapshot file.
-pub(crate) fn encode(state: &ProducerState) -> Vec<u8> {
+pub(crate) fn encode(state: &ProducerState, digests: &Digests) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEAD_LEN + state.producers.len() * (ENTRY_LEN + 16));
     out.extend_from_slice(&VERSION.to_be_bytes());
     out.extend_from_slice(&[0; 4]);
@@ -43,13 +45,17 @@ pub(crate) fn encode(state: &ProducerState) -> Vec<u8> {
         out.extend_from_slice(&first.0.to_be_bytes());
         out.extend_from_slice(&marker.0.to_be_bytes());
     }
+    for (base_offset, digest) in digests {
+        out.extend_from_slice(&base_offset.0.to_be_bytes());
+        out.extend_from_slice(&digest.to_be_bytes());
+    }
     let crc = crc32c::crc32c(&out[CRC_END..]);
     out[CRC_START..CRC_END].copy_from_slice(&crc.to_be_bytes());
     out
 }
 
 /// Reads a snapshot taken at `offset`; `None` if it is damaged or of an unknown version.
-pub(crate) fn decode(bytes: &[u8], offset: Offset, config: &LogConfig) -> Option<ProducerState> {
+pub(crate) fn decode(bytes: &[u8], offset: Offset, config: &LogConfig) -> Option<(ProducerState, Digests)> {
     let mut reader = Reader { bytes };
     if reader.take::<2>()? != VERSION.to_be_bytes() {
         return None;
@@ -82,7 +88,11 @@ pub(crate) fn decode(bytes: &[u8], offset: Offset, config: &LogConfig) -> Option
         }
     }
     state.bound(config);
-    Some(state)
+    let mut digests = Digests::new();
+    while !reader.bytes.is_empty() {
+        digests.insert(reader.offset(offset)?, u64::from_be_bytes(reader.take()?));
+    }
+    Some((state, digests))
 }
 
 struct Reader<'a> {
@@ -177,7 +187,7 @@ impl Reader<'_> {
             let (first, marker) = (self.offset(end)?, self.offset(end)?);
             state.completed.insert(first, marker);
         }
-        self.bytes.is_empty().then_some(())
+        Some(())
     }
 }
 
@@ -244,17 +254,18 @@ mod tests {
     #[test]
     fn the_whole_state_reads_back() {
         let state = state();
-        assert_eq!(decode(&encode(&state), Offset(402), &LogConfig::default()), Some(state));
+        let digests = Digests::from([(Offset(0), 7), (Offset(200), u64::MAX)]);
+        assert_eq!(decode(&encode(&state, &digests), Offset(402), &LogConfig::default()), Some((state, digests)));
     }
 
     #[test]
     fn a_snapshot_without_our_part_gives_the_last_batch_of_each() {
         let state = state();
-        let mut bytes = encode(&state);
+        let mut bytes = encode(&state, &Digests::new());
         bytes.truncate(HEAD_LEN + state.producers.len() * ENTRY_LEN);
         let crc = crc32c::crc32c(&bytes[CRC_END..]);
         bytes[CRC_START..CRC_END].copy_from_slice(&crc.to_be_bytes());
-        let found = decode(&bytes, Offset(402), &LogConfig::default()).unwrap();
+        let (found, _) = decode(&bytes, Offset(402), &LogConfig::default()).unwrap();
         assert_eq!(found.producers.len(), 5);
         let batches = &found.producers[&ProducerId(0)].batches;
         assert!(batches.older().is_empty());
@@ -263,7 +274,7 @@ mod tests {
 
     #[test]
     fn any_flipped_bit_or_cut_is_noticed() {
-        let bytes = encode(&state());
+        let bytes = encode(&state(), &Digests::new());
         for at in 0..bytes.len() {
             assert_eq!(decode(&bytes[..at], Offset(402), &LogConfig::default()), None, "cut at {at}");
             let mut flipped = bytes.clone();

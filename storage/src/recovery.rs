@@ -36,6 +36,7 @@ use crate::producer_state::ProducerState;
 use crate::segment::{Segment, SegmentEnd};
 use crate::start_marker;
 use crate::time_index;
+use crate::txn_repair::{self, Repair};
 
 /// Up to where a log is known synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -313,6 +314,14 @@ impl Recovery<'_> {
         let limit = point.min(log_end_offset);
         let loaded = producer_replay::load_snapshot(self.place, self.config, &mut snapshots, limit)
             .map_err(|error| self.io(error))?;
+        if let Some(loaded) = &loaded {
+            match txn_repair::repair(segments, self.config, &mut snapshots, loaded).map_err(|error| self.io(error))? {
+                Repair::Done { rebuilt_count } => self.report.rebuilt_count += rebuilt_count,
+                Repair::Damaged { base_offset } => {
+                    return Err(self.corrupt(base_offset, 0, base_offset, "a transaction index cannot be rebuilt"));
+                }
+            }
+        }
         let replayed = producer_replay::replay(segments, self.config, loaded).map_err(|error| self.io(error))?;
         self.report.rebuilt_count += replayed.txn_indexes_changed;
         Ok((replayed.state, snapshots))

@@ -15,7 +15,7 @@ use crate::segment_file::SegmentFile;
 use crate::time_index::TimeIndex;
 use crate::txn_index::TxnIndex;
 
-/// See the module's page. The writer alone changes files; readers take no lock.
+/// See the module's page. The writer alone changes files; readers lock only the transaction index.
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub place: Arc<Place>,
@@ -58,7 +58,15 @@ impl Segment {
     pub fn adopt(&self, file_of: impl Fn(&str) -> Option<Arc<dyn DiskFile>>) -> io::Result<()> {
         self.log.adopt(&self.place, self.base_offset, LOG, file_of(LOG).ok_or(io::ErrorKind::NotFound)?);
         let indexes = [self.offset_index.file(), self.time_index.file(), self.txn_index.file()];
-        indexes.into_iter().try_for_each(|index| index.adopt(&file_of))
+        indexes.into_iter().try_for_each(|index| index.adopt(&file_of))?;
+        self.txn_index.load()
+    }
+
+    /// The same segment with its files closed.
+    pub fn reopened(&self) -> Segment {
+        let mut segment = Segment::new(&self.place, self.base_offset, self.end());
+        segment.txn_index.share_entries(&self.txn_index);
+        segment
     }
 
     /// The `.log` file, opened at its first use.

@@ -2,9 +2,13 @@
 //!
 //! An entry is 34 bytes, big endian: version (0), producer id, first offset, offset of the marker,
 //! last stable offset once the marker was there. In the order of markers (Kafka's TransactionIndex).
+//!
+//! The file has no checksum, and a missing file is a valid empty index. So each producer snapshot stores a digest of every index,
+//! recovery rebuilds those that differ, and readers use a copy in memory.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use thalweg_model::{Offset, ProducerId};
 
@@ -13,7 +17,14 @@ use crate::place::{Place, TXN_INDEX};
 
 /// A segment's transaction index. The file exists only if there is an entry.
 #[derive(Debug)]
-pub(crate) struct TxnIndex(EntryFile);
+pub(crate) struct TxnIndex {
+    file: EntryFile,
+    /// `None` until the file is read.
+    entries: Arc<Mutex<Option<Vec<AbortedTxn>>>>,
+}
+
+/// [`TxnIndex::digest`] by segment base offset, without empty indexes.
+pub(crate) type Digests = BTreeMap<Offset, u64>;
 
 /// A transaction that a `read_committed` consumer must skip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,25 +39,89 @@ pub struct AbortedTxn {
 
 impl TxnIndex {
     pub fn unopened(place: &Arc<Place>, base_offset: Offset) -> TxnIndex {
-        TxnIndex(EntryFile::unopened(place, base_offset, TXN_INDEX, ENTRY_LEN as u32))
+        TxnIndex { file: EntryFile::unopened(place, base_offset, TXN_INDEX, ENTRY_LEN as u32), entries: Arc::default() }
+    }
+
+    /// Takes the entries of `other`, which is the same index, instead of reading the file again.
+    pub fn share_entries(&mut self, other: &TxnIndex) {
+        self.entries = Arc::clone(&other.entries);
     }
 
     pub fn file(&self) -> &EntryFile {
-        &self.0
+        &self.file
     }
 
-    /// Entries up to the first that this version cannot read.
+    pub fn load(&self) -> io::Result<()> {
+        self.with_entries(|_| ())
+    }
+
     pub fn entries(&self) -> io::Result<Vec<AbortedTxn>> {
-        let count = self.0.count()?;
-        let mut entries = Vec::new();
+        self.with_entries(|entries| entries.clone())
+    }
+
+    /// Adds the transactions that overlap `from..to` to `found`. Returns whether later indexes can be skipped.
+    pub fn collect(&self, from: Offset, to: Offset, found: &mut Vec<AbortedTxn>) -> io::Result<bool> {
+        self.with_entries(|entries| {
+            for entry in &entries[entries.partition_point(|entry| entry.last_offset < from)..] {
+                if entry.first_offset < to {
+                    found.push(*entry);
+                }
+                if entry.last_stable_offset >= to {
+                    return true;
+                }
+            }
+            false
+        })
+    }
+
+    /// A checksum of the entries whose marker is below `end`. Digests add up when segments are merged; 0 for no entries.
+    pub fn digest(&self, end: Offset) -> io::Result<u64> {
+        self.with_entries(|entries| {
+            let below = entries.iter().take_while(|entry| entry.last_offset < end);
+            below.map(|entry| 1 << 32 | u64::from(crc32c::crc32c(&encode(&[*entry])))).fold(0, u64::wrapping_add)
+        })
+    }
+
+    pub fn append(&self, new: &[AbortedTxn]) -> io::Result<()> {
+        // Loaded first, so that no reader loads the new entries from the file as well.
+        self.load()?;
+        self.file.append(&encode(new))?;
+        self.with_entries(|entries| entries.extend_from_slice(new))
+    }
+
+    /// Makes the index hold exactly `wanted`; returns whether it had to change.
+    pub fn replace(&self, wanted: Vec<AbortedTxn>) -> io::Result<bool> {
+        let kept = self.with_entries(|entries| entries.iter().zip(&wanted).take_while(|(a, b)| a == b).count())?;
+        let is_changed = kept != wanted.len() || kept != self.file.count()? as usize;
+        if is_changed {
+            self.file.replace_from(u32::try_from(kept).unwrap_or(u32::MAX), &encode(&wanted[kept..]))?;
+        }
+        self.with_entries(|entries| *entries = wanted)?;
+        Ok(is_changed)
+    }
+
+    fn with_entries<T>(&self, use_entries: impl FnOnce(&mut Vec<AbortedTxn>) -> T) -> io::Result<T> {
+        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        if entries.is_none() {
+            *entries = Some(self.read_file()?);
+        }
+        Ok(use_entries(entries.get_or_insert_default()))
+    }
+
+    /// Entries up to the first that is invalid or out of order.
+    fn read_file(&self) -> io::Result<Vec<AbortedTxn>> {
+        let count = self.file.count()?;
+        let mut entries: Vec<AbortedTxn> = Vec::new();
         let mut bytes = [0; CHUNK as usize * ENTRY_LEN];
         let mut first = 0;
         while first < count {
             let here = CHUNK.min(count - first);
             let bytes = &mut bytes[..here as usize * ENTRY_LEN];
-            self.0.read(first, bytes)?;
+            self.file.read(first, bytes)?;
             for entry in bytes.chunks_exact(ENTRY_LEN) {
-                match decode(entry) {
+                match decode(entry)
+                    .filter(|entry| entries.last().is_none_or(|last| last.last_offset < entry.last_offset))
+                {
                     Some(entry) => entries.push(entry),
                     None => return Ok(entries),
                 }
@@ -54,10 +129,6 @@ impl TxnIndex {
             first += here;
         }
         Ok(entries)
-    }
-
-    pub fn append(&self, entries: &[AbortedTxn]) -> io::Result<()> {
-        self.0.append(&encode(entries))
     }
 }
 
