@@ -37,6 +37,7 @@ mod recent_batches;
 mod record_time;
 pub mod recovery;
 mod registration;
+mod removal_state;
 pub mod retention;
 mod rollback;
 mod room;
@@ -64,6 +65,7 @@ pub use producer_state::{Marker, ProducedBatch, ProducerState, TransactionState,
 pub use pruning::DeletedSegment;
 pub use recent_batches::StoredBatch;
 pub use registration::Registration;
+pub use removal_state::RemovalState;
 pub use salvage::Survey;
 pub use scrub::{LogDamage, LogSnapshot, ScrubError, Verified};
 pub use txn_index::AbortedTxn;

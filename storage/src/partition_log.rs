@@ -28,6 +28,7 @@ use crate::place::{OFFSET_INDEX, Place, SNAPSHOT, TIME_INDEX};
 use crate::producer_snapshot;
 use crate::producer_state::ProducerState;
 use crate::recovery::{self, Recovered, RecoveryPoint, RecoveryReport};
+use crate::removal_state::RemovalState;
 use crate::segment::{Segment, SegmentEnd};
 use crate::txn_repair;
 
@@ -57,6 +58,7 @@ pub struct PartitionLog {
     pub(crate) snapshots: BTreeSet<Offset>,
     /// See [`crate::start_marker`].
     pub(crate) start_marker: Option<Offset>,
+    pub(crate) removal_state: RemovalState,
     /// Where the last snapshot stands, in bytes of log written since.
     pub(crate) bytes_at_snapshot: u64,
     /// Files of closed segments that were not synced yet, besides the active `.log`.
@@ -99,6 +101,8 @@ impl PartitionLog {
         let recovered = recovery::recover(&place, &dir, &config, gaps, recovery_point, log_start_checkpoint)?;
         let active = active_of(&recovered.segments, recovered.builder.clone(), &config)
             .map_err(|source| OpenError::Io { path: place.dir.clone(), source })?;
+        let removal_state = RemovalState::read(&place, active.next_offset)
+            .map_err(|source| OpenError::Io { path: place.dir.clone(), source })?;
         let Recovered {
             segments,
             epochs,
@@ -137,6 +141,7 @@ impl PartitionLog {
             needs_rollback: false,
             snapshots,
             start_marker,
+            removal_state,
             bytes_at_snapshot: 0,
             unsynced: Vec::new(),
             names_unsynced: false,
