@@ -231,12 +231,23 @@ fn lag(
     Lag { group, topic: partition.topic.to_string(), partition: partition.index.0, records, seconds }
 }
 
-/// The time of the batch that holds `offset`: its first record's, as its producer stamped it.
-fn written_at(partition: &Partition, offset: Offset, bound: Offset) -> Option<Timestamp> {
-    let slice = partition.view().read(offset, bound, 1, true).ok().filter(|slice| !slice.is_empty())?;
-    let mut head = [0; BATCH_HEADER_BYTES];
-    (slice.file.read_at(&mut head, slice.position).ok()? == head.len()).then_some(())?;
-    BatchHeader::read_partial(&head).ok().map(|header| header.base_timestamp)
+/// The time of the first batch with records from `offset` on, as its producer stamped it. `None` if there is none.
+fn written_at(partition: &Partition, mut offset: Offset, bound: Offset) -> Option<Timestamp> {
+    let mut time = None;
+    for _ in 0..SKIPPED_BATCHES_MAX {
+        let slice = partition.view().read(offset, bound, 1, true).ok().filter(|slice| !slice.is_empty())?;
+        let mut head = [0; BATCH_HEADER_BYTES];
+        (slice.file.read_at(&mut head, slice.position).ok()? == head.len()).then_some(())?;
+        let header = BatchHeader::read_partial(&head).ok()?;
+        // The cleaner stores a delete horizon in the place of the first record's time.
+        let has_first_time = header.record_count > 0 && !header.attributes.has_delete_horizon();
+        time = Some(if has_first_time { header.base_timestamp } else { header.max_timestamp });
+        if header.record_count > 0 && !header.is_control() {
+            break;
+        }
+        offset = header.next_offset();
+    }
+    time
 }
 
 fn new_family<L>(registry: &mut Registry, name: &str, help: &str) -> Family<L, Gauge>
@@ -253,3 +264,5 @@ fn signed(count: u64) -> i64 {
 }
 
 const OFFSETS_TIMEOUT: Duration = Duration::from_secs(3);
+/// After so many markers and empty batches, the last one gives the time.
+const SKIPPED_BATCHES_MAX: usize = 100;

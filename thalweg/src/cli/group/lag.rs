@@ -61,17 +61,18 @@ pub async fn measure(
     }
     for (tp, written) in record_times(client, unread).await? {
         if let Some(lag) = lags.get_mut(&tp) {
-            lag.ms = Some(now.ms_since(written).max(0));
+            lag.ms = Some(written.map_or(0, |written| now.ms_since(written).max(0)));
         }
     }
     Ok(lags)
 }
 
 /// When the first record at or behind each offset was written; partitions where none came in time are left out.
+/// `None`: only transaction markers or batches emptied by compaction are left to read.
 async fn record_times(
     client: &Client,
     mut wanted: BTreeMap<TopicPartition, Offset>,
-) -> Result<BTreeMap<TopicPartition, Timestamp>, Failure> {
+) -> Result<BTreeMap<TopicPartition, Option<Timestamp>>, Failure> {
     let config = ConsumerConfig {
         // One batch a partition is all that is needed.
         partition_bytes_max: 1,
@@ -88,9 +89,12 @@ async fn record_times(
         consumer.assign(wanted.iter().map(|(tp, offset)| (tp.clone(), StartAt::Offset(*offset))))?;
         let Some(mut set) = consumer.poll(deadline.saturating_duration_since(Instant::now())).await? else { break };
         let tp = set.tp.clone();
-        if let Some(record) = set.next() {
-            found.insert(tp.clone(), record?.timestamp);
+        let record = set.next().transpose()?;
+        if record.is_some() || set.next_offset >= set.high_watermark {
             wanted.remove(&tp);
+            found.insert(tp, record.map(|record| record.timestamp));
+        } else {
+            wanted.insert(tp, set.next_offset);
         }
     }
     Ok(found)
