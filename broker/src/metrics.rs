@@ -1,5 +1,7 @@
 //! What the broker counts. Names start with `thalweg_`; the registry belongs to whoever serves `/metrics`.
 
+mod cleaner;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::time::Duration;
@@ -27,6 +29,7 @@ pub struct Metrics {
     pub replica_bytes_sent: Counter,
     pub replicated_bytes: Counter,
     pub moved_bytes: Counter,
+    pub(crate) cleaner: cleaner::CleanerMetrics,
     pub(crate) scrubbed_bytes: Counter,
     pub(crate) scrub_passes: Counter,
     pub(crate) replicas_damaged: Gauge,
@@ -97,6 +100,7 @@ impl Metrics {
             replica_bytes_sent: counter(r, "replica_bytes_sent", "record bytes answered to followers"),
             replicated_bytes: counter(r, "replicated_bytes", "record bytes copied from leaders"),
             moved_bytes: counter(r, "moved_bytes", "record bytes copied for replicas on their way to this broker"),
+            cleaner: cleaner::CleanerMetrics::new(r),
             scrubbed_bytes: counter(r, "scrubbed_bytes", "record bytes that the scrub has verified"),
             scrub_passes: counter(r, "scrub_passes", "completed passes of the scrub over all logs"),
             replicas_damaged: gauge(r, "replicas_damaged", "replicas here that are damaged or refuse to truncate"),

@@ -39,6 +39,7 @@ pub(crate) mod quorum_survey;
 pub(crate) mod repair;
 pub mod replica;
 pub mod suspects;
+pub mod tombstones;
 pub mod traffic;
 pub mod txn_gate;
 pub(crate) mod verifications;

@@ -18,6 +18,7 @@ use super::maintenance;
 use super::shutdown;
 use crate::api::services::Services;
 use crate::network::listener::{BoundListener, ConnectionLimits};
+use crate::partition::cleaner::LogCleaner;
 use crate::partition::log_dirs::{self, LogDirs};
 use crate::partition::manager::HasReplicaManager;
 use crate::replication::txn_markers;
@@ -172,6 +173,7 @@ async fn run(
         _ = ready.wait_for(Readiness::is_ready) => {}
     }
     life.tasks.spawn(txn_markers::run(services.replica_manager(), life.stop.clone()));
+    life.tasks.spawn(LogCleaner::new(services.replica_manager()).run(life.stop.clone()));
     for listener in listeners {
         info!(listener = %listener.config.name, address = %listener.local, "listening");
         let (services, limits, budget) = (Arc::clone(services), Arc::clone(&limits), budget.clone());

@@ -45,6 +45,9 @@ pub(crate) enum Cause {
     Io,
     #[error("an operator asked for a rebuild")]
     Operator,
+    /// The files are intact, but compaction does not allow the log to be continued (REPLICATION C3, C5).
+    #[error("{0}")]
+    Outdated(&'static str),
     /// The path of the damaged copy, which is put back.
     #[error("it was damaged, and the replica that it was copying is gone or damaged too")]
     NoSource(PathBuf),

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use thalweg_model::ErrorCode;
 use tokio::sync::mpsc;
 
+use super::cleaner::state::CleanerHandle;
 use super::flusher::Flushers;
 use super::isr_queue::ProposalQueue;
 use super::log_dirs::LogDirs;
@@ -28,6 +29,7 @@ pub struct ReplicaManager {
     /// For all that replicas moved here copy.
     pub move_pace: Mutex<MovePace>,
     pub(crate) resources: Resources,
+    pub(crate) cleaner: CleanerHandle,
     workers: Workers,
     /// Until the task that sends them takes it.
     proposals: Mutex<Option<ProposalQueue>>,
@@ -60,6 +62,7 @@ impl ReplicaManager {
             flushers,
             worker_env,
             move_pace: Mutex::new(MovePace::new(cluster.clock.mono(), MOVE_RATE_FIRST)),
+            cleaner: CleanerHandle::default(),
             resources: Resources::default(),
             proposals: Mutex::new(Some(queue)),
             dirs: OnceLock::new(),

@@ -1,6 +1,7 @@
 //! The local replicas: workers, append, read, flush, delayed fetches, log directories and the scrub.
 
 pub mod ack;
+pub(crate) mod cleaner;
 pub mod delayed_fetch;
 pub mod error_map;
 pub mod fetch_link;

@@ -11,6 +11,7 @@ use thalweg_model::{
 };
 use thalweg_storage::ReadView;
 
+use super::cleaner::state::CompactionState;
 use super::delayed_fetch::FetchWaiters;
 use super::follower_watch::FollowerWatches;
 use super::integrity::{DamagedReplica, Integrity};
@@ -49,6 +50,7 @@ pub struct Partition {
     pub followers: FollowerWatches,
     replica_lag: AtomicI64,
     traffic: Traffic,
+    pub(crate) compaction: CompactionState,
     /// That of the [`Partitions`] that it was added to.
     integrity: OnceLock<Arc<Integrity>>,
 }
@@ -123,6 +125,7 @@ impl Partition {
             followers: FollowerWatches::default(),
             replica_lag: AtomicI64::new(0),
             traffic: Traffic::default(),
+            compaction: CompactionState::default(),
             integrity: OnceLock::new(),
         }
     }

@@ -192,9 +192,16 @@ impl Look {
     /// Finds the records, and with `committed_only` the aborted transactions among them.
     fn records(&self) -> Result<Records, ReadError> {
         let bound = self.bound();
-        let slices = slices(&self.partition, self.from, bound, self.bytes_max, self.at_least_one)?;
-        let aborted = self.committed_only.then(|| aborted(&self.partition, self.from, &slices)).transpose()?;
-        Ok((slices.into_iter().map(file_slice).collect(), aborted))
+        let removals = || (self.partition.compaction.mark(), self.partition.view().log_start_offset());
+        loop {
+            let before = removals();
+            let slices = slices(&self.partition, self.from, bound, self.bytes_max, self.at_least_one)?;
+            let aborted = self.committed_only.then(|| aborted(&self.partition, self.from, &slices)).transpose()?;
+            // The cleaner and retention remove a transaction's index entry with its marker. Earlier slices may hold its records.
+            if aborted.is_none() || removals() == before {
+                return Ok((slices.into_iter().map(file_slice).collect(), aborted));
+            }
+        }
     }
 
     fn answer(&self, records: Result<Records, ReadError>) -> PartitionRead {

@@ -1,6 +1,7 @@
 //! Looks for damage in the open logs (REPLICATION G7): offsets that a reader could not get past, files that were removed or
 //! shortened, and a throttled pass over every batch.
 
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,11 +50,17 @@ async fn check<T: Send + 'static>(
     partition: &Arc<Partition>,
     check: impl Fn(&LogSnapshot) -> Result<T, ScrubError> + Clone + Send + 'static,
 ) -> Result<T, CheckError> {
+    let mut retries = 0;
     while !partition.is_offline() {
         let snapshot = workers.ask(partition, |writer| writer.log().snapshot()).await.map_err(|_| CheckError::Gone)?;
         let check = check.clone();
         let damage = match tokio::task::spawn_blocking(move || check(&snapshot)).await.map_err(|_| CheckError::Gone)? {
             Ok(result) => return Ok(result),
+            // The cleaner has replaced a segment of the snapshot.
+            Err(ScrubError::Io(error)) if error.kind() == ErrorKind::Interrupted && retries < ATTEMPTS_MAX => {
+                retries += 1;
+                continue;
+            }
             Err(ScrubError::Io(error)) => return Err(CheckError::Unreadable(error.to_string())),
             Err(ScrubError::Damaged(damage)) => damage,
         };

@@ -17,11 +17,13 @@ use crate::machine::follower::Follower;
 use crate::machine::image::PartitionImage;
 use crate::machine::leader::Leader;
 use crate::machine::replica::{Change, LogEnds, Replica, ReplicaSettings};
+use crate::machine::tombstones::TombstoneGuard;
 use crate::machine::verifications::Verifications;
 use crate::machine::waiters::Waiters;
 use crate::transport::request_budget::BudgetShare;
 
 mod appending;
+mod compacting;
 mod following;
 mod guard;
 mod leading;
@@ -82,6 +84,7 @@ pub struct PartitionWriter {
     /// While another broker leads: to the task that fetches from it.
     link: Option<FetchLink>,
     guard: guard::LossGuard,
+    tombstones: TombstoneGuard,
     env: WorkerEnv,
 }
 
@@ -105,6 +108,8 @@ impl PartitionWriter {
     pub fn new(partition: Arc<Partition>, mut log: PartitionLog, replica: Replica, env: WorkerEnv) -> PartitionWriter {
         // Recovery counts every replayed transaction as unstable.
         log.advance_high_watermark(replica.high_watermark());
+        let tombstones = TombstoneGuard::new(log.removal_state());
+        partition.compaction.publish(tombstones.mark());
         PartitionWriter {
             partition,
             log,
@@ -119,6 +124,7 @@ impl PartitionWriter {
             is_behind: false,
             link: None,
             guard: guard::LossGuard::default(),
+            tombstones,
             env,
         }
     }

@@ -282,6 +282,7 @@ impl Reconciler {
         for partition in partitions {
             let Some(registered) = image.partition(partition.topic.as_str(), partition.index) else { continue };
             let registration = registered.clone();
+            let compacts = image.level() >= thalweg_proto::LEVEL_OF_COMPACTION;
             let accepted_loss = image.accepted_loss(partition.topic_id, partition.index);
             let link = registered.leader.filter(|leader| *leader != node).map(|leader| self.fetchers.link(leader));
             let manager = Arc::clone(&self.manager);
@@ -293,6 +294,9 @@ impl Reconciler {
                         writer.configure(configuration);
                     }
                     writer.set_accepted_loss(accepted_loss);
+                    if compacts {
+                        writer.check_election(accepted_loss, &registration);
+                    }
                     writer.registered(&registration, link);
                     if is_configured {
                         writer.configured();

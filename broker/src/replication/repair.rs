@@ -72,7 +72,7 @@ impl ReplicaRepair {
                 let marked = match cause {
                     Cause::Damage(_) => dir.mark_damaged(&tp),
                     Cause::NoSource(copy) => dir.restore_damaged_copy(&tp, &copy),
-                    Cause::Io | Cause::Operator => Ok(()),
+                    Cause::Io | Cause::Operator | Cause::Outdated(_) => Ok(()),
                 };
                 if let Err(error) = marked {
                     warn!(%tp, %error, "the damage cannot be recorded; after a restart only the scrub finds it again");

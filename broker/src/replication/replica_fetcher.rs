@@ -28,6 +28,7 @@ use crate::cluster::endpoints;
 use crate::cluster::unreachable;
 use crate::machine::follower::{EpochEnd, FetchAnswer, FetchId, FetchPosition};
 use crate::machine::move_pace::{AnswerTimes, Limit, MovePace};
+use crate::machine::tombstones::RemovalMark;
 use crate::partition::fetch_link::Event;
 use crate::partition::fetch_link::{FetchCompletion, FetchLink, Next};
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
@@ -381,7 +382,9 @@ impl ReplicaFetcher {
         } else {
             FetchAnswer::Records { high_watermark, log_start_offset }
         };
-        let records = match checked(&records, &position, partition.config().cleanup_policy.compact) {
+        let mark = RemovalMark { removed_offset: Offset(data.snapshot_id.end_offset), version: data.snapshot_id.epoch };
+        let may_have_gaps = mark.removed_offset >= Offset::ZERO || partition.config().cleanup_policy.compact;
+        let records = match checked(&records, &position, may_have_gaps) {
             // Copied, so that the next answer has this one's memory: without it three replicas take a tenth less a second.
             Ok(len) => Bytes::copy_from_slice(&records[..len]),
             Err(reason) => {
@@ -394,7 +397,7 @@ impl ReplicaFetcher {
         self.entries.in_hand(partition.number);
         let duty = FetchCompletion { link: self.link.clone(), number: partition.number, id, is_done: false };
         let copied = Copied { answer, records, duty };
-        self.manager.workers().tell(&partition, move |writer| writer.fetch_answered(copied));
+        self.manager.workers().tell(&partition, move |writer| writer.apply_fetch(copied, mark));
     }
 
     fn disconnect(&mut self) {

@@ -37,6 +37,11 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
                 .await
                 .map_err(|(code, message)| (code, Some(message)))
         }
+        None if request.kind == thalweg_wire::compaction::INSPECT_KIND => {
+            super::inspect_compaction::handle(services, &request.subject)
+                .await
+                .map_err(|(code, message)| (code, Some(message)))
+        }
         Some(InspectKind::Traffic) => Ok(json!(traffic(services))),
         Some(InspectKind::Node) => Ok(json!(inspect_node::report(services, cx))),
         None if request.kind == health::KIND_QUORUM => Ok(json!(inspect_health::quorum(services).await)),

@@ -15,6 +15,7 @@ pub mod describe_topic_partitions;
 pub mod elect_leaders;
 pub mod incremental_alter_configs;
 pub mod inspect;
+mod inspect_compaction;
 pub mod inspect_health;
 pub mod inspect_node;
 pub mod inspect_placement;

@@ -6,6 +6,7 @@
 //!   looked at only when something happened to it.
 //! - The answer names a partition only if there is something to say: records, an error, where the logs diverge, or a higher
 //!   watermark or log start. Those marks alone wait a moment for records to go with.
+//! - For a compacted log, `snapshot_id` carries the removal mark (REPLICATION C3). Kafka uses that field only for its metadata log.
 //! - The wait ends early when the follower has sent its next request: it has something to report.
 
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ use std::time::Duration;
 use thalweg_model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 use thalweg_wire::fetch_response::{FetchAnswer, FetchAnswerPartition, FetchAnswerTopic, RecordSlice};
 use thalweg_wire::messages::FetchRequest;
-use thalweg_wire::messages::fetch::{EpochEndOffset, FetchPartition, PartitionData};
+use thalweg_wire::messages::fetch::{EpochEndOffset, FetchPartition, PartitionData, SnapshotId};
 use thalweg_world::disk;
 use thalweg_world::send::FileSlice;
 use tokio::sync::Notify;
@@ -310,6 +311,11 @@ impl Place {
             let visible = partition.visible();
             data.high_watermark = visible.high_watermark.0;
             data.log_start_offset = visible.log_start_offset.0;
+            if partition.is_compacted() {
+                // Taken after the records were found, so it covers every removal that they reflect.
+                let mark = partition.compaction.mark();
+                data.snapshot_id = SnapshotId { end_offset: mark.removed_offset.0, epoch: mark.version };
+            }
         }
         let mut records = Vec::new();
         let outcome = match share {

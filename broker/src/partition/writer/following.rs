@@ -8,6 +8,7 @@ use tracing::{debug, warn};
 
 use super::PartitionWriter;
 use crate::machine::follower::{FetchAnswer, FetchId, FollowerAction};
+use crate::machine::tombstones::RemovalMark;
 use crate::partition::fetch_link::{FetchCompletion, FetchLink, Next};
 
 /// A leader's answer on its way into a log.
@@ -71,6 +72,11 @@ impl PartitionWriter {
 
     /// Carries out a leader's answer, and says what is asked next.
     pub fn fetch_answered(&mut self, copied: Copied) {
+        self.apply_fetch(copied, RemovalMark::default());
+    }
+
+    /// As [`PartitionWriter::fetch_answered`], with the mark that a leader sends for a compacted log.
+    pub(crate) fn apply_fetch(&mut self, copied: Copied, mark: RemovalMark) {
         let Copied { answer, records, duty } = copied;
         let view = self.partition.view();
         let log_start_offset = view.log_start_offset();
@@ -87,9 +93,9 @@ impl PartitionWriter {
                 Some(false) => self.next_fetch(),
                 None => Next::Gone,
             },
-            FollowerAction::Append { high_watermark, log_start_offset } => {
-                self.append_copy(&records, high_watermark, log_start_offset)
-            }
+            FollowerAction::Append { high_watermark, log_start_offset } => self
+                .check_copy(mark, log_start_offset)
+                .unwrap_or_else(|| self.append_copy(&records, high_watermark, log_start_offset)),
             FollowerAction::TruncateTo(to) if self.may_have_served(to) => {
                 self.cut(|writer| writer.log.truncate_committed_to(to).map(drop))
             }
@@ -183,7 +189,10 @@ impl PartitionWriter {
         }
     }
 
-    fn cut(&mut self, cut: impl FnOnce(&mut PartitionWriter) -> Result<(), thalweg_storage::LogError>) -> Next {
+    pub(super) fn cut(
+        &mut self,
+        cut: impl FnOnce(&mut PartitionWriter) -> Result<(), thalweg_storage::LogError>,
+    ) -> Next {
         if self.log.check_room().is_err_and(|error| error.shortage().is_some()) {
             self.partition.publish_stalled(true);
             return Next::Later;

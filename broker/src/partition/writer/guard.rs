@@ -16,7 +16,7 @@ use crate::partition::integrity::Cause;
 pub(super) struct LossGuard {
     accepted: AcceptedLoss,
     /// The replica is in the ISR or the ELR.
-    is_eligible: bool,
+    pub is_eligible: bool,
     /// Set until the log has been in sync with another replica: how long it waits for the ELR if it is elected.
     unverified: Option<Duration>,
     check: Option<Box<LeaderCheck>>,

@@ -1,0 +1,55 @@
+//! Inspect requests about the compaction of this broker's replicas: see [`thalweg_wire::compaction`].
+
+use serde_json::{Value, json};
+use thalweg_model::{ErrorCode, Offset, PartitionIndex};
+use thalweg_wire::compaction::{CompactionRequest, ReplicaCompaction};
+
+use crate::api::admin_calls::Refusal;
+use crate::api::services::Services;
+use crate::partition::cleaner::{self, digest, report};
+use crate::partition::manager::HasReplicaManager;
+
+pub(crate) async fn handle(services: &Services, subject: &str) -> Result<Value, Refusal> {
+    match serde_json::from_str(subject).map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))? {
+        CompactionRequest::Status { topic } => Ok(json!(status(services, &topic).await)),
+        CompactionRequest::Compact { topic, partitions } => {
+            compact(services, &topic, &partitions).map(|()| Value::Null)
+        }
+        CompactionRequest::Digest { topic, partition, from, to, id } => {
+            let absent =
+                (ErrorCode::ReplicaNotAvailable, format!("it has no replica of {topic}-{partition} in service"));
+            let partition = services.partitions.partition(&topic, PartitionIndex(partition)).ok_or(absent)?;
+            let digest = digest::poll(services.replica_manager(), &partition, id, Offset(from)..Offset(to));
+            Ok(json!(digest.transpose().map_err(|error| (ErrorCode::KafkaStorageError, error))?))
+        }
+        other => Err((ErrorCode::InvalidRequest, format!("{other:?} is not supported"))),
+    }
+}
+
+async fn status(services: &Services, topic: &str) -> Vec<ReplicaCompaction> {
+    let Some(topic) = services.partitions.topic(topic) else { return Vec::new() };
+    let mut reports = Vec::new();
+    for partition in topic.partitions() {
+        if partition.is_compacted() {
+            reports.extend(report::report(services, partition).await);
+        }
+    }
+    reports
+}
+
+fn compact(services: &Services, topic: &str, ends: &[(i32, i64)]) -> Result<(), Refusal> {
+    if !services.topic_config(&services.image(), topic).cleanup_policy.compact {
+        let message = format!(
+            "topic {topic} is not compacted; to keep only the last record of each key, run: \
+             thalweg topic alter {topic} --append cleanup.policy=compact"
+        );
+        return Err((ErrorCode::PolicyViolation, message));
+    }
+    cleaner::check_enabled(services).map_err(|disabled| (ErrorCode::PolicyViolation, disabled.to_string()))?;
+    for &(index, end) in ends {
+        if let Some(partition) = services.partitions.partition(topic, PartitionIndex(index)) {
+            services.cleaner.request(&partition, Offset(end));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,172 @@
+//! The log cleaner: finds the compacted replicas that are due, and cleans the most urgent first.
+
+pub(crate) mod digest;
+mod pass;
+pub(crate) mod report;
+pub(crate) mod state;
+mod throttle;
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use thalweg_proto::LEVEL_OF_COMPACTION;
+use thalweg_storage::cleaner::{CleanerStatus, Due, Tombstones};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+use tracing::debug;
+
+use super::manager::ReplicaManager;
+use super::partitions::Partition;
+
+pub(crate) struct LogCleaner {
+    manager: Arc<ReplicaManager>,
+    /// The most urgent replica is last. Weak, so that the files of a deleted partition are closed.
+    queue: Vec<Weak<Partition>>,
+    /// Each returns whether it completed a pass.
+    running: JoinSet<bool>,
+}
+
+/// Why this broker cleans nothing.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum Disabled {
+    #[error("compaction needs level {LEVEL_OF_COMPACTION} of thalweg.version; run: thalweg cluster upgrade finalize")]
+    Level,
+    #[error("the cleaner is off; remove log.cleaner.enable=false from the broker's configuration and restart it")]
+    Property,
+}
+
+/// Compared field by field; the greatest goes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Urgency {
+    is_requested: bool,
+    overdue_ms: i64,
+    dirty_per_mille: u32,
+}
+
+impl LogCleaner {
+    pub fn new(manager: Arc<ReplicaManager>) -> LogCleaner {
+        LogCleaner { manager, queue: Vec::new(), running: JoinSet::new() }
+    }
+
+    /// Returns after `stop`, once the running passes have removed their files.
+    pub async fn run(mut self, stop: CancellationToken) {
+        stop.run_until_cancelled(self.schedule()).await;
+        self.manager.cleaner.stop.cancel();
+        while self.running.join_next().await.is_some() {}
+    }
+
+    async fn schedule(&mut self) {
+        let mut next_survey = Instant::now();
+        loop {
+            if Instant::now() >= next_survey {
+                self.survey().await;
+                next_survey = Instant::now() + backoff(&self.manager);
+            }
+            self.start_passes();
+            tokio::select! {
+                biased;
+                () = self.manager.cleaner.wake.notified() => next_survey = Instant::now(),
+                Some(has_cleaned) = self.running.join_next() => {
+                    if self.queue.is_empty() && has_cleaned.unwrap_or(false) {
+                        next_survey = Instant::now();
+                    }
+                }
+                () = sleep_until(next_survey) => {}
+            }
+        }
+    }
+
+    fn start_passes(&mut self) {
+        while self.running.len() < thread_count(&self.manager)
+            && let Some(next) = self.queue.pop()
+        {
+            if let Some(partition) = next.upgrade() {
+                partition.compaction.activity().is_running = true;
+                self.running.spawn(pass::clean(Arc::clone(&self.manager), partition));
+            }
+        }
+    }
+
+    /// Refills the queue and sets the gauges.
+    async fn survey(&mut self) {
+        let manager = &self.manager;
+        if check_enabled(manager).is_err() {
+            return;
+        }
+        let (mut due, mut statuses, mut failed_count) = (Vec::new(), Vec::new(), 0);
+        for partition in manager.partitions.all() {
+            let status = status_of(manager, &partition).await;
+            let activity = partition.compaction.activity();
+            let is_requested = activity.requested.is_some();
+            let may_retry = activity.failure.as_ref().is_none_or(|failure| failure.retry_at <= Instant::now());
+            let is_due = status.is_some_and(|status| status.due.is_some()) || activity.failure.is_some();
+            if !activity.is_running && !activity.is_paused && (is_requested || (is_due && may_retry)) {
+                due.push((Urgency::of(is_requested, status), Arc::downgrade(&partition)));
+            }
+            failed_count += i64::from(activity.failure.is_some());
+            statuses.extend(status);
+        }
+        due.sort_by_key(|(urgency, _)| *urgency);
+        self.queue = due.into_iter().map(|(_, partition)| partition).collect();
+
+        let metrics = &manager.metrics.cleaner;
+        let is_held = |status: &&CleanerStatus| matches!(status.tombstones, Tombstones::AwaitReplicas { .. });
+        metrics.partitions_failed.set(failed_count);
+        metrics.partitions_awaiting_replicas.set(statuses.iter().filter(is_held).count() as i64);
+        metrics.dirty_bytes.set(statuses.iter().map(|status| status.dirty_bytes as i64).sum());
+        metrics.uncleanable_bytes.set(statuses.iter().map(|status| status.uncleanable_bytes as i64).sum());
+        metrics.overdue_seconds.set(statuses.iter().map(|status| status.overdue_ms / 1000).max().unwrap_or(0));
+    }
+}
+
+impl Urgency {
+    fn of(is_requested: bool, status: Option<CleanerStatus>) -> Urgency {
+        // Expired tombstones add no dirty bytes, and busy logs would otherwise always go first.
+        let ratio =
+            |status: CleanerStatus| if status.due == Some(Due::Tombstones) { 1.0 } else { status.dirty_ratio() };
+        Urgency {
+            is_requested,
+            overdue_ms: status.map_or(0, |status| status.overdue_ms),
+            dirty_per_mille: (status.map_or(0.0, ratio) * 1000.0) as u32,
+        }
+    }
+}
+
+/// `None` for a replica that is not compacted or cannot be read. Rolls a segment that is past `max.compaction.lag.ms`.
+async fn status_of(manager: &ReplicaManager, partition: &Arc<Partition>) -> Option<CleanerStatus> {
+    if !partition.config().cleanup_policy.compact || partition.is_offline() {
+        return None;
+    }
+    let status = manager.workers().ask(partition, |writer| {
+        if let Err(error) = writer.roll_for_cleaning(false) {
+            debug!(tp = %writer.partition().tp(), %error, "the active segment cannot be rolled for cleaning");
+        }
+        writer.cleaner_status()
+    });
+    status.await.ok()?.ok()
+}
+
+pub(crate) fn check_enabled(manager: &ReplicaManager) -> Result<(), Disabled> {
+    if manager.image().level() < LEVEL_OF_COMPACTION {
+        return Err(Disabled::Level);
+    }
+    manager.config.properties.boolean("log.cleaner.enable").then_some(()).ok_or(Disabled::Property)
+}
+
+fn setting(manager: &ReplicaManager, name: &str) -> u64 {
+    manager.running_number(manager.node_id(), name).unsigned_abs()
+}
+
+fn thread_count(manager: &ReplicaManager) -> usize {
+    setting(manager, "log.cleaner.threads").clamp(1, THREADS_MAX) as usize
+}
+
+fn backoff(manager: &ReplicaManager) -> Duration {
+    Duration::from_millis(setting(manager, "log.cleaner.backoff.ms")).min(BACKOFF_MAX)
+}
+
+/// Passes share the runtime's blocking threads with other work.
+const THREADS_MAX: u64 = 64;
+/// Keeps the sum with an `Instant` in range.
+const BACKOFF_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
