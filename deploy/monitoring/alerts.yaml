@@ -65,6 +65,13 @@ groups:
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} are damaged and not yet repaired"
           remedy: "thalweg cluster health names them; check the disk"
+      - alert: ThalwegCompactionFails
+        expr: "thalweg_cleaner_partitions_failed > 0"
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} cannot be compacted and keep growing"
+          remedy: "the node's log names them; thalweg topic why-kept TOPIC gives the reason"
       - alert: ThalwegElectionsDoNotEnd
         expr: "changes(thalweg_coordinator_raft_term[10m]) > 5"
         for: 0m

@@ -1,5 +1,6 @@
 //! Managing a cluster: topics, configurations, groups, offsets.
 
+mod compaction;
 mod configs;
 mod group_offsets;
 mod groups;

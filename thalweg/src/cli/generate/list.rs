@@ -167,6 +167,14 @@ pub const ALERTS: &[Alert] = &[
         remedy: "thalweg cluster health names them; check the disk",
     },
     Alert {
+        name: "ThalwegCompactionFails",
+        expression: "thalweg_cleaner_partitions_failed > 0",
+        lasting: "15m",
+        severity: "warning",
+        summary: "{{ $value }} replicas on {{ $labels.instance }} cannot be compacted and keep growing",
+        remedy: "the node's log names them; thalweg topic why-kept TOPIC gives the reason",
+    },
+    Alert {
         name: "ThalwegElectionsDoNotEnd",
         expression: "changes(thalweg_coordinator_raft_term[10m]) > 5",
         lasting: "0m",

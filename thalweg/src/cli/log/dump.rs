@@ -282,4 +282,4 @@ fn producers(bytes: &[u8], path: &Path) -> Result<Vec<String>, Failure> {
     Ok(bytes.get(10..).unwrap_or_default().chunks_exact(46).take(count).map(line).collect())
 }
 
-const TEXT_FILES: [&str; 2] = ["partition.metadata", "meta.properties"];
+const TEXT_FILES: [&str; 3] = ["partition.metadata", "meta.properties", "thalweg.compaction"];

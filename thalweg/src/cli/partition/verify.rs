@@ -1,5 +1,7 @@
 //! `thalweg partition verify`: reads every replica and compares their checksums.
 
+mod compacted;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -133,6 +135,8 @@ impl Comparison {
             if start > from.0 {
                 // Retention has moved a log start.
                 from = Offset(start);
+            } else if groups.len() > 1 && self.is_compacted(admin, tp).await {
+                return self.compare_compacted(admin, tp, from).await;
             } else if groups.len() > 1 {
                 let sides: Vec<String> = groups.values().map(list).collect();
                 return self.problems.push(format!(

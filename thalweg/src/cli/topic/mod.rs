@@ -2,6 +2,7 @@
 
 mod add_partitions;
 mod alter;
+mod compact;
 mod consume;
 mod create;
 mod delete;
@@ -34,6 +35,8 @@ pub enum TopicCommand {
     AddPartitions(add_partitions::AddPartitions),
     /// Delete a topic's oldest records
     Trim(trim::Trim),
+    /// Compact a topic now
+    Compact(compact::Compact),
     /// Show each segment with the rule that holds it
     WhyKept(why_kept::WhyKept),
     /// Delete topics with their records
@@ -52,6 +55,7 @@ pub async fn run(command: TopicCommand) -> Result<(), Failure> {
         TopicCommand::Alter(verb) => verb.run().await,
         TopicCommand::AddPartitions(verb) => verb.run().await,
         TopicCommand::Trim(verb) => verb.run().await,
+        TopicCommand::Compact(verb) => verb.run().await,
         TopicCommand::WhyKept(verb) => verb.run().await,
         TopicCommand::Delete(verb) => verb.run().await,
         TopicCommand::Produce(verb) => verb.run().await,

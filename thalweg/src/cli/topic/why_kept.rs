@@ -1,17 +1,22 @@
 //! `thalweg topic why-kept`.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
+use futures_util::future::join_all;
 use serde_json::json;
+use thalweg_client::admin::Admin;
 use thalweg_client::admin::report::{PartitionReport, SegmentReport, TopicReport};
-use thalweg_model::Timestamp;
+use thalweg_model::{ErrorCode, NodeId, Timestamp};
+use thalweg_wire::compaction::ReplicaCompaction;
 
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, bytes, note, print_value};
+use crate::cli::output::{Output, Table, bytes, note, print_line, print_value};
 use crate::cli::time;
 
 /// Retention deletes whole segments, from the oldest on. This tells of each why it is still there, and when that ends as
-/// far as it depends on time.
+/// far as it depends on time. For a compacted topic it also shows what the cleaner of each replica waits for.
 #[derive(Debug, Args)]
 pub struct WhyKept {
     topic: String,
@@ -23,17 +28,64 @@ pub struct WhyKept {
 
 impl WhyKept {
     pub async fn run(self) -> Result<(), Failure> {
-        let report = self.connection.open().await?.admin().explain_topic(&self.topic).await?;
+        let admin = self.connection.open().await?.admin();
+        let report = admin.explain_topic(&self.topic).await?;
+        let replicas = compaction(&admin, &self.topic).await?;
         if self.output.format.is_data() {
-            print_value(self.output.format, &json!(report.partitions))?;
+            let entries = report.partitions.iter().map(|partition| {
+                let mut entry = json!(partition);
+                let own = replicas.iter().filter(|replica| replica.partition == partition.partition);
+                entry["compaction"] = own.map(|replica| json!(replica)).collect();
+                entry
+            });
+            print_value(self.output.format, &entries.collect())?;
         } else {
             print(&report, self.output.format.is_wide())?;
+            print_compaction(&replicas)?;
         }
         if report.left_out_count > 0 {
             note(&format!("{} more segment(s) are not shown", report.left_out_count));
         }
         Ok(())
     }
+}
+
+/// The compacted replicas on the brokers that respond.
+async fn compaction(admin: &Admin, topic: &str) -> Result<Vec<ReplicaCompaction>, Failure> {
+    let (live, info) = (admin.cluster().await?.brokers, admin.topic(topic).await?);
+    let nodes: BTreeSet<NodeId> = info.partitions.iter().flat_map(|partition| &partition.replicas).copied().collect();
+    let calls = nodes.iter().filter(|node| live.contains_key(node)).map(|node| admin.compaction_status(*node, topic));
+    let mut replicas = Vec::new();
+    for response in join_all(calls).await {
+        match response {
+            Ok(found) => replicas.extend(found),
+            // An earlier release, which has no cleaner.
+            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {}
+            Err(error) => note(&format!("a broker's cleaner is not shown: {error}")),
+        }
+    }
+    replicas.sort_by_key(|replica| (replica.partition, replica.broker));
+    Ok(replicas)
+}
+
+fn print_compaction(replicas: &[ReplicaCompaction]) -> Result<(), Failure> {
+    if replicas.is_empty() {
+        return Ok(());
+    }
+    let mut table = Table::new(&["PARTITION", "BROKER", "COMPACTED-TO", "UNCOMPACTED", "CLEANER-WAITS-FOR", "WHY"]);
+    for replica in replicas {
+        let why: Vec<&str> = [replica.why.as_str()].into_iter().chain(replica.tombstones.as_deref()).collect();
+        table.row(vec![
+            replica.partition.to_string(),
+            replica.broker.to_string(),
+            replica.cleaned_offset.to_string(),
+            bytes(replica.dirty_bytes),
+            replica.waits_for.clone(),
+            why.join("; "),
+        ]);
+    }
+    print_line("")?;
+    table.print()
 }
 
 fn print(report: &TopicReport, is_wide: bool) -> Result<(), Failure> {
