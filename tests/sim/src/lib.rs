@@ -9,6 +9,7 @@
 pub mod broker;
 pub mod checker;
 pub mod client;
+pub mod compaction;
 pub mod coordinator;
 pub mod deposed;
 pub mod durability;

@@ -4,6 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::checker::Violation;
+use crate::compaction;
 use crate::world::{Counts, World};
 
 /// A seed that broke a rule.
@@ -27,14 +28,15 @@ pub struct Report {
 /// The first rule that broke.
 pub fn run_seed(seed: u64) -> (Counts, Result<(), Violation>) {
     let mut world = World::new(seed, false);
-    let result = catch_unwind(AssertUnwindSafe(|| world.run()));
+    let result = catch_unwind(AssertUnwindSafe(|| world.run().and_then(|()| compaction::run(seed, None))));
     (world.counts, result.unwrap_or_else(|panic| Err(panicked(&*panic))))
 }
 
 /// Runs one seed and tells its story.
 pub fn tell_seed(seed: u64) -> (Vec<String>, Result<(), Violation>) {
     let mut world = World::new(seed, true);
-    let result = catch_unwind(AssertUnwindSafe(|| world.run()));
+    let result =
+        catch_unwind(AssertUnwindSafe(|| world.run().and_then(|()| compaction::run(seed, world.story.as_mut()))));
     (world.story.take().unwrap_or_default(), result.unwrap_or_else(|panic| Err(panicked(&*panic))))
 }
 
