@@ -112,20 +112,16 @@ impl PartitionLog {
             start_marker,
             retired,
             gaps,
+            clean_marker,
             report,
             ..
         } = recovered;
         let view = Arc::new(ReadView::new(segments.clone(), epochs.clone(), log_start_offset, gaps));
-        if dir.cleaned.offset(&tp) > active.next_offset {
-            // The entry describes other files than these.
-            dir.cleaned.lower(&tp, Offset::ZERO).map_err(|cause| dir.open_error("writing checkpoints", cause))?;
-        }
-        view.publish_cleaned(dir.cleaned.offset(&tp));
         // Recovery synced whatever it found.
         view.publish_flushed(active.next_offset);
         view.publish_first_unstable(producers.first_unstable_offset());
         dir.register(&tp, &view);
-        Ok(PartitionLog {
+        let mut log = PartitionLog {
             tp,
             topic_id,
             epoch_file: Arc::new(EpochFile::new(Arc::clone(&place))),
@@ -150,7 +146,9 @@ impl PartitionLog {
             generation: 0,
             cleaner: CleanerState::default(),
             report,
-        })
+        };
+        log.load_cleaned(clean_marker).map_err(|cause| log.dir.open_error("writing checkpoints", cause))?;
+        Ok(log)
     }
 
     pub fn topic_partition(&self) -> &TopicPartition {

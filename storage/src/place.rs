@@ -150,6 +150,8 @@ pub(crate) const SNAPSHOT: &str = ".snapshot";
 pub(crate) const LOG_START: &str = ".start";
 /// See [`crate::gaps`].
 pub(crate) const GAPS: &str = ".gaps";
+/// See [`crate::cleaner::checkpoint`].
+pub(crate) const CLEAN_MARKER: &str = ".compacted";
 /// The bytes that a salvage removed from a segment.
 pub(crate) const LOST: &str = ".lost";
 /// An empty file: the log was found damaged while it was open.

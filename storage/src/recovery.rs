@@ -22,7 +22,7 @@ use tracing::{info, warn};
 use self::scan::Scanned;
 use crate::batch_reader;
 use crate::batch_walk::BatchWalk;
-use crate::cleaner::swap;
+use crate::cleaner::{self, swap};
 use crate::config::LogConfig;
 use crate::dir_state::DirState;
 use crate::error::OpenError;
@@ -61,6 +61,7 @@ pub(crate) struct Recovered {
     /// Files of segments that were deleted.
     pub retired: Vec<PathBuf>,
     pub gaps: Gaps,
+    pub clean_marker: Option<Offset>,
     pub report: RecoveryReport,
 }
 
@@ -183,6 +184,7 @@ impl Recovery<'_> {
             start_marker,
             retired,
             gaps,
+            clean_marker: cleaner::checkpoint::find_marker(files.names.iter()),
             report,
         })
     }
@@ -222,13 +224,15 @@ impl Recovery<'_> {
         let orphan = |name: &str| {
             DERIVED.iter().any(|suffix| place::offset_of(name, suffix).is_some_and(|base| !bases.contains(&base)))
         };
+        let clean_marker = cleaner::checkpoint::find_marker(files.names.iter());
         for name in &files.names {
             if name.ends_with(DELETED) {
                 self.retired.push(self.place.dir.join(name));
                 continue;
             }
             let unfinished = [CLEANED, crate::checkpoint::TEMPORARY_SUFFIX].iter().any(|s| name.ends_with(s));
-            let is_old_marker = place::offset_of(name, place::LOG_START).is_some_and(|at| Some(at) != start_marker);
+            let is_old_marker = place::offset_of(name, place::LOG_START).is_some_and(|at| Some(at) != start_marker)
+                || place::offset_of(name, place::CLEAN_MARKER) > clean_marker;
             if unfinished || is_old_marker || orphan(name) {
                 self.place.remove_named(name).map_err(|error| self.io(error))?;
             }

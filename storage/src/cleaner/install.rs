@@ -34,6 +34,8 @@ pub(crate) struct CleanerState {
     pub(super) horizons: Option<Horizons>,
     /// The time of the first status request.
     pub(super) watched_since: Option<Timestamp>,
+    /// See [`super::checkpoint`].
+    pub(super) clean_marker: Option<Offset>,
     /// A marker that was found at startup may not be durable yet.
     pub is_gap_marker_synced: bool,
     /// A swap that a shortage interrupted. Readers use its segment already, through descriptors that stay open.
@@ -84,6 +86,7 @@ impl PartitionLog {
             }
             Outcome::Finished(horizons) => {
                 let pass = &step.job.0;
+                self.change(|log| log.move_clean_marker(pass.stats.cleaned_offset))?;
                 self.view.publish_cleaned(pass.stats.cleaned_offset);
                 (self.cleaner.horizons, self.cleaner.target_offset) = (Some(horizons), Some(pass.rules.dirty.end));
                 Ok(Progress::Done(pass.stats))
@@ -116,16 +119,5 @@ impl PartitionLog {
             self.cleaner.swap = None;
         }
         Ok(())
-    }
-
-    /// Before a truncation: the records that are appended from `end` on are dirty.
-    pub(crate) fn lower_cleaned(&mut self, end: Offset) -> io::Result<()> {
-        self.cleaner.void_job();
-        self.cleaner.target_offset = None;
-        if end < self.view.cleaned_offset() {
-            self.view.publish_cleaned(end);
-            self.cleaner.horizons = None;
-        }
-        self.dir.cleaned.lower(&self.tp, end)
     }
 }

@@ -14,7 +14,7 @@ use thalweg_world::Shortage;
 use thalweg_world::disk::{Disk, Fault, OpenMode, Operation, SimDisk, Survival};
 
 use crate::harness::{Random, Replica, compacted, file, in_txn, keyed, table};
-use crate::support::{marker, open_dir, open_log, small_config, tp};
+use crate::support::{dir_path, marker, open_dir, open_log, small_config, tp};
 
 /// Two groups of segments, with a tombstone and an aborted transaction that span both.
 fn history() -> SimDisk {
@@ -195,12 +195,52 @@ fn undecodable_records_with_a_valid_checksum_stop_only_the_job() {
 }
 
 #[test]
+fn a_checkpoint_that_is_too_high_revives_no_deleted_key() {
+    let mut replica = Replica::with(&["a b"]);
+    replica.clean().unwrap();
+    replica.write("A c");
+    replica.roll();
+    let path = dir_path().join("cleaner-offset-checkpoint");
+    replica.disk.corrupt(&path, |bytes| *bytes = b"0\n1\ntopic 0 4\n".to_vec()).unwrap();
+    let mut replica = open(replica.disk.fork());
+    replica.clean().unwrap();
+    assert_eq!(replica.text(), "b1 c3");
+}
+
+#[test]
+fn an_old_snapshot_does_not_reopen_a_transaction_whose_marker_was_removed() {
+    let mut replica = Replica::new();
+    replica.log.set_config(LogConfig { producer_count_max: 1, ..compacted() });
+    replica.append(in_txn(1, 0, "a"));
+    replica.roll();
+    replica.dir.write_checkpoints().unwrap();
+    for batch in [marker(1, 0, true), in_txn(2, 0, "b"), marker(2, 0, true)] {
+        replica.append(batch);
+    }
+    replica.roll();
+    let mut replica = replica.unmerged();
+    replica.input.config.delete_retention_ms = 0;
+    replica.clean().unwrap();
+    assert_eq!(replica.headers().len(), 3);
+    assert_eq!(Replica::open(replica.disk.fork()).text(), "a0 b2");
+}
+
+#[test]
 fn a_lost_transaction_index_does_not_commit_aborted_records() {
-    let mut replica = open(history().fork());
-    replica.log.close_sealed();
+    let replica = open(history().fork());
+    replica.dir.write_checkpoints().unwrap();
     replica.disk.remove_file(&file(4, ".txnindex")).unwrap();
+    // A snapshot of Kafka has no digest by which recovery would notice the loss.
+    let remove_digest = |bytes: &mut Vec<u8>| {
+        bytes.truncate(bytes.len() - 16);
+        let crc = crc32c::crc32c(&bytes[6..]);
+        bytes[2..6].copy_from_slice(&crc.to_be_bytes());
+    };
+    replica.disk.corrupt(&file(9, ".snapshot"), remove_digest).unwrap();
+    let mut replica = open(replica.disk.fork());
     replica.input.high_watermark = Offset(4);
     assert!(matches!(replica.clean(), Err(CleanError::Uncleanable { .. })));
+    replica.files(".snapshot").iter().for_each(|path| replica.disk.remove_file(path).unwrap());
     check_and_finish(open(replica.disk.fork()));
 }
 

@@ -1,16 +1,13 @@
 //! A log with gaps is read, copied, truncated and checked like any other.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_storage::cleaner::CleanError;
 use thalweg_storage::{ReadError, ScrubError};
-use thalweg_wire::batch::Batches;
 use thalweg_wire::compression::Compression;
 use thalweg_wire::records::RecordBatchBuilder;
 use thalweg_world::disk::{Disk, SimDisk, Survival};
 
-use crate::harness::{Replica, compacted, decode, file, keyed};
+use crate::harness::{Replica, compacted, file, keyed};
 use crate::support::{partition_path, tp};
 
 /// Segments at 0, 4, 8 and an empty one at 10.
@@ -111,33 +108,4 @@ fn a_swap_changes_no_slice_and_alarms_no_scrub() {
     assert_eq!(slice.read().unwrap(), bytes);
     assert!(matches!(snapshot.check_files(), Err(ScrubError::Io(_))));
     assert!(matches!(snapshot.verify(snapshot.offsets(), u64::MAX), Err(ScrubError::Io(_))));
-}
-
-/// Goal: a reader never opens a new file with the sizes of the old one. Method: readers race with swaps of closed segments.
-#[test]
-fn readers_see_whole_batches_during_swaps() {
-    let mut replica = Replica::with(&["b a"]);
-    let (view, is_done) = (replica.log.view(), AtomicBool::new(false));
-    let read = || {
-        while !is_done.load(Ordering::Relaxed) {
-            let bytes = view.read(Offset::ZERO, Offset::MAX, 9000, true).unwrap().read().unwrap();
-            assert!(Batches::new(&bytes).flat_map(|batch| decode(batch.unwrap().1)).count() >= 2);
-            view.max_timestamp(Offset::MAX).unwrap();
-        }
-    };
-    std::thread::scope(|scope| {
-        scope.spawn(read);
-        scope.spawn(read);
-        let writer = scope.spawn(|| {
-            for round in 0..150 {
-                replica.write(["a a c", "ac"][round % 2]);
-                replica.roll();
-                replica.log.close_sealed();
-                replica.clean().unwrap();
-            }
-        });
-        let result = writer.join();
-        is_done.store(true, Ordering::Relaxed);
-        result.unwrap();
-    });
 }

@@ -17,6 +17,7 @@ use thalweg_world::disk::SimDisk;
 
 use crate::support::{append, contents, flush, open_dir, open_log, partition_path, small_config};
 
+#[derive(Debug)]
 pub struct Replica {
     pub disk: SimDisk,
     pub dir: LogDir,

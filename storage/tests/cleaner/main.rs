@@ -5,5 +5,6 @@ mod faults;
 mod gaps;
 mod harness;
 mod model;
+mod readers;
 #[path = "../support/mod.rs"]
 mod support;
