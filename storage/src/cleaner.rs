@@ -11,6 +11,7 @@ mod job;
 mod key_map;
 mod mapping;
 mod output;
+mod producers;
 pub mod rules;
 mod source;
 mod status;

@@ -9,6 +9,7 @@ use thalweg_wire::records::{UnpackedBatch, replace_header, rewrite_batch};
 
 use super::key_map::HashedRecord;
 use super::mapping::Mapping;
+use super::producers::ProducerBatches;
 use super::rules::{BatchFacts, BatchKind, CleaningRules, RecordFacts};
 use super::status::Horizons;
 
@@ -19,8 +20,7 @@ pub(super) struct Filter {
     /// Of the tombstones and markers that were kept.
     pub horizons: Horizons,
     pub removed: Removed,
-    /// Last offsets of the batches in the producer state, ascending.
-    producer_offsets: Vec<Offset>,
+    producers: ProducerBatches,
     /// Ascending.
     epoch_starts: Vec<Offset>,
     previous_epoch: Option<LeaderEpoch>,
@@ -49,12 +49,11 @@ impl Filter {
     pub fn new(
         rules: CleaningRules,
         mapping: Mapping,
-        mut producer_offsets: Vec<Offset>,
+        producers: ProducerBatches,
         epoch_starts: Vec<Offset>,
     ) -> Filter {
-        producer_offsets.sort_unstable();
         let (horizons, removed, previous_epoch, chunk, is_kept) = Default::default();
-        Filter { rules, mapping, horizons, removed, producer_offsets, epoch_starts, previous_epoch, chunk, is_kept }
+        Filter { rules, mapping, horizons, removed, producers, epoch_starts, previous_epoch, chunk, is_kept }
     }
 
     /// Filters a verified batch. A rewritten batch is left in `out`.
@@ -68,7 +67,7 @@ impl Filter {
         if header.base_offset >= self.rules.dirty.end {
             return Ok(Filtered::Unchanged);
         }
-        let facts = self.facts(header, is_segment_end);
+        let facts = self.facts(header, bytes, is_segment_end);
         // Only markers stay transactional: the outcome of the data no longer depends on them.
         let attributes = header.attributes.transactional(header.is_transactional() && header.is_control());
         let settled = BatchHeader { attributes, ..*header };
@@ -98,13 +97,13 @@ impl Filter {
         Ok(Filtered::Rewritten)
     }
 
-    fn facts(&mut self, header: &BatchHeader, is_segment_end: bool) -> BatchFacts {
+    fn facts(&mut self, header: &BatchHeader, bytes: &[u8], is_segment_end: bool) -> BatchFacts {
         let begins_epoch = self.previous_epoch.replace(header.leader_epoch) != Some(header.leader_epoch);
         BatchFacts {
             offsets: header.base_offset..header.next_offset(),
             kind: self.mapping.kind_of(header),
             delete_horizon: header.attributes.has_delete_horizon().then_some(header.base_timestamp),
-            is_in_producer_state: self.producer_offsets.binary_search(&header.last_offset()).is_ok(),
+            is_in_producer_state: self.producers.contains(header, bytes),
             is_epoch_boundary: begins_epoch || self.epoch_starts.binary_search(&header.next_offset()).is_ok(),
             is_segment_end,
         }

@@ -11,6 +11,7 @@ use thalweg_world::Shortage;
 use super::filter::{Filter, Filtered, Removed};
 use super::mapping::Mapping;
 use super::output::{CleanedFiles, Output};
+use super::producers::ProducerBatches;
 use super::rules::CleaningRules;
 use super::source::Source;
 use super::status::Horizons;
@@ -53,7 +54,7 @@ pub(super) struct Pass {
     view: Arc<ReadView>,
     dir: Arc<DirState>,
     config: LogConfig,
-    producer_offsets: Vec<Offset>,
+    producers: ProducerBatches,
     /// `None` before the first run and after the last.
     filter: Option<Filter>,
     /// The number of the next segment to clean.
@@ -75,10 +76,6 @@ impl PartitionLog {
         let is_void = Arc::new(AtomicBool::new(false));
         self.cleaner.job = Arc::downgrade(&is_void);
         let dirty = status.cleaned_offset..status.cleanable_offset;
-        let producer_offsets =
-            self.producers.producers.values().flat_map(|producer| {
-                producer.batches.iter().map(|batch| batch.last_offset).chain([producer.last_touch])
-            });
         Ok(Some(CleaningJob(Box::new(Pass {
             is_void,
             stats: CleanStats {
@@ -97,7 +94,7 @@ impl PartitionLog {
             view: self.view(),
             dir: Arc::clone(&self.dir),
             config: self.config.clone(),
-            producer_offsets: producer_offsets.collect(),
+            producers: ProducerBatches::of(&self.producers, input.high_watermark),
             filter: None,
             next: 0,
         }))))
@@ -192,7 +189,7 @@ impl Pass {
         meter.stats.map_bytes = mapping.keys.size_bytes() as u64;
         let rules = CleaningRules { dirty: mapping.offsets.clone(), ..self.rules.clone() };
         let epoch_starts = self.log.epochs.entries().iter().map(|entry| entry.start_offset).collect();
-        Ok(Filter::new(rules, mapping, mem::take(&mut self.producer_offsets), epoch_starts))
+        Ok(Filter::new(rules, mapping, mem::take(&mut self.producers), epoch_starts))
     }
 
     /// The numbers of the next sealed segments below `end` that fit into one.

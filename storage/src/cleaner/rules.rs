@@ -25,7 +25,7 @@ pub struct BatchFacts {
     pub kind: BatchKind,
     /// From this time on its tombstones or its marker may be removed (KIP-534).
     pub delete_horizon: Option<Timestamp>,
-    /// The producer state refers to it: one of a producer's last five batches, or the marker after them.
+    /// The producer state refers to it: one of a producer's last five batches, or its last marker.
     pub is_in_producer_state: bool,
     /// The first or last batch of a leader epoch.
     pub is_epoch_boundary: bool,

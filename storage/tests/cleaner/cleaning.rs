@@ -153,6 +153,28 @@ fn aborted_data_goes_at_once_and_markers_after_their_horizon() {
 }
 
 #[test]
+fn a_marker_stays_until_the_next_one_of_its_producer_is_committed() {
+    let mut replica = Replica::new();
+    replica.input.config.delete_retention_ms = 0;
+    let keeps_marker = |replica: &mut Replica| {
+        // After a restart the cleaner looks at the whole log again.
+        *replica = Replica { input: replica.input, ..Replica::open(replica.disk.fork()) };
+        replica.clean().unwrap();
+        replica.headers()[1].is_control()
+    };
+    replica.append(in_txn(1, 0, "a"));
+    replica.append(marker(1, 0, true));
+    replica.roll();
+    replica.append(in_txn(1, 1, "b"));
+    assert!(keeps_marker(&mut replica));
+    replica.append(marker(1, 0, true));
+    replica.input.high_watermark = Offset(3);
+    assert!(keeps_marker(&mut replica));
+    replica.input.high_watermark = Offset(4);
+    assert!(!keeps_marker(&mut replica));
+}
+
+#[test]
 fn a_new_replica_recognizes_retries_of_removed_batches() {
     let batch = |sequence| {
         keyed(

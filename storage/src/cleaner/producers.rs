@@ -1,0 +1,43 @@
+//! The batches from which a new replica derives the state of each live producer.
+
+use std::collections::BTreeMap;
+
+use thalweg_model::{Offset, ProducerId};
+use thalweg_wire::batch::BatchHeader;
+
+use crate::producer_replay::parse_marker;
+use crate::producer_state::ProducerState;
+
+#[derive(Default)]
+pub(super) struct ProducerBatches {
+    /// Of each producer's recent batches, and of the marker after them. Ascending.
+    last_offsets: Vec<Offset>,
+    /// For producers in a transaction: the lowest coordinator epoch that their previous marker can have. A leader without that
+    /// marker would let a late repeat of it end the present transaction.
+    marker_epochs: BTreeMap<ProducerId, i32>,
+}
+
+impl ProducerBatches {
+    pub fn of(state: &ProducerState, high_watermark: Offset) -> ProducerBatches {
+        let mut found = ProducerBatches::default();
+        for (id, producer) in &state.producers {
+            found
+                .last_offsets
+                .extend(producer.batches.iter().map(|batch| batch.last_offset).chain([producer.last_touch]));
+            if producer.open_txn.is_some() {
+                found.marker_epochs.insert(*id, producer.coordinator_epoch);
+            } else if producer.last_touch >= high_watermark {
+                // The last marker may yet be truncated.
+                found.marker_epochs.insert(*id, i32::MIN);
+            }
+        }
+        found.last_offsets.sort_unstable();
+        found
+    }
+
+    pub fn contains(&self, header: &BatchHeader, batch: &[u8]) -> bool {
+        let reaches = |epoch: &i32| parse_marker(batch).is_some_and(|marker| marker.coordinator_epoch >= *epoch);
+        self.last_offsets.binary_search(&header.last_offset()).is_ok()
+            || (header.is_control() && self.marker_epochs.get(&header.producer_id).is_some_and(reaches))
+    }
+}
