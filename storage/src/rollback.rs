@@ -43,8 +43,10 @@ impl PartitionLog {
         file.sync_data()?;
         let end = self.active.next_offset;
         let loaded = producer_replay::load_snapshot(&self.place, &self.config, &mut self.snapshots, end)?;
-        self.producers = producer_replay::replay(&self.segments, &self.config, loaded)?.state;
-        self.producers.advance_high_watermark(self.view.last_stable_offset());
+        let mut producers = producer_replay::replay(&self.segments, &self.config, loaded)?.state;
+        // The replay does not know which markers the high watermark has passed.
+        producers.completed.retain(|first_offset, _| self.producers.completed.contains_key(first_offset));
+        self.producers = producers;
         self.needs_rollback = false;
         Ok(())
     }
