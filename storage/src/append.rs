@@ -145,7 +145,10 @@ impl PartitionLog {
             };
             return Ok(AppendInfo { base_offset, last_offset, log_append_time, duplicate: true });
         }
-        self.dir.take_room(header.size_bytes())?;
+        match self.dir.take_room(header.size_bytes()) {
+            Err(AppendError::DiskFull { .. }) if marker.is_some() && self.dir.room.admits_marker() => {}
+            room => room?,
+        }
         if header.base_offset > self.active.next_offset {
             self.change(PartitionLog::mark_gaps).map_err(|error| self.dir.append_error(&error))?;
         }

@@ -66,6 +66,11 @@ impl Room {
         Ok(if is_nearly_full { reserve / 2 } else { reserve.saturating_add(reserve / 8) })
     }
 
+    /// Markers may use most of the reserve: an open transaction holds back readers, its producer and the cleaner.
+    pub fn admits_marker(&self) -> bool {
+        self.disk.free_bytes(&self.path).is_ok_and(|free_bytes| free_bytes > self.reserve_bytes / 4)
+    }
+
     /// Notes that an operation was refused.
     pub fn note(&self, shortage: Shortage) {
         *self.refused.lock().unwrap_or_else(PoisonError::into_inner) = Some(shortage);

@@ -2,12 +2,13 @@
 
 mod support;
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use support::*;
 use thalweg_model::Offset;
-use thalweg_storage::{AbortedTxn, LogConfig, PartitionLog};
-use thalweg_world::disk::{Disk, OpenMode, SimDisk};
+use thalweg_storage::{AbortedTxn, LogConfig, LogDirConfig, PartitionLog};
+use thalweg_world::disk::{Disk, Fault, OpenMode, Operation, SimDisk};
 
 /// A closed log of several segments in which two producers' transactions overlap, and its aborted transactions.
 fn closed_log() -> (SimDisk, Vec<AbortedTxn>) {
@@ -125,4 +126,30 @@ fn a_producer_with_an_open_transaction_is_neither_evicted_nor_expired() {
     assert_eq!(log.last_stable_offset(), Offset::ZERO);
     append(&mut log, marker(1, 0, false)).unwrap();
     assert_eq!(aborted(&log)[0].first_offset, Offset::ZERO);
+}
+
+#[test]
+fn a_marker_may_use_most_of_the_reserve_of_a_full_disk() {
+    let (disk, dir, mut log) = new_log(small_config());
+    append(&mut log, transactional(1, 0, 0, 1)).unwrap();
+    let reserve = LogDirConfig::default().reserve_bytes;
+    disk.set_free_bytes(reserve / 4);
+    assert!(dir.poll_shortage().is_some());
+    assert!(append(&mut log, marker(1, 0, false)).is_err());
+    disk.set_free_bytes(reserve / 2);
+    assert!(append(&mut log, transactional(1, 0, 1, 1)).is_err());
+    append(&mut log, marker(1, 0, false)).unwrap();
+}
+
+#[test]
+fn a_refused_write_does_not_lower_the_last_stable_offset() {
+    let (disk, _dir, mut log) = new_log(small_config());
+    for batch in [transactional(1, 0, 0, 1), transactional(2, 0, 0, 1), marker(1, 0, true)] {
+        append(&mut log, batch).unwrap();
+    }
+    log.advance_high_watermark(Offset(3));
+    disk.inject(Fault { operation: Operation::Write, skip: 0, error: ErrorKind::StorageFull, short: 0 });
+    assert!(append(&mut log, marker(2, 0, false)).is_err());
+    append(&mut log, batch(0, 1)).unwrap();
+    assert_eq!((log.last_stable_offset(), aborted(&log)), (Offset(1), Vec::new()));
 }
