@@ -199,7 +199,7 @@ mod tests {
             assert_eq!(*advertised.start(), lowest, "{key}");
         }
         assert_eq!(ApiKey::Produce.accepted_versions(), Some(3..=13));
-        assert!(!ApiKey::Produce.accepts(2) && !ApiKey::Produce.accepts(12) && ApiKey::Produce.accepts(3));
+        assert!(!ApiKey::Produce.accepts(2) && !ApiKey::Produce.accepts(14) && ApiKey::Produce.accepts(3));
     }
 
     #[test]

@@ -79,7 +79,11 @@ fn served(software: &str) -> Vec<ApiVersion> {
         .map(|(key, versions)| ApiVersion {
             api_key: key.code(),
             min_version: *versions.start(),
-            max_version: *versions.end(),
+            max_version: match key {
+                // The client of release 0.1.0 would name topics by id even with acks 0, and not notice a recreated topic.
+                ApiKey::Produce if software == OUR_CLIENT => 12,
+                _ => *versions.end(),
+            },
         })
         .collect()
 }
@@ -127,6 +131,11 @@ mod tests {
         let finalized = &known.finalized_features[0];
         assert_eq!((finalized.max_version_level, known.finalized_features_epoch), (3, 3));
         assert_eq!((supported.name.as_str(), finalized.name.as_str()), ("thalweg.version", "thalweg.version"));
+    }
+
+    #[test]
+    fn our_client_is_not_offered_produce_by_topic_id() {
+        assert_eq!([OUR_CLIENT, "kgo"].map(|software| served(software)[0].max_version), [12, 13]);
     }
 
     #[test]
