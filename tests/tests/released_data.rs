@@ -9,10 +9,11 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
+use kafka_protocol::messages::FindCoordinatorRequest;
 use serde_json::{Map, Value};
 use tempfile::TempDir;
-use thalweg_tests::Cli;
 use thalweg_tests::node::binary;
+use thalweg_tests::{Cli, Conn};
 
 #[test]
 fn one_stopped_node_opens() {
@@ -32,6 +33,21 @@ fn three_stopped_nodes_open() {
 #[test]
 fn three_killed_nodes_open() {
     opens_whole("three-nodes-killed");
+}
+
+#[test]
+fn transactions_are_refused_with_the_remedy_until_finalize() {
+    let mut cluster = Released::unpack("one-node-stopped");
+    cluster.start();
+    let mut conn = Conn::open(string(&cluster.expected["broker"]));
+    let request = FindCoordinatorRequest::default().with_key("id".into()).with_key_type(1);
+    for (version, code) in [(2, 53), (3, 35)] {
+        let response = conn.call(version, &request);
+        assert_eq!(response.error_code, code);
+        assert!(response.error_message.is_some_and(|message| message.contains("thalweg cluster upgrade finalize")));
+    }
+    cluster.until_ok("cluster upgrade finalize");
+    until(|| conn.call(3, &request).error_message.map_or(Ok(()), |message| Err(message.to_string())));
 }
 
 /// Checks the contents at the release's level, and again after new records, `finalize` and a kill of all nodes.

@@ -177,3 +177,6 @@ fn producer_of(append: &Append) -> ProducerId {
         None => BatchHeader::read(&append.batch).map_or(ProducerId::NONE, |header| header.producer_id),
     }
 }
+
+#[cfg(test)]
+mod tests;
