@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use thalweg_tests::{target, unique};
+use thalweg_tests::{Cli, target, unique};
 
 /// Runs an example against `broker` with `input` as its stdin, and gives what it printed.
 fn example(name: &str, broker: &str, arguments: &[&str], input: &str) -> String {
@@ -56,4 +56,18 @@ fn a_topic_is_looked_after_from_its_creation_to_its_end() {
          {topic}-readers goes on at 4\nthe log now starts at 5\ndeleted\n"
     );
     assert_eq!(told, expected);
+}
+
+/// Goal: a second run copies only what the first has not. Method: new lines between the runs.
+#[test]
+fn lines_are_copied_exactly_once() {
+    let target = target();
+    let (input, output) = (unique("input"), unique("output"));
+    let cli = Cli::at(target.addr());
+    for lines in ["a\nb\n", "c\nd\n"] {
+        cli.ok_with(&format!("topic produce {input}"), lines.as_bytes());
+        let printed = example("copy_exactly_once", target.addr(), &[&input, &output, &output, &output, "2"], "");
+        assert_eq!(printed, "copied 2 records\n");
+    }
+    assert_eq!(cli.ok(&format!("topic consume {output} --committed -c 4")).out, "a\nb\nc\nd\n");
 }
