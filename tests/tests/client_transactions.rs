@@ -287,6 +287,23 @@ async fn abort_changes_nothing_without_an_open_transaction_and_a_confirmation() 
     assert_eq!(fixture.committed(), ["a", "a"]);
 }
 
+/// Method: the commit starts at different moments during the abort. Either may win.
+#[tokio::test]
+async fn an_abort_that_loses_against_the_commit_says_so() {
+    let fixture = Fixture::new(true).await;
+    let admin = fixture.client.admin();
+    for delay_ms in 0..8 {
+        let mut producer = fixture.producer().await;
+        fixture.open(&mut producer, "a").await;
+        let described = admin.describe_transaction(&fixture.name).await.unwrap();
+        let (aborted, committed) = tokio::join!(admin.abort_transaction(&described), async {
+            tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+            producer.commit().await
+        });
+        assert_eq!(aborted.unwrap(), committed.is_err());
+    }
+}
+
 /// Method: the ids look like a flag, shell syntax and terminal escapes; the printed commands run in bash.
 #[tokio::test]
 async fn doctor_prints_the_command_that_aborts_a_blocking_transaction() {

@@ -1,11 +1,13 @@
 //! Listing, describing and aborting transactions (KIP-664).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use thalweg_model::{NodeId, Offset, ProducerEpoch, ProducerId, Timestamp, TopicPartition};
+use thalweg_model::{ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, Timestamp, TopicPartition};
 use thalweg_wire::messages::describe_producers::TopicRequest;
-use thalweg_wire::messages::{DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest};
+use thalweg_wire::messages::{
+    DescribeProducersRequest, DescribeTransactionsRequest, EndTxnRequest, ListTransactionsRequest,
+};
 
 use super::{Admin, missing};
 use crate::client::{CoordinatorKey, Lane};
@@ -35,7 +37,7 @@ pub struct TransactionDescription {
     pub timeout: Duration,
     /// By the coordinator's clock; `None` before the first transaction.
     pub start_time: Option<Timestamp>,
-    /// Partitions of the transaction that have no marker yet.
+    /// Empty once all markers are written.
     pub partitions: BTreeSet<TopicPartition>,
     pub coordinator: NodeId,
 }
@@ -84,7 +86,7 @@ impl Admin {
     }
 
     /// # Errors
-    /// [`ErrorCode::TransactionalIdNotFound`](thalweg_model::ErrorCode::TransactionalIdNotFound) for an unknown id.
+    /// [`ErrorCode::TransactionalIdNotFound`] for an unknown id.
     pub async fn describe_transaction(&self, transactional_id: &str) -> Result<TransactionDescription> {
         let key = CoordinatorKey::Transaction(transactional_id.to_owned());
         let request = DescribeTransactionsRequest { transactional_ids: vec![transactional_id.to_owned()] };
@@ -112,21 +114,52 @@ impl Admin {
         self.client.retrying(describe).await
     }
 
-    /// Fences the producer of a described transaction, which aborts it. Returns `false`, with nothing changed, if that
-    /// transaction is not ongoing any more. A commit that reaches the coordinator during this call may still win.
+    /// Aborts a described transaction and fences its producer. Returns `false`, with nothing changed, if that transaction
+    /// is not ongoing any more.
+    ///
+    /// Protocol v1 has no epoch per transaction, so its producer may commit unnoticed during this call.
     ///
     /// # Errors
     /// The id has expired, or the abort has not finished within the request timeout.
     pub async fn abort_transaction(&self, transaction: &TransactionDescription) -> Result<bool> {
-        let current = self.describe_transaction(&transaction.transactional_id).await?;
-        let key = |of: &TransactionDescription| (of.producer_id, of.producer_epoch, of.start_time);
-        if !current.is_ongoing() || key(&current) != key(transaction) {
-            return Ok(false);
+        let deadline = Instant::now() + self.timeout();
+        loop {
+            let current = self.describe_transaction(&transaction.transactional_id).await?;
+            let key = |of: &TransactionDescription| (of.producer_id, of.producer_epoch, of.start_time);
+            if !current.is_ongoing() || key(&current) != key(transaction) {
+                return Ok(false);
+            }
+            let Err(error) = self.abort_epoch(&current).await else { break };
+            match error.code() {
+                Some(ErrorCode::InvalidTxnState | ErrorCode::ProducerFenced) => return Ok(false),
+                Some(ErrorCode::ConcurrentTransactions) if Instant::now() < deadline => {
+                    tokio::time::sleep(self.client.config().backoff).await;
+                }
+                _ => return Err(error),
+            }
         }
         // Every `transaction.max.timeout.ms` allows this timeout, and the next producer sets its own.
-        let config = TransactionConfig::new(current.transactional_id).timeout(Duration::from_millis(1));
+        let config = TransactionConfig::new(&transaction.transactional_id).timeout(Duration::from_millis(1));
         TransactionalProducer::init(&self.client, config, ProducerConfig::default()).await?;
         Ok(true)
+    }
+
+    /// Unlike fencing, EndTxn fails if the transaction has just committed. Versions before 5 are of no use here: they keep
+    /// the epoch, so the producer could commit the rest of its records.
+    async fn abort_epoch(&self, transaction: &TransactionDescription) -> Result<()> {
+        let connection = self.client.connection(transaction.coordinator, Lane::Control).await?;
+        if connection.transaction_version() < 2 {
+            return Ok(());
+        }
+        let request = EndTxnRequest {
+            transactional_id: transaction.transactional_id.clone(),
+            producer_id: transaction.producer_id.0,
+            producer_epoch: transaction.producer_epoch.0,
+            committed: false,
+        };
+        let version = connection.version_in::<EndTxnRequest>(&(5..=5))?;
+        let response = connection.submit(&request, version, Duration::ZERO).await?.wait().await?;
+        ClientError::check(response.error_code, || format!("transactional id {}", request.transactional_id), None)
     }
 
     /// The open transactions in these partitions. Partitions that `leader` does not serve are left out.
