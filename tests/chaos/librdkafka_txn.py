@@ -99,6 +99,7 @@ def retrying(call: Callable[[], T]) -> T:
         except KafkaException as error:
             if error.args[0].fatal() or time.monotonic() > deadline:
                 raise
+            print(micros(), "retrying:", error, file=sys.stderr)
             time.sleep(0.1)
 
 
