@@ -9,6 +9,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import Future
 from pathlib import Path
 from typing import TypeVar
 
@@ -43,8 +44,8 @@ class Writer:
                 self.transact()
                 # librdkafka keeps its epoch, so a copy of a timed-out EndTxn could end its next transaction (KAFKA-17754).
                 is_usable = time.monotonic() - began < SOCKET_TIMEOUT_S
-            except (KafkaException, SystemError) as error:
-                print(micros(), self.txn, error, file=sys.stderr)
+            except (KafkaException, SystemError, TimeoutError) as error:
+                print(micros(), self.txn, repr(error), file=sys.stderr)
                 is_usable = False
             if not is_usable:
                 self.init()
@@ -61,8 +62,7 @@ class Writer:
             self.send(f"{self.txn}.{index}", number, key, offsets)
         if random.random() < 0.4:
             self.notes.line(f"offsets {self.txn}")
-            positions = [TopicPartition(*tp, self.txn) for tp in self.partitions[:2]]
-            self.producer.send_offsets_to_transaction(positions, self.group.consumer_group_metadata(), 20)
+            self.send_offsets()
         self.producer.flush(20)
         for record, offset in offsets.items():
             self.notes.line(f"wrote {record} {offset}")
@@ -83,6 +83,21 @@ class Writer:
         self.notes.line(f"write {record} {number}" + (f" {key} {'set' if value else 'delete'}" if key else ""))
         topic, partition = self.partitions[number]
         self.producer.produce(topic, value, key, partition=partition, headers={"id": record}, on_delivery=delivered)
+
+    def send_offsets(self) -> None:
+        """librdkafka 2.16 can block here beyond its timeout, on a group coordinator handle that it has already shut down."""
+        positions = [TopicPartition(*tp, self.txn) for tp in self.partitions[:2]]
+        producer = self.producer
+        done: Future[None] = Future()
+
+        def call() -> None:
+            try:
+                done.set_result(producer.send_offsets_to_transaction(positions, self.group.consumer_group_metadata(), 20))
+            except KafkaException as error:
+                done.set_exception(error)
+
+        threading.Thread(target=call, daemon=True).start()
+        done.result(SOCKET_TIMEOUT_S)
 
     def fetch_offsets(self) -> None:
         for found in self.group.committed([TopicPartition(*tp) for tp in self.partitions[:2]], 5):
