@@ -123,6 +123,7 @@ chaos: all-packages quick
 	tests/chaos/run --replicated --records 50000 --only syncs --only fill --only 'kill the leader' --only 'kill all' \
 	    --only 'cut the leader from all nodes'
 	tests/chaos/power-cut --cuts $(POWER_CUTS)
+	tests/chaos/transactions --cuts 2 --gap 1 --transactions 200
 	tests/chaos/accidents --count $(ACCIDENTS) --seed $(ACCIDENT_SEED) || [ $$? = 77 ]
 	tests/rolling --rounds $(ROLLING_ROUNDS)
 
