@@ -4,9 +4,9 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{DeleteTopicsRequest, IncrementalAlterConfigsRequest, MetadataRequest};
 use serde_json::Value;
-use thalweg_tests::calls::{Fetch, append, create_topic, metadata, text, topic_id, topic_name};
-use thalweg_tests::cli::Cli;
-use thalweg_tests::{Batch, Node, target};
+use thalweg_tests::batch::read_batches;
+use thalweg_tests::calls::{Fetch, append, create_topic, init_producer_id, metadata, text, topic_id, topic_name};
+use thalweg_tests::{Batch, Cli, Node, Record, target};
 
 /// Key, Kafka's default, and a value that Kafka accepts and Thalweg cannot honour.
 const FIXED: [(&str, &str, Option<&str>); 12] = [
@@ -154,4 +154,25 @@ fn a_topic_name_that_is_not_utf8_is_an_invalid_topic() {
     let mut conn = target().conn();
     let id = conn.send_parts(3, 1, 1, b"\0\0\0\x01\0\x03a\xff\xfe");
     assert_eq!(conn.receive::<MetadataRequest>(1, id).topics[0].error_code, 17);
+}
+
+/// Goal: kafkajs and kafka-go can read a compacted topic. Method: each batch has its own producer, so the cleaner keeps its header.
+#[test]
+fn consumers_get_an_empty_batch_only_at_the_end_of_the_log() {
+    let Some(node) = Node::own(&[]) else { return };
+    let (mut conn, cli) = (node.conn(), Cli::at(node.addr()));
+    cli.ok("topic create t -c cleanup.policy=compact -c delete.retention.ms=0");
+    let records = ["x", "x", "a", "b", "x", "x", "c", "x"].map(|key| Record::keyed(key, "v"));
+    for record in records.into_iter().chain([Record { value: None, ..Record::keyed("x", "") }]) {
+        let (id, epoch) = init_producer_id(&mut conn);
+        append(&mut conn, "t", Batch::of(vec![record]).producer(id, epoch, 0).encode());
+    }
+    let mut read = |offset, partition_max_bytes| {
+        let records = Fetch { partition_max_bytes, ..Fetch::default() }.one(&mut conn, "t", offset).records.unwrap();
+        read_batches(&records).iter().map(|batch| (batch.base_offset, batch.records.len())).collect::<Vec<_>>()
+    };
+    assert!((0..100).any(|_| cli.ok("topic compact t").code == 0 && read(8, 1) == [(8, 0)]), "the tombstone stays");
+    assert_eq!(read(0, 9999), [(2, 1), (3, 1), (6, 1)]);
+    assert_eq!(read(0, 1), [(2, 1)]);
+    assert_eq!(read(7, 9999), [(8, 0)]);
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
-use thalweg_storage::{AbortedTxn, LogSlice, ReadError};
+use thalweg_storage::{AbortedTxn, LogSlice, ReadError, skip_empty_batches};
 use thalweg_world::disk;
 use thalweg_world::send::FileSlice;
 use tracing::error;
@@ -195,7 +195,9 @@ impl Look {
         let removals = || (self.partition.compaction.mark(), self.partition.view().log_start_offset());
         loop {
             let before = removals();
-            let slices = slices(&self.partition, self.from, bound, self.bytes_max, self.at_least_one)?;
+            let read = |from| slices(&self.partition, from, bound, self.bytes_max, self.at_least_one);
+            let slices =
+                if self.partition.view().has_gaps() { skip_empty_batches(self.from, read) } else { read(self.from) }?;
             let aborted = self.committed_only.then(|| aborted(&self.partition, self.from, &slices)).transpose()?;
             // The cleaner and retention remove a transaction's index entry with its marker. Earlier slices may hold its records.
             if aborted.is_none() || removals() == before {
