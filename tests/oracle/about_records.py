@@ -4,7 +4,7 @@ from batches import NOW, batch
 from conversations import ask_variants, conversation
 
 
-@conversation("Produce")
+@conversation("Produce", versions=[3, 7, 12])
 def produce(s, v):
     topic, compact = s.topic("produce", 2), s.topic("compact", 1, cleanup_policy="compact")
     small = s.topic("small", 1, max_message_bytes="200")
@@ -43,6 +43,13 @@ def produce(s, v):
     both["topicData"].append({"name": "unknown-name", "partitionData": [{"index": 0, "records": good}]})
     s.ask("Produce", v, both, "a good and a bad topic")
     s.ask("Fetch", 11, fetch_body(topic, 0), "what was written")
+
+
+@conversation("Produce", versions=[13])
+def produce_by_topic_id(s, v):
+    topic = {"topicId": s.topic_id(s.topic("id", 2)), "partitionData": [{"index": 0, "records": batch()}]}
+    base = {"transactionalId": None, "acks": -1, "timeoutMs": 30000, "topicData": [topic]}
+    ask_variants(s, "Produce", v, base, fixed=("acks", "transactionalId", "timeoutMs", "records"))
 
 
 @conversation("Produce", versions=[3, 8, 11])
@@ -107,6 +114,8 @@ def fetch(s, v):
         s.ask("Fetch", v, body(0, partitionMaxBytes=limit), f"partitionMaxBytes {limit}")
     for epoch in (0, 1, 5):
         s.ask("Fetch", v, body(0, currentLeaderEpoch=epoch), f"leader epoch {epoch}")
+    s.ask("Fetch", v, body(0, minBytes=9999, maxBytes=100, maxWaitMs=60000), "minBytes above maxBytes")
+    s.ask("Fetch", v, body(0, minBytes=100, partitionMaxBytes=100, maxWaitMs=60000), "minBytes inside a batch")
     s.ask("Fetch", v, body(0, isolationLevel=1), "read committed")
     s.ask("DeleteRecords", 1, {"topics": [{"name": topic, "partitions": [{"partitionIndex": 0, "offset": 4}]}], "timeoutMs": 9000},
           quiet=True)
@@ -195,3 +204,6 @@ def delete_records(s, v):
     compact = s.topic("trimcompact", 1, cleanup_policy="compact")
     s.produce(compact, batch([b"a"]))
     s.ask("DeleteRecords", v, body(1, compact), "a compacted one")
+    kept = s.topic("trimkept", 1, cleanup_policy="")
+    s.produce(kept, batch([b"a"]))
+    s.ask("DeleteRecords", v, body(1, kept), "an empty cleanup policy")

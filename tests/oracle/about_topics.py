@@ -3,7 +3,7 @@
 from uuid import UUID
 
 from conversations import ask_variants, conversation
-from mutate import STRANGER
+from mutate import NOT_UTF8, STRANGER
 
 
 @conversation("CreateTopics")
@@ -16,7 +16,7 @@ def create_topics(s, v):
         return {"topics": [topic], "timeoutMs": 30000, "validateOnly": False}
 
     cases = [{}, *({"numPartitions": n} for n in (0, -1, -2, 3)), *({"replicationFactor": n} for n in (0, -1, -2, 2, 32767)),
-             *({"name": n} for n in ("", ".", "..", "bad name", "x" * 249, "x" * 250, "ü", "a/b"))]
+             *({"name": n} for n in ("", ".", "..", "bad name", "x" * 249, "x" * 250, "ü", "a/b", NOT_UTF8))]
     assignments = ([{"partitionIndex": 0, "brokerIds": [1]}],
                    [{"partitionIndex": 0, "brokerIds": [1]}, {"partitionIndex": 1, "brokerIds": [1]}],
                    [{"partitionIndex": 1, "brokerIds": [1]}], [{"partitionIndex": 0, "brokerIds": []}],
@@ -28,6 +28,7 @@ def create_topics(s, v):
               {"assignments": assignments[0], "replicationFactor": -1}]
     cases += [{"configs": [{"name": name, "value": value}]} for name, value in CONFIGS]
     cases.append({"configs": [{"name": "retention.ms", "value": "1000"}, {"name": "retention.ms", "value": "2000"}]})
+    cases.append({"configs": [{"name": "min.compaction.lag.ms", "value": "2"}, {"name": "max.compaction.lag.ms", "value": "1"}]})
     for only in (False, True):
         for case in cases:
             s.ask("CreateTopics", v, {**fresh(**case), "validateOnly": only}, f"{case} validateOnly={only}")
@@ -62,6 +63,8 @@ CONFIGS = [
     *(("index.interval.bytes", x) for x in ("0", "-1")), *(("segment.index.bytes", x) for x in ("3", "4", "12")),
     *(("segment.jitter.ms", x) for x in ("0", "-1")),
     *(("message.timestamp.after.max.ms", x) for x in ("0", "-1")),
+    *(("compression.gzip.level", x) for x in ("-1", "6", "9", "10")), *(("compression.zstd.level", x) for x in ("3", "23")),
+    *(("remote.storage.enable", x) for x in ("false", "true")), *(("remote.log.copy.disable", x) for x in ("true", "yes")),
     ("retention.ms", None), ("no.such.key", "1"), ("", "1"), ("retention.ms ", "1"),
 ]
 
@@ -84,6 +87,9 @@ def delete_topics(s, v):
     if v >= 6:
         three = s.topic("three")
         identity = s.topic_id(three)
+        by_name, by_id = {"name": three}, {"name": None, "topicId": identity}
+        for topics, label in (([by_name, by_id], "by name, by id"), ([by_name] * 2, "name twice"), ([by_id] * 2, "id twice")):
+            s.ask("DeleteTopics", v, {"topics": topics, "timeoutMs": 30000}, label)
         for topics, label in (([{"name": three, "topicId": identity}], "name and id"), ([{"name": None, "topicId": STRANGER}], "stranger"),
                               ([{"name": None, "topicId": UUID(int=0)}], "neither"), ([{"name": None, "topicId": identity}], "id"),
                               ([{"name": None, "topicId": identity}], "id, gone")):
@@ -177,6 +183,17 @@ def incremental_alter_configs(s, v):
         s.ask("DescribeConfigs", 2, {"resources": [{"resourceType": 2, "resourceName": topic, "configurationKeys": [
             "retention.bytes", "retention.ms", "cleanup.policy"]}]}, f"after {label}")
     s.ask("IncrementalAlterConfigs", v, {"resources": [], "validateOnly": False}, "none")
+
+
+@conversation("IncrementalAlterConfigs", versions=[1])
+def every_topic_key(s, v):
+    """Lists all keys with their defaults, sets them to these, then deletes them as MirrorMaker does."""
+    resource = {"resourceType": 2, "resourceName": s.topic("keys")}
+    listed = s.ask("DescribeConfigs", 4, {"resources": [{**resource, "configurationKeys": None}]}, "all keys")["results"][0]["configs"]
+    of_kafka_3 = [{"name": "message.format.version", "value": None}]
+    for label, operation, entries in (("set all", 0, listed), ("delete all", 1, listed + of_kafka_3)):
+        changes = [{"name": entry["name"], "configOperation": operation, "value": entry["value"]} for entry in entries]
+        s.ask("IncrementalAlterConfigs", v, {"resources": [{**resource, "configs": changes}]}, label)
 
 
 @conversation("ListConfigResources")

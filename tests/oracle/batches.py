@@ -73,6 +73,11 @@ def headers(data):
                  "maxTimestamp", "producerId", "producerEpoch", "baseSequence", "count")
         one = dict(zip(names, fields))
         one["payload"] = data[HEADER.size : size].hex()
+        if one["attributes"] & 0x10:  # transactional: the checksum covers a producer id that the broker chose
+            del one["crc"]
+        if one["attributes"] & 0x20:  # a marker has the broker's time, and ends with the coordinator's epoch and no headers
+            del one["baseTimestamp"], one["maxTimestamp"]
+            one["payload"] = one["payload"][:-10]
         found.append(one)
         data = data[size:]
     return found

@@ -21,6 +21,8 @@ class View:
     def value(self, name, value):
         if name in ASIDE:
             return "aside"
+        if name == "transactionStartTimeMs" and value > 0:
+            return "a time"
         if name in TEXTS:
             return "text" if value else None
         if name in OWN and value not in (None, "", -1, 0, UUID(int=0)):
@@ -46,7 +48,8 @@ class View:
 
 
 def sort_key(one):
-    parts = ("name", "topic", "topicName", "groupId", "key", "apiKey", "resourceName", "partitionIndex", "partition", "index",
+    parts = ("transactionalId",
+             "name", "topic", "topicName", "groupId", "key", "apiKey", "resourceName", "partitionIndex", "partition", "index",
              "nodeId", "brokerId", "resourceType", "producerId", "producerEpoch", "errorCode")
     return [str(one.get(p)).rjust(12) for p in parts]
 
@@ -83,7 +86,8 @@ def of_values(path, a, b):
 
 
 def label_of(one):
-    return " ".join(str(v) for v in (one.get("name"), one.get("topic"), one.get("topicName"), one.get("groupId"), one.get("apiKey"),
+    return " ".join(str(v) for v in (one.get("transactionalId"),
+                                     one.get("name"), one.get("topic"), one.get("topicName"), one.get("groupId"), one.get("apiKey"),
                                      one.get("partitionIndex"), one.get("brokerId"), one.get("nodeId"), one.get("resourceName"))
                     if v is not None) or str(sorted(one.items(), key=str))[:80]
 

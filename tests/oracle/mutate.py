@@ -5,6 +5,8 @@ from uuid import UUID
 import schema
 
 LONG = "x" * 300
+# Encoded as the bytes 61 ff.
+NOT_UTF8 = "a\udcff"
 NUMBER_VALUES = {
     "int8": (-1, 0, 1, 2, 3, 127, -128), "int16": (-1, 0, 1, -2, 32767, -32768),
     "int32": (-1, 0, 1, -2, 2147483647, -2147483648), "int64": (-1, 0, 1, -2, -3, -4, -5, -6, 1 << 62, -(1 << 63)),
@@ -34,7 +36,7 @@ def of_fields(fields, version, flexible, values, path, fixed):
 def of_value(f, version, flexible, value, where, fixed):
     odd = []
     if f.type == "string":
-        odd = ["", "no such name", "unknown-name", LONG]
+        odd = ["", "no such name", "unknown-name", LONG, NOT_UTF8]
     elif f.type == "bool":
         odd = [not value]
     elif f.type in NUMBER_VALUES:

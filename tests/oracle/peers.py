@@ -66,7 +66,9 @@ class Kafka(Process):
             "advertised.listeners": f"PLAINTEXT://127.0.0.1:{self.port}", "controller.listener.names": "CONTROLLER",
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
             "log.dirs": f"{directory}/kafka", "offsets.topic.replication.factor": "1", "offsets.topic.num.partitions": "4",
-            "transaction.state.log.replication.factor": "1", "transaction.state.log.min.isr": "1", **PROPERTIES,
+            "transaction.state.log.replication.factor": "1", "transaction.state.log.min.isr": "1",
+            "transaction.state.log.num.partitions": "1", "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
+            **PROPERTIES,
         }
         config.write_text("".join(f"{key}={value}\n" for key, value in lines.items()))
         identity = self.run("kafka.tools.StorageTool", "random-uuid").split()[-1]
@@ -76,7 +78,8 @@ class Kafka(Process):
         self.await_port()
 
     def java(self, *args):
-        return ["java", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{LIBS}/*", *args]
+        return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
+                "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{LIBS}/*", *args]
 
     def run(self, *args):
         return subprocess.run(self.java("-Xmx256m", *args), check=True, capture_output=True, text=True).stdout

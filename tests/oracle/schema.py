@@ -126,7 +126,7 @@ def encode_value(f, version, flexible, value):
     if f.type == "uuid":
         return value.bytes
     if f.type == "string":
-        return encode_bytes(None if value is None else value.encode(), ">h", flexible)
+        return encode_bytes(None if value is None else value.encode(errors="surrogateescape"), ">h", flexible)
     if f.type in ("bytes", "records"):
         return encode_bytes(value, ">i", flexible)
     if f.type.startswith("[]"):
