@@ -9,7 +9,8 @@ function main(commands) {
   const [name, ...args] = process.argv.slice(2)
   if (!commands[name]) notRun(`no ${name}`)
   commands[name](...args).then(
-    () => process.exit(0),
+    // A large record may still be on its way into the pipe.
+    () => process.stdout.write('', () => process.exit(0)),
     error => {
       // librdkafka without a codec that the machine had no headers of.
       if (/not available at build time/.test(error.message)) notRun(error.message)

@@ -38,11 +38,19 @@ async def produce(topic, codec):
         await asyncio.gather(*sent)
 
 
+async def transact(topic, *values):
+    async with AIOKafkaProducer(**COMMON, transactional_id=topic) as producer:
+        for value in values:
+            await producer.begin_transaction()
+            await producer.send_and_wait(topic, data(value))
+            await (producer.abort_transaction() if value == "aborted" else producer.commit_transaction())
+
+
 async def consume(topic, start, count):
     async with OpenedAdmin() as admin:
         await expect_topic(admin, topic)
     partition = TopicPartition(topic, 0)
-    async with AIOKafkaConsumer(**COMMON, auto_offset_reset="none", enable_auto_commit=False) as consumer:
+    async with AIOKafkaConsumer(**COMMON, auto_offset_reset="none", enable_auto_commit=False, isolation_level="read_committed") as consumer:
         consumer.assign([partition])
         kind, _, number = start.partition(":")
         if kind == "beginning":
@@ -144,5 +152,5 @@ def raise_for(code, answer):
         raise for_code(code)(str(answer))
 
 
-COMMANDS = {f.__name__: f for f in (produce, consume, group, create, alter, delete, describe)}
+COMMANDS = {f.__name__: f for f in (produce, transact, consume, group, create, alter, delete, describe)}
 main(*sys.argv[1:])

@@ -37,6 +37,19 @@ def produce(topic, codec):
         raise KafkaException(failures[0])
 
 
+def transact(topic, *values):
+    producer = Producer({**COMMON, "transactional.id": topic})
+    producer.init_transactions()
+    for value in values:
+        producer.begin_transaction()
+        producer.produce(topic, value)
+        producer.flush()
+        if value == "aborted":
+            producer.abort_transaction()
+        else:
+            producer.commit_transaction()
+
+
 def consume(topic, start, count):
     consumer = Consumer({**COMMON, "group.id": "unused", "enable.auto.commit": False, "auto.offset.reset": "error",
                          "allow.auto.create.topics": False})
@@ -126,5 +139,5 @@ def describe(topic):
     print(json.dumps({"partitions": partitions, "configs": configs}))
 
 
-COMMANDS = {f.__name__: f for f in (produce, consume, group, create, alter, delete, describe)}
+COMMANDS = {f.__name__: f for f in (produce, transact, consume, group, create, alter, delete, describe)}
 main(*sys.argv[1:])

@@ -59,6 +59,27 @@ func (franz) Produce(topic, codec string, records []record.Record) error {
 	return cl.ProduceSync(context.Background(), sent...).FirstErr()
 }
 
+func (franz) Transact(topic string, values []string) error {
+	cl, err := client(kgo.TransactionalID(topic), kgo.DefaultProduceTopic(topic))
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	ctx := context.Background()
+	for _, value := range values {
+		if err := cl.BeginTransaction(); err != nil {
+			return err
+		}
+		if err := cl.ProduceSync(ctx, kgo.StringRecord(value)).FirstErr(); err != nil {
+			return err
+		}
+		if err := cl.EndTransaction(ctx, value != "aborted"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (franz) Consume(topic string, start record.Start, count int) error {
 	offsets := map[string]kgo.Offset{
 		"beginning": kgo.NewOffset().AtStart(), "end": kgo.NewOffset().AtEnd(),
@@ -66,6 +87,7 @@ func (franz) Consume(topic string, start record.Start, count int) error {
 	}
 	cl, err := client(
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: offsets[start.Kind]}}),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 	)
 	if err != nil {

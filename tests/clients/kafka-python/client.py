@@ -36,8 +36,22 @@ def produce(topic, codec):
     producer.close()
 
 
+def transact(topic, *values):
+    producer = KafkaProducer(**COMMON, transactional_id=topic)
+    producer.init_transactions()
+    for value in values:
+        producer.begin_transaction()
+        producer.send(topic, data(value)).get(60)
+        if value == "aborted":
+            producer.abort_transaction()
+        else:
+            producer.commit_transaction()
+    producer.close()
+
+
 def consume(topic, start, count):
-    consumer = KafkaConsumer(**COMMON, auto_offset_reset="none", enable_auto_commit=False, allow_auto_create_topics=False)
+    consumer = KafkaConsumer(**COMMON, auto_offset_reset="none", enable_auto_commit=False, allow_auto_create_topics=False,
+                             isolation_level="read_committed")
     if not consumer.partitions_for_topic(topic):
         raise UnknownTopicOrPartitionError(topic)
     partition = TopicPartition(topic, 0)
@@ -112,5 +126,5 @@ def describe(topic):
     print(json.dumps({"partitions": len(found["partitions"]), "configs": {k: v["value"] for k, v in configs.items()}}))
 
 
-COMMANDS = {f.__name__: f for f in (produce, consume, group, create, alter, delete, describe)}
+COMMANDS = {f.__name__: f for f in (produce, transact, consume, group, create, alter, delete, describe)}
 main(*sys.argv[1:])

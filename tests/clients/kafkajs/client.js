@@ -31,6 +31,17 @@ async function produce(topic, codec) {
   await producer.disconnect()
 }
 
+async function transact(topic, ...values) {
+  const producer = kafka.producer({ transactionalId: topic, idempotent: true, maxInFlightRequests: 1 })
+  await producer.connect()
+  for (const value of values) {
+    const transaction = await producer.transaction()
+    await transaction.send({ topic, messages: [{ value }] })
+    await (value === 'aborted' ? transaction.abort() : transaction.commit())
+  }
+  await producer.disconnect()
+}
+
 // Every consumer of this library is a member of a group.
 async function consume(topic, start, count) {
   await withAdmin(admin => existing(admin, topic))
@@ -122,4 +133,4 @@ async function describe(topic) {
 
 const remove = topic => withAdmin(admin => admin.deleteTopics({ topics: [topic], timeout: 30000 }))
 
-main({ produce, consume, group, create, alter, describe, delete: remove })
+main({ produce, transact, consume, group, create, alter, describe, delete: remove })

@@ -37,6 +37,11 @@ type Client interface {
 	Delete(topic string) error
 }
 
+// Transactional is a Client with a transactional producer.
+type Transactional interface {
+	Transact(topic string, values []string) error
+}
+
 // Unsupported is the error of a command that a library has nothing for.
 type Unsupported string
 
@@ -66,6 +71,10 @@ func run(client Client, command string, args []string) error {
 			return err
 		}
 		return client.Produce(args[0], args[1], records)
+	case "transact":
+		if producer, ok := client.(Transactional); ok {
+			return producer.Transact(args[0], args[1:])
+		}
 	case "consume":
 		kind, number, _ := strings.Cut(args[1], ":")
 		n, _ := strconv.ParseInt(number, 10, 64) // none for beginning and end

@@ -21,6 +21,7 @@ func config() *sarama.Config {
 	c := sarama.NewConfig()
 	c.Version = sarama.MaxVersion
 	c.Metadata.AllowAutoTopicCreation = false
+	c.Consumer.IsolationLevel = sarama.ReadCommitted
 	// Its 3 s are too short for a disk that takes seconds for a sync.
 	c.Admin.Timeout = 30 * time.Second
 	return c
@@ -64,6 +65,35 @@ func (library) Produce(topic, codec string, records []record.Record) error {
 		err = failed[0].Err // the list itself only counts
 	}
 	return errors.Join(err, producer.Close())
+}
+
+func (library) Transact(topic string, values []string) error {
+	c := config()
+	c.Producer.Transaction.ID = topic
+	c.Producer.RequiredAcks = sarama.WaitForAll
+	c.Producer.Idempotent = true
+	c.Producer.Return.Successes = true
+	c.Net.MaxOpenRequests = 1
+	producer, err := sarama.NewSyncProducer(record.Brokers(), c)
+	if err != nil {
+		return err
+	}
+	for _, value := range values {
+		if err := producer.BeginTxn(); err != nil {
+			return err
+		}
+		if _, _, err := producer.SendMessage(&sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder(value)}); err != nil {
+			return err
+		}
+		end := producer.CommitTxn
+		if value == "aborted" {
+			end = producer.AbortTxn
+		}
+		if err := end(); err != nil {
+			return err
+		}
+	}
+	return producer.Close()
 }
 
 func (library) Consume(topic string, start record.Start, count int) error {
