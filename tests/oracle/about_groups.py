@@ -59,7 +59,7 @@ def join_group(s, v):
         "long reason": dict(reason="r" * 400), "empty metadata": dict(protocols=[{"name": "range", "metadata": b""}]),
     }.items():
         s.ask("JoinGroup", v, join_body(next(groups), **changes), label)
-    for group in ("", "bad name", "x" * 300):
+    for group in ("", "bad name", "y" * 300):
         s.ask("JoinGroup", v, join_body(group), f"group {group[:8]}")
     group = next(groups)
     joined = join(s, v, group, quiet=False, label="first")
