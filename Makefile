@@ -4,6 +4,7 @@
 # make chaos    faults on a real cluster; most need root (docs/CHAOS.md)     make chaos-full    also the long runs
 # make compat   unmodified Kafka clients against a node (docs/COMPAT.md)     make compat-full   also other projects' suites
 # make verify   formatting, lints, architecture rules; changes nothing       make fix           apply automatic fixes
+# make apps     Kafka Streams, Connect and MirrorMaker under faults; APPS=streams runs one (docs/TESTING.md)
 # make sim      SIM_SEEDS (10000) simulated clusters (docs/SIMULATION.md)
 # make fuzz     each fuzz target for FUZZ_SECONDS (60)
 # make bench    measure beside Kafka and others, into docs/BENCHMARKS.md     make bench-full    every section
@@ -11,7 +12,7 @@
 SHELL := /bin/bash
 .DELETE_ON_ERROR:
 .PHONY: help packages test-packages all-packages rocksdb build quick release run install dist test-install test-upgrade test-alerts accidents
-.PHONY: test test-fast test-kafka chaos chaos-full compat compat-full lint verify fix docs sim fuzz bench bench-full count
+.PHONY: test test-fast test-kafka chaos chaos-full compat compat-full apps lint verify fix docs sim fuzz bench bench-full count
 
 PREFIX ?= /usr/local
 FUZZ_SECONDS ?= 60
@@ -96,6 +97,10 @@ compat-full: test-packages quick
 	tests/clients/run -j2
 	tests/suites/run
 	tests/oracle/run || [ $$? = 77 ]
+
+# Needs a JDK of at least 17 and Maven.
+apps: test-packages quick
+	tests/apps/run $(APPS)
 
 lint: test-packages
 	.ci/lint-scripts

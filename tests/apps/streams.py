@@ -1,0 +1,98 @@
+"""Kafka Streams with exactly_once_v2: two instances of Balances.java."""
+
+import random
+import re
+
+from cluster import Broken, say
+from confluent_kafka import ConsumerGroupState
+from jvm import compile_class, jars
+from scenario import Scenario
+from topics import Topic, check_equal, last_values
+
+PARTITION_COUNT = 3
+BUSY_ACCOUNTS = [f"busy-{number}" for number in range(50)]
+# Written only at the start and after the restore, so their state comes from compacted segments alone.
+IDLE_ACCOUNTS = [f"idle-{number}" for number in range(100)]
+
+
+class Test(Scenario):
+    def __init__(self, cluster, cleanup):
+        super().__init__(cluster, cleanup)
+        self.class_path = compile_class("Balances", jars("streams"), self.directory / "classes")
+        for topic in ("payments", "balances"):
+            cluster.create_topic(topic, PARTITION_COUNT)
+        self.output = self.watch(self.client, "balances", PARTITION_COUNT)
+        self.changelog = Topic(self.client, "bank-store-changelog", PARTITION_COUNT)
+        self.balances, self.random = {}, random.Random(1)
+
+    def run(self):
+        instances = [self.start_instance() for _ in range(2)]
+        for account in IDLE_ACCOUNTS * 5:
+            self.pay(account)
+        self.until("both instances have tasks", self.both_have_tasks)
+        self.kill_nodes("balances")
+        self.kill_in_transaction(self.output, lambda: instances[0])
+        self.await_compaction(self.changelog)
+        self.replace(instances)
+        self.finish()
+        expected = {account: str(balance) for account, balance in self.balances.items()}
+        self.until("the changelog is stable", lambda: self.changelog.open_transactions() == set(), load=False)
+        check_equal("the changelog", last_values(self.changelog.read()).items(), expected.items())
+
+    def replace(self, instances):
+        self.drain()
+        say("killing both instances, and starting two without local state")
+        for instance in instances:
+            instance.kill()
+        instances = [self.start_instance() for _ in instances]
+        written_count = self.output.expected_count
+        for account in IDLE_ACCOUNTS + BUSY_ACCOUNTS:
+            self.pay(account)
+        self.drain()
+        logs = "".join(instance.log.read_text() for instance in instances)
+        restored = {}
+        for partition, count in re.findall(r"restored partition (\d+) from (\d+) records", logs):
+            restored[partition] = max(int(count), restored.get(partition, 0))
+        summary = f"restored {len(restored)} partitions from {sum(restored.values())} of the {written_count} changelog records written"
+        if len(restored) != PARTITION_COUNT or sum(restored.values()) >= written_count:
+            raise Broken(summary)
+        say(summary)
+
+    def start_instance(self):
+        name = f"instance-{len(self.jvms) + 1}"
+        return self.start_jvm(name, self.class_path, "Balances", {
+            "application.id": "bank",
+            "bootstrap.servers": self.cluster.brokers,
+            "processing.guarantee": "exactly_once_v2",
+            "state.dir": self.directory / name / "state",
+            # Without the cache, each payment gives one output record.
+            "statestore.cache.max.bytes": 0,
+            # Records reach the log well before their commit.
+            "commit.interval.ms": 200,
+            "producer.linger.ms": 5,
+            "session.timeout.ms": 6000,
+            "heartbeat.interval.ms": 500,
+            "topic.segment.ms": 1000,
+            "topic.min.cleanable.dirty.ratio": 0,
+        })
+
+    def both_have_tasks(self):
+        future = self.client.admin.describe_consumer_groups(["bank"])["bank"]
+        if future.exception() or future.result().state != ConsumerGroupState.STABLE:
+            return False
+        return sum(bool(member.assignment.topic_partitions) for member in future.result().members) == 2
+
+    def write_input(self, number):
+        self.pay(self.random.choice(BUSY_ACCOUNTS))
+
+    def pay(self, account):
+        key = account.upper()
+        if key in self.balances and self.random.random() < 0.1:
+            del self.balances[key]
+            self.client.send("payments", account, "close")
+            self.output.expect(key, None)
+        else:
+            amount = self.random.randrange(1, 1_000_000)
+            self.balances[key] = self.balances.get(key, 0) + amount
+            self.client.send("payments", account, str(amount))
+            self.output.expect(key, str(self.balances[key]))
