@@ -10,7 +10,7 @@ use crate::report::{Report, Section};
 
 /// Replaces the sections that `report` has and the list of all aims; draws their pictures beside the document.
 ///
-/// `about` says when and how the run was made; it stands below each section's title.
+/// `about` says how the run was made; it stands below each section's title.
 pub fn rewrite(path: &Path, report: &Report, about: &str) -> Result<()> {
     let mut text = fs::read_to_string(path).unwrap_or_default();
     let pictures = path.parent().unwrap_or(Path::new(".")).join("pictures");

@@ -26,7 +26,7 @@ pub fn describe(report: &mut Report, binary: Option<&Path>, dir: &Path) -> Resul
     Ok(())
 }
 
-/// When and from what a run was made, in one line; the load average is that of its start.
+/// How a run was made, in one line; the load average is that of its start.
 pub struct Occasion {
     text: String,
 }
@@ -44,15 +44,9 @@ impl Occasion {
             None | Some("0") => String::new(),
             Some(nice) => format!(", everything that is measured at autogroup nice {nice}"),
         };
-        let date = first_line("date", &["-u", "+%Y-%m-%d %H:%M UTC"]);
-        let commit = first_line("git", &["describe", "--always", "--dirty"]);
         let load = load_average();
         let command = arguments.join(" ");
-        Occasion {
-            text: format!(
-                "{date}, commit {commit}, `thalweg-bench {command}`{nice}; load average {load:.1} at its start"
-            ),
-        }
+        Occasion { text: format!("`thalweg-bench {command}`{nice}; load average {load:.1} at its start") }
     }
 
     /// With the load average at the end, and the systems' versions.
