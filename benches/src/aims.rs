@@ -72,6 +72,16 @@ impl Aim {
     };
     pub const PAPER_ABOVE: Aim =
         Aim { statement: "the paper's experiment: above Kafka and NATS JetStream", bound: Bound::TimesAtLeast(1.0) };
+    pub const TRANSACTIONS: Aim =
+        Aim { statement: "transactions a second: at least 2x Kafka's", bound: Bound::TimesAtLeast(2.0) };
+    pub const COMMIT_LATENCY: Aim =
+        Aim { statement: "p99 of a transaction's commit: at most Kafka's", bound: Bound::TimesAtMost(1.0) };
+    pub const CLEANING: Aim =
+        Aim { statement: "compaction: at least 1.5x Kafka's MB/s", bound: Bound::TimesAtLeast(1.5) };
+    pub const CLEANER_MEMORY: Aim = Aim {
+        statement: "compaction of 50 million distinct keys: at most 128 MiB",
+        bound: Bound::AtMost(128.0, "MiB"),
+    };
 
     pub fn reached(&self, value: f64) -> bool {
         match self.bound {

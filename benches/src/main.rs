@@ -78,17 +78,27 @@ fn main() -> Result<()> {
 
     let software = match &options.peers {
         None => Software::default(),
-        Some(folder) => Software::fetch(folder, Experiment::software(&wanted)),
+        Some(folder) => Software::fetch(folder, &Experiment::software(&wanted)),
     };
     let runs = options.runs.unwrap_or(if options.quick { 3 } else { 5 });
     let mut bench =
         Bench::start(options.binary.as_deref(), &options.beside, software, dir.path(), runs, options.quick)?;
     bench.load = options.load;
+    if !wanted.iter().all(|experiment| experiment.uses_franz_go()) {
+        bench.prepare_targets()?;
+    }
     progress("touching memory");
     loops::touch_memory(&bench.dir, 2 * bench.limits().bytes)?;
 
     let mut failed = Vec::new();
     for experiment in wanted {
+        if options.only.is_empty()
+            && experiment.uses_franz_go()
+            && let Err(error) = bench.franz_go()
+        {
+            progress(&format!("the experiment {experiment:?} is not run: {error}"));
+            continue;
+        }
         let mut measured = Report::default();
         // The others take an hour: they still run.
         if let Err(error) = experiment.run(&bench, &mut measured) {

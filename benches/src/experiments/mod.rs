@@ -1,6 +1,7 @@
 //! One file per experiment. Each alternates its sides within a run, so that a change of the machine's mood in the
 //! middle hits all of them alike.
 
+mod compaction;
 mod consume;
 mod control;
 mod figures;
@@ -14,17 +15,18 @@ mod produce;
 mod sendfile;
 mod start;
 mod tail;
+mod transactions;
 mod unbatched;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use clap::ValueEnum;
 use thalweg_model::Durability;
 
-use crate::load::{Batch, Limits, ProduceLoad, Target, Topic, Wanted, produce};
+use crate::load::{Batch, FranzGo, Limits, ProduceLoad, Target, Topic, Wanted, produce};
 use crate::machine::settle_disks;
 use crate::report::{Report, progress};
 use crate::servers::{Cluster, Kafka, Software, Thalweg};
@@ -45,6 +47,9 @@ pub enum Experiment {
     Tail,
     Growth,
     Matrix,
+    Transactions,
+    Cleaning,
+    Keys,
 }
 
 impl Experiment {
@@ -59,19 +64,32 @@ impl Experiment {
             | Experiment::Latency
             | Experiment::Memory
             | Experiment::Sendfile => true,
-            Experiment::Loops | Experiment::Control | Experiment::Tail | Experiment::Growth | Experiment::Matrix => {
-                false
-            }
+            Experiment::Loops
+            | Experiment::Control
+            | Experiment::Tail
+            | Experiment::Growth
+            | Experiment::Matrix
+            | Experiment::Transactions
+            | Experiment::Cleaning
+            | Experiment::Keys => false,
         }
     }
 
+    /// These experiments also start and warm servers of their own.
+    pub fn uses_franz_go(self) -> bool {
+        matches!(self, Experiment::Transactions | Experiment::Cleaning | Experiment::Keys)
+    }
+
     /// What the peers' folder is asked for.
-    pub fn software(wanted: &[Experiment]) -> &'static [&'static str] {
+    pub fn software(wanted: &[Experiment]) -> Vec<&'static str> {
+        let mut names = vec!["kafka"];
         if wanted.contains(&Experiment::Paper) {
-            &["kafka", "rabbitmq", "activemq", "nats", "load"]
-        } else {
-            &["kafka"]
+            names.extend(["rabbitmq", "activemq", "nats", "load"]);
         }
+        if wanted.iter().any(|experiment| experiment.uses_franz_go()) {
+            names.push("franz-go");
+        }
+        names
     }
 
     /// What it needs and does not have it leaves out.
@@ -90,6 +108,9 @@ impl Experiment {
             (Experiment::Tail, Some(node)) => tail::run(bench, node, report),
             (Experiment::Growth, Some(node)) => growth::run(bench, node, report),
             (Experiment::Matrix, Some(node)) => matrix::run(bench, node, report),
+            (Experiment::Transactions, Some(node)) => transactions::run(bench, node, report),
+            (Experiment::Cleaning, Some(node)) => compaction::speed(bench, node, report),
+            (Experiment::Keys, Some(node)) => compaction::memory(bench, node, report),
             (
                 Experiment::Start
                 | Experiment::Memory
@@ -97,7 +118,10 @@ impl Experiment {
                 | Experiment::Control
                 | Experiment::Tail
                 | Experiment::Growth
-                | Experiment::Matrix,
+                | Experiment::Matrix
+                | Experiment::Transactions
+                | Experiment::Cleaning
+                | Experiment::Keys,
                 None,
             ) => Ok(()),
         }
@@ -138,7 +162,7 @@ pub struct Node {
 }
 
 impl Bench {
-    /// Starts the node and, when it was fetched, Kafka, and warms both.
+    /// Starts the node.
     pub fn start(
         binary: Option<&Path>,
         beside: &[PathBuf],
@@ -166,18 +190,23 @@ impl Bench {
             targets.push(Target { name: name.clone(), ..cluster.target() });
             others.push(Other { name, binary, cluster });
         }
-        let kafka = match software.get("kafka") {
-            Err(_) => None,
-            Ok(found) => {
-                progress("starting Kafka");
-                let cluster = Kafka::start(found, &dir.join("kafka"), 1)?;
-                targets.push(cluster.target());
-                Some(cluster)
-            }
-        };
-        let bench = Bench { node, kafka, others, load: None, software, runs, quick, dir: dir.to_owned(), targets };
-        bench.warm()?;
-        Ok(bench)
+        Ok(Bench { node, kafka: None, others, load: None, software, runs, quick, dir: dir.to_owned(), targets })
+    }
+
+    /// Adds Kafka to the targets, when it was fetched, and warms them all.
+    pub fn prepare_targets(&mut self) -> Result<()> {
+        if let Ok(found) = self.software.get("kafka") {
+            progress("starting Kafka");
+            let cluster = Kafka::start(found, &self.dir.join("kafka"), 1)?;
+            self.targets.push(cluster.target());
+            self.kafka = Some(cluster);
+        }
+        self.warm()
+    }
+
+    pub fn franz_go(&self) -> Result<FranzGo> {
+        let found = self.software.get("franz-go").map_err(|reason| anyhow!("needs franz-go from --peers: {reason}"))?;
+        Ok(FranzGo { program: found.place.clone() })
     }
 
     /// A just-in-time compiler needs some seconds of each kind of load until it is as fast as it gets.

@@ -17,6 +17,11 @@ pub struct Kafka;
 impl Kafka {
     /// One node or three. Data that is there is kept. Formatting is not part of the time to ready.
     pub fn start(software: &Found, folder: &Path, node_count: usize) -> Result<Cluster> {
+        Kafka::start_with(software, folder, node_count, &[])
+    }
+
+    /// With more properties, each `key=value`. They apply only to a folder without data.
+    pub fn start_with(software: &Found, folder: &Path, node_count: usize, settings: &[&str]) -> Result<Cluster> {
         let addresses = ports(folder, 2 * node_count)?;
         let (clients, controllers) = addresses.split_at(node_count);
         let class_path = &software.place;
@@ -27,7 +32,7 @@ impl Kafka {
                 let home = folder.join(node.to_string());
                 fs::create_dir_all(&home)?;
                 let file = home.join("server.properties");
-                fs::write(&file, properties(&home, node, clients[node - 1], controllers))?;
+                fs::write(&file, properties(&home, node, clients[node - 1], controllers) + &settings.join("\n"))?;
                 tool(class_path, &["format", "-t", &id, "-c", &file.to_string_lossy()])?;
             }
         }

@@ -16,12 +16,18 @@ pub struct Thalweg;
 impl Thalweg {
     /// One node, and where it shows its metrics. Data that is there is kept.
     pub fn start(binary: &Path, folder: &Path) -> Result<(Cluster, SocketAddr)> {
+        Thalweg::start_with(binary, folder, &[])
+    }
+
+    /// With more properties, each `key=value`.
+    pub fn start_with(binary: &Path, folder: &Path, settings: &[&str]) -> Result<(Cluster, SocketAddr)> {
         fs::create_dir_all(folder)?;
         let addresses = free_addresses(2)?;
         let (client, http) = (addresses[0], addresses[1]);
         let mut command = Command::new(binary);
         command.arg("dev").arg("--data-dir").arg(folder.join("data"));
         command.args(["--listen", &client.to_string(), "--http", &http.to_string()]);
+        command.args(settings.iter().flat_map(|setting| ["--set", setting]));
         let node = Spawned::start(command, &folder.join("log"))?;
         let mut cluster = Cluster::new("Thalweg", vec![node], vec![client], true);
         cluster.await_ready()?;

@@ -1,0 +1,89 @@
+// Loads for thalweg-bench from the franz-go client. Each command prints its figures on one line, or fails.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"log"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+var (
+	broker        = flag.String("broker", "", "host:port (required)")
+	topic         = flag.String("topic", "", "the topic (required)")
+	replicaCount  = flag.Int("replicas", 1, "replicas of a new topic")
+	producerCount = flag.Int("producers", 1, "transactions: concurrent producers")
+	duration      = flag.Duration("duration", time.Second, "transactions: how long to measure")
+	recordCount   = flag.Int64("records", 2000, "fill, clean, verify: records in the log")
+	keyCount      = flag.Int64("keys", 1000, "fill, clean, verify: distinct keys among them")
+	valueBytes    = flag.Int("value-bytes", 100, "the size of a value")
+)
+
+func main() {
+	flag.Parse()
+	commands := map[string]func(context.Context){"transactions": transactions, "fill": fill, "clean": clean, "verify": verify}
+	command := commands[flag.Arg(0)]
+	if command == nil || *broker == "" || *topic == "" {
+		log.Fatal("usage: -broker HOST:PORT -topic NAME [flags] transactions|fill|clean|verify")
+	}
+	time.AfterFunc(15*time.Minute, func() { log.Fatal("not finished within 15 minutes") })
+	command(context.Background())
+}
+
+func connect(options ...kgo.Opt) *kgo.Client {
+	common := []kgo.Opt{
+		kgo.SeedBrokers(*broker),
+		kgo.DefaultProduceTopic(*topic),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+		// Finds the leaders of a new topic sooner.
+		kgo.MetadataMinAge(100 * time.Millisecond),
+	}
+	return must(kgo.NewClient(append(common, options...)...))
+}
+
+func createTopic(ctx context.Context, partitionCount int32) {
+	client := connect()
+	defer client.Close()
+	must(kadm.NewClient(client).CreateTopic(ctx, partitionCount, int16(*replicaCount), nil, *topic))
+}
+
+// consume passes committed records to visit until it has seen count of them.
+func consume(ctx context.Context, count int64, visit func(*kgo.Record)) {
+	client := connect(kgo.ConsumeTopics(*topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond))
+	defer client.Close()
+	var seen int64
+	for seen < count {
+		limited, cancel := context.WithTimeout(ctx, time.Minute)
+		fetches := client.PollFetches(limited)
+		cancel()
+		if errors.Is(fetches.Err(), context.DeadlineExceeded) {
+			break
+		}
+		check(fetches.Err())
+		fetches.EachRecord(visit)
+		seen += int64(fetches.NumRecords())
+	}
+	if seen != count {
+		log.Fatalf("read %d records, expected %d", seen, count)
+	}
+}
+
+func checkDelivery(_ *kgo.Record, err error) {
+	check(err)
+}
+
+func must[T any](value T, err error) T {
+	check(err)
+	return value
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
