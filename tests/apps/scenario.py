@@ -73,10 +73,10 @@ class Scenario(ABC):
     def drain(self):
         self.until("all input has its output", lambda: not any(output.pending_count() for output in self.outputs), load=False)
 
-    def kill_nodes(self, topic):
-        """Kills each node once under load, the first when it leads the coordinators. The other two must do all the work."""
+    def kill_nodes(self, topic, count=None):
+        """Kills `count` nodes or all in turn, under load, the leading coordinator first. The other two must do all the work."""
         first = self.until("a coordinator leads", self.cluster.coordinator_leader)
-        for node in sorted(NODES, key=lambda node: node != first):
+        for node in sorted(NODES, key=lambda node: node != first)[:count]:
             self.advance()
             role = ", the leading coordinator" if node == self.cluster.coordinator_leader() else ""
             say(f"killing node {node}{role}")

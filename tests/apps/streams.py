@@ -29,8 +29,8 @@ class Test(Scenario):
         instances = [self.start_instance() for _ in range(2)]
         for account in IDLE_ACCOUNTS * 5:
             self.pay(account)
-        self.until("both instances have tasks", self.both_have_tasks)
-        self.kill_nodes("balances")
+        self.until("both instances have stateful tasks", self.both_have_tasks)
+        self.kill_nodes("balances", count=2)
         self.kill_in_transaction(self.output, lambda: instances[0])
         self.await_compaction(self.changelog)
         self.replace(instances)
@@ -70,6 +70,8 @@ class Test(Scenario):
             # Records reach the log well before their commit.
             "commit.interval.ms": 200,
             "producer.linger.ms": 5,
+            # Tasks move at once, without a warm-up replica.
+            "acceptable.recovery.lag": 1_000_000_000,
             "session.timeout.ms": 6000,
             "heartbeat.interval.ms": 500,
             "topic.segment.ms": 1000,
@@ -80,7 +82,8 @@ class Test(Scenario):
         future = self.client.admin.describe_consumer_groups(["bank"])["bank"]
         if future.exception() or future.result().state != ConsumerGroupState.STABLE:
             return False
-        return sum(bool(member.assignment.topic_partitions) for member in future.result().members) == 2
+        topics = [{tp.topic for tp in member.assignment.topic_partitions} for member in future.result().members]
+        return sum("bank-store-repartition" in assigned for assigned in topics) == 2
 
     def write_input(self, number):
         self.pay(self.random.choice(BUSY_ACCOUNTS))
