@@ -57,6 +57,7 @@ class Test(Scenario):
             "topics": "events,table,every-key",
             "groups": "readers-.*",
             "sync.group.offsets.enabled": "true",
+            "sync.topic.acls.enabled": "false",
             # Translates the offset at the end of a log exactly.
             "offset.lag.max": 0,
         }
