@@ -25,9 +25,11 @@ func fill(ctx context.Context) {
 	createTopic(ctx, 1)
 	client := connect(kgo.ProducerBatchMaxBytes(batchBytes), kgo.MaxBufferedRecords(100_000))
 	defer client.Close()
-	write := func(from, to int64, timestamp time.Time) {
+	write := func(from, to int64, began time.Time) {
 		for offset := from; offset < to; offset++ {
 			data := appendRecord(make([]byte, 0, keyBytes+*valueBytes+7), offset)
+			// Rising timestamps fill the time index, which keeps the search for the sentinel cheap.
+			timestamp := began.Add(time.Duration(offset-from) * 10 * time.Microsecond)
 			client.Produce(ctx, &kgo.Record{Key: data[:keyBytes], Value: data[keyBytes:], Timestamp: timestamp}, checkDelivery)
 		}
 		check(client.Flush(ctx))
