@@ -19,7 +19,6 @@ pub fn describe(report: &mut Report, binary: Option<&Path>, dir: &Path) -> Resul
     row("binary", version.unwrap_or_else(|| "none".to_owned()));
     row("processors", format!("{} x {}", std::thread::available_parallelism()?, proc_value("cpuinfo", "model name")));
     row("memory", proc_value("meminfo", "MemTotal"));
-    row("kernel", first_line("uname", &["-sr"]));
     row("file system", first_line("stat", &["-f", "-c", "%T", &dir.to_string_lossy()]));
     row("Java", first_line_of_errors("java", &["-version"]));
     report.table(&table);
@@ -44,9 +43,10 @@ impl Occasion {
             None | Some("0") => String::new(),
             Some(nice) => format!(", everything that is measured at autogroup nice {nice}"),
         };
+        let kernel = first_line("uname", &["-sr"]);
         let load = load_average();
         let command = arguments.join(" ");
-        Occasion { text: format!("`thalweg-bench {command}`{nice}; load average {load:.1} at its start") }
+        Occasion { text: format!("`thalweg-bench {command}`{nice}; {kernel}; load average {load:.1} at its start") }
     }
 
     /// With the load average at the end, and the systems' versions.
