@@ -25,6 +25,8 @@ ACCIDENT_SEED ?= 1
 POWER_CUTS ?= 5
 ROLLING_ROUNDS ?= 2
 MOVES_MEGABYTES ?= 200
+# End-to-end tests mostly wait for their nodes.
+export RUST_TEST_THREADS ?= $(shell echo $$(($$(nproc) + 2)))
 # A workspace of its own.
 PEER_LOAD := benches/peers/load/Cargo.toml
 TARGET := $(or $(CARGO_TARGET_DIR),target)
