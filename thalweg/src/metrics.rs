@@ -12,6 +12,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::{Registry, Unit};
 use thalweg_broker::Services;
 use thalweg_broker::{Metrics, Readiness, topic_metrics, topic_metrics::MetricsDetail};
+use thalweg_coordinator::metrics::TransactionMetrics;
 use thalweg_coordinator::{Coordinator, CoordinatorMetrics, MetricsSource};
 use tokio::sync::watch;
 
@@ -113,10 +114,11 @@ impl Collector for CoordinatorCollector {
         gauge(&mut encoder, "thalweg_coordinator_leader", help, None, f64::from(leads))?;
         let help = "voters that have not responded to this leader for 5 s";
         gauge(&mut encoder, "thalweg_coordinator_voters_silent", help, None, contact.silent_voter_count() as f64)?;
-        for (name, help, value) in coordinator_gauges(metrics) {
+        let transactions = self.0.transactions();
+        for (name, help, value) in coordinator_gauges(metrics).into_iter().chain(transaction_gauges(transactions)) {
             gauge(&mut encoder, name, help, None, value.load(Ordering::Relaxed) as f64)?;
         }
-        for (name, help, value) in coordinator_counters(metrics) {
+        for (name, help, value) in coordinator_counters(metrics).into_iter().chain(transaction_counters(transactions)) {
             counter(&mut encoder, name, help, None, value.load(Ordering::Relaxed) as f64)?;
         }
         let name = COMMIT_SECONDS;
@@ -157,6 +159,22 @@ pub fn coordinator_counters(metrics: &CoordinatorMetrics) -> [Row<'_>; 3] {
         ("thalweg_coordinator_rebalances", "completed group rebalances", &metrics.rebalances),
         ("thalweg_coordinator_commands", "commands committed", &metrics.commands),
         ("thalweg_coordinator_entries", "Raft entries that carried the commands", &metrics.entries),
+    ]
+}
+
+fn transaction_gauges(metrics: &TransactionMetrics) -> [Row<'_>; 3] {
+    [
+        ("thalweg_coordinator_transactional_ids", "transactional ids", &metrics.ids),
+        ("thalweg_coordinator_transactions_open", "transactions that are not decided", &metrics.open),
+        ("thalweg_coordinator_transactions_ending", "decided transactions that wait for markers", &metrics.ending),
+    ]
+}
+
+fn transaction_counters(metrics: &TransactionMetrics) -> [Row<'_>; 3] {
+    [
+        ("thalweg_coordinator_transactions_committed", "committed transactions", &metrics.committed),
+        ("thalweg_coordinator_transactions_aborted", "aborted transactions", &metrics.aborted),
+        ("thalweg_coordinator_transactions_timed_out", "aborts by a timeout or an operator", &metrics.timed_out),
     ]
 }
 
