@@ -29,6 +29,7 @@ pub mod registrations;
 pub mod rng;
 pub mod run;
 pub mod serving;
+pub mod transactions;
 pub mod untimely;
 pub mod well;
 pub mod world;
