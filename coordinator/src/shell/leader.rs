@@ -317,6 +317,10 @@ impl LeaderRunner {
                         return;
                     }
                     for Asked { ticket, call, reply } in calls.drain(..) {
+                        // The producer may have retried elsewhere and begun its next transaction.
+                        if reply.is_closed() && matches!(call, Call::Transaction(_)) {
+                            continue;
+                        }
                         events.push(Event::Call(ticket, call));
                         // A withdrawal travels on another channel and may have overtaken its call.
                         if reply.is_closed() {
