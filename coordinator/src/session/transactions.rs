@@ -256,8 +256,11 @@ impl Session {
                     );
                 }
             }
-        } else if active.is_some() && matches!(action, Action::Add(_)) {
-            // Only a success may come from a state that could be outdated: the partition checks the number again (T1).
+        } else if active.is_some()
+            && matches!(&action, Action::Add(add) if add.verify_only || mutant!("txn-add-through-log"))
+        {
+            // This state may be outdated. That is safe for a successful verification, whose number the partition checks (T1), but
+            // not for an add: the producer would write before the previous marker, and so into the previous transaction.
             let (outcome, records) = transactions::decide(state, &context, &action);
             if records.is_empty() && matches!(&outcome, Outcome::AddedToTransaction(added) if added.missing.is_empty())
             {

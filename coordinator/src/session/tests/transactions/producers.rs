@@ -160,7 +160,7 @@ fn verifying_adds_nothing_and_a_success_needs_no_entry() {
     let mut leader = initialized();
     leader.add(FIRST, &[0]).unwrap();
     for (indexes, verify_only, missing, proposals) in
-        [(&[0][..], true, &[][..], 0), (&[0], false, &[], 0), (&[0, 1], true, &[1], 1), (&[9], false, &[9], 1)]
+        [(&[0][..], true, &[][..], 0), (&[0], false, &[], 1), (&[0, 1], true, &[1], 1), (&[9], false, &[9], 1)]
     {
         let before = leader.proposals;
         let request = AddToTransactionRequest { verify_only, ..leader.adding(FIRST, indexes) };
