@@ -1,5 +1,7 @@
 //! Committed offsets (REPLICATION Q1, Q4).
 
+use std::collections::BTreeSet;
+
 use thalweg_model::{ErrorCode, mutant};
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
@@ -21,10 +23,8 @@ pub fn commit(state: &State, context: &Context, commit: &GroupCommit) -> (Outcom
     }
     let (result, mut records) = commit_records(state, context, commit);
     // A transaction that commits later must not replace this offset with one that it staged earlier.
-    let staged = state.transactions().staged();
-    for offset in &commit.offsets {
-        records.extend(staged.removals(&commit.group_id, &offset.topic, offset.partition, u64::MAX));
-    }
+    let named = commit.offsets.iter().map(|offset| (offset.topic.as_str(), offset.partition));
+    records.extend(staged_removals(state, &commit.group_id, named));
     (Outcome::Committed(result), records)
 }
 
@@ -92,9 +92,10 @@ pub fn delete(state: &State, command: &DeleteOffsets) -> (Outcome, Vec<Record>) 
         if state.offset(&command.group_id, topic, partition).is_some() {
             records.push(removal(&command.group_id, topic, partition));
         }
-        records.extend(state.transactions().staged().removals(&command.group_id, topic, partition, u64::MAX));
         offsets.push(DeletedOffset { topic: topic.clone(), partition, error: Some(outcome) });
     }
+    let named = offsets.iter().map(|offset| (offset.topic.as_str(), offset.partition));
+    records.extend(staged_removals(state, &command.group_id, named));
     (Outcome::DeletedOffsets(DeleteOffsetsResponse { error: Some(ok()), offsets }), records)
 }
 
@@ -169,6 +170,16 @@ pub fn check_member(stored: Option<&GroupRecord>, commit: &GroupCommit) -> Resul
         return Err(error(ErrorCode::IllegalGeneration, message));
     }
     Ok(())
+}
+
+/// One for each staged offset, however often its partition is named.
+fn staged_removals<'a>(state: &State, group_id: &str, named: impl Iterator<Item = (&'a str, i32)>) -> Vec<Record> {
+    let staged = state.transactions().staged();
+    if staged.count() == 0 {
+        return Vec::new();
+    }
+    let distinct: BTreeSet<_> = named.collect();
+    distinct.into_iter().flat_map(|(topic, partition)| staged.removals(group_id, topic, partition, u64::MAX)).collect()
 }
 
 fn removal(group_id: &str, topic: &str, partition: i32) -> Record {

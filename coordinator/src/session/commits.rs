@@ -92,6 +92,10 @@ impl Session {
         out: &mut Vec<Effect>,
     ) {
         let DeleteOffsetsRequest { group_id, topics } = request;
+        if let Err(refused) = check_size(&group_id, topics.iter().map(|topic| topic.partitions.len()).sum()) {
+            let answer = DeleteOffsetsResponse { error: Some(refused), offsets: Vec::new() };
+            return out.push(Effect::Reply(ticket, Reply::DeleteOffsets(answer)));
+        }
         let mut refused = Vec::new();
         let mut allowed = topics;
         if let Some(group) = self.groups.get(&group_id).filter(|group| group.has_members()) {
@@ -194,6 +198,7 @@ impl Session {
         if commit.group_id.is_empty() {
             return Err(error(ErrorCode::InvalidGroupId, "a group id cannot be empty; set group.id"));
         }
+        check_size(&commit.group_id, commit.offsets.len())?;
         self.groups.check_commit(now, state, commit)
     }
 
@@ -227,5 +232,17 @@ impl Session {
     }
 }
 
+/// Every offset's record holds a copy of the group id, so a small request could exhaust the memory of all coordinators.
+fn check_size(group_id: &str, offset_count: usize) -> Result<(), KafkaError> {
+    if group_id.len().saturating_mul(offset_count) <= GROUP_ID_COPIES_BYTES_MAX {
+        return Ok(());
+    }
+    Err(error(
+        ErrorCode::InvalidCommitOffsetSize,
+        "too many partitions for a group id of this length; split the request",
+    ))
+}
+
+const GROUP_ID_COPIES_BYTES_MAX: usize = 128 << 20;
 const CONSUMER: &str = "consumer";
 const EXPIRE_AT_ONCE: usize = 1_000;

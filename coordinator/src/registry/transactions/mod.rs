@@ -180,8 +180,13 @@ fn stage(
     let texts = commit.offsets.iter().map(|offset| commit.group_id.len() + offset.topic.len() + offset.metadata.len());
     check_room_for_items(state.transactions(), commit.offsets.len(), texts.sum())?;
     let (result, records) = offsets::commit_records(state, context, commit);
-    for kind in records.into_iter().filter_map(|record| record.kind) {
+    // Of a repeated partition only the last offset counts.
+    let mut seen = BTreeSet::new();
+    for kind in records.into_iter().rev().filter_map(|record| record.kind) {
         if let Kind::Offset(offset) = kind {
+            if !seen.insert((offset.topic.clone(), offset.partition)) {
+                continue;
+            }
             let earlier = state.transactions().staged().at(&offset.group_id, &offset.topic, offset.partition);
             let order = earlier.map(|(_, staged)| staged.order + 1).max().unwrap_or(0);
             change.push(Staged { offset, order }.into_record(stored.producer_id));

@@ -32,7 +32,7 @@ impl StagedOffsets {
         topic: &str,
         partition: i32,
     ) -> impl Iterator<Item = (i64, &'a Staged)> + use<'a> {
-        // Every ordinary commit asks, and without transactions it should not pay for the key.
+        // Every OffsetFetch asks, and without transactions it should not pay for the key.
         let key = (!self.offsets.is_empty()).then(|| (group_id.to_owned(), topic.to_owned(), partition));
         let producers = key.and_then(|key| self.offsets.get(&key)).into_iter().flatten();
         producers.map(|(producer_id, staged)| (*producer_id, &**staged))

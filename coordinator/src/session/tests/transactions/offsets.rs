@@ -131,3 +131,30 @@ fn each_offset_gets_its_own_error_and_the_total_is_bounded() {
     let huge = GroupCommit { group_id: "g".repeat(32_000), offsets: vec![good; 5_000], ..at(5) };
     assert_eq!(stage(&mut leader, named(FIRST), huge), Err(44));
 }
+
+#[test]
+fn a_repeated_partition_does_not_multiply_records() {
+    let mut leader = staged();
+    let commit = GroupCommit { offsets: (1..=5_000).flat_map(|offset| at(offset).offsets).collect(), ..at(0) };
+    let topics = vec![TopicPartitions { topic: "t".into(), partitions: vec![0; 5_000], ..TopicPartitions::default() }];
+    let action =
+        Action::Stage(StageOffsetsRequest { producer: named(FIRST), commit: Some(commit.clone()), adds_group: true });
+    for kind in [
+        Kind::CommitOffsets(commit.clone()),
+        Kind::DeleteOffsets(DeleteOffsets { group_id: GROUP.into(), topics: topics.clone() }),
+        Kind::Transaction(TransactionCommand { action: Some(action.clone()) }),
+    ] {
+        let (_, records) =
+            crate::registry::decide(leader.machine.state(), &leader.session.context(&leader.machine), &kind);
+        assert_eq!(records.iter().filter(|one| matches!(one.kind, Some(record::Kind::StagedOffset(_)))).count(), 1);
+    }
+    leader.transact(action).unwrap();
+    leader.producer(end_v1(FIRST, COMMIT)).unwrap();
+    assert_eq!(read(&leader), (Some(5_000), false));
+
+    let group_id = "g".repeat(32_000);
+    let ticket = leader.call(Call::DeleteOffsets(DeleteOffsetsRequest { group_id: group_id.clone(), topics }));
+    assert!(matches!(leader.reply(ticket), Reply::DeleteOffsets(response) if code(&response.error) == 28));
+    let ticket = leader.call(Call::Commit(CommitRequest { groups: vec![GroupCommit { group_id, ..commit }] }));
+    assert!(matches!(leader.reply(ticket), Reply::Commit(response) if response.groups[0].errors[0].code == 28));
+}
