@@ -198,8 +198,14 @@ impl Session {
                 sessions.set_timer(id, timer.map(|at| at.min(due)));
             }
         }
-        let expired = state.transactions().all().filter(|record| transactions::is_expired(record, time));
-        let producer_ids: Vec<i64> = expired.map(|record| record.producer_id).take(EXPIRED_AT_ONCE_MAX).collect();
+        let all = state.transactions();
+        let expired = all.all().filter(|record| transactions::is_expired(all, record, time));
+        let mut expired: Vec<_> = expired.map(|record| (record.updated_at_ms, record.producer_id)).collect();
+        if expired.len() > EXPIRED_AT_ONCE_MAX {
+            // The longest idle go first, because the rest may stay once the registry has room again.
+            expired.select_nth_unstable(EXPIRED_AT_ONCE_MAX);
+        }
+        let producer_ids: Vec<i64> = expired.into_iter().map(|(_, id)| id).take(EXPIRED_AT_ONCE_MAX).collect();
         if !producer_ids.is_empty() {
             let is_all = producer_ids.len() < EXPIRED_AT_ONCE_MAX;
             let purpose = if is_all { Purpose::Unwatched } else { Purpose::TransactionClock };

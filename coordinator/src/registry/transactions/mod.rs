@@ -273,7 +273,7 @@ fn advance<'a>(
 
 fn expire(state: &State, time: Timestamp, producer_ids: &[i64]) -> Decision {
     let named = producer_ids.iter().filter_map(|producer_id| state.transactions().by_producer(*producer_id));
-    let removals = named.filter(|stored| is_expired(stored, time)).map(|stored| {
+    let removals = named.filter(|stored| is_expired(state.transactions(), stored, time)).map(|stored| {
         let removed = TransactionalIdRemoved { transactional_id: stored.transactional_id.clone() };
         Record { kind: Some(Kind::TransactionalIdRemoved(removed)) }
     });
@@ -297,8 +297,11 @@ pub fn is_ending(record: &TransactionalIdRecord) -> bool {
     matches!(record.phase(), Phase::PrepareCommit | Phase::PrepareAbort)
 }
 
-pub(crate) fn is_expired(record: &TransactionalIdRecord, now: Timestamp) -> bool {
-    !is_open(record) && !is_ending(record) && now.0.saturating_sub(record.updated_at_ms) >= record.expiration_ms
+/// Ids expire sooner in a nearly full registry, so that an application that keeps taking new ones does not lock out the others.
+pub(crate) fn is_expired(all: &Transactions, record: &TransactionalIdRecord, now: Timestamp) -> bool {
+    let is_nearly_full = all.id_count() > ID_COUNT_MAX / 10 * 9 || all.id_bytes() > TEXT_BYTES_MAX / 10 * 9;
+    let expiration_ms = record.expiration_ms.min(if is_nearly_full { EARLY_EXPIRATION_MS } else { i64::MAX });
+    !is_open(record) && !is_ending(record) && now.0.saturating_sub(record.updated_at_ms) >= expiration_ms
 }
 
 pub(crate) fn key_of(record: &TransactionalIdRecord) -> TransactionKey {
@@ -382,8 +385,8 @@ fn check_room_for_id(all: &Transactions, name: &str) -> Result<(), KafkaError> {
         return Ok(());
     }
     let message = format!(
-        "the cluster keeps at most {ID_COUNT_MAX} transactional ids of {TEXT_BYTES_MAX} bytes in all; reuse ids, or lower \
-         transactional.id.expiration.ms"
+        "the cluster keeps at most {ID_COUNT_MAX} transactional ids of {TEXT_BYTES_MAX} bytes in all; reuse ids, or wait \
+         until some have been idle for an hour"
     );
     Err(error(ErrorCode::PolicyViolation, message))
 }
@@ -427,6 +430,7 @@ fn has_code(refused: &KafkaError, code: ErrorCode) -> bool {
 // `apply` decides by these limits, so changing one needs a new feature level.
 const NAME_BYTES_MAX: usize = 32_767;
 const ID_COUNT_MAX: usize = 1_000_000;
+const EARLY_EXPIRATION_MS: i64 = 3_600_000;
 const ITEM_COUNT_MAX: usize = 1_000_000;
 /// For all transactional ids, and again for all staged offsets.
 const TEXT_BYTES_MAX: usize = 128 << 20;

@@ -175,7 +175,12 @@ fn a_full_registry_refuses_new_ids_and_lists_in_pages() {
     let mut leader = opened();
     leader.plant((1..=4_096).map(|producer_id| {
         let transactional_id = format!("{producer_id:07}{}", "-".repeat(32_760));
-        record::Kind::TransactionalId(TransactionalIdRecord { transactional_id, producer_id, ..Default::default() })
+        record::Kind::TransactionalId(TransactionalIdRecord {
+            transactional_id,
+            producer_id,
+            expiration_ms: i64::MAX,
+            ..Default::default()
+        })
     }));
     let list = |request| queries::list(leader.machine.state(), &request, Timestamp(10));
     let page = list(ListTransactionsRequest::default());
@@ -193,4 +198,10 @@ fn a_full_registry_refuses_new_ids_and_lists_in_pages() {
     }
     assert_eq!(leader.producer(init_with(renamed(&"y".repeat(5_000), NEW), 1)), Err(44));
     assert_eq!(leader.producer(init(NEW)), Ok((0, 2)));
+    for (idle_ms, id_count) in [(3_599_999, 4_097), (3_600_000, 4_096)] {
+        leader.now = MonoTime::ZERO.plus_ms(idle_ms);
+        let action = Some(Action::Expire(ExpireTransactionalIds { producer_ids: vec![7] }));
+        leader.apply(&command(v1::command::Kind::Transaction(TransactionCommand { action })));
+        assert_eq!(leader.machine.state().transactions().id_count(), id_count);
+    }
 }
