@@ -4,8 +4,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::checker::Violation;
-use crate::compaction;
 use crate::world::{Counts, World};
+use crate::{compaction, transactions};
 
 /// A seed that broke a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,15 +28,14 @@ pub struct Report {
 /// The first rule that broke.
 pub fn run_seed(seed: u64) -> (Counts, Result<(), Violation>) {
     let mut world = World::new(seed, false);
-    let result = catch_unwind(AssertUnwindSafe(|| world.run().and_then(|()| compaction::run(seed, None))));
+    let result = catch_unwind(AssertUnwindSafe(|| run_scenarios(seed, &mut world)));
     (world.counts, result.unwrap_or_else(|panic| Err(panicked(&*panic))))
 }
 
 /// Runs one seed and tells its story.
 pub fn tell_seed(seed: u64) -> (Vec<String>, Result<(), Violation>) {
     let mut world = World::new(seed, true);
-    let result =
-        catch_unwind(AssertUnwindSafe(|| world.run().and_then(|()| compaction::run(seed, world.story.as_mut()))));
+    let result = catch_unwind(AssertUnwindSafe(|| run_scenarios(seed, &mut world)));
     (world.story.take().unwrap_or_default(), result.unwrap_or_else(|panic| Err(panicked(&*panic))))
 }
 
@@ -71,6 +70,12 @@ pub fn run_seeds(seeds: &[u64], jobs: usize, failures_max: usize, begin: impl Fn
     });
     sum.failures.sort_by_key(|failure| failure.seed);
     sum
+}
+
+fn run_scenarios(seed: u64, world: &mut World) -> Result<(), Violation> {
+    world.run()?;
+    compaction::run(seed, world.story.as_mut())?;
+    transactions::run(seed, world.story.as_mut()).map(drop)
 }
 
 fn panicked(panic: &(dyn std::any::Any + Send)) -> Violation {

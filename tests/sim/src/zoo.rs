@@ -96,6 +96,7 @@ pub const ZOO: &[Mutant] = &[
     one(&["txn_repeat_marker"], "a repeated marker is not appended (T3)"),
     one(&["txn-commit-offsets"], "offsets commit with the decision (T5)"),
     one(&["txn-abort-offsets"], "an abort discards its offsets (T5)"),
+    one(&["txn-add-through-log"], "a deposed coordinator cannot confirm AddPartitionsToTxn (T6)"),
     one(&["txn-all-markers"], "completion waits for every partition (T6)"),
     one(&["txn-report-number"], "a report counts only for its own transaction (T6)"),
     one(&["txn-resend"], "an unreported marker is sent again (T6)"),

@@ -20,6 +20,7 @@ pub(super) struct Coordinator {
     machine: Machine,
     session: Session,
     deposed: Option<(Machine, Session)>,
+    failed_over_at_ms: u64,
     /// Commands of earlier sessions have no proposal id.
     queued: Vec<(Option<ProposalId>, Command)>,
     settled: Vec<session::Event>,
@@ -55,6 +56,7 @@ impl Coordinator {
             session: Session::restore(CoordinatorSettings::default(), &machine, MonoTime::ZERO),
             machine,
             deposed: None,
+            failed_over_at_ms: 0,
             queued: Vec::new(),
             settled: Vec::new(),
             callers: BTreeMap::new(),
@@ -81,7 +83,8 @@ impl Scenario<'_> {
         if matches!(caller, Caller::Producer(request) if self.is_unfenceable(request, &call)) {
             return;
         }
-        let (now, is_misdirected) = (self.mono(), !self.is_healed() && self.rng.chance(30));
+        let per_mille = if self.now_ms < self.coordinator.failed_over_at_ms + 200 { 300 } else { 30 };
+        let (now, is_misdirected) = (self.mono(), !self.is_healed() && self.rng.chance(per_mille));
         let coordinator = &mut self.coordinator;
         coordinator.ticket_count += 1;
         let ticket = Ticket(coordinator.ticket_count);
@@ -150,6 +153,7 @@ impl Scenario<'_> {
         old.queued.truncate(self.rng.index(old.queued.len() + 1));
         old.queued.iter_mut().for_each(|(proposal, _)| *proposal = None);
         old.settled.clear();
+        old.failed_over_at_ms = self.now_ms;
         let polls = old.callers.iter().filter(|(_, caller)| matches!(caller, Caller::Poller { .. }));
         let tickets: Vec<Ticket> = polls.map(|(ticket, _)| *ticket).collect();
         for ticket in tickets {

@@ -170,7 +170,6 @@ impl Scenario<'_> {
             }
             return;
         }
-        let is_healed = self.is_healed();
         let producer = &mut self.producers[request.producer];
         if let Outcome::Producer(response) = outcome {
             let identity =
@@ -196,17 +195,19 @@ impl Scenario<'_> {
             return;
         }
         if producer.steps.is_empty() {
-            self.plan_transaction(request.producer, is_healed);
+            self.plan_transaction(request.producer, step);
         }
         self.schedule_step(request.producer);
     }
 
-    fn plan_transaction(&mut self, index: usize, is_healed: bool) {
+    fn plan_transaction(&mut self, index: usize, previous: Step) {
+        let is_healed = self.is_healed();
         let producer = &mut self.producers[index];
         let (record_count, has_offset) = (1 + self.rng.index(3), self.rng.chance(500));
         for _ in 0..record_count {
             let partition = self.rng.index(PARTITION_COUNT);
-            let forgets_to_add = !is_healed && self.rng.chance(20);
+            // Later in an epoch, such a write could precede the previous transaction's marker, and no server could tell.
+            let forgets_to_add = previous == Step::Init && !is_healed && self.rng.chance(80);
             producer.steps.extend((!producer.is_v2 && !forgets_to_add).then_some(Step::AddPartition(partition)));
             producer.steps.push_back(Step::Produce(partition));
         }
