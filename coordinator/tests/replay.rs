@@ -489,18 +489,38 @@ fn digest(batches: &[CommandBatch]) -> u64 {
 /// digest it gave. If this fails, nodes of two versions would drift apart: put the change behind a feature level.
 #[test]
 fn recorded_commands_still_give_the_recorded_state() {
-    let recordings: [(&[u8], &str); 6] = [
+    let recordings: [(&[u8], &str); 7] = [
         (include_bytes!("golden/level-1.bin"), include_str!("golden/level-1.digest")),
         (include_bytes!("golden/level-4.bin"), include_str!("golden/level-4.digest")),
         (include_bytes!("golden/level-5.bin"), include_str!("golden/level-5.digest")),
         (include_bytes!("golden/level-6.bin"), include_str!("golden/level-6.digest")),
         (include_bytes!("golden/level-7.bin"), include_str!("golden/level-7.digest")),
         (include_bytes!("golden/level-8.bin"), include_str!("golden/level-8.digest")),
+        (include_bytes!("golden/level-9.bin"), include_str!("golden/level-9.digest")),
     ];
     for (bytes, recorded) in recordings {
         let batches = entries(bytes);
         assert!(batches.iter().map(|batch| batch.commands.len()).sum::<usize>() > 500);
         assert_eq!(format!("{:016x}", digest(&batches)), recorded.trim());
+    }
+}
+
+/// Goal: the recording fixes what transactions do, and not only how they are refused.
+#[test]
+fn the_level_9_recording_reaches_every_phase_of_a_transaction() {
+    let (mut machine, mut text) = (Machine::default(), String::new());
+    for (index, batch) in (1..).zip(entries(include_bytes!("golden/level-9.bin"))) {
+        text += &format!("{:?}", apply(&mut machine, index, &batch).0);
+    }
+    for wanted in [
+        "CompleteCommit",
+        "CompleteAbort",
+        "timed_out: true",
+        "StagedOffset",
+        "TransactionPartition",
+        "TransactionalIdRemoved",
+    ] {
+        assert!(text.contains(wanted), "{wanted}");
     }
 }
 
