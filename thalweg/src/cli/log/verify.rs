@@ -225,6 +225,10 @@ impl Report {
             }
         };
         for (epoch, first) in self.epochs.clone() {
+            // The file begins at the log start, and the first segment may still hold batches from before it.
+            if known.entries().first().is_some_and(|oldest| epoch <= oldest.epoch.0 && first < oldest.start_offset.0) {
+                continue;
+            }
             let entry = known.entries().iter().find(|entry| entry.epoch == LeaderEpoch(epoch));
             if entry.is_none_or(|entry| entry.start_offset > Offset(first)) {
                 let what = format!("leader epoch {epoch} begins at offset {first} in the log, but not here");
