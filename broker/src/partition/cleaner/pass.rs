@@ -47,10 +47,11 @@ pub(super) async fn clean(manager: Arc<ReplicaManager>, partition: Arc<Partition
     let failure = result.err().and_then(|error| cleaning.failed(error));
     let mut activity = cleaning.partition.compaction.activity();
     (activity.is_running, activity.failure) = (false, failure.map(Box::new));
-    if activity.requested != requested {
-        cleaning.manager.cleaner.wake.notify_one();
-    } else if !is_interrupted || cleaning.partition.is_offline() {
+    if activity.requested == requested && (!is_interrupted || cleaning.partition.is_offline()) {
         activity.requested = None;
+    }
+    if activity.requested.is_some() {
+        cleaning.manager.cleaner.wake.notify_one();
     }
     has_cleaned
 }
