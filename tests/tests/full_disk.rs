@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use thalweg_tests::batch::Batch;
+use thalweg_tests::batch::{Batch, Record};
 use thalweg_tests::calls::{append, create_topic, delete_topic, produce, read_from, topic_name};
 use thalweg_tests::{Cli, Node};
 
@@ -98,6 +98,31 @@ fn a_node_starts_on_a_full_disk_reports_it_and_deletes_topics() {
     let cli = Cli::at(node.addr());
     until("health names the full disk", || cli.run("cluster health").out.contains("the disk or quota of"));
     assert_eq!(delete_topic(&mut node.conn(), "t"), 0);
+}
+
+#[test]
+fn a_disk_that_fills_during_cleaning_loses_nothing_and_cleaning_resumes() {
+    let Some(dir) = small_disk(24) else { return };
+    let properties = ["log.dir.reserve.bytes=1048576", "log.cleaner.backoff.ms=20"];
+    let node = Node::try_start_in(&dir, &properties).unwrap();
+    let (cli, mut conn) = (Cli::at(node.addr()), node.conn());
+    create_topic(&mut conn, "t", 1, &[("cleanup.policy", "compact")]);
+    for key in [0].into_iter().chain(0..10) {
+        append(&mut conn, "t", Batch::of(vec![Record::keyed(&key.to_string(), &"x".repeat(500_000))]).encode());
+    }
+    // Leaves room for producers, but not for a copy of the segment.
+    fs::write(dir.join("room"), vec![1; 3 << 20]).unwrap();
+    fill(&dir);
+    fs::remove_file(dir.join("room")).unwrap();
+    until("the pass fails", || cli.run("topic compact t").err.contains("the last pass failed"));
+    until("the metric shows it", || node.http_get("/metrics").contains("\nthalweg_cleaner_partitions_failed 1"));
+    let batch = Batch::of(vec![Record::keyed("new", "v")]).encode();
+    until("producers continue", || produce(&mut conn, "t", batch.clone()).error_code == 0);
+    assert_eq!(read_from(&mut conn, "t", 0).len(), 12);
+
+    fs::remove_file(dir.join(FILLER)).unwrap();
+    until("the old value is removed", || read_from(&mut conn, "t", 0).len() == 11);
+    until("the failure is over", || node.http_get("/metrics").contains("\nthalweg_cleaner_partitions_failed 0"));
 }
 
 const MOUNT_POINT: &str = "THALWEG_TEST_MOUNT_POINT";

@@ -50,6 +50,21 @@ fn transactions_are_refused_with_the_remedy_until_finalize() {
     until(|| conn.call(3, &request).error_message.map_or(Ok(()), |message| Err(message.to_string())));
 }
 
+#[test]
+fn compaction_waits_for_finalize() {
+    let mut cluster = Released::unpack("one-node-stopped");
+    cluster.start();
+    let cli = &cluster.cli;
+    cli.ok("topic create keyed -p 1 -c cleanup.policy=compact");
+    cli.ok_with("topic produce keyed -k a", b"1\n2\n");
+    assert!(cli.run("topic compact keyed").err.contains("thalweg cluster upgrade finalize"));
+    assert!(cli.ok("topic why-kept keyed").out.contains("thalweg cluster upgrade finalize"));
+    assert_eq!(cli.ok("topic consume keyed -e").out, "1\n2\n");
+    cluster.until_ok("cluster upgrade finalize");
+    cluster.until_ok("topic compact keyed");
+    assert_eq!(cli.ok("topic consume keyed -e").out, "2\n");
+}
+
 /// Checks the contents at the release's level, and again after new records, `finalize` and a kill of all nodes.
 fn opens_whole(archive: &str) {
     let mut cluster = Released::unpack(archive);
