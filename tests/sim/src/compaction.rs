@@ -28,6 +28,9 @@ struct Model<'a> {
     delete_retention_ms: i64,
     /// No disk loses anything, no election is unclean, and metadata is never stale.
     is_orderly: bool,
+    /// For each broker, in how many of 1,000 turns its cleaner works.
+    cleaner_speeds: [u32; BROKER_COUNT],
+    fetch_batches_max: usize,
     brokers: [Broker; BROKER_COUNT],
     partition: PartitionImage,
     leader: usize,
@@ -65,6 +68,8 @@ pub fn run(seed: u64, story: Option<&mut Vec<String>>) -> Result<(), Violation> 
         now: Timestamp(0),
         delete_retention_ms: rng.below(3) as i64 * 10,
         is_orderly: rng.chance(200),
+        cleaner_speeds: std::array::from_fn(|_| [0, 50, 1000, 1000][rng.index(4)]),
+        fetch_batches_max: [3, 8, 20][rng.index(3)],
         rng,
         brokers: Default::default(),
         partition: PartitionImage {
@@ -97,7 +102,7 @@ impl Model<'_> {
         match self.rng.below(100) {
             0..12 => self.produce(),
             12..55 if is_running && id != self.leader => self.fetch(id)?,
-            55..91 if is_running => self.clean(id)?,
+            55..91 if is_running && self.rng.chance(self.cleaner_speeds[id]) => self.clean(id)?,
             91..95 => self.brokers[id].is_away = false,
             95.. => self.fault(id),
             _ => {}
@@ -113,7 +118,9 @@ impl Model<'_> {
             Content::Marker { producer, commits: rng.chance(500) }
         } else {
             let producer = rng.chance(300).then_some(producer);
-            Content::Record { key: rng.index(KEY_COUNT), is_tombstone: rng.chance(400), producer }
+            // Keys go out of use, so that a later write does not hide a value that has returned.
+            let key = self.now.0 as usize * (KEY_COUNT - 3) / STEP_COUNT + rng.index(3);
+            Content::Record { key, is_tombstone: rng.chance(400), producer }
         };
         let offset = log.end();
         log.batches.push(Batch { offset, epoch: self.partition.leader_epoch, content, delete_horizon: None });
@@ -147,7 +154,9 @@ impl Model<'_> {
         let batches = &leader.log.batches[leader.log.index_of(local.log_end_offset)..];
         if !batches.is_empty() {
             match follower.guard.records_arrived(epoch, leader.guard.mark(), local) {
-                CopyAction::Append => follower.log.batches.extend(batches.iter().take(1 + self.rng.index(8))),
+                CopyAction::Append => {
+                    follower.log.batches.extend(batches.iter().take(1 + self.rng.index(self.fetch_batches_max)))
+                }
                 action @ (CopyAction::Restart | CopyAction::Rebuild) => return self.copy_again(id, action),
             }
         }

@@ -4,7 +4,7 @@ use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_storage::LeaderEpochs;
 use thalweg_storage::cleaner::rules::{BatchFacts, BatchKind, CleaningRules, RecordFacts};
 
-pub(super) const KEY_COUNT: usize = 6;
+pub(super) const KEY_COUNT: usize = 16;
 pub(super) const PRODUCER_COUNT: usize = 2;
 
 #[derive(Clone, Debug, Default)]
