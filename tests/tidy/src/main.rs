@@ -43,14 +43,26 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("world", &["model"]),
     ("wire", &["model"]),
     ("proto", &["model"]),
+    ("security", &[]),
     ("storage", &["model", "wire", "world"]),
     ("coordinator", &["model", "proto", "world"]),
     ("coordinator/rocks", &["coordinator"]),
-    ("broker", &["model", "wire", "proto", "storage", "world"]),
-    ("client", &["model", "wire", "world"]),
+    ("broker", &["model", "wire", "proto", "security", "storage", "world"]),
+    ("client", &["model", "security", "wire", "world"]),
     (
         "thalweg",
-        &["model", "world", "wire", "proto", "storage", "coordinator", "coordinator-rocks", "broker", "client"],
+        &[
+            "model",
+            "world",
+            "wire",
+            "proto",
+            "security",
+            "storage",
+            "coordinator",
+            "coordinator-rocks",
+            "broker",
+            "client",
+        ],
     ),
 ];
 
@@ -58,6 +70,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 const PURE: &[&str] = &[
     "model/src/",
     "wire/src/",
+    "security/src/sasl/",
     "broker/src/machine/",
     "coordinator/src/registry/",
     "coordinator/src/session/",
