@@ -13,11 +13,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "nodes",
         "recovery",
         "replicas",
+        "security",
         "transaction",
     ]
     .map(|name| format!("proto/thalweg/v1/{name}.proto"));
     println!("cargo:rerun-if-changed=proto");
     let descriptors = protox::compile(&files, ["proto"])?;
-    tonic_prost_build::configure().bytes(".").btree_map(".").compile_fds(descriptors)?;
+    let with_secrets = [".thalweg.v1.ScramCredentialRecord", ".thalweg.v1.DecoyKeyRecord"];
+    tonic_prost_build::configure().skip_debug(with_secrets).bytes(".").btree_map(".").compile_fds(descriptors)?;
     Ok(())
 }

@@ -11,8 +11,10 @@ use thalweg_model::NodeId;
 
 use self::network::narrowest;
 
+pub(crate) mod authorizer;
 pub mod network;
 pub mod properties;
+pub mod security;
 
 /// One address to listen on.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use thiserror::Error;
 /// Each is one sentence for an operator, with the cause and the remedy where there is one.
 #[derive(Debug, Error)]
 pub enum BrokerError {
-    #[error("cannot listen on {address}: {source}; choose another address, or stop what uses it")]
+    #[error("cannot listen on {address}: {source}{}", listen_remedy(source))]
     Listen { address: SocketAddr, source: io::Error },
     #[error(transparent)]
     LogDir(#[from] LogDirError),
@@ -24,4 +24,9 @@ pub enum BrokerError {
     Refused { reason: String },
     #[error("recovery ended early: {reason}")]
     Recovery { reason: String },
+}
+
+/// An error in a listener's security settings carries its own remedy.
+fn listen_remedy(source: &io::Error) -> &'static str {
+    if source.get_ref().is_some() { "" } else { "; choose another address, or stop what uses it" }
 }

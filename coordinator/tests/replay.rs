@@ -201,6 +201,7 @@ fn nodes() -> impl Strategy<Value = Kind> {
             let secret_hash = hash(&id);
             Kind::CreateToken(CreateToken { id, secret_hash, ttl_ms: seconds * 1_000 })
         }),
+        6 => security(),
         1 => id().prop_map(|id| Kind::RevokeToken(RevokeToken { id })),
         3 => (id(), any::<bool>(), any::<bool>()).prop_map(move |(token_id, broker, coordinator)| {
             let secret_hash = hash(&token_id);
@@ -230,6 +231,45 @@ fn nodes() -> impl Strategy<Value = Kind> {
                 Kind::AlterConfigs(AlterConfigs { resources: vec![resource] })
             }),
     ]
+}
+
+fn security() -> impl Strategy<Value = Kind> {
+    use alter_security_request::Change;
+    let acl = ("[ab]", 3..5i32, "U:[ab]", "[ab]", 2..4i32, 2..4i32).prop_map(
+        |(name, pattern, principal, host, operation, permission)| AclRecord {
+            resource_type: 2,
+            name,
+            pattern,
+            principal,
+            host,
+            operation,
+            permission,
+            removed: false,
+        },
+    );
+    let filter = (prop::option::of("[ab]"), 1..5i32, 1..4i32).prop_map(|(name, pattern, permission)| AclFilter {
+        resource_type: 2,
+        name,
+        pattern,
+        operation: 1,
+        permission,
+        ..AclFilter::default()
+    });
+    let user = ("[ab]", 1..3i32, any::<bool>()).prop_map(|(user, mechanism, removed)| {
+        let [salt, stored_key, server_key] = [1, 2, 3].map(|byte| vec![byte; usize::from(!removed)].into());
+        let credential =
+            ScramCredentialRecord { user, mechanism, salt, stored_key, server_key, iterations: 4_096, removed };
+        AlterUsers {
+            users: vec![UserChange { credentials: vec![credential] }],
+            decoy_key: Some(DecoyKeyRecord::default()),
+        }
+    });
+    let change = prop_oneof![
+        prop::collection::vec(acl, 0..20).prop_map(|acls| Change::CreateAcls(CreateAcls { acls })),
+        prop::collection::vec(filter, 0..3).prop_map(|filters| Change::DeleteAcls(DeleteAcls { filters })),
+        user.prop_map(Change::AlterUsers),
+    ];
+    change.prop_map(|change| Kind::AlterSecurity(AlterSecurityRequest { change: Some(change) }))
 }
 
 /// The producer's epoch is relative to the current one; see [`aim_transaction`].
@@ -489,7 +529,7 @@ fn digest(batches: &[CommandBatch]) -> u64 {
 /// digest it gave. If this fails, nodes of two versions would drift apart: put the change behind a feature level.
 #[test]
 fn recorded_commands_still_give_the_recorded_state() {
-    let recordings: [(&[u8], &str); 7] = [
+    let recordings: [(&[u8], &str); 8] = [
         (include_bytes!("golden/level-1.bin"), include_str!("golden/level-1.digest")),
         (include_bytes!("golden/level-4.bin"), include_str!("golden/level-4.digest")),
         (include_bytes!("golden/level-5.bin"), include_str!("golden/level-5.digest")),
@@ -497,6 +537,7 @@ fn recorded_commands_still_give_the_recorded_state() {
         (include_bytes!("golden/level-7.bin"), include_str!("golden/level-7.digest")),
         (include_bytes!("golden/level-8.bin"), include_str!("golden/level-8.digest")),
         (include_bytes!("golden/level-9.bin"), include_str!("golden/level-9.digest")),
+        (include_bytes!("golden/level-10.bin"), include_str!("golden/level-10.digest")),
     ];
     for (bytes, recorded) in recordings {
         let batches = entries(bytes);

@@ -1,5 +1,7 @@
 //! gRPC contracts between brokers and coordinators, and the stored form of what coordinators keep.
 
+mod security;
+
 use std::fmt;
 use std::ops::RangeInclusive;
 
@@ -10,7 +12,7 @@ pub mod v1 {
 
 /// The levels of the feature `thalweg.version` that this program can work at (REPLICATION R4). A new one comes with whatever is
 /// added to commands or records; none was given up yet.
-pub const LEVELS: RangeInclusive<u32> = 1..=9;
+pub const LEVELS: RangeInclusive<u32> = 1..=10;
 
 /// The level at which brokers heed `log.durability`, since the coordinators do.
 pub const LEVEL_OF_ONE_DURABILITY: u32 = 6;
@@ -23,6 +25,12 @@ pub const LEVEL_OF_COMPACTION: u32 = 9;
 
 /// The level of the transaction registry and the transaction APIs.
 pub const LEVEL_OF_TRANSACTIONS: u32 = 9;
+
+/// The level of users and ACLs.
+pub const LEVEL_OF_SECURITY: u32 = 10;
+
+/// The most ACLs or credentials that one request changes.
+pub const SECURITY_CHANGES_MAX: usize = 10_000;
 
 /// The refusal for a broker process that started before the registries were recovered. A node restarts when it gets it.
 pub const RESTART_AFTER_RECOVERY: &str = "the registries were recovered; the broker must restart and report its logs";

@@ -86,7 +86,7 @@ apis! {
     14 SyncGroup known 0..=5, flexible 4, served 0..=5;
     15 DescribeGroups known 0..=6, flexible 5, served 0..=6;
     16 ListGroups known 0..=5, flexible 3, served 0..=5;
-    17 SaslHandshake known 0..=1, flexible i16::MAX;
+    17 SaslHandshake known 0..=1, flexible i16::MAX, served 0..=1;
     /// The response's header is version 0 always.
     18 ApiVersions known 0..=5, flexible 3, served 0..=4;
     19 CreateTopics known 2..=7, flexible 5, served 2..=7;
@@ -100,11 +100,14 @@ apis! {
     26 EndTxn known 0..=5, flexible 3, served 0..=5;
     27 WriteTxnMarkers known 1..=2, flexible 1, served 1..=2;
     28 TxnOffsetCommit known 0..=6, flexible 3, served 0..=5;
+    29 DescribeAcls known 1..=3, flexible 2, served 1..=3;
+    30 CreateAcls known 1..=3, flexible 2, served 1..=3;
+    31 DeleteAcls known 1..=3, flexible 2, served 1..=3;
     32 DescribeConfigs known 1..=4, flexible 4, served 1..=4;
     33 AlterConfigs known 0..=2, flexible 2, served 0..=2;
     34 AlterReplicaLogDirs known 1..=2, flexible 2, served 1..=2;
     35 DescribeLogDirs known 1..=5, flexible 2, served 1..=4;
-    36 SaslAuthenticate known 0..=2, flexible 2;
+    36 SaslAuthenticate known 0..=2, flexible 2, served 0..=2;
     37 CreatePartitions known 0..=3, flexible 2, served 0..=3;
     42 DeleteGroups known 0..=3, flexible 2, served 0..=2;
     43 ElectLeaders known 0..=2, flexible 2, served 0..=2;
@@ -112,6 +115,8 @@ apis! {
     45 AlterPartitionReassignments known 0..=1, flexible 0, served 0..=1;
     46 ListPartitionReassignments known 0..=0, flexible 0, served 0..=0;
     47 OffsetDelete known 0..=0, flexible i16::MAX, served 0..=0;
+    50 DescribeUserScramCredentials known 0..=0, flexible 0, served 0..=0;
+    51 AlterUserScramCredentials known 0..=0, flexible 0, served 0..=0;
     55 DescribeQuorum known 0..=2, flexible 0, served 0..=2;
     57 UpdateFeatures known 0..=2, flexible 0, served 0..=2;
     60 DescribeCluster known 0..=2, flexible 0, served 0..=2;

@@ -15,7 +15,9 @@ pub enum FrameError {
     Empty,
     #[error("a frame of {size} bytes; at most {max} are allowed")]
     TooLarge { size: usize, max: usize },
-    #[error("a TLS handshake on a listener without TLS; the client's security.protocol must be PLAINTEXT here")]
+    #[error(
+        "a TLS handshake on a listener without TLS; the client's security.protocol must be PLAINTEXT or SASL_PLAINTEXT here"
+    )]
     Tls,
     #[error("an HTTP request on a Kafka listener")]
     Http,

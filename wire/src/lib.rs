@@ -5,6 +5,7 @@
 
 #[macro_use]
 pub mod codec;
+pub mod access;
 pub mod api;
 pub mod batch;
 pub mod compaction;

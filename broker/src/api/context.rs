@@ -91,7 +91,7 @@ impl RequestContext {
         Some((host, port))
     }
 
-    pub(super) fn decode<M: Message>(&self, body: &Bytes) -> Result<M, CloseReason> {
+    pub(crate) fn decode<M: Message>(&self, body: &Bytes) -> Result<M, CloseReason> {
         let mut reader = Reader::with_memory_limit(body.clone(), decoded_bytes_max(body.len())).with_lossy_strings();
         M::decode(&mut reader, self.version()).map_err(|source| CloseReason::Malformed {
             api: self.header.api_key,
@@ -100,7 +100,7 @@ impl RequestContext {
         })
     }
 
-    pub(super) fn encode<M: Message>(&self, response: &M) -> Result<Reply, CloseReason> {
+    pub(crate) fn encode<M: Message>(&self, response: &M) -> Result<Reply, CloseReason> {
         self.encode_in(response, self.version())
     }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use prometheus_client::encoding::text;
 use thalweg_wire::ApiKey;
 
+use super::access::table::{Action, Row, TABLE};
 use super::is_served;
 use crate::config::properties::{PROPERTIES, Scope};
 use crate::metrics::Metrics;
@@ -46,6 +47,30 @@ fn every_api_that_is_to_be_served_has_a_handler() {
     for key in ApiKey::ALL.iter().filter(|key| key.advertised_versions().is_some()) {
         assert!(is_served(*key), "{key}");
     }
+}
+
+/// The end-to-end tests walk the documented table, so this ties them to the one in the code.
+#[test]
+fn every_served_api_has_documented_permissions() {
+    for key in ApiKey::ALL.iter().filter(|key| is_served(**key) && !key.is_private()) {
+        assert!(Row::of(Action::Api(*key)).is_some(), "{key}");
+    }
+    let text = document("ACLS.md");
+    let mut documented = Vec::new();
+    for row in rows(text.split_once("## Permissions").unwrap().1).skip(2) {
+        documented.extend(row[0].split(", ").map(|name| [name.to_owned(), row[1].clone(), row[2].clone()]));
+    }
+    let coded = TABLE.iter().map(|row| {
+        let name = match row.action {
+            Action::Api(key) => key.to_string(),
+            Action::Inspect(question) => format!("Inspect {question}"),
+            other => format!("{other:?}"),
+        };
+        let needs: Vec<String> =
+            row.needs.iter().map(|(resource, operation)| format!("{operation} on {resource}")).collect();
+        [name, needs.join(", "), row.or_cluster.map(|operation| operation.to_string()).unwrap_or_default()]
+    });
+    assert_eq!(documented, coded.collect::<Vec<_>>());
 }
 
 /// With `THALWEG_UPDATE_DOCS` set, as by `make docs`, writes the table first.

@@ -3,10 +3,12 @@
 //! A handler is `async fn handle(&Services, &RequestContext, XRequest) -> XResponse`; a line in the table below makes it
 //! served and advertised. Produce and Fetch stand apart: one answers in two phases, the other with files.
 
+mod access;
 pub(crate) mod admin;
 mod admin_calls;
 pub mod api_versions;
 mod authorized_operations;
+pub(crate) mod caller;
 pub(crate) mod connection_registry;
 pub mod context;
 pub(crate) mod data;
@@ -14,11 +16,13 @@ pub(crate) mod data;
 mod documented;
 mod group_gateway;
 pub(crate) mod groups;
+mod sasl;
 pub(crate) mod services;
 #[cfg(test)]
 pub(crate) mod testing;
 mod transactions;
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +30,7 @@ use bytes::Bytes;
 use thalweg_model::{ErrorCode, LeaderEpoch, PartitionIndex};
 use thalweg_wire::{ApiKey, messages};
 
+pub(crate) use access::audit::DenialLimit;
 pub use context::{CloseReason, ConnectionInfo, Reply, RequestContext};
 
 #[doc(hidden)]
@@ -43,9 +48,14 @@ macro_rules! handlers {
         pub async fn answer(services: &Services, cx: &RequestContext, body: &Bytes) -> Result<Reply, CloseReason> {
             match cx.header.api_key {
                 $(ApiKey::$key => {
-                    let request = cx.decode::<messages::$request>(body)?;
+                    let mut request = cx.decode::<messages::$request>(body)?;
+                    let admitted = match access::guard::begin(services, cx, &mut request) {
+                        ControlFlow::Continue(admitted) => admitted,
+                        ControlFlow::Break(denial) => return cx.encode(&denial),
+                    };
                     // Boxed, so that a connection does not carry the largest of all handlers' states.
-                    let response = Box::pin($($module)::+::handle(services, cx, request)).await;
+                    let mut response = Box::pin($($module)::+::handle(services, cx, request)).await;
+                    access::guard::finish(services, cx, admitted, &mut response);
                     cx.encode(&response)
                 })+
                 api => Err(CloseReason::NotServed { api }),
@@ -62,6 +72,8 @@ macro_rules! handlers {
 handlers! {
     ListOffsets => data::list_offsets(ListOffsetsRequest);
     Metadata => data::metadata(MetadataRequest);
+    SaslHandshake => sasl::handshake(SaslHandshakeRequest);
+    SaslAuthenticate => sasl::authenticate(SaslAuthenticateRequest);
     ApiVersions => api_versions(ApiVersionsRequest);
     CreateTopics => admin::create_topics(CreateTopicsRequest);
     DeleteTopics => admin::delete_topics(DeleteTopicsRequest);
@@ -102,6 +114,11 @@ handlers! {
     UnregisterBroker => admin::unregister_broker(UnregisterBrokerRequest);
     ListConfigResources => admin::list_config_resources(ListConfigResourcesRequest);
     DescribeTopicPartitions => admin::describe_topic_partitions(DescribeTopicPartitionsRequest);
+    DescribeAcls => admin::describe_acls(DescribeAclsRequest);
+    CreateAcls => admin::create_acls(CreateAclsRequest);
+    DeleteAcls => admin::delete_acls(DeleteAclsRequest);
+    DescribeUserScramCredentials => admin::describe_user_scram_credentials(DescribeUserScramCredentialsRequest);
+    AlterUserScramCredentials => admin::alter_user_scram_credentials(AlterUserScramCredentialsRequest);
     Inspect => admin::inspect(InspectRequest);
 }
 

@@ -7,12 +7,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use thalweg_wire::inspect::ClientReport;
 use thalweg_world::Clock;
 
+use super::access::audit::DenialLimit;
 use super::connection_registry::ConnectionRegistry;
 use super::data::fetch_sessions::SharedSessions;
 use crate::cluster::context::ClusterContext;
 use crate::cluster::group_client::GroupCalls;
 use crate::cluster::producer_ids::ProducerIds;
 use crate::config::BrokerConfig;
+use crate::machine::authorizer::Authorizer;
 use crate::machine::clients::ClientKinds;
 use crate::metrics::Metrics;
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
@@ -20,6 +22,8 @@ use crate::partition::manager::{HasReplicaManager, ReplicaManager};
 /// One per broker, shared by every connection. Dereferences to the [`ReplicaManager`] that it builds on.
 pub struct Services {
     manager: Arc<ReplicaManager>,
+    pub(super) authorizer: Authorizer,
+    pub(super) denial_limit: DenialLimit,
     pub groups: GroupCalls,
     pub fetch_sessions: SharedSessions,
     pub producer_ids: ProducerIds,
@@ -35,6 +39,8 @@ impl Services {
         let manager = Arc::new(ReplicaManager::start(ClusterContext::new(config, clock, metrics))?);
         Ok(Services {
             groups: GroupCalls::new(Arc::clone(&manager.coordinators)),
+            authorizer: Authorizer::new(&manager.config.properties),
+            denial_limit: DenialLimit::default(),
             fetch_sessions,
             producer_ids: ProducerIds::default(),
             clients: SeenClients::default(),

@@ -6,6 +6,8 @@ use std::time::Duration;
 use thalweg_model::topic_config::{self, ConfigType};
 use thiserror::Error;
 
+use super::security;
+
 /// Who reads a property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
@@ -41,6 +43,8 @@ pub struct Properties {
     given: BTreeMap<&'static str, String>,
     /// For each duration that was given in minutes or hours, the length of that unit.
     units_ms: BTreeMap<&'static str, i64>,
+    /// `listener.name.NAME.KEY`, by the name in lower case and the key.
+    of_listeners: BTreeMap<(String, &'static str), String>,
 }
 
 /// Why a property is refused.
@@ -80,6 +84,11 @@ impl Properties {
             }
             return Ok(());
         }
+        if let Some((listener, property)) = split_listener_prefix(key) {
+            check(property, value.trim())?;
+            self.of_listeners.insert((listener.to_ascii_lowercase(), property.name), value.trim().to_owned());
+            return Ok(());
+        }
         let property = property(key)
             .ok_or_else(|| PropertyError::UnknownKey { key: key.to_owned(), nearest: nearest_property(key) })?;
         if property.scope == Scope::Shown {
@@ -92,6 +101,20 @@ impl Properties {
         self.units_ms.remove(property.name);
         self.given.insert(property.name, value.trim().to_owned());
         Ok(())
+    }
+
+    /// The properties with a listener's own values in place of the general ones.
+    pub(super) fn of_listener(&self, listener: &str) -> Properties {
+        let own = self.of_listeners.iter().filter(|((name, _), _)| name.eq_ignore_ascii_case(listener));
+        let mut properties = self.clone();
+        properties.given.extend(own.map(|((_, key), value)| (*key, value.clone())));
+        properties
+    }
+
+    /// Each key that was set, after the listener that it is limited to.
+    pub(super) fn given_keys(&self) -> impl Iterator<Item = (Option<&str>, &'static str)> {
+        let of_listeners = self.of_listeners.keys().map(|(listener, key)| (Some(listener.as_str()), *key));
+        self.given.keys().map(|key| (None, *key)).chain(of_listeners)
     }
 
     /// Records what DescribeConfigs shows for a property of [`Scope::Shown`].
@@ -192,6 +215,12 @@ pub fn check(property: &'static Property, value: &str) -> Result<(), PropertyErr
         }
         ConfigType::Boolean | ConfigType::String | ConfigType::Double | ConfigType::List => {}
     }
+    if property.name.starts_with("ssl.") && value.contains("-----BEGIN") {
+        let (value, expected) = ("[hidden]".to_owned(), "a file's path, not PEM text".to_owned());
+        return Err(PropertyError::InvalidValue { key: property.name, value, expected });
+    }
+    security::check(property.name, value).map_err(invalid)?;
+    super::authorizer::check(property.name, value).map_err(invalid)?;
     if let Scope::TopicDefault(key) = property.scope {
         let overrides = BTreeMap::from([(key.to_owned(), value.to_owned())]);
         thalweg_model::TopicConfig::from_overrides(&overrides).map_err(|error| match error {
@@ -200,6 +229,12 @@ pub fn check(property: &'static Property, value: &str) -> Result<(), PropertyErr
         })?;
     }
     Ok(())
+}
+
+fn split_listener_prefix(key: &str) -> Option<(&str, &'static Property)> {
+    let rest = key.strip_prefix("listener.name.")?;
+    let mut allowed = PROPERTIES.iter().filter(|property| security::is_per_listener(property.name));
+    allowed.find_map(|property| Some((rest.strip_suffix(property.name)?.strip_suffix('.')?, property)))
 }
 
 fn key_name(key: &str) -> Option<&'static str> {
@@ -275,6 +310,9 @@ use Scope::{Broker, Cluster, Coordinator, Running, Shown, TopicDefault};
 #[rustfmt::skip]
 pub const PROPERTIES: &[Property] = &[
     other("advertised.listeners", List, "", Shown, "the addresses that clients are told"),
+    other("allow.everyone.if.no.acl.found", Boolean, "false", Broker, "the authorizer allows every operation on a resource that has no ACL"),
+    other("authorizer.class.name", Text, "", Broker, "the class name of Kafka's StandardAuthorizer turns the authorizer on, whatever authorizer.enable says"),
+    other("authorizer.enable", Boolean, "false", Broker, "check every request against the ACLs; set it on all brokers"),
     other("auto.create.topics.enable", Boolean, "true", Broker, "create a topic when a client asks for its metadata"),
     other("auto.grow.replicas.enable", Boolean, "true", Cluster, "topics that left the number of their replicas to the cluster get as many as there are brokers, and more when brokers join, up to default.replication.factor"),
     number("broker.heartbeat.interval.ms", Int, "2000", 1, Broker, "how often the broker tells the coordinator that it lives"),
@@ -282,7 +320,10 @@ pub const PROPERTIES: &[Property] = &[
     other("broker.rack", Text, "", Shown, "where this broker stands"),
     number("broker.session.timeout.ms", Int, "9000", 1_000, Coordinator, "a broker that is silent for this long is fenced"),
     other("compression.type", Text, "producer", TopicDefault("compression.type"), "what batches are stored as; producer leaves them as sent"),
+    number("connection.authentication.timeout.ms", Int, "10000", 1, Broker, "a connection that takes longer for its TLS handshake and login is closed"),
+    number("connection.failed.authentication.delay.ms", Int, "100", 0, Broker, "how long the refusal of a login is delayed"),
     number("connections.max.idle.ms", Long, "600000", 1, Broker, "a connection without traffic is closed after this long"),
+    number("connections.max.reauth.ms", Long, "0", 0, Broker, "a SASL client must log in again after this long (KIP-368); 0 for never"),
     number("coordinator.election.timeout.ms", Int, "1000", 600, Coordinator, "coordinators elect a new leader after this long without a heartbeat; must exceed two round trips plus one disk sync; at most 60000"),
     number("coordinator.heartbeat.interval.ms", Int, "100", 10, Coordinator, "how often the leading coordinator sends heartbeats; at most a third of coordinator.election.timeout.ms"),
     number("coordinator.replacement.delay.ms", Long, "600000", 1, Coordinator, "a coordinator that is silent for this long is replaced by a spare one, if there is any"),
@@ -295,6 +336,7 @@ pub const PROPERTIES: &[Property] = &[
     number("group.max.size", Int, "2147483647", 1, Coordinator, "the most members of a group"),
     number("group.min.session.timeout.ms", Int, "6000", 1, Coordinator, "the shortest session timeout a member may ask for"),
     number("leader.replication.throttled.rate", Long, "9223372036854775807", 1, Running, "bytes per second that each broker may copy from this one for replicas moved there"),
+    other("listener.security.protocol.map", Text, "", Broker, "NAME:PROTOCOL for each listener that is not named PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL; if empty, those are PLAINTEXT"),
     other("listeners", List, "", Shown, "the addresses that the broker listens on"),
     number("log.cleaner.backoff.ms", Long, "15000", 1, Running, "how often the cleaner looks for logs that are due"),
     number("log.cleaner.dedupe.buffer.size", Long, "134217728", 1_024, Running, "memory for the key maps of all cleaner threads; a log with more keys takes more passes"),
@@ -330,6 +372,7 @@ pub const PROPERTIES: &[Property] = &[
     number("log.segment.delete.delay.ms", Long, "60000", 0, TopicDefault("file.delete.delay.ms"), "how long a deleted segment's file stays"),
     number("max.connections", Int, "2147483647", 0, Broker, "the most connections at a time"),
     number("max.connections.per.ip", Int, "2147483647", 0, Broker, "the most connections of one address at a time"),
+    other("max.connections.per.ip.overrides", Text, "", Broker, "a list of IP:COUNT that replaces max.connections.per.ip for these addresses"),
     number("max.incremental.fetch.session.cache.slots", Int, "1000", 0, Broker, "the most fetch sessions kept (KIP-227)"),
     number("message.max.bytes", Int, "1048588", 0, TopicDefault("max.message.bytes"), "the largest batch accepted, as sent"),
     number("min.insync.replicas", Int, "1", 1, TopicDefault("min.insync.replicas"), "fewer in-sync replicas than this refuse acks=all; the file counts at the cluster's first start only, later changes are AlterConfigs on all brokers or on a topic"),
@@ -352,7 +395,17 @@ pub const PROPERTIES: &[Property] = &[
     number("replica.high.watermark.checkpoint.interval.ms", Long, "5000", 1, Broker, "how often high watermarks are written"),
     number("replica.lag.time.max.ms", Long, "10000", 1, Broker, "a follower that lacks something for longer than this leaves the in-sync replicas"),
     number("replica.socket.timeout.ms", Int, "30000", 1, Broker, "a leader that takes this long to answer a follower counts as gone"),
+    other("sasl.enabled.mechanisms", List, "SCRAM-SHA-256,SCRAM-SHA-512", Broker, "what SASL listeners offer, of SCRAM-SHA-256, SCRAM-SHA-512 and PLAIN"),
+    number("sasl.server.max.receive.size", Int, "16384", 1_024, Broker, "the largest request accepted before a login"),
     number("socket.request.max.bytes", Int, "104857600", 1_024, Broker, "the largest request accepted"),
+    other("ssl.client.auth", Text, "none", Broker, "whether SSL listeners ask for a client certificate: none, requested or required"),
+    other("ssl.key.location", Text, "", Broker, "PEM file with the unencrypted private key; if empty, the key is in ssl.keystore.location"),
+    other("ssl.keystore.location", Text, "", Broker, "PEM file with the certificate chain of TLS listeners; reloaded when it changes"),
+    other("ssl.keystore.type", Text, "PEM", Broker, "only PEM is supported"),
+    other("ssl.principal.mapping.rules", Text, "DEFAULT", Broker, "maps the subject of a client certificate to a user name (KIP-371)"),
+    other("ssl.truststore.location", Text, "", Broker, "PEM file with the CAs of client certificates; reloaded when it changes"),
+    other("ssl.truststore.type", Text, "PEM", Broker, "only PEM is supported"),
+    other("super.users", Text, "", Broker, "principals that need no ACLs, separated by semicolons"),
     number("transaction.max.timeout.ms", Int, "900000", 1, Broker, "the largest transaction.timeout.ms that a producer may request"),
     number("transactional.id.expiration.ms", Int, "604800000", 1, Broker, "how long an idle transactional id is kept; applies from the producer's next start"),
     other("unclean.leader.election.enable", Boolean, "false", TopicDefault("unclean.leader.election.enable"), "true has no effect and gives a warning: only an operator starts an unclean election"),

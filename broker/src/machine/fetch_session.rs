@@ -179,7 +179,7 @@ impl FetchSessions {
         id
     }
 
-    fn end(&mut self, id: i32) {
+    pub(crate) fn end(&mut self, id: i32) {
         if let Some(session) = self.sessions.remove(&id) {
             self.by_last_use.remove(&(session.last_used, id));
         }

@@ -3,6 +3,8 @@
 //! [`ImageBuilder::apply`] takes feed items in index order and says what changed; handlers read the [`Image`] snapshots
 //! that it hands out. A snapshot never changes; parts that did not change are shared with the one before.
 
+mod security;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -10,8 +12,10 @@ use thalweg_model::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicConfig, TopicId, TopicName,
 };
 use thalweg_proto::{LEVEL_OF_ONE_DURABILITY, v1};
+use thalweg_security::scram::Credential;
 use v1::record::Kind;
 
+use super::authorizer::AclIndex;
 use super::loss_guard::AcceptedLoss;
 use crate::config::{Network, properties};
 
@@ -27,10 +31,16 @@ pub struct Image {
     pub(crate) configs: Arc<BTreeMap<ConfigScope, BTreeMap<String, String>>>,
     /// The leader epoch of each partition's last unclean election.
     pub(crate) accepted_losses: Arc<BTreeMap<(TopicId, PartitionIndex), LeaderEpoch>>,
+    pub(crate) acls: Arc<AclIndex>,
+    pub(crate) users: Arc<BTreeMap<Arc<str>, Arc<Credentials>>>,
+    pub(crate) decoy_key: v1::DecoyKeyRecord,
     pub features: Arc<BTreeMap<String, u32>>,
     /// Moves under way that belong together.
     pub plan: Option<Arc<v1::PlanRecord>>,
 }
+
+/// One user's credentials by Kafka's number of the mechanism.
+type Credentials = BTreeMap<i32, Credential>;
 
 /// A registered broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -272,6 +282,9 @@ impl ImageBuilder {
                 Arc::make_mut(&mut self.image.accepted_losses).extend(entry);
             }
             Kind::Config(config) => self.config(config, changes),
+            Kind::Acl(record) => self.image.apply_acl(record),
+            Kind::ScramCredential(record) => self.image.apply_credential(record),
+            Kind::DecoyKey(record) => self.image.decoy_key = record.clone(),
             Kind::Plan(plan) => self.image.plan = Some(Arc::new(plan.clone())),
             Kind::PlanRemoved(removed) => drop(self.image.plan.take_if(|plan| plan.id == removed.id)),
             Kind::ProducerIds(_)

@@ -23,6 +23,7 @@
 //! - **Disk failure**: [`replica::Replica::failed`].
 
 pub mod addresses;
+pub(crate) mod authorizer;
 pub mod catch_up;
 pub mod clients;
 pub mod delayed;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use thalweg_wire::ApiKey;
 use thalweg_wire::header::{self, RequestError, RequestHeader};
-use thalweg_world::send::{self, Part, Sent};
+use thalweg_world::send::{Part, Sent};
 use thiserror::Error;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -20,17 +20,23 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
+use super::authenticator::Authenticator;
 use super::in_flight::Pending;
+use super::login::{Login, Renewal, Session};
+use crate::api::caller::Caller;
 use crate::api::data::replica_fetch::FollowerConnection;
 use crate::api::services::Services;
 use crate::api::{self, CloseReason, ConnectionInfo, Reply, RequestContext};
 use crate::cluster::unreachable;
 use crate::partition::worker::Append;
 use crate::transport::frame_reader::{Frame, Input, InputError, broken};
+use crate::transport::socket::{Socket, Source};
 
 /// Serves one connection until either side ends it.
 pub struct Connection {
-    stream: TcpStream,
+    stream: Socket,
+    /// `None` on a PLAINTEXT listener.
+    session: Option<Box<Session>>,
     services: Arc<Services>,
     info: Arc<ConnectionInfo>,
     input: Input,
@@ -64,6 +70,10 @@ enum Ended {
         "its request held memory that others waited for; if this client is not at fault, raise queued.max.request.bytes"
     )]
     Reclaimed,
+    #[error("its session expired (connections.max.reauth.ms) and the client did not re-authenticate")]
+    SessionExpired,
+    #[error("its re-authentication failed")]
+    RenewalFailed,
 }
 
 impl From<InputError> for Ended {
@@ -79,7 +89,8 @@ impl Connection {
     pub fn new(stream: TcpStream, services: Arc<Services>, info: ConnectionInfo, input: Input) -> Connection {
         let idle_ms = services.config.properties.number("connections.max.idle.ms");
         Connection {
-            stream,
+            stream: Socket::new(stream),
+            session: None,
             services,
             info: Arc::new(info),
             input,
@@ -91,11 +102,28 @@ impl Connection {
         }
     }
 
+    /// Whether the client has logged in. If not, the connection must end.
+    pub(super) async fn log_in(
+        &mut self,
+        authenticator: Arc<Authenticator>,
+        renewal: Option<Renewal<'_>>,
+        stop: &CancellationToken,
+    ) -> bool {
+        let login = Login::new(authenticator, &mut self.stream, &mut self.input, &self.services, &self.info);
+        // Boxed here and by the callers, so that an established connection does not carry a login's state.
+        self.session = stop.run_until_cancelled(Box::pin(login.run(renewal))).await.flatten().map(Box::new);
+        self.last_active = Instant::now();
+        self.session.is_some()
+    }
+
     /// Runs until the client leaves, breaks the protocol or is idle for too long, or until `stop`: then what was taken is still
     /// answered, unless it only waits for others.
     pub async fn run(mut self, stop: CancellationToken) {
-        match self.serve(&stop).await {
-            Ok(()) => {}
+        let user = self.session.as_ref().and_then(|session| session.user.as_deref());
+        let caller = Caller::new(user, self.session.is_some());
+        match caller.scope(self.serve(&stop)).await {
+            // The audit log has the failure.
+            Ok(()) | Err(Ended::RenewalFailed) => {}
             Err(Ended::Io(error)) => debug!(peer = %self.info.peer, %error, "connection broke"),
             Err(Ended::Left) => debug!(peer = %self.info.peer, "the client left while it was waiting"),
             Err(Ended::Idle(_)) => debug!(peer = %self.info.peer, "idle connection closed"),
@@ -148,7 +176,7 @@ impl Connection {
             tokio::select! {
                 biased;
                 () = self.pending.front_done(), if has_pending => {}
-                frame = self.input.next(&self.stream), if may_read => match frame? {
+                frame = self.input.next_from(&self.stream), if may_read => match frame? {
                     Some(frame) => self.take_all(frame).await?,
                     None if has_pending => {}
                     None => return Ok(()),
@@ -159,7 +187,7 @@ impl Connection {
                     }
                     timer.as_mut().reset(self.deadline());
                 }
-                lost = broken(&self.stream), if !may_read => lost?,
+                lost = broken(self.stream.tcp()), if !may_read => lost?,
                 () = stop.cancelled(), if !stopping => {}
             }
         }
@@ -202,7 +230,7 @@ impl Connection {
             if bytes >= TAKEN_TOGETHER_MAX {
                 return Ok(());
             }
-            match self.input.next_arrived(&self.stream)? {
+            match self.input.next_arrived_from(&self.stream)? {
                 Some(next) => frame = next,
                 None => return Ok(()),
             }
@@ -213,6 +241,10 @@ impl Connection {
     fn take(&mut self, frame: Frame, appends: &mut Vec<Append>) -> Result<(), Ended> {
         self.last_active = Instant::now();
         self.services.metrics.request_bytes.inc_by(frame.bytes.len() as u64 + 4);
+        let expires_at = self.session.as_ref().and_then(|session| session.expires_at);
+        if expires_at.is_some_and(|at| at <= self.last_active) && key(&frame.bytes) != Some(ApiKey::SaslHandshake) {
+            return Err(Ended::SessionExpired);
+        }
         if self.pending.takes(key(&frame.bytes)) {
             return self.begin(frame, appends);
         }
@@ -242,6 +274,12 @@ impl Connection {
     /// Runs a request to its end and sends the answer.
     async fn answer_alone(&mut self, frame: Frame, stop: &CancellationToken) -> Result<(), Ended> {
         let Frame { bytes, share } = frame;
+        let is_renewal = |session: &Session| session.mechanism.is_some() && key(&bytes) == Some(ApiKey::SaslHandshake);
+        if let Some(previous) = self.session.take_if(|session| is_renewal(session)) {
+            let renewal = Renewal { previous: &previous, handshake: bytes };
+            let is_renewed = Box::pin(self.log_in(Arc::clone(&previous.authenticator), Some(renewal), stop)).await;
+            return if is_renewed { Ok(()) } else { Err(Ended::RenewalFailed) };
+        }
         let (header, body) = match header::decode_request_header(&bytes) {
             Ok(request) => request,
             Err(RequestError::UnsupportedVersion { api_key: ApiKey::ApiVersions, correlation_id, .. }) => {
@@ -272,13 +310,13 @@ impl Connection {
                     biased;
                     reply = &mut answer => break reply?,
                     // Dropping the answer cancels it, with the calls that it makes.
-                    ended = self.input.end(&self.stream, &arrived), if !self.input.has_ended() => {
+                    ended = self.input.end_of(&self.stream, &arrived), if !self.input.has_ended() => {
                         ended?;
                         if api::ends_with_input(key) {
                             return Err(Ended::Left);
                         }
                     }
-                    lost = broken(&self.stream), if self.input.has_ended() => lost?,
+                    lost = broken(self.stream.tcp()), if self.input.has_ended() => lost?,
                     () = budget.reclaimed(Some(&share)), if may_park => return Err(Ended::Reclaimed),
                     () = stop.cancelled(), if may_park => return Ok(()),
                 }
@@ -306,7 +344,7 @@ impl Connection {
             Reply::Parts(parts) => parts,
             Reply::Nothing => return Ok(()),
         };
-        let sent = in_time(self.idle_max, send::send(&self.stream, &parts)).await?;
+        let sent = in_time(self.idle_max, self.stream.send(&parts)).await?;
         self.count(sent);
         Ok(())
     }
@@ -320,7 +358,7 @@ impl Connection {
             Err(error) => return Err(error.into()),
         };
         if written < frame.len() {
-            in_time(self.idle_max, send::send(&self.stream, &[Part::Bytes(frame.slice(written..))])).await?;
+            in_time(self.idle_max, self.stream.send(&[Part::Bytes(frame.slice(written..))])).await?;
         }
         self.count(Sent { total_bytes: total, ..Sent::default() });
         Ok(())

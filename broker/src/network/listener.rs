@@ -1,6 +1,6 @@
 //! Accepts connections within limits.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
@@ -12,10 +12,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
+use super::authenticator::Authenticator;
 use super::connection::Connection;
 use crate::api::ConnectionInfo;
 use crate::api::services::Services;
-use crate::config::ListenerConfig;
+use crate::config::{BrokerConfig, ListenerConfig};
+use crate::transport::crypto_pool::CryptoPool;
 use crate::transport::frame_reader::Input;
 use crate::transport::open_files;
 use crate::transport::request_budget::ByteBudget;
@@ -26,6 +28,8 @@ pub struct BoundListener {
     pub config: Arc<ListenerConfig>,
     socket: TcpListener,
     pub local: SocketAddr,
+    /// `None`: PLAINTEXT.
+    authenticator: Option<Arc<Authenticator>>,
 }
 
 /// How many connections there may be. Shared by all listeners of a broker.
@@ -33,6 +37,8 @@ pub struct BoundListener {
 pub struct ConnectionLimits {
     total_max: usize,
     per_address_max: usize,
+    /// In place of `per_address_max`.
+    overrides: BTreeMap<IpAddr, usize>,
     open: Mutex<Open>,
 }
 
@@ -49,6 +55,15 @@ struct Admission {
 }
 
 impl BoundListener {
+    /// Binds a listener with the protocol that the broker's configuration gives it.
+    pub(crate) fn open(broker: &BrokerConfig, config: &ListenerConfig, pool: &CryptoPool) -> io::Result<BoundListener> {
+        let authenticator = Authenticator::new(broker, &config.name, pool)
+            .map_err(|cause| io::Error::other(format!("listener {}: {cause}", config.name)))?;
+        Ok(BoundListener { authenticator, ..BoundListener::bind(config.clone())? })
+    }
+
+    /// Binds a PLAINTEXT listener.
+    ///
     /// # Errors
     /// The address is in use or not ours.
     pub fn bind(config: ListenerConfig) -> io::Result<BoundListener> {
@@ -64,7 +79,7 @@ impl BoundListener {
         socket.set_nonblocking(true)?;
         let socket = TcpListener::from_std(socket.into())?;
         let local = socket.local_addr()?;
-        Ok(BoundListener { config: Arc::new(config), socket, local })
+        Ok(BoundListener { config: Arc::new(config), socket, local, authenticator: None })
     }
 
     /// Accepts until `stop`; each connection is a task of `tracker`.
@@ -76,6 +91,9 @@ impl BoundListener {
         tracker: TaskTracker,
         stop: CancellationToken,
     ) {
+        if let Some(certificates) = self.authenticator.as_ref().and_then(|secured| secured.certificates.clone()) {
+            tracker.spawn(stop.clone().run_until_cancelled_owned(certificates.watch(self.config.name.clone())));
+        }
         let mut backoff = BACKOFF_FIRST;
         loop {
             let accepted = tokio::select! {
@@ -114,7 +132,11 @@ impl BoundListener {
     ) {
         let metrics = Arc::clone(&services.metrics);
         let admission = limits.admit(peer.ip()).filter(|_| open_files::leave_room_for(&stream));
-        let Some(admission) = admission else {
+        let login = match &self.authenticator {
+            None => Some(None),
+            Some(secured) => secured.pending.admit(peer.ip()).map(|pending| Some((Arc::clone(secured), pending))),
+        };
+        let (Some(admission), Some(login)) = (admission, login) else {
             metrics.connections_refused.inc();
             debug!(%peer, "connection refused: too many are open");
             return;
@@ -129,11 +151,17 @@ impl BoundListener {
         let info = ConnectionInfo { peer, local, listener: Arc::clone(&self.config) };
         let arrived = services.arrivals.arrive(&info);
         let input = Input::new(services.config.properties.size("socket.request.max.bytes"), budget.clone());
-        let connection = Connection::new(stream, Arc::clone(services), info, input);
+        let mut connection = Connection::new(stream, Arc::clone(services), info, input);
         let stop = stop.clone();
         tracker.spawn(async move {
             metrics.connections.inc();
-            connection.run(stop).await;
+            let is_admitted = match login {
+                None => true,
+                Some((authenticator, _pending)) => Box::pin(connection.log_in(authenticator, None, &stop)).await,
+            };
+            if is_admitted {
+                connection.run(stop).await;
+            }
             metrics.connections.dec();
             drop((arrived, admission));
         });
@@ -142,7 +170,15 @@ impl BoundListener {
 
 impl ConnectionLimits {
     pub fn new(total_max: usize, per_address_max: usize) -> Arc<ConnectionLimits> {
-        Arc::new(ConnectionLimits { total_max, per_address_max, open: Mutex::default() })
+        ConnectionLimits::with_overrides(total_max, per_address_max, BTreeMap::new())
+    }
+
+    pub(crate) fn with_overrides(
+        total_max: usize,
+        per_address_max: usize,
+        overrides: BTreeMap<IpAddr, usize>,
+    ) -> Arc<ConnectionLimits> {
+        Arc::new(ConnectionLimits { total_max, per_address_max, overrides, open: Mutex::default() })
     }
 
     /// `None` if there are too many, in all or from this address.
@@ -152,11 +188,11 @@ impl ConnectionLimits {
         if open.total >= self.total_max {
             return None;
         }
-        let of_address = open.by_address.entry(address).or_default();
-        if *of_address >= self.per_address_max {
+        let of_address = open.by_address.get(&address).copied().unwrap_or(0);
+        if of_address >= self.overrides.get(&address).copied().unwrap_or(self.per_address_max) {
             return None;
         }
-        *of_address += 1;
+        open.by_address.insert(address, of_address + 1);
         open.total += 1;
         Some(Admission { limits: Arc::clone(self), address })
     }

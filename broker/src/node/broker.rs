@@ -11,17 +11,19 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use super::lifecycle::{self, BrokerLifecycle};
 use super::maintenance;
 use super::shutdown;
 use crate::api::services::Services;
+use crate::config::security::{self, Protocol};
 use crate::network::listener::{BoundListener, ConnectionLimits};
 use crate::partition::cleaner::LogCleaner;
 use crate::partition::log_dirs::{self, LogDirs};
 use crate::partition::manager::HasReplicaManager;
 use crate::replication::txn_markers;
+use crate::transport::crypto_pool::CryptoPool;
 use crate::transport::request_budget::ByteBudget;
 use crate::{BrokerConfig, BrokerError, Metrics, Readiness};
 
@@ -161,9 +163,10 @@ async fn run(
     let maintenance = maintenance::run(Arc::clone(services), Arc::clone(&dirs), life.ready.clone(), life.stop.clone());
     life.tasks.spawn(maintenance);
     let properties = &services.config.properties;
-    let limits = ConnectionLimits::new(
+    let limits = ConnectionLimits::with_overrides(
         properties.size("max.connections").min(crate::transport::open_files::for_connections()),
         properties.size("max.connections.per.ip"),
+        security::connection_overrides(properties),
     );
     let budget = ByteBudget::new(properties.size("queued.max.request.bytes"));
     // Clients that come before the broker is let in wait in the kernel's queue.
@@ -175,7 +178,8 @@ async fn run(
     life.tasks.spawn(txn_markers::run(services.replica_manager(), life.stop.clone()));
     life.tasks.spawn(LogCleaner::new(services.replica_manager()).run(life.stop.clone()));
     for listener in listeners {
-        info!(listener = %listener.config.name, address = %listener.local, "listening");
+        let protocol = Protocol::of(properties, &listener.config.name).name();
+        info!(listener = %listener.config.name, %protocol, address = %listener.local, "listening");
         let (services, limits, budget) = (Arc::clone(services), Arc::clone(&limits), budget.clone());
         life.tasks.spawn(listener.run(services, limits, budget, connections.clone(), life.stop.clone()));
     }
@@ -197,9 +201,13 @@ fn check(config: &BrokerConfig) -> Result<(), BrokerError> {
 }
 
 fn bind(config: &BrokerConfig) -> Result<Vec<BoundListener>, BrokerError> {
+    for key in security::unused_settings(config) {
+        warn!(key, "this setting has no effect: it applies to none of the listeners; see docs/SECURITY.md");
+    }
+    let pool = CryptoPool::default();
     let bound = config.listeners.iter().map(|listener| {
         let address = listener.address;
-        BoundListener::bind(listener.clone()).map_err(|source| BrokerError::Listen { address, source })
+        BoundListener::open(config, listener, &pool).map_err(|source| BrokerError::Listen { address, source })
     });
     bound.collect()
 }

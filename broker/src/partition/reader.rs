@@ -80,6 +80,19 @@ impl<'a> Reader<'a> {
         Reader { manager, bounds, wanted, found }
     }
 
+    /// Answers the partitions of each topic for which `refusal` gives an error with that error alone. Returns their number.
+    pub(crate) fn refuse(&mut self, refusal: impl Fn(&TopicKey) -> Option<ErrorCode>) -> usize {
+        let (mut start, mut refused_count) = (0, 0);
+        for run in self.wanted.chunk_by(|a, b| a.key.topic == b.key.topic) {
+            if let Some(code) = refusal(&run[0].key.topic) {
+                self.found[start..start + run.len()].fill(Err(code));
+                refused_count += run.len();
+            }
+            start += run.len();
+        }
+        refused_count
+    }
+
     /// Reads every partition within the bounds, in order: what comes first is given first. The disk is waited for on other threads.
     pub async fn read_all(&self) -> Vec<PartitionRead> {
         let mut left = self.bounds.bytes_max;

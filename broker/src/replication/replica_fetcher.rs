@@ -75,6 +75,8 @@ struct InFlight {
 enum FetchError {
     #[error("it is not in the cluster's image")]
     NoAddress,
+    #[error("its address {0} is this broker's own; give each inter-broker listener an address that the others reach")]
+    OwnAddress(std::net::SocketAddr),
     #[error(transparent)]
     Peer(#[from] PeerError),
     #[error("its answer cannot be read: {0}")]
@@ -258,6 +260,10 @@ impl ReplicaFetcher {
             image.brokers.get(&self.leader).and_then(|broker| endpoints::between(&self.manager, broker))
         };
         let address = address.ok_or(FetchError::NoAddress)?;
+        let target = address.host.parse().ok().map(|host| std::net::SocketAddr::new(host, address.port));
+        if let Some(own) = self.manager.config.listeners.iter().find(|own| Some(own.address) == target) {
+            return Err(FetchError::OwnAddress(own.address));
+        }
         let peer = Peer::connect(&address.host, address.port, CONNECT_TIMEOUT).await?;
         unreachable::trust(&self.manager, self.leader);
         info!(leader = %self.leader, host = %address.host, port = address.port, "fetching from this leader");

@@ -6,7 +6,7 @@
 use std::io;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use futures_util::FutureExt;
 use thalweg_wire::frame::{FrameDecoder, FrameError};
 use thiserror::Error;
@@ -15,6 +15,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
 use super::request_budget::{BudgetShare, ByteBudget};
+use super::socket::Source;
 
 /// What a connection has sent and nobody has looked at yet.
 #[derive(Debug)]
@@ -70,6 +71,10 @@ impl Input {
     /// # Errors
     /// The connection must end.
     pub async fn next(&mut self, stream: &TcpStream) -> Result<Option<Frame>, InputError> {
+        self.next_from(stream).await
+    }
+
+    pub(crate) async fn next_from(&mut self, stream: &impl Source) -> Result<Option<Frame>, InputError> {
         loop {
             let missing = self.decoder.missing(&self.buffer)?;
             let size = self.buffer.first_chunk::<4>().map(|prefix| u32::from_be_bytes(*prefix) as usize);
@@ -102,18 +107,28 @@ impl Input {
     }
 
     /// Waits for more to read; not for long within a request, which may hold a share of what others wait for.
-    async fn more(&self, stream: &TcpStream) -> Result<(), InputError> {
+    async fn more(&self, stream: &impl Source) -> Result<(), InputError> {
         if self.buffer.is_empty() {
-            return Ok(stream.readable().await?);
+            return Ok(stream.wait_readable().await?);
         }
         tokio::select! {
             biased;
-            readable = tokio::time::timeout(self.patience, stream.readable()) => match readable {
+            readable = tokio::time::timeout(self.patience, stream.wait_readable()) => match readable {
                 Ok(readable) => Ok(readable?),
                 Err(_) => Err(InputError::Stalled { seconds: self.patience.as_secs() }),
             },
             () = self.budget.reclaimed(self.share.as_ref()) => Err(io::Error::from(io::ErrorKind::OutOfMemory).into()),
         }
+    }
+
+    /// Returns the previous limits. Call it, and [`Input::restore_limits`], only between two frames.
+    pub(crate) fn replace_limits(&mut self, frame_bytes_max: usize, budget: ByteBudget) -> (FrameDecoder, ByteBudget) {
+        let decoder = std::mem::replace(&mut self.decoder, FrameDecoder::new(frame_bytes_max));
+        (decoder, std::mem::replace(&mut self.budget, budget))
+    }
+
+    pub(crate) fn restore_limits(&mut self, limits: (FrameDecoder, ByteBudget)) {
+        (self.decoder, self.budget) = limits;
     }
 
     pub(crate) fn budget(&self) -> &ByteBudget {
@@ -125,7 +140,11 @@ impl Input {
     /// # Errors
     /// The connection must end.
     pub fn next_arrived(&mut self, stream: &TcpStream) -> Result<Option<Frame>, InputError> {
-        self.next(stream).now_or_never().transpose().map(Option::flatten)
+        self.next_arrived_from(stream)
+    }
+
+    pub(crate) fn next_arrived_from(&mut self, stream: &impl Source) -> Result<Option<Frame>, InputError> {
+        self.next_from(stream).now_or_never().transpose().map(Option::flatten)
     }
 
     /// Waits, while a request is being answered, for the client to go away: resolves at the end of input, or with an error
@@ -134,11 +153,15 @@ impl Input {
     /// # Errors
     /// The connection is gone.
     pub async fn end(&mut self, stream: &TcpStream, arrived: &Notify) -> io::Result<()> {
+        self.end_of(stream, arrived).await
+    }
+
+    pub(crate) async fn end_of(&mut self, stream: &impl Source, arrived: &Notify) -> io::Result<()> {
         while !self.ended && self.buffer.len() < READ_AHEAD_BYTES {
             if !self.buffer.is_empty() {
                 arrived.notify_one();
             }
-            stream.readable().await?;
+            stream.wait_readable().await?;
             let room = READ_AHEAD_BYTES - self.buffer.len();
             self.read(stream, room.min(READ_BYTES_MIN))?;
         }
@@ -146,7 +169,7 @@ impl Input {
             return Ok(());
         }
         arrived.notify_one();
-        broken(stream).await
+        broken(stream.tcp()).await
     }
 
     /// Whether there is nothing more to take: the client sends no more and everything was taken.
@@ -159,9 +182,8 @@ impl Input {
         self.ended
     }
 
-    fn read(&mut self, stream: &TcpStream, wanted: usize) -> io::Result<()> {
-        self.buffer.reserve(wanted);
-        match stream.try_read_buf(&mut (&mut self.buffer).limit(wanted)) {
+    fn read(&mut self, stream: &impl Source, wanted: usize) -> io::Result<()> {
+        match stream.try_read_into(&mut self.buffer, wanted) {
             Ok(0) => self.ended = true,
             Ok(read) if read == wanted => self.read_bytes = (self.read_bytes * 2).min(READ_BYTES_MAX),
             Ok(read) if read < self.read_bytes / 4 => self.read_bytes = READ_BYTES_MIN,

@@ -1,6 +1,9 @@
-//! Framing, request memory and descriptor limits, shared by the listeners and the replica fetchers.
+//! Framing, TLS, request memory and descriptor limits, shared by the listeners and the replica fetchers.
 
+pub(crate) mod crypto_pool;
 pub mod frame_reader;
 pub mod open_files;
 pub mod peer;
 pub mod request_budget;
+pub(crate) mod socket;
+pub(crate) mod tls;

@@ -55,6 +55,7 @@ pub fn level_of(kind: &Kind) -> u32 {
         | Kind::UnregisterBroker(_) => 3,
         Kind::CreateToken(_) | Kind::RevokeToken(_) | Kind::AdmitNode(_) | Kind::OfferCoordinator(_) => 4,
         Kind::MarkSynced(_) => 7,
+        Kind::AlterSecurity(_) => thalweg_proto::LEVEL_OF_SECURITY,
         Kind::Transaction(_) => thalweg_proto::LEVEL_OF_TRANSACTIONS,
         Kind::ReportResources(_) => super::resources::LEVEL,
         Kind::WithdrawReplicas(_) | Kind::ElectReplica(_) => thalweg_proto::LEVEL_OF_REPAIR,

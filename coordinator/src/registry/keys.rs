@@ -82,6 +82,16 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
             let key = key.text(&offset.group_id).text(&offset.topic).int(offset.partition).end();
             vec![if record.removed { Op::Delete { key } } else { put(key) }]
         }
+        Kind::Acl(acl) => {
+            let key = Key::new(ACL).int(acl.resource_type).text(&acl.name).int(acl.pattern);
+            let key = key.text(&acl.principal).text(&acl.host).int(acl.operation).int(acl.permission).end();
+            vec![if acl.removed { Op::Delete { key } } else { put(key) }]
+        }
+        Kind::ScramCredential(record) => {
+            let key = Key::new(SCRAM_CREDENTIAL).text(&record.user).int(record.mechanism).end();
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
+        Kind::DecoyKey(_) => vec![put(vec![DECOY_KEY])],
         Kind::Recovery(_) => vec![put(vec![RECOVERY])],
         Kind::NodeIds(_) => vec![put(vec![NODE_IDS])],
         Kind::Offset(offset) => vec![put(offset_key(&offset.group_id, &offset.topic, offset.partition))],
@@ -146,3 +156,6 @@ const RECOVERY: u8 = 55;
 const TRANSACTIONAL_ID: u8 = 75;
 const TRANSACTION_PARTITION: u8 = 77;
 const STAGED_OFFSET: u8 = 78;
+const ACL: u8 = 100;
+const SCRAM_CREDENTIAL: u8 = 101;
+const DECOY_KEY: u8 = 102;

@@ -27,6 +27,7 @@ pub mod reassignment;
 pub(crate) mod recovery;
 mod replicas;
 pub(crate) mod resources;
+mod security;
 pub mod state;
 pub mod tokens;
 mod topic_values;
@@ -40,7 +41,7 @@ use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     AddToTransactionResponse, AllocateProducerIdsResponse, AlterIsrResponse, AlteredConfig, Command, CreatedTopic,
     DeleteOffsetsResponse, DeletedTopic, ElectedPartition, GroupCommitResult, GrownTopic, KafkaError, ProducerResponse,
-    ReassignedPartition, Record, RegisterBrokerResponse,
+    ReassignedPartition, Record, RegisterBrokerResponse, SecurityResult,
 };
 
 use context::Context;
@@ -85,6 +86,7 @@ pub enum Outcome {
     DeletedOffsets(DeleteOffsetsResponse),
     ElectedLeaders(Vec<ElectedPartition>),
     Reassigned(Vec<ReassignedPartition>),
+    AlteredSecurity(Vec<SecurityResult>),
     Admitted(tokens::Admitted),
     Producer(ProducerResponse),
     AddedToTransaction(AddToTransactionResponse),
@@ -205,6 +207,7 @@ pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Re
     match kind {
         Kind::InitCluster(command) => features::init(state, command),
         Kind::RaiseLevel(command) => features::raise(state, command),
+        Kind::AlterSecurity(request) => state.security.decide(request),
         Kind::CreateToken(command) => tokens::create(state, context, command),
         Kind::RevokeToken(command) => tokens::revoke(state, command),
         Kind::AdmitNode(command) => tokens::admit(state, context, command),

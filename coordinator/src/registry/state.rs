@@ -13,6 +13,7 @@ use thalweg_proto::v1::{
 };
 
 use super::election::Partition;
+use super::security::Security;
 use super::transactions::Transactions;
 
 /// The registries. Only [`State::replay`] changes them, so records are all that a copy needs.
@@ -35,6 +36,7 @@ pub struct State {
     node_ids: NodeIdsRecord,
     recovery: Option<RecoveryRecord>,
     transactions: Transactions,
+    pub(super) security: Security,
 }
 
 /// A group's offsets by topic and partition.
@@ -265,6 +267,9 @@ impl State {
             Kind::TransactionalIdRemoved(removed) => self.transactions.remove_id(&removed.transactional_id),
             Kind::TransactionPartition(record) => self.transactions.replay_partition(record)?,
             Kind::StagedOffset(record) => self.transactions.replay_staged(record)?,
+            Kind::Acl(record) => self.security.replay_acl(record)?,
+            Kind::ScramCredential(record) => self.security.replay_credential(record),
+            Kind::DecoyKey(record) => self.security.decoy_key = Some(record.clone()),
             Kind::NodeIds(ids) => self.node_ids = *ids,
             Kind::OffsetRemoved(removed) => {
                 remove_offset(&mut self.offsets, &removed.group_id, &removed.topic, removed.partition);
@@ -355,6 +360,7 @@ impl State {
             .chain((self.node_ids != NodeIdsRecord::default()).then_some(Kind::NodeIds(self.node_ids)))
             .chain(self.recovery.iter().cloned().map(Kind::Recovery))
             .chain(self.transactions.records())
+            .chain(self.security.records())
             .map(|kind| Record { kind: Some(kind) })
     }
 
@@ -416,6 +422,9 @@ pub fn is_fed(record: &Record) -> bool {
             | Kind::TopicRemoved(_)
             | Kind::Partition(_)
             | Kind::AcceptedLoss(_)
+            | Kind::Acl(_)
+            | Kind::ScramCredential(_)
+            | Kind::DecoyKey(_)
             | Kind::Config(_)
             | Kind::Plan(_)
             | Kind::PlanRemoved(_),

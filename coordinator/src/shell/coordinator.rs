@@ -15,6 +15,7 @@ use thalweg_proto::v1::raft_server::RaftServer;
 use thalweg_proto::v1::recovery_server::RecoveryServer;
 use thalweg_proto::v1::registry_server::RegistryServer;
 use thalweg_proto::v1::replicas_server::ReplicasServer;
+use thalweg_proto::v1::security_server::SecurityServer;
 use thalweg_proto::v1::transactions_server::TransactionsServer;
 use thalweg_world::Clock;
 use tokio::net::TcpListener;
@@ -416,6 +417,7 @@ async fn serve(listener: TcpListener, services: Services, peers: RaftPeers, stop
         .add_service(RaftServer::new(peers).max_decoding_message_size(RAFT_BYTES_MAX))
         .add_service(RegistryServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(ReplicasServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(SecurityServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(TransactionsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(GroupServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(NodesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))

@@ -5,12 +5,14 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_model::acl::ResourceType;
 use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicName};
 use thalweg_wire::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use thalweg_wire::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
+use crate::api::access::Access;
 use crate::api::authorized_operations::TOPIC_OPERATIONS;
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
@@ -18,16 +20,21 @@ use crate::machine::image::{Image, PartitionImage, TopicImage};
 
 pub async fn handle(
     services: &Services,
-    _: &RequestContext,
+    cx: &RequestContext,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
-    page(&services.image(), request)
+    page(&services.image(), Access::of(services, cx).as_ref(), request)
 }
 
-fn page(image: &Image, request: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
+fn page(
+    image: &Image,
+    access: Option<&Access<'_>>,
+    request: DescribeTopicPartitionsRequest,
+) -> DescribeTopicPartitionsResponse {
     let wants_all = request.topics.is_empty();
     let asked: BTreeSet<&str> = if wants_all {
-        image.topics().map(|topic| topic.name.as_str()).collect()
+        let names = image.topics().map(|topic| topic.name.as_str());
+        names.filter(|name| access.is_none_or(|access| access.allows(ResourceType::Topic, name))).collect()
     } else {
         request.topics.iter().map(|topic| topic.name.as_str()).collect()
     };
@@ -44,6 +51,10 @@ fn page(image: &Image, request: DescribeTopicPartitionsRequest) -> DescribeTopic
         if left == 0 {
             return cut(topics, name, first);
         }
+        if let Some(code) = access.and_then(|access| access.denial(ResourceType::Topic, name)) {
+            topics.push(failed(name, code));
+            continue;
+        }
         let Some(topic) = image.topic(name) else {
             topics.push(missing(name));
             continue;
@@ -53,7 +64,11 @@ fn page(image: &Image, request: DescribeTopicPartitionsRequest) -> DescribeTopic
         let partitions = shown.into_iter().take(left).map(|(index, known)| partition(image, index.0, known));
         let partitions: Vec<_> = partitions.collect();
         left -= partitions.len();
-        topics.push(described(topic, partitions));
+        let mut topic = described(topic, partitions);
+        if let Some(access) = access {
+            access.restrict(&mut topic.topic_authorized_operations, ResourceType::Topic, name);
+        }
+        topics.push(topic);
         if let Some(next) = next {
             return cut(topics, name, next);
         }
@@ -141,7 +156,7 @@ mod tests {
     #[test]
     fn pages_together_hold_every_partition_once() {
         let image = testing::image(&[("a", 3), ("b", 1), ("c", 4)]);
-        let whole = page(&image, request(&[], 2_000, None));
+        let whole = page(&image, None, request(&[], 2_000, None));
         assert_eq!(seen(&whole).len(), 8);
         assert_eq!(whole.next_cursor, None);
         for limit in 1..=9 {
@@ -149,7 +164,7 @@ mod tests {
             let mut cursor: Option<Cursor> = None;
             loop {
                 let at = cursor.as_ref().map(|cursor| (cursor.topic_name.as_str(), cursor.partition_index));
-                let response = page(&image, request(&[], limit, at));
+                let response = page(&image, None, request(&[], limit, at));
                 assert!(seen(&response).len() <= usize::try_from(limit).unwrap());
                 got.extend(seen(&response));
                 cursor = response.next_cursor;
@@ -164,7 +179,7 @@ mod tests {
     #[test]
     fn named_topics_come_in_order_with_their_own_errors() {
         let image = testing::image(&[("a", 1), ("b", 1)]);
-        let response = page(&image, request(&["b", "x", "../y", "b"], 10, None));
+        let response = page(&image, None, request(&["b", "x", "../y", "b"], 10, None));
         let codes: Vec<_> =
             response.topics.iter().map(|topic| (topic.name.as_deref().unwrap(), topic.error_code)).collect();
         assert_eq!(codes, [("../y", 17), ("b", 0), ("x", 3)]);
@@ -174,7 +189,7 @@ mod tests {
     fn a_cursor_outside_the_topics_or_below_zero_is_refused_at_each_topic() {
         let image = testing::image(&[("a", 1), ("b", 1)]);
         for cursor in [("c", 0), ("a", -1)] {
-            let response = page(&image, request(&["a", "b"], 10, Some(cursor)));
+            let response = page(&image, None, request(&["a", "b"], 10, Some(cursor)));
             assert!(response.topics.iter().all(|topic| topic.error_code == 42), "{cursor:?}");
             assert_eq!(response.topics.len(), 2);
         }
@@ -183,7 +198,7 @@ mod tests {
     #[test]
     fn a_silly_limit_counts_as_one_and_a_topic_that_went_away_is_passed_over() {
         let image = testing::image(&[("a", 2), ("c", 1)]);
-        assert_eq!(seen(&page(&image, request(&[], -5, None))).len(), 1);
-        assert_eq!(seen(&page(&image, request(&[], 10, Some(("b", 7))))), [("c".to_owned(), 0)]);
+        assert_eq!(seen(&page(&image, None, request(&[], -5, None))).len(), 1);
+        assert_eq!(seen(&page(&image, None, request(&[], 10, Some(("b", 7))))), [("c".to_owned(), 0)]);
     }
 }

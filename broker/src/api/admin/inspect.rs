@@ -17,6 +17,7 @@ use thalweg_wire::inspect::{
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
 
 use super::{inspect_health, inspect_node, inspect_placement};
+use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
@@ -25,7 +26,12 @@ use crate::partition::writer::PartitionWriter;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRequest) -> InspectResponse {
     let answer = match InspectKind::from_code(request.kind) {
-        Some(InspectKind::Group) => group(services, request.subject).await.map(|report| json!(report)),
+        Some(InspectKind::Group) => group(services, request.subject).await.map(|mut report| {
+            if let Some(access) = Access::of(services, cx) {
+                access.filter_group_report(&mut report);
+            }
+            json!(report)
+        }),
         Some(InspectKind::Topic) => topic(services, &request.subject).await.map(|report| json!(report)),
         Some(InspectKind::Placement) => Ok(json!(inspect_placement::report(services))),
         Some(InspectKind::Order) => inspect_placement::carry_out(services, &request.subject)
@@ -41,6 +47,9 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
             super::inspect_compaction::handle(services, &request.subject)
                 .await
                 .map_err(|(code, message)| (code, Some(message)))
+        }
+        None if request.kind == thalweg_wire::access::INSPECT_KIND => {
+            super::inspect_access::explain(services, cx, &request.subject).ok_or((ErrorCode::InvalidRequest, None))
         }
         Some(InspectKind::Traffic) => Ok(json!(traffic(services))),
         Some(InspectKind::Node) => Ok(json!(inspect_node::report(services, cx))),

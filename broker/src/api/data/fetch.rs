@@ -31,6 +31,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::replica_fetch::{self, FollowerConnection};
+use crate::api::access::Access;
 use crate::api::context::{CloseReason, Reply, RequestContext};
 use crate::api::services::Services;
 use crate::machine::delayed::Delayed;
@@ -50,6 +51,9 @@ pub async fn handle(
     let started = Instant::now();
     let mut request: FetchRequest = cx.decode(body)?;
     if let Some(follower) = replica_fetch::follower(&request) {
+        if let Some(code) = Access::of(services, cx).and_then(|access| access.follower_denial()) {
+            return encode(cx, refused(code));
+        }
         let connection = connection.get_or_insert_default();
         // Boxed, so that a consumer's connection does not carry the state of it.
         return Box::pin(replica_fetch::handle(services, cx, connection, follower, request, arrived)).await;
@@ -63,11 +67,14 @@ pub async fn handle(
         Ok(plan) => plan,
         Err(error) => return encode(cx, refused(error)),
     };
-    let reader = Reader::new(services, bounds, &plan.wanted);
+    let mut reader = Reader::new(services, bounds, &plan.wanted);
+    authorize(services, cx, plan.session_id, &mut reader);
     let deadline = started + Duration::from_millis(u64::try_from(max_wait_ms).unwrap_or(0));
     let mut reads = reader.read_all().await;
     if deadline > started && impossible.is_empty() && !is_enough(&reads, min_bytes) {
         wait(&reader, &reads, min_bytes, deadline).await;
+        // The permission may have been revoked during the wait.
+        authorize(services, cx, plan.session_id, &mut reader);
         reads = reader.read_all().await;
     }
     services.warmer.warm(reads.iter().flat_map(|read| &read.slices)).await;
@@ -78,6 +85,15 @@ pub async fn handle(
     let reply = encode(cx, answer);
     crate::metrics::observe(&services.metrics.fetch_seconds, started.elapsed());
     reply
+}
+
+/// Checks every topic of the session, including those that this request does not name.
+fn authorize(services: &Services, cx: &RequestContext, session_id: i32, reader: &mut Reader<'_>) {
+    if let Some(access) = Access::of(services, cx)
+        && reader.refuse(|topic| access.fetch_denial(topic)) > REFUSED_IN_SESSION_MAX
+    {
+        services.fetch_sessions.end(session_id);
+    }
 }
 
 /// Whether the fetch is answered without waiting: enough is there, or something went wrong that the client must hear.
@@ -317,6 +333,8 @@ impl Leaders<'_> {
     }
 }
 
+/// Bounds the memory that a client without permissions can keep in a session.
+const REFUSED_IN_SESSION_MAX: usize = 100;
 const READ_COMMITTED: i8 = 1;
 const TOPIC_ID_VERSION_MIN: i16 = 13;
 const LEADER_VERSION_MIN: i16 = 16;

@@ -27,6 +27,10 @@ impl SharedSessions {
         plan
     }
 
+    pub(crate) fn end(&self, session_id: i32) {
+        self.sessions.lock().expect("no code panics while it holds this lock").end(session_id);
+    }
+
     pub fn finish(&self, plan: &FetchPlan, answers: &[Answered]) -> Vec<bool> {
         self.sessions.lock().expect("no code panics while it holds this lock").finish(plan, answers)
     }

@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
+use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
 use thalweg_model::{ErrorCode, NodeId, TopicId, TopicName};
 use thalweg_proto::v1;
 use thalweg_proto::v1::admin_client::AdminClient;
@@ -18,6 +19,7 @@ use thalweg_wire::messages::metadata::{
 use thalweg_wire::messages::{MetadataRequest, MetadataResponse};
 use tracing::warn;
 
+use crate::api::access::{Access, audit};
 use crate::api::admin_calls::ANSWER_BYTES_MAX;
 use crate::api::authorized_operations::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS, told};
 use crate::api::context::RequestContext;
@@ -27,30 +29,45 @@ use crate::cluster::unreachable;
 use crate::machine::image::{BrokerImage, Image, PartitionImage, TopicImage};
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
+    let access = Access::of(services, cx);
+    let access = access.as_ref();
     let asked = request.topics.filter(|topics| cx.version() > 0 || !topics.is_empty());
     let mut topics: Vec<MetadataResponseTopic> = match asked {
         None => {
             let image = services.image();
-            image.topics().map(|topic| describe(&image, topic)).collect()
+            let is_visible = |name: &str| access.is_none_or(|access| access.allows(ResourceType::Topic, name));
+            image
+                .topics()
+                .filter(|topic| is_visible(topic.name.as_str()))
+                .map(|topic| describe(&image, topic))
+                .collect()
         }
         Some(topics) if names_by_id_too_early(cx.version(), &topics) => topics.into_iter().map(refused).collect(),
         Some(topics) => {
             let may_create =
                 request.allow_auto_topic_creation && services.config.properties.boolean("auto.create.topics.enable");
-            let failed = if may_create { create_missing(services, &topics).await } else { BTreeMap::new() };
+            let failed = if may_create { create_missing(services, access, &topics).await } else { BTreeMap::new() };
             let image = services.image();
             // Each topic once, as Kafka does: else a small request could ask for a response of any size.
             let mut seen = HashSet::new();
             let distinct = topics.iter().filter(|topic| {
                 seen.insert((topic.topic_id, topic.name.as_deref().filter(|_| topic.topic_id.is_zero())))
             });
-            distinct.map(|topic| answer(&image, topic, &failed)).collect()
+            let denial = |topic| access?.metadata_denial(topic);
+            distinct.map(|topic| denial(topic).unwrap_or_else(|| answer(&image, topic, &failed))).collect()
         }
     };
     // Nor does a broker name itself when its lease has run out: it would send clients back to itself until it hears who leads now.
     withhold(&mut topics, |leader| services.is_cut_off(leader) || unreachable::is_suspect(services, leader));
     for topic in topics.iter_mut().filter(|topic| topic.error_code == ErrorCode::None.code()) {
         topic.topic_authorized_operations = told(TOPIC_OPERATIONS, request.include_topic_authorized_operations);
+        if let (Some(access), Some(name)) = (access, &topic.name) {
+            access.restrict(&mut topic.topic_authorized_operations, ResourceType::Topic, name);
+        }
+    }
+    let mut cluster_authorized_operations = told(CLUSTER_OPERATIONS, request.include_cluster_authorized_operations);
+    if let Some(access) = access {
+        access.restrict(&mut cluster_authorized_operations, ResourceType::Cluster, CLUSTER_NAME);
     }
     let image = services.image();
     let brokers: Vec<MetadataResponseBroker> = live_brokers(services, cx, &image);
@@ -59,13 +76,17 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataR
         brokers,
         cluster_id: Some(image.cluster_id.to_string()),
         topics,
-        cluster_authorized_operations: told(CLUSTER_OPERATIONS, request.include_cluster_authorized_operations),
+        cluster_authorized_operations,
         ..Default::default()
     }
 }
 
 /// Creates those of the named topics that are missing and waits until they serve here. Returns why others could not be.
-async fn create_missing(services: &Services, topics: &[MetadataRequestTopic]) -> BTreeMap<String, ErrorCode> {
+async fn create_missing(
+    services: &Services,
+    access: Option<&Access<'_>>,
+    topics: &[MetadataRequestTopic],
+) -> BTreeMap<String, ErrorCode> {
     let image = services.image();
     let names = topics.iter().filter(|topic| topic.topic_id.is_zero()).filter_map(|topic| topic.name.as_deref());
     let missing: BTreeSet<&str> = names
@@ -73,6 +94,17 @@ async fn create_missing(services: &Services, topics: &[MetadataRequestTopic]) ->
             image.topic(name).is_none() && TopicName::new(name).is_ok() && !KAFKA_INTERNAL_TOPICS.contains(name)
         })
         .collect();
+    let (allowed, denied): (BTreeSet<&str>, BTreeSet<&str>) =
+        missing.into_iter().partition(|name| access.is_none_or(|access| access.may_create(name)));
+    if let Some(access) = access {
+        audit::requested(access, &Vec::from_iter(allowed.iter().map(|name| format!("create {name}"))));
+    }
+    let mut failed = create(services, allowed).await;
+    failed.extend(denied.into_iter().map(|name| (name.to_owned(), ErrorCode::TopicAuthorizationFailed)));
+    failed
+}
+
+async fn create(services: &Services, missing: BTreeSet<&str>) -> BTreeMap<String, ErrorCode> {
     if missing.is_empty() {
         return BTreeMap::new();
     }

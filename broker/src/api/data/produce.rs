@@ -17,6 +17,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use thalweg_model::acl::ResourceType;
 use thalweg_model::topic_config::TimestampType;
 use thalweg_model::{
     ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicConfig, TopicId,
@@ -34,6 +35,7 @@ use thalweg_wire::records::{ProduceRules, TimestampWindow, check_produced};
 use tokio::time::Instant;
 
 use super::recompress::{recompress, wanted_codec};
+use crate::api::access::Access;
 use crate::api::context::{CloseReason, RequestContext};
 use crate::api::services::Services;
 use crate::api::transactions::verification;
@@ -89,18 +91,25 @@ pub fn start(
     let memory = Arc::new(memory);
     let mut topics = Vec::with_capacity(request.topic_data.len());
     let mut seen = HashSet::new();
+    let access = Access::of(services, &cx);
+    let transaction_denial = access.as_ref().and_then(|access| access.transaction_denial(&request));
     let mut transaction = Transaction { id: request.transactional_id.map(Arc::from), producer: None };
     for mut topic in request.topic_data.into_iter().filter(|topic| !topic.partition_data.is_empty()) {
         let local = find_topic(services, cx.version(), &mut topic);
+        let is_unknown_id = cx.version() >= TOPIC_ID_VERSION_MIN && topic.name.is_empty();
+        let refusal = transaction_denial
+            .or(is_unknown_id.then_some(ErrorCode::UnknownTopicId))
+            .or_else(|| access.as_ref()?.denial(ResourceType::Topic, &topic.name));
         let partitions = topic.partition_data.iter().map(|data| data.index).collect();
         for data in topic.partition_data {
             let Some(mut ack) = duties.next() else { break };
+            if let Some(code) = refusal {
+                ack.answer(AppendOutcome::failed(code));
+                continue;
+            }
             let repeated = count > 1 && !seen.insert((topic.name.clone(), data.index));
             let partition = local.as_ref().and_then(|local| local.partition(PartitionIndex(data.index)));
             let checked = match (required, partition) {
-                _ if cx.version() >= TOPIC_ID_VERSION_MIN && topic.name.is_empty() => {
-                    Err(AppendOutcome::failed(ErrorCode::UnknownTopicId))
-                }
                 _ if repeated => Err(AppendOutcome::failed(ErrorCode::InvalidRequest)),
                 (None, _) => Err(AppendOutcome::failed(ErrorCode::InvalidRequiredAcks)),
                 (Some(_), None) => Err(AppendOutcome::failed(services.absent(&topic.name, PartitionIndex(data.index)))),
@@ -124,7 +133,7 @@ pub fn start(
         }
         topics.push(Topic { name: topic.name, id: topic.topic_id, partitions });
     }
-    drop(duties);
+    drop((duties, access));
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     Ok(PendingProduce { cx, required, topics, acks, deadline: Instant::now() + timeout, expired: false })
 }

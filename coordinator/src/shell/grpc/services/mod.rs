@@ -7,6 +7,7 @@ pub mod raft;
 pub(crate) mod recovery;
 mod registry;
 mod replicas;
+mod security;
 mod transactions;
 
 use std::sync::Arc;

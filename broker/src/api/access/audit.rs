@@ -1,0 +1,204 @@
+//! The audit log of denials and administrative changes. It never holds credentials or configuration values.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use thalweg_model::acl::ResourceType;
+use thalweg_model::{ErrorCode, MonoTime};
+use thalweg_proto::SECURITY_CHANGES_MAX;
+use thalweg_wire::{Request, messages};
+use tracing::{field, info};
+
+use super::{Access, inspect};
+use crate::api::admin::{create_acls, delete_acls};
+use crate::machine::authorizer::Decision;
+use crate::machine::image::Image;
+
+/// Limits the logged denials, so that a client without permissions cannot fill the disk.
+#[derive(Debug, Default)]
+pub struct DenialLimit(Mutex<Window>);
+
+#[derive(Debug, Default)]
+struct Window {
+    start: Option<MonoTime>,
+    logged_count: u32,
+    skipped_count: u64,
+}
+
+impl DenialLimit {
+    /// If this denial is to be logged, the number of those skipped before it.
+    pub fn admit(&self, now: MonoTime) -> Option<u64> {
+        let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if window.start.is_none_or(|start| now.since(start) >= WINDOW) {
+            window.start = Some(now);
+            window.logged_count = 0;
+        }
+        if window.logged_count == DENIALS_PER_WINDOW {
+            window.skipped_count += 1;
+            return None;
+        }
+        window.logged_count += 1;
+        Some(std::mem::take(&mut window.skipped_count))
+    }
+}
+
+macro_rules! audit {
+    ($access:ident, $event:literal, $($fields:tt)+) => {
+        info!(
+            target: "audit",
+            event = $event,
+            principal = ?$access.caller.principal,
+            peer = %$access.cx.connection.peer,
+            listener = %$access.cx.connection.listener.name,
+            api = %$access.cx.header.api_key,
+            $($fields)+
+        )
+    };
+}
+
+pub(super) fn denied(access: &Access<'_>, resource_type: ResourceType, name: &str, reason: Decision<'_>) {
+    let services = access.services;
+    services.metrics.authorization_denials.inc();
+    let Some(skipped_count) = services.denial_limit.admit(services.clock.mono()) else { return };
+    let operation = access.operation(resource_type).map(field::display);
+    let (resource, reason) = (shortened(name), reason.to_string());
+    audit!(access, "denied", operation, %resource_type, resource, reason, skipped_count);
+}
+
+pub fn requested(access: &Access<'_>, changes: &[String]) {
+    let distinct: BTreeSet<&String> = changes.iter().collect();
+    for change in distinct.iter().take(SECURITY_CHANGES_MAX) {
+        audit!(access, "admin", change = shortened(change));
+    }
+    if distinct.len() > SECURITY_CHANGES_MAX {
+        audit!(access, "admin", skipped_count = distinct.len() - SECURITY_CHANGES_MAX);
+    }
+}
+
+pub(super) fn finished(access: &Access<'_>, error_codes: &[i16]) {
+    let mut errors: BTreeMap<&str, usize> = BTreeMap::new();
+    for code in error_codes.iter().filter_map(|code| ErrorCode::from_code(*code)).filter(|code| code.is_error()) {
+        *errors.entry(code.name()).or_default() += 1;
+    }
+    audit!(access, "admin_result", ?errors);
+}
+
+fn shortened(text: &str) -> &str {
+    text.char_indices().nth(TEXT_CHARS_MAX).map_or(text, |(end, _)| &text[..end])
+}
+
+/// A request type cannot have a handler without this trait.
+pub trait Audited: Request {
+    /// One line for each administrative change that the request asks for.
+    fn changes(&self, _image: &Image) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn error_codes(_response: &Self::Response) -> Vec<i16> {
+        Vec::new()
+    }
+}
+
+macro_rules! audited {
+    ($($name:ident: |$request:ident, $image:pat_param| $changes:expr, |$response:ident| $codes:expr;)+) => {$(
+        impl Audited for messages::$name {
+            fn changes(&self, $image: &Image) -> Vec<String> {
+                let $request = self;
+                Vec::from_iter($changes)
+            }
+
+            fn error_codes($response: &Self::Response) -> Vec<i16> {
+                Vec::from_iter($codes)
+            }
+        }
+    )+};
+    (not: $($name:ident)+) => { $(impl Audited for messages::$name {})+ };
+}
+
+audited! {
+    CreateTopicsRequest:
+        |request, _| request.topics.iter().filter(|_| !request.validate_only).map(|topic| topic.name.clone()),
+        |response| response.topics.iter().map(|topic| topic.error_code);
+    DeleteTopicsRequest:
+        |request, image| request.topic_names.iter().cloned().chain(request.topics.iter().filter_map(|topic| {
+            topic.name.clone().or_else(|| Some(image.topic_by_id(topic.topic_id)?.name.to_string()))
+        })),
+        |response| response.responses.iter().map(|topic| topic.error_code);
+    CreatePartitionsRequest:
+        |request, _| request.topics.iter().filter(|_| !request.validate_only).map(debug),
+        |response| response.results.iter().map(|topic| topic.error_code);
+    DeleteRecordsRequest:
+        |request, _| request.topics.iter().map(debug),
+        |response| response.topics.iter().flat_map(|topic| &topic.partitions).map(|result| result.error_code);
+    AlterConfigsRequest:
+        |request, _| request.resources.iter().filter(|_| !request.validate_only).map(|one| {
+            config_change(one.resource_type, &one.resource_name, one.configs.iter().map(|config| &config.name))
+        }),
+        |response| response.responses.iter().map(|result| result.error_code);
+    IncrementalAlterConfigsRequest:
+        |request, _| request.resources.iter().filter(|_| !request.validate_only).map(|one| {
+            config_change(one.resource_type, &one.resource_name, one.configs.iter().map(|config| &config.name))
+        }),
+        |response| response.responses.iter().map(|result| result.error_code);
+    DeleteGroupsRequest:
+        |request, _| request.groups_names.iter().cloned(),
+        |response| response.results.iter().map(|result| result.error_code);
+    OffsetDeleteRequest:
+        |request, _| [debug(request)],
+        |response| response.topics.iter().flat_map(|topic| &topic.partitions)
+            .map(|result| result.error_code).chain([response.error_code]);
+    ElectLeadersRequest:
+        |request, _| [debug(request)],
+        |response| response.replica_election_results.iter().flat_map(|topic| &topic.partition_result)
+            .map(|result| result.error_code).chain([response.error_code]);
+    AlterPartitionReassignmentsRequest:
+        |request, _| request.topics.iter().map(debug),
+        |response| response.responses.iter().flat_map(|topic| &topic.partitions)
+            .map(|result| result.error_code).chain([response.error_code]);
+    AlterReplicaLogDirsRequest:
+        |request, _| request.dirs.iter().map(debug),
+        |response| response.results.iter().flat_map(|topic| &topic.partitions).map(|result| result.error_code);
+    WriteTxnMarkersRequest:
+        |request, _| request.markers.iter().map(debug),
+        |response| response.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions)
+            .map(|result| result.error_code);
+    UpdateFeaturesRequest:
+        |request, _| request.feature_updates.iter().filter(|_| !request.validate_only).map(debug),
+        |response| response.results.iter().map(|result| result.error_code).chain([response.error_code]);
+    UnregisterBrokerRequest: |request, _| [format!("broker {}", request.broker_id)], |response| [response.error_code];
+    CreateAclsRequest:
+        |request, _| request.creations.iter().filter_map(|one| Some(create_acls::forwarded(one).to_acl()?.to_string())),
+        |response| response.results.iter().map(|result| result.error_code);
+    DeleteAclsRequest:
+        |request, _| request.filters.iter().filter_map(|one| delete_acls::forwarded(one).to_filter().map(debug)),
+        |response| response.filter_results.iter().map(|result| result.error_code);
+    AlterUserScramCredentialsRequest:
+        |request, _| request.deletions.iter().map(|one| format!("delete mechanism {} of {}", one.mechanism, one.name))
+            .chain(request.upsertions.iter().map(|one| format!("set mechanism {} of {}", one.mechanism, one.name))),
+        |response| response.results.iter().map(|result| result.error_code);
+    InspectRequest: |request, _| inspect::change(request), |response| [response.error_code];
+}
+
+audited! {
+    not: ApiVersionsRequest SaslHandshakeRequest SaslAuthenticateRequest MetadataRequest ListOffsetsRequest
+    InitProducerIdRequest OffsetForLeaderEpochRequest OffsetCommitRequest OffsetFetchRequest FindCoordinatorRequest
+    JoinGroupRequest HeartbeatRequest LeaveGroupRequest SyncGroupRequest DescribeGroupsRequest ListGroupsRequest
+    AddPartitionsToTxnRequest AddOffsetsToTxnRequest EndTxnRequest TxnOffsetCommitRequest DescribeTransactionsRequest
+    ListTransactionsRequest DescribeConfigsRequest ListPartitionReassignmentsRequest DescribeLogDirsRequest
+    DescribeProducersRequest DescribeClusterRequest DescribeQuorumRequest ListConfigResourcesRequest
+    DescribeTopicPartitionsRequest DescribeAclsRequest DescribeUserScramCredentialsRequest
+}
+
+fn debug(value: impl std::fmt::Debug) -> String {
+    format!("{value:?}")
+}
+
+fn config_change<'a>(kind: i8, name: &str, keys: impl Iterator<Item = &'a String>) -> String {
+    let (resource_type, _) = super::admin::config_resource(kind, name);
+    format!("{resource_type} {name}: {}", keys.map(String::as_str).collect::<Vec<_>>().join(", "))
+}
+
+const WINDOW: Duration = Duration::from_secs(60);
+const DENIALS_PER_WINDOW: u32 = 1_000;
+const TEXT_CHARS_MAX: usize = 1_200;

@@ -1,0 +1,80 @@
+//! Authorization of Inspect requests.
+
+use std::ops::ControlFlow::Break;
+
+use thalweg_model::ErrorCode;
+use thalweg_model::acl::{CLUSTER_NAME, ResourceType};
+use thalweg_wire::compaction::{self, CompactionRequest};
+use thalweg_wire::inspect::{GroupReport, InspectKind};
+use thalweg_wire::messages::{InspectRequest, InspectResponse};
+use thalweg_wire::replicas::{self, ReplicaRequest};
+use thalweg_wire::{ApiKey, health};
+
+use super::Access;
+use super::guard::{Admission, Guarded, whole};
+use super::table::{Action, Row};
+
+impl Guarded for InspectRequest {
+    fn admit(&mut self, access: &Access<'_>) -> Admission<InspectResponse> {
+        let refuse = |error_code, error_message| InspectResponse { error_code, error_message, ..Default::default() };
+        let Some((question, resource_type, name)) = classify(self) else {
+            let message = format!("this request of kind {} is unknown or malformed", self.kind);
+            return Break(refuse(ErrorCode::InvalidRequest.code(), Some(message)));
+        };
+        let access = access.to(Action::Inspect(question));
+        if access.operation(ResourceType::Cluster).is_some() {
+            whole(access.cluster_denial(), |code| refuse(code, access.message(ResourceType::Cluster)))?;
+        }
+        whole(access.denial(resource_type, &name), |code| refuse(code, access.message(resource_type)))
+    }
+}
+
+impl Access<'_> {
+    /// Removes the topics that OffsetFetch would hide.
+    pub fn filter_group_report(&self, report: &mut GroupReport) {
+        let offsets = self.to(Action::Api(ApiKey::OffsetFetch));
+        report.progress.retain(|progress| offsets.allows(ResourceType::Topic, &progress.topic));
+        for rebalance in &mut report.rebalances {
+            rebalance.moved.retain(|moved| offsets.allows(ResourceType::Topic, &moved.topic));
+        }
+    }
+}
+
+/// The request as the audit log shows it, if it changes something.
+pub(super) fn change(request: &InspectRequest) -> Option<String> {
+    let (question, ..) = classify(request)?;
+    Row::of(Action::Inspect(question))?.is_explicit.then(|| format!("{question} {}", request.subject))
+}
+
+/// The request's name in the permission table, and its resource.
+fn classify(request: &InspectRequest) -> Option<(&'static str, ResourceType, String)> {
+    let on_cluster = |question| (question, ResourceType::Cluster, CLUSTER_NAME.to_owned());
+    let subject = &request.subject;
+    Some(match (InspectKind::from_code(request.kind), request.kind) {
+        (Some(InspectKind::Group), _) => ("group", ResourceType::Group, subject.clone()),
+        (Some(InspectKind::Topic), _) => ("retention", ResourceType::Topic, subject.clone()),
+        (Some(InspectKind::Node), _) => on_cluster("node"),
+        (Some(InspectKind::Placement), _) => on_cluster("placement"),
+        (Some(InspectKind::Order), _) => on_cluster("order"),
+        (Some(InspectKind::Traffic), _) => on_cluster("traffic"),
+        (None, health::KIND_QUORUM) => on_cluster("quorum"),
+        (None, health::KIND_BROKER) => on_cluster("health"),
+        (None, health::KIND_DELETE_STRAY) => on_cluster("delete-stray"),
+        (None, thalweg_wire::access::INSPECT_KIND) => on_cluster("access"),
+        (None, replicas::INSPECT_KIND) => match serde_json::from_str(subject).ok()? {
+            ReplicaRequest::Problems => on_cluster("problems"),
+            ReplicaRequest::Extent { .. } => on_cluster("extent"),
+            ReplicaRequest::Verify { topic, .. } => ("verify", ResourceType::Topic, topic),
+            ReplicaRequest::Elect { .. } => on_cluster("elect"),
+            ReplicaRequest::Rebuild { .. } => on_cluster("rebuild"),
+            _ => return None,
+        },
+        (None, compaction::INSPECT_KIND) => match serde_json::from_str(subject).ok()? {
+            CompactionRequest::Status { topic } => ("cleaner", ResourceType::Topic, topic),
+            CompactionRequest::Digest { topic, .. } => ("digest", ResourceType::Topic, topic),
+            CompactionRequest::Compact { .. } => on_cluster("compact"),
+            _ => return None,
+        },
+        (None, _) => return None,
+    })
+}

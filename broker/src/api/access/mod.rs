@@ -1,0 +1,136 @@
+//! Authorization of requests.
+//!
+//! [`table`] says which permissions an action needs. Each request type implements [`guard::Guarded`], which removes the denied
+//! parts before the handler runs. Produce, Fetch, Metadata and DescribeTopicPartitions use [`Access`] in their handlers.
+
+mod admin;
+pub mod audit;
+mod data;
+mod groups;
+pub mod guard;
+mod inspect;
+pub mod table;
+mod transactions;
+
+use std::sync::Arc;
+
+use arc_swap::Guard;
+use thalweg_model::ErrorCode;
+use thalweg_model::acl::{CLUSTER_NAME, Operation, ResourceType, WILDCARD};
+
+use self::table::{Action, Row};
+use super::caller::Caller;
+use super::context::RequestContext;
+use super::services::Services;
+use crate::machine::authorizer::{Decision, Query};
+use crate::machine::image::Image;
+
+/// The caller's permissions for one action, as of one image.
+pub struct Access<'a> {
+    services: &'a Services,
+    cx: &'a RequestContext,
+    caller: Arc<Caller>,
+    /// The newest one, so that a revocation does not wait for logs to open.
+    pub image: Guard<Arc<Image>>,
+    row: Option<&'static Row>,
+}
+
+impl<'a> Access<'a> {
+    /// `None` if nothing is checked or audited: the authorizer is off and the listener is PLAINTEXT.
+    pub fn of(services: &'a Services, cx: &'a RequestContext) -> Option<Access<'a>> {
+        let caller = cx.caller();
+        (services.authorizer.is_enabled || caller.is_secured).then(|| Access {
+            services,
+            cx,
+            caller,
+            image: services.next_image(),
+            row: Row::of(Action::Api(cx.header.api_key)),
+        })
+    }
+
+    /// The same caller's permissions for another action.
+    pub fn to(&self, action: Action) -> Access<'a> {
+        let (caller, image) = (Arc::clone(&self.caller), Guard::from_inner(Arc::clone(&self.image)));
+        Access { services: self.services, cx: self.cx, caller, image, row: Row::of(action) }
+    }
+
+    /// For filtering listings: a denial is not audited.
+    pub fn allows(&self, resource_type: ResourceType, name: &str) -> bool {
+        self.decide(resource_type, name).is_allowed()
+    }
+
+    /// The error for a resource that the request names, if access is denied. The denial is audited.
+    pub fn denial(&self, resource_type: ResourceType, name: &str) -> Option<ErrorCode> {
+        let decision = self.decide(resource_type, name);
+        if decision.is_allowed() {
+            return None;
+        }
+        audit::denied(self, resource_type, name, decision);
+        Some(resource_type.denial())
+    }
+
+    /// Brokers have no identity yet, so the PLAINTEXT listener that they replicate over accepts every follower.
+    pub fn follower_denial(&self) -> Option<ErrorCode> {
+        let internal = self.services.config.listeners.first();
+        if !self.caller.is_secured && internal.is_some_and(|listener| listener.name == self.cx.connection.listener.name)
+        {
+            return None;
+        }
+        self.to(Action::FollowerFetch).cluster_denial()
+    }
+
+    /// Clears the denied operations in a bit field of KIP-430, unless it says "not requested".
+    pub fn restrict(&self, field: &mut i32, resource_type: ResourceType, name: &str) {
+        if *field == i32::MIN {
+            return;
+        }
+        let allows = |operation| self.ask(operation, resource_type, name).is_allowed();
+        let is_hidden = resource_type == ResourceType::Cluster && !allows(Operation::Describe);
+        for operation in Operation::VALUES {
+            let bit = 1_i32 << operation.code();
+            if *field & bit != 0 && (is_hidden || !allows(*operation)) {
+                *field &= !bit;
+            }
+        }
+    }
+
+    fn cluster_denial(&self) -> Option<ErrorCode> {
+        self.denial(ResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    fn allows_any(&self, resource_type: ResourceType) -> bool {
+        self.allows(resource_type, WILDCARD)
+            || self.operation(resource_type).is_some_and(|operation| {
+                self.services.authorizer.allows_any(&self.image, self.query(operation, resource_type, WILDCARD))
+            })
+    }
+
+    /// An error message for the client. It does not say whether the resource exists or which ACL decided.
+    fn message(&self, resource_type: ResourceType) -> Option<String> {
+        let principal = &self.caller.principal;
+        if !self.services.authorizer.is_enabled {
+            return Some(format!("on a secured listener without an authorizer, {principal} must be in super.users"));
+        }
+        Some(format!("{principal:.64} needs {} on this {resource_type}", self.operation(resource_type)?))
+    }
+
+    fn operation(&self, resource_type: ResourceType) -> Option<Operation> {
+        self.row?.needs.iter().find(|(needed, _)| *needed == resource_type).map(|(_, operation)| *operation)
+    }
+
+    fn decide(&self, resource_type: ResourceType, name: &str) -> Decision<'_> {
+        let (Some(row), Some(operation)) = (self.row, self.operation(resource_type)) else { return Decision::NoMatch };
+        let on_cluster = row.or_cluster.map(|operation| self.ask(operation, ResourceType::Cluster, CLUSTER_NAME));
+        let on_cluster = on_cluster.filter(|decision| decision.is_allowed());
+        let decision = on_cluster.unwrap_or_else(|| self.ask(operation, resource_type, name));
+        if row.is_explicit && self.caller.is_secured { decision.explicit() } else { decision }
+    }
+
+    fn ask(&self, operation: Operation, resource_type: ResourceType, name: &str) -> Decision<'_> {
+        self.services.authorizer.decide(&self.image, self.query(operation, resource_type, name))
+    }
+
+    fn query<'q>(&'q self, operation: Operation, resource_type: ResourceType, name: &'q str) -> Query<'q> {
+        Query { principal: &self.caller.principal, host: self.cx.connection.peer.ip(), operation, resource_type, name }
+    }
+}

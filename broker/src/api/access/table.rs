@@ -1,0 +1,127 @@
+//! The permissions of every request. An action or a resource type that is missing here is denied.
+
+use thalweg_model::acl::Operation::{
+    self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
+};
+use thalweg_model::acl::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
+use thalweg_wire::ApiKey;
+
+use self::Action::{AlterSuperUser, Api, AutoCreateTopic, FollowerFetch, IdempotentProducer, Inspect};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    Api(ApiKey),
+    /// Metadata for a missing topic that the broker would create.
+    AutoCreateTopic,
+    FollowerFetch,
+    /// AlterUserScramCredentials for a user in `super.users`.
+    AlterSuperUser,
+    /// InitProducerId without a transactional id. The permission on any one topic is enough.
+    IdempotentProducer,
+    Inspect(&'static str),
+}
+
+#[derive(Debug)]
+pub struct Row {
+    pub action: Action,
+    /// The operation needed on each resource of the type that the request names.
+    pub needs: &'static [(ResourceType, Operation)],
+    /// An operation on the cluster that replaces `needs`.
+    pub or_cluster: Option<Operation>,
+    /// On a secured listener, only an ACL or `super.users` allows the action. No default does.
+    pub is_explicit: bool,
+}
+
+impl Row {
+    pub fn of(action: Action) -> Option<&'static Row> {
+        TABLE.iter().find(|row| row.action == action)
+    }
+
+    const fn or(self, operation: Operation) -> Row {
+        Row { or_cluster: Some(operation), ..self }
+    }
+
+    const fn explicit(self) -> Row {
+        Row { is_explicit: true, ..self }
+    }
+}
+
+const fn row(action: Action, needs: &'static [(ResourceType, Operation)]) -> Row {
+    Row { action, needs, or_cluster: None, is_explicit: false }
+}
+
+pub static TABLE: &[Row] = &[
+    row(Api(ApiKey::Produce), &[(Topic, Write), (TransactionalId, Write)]),
+    row(Api(ApiKey::Fetch), &[(Topic, Read)]),
+    row(FollowerFetch, &[(Cluster, ClusterAction)]).explicit(),
+    row(Api(ApiKey::ApiVersions), &[]),
+    row(Api(ApiKey::SaslHandshake), &[]),
+    row(Api(ApiKey::SaslAuthenticate), &[]),
+    row(Api(ApiKey::DescribeCluster), &[]),
+    row(Api(ApiKey::Metadata), &[(Topic, Describe)]),
+    row(Api(ApiKey::DescribeTopicPartitions), &[(Topic, Describe)]),
+    row(Api(ApiKey::ListOffsets), &[(Topic, Describe)]),
+    row(Api(ApiKey::OffsetForLeaderEpoch), &[(Topic, Describe)]).or(ClusterAction),
+    row(Api(ApiKey::DescribeProducers), &[(Topic, Read)]),
+    row(AutoCreateTopic, &[(Topic, Create)]).or(Create),
+    row(Api(ApiKey::CreateTopics), &[(Topic, Create)]).or(Create),
+    row(Api(ApiKey::DeleteTopics), &[(Topic, Delete)]).or(Delete),
+    row(Api(ApiKey::DeleteRecords), &[(Topic, Delete)]),
+    row(Api(ApiKey::CreatePartitions), &[(Topic, Alter)]),
+    row(Api(ApiKey::FindCoordinator), &[(Group, Describe), (TransactionalId, Describe)]),
+    row(Api(ApiKey::JoinGroup), &[(Group, Read)]),
+    row(Api(ApiKey::SyncGroup), &[(Group, Read)]),
+    row(Api(ApiKey::Heartbeat), &[(Group, Read)]),
+    row(Api(ApiKey::LeaveGroup), &[(Group, Read)]),
+    row(Api(ApiKey::OffsetCommit), &[(Group, Read), (Topic, Read)]),
+    row(Api(ApiKey::OffsetFetch), &[(Group, Describe), (Topic, Describe)]),
+    row(Api(ApiKey::OffsetDelete), &[(Group, Delete), (Topic, Read)]),
+    row(Api(ApiKey::DescribeGroups), &[(Group, Describe)]),
+    row(Inspect("group"), &[(Group, Describe)]),
+    row(Api(ApiKey::ListGroups), &[(Group, Describe)]).or(Describe),
+    row(Api(ApiKey::DeleteGroups), &[(Group, Delete)]),
+    row(IdempotentProducer, &[(Topic, Write)]).or(IdempotentWrite),
+    row(Api(ApiKey::InitProducerId), &[(TransactionalId, Write)]),
+    row(Api(ApiKey::EndTxn), &[(TransactionalId, Write)]),
+    row(Api(ApiKey::AddPartitionsToTxn), &[(TransactionalId, Write), (Topic, Write)]),
+    row(Api(ApiKey::AddOffsetsToTxn), &[(TransactionalId, Write), (Group, Read)]),
+    row(Api(ApiKey::TxnOffsetCommit), &[(TransactionalId, Write), (Group, Read), (Topic, Read)]),
+    row(Api(ApiKey::DescribeTransactions), &[(TransactionalId, Describe)]),
+    row(Api(ApiKey::ListTransactions), &[(TransactionalId, Describe)]),
+    row(Api(ApiKey::WriteTxnMarkers), &[(Cluster, Alter)]).or(ClusterAction),
+    row(Api(ApiKey::DescribeConfigs), &[(Topic, DescribeConfigs), (Cluster, DescribeConfigs)]),
+    row(Api(ApiKey::AlterConfigs), &[(Topic, AlterConfigs), (Cluster, AlterConfigs)]),
+    row(Api(ApiKey::IncrementalAlterConfigs), &[(Topic, AlterConfigs), (Cluster, AlterConfigs)]),
+    row(Api(ApiKey::ListConfigResources), &[(Cluster, DescribeConfigs)]),
+    row(Api(ApiKey::DescribeAcls), &[(Cluster, Describe)]),
+    row(Api(ApiKey::DescribeUserScramCredentials), &[(Cluster, Describe)]),
+    row(Api(ApiKey::DescribeLogDirs), &[(Cluster, Describe)]),
+    row(Api(ApiKey::DescribeQuorum), &[(Cluster, Describe)]),
+    row(Api(ApiKey::ListPartitionReassignments), &[(Cluster, Describe)]),
+    row(Api(ApiKey::CreateAcls), &[(Cluster, Alter)]),
+    row(Api(ApiKey::DeleteAcls), &[(Cluster, Alter)]),
+    row(Api(ApiKey::AlterUserScramCredentials), &[(Cluster, Alter)]),
+    row(Api(ApiKey::AlterReplicaLogDirs), &[(Cluster, Alter)]),
+    row(Api(ApiKey::AlterPartitionReassignments), &[(Cluster, Alter)]),
+    row(Api(ApiKey::ElectLeaders), &[(Cluster, Alter)]),
+    row(Api(ApiKey::UpdateFeatures), &[(Cluster, Alter)]),
+    row(Api(ApiKey::UnregisterBroker), &[(Cluster, Alter)]),
+    row(Inspect("retention"), &[(Topic, DescribeConfigs)]),
+    row(Inspect("cleaner"), &[(Topic, Describe)]),
+    row(Inspect("verify"), &[(Topic, Read), (Cluster, Describe)]),
+    row(Inspect("digest"), &[(Topic, Read), (Cluster, Describe)]),
+    row(Inspect("node"), &[(Cluster, Describe)]),
+    row(Inspect("placement"), &[(Cluster, Describe)]),
+    row(Inspect("traffic"), &[(Cluster, Describe)]),
+    row(Inspect("quorum"), &[(Cluster, Describe)]),
+    row(Inspect("health"), &[(Cluster, Describe)]),
+    row(Inspect("problems"), &[(Cluster, Describe)]),
+    row(Inspect("extent"), &[(Cluster, Describe)]),
+    row(Inspect("access"), &[(Cluster, Describe)]),
+    row(AlterSuperUser, &[(Cluster, Alter)]).explicit(),
+    row(Inspect("order"), &[(Cluster, Alter)]).explicit(),
+    row(Inspect("elect"), &[(Cluster, Alter)]).explicit(),
+    row(Inspect("rebuild"), &[(Cluster, Alter)]).explicit(),
+    row(Inspect("compact"), &[(Cluster, Alter)]).explicit(),
+    row(Inspect("delete-stray"), &[(Cluster, Alter)]).explicit(),
+];

@@ -1,0 +1,66 @@
+//! Forwards changes of ACLs and users to the coordinators.
+
+use std::time::Duration;
+
+use prost::Message;
+use thalweg_model::ErrorCode;
+use thalweg_proto::v1::alter_security_request::Change;
+use thalweg_proto::v1::security_client::SecurityClient;
+use thalweg_proto::{LEVEL_OF_SECURITY, SECURITY_CHANGES_MAX, v1};
+
+use crate::api::admin_calls::{ANSWER_BYTES_MAX, Refusal, refused};
+use crate::api::services::Services;
+use crate::cluster::rpc::in_time;
+
+pub fn require_authorizer(services: &Services) -> Result<(), Refusal> {
+    if services.authorizer.is_enabled {
+        return Ok(());
+    }
+    Err((
+        ErrorCode::SecurityDisabled,
+        "no authorizer is configured; start the brokers with authorizer.enable=true".to_owned(),
+    ))
+}
+
+/// One result for each ACL, filter or user of the change. Returns when this broker enforces the change.
+pub async fn alter(services: &Services, change: Change) -> Vec<v1::SecurityResult> {
+    let count = match &change {
+        Change::CreateAcls(change) => change.acls.len(),
+        Change::DeleteAcls(change) => change.filters.len(),
+        Change::AlterUsers(change) => change.users.len(),
+    };
+    if count == 0 {
+        return Vec::new();
+    }
+    call(services, change, count).await.unwrap_or_else(|(code, message)| {
+        let error = Some(v1::KafkaError { code: code.code().into(), message });
+        vec![v1::SecurityResult { error, deleted: Vec::new() }; count]
+    })
+}
+
+async fn call(services: &Services, change: Change, count: usize) -> Result<Vec<v1::SecurityResult>, Refusal> {
+    if !matches!(change, Change::AlterUsers(_)) {
+        require_authorizer(services)?;
+    }
+    if services.image().level() < LEVEL_OF_SECURITY {
+        let message =
+            format!("users and ACLs need feature level {LEVEL_OF_SECURITY}; run: thalweg cluster upgrade finalize");
+        return Err((ErrorCode::UnsupportedVersion, message));
+    }
+    let request = v1::AlterSecurityRequest { change: Some(change) };
+    if count > SECURITY_CHANGES_MAX || request.encoded_len() > REQUEST_BYTES_MAX {
+        return Err((ErrorCode::PolicyViolation, "the request is too large; split it".to_owned()));
+    }
+    let call = services.coordinators.call(TIMEOUT, |channel| {
+        let request = request.clone();
+        let mut client = SecurityClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        async move { in_time(TIMEOUT, client.alter_security(request)).await }
+    });
+    let response = call.await.map_err(|error| (error.admin_code(), error.to_string()))?;
+    refused(response.error.as_ref())?;
+    services.applied(response.index).await;
+    Ok(response.results)
+}
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+const REQUEST_BYTES_MAX: usize = 16 << 20;

@@ -1,0 +1,40 @@
+//! The authenticated identity behind a request.
+
+use std::sync::Arc;
+
+use super::RequestContext;
+
+/// Fixed for the life of a connection.
+#[derive(Debug)]
+pub(crate) struct Caller {
+    /// As ACLs name it: `User:alice`.
+    pub principal: String,
+    /// The listener's protocol is not PLAINTEXT.
+    pub is_secured: bool,
+}
+
+tokio::task_local! {
+    // Not a field of `RequestContext` or `ConnectionInfo`, because programs outside this crate build those by literal.
+    static CALLER: Arc<Caller>;
+}
+
+impl Caller {
+    /// The user of a connection without a login or client certificate.
+    pub const ANONYMOUS: &str = "ANONYMOUS";
+
+    pub fn new(user: Option<&str>, is_secured: bool) -> Caller {
+        Caller { principal: format!("User:{}", user.unwrap_or(Caller::ANONYMOUS)), is_secured }
+    }
+
+    /// Attributes the requests that `future` handles to this caller.
+    pub fn scope<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
+        CALLER.scope(Arc::new(self), future)
+    }
+}
+
+impl RequestContext {
+    /// Call it in the connection's task. Elsewhere the result is an anonymous client of a secured listener.
+    pub(crate) fn caller(&self) -> Arc<Caller> {
+        CALLER.try_with(Arc::clone).unwrap_or_else(|_| Arc::new(Caller::new(None, true)))
+    }
+}

@@ -1,0 +1,34 @@
+//! The authorizer's properties.
+
+use super::Properties;
+
+/// Either property turns the authorizer on.
+pub(crate) fn is_enabled(properties: &Properties) -> bool {
+    properties.boolean("authorizer.enable")
+        || properties.text("authorizer.class.name").is_some_and(|(class, _)| !class.is_empty())
+}
+
+/// The entries of `super.users`. Semicolons separate them, because certificate subjects contain commas.
+pub(crate) fn super_users(value: &str) -> impl Iterator<Item = &str> {
+    value.split(';').map(str::trim).filter(|principal| !principal.is_empty())
+}
+
+/// # Errors
+/// What the property expects instead of `value`.
+pub(super) fn check(name: &str, value: &str) -> Result<(), String> {
+    let is_principal = |text: &str| {
+        text.strip_prefix("User:").is_some_and(|user| !user.is_empty() && user != "*" && !user.contains("User:"))
+    };
+    match name {
+        "authorizer.class.name" if !value.is_empty() && !CLASSES.contains(&value) => {
+            Err(format!("{}; Java plugins cannot be loaded", CLASSES[0]))
+        }
+        "super.users" if !super_users(value).all(is_principal) => {
+            Err("principals separated by semicolons, such as User:admin;User:ANONYMOUS".to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
+const CLASSES: [&str; 2] =
+    ["org.apache.kafka.metadata.authorizer.StandardAuthorizer", "kafka.security.authorizer.AclAuthorizer"];

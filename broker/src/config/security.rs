@@ -1,0 +1,230 @@
+//! The protocol of each listener, and its TLS and SASL settings.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use thalweg_security::principal_rules::PrincipalRules;
+use thalweg_security::sasl::SaslMechanism;
+use thalweg_security::tls::{Identity, ServerFiles};
+
+use super::{BrokerConfig, Properties};
+
+/// Kafka's `security.protocol`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    Plaintext,
+    Ssl,
+    SaslPlaintext,
+    SaslSsl,
+}
+
+/// The settings of a listener that is not PLAINTEXT.
+#[derive(Debug)]
+pub(crate) struct ListenerSecurity {
+    pub tls: Option<ServerFiles>,
+    pub principal_rules: PrincipalRules,
+    /// Empty without SASL.
+    pub mechanisms: Vec<SaslMechanism>,
+    pub session_lifetime: Option<Duration>,
+    pub login_timeout: Duration,
+    pub failure_delay: Duration,
+    pub login_frame_bytes_max: usize,
+}
+
+impl Protocol {
+    /// By `listener.security.protocol.map`, else by the listener's name, else PLAINTEXT. Case is ignored.
+    pub fn of(properties: &Properties, listener: &str) -> Protocol {
+        Protocol::stated(properties, listener).unwrap_or(Protocol::Plaintext)
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Protocol::Plaintext => "PLAINTEXT",
+            Protocol::Ssl => "SSL",
+            Protocol::SaslPlaintext => "SASL_PLAINTEXT",
+            Protocol::SaslSsl => "SASL_SSL",
+        }
+    }
+
+    fn stated(properties: &Properties, listener: &str) -> Option<Protocol> {
+        let map = protocol_map(text(properties, PROTOCOL_MAP)).expect("values are checked when they are set");
+        map.get(&listener.to_ascii_uppercase()).copied().or(Protocol::from_name(listener))
+    }
+
+    fn from_name(name: &str) -> Option<Protocol> {
+        let all = [Protocol::Plaintext, Protocol::Ssl, Protocol::SaslPlaintext, Protocol::SaslSsl];
+        all.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name))
+    }
+
+    fn has_tls(self) -> bool {
+        matches!(self, Protocol::Ssl | Protocol::SaslSsl)
+    }
+
+    fn has_sasl(self) -> bool {
+        matches!(self, Protocol::SaslPlaintext | Protocol::SaslSsl)
+    }
+
+    /// Whether a listener of this protocol reads `key`, one of [`is_per_listener`].
+    fn uses(self, key: &str, is_prefixed: bool) -> bool {
+        match key {
+            // KIP-684.
+            CLIENT_AUTH if !is_prefixed => self == Protocol::Ssl,
+            MAPPING_RULES => self == Protocol::Ssl,
+            _ if key.starts_with("ssl.") => self.has_tls(),
+            _ => self.has_sasl(),
+        }
+    }
+}
+
+impl ListenerSecurity {
+    /// `None` for PLAINTEXT.
+    ///
+    /// # Errors
+    /// The settings are incomplete or cannot work; says how to fix them.
+    pub fn of(config: &BrokerConfig, listener: &str) -> Result<Option<ListenerSecurity>, String> {
+        let is_mapped = !text(&config.properties, PROTOCOL_MAP).is_empty();
+        let protocol = match Protocol::stated(&config.properties, listener) {
+            // A typing error in the map must not leave a listener open.
+            None if is_mapped => return Err(format!("{PROTOCOL_MAP} does not name it; add {listener}:PROTOCOL")),
+            None | Some(Protocol::Plaintext) => return Ok(None),
+            Some(protocol) => protocol,
+        };
+        if config.listeners.first().is_some_and(|first| first.name == listener) {
+            return Err(format!(
+                "brokers cannot replicate over {}; add a PLAINTEXT listener on a private address (for a single node, \
+                 PLAINTEXT://127.0.0.1:PORT) as the inter-broker listener",
+                protocol.name()
+            ));
+        }
+        let properties = &config.properties.of_listener(listener);
+        let client_auth = client_auth(&config.properties, listener);
+        Ok(Some(ListenerSecurity {
+            tls: protocol.has_tls().then(|| server_files(properties, &client_auth)).transpose()?,
+            principal_rules: text(properties, MAPPING_RULES).parse()?,
+            mechanisms: if protocol.has_sasl() { mechanisms(text(properties, MECHANISMS))? } else { Vec::new() },
+            session_lifetime: Some(properties.millis(REAUTH)).filter(|lifetime| !lifetime.is_zero()),
+            login_timeout: properties.millis("connection.authentication.timeout.ms"),
+            failure_delay: properties.millis("connection.failed.authentication.delay.ms"),
+            login_frame_bytes_max: properties.size("sasl.server.max.receive.size"),
+        }))
+    }
+}
+
+/// Whether every client of a listener must log in or present a certificate.
+pub fn authenticates(properties: &Properties, listener: &str) -> bool {
+    let protocol = Protocol::of(properties, listener);
+    protocol.has_sasl() || (protocol.has_tls() && client_auth(properties, listener) == "required")
+}
+
+/// The TLS and SASL settings that were given and that no listener reads.
+pub(crate) fn unused_settings(config: &BrokerConfig) -> Vec<String> {
+    let properties = &config.properties;
+    let is_used = |only: Option<&str>, key: &str| {
+        let names = config.listeners.iter().map(|listener| &listener.name);
+        let mut names = names.filter(|name| only.is_none_or(|only| only.eq_ignore_ascii_case(name)));
+        let needs_client_auth = key == MAPPING_RULES || key.starts_with("ssl.truststore.");
+        names.any(|name| {
+            Protocol::of(properties, name).uses(key, only.is_some())
+                && (!needs_client_auth || client_auth(properties, name) != "none")
+        })
+    };
+    let unused = properties.given_keys().filter(|(only, key)| is_per_listener(key) && !is_used(*only, key));
+    unused.map(|(only, key)| only.map_or(key.to_owned(), |name| format!("listener.name.{name}.{key}"))).collect()
+}
+
+/// `max.connections.per.ip.overrides`.
+pub(crate) fn connection_overrides(properties: &Properties) -> BTreeMap<IpAddr, usize> {
+    overrides(text(properties, OVERRIDES)).expect("values are checked when they are set")
+}
+
+/// Whether `listener.name.NAME.` may stand before a key.
+pub(super) fn is_per_listener(key: &str) -> bool {
+    key.starts_with("ssl.") || key.starts_with("sasl.") || key == REAUTH
+}
+
+/// Checks the syntax of this module's properties. The error is what was expected.
+pub(super) fn check(key: &str, value: &str) -> Result<(), String> {
+    let one_of = |words: &[&str]| {
+        if words.iter().any(|word| word.eq_ignore_ascii_case(value)) { Ok(()) } else { Err(words.join(" or ")) }
+    };
+    match key {
+        PROTOCOL_MAP => protocol_map(value).map(drop),
+        MECHANISMS => mechanisms(value).map(drop),
+        OVERRIDES => overrides(value).map(drop),
+        MAPPING_RULES => value.parse::<PrincipalRules>().map(drop).map_err(|cause| format!("valid rules ({cause})")),
+        CLIENT_AUTH => one_of(&["none", "requested", "required"]),
+        "ssl.keystore.type" | "ssl.truststore.type" => one_of(&["PEM"]),
+        _ => Ok(()),
+    }
+}
+
+fn client_auth(properties: &Properties, listener: &str) -> String {
+    let is_own = |only: Option<&str>| only.is_some_and(|only| only.eq_ignore_ascii_case(listener));
+    let is_prefixed = properties.given_keys().any(|(only, key)| key == CLIENT_AUTH && is_own(only));
+    match Protocol::of(properties, listener).uses(CLIENT_AUTH, is_prefixed) {
+        true => text(&properties.of_listener(listener), CLIENT_AUTH).to_ascii_lowercase(),
+        false => "none".to_owned(),
+    }
+}
+
+fn server_files(properties: &Properties, client_auth: &str) -> Result<ServerFiles, String> {
+    let path = |key: &str| Some(text(properties, key)).filter(|path| !path.is_empty()).map(PathBuf::from);
+    let certificate = path("ssl.keystore.location").ok_or(
+        "TLS needs a certificate; set ssl.keystore.location to its PEM file, and ssl.key.location if the key is in another",
+    )?;
+    let key = path("ssl.key.location").unwrap_or_else(|| certificate.clone());
+    let client_ca = path("ssl.truststore.location")
+        .ok_or("ssl.client.auth needs the clients' CA; set ssl.truststore.location to its PEM file");
+    Ok(ServerFiles {
+        identity: Identity { certificate, key },
+        client_ca: (client_auth != "none").then_some(client_ca).transpose()?,
+        requires_client_certificate: client_auth == "required",
+    })
+}
+
+fn protocol_map(value: &str) -> Result<BTreeMap<String, Protocol>, String> {
+    let mut map = BTreeMap::new();
+    for item in items(value) {
+        let pair = item
+            .split_once(':')
+            .and_then(|(name, protocol)| Some((name.trim(), Protocol::from_name(protocol.trim())?)));
+        let (name, protocol) = pair.ok_or("a list of NAME:PROTOCOL with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")?;
+        if Protocol::from_name(name).is_some_and(|named| named != Protocol::Plaintext && named != protocol) {
+            return Err(format!("{name} to keep the protocol of its name"));
+        }
+        if map.insert(name.to_ascii_uppercase(), protocol).is_some() {
+            return Err(format!("{name} only once"));
+        }
+    }
+    Ok(map)
+}
+
+fn mechanisms(value: &str) -> Result<Vec<SaslMechanism>, String> {
+    let parsed: Option<Vec<SaslMechanism>> = items(value).map(|item| item.parse().ok()).collect();
+    parsed.filter(|list| !list.is_empty()).ok_or_else(|| "a list of SCRAM-SHA-256, SCRAM-SHA-512 and PLAIN".to_owned())
+}
+
+fn overrides(value: &str) -> Result<BTreeMap<IpAddr, usize>, String> {
+    let pair = |item: &str| {
+        let (address, count) = item.rsplit_once(':')?;
+        Some((address.trim_matches(['[', ']']).parse::<IpAddr>().ok()?.to_canonical(), count.parse::<usize>().ok()?))
+    };
+    items(value).map(pair).collect::<Option<_>>().ok_or_else(|| "a list of IP:COUNT, such as 10.0.0.7:200".to_owned())
+}
+
+fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+fn text<'a>(properties: &'a Properties, key: &str) -> &'a str {
+    properties.text(key).expect("the name is one of the table").0
+}
+
+const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+const MECHANISMS: &str = "sasl.enabled.mechanisms";
+const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
+const CLIENT_AUTH: &str = "ssl.client.auth";
+const REAUTH: &str = "connections.max.reauth.ms";
+const OVERRIDES: &str = "max.connections.per.ip.overrides";

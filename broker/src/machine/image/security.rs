@@ -1,0 +1,51 @@
+//! The users and ACLs of an image.
+
+use std::sync::Arc;
+
+use thalweg_proto::v1;
+use thalweg_security::scram::{Credential, Mechanism};
+
+use super::Image;
+
+impl Image {
+    pub(crate) fn scram_credential(&self, user: &str, mechanism: Mechanism) -> Option<&Credential> {
+        self.users.get(user)?.get(&i32::from(mechanism.code()))
+    }
+
+    /// A stored credential whose form the decoys of unknown users imitate.
+    pub(crate) fn sample_credential(&self, mechanism: Mechanism) -> Option<&Credential> {
+        self.users.values().take(SAMPLED_USERS_MAX).find_map(|user| user.get(&i32::from(mechanism.code())))
+    }
+
+    /// The cluster's secret for the salts of unknown users. Empty until the first user is created.
+    pub(crate) fn decoy_key(&self) -> &[u8] {
+        &self.decoy_key.key
+    }
+
+    pub(super) fn apply_acl(&mut self, record: &v1::AclRecord) {
+        if let Some(acl) = record.to_acl() {
+            Arc::make_mut(&mut self.acls).set(acl, !record.removed);
+        }
+    }
+
+    pub(super) fn apply_credential(&mut self, record: &v1::ScramCredentialRecord) {
+        let users = Arc::make_mut(&mut self.users);
+        let credentials = Arc::make_mut(users.entry(Arc::from(record.user.as_str())).or_default());
+        if record.removed {
+            credentials.remove(&record.mechanism);
+        } else {
+            let credential = Credential {
+                salt: record.salt.to_vec(),
+                stored_key: record.stored_key.to_vec(),
+                server_key: record.server_key.to_vec(),
+                iterations: record.iterations,
+            };
+            credentials.insert(record.mechanism, credential);
+        }
+        if credentials.is_empty() {
+            users.remove(record.user.as_str());
+        }
+    }
+}
+
+const SAMPLED_USERS_MAX: usize = 256;

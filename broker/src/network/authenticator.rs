@@ -1,0 +1,81 @@
+//! What the logins of one secured listener share.
+
+use std::sync::Arc;
+
+use thalweg_security::sasl::{CredentialStore, SaslMechanism};
+use thalweg_security::scram::{self, Credential, Mechanism};
+use tracing::warn;
+
+use super::certificates::Certificates;
+use super::listener::ConnectionLimits;
+use crate::api::DenialLimit;
+use crate::config::security::{ListenerSecurity, Protocol, authenticates};
+use crate::config::{BrokerConfig, authorizer};
+use crate::machine::image::Image;
+use crate::transport::crypto_pool::CryptoPool;
+use crate::transport::open_files;
+
+#[derive(Debug)]
+pub(crate) struct Authenticator {
+    pub settings: ListenerSecurity,
+    pub certificates: Option<Arc<Certificates>>,
+    pub pool: CryptoPool,
+    /// Counts the connections that have not logged in yet.
+    pub pending: Arc<ConnectionLimits>,
+    /// For the audit lines that a stranger can cause.
+    pub log_limit: DenialLimit,
+}
+
+impl Authenticator {
+    /// `None` for a PLAINTEXT listener.
+    ///
+    /// # Errors
+    /// The listener cannot speak its protocol; says how to fix that.
+    pub fn new(config: &BrokerConfig, listener: &str, pool: &CryptoPool) -> Result<Option<Arc<Authenticator>>, String> {
+        let Some(settings) = ListenerSecurity::of(config, listener)? else { return Ok(None) };
+        let certificates =
+            settings.tls.clone().map(Certificates::load).transpose().map_err(|error| error.to_string())?;
+        if certificates.is_none() && settings.mechanisms.contains(&SaslMechanism::Plain) {
+            warn!(listener, "PLAIN without TLS sends passwords unencrypted; use SASL_SSL");
+        }
+        let mut super_users = authorizer::super_users(config.properties.text("super.users").unwrap_or_default().0);
+        if !authenticates(&config.properties, listener) && super_users.any(|user| user == "User:ANONYMOUS") {
+            warn!(listener, "clients without a certificate are super users; remove User:ANONYMOUS from super.users");
+        }
+        // Strangers must leave connections for users and followers, and one address must leave logins for the others.
+        let connections_max = config.properties.size("max.connections").min(open_files::for_connections());
+        let protocols = config.listeners.iter().map(|listener| Protocol::of(&config.properties, &listener.name));
+        let secured_count = protocols.filter(|protocol| *protocol != Protocol::Plaintext).count().max(1);
+        let pending_max = (connections_max / 2 / secured_count).clamp(PENDING_MIN, PENDING_MAX);
+        let pending = ConnectionLimits::new(pending_max, pending_max / 2);
+        Ok(Some(Arc::new(Authenticator {
+            settings,
+            certificates,
+            pool: pool.clone(),
+            pending,
+            log_limit: DenialLimit::default(),
+        })))
+    }
+}
+
+/// The users of an image.
+pub(super) struct Users<'a>(pub &'a Image);
+
+impl CredentialStore for Users<'_> {
+    fn credential(&self, user: &str, mechanism: Mechanism) -> Option<&Credential> {
+        self.0.scram_credential(user, mechanism)
+    }
+
+    fn sample(&self, mechanism: Mechanism) -> Option<&Credential> {
+        self.0.sample_credential(mechanism)
+    }
+
+    fn decoy_key(&self) -> &[u8] {
+        // The cluster has no key before its first user.
+        static FALLBACK: std::sync::LazyLock<Vec<u8>> = std::sync::LazyLock::new(scram::random_salt);
+        if self.0.decoy_key().is_empty() { FALLBACK.as_slice() } else { self.0.decoy_key() }
+    }
+}
+
+const PENDING_MIN: usize = 8;
+const PENDING_MAX: usize = 4_096;

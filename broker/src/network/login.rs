@@ -1,0 +1,329 @@
+//! Authenticates a connection: the TLS handshake, then SASL (KIP-43, KIP-152), and SASL again for a new session (KIP-368).
+//!
+//! A login reads the connection's frames itself, so no request but ApiVersions reaches a handler before it succeeds.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use thalweg_model::ErrorCode;
+use thalweg_security::sasl::{SaslError, SaslMechanism, ServerExchange, ServerStep};
+use thalweg_security::{distinguished_name, scram};
+use thalweg_wire::ApiKey;
+use thalweg_wire::header::{self, RequestError};
+use thalweg_wire::messages::{
+    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
+use thalweg_world::send::Part;
+use thiserror::Error;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tracing::{debug, info, warn};
+
+use super::authenticator::{Authenticator, Users};
+use crate::api::caller::Caller;
+use crate::api::services::Services;
+use crate::api::{self, CloseReason, ConnectionInfo, Reply, RequestContext};
+use crate::transport::frame_reader::{Input, InputError};
+use crate::transport::request_budget::ByteBudget;
+use crate::transport::socket::{Socket, Source};
+use crate::transport::tls::TlsSession;
+
+/// The result of a login.
+pub(super) struct Session {
+    pub authenticator: Arc<Authenticator>,
+    /// `None`: TLS without a client certificate.
+    pub user: Option<String>,
+    pub mechanism: Option<SaslMechanism>,
+    pub expires_at: Option<Instant>,
+}
+
+/// A login in progress.
+pub(super) struct Login<'a> {
+    socket: &'a mut Socket,
+    input: &'a mut Input,
+    services: &'a Services,
+    info: &'a Arc<ConnectionInfo>,
+    /// Holds the client's claims, which are unproven until the login succeeds.
+    session: Session,
+    /// The response to a failed login, which is sent after the delay.
+    refusal: Option<Reply>,
+    last_frame_at: Instant,
+}
+
+/// A request for a new session on an open connection.
+pub(super) struct Renewal<'a> {
+    pub previous: &'a Session,
+    pub handshake: Bytes,
+}
+
+/// For the log only.
+#[derive(Debug, Error)]
+enum LoginError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Input(#[from] InputError),
+    #[error(transparent)]
+    Sasl(#[from] SaslError),
+    #[error(transparent)]
+    Close(#[from] CloseReason),
+    #[error("{0} before the login; the client must be configured for SASL")]
+    Unexpected(ApiKey),
+    #[error("{0}")]
+    Refused(&'static str),
+}
+
+impl<'a> Login<'a> {
+    pub fn new(
+        authenticator: Arc<Authenticator>,
+        socket: &'a mut Socket,
+        input: &'a mut Input,
+        services: &'a Services,
+        info: &'a Arc<ConnectionInfo>,
+    ) -> Login<'a> {
+        let session = Session { authenticator, user: None, mechanism: None, expires_at: None };
+        Login { socket, input, services, info, session, refusal: None, last_frame_at: Instant::now() }
+    }
+
+    /// Writes the outcome to the audit log. After `None` the connection must end.
+    pub async fn run(mut self, renewal: Option<Renewal<'_>>) -> Option<Session> {
+        let authenticator = Arc::clone(&self.session.authenticator);
+        let settings = &authenticator.settings;
+        // A budget of its own, so that strangers take no request memory from users.
+        let bytes_max = settings.login_frame_bytes_max;
+        let usual_limits = self.input.replace_limits(bytes_max, ByteBudget::new(4 * bytes_max));
+        let is_renewal = renewal.is_some();
+        let outcome = timeout(settings.login_timeout, self.authenticate(renewal)).await;
+        let outcome =
+            outcome.unwrap_or(Err(LoginError::Refused("no login within connection.authentication.timeout.ms")));
+        self.input.restore_limits(usual_limits);
+        match outcome {
+            Ok(()) => {
+                self.audit(is_renewal, None);
+                return Some(self.session);
+            }
+            // Such as a load balancer's health check.
+            Err(cause) if cause.is_disconnect() && self.session.user.is_none() => {
+                debug!(peer = %self.info.peer, %cause, "connection ended before its login");
+            }
+            Err(cause) => {
+                self.audit(is_renewal, Some(&cause));
+                if let Some(refusal) = self.refusal.take() {
+                    // Counted from the request, so that the delay hides how long the check took.
+                    sleep_until(self.last_frame_at + settings.failure_delay).await;
+                    let _ = timeout(settings.login_timeout, self.send(refusal)).await;
+                } else {
+                    // Also lets the client read a TLS alert before the connection is reset.
+                    sleep(settings.failure_delay).await;
+                }
+            }
+        }
+        None
+    }
+
+    async fn authenticate(&mut self, renewal: Option<Renewal<'_>>) -> Result<(), LoginError> {
+        if let Some(Renewal { previous, handshake }) = renewal {
+            // For the audit log, until the client names a user.
+            self.session.user.clone_from(&previous.user);
+            return self.sasl(&handshake, Some(previous)).await;
+        }
+        let authenticator = Arc::clone(&self.session.authenticator);
+        let has_sasl = !authenticator.settings.mechanisms.is_empty();
+        if let Some(certificates) = &authenticator.certificates {
+            let tls = TlsSession::accept(self.socket.tcp(), certificates.current(), &authenticator.pool).await?;
+            let certificate = tls.peer_certificate().filter(|_| !has_sasl);
+            self.socket.encrypt(tls);
+            if let Some(certificate) = certificate {
+                let subject = distinguished_name::subject(&certificate);
+                self.map_subject(
+                    subject.ok_or(LoginError::Refused("the certificate's subject is empty or malformed"))?,
+                )?;
+            }
+        }
+        if has_sasl {
+            let handshake = self.serve_api_versions().await?;
+            self.sasl(&handshake, None).await?;
+        }
+        Ok(())
+    }
+
+    fn map_subject(&mut self, subject: String) -> Result<(), LoginError> {
+        let Some(user) = self.session.authenticator.settings.principal_rules.user(&subject) else {
+            self.session.user = Some(subject);
+            return Err(LoginError::Refused("ssl.principal.mapping.rules gives no name for the certificate's subject"));
+        };
+        self.session.user = Some(user);
+        self.check_user(None)
+    }
+
+    /// Returns the first frame that is not ApiVersions.
+    async fn serve_api_versions(&mut self) -> Result<Bytes, LoginError> {
+        for _ in 0..=API_VERSIONS_MAX {
+            let frame = self.next_frame().await?;
+            let reply = match header::decode_request_header(&frame) {
+                Ok((header, _)) if header.api_key == ApiKey::ApiVersions => {
+                    let (cx, body) = self.request(&frame, ApiKey::ApiVersions)?;
+                    api::answer(self.services, &cx, &body).await?
+                }
+                Err(RequestError::UnsupportedVersion {
+                    api_key: api @ ApiKey::ApiVersions, correlation_id, ..
+                }) => {
+                    let response = api::api_versions::unsupported(correlation_id);
+                    Reply::Frame(response.map_err(|source| CloseReason::Unwritable { api, source })?)
+                }
+                Ok(_) | Err(_) => return Ok(frame),
+            };
+            self.send(reply).await?;
+        }
+        Err(LoginError::Refused("too many ApiVersions requests before the login"))
+    }
+
+    async fn sasl(&mut self, handshake: &Bytes, previous: Option<&Session>) -> Result<(), LoginError> {
+        let (cx, body) = self.request(handshake, ApiKey::SaslHandshake)?;
+        let mechanism = self.choose_mechanism(&cx, &body, previous).await?;
+        let mut exchange = ServerExchange::new(mechanism, scram::random_nonce());
+        loop {
+            let frame = self.next_frame().await?;
+            // After version 0 of the handshake, tokens travel without a request around them.
+            let (cx, token) = if cx.version() == 0 { (None, frame) } else { self.unwrap_token(&frame, mechanism)? };
+            let step = exchange.step(&token, &Users(&self.services.next_image()));
+            self.session.user = exchange.user().map(str::to_owned);
+            let last_token = match step? {
+                ServerStep::Challenge(token) => {
+                    self.send_token(cx, token, 0).await?;
+                    continue;
+                }
+                ServerStep::Check(check) => {
+                    self.session.authenticator.pool.run_hash(move || check.run()).await??;
+                    Vec::new()
+                }
+                ServerStep::Authenticated(token) => token,
+            };
+            self.check_user(previous)?;
+            let lifetime = self.session.authenticator.settings.session_lifetime;
+            self.session.expires_at = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
+            let lifetime_ms = i64::try_from(lifetime.unwrap_or_default().as_millis()).unwrap_or(i64::MAX);
+            return self.send_token(cx, last_token, lifetime_ms).await;
+        }
+    }
+
+    async fn choose_mechanism(
+        &mut self,
+        cx: &RequestContext,
+        body: &Bytes,
+        previous: Option<&Session>,
+    ) -> Result<SaslMechanism, LoginError> {
+        let wanted = cx.decode::<SaslHandshakeRequest>(body)?.mechanism;
+        let offered = match previous {
+            Some(previous) => previous.mechanism.as_slice(),
+            None => self.session.authenticator.settings.mechanisms.as_slice(),
+        };
+        let chosen = offered.iter().copied().find(|mechanism| mechanism.name() == wanted);
+        let code = if chosen.is_some() { ErrorCode::None } else { ErrorCode::UnsupportedSaslMechanism };
+        let mechanisms = offered.iter().map(ToString::to_string).collect();
+        self.send(cx.encode(&SaslHandshakeResponse { error_code: code.code(), mechanisms })?).await?;
+        self.session.mechanism = chosen;
+        chosen.ok_or(LoginError::Refused("the client's SASL mechanism is not offered on this connection"))
+    }
+
+    /// Also prepares the refusal, which is the same for every cause.
+    fn unwrap_token(
+        &mut self,
+        frame: &Bytes,
+        mechanism: SaslMechanism,
+    ) -> Result<(Option<RequestContext>, Bytes), LoginError> {
+        let (cx, body) = self.request(frame, ApiKey::SaslAuthenticate)?;
+        let token = cx.decode::<SaslAuthenticateRequest>(&body)?.auth_bytes;
+        self.refusal = Some(cx.encode(&SaslAuthenticateResponse {
+            error_code: ErrorCode::SaslAuthenticationFailed.code(),
+            error_message: Some(format!("Authentication failed: invalid credentials with SASL mechanism {mechanism}")),
+            ..Default::default()
+        })?);
+        Ok((Some(cx), token))
+    }
+
+    fn check_user(&self, previous: Option<&Session>) -> Result<(), LoginError> {
+        // Operators give this name rights for the sake of the private listener.
+        if self.session.user.as_deref() == Some(Caller::ANONYMOUS) {
+            return Err(LoginError::Refused("the name ANONYMOUS is reserved"));
+        }
+        if previous.is_some_and(|previous| previous.user != self.session.user) {
+            return Err(LoginError::Refused("re-authentication may not change the user"));
+        }
+        Ok(())
+    }
+
+    async fn send_token(
+        &mut self,
+        cx: Option<RequestContext>,
+        token: Vec<u8>,
+        lifetime_ms: i64,
+    ) -> Result<(), LoginError> {
+        self.refusal = None;
+        let reply = match cx {
+            Some(cx) => cx.encode(&SaslAuthenticateResponse {
+                auth_bytes: token.into(),
+                session_lifetime_ms: lifetime_ms,
+                ..Default::default()
+            })?,
+            None => Reply::Frame([&(token.len() as u32).to_be_bytes()[..], &token[..]].concat().into()),
+        };
+        Ok(self.send(reply).await?)
+    }
+
+    fn request(&self, frame: &Bytes, expected: ApiKey) -> Result<(RequestContext, Bytes), LoginError> {
+        // The decoder's error would quote bytes of what may be a password.
+        let (header, body) = header::decode_request_header(frame)
+            .map_err(|_| LoginError::Refused("a malformed or unsupported request before the login"))?;
+        if header.api_key != expected {
+            return Err(LoginError::Unexpected(header.api_key));
+        }
+        self.services.metrics.count_request(expected);
+        Ok((RequestContext { header, connection: Arc::clone(self.info) }, body))
+    }
+
+    async fn next_frame(&mut self) -> Result<Bytes, LoginError> {
+        let frame = self.input.next_from(&*self.socket).await?.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?;
+        self.services.metrics.request_bytes.inc_by(frame.bytes.len() as u64 + 4);
+        self.last_frame_at = Instant::now();
+        Ok(frame.bytes)
+    }
+
+    async fn send(&self, reply: Reply) -> io::Result<()> {
+        if let Reply::Frame(frame) = reply {
+            let sent = self.socket.send(&[Part::Bytes(frame)]).await?;
+            self.services.metrics.response_bytes.inc_by(sent.total_bytes);
+        }
+        Ok(())
+    }
+
+    fn audit(&self, is_renewal: bool, failure: Option<&LoginError>) {
+        let principal = Caller::new(self.session.user.as_deref(), true).principal;
+        let principal: String = principal.chars().take(LOGGED_CHARS_MAX).collect();
+        let mechanism = self.session.mechanism.map(SaslMechanism::name);
+        let (peer, listener, metrics) = (self.info.peer, &self.info.listener.name, &self.services.metrics);
+        let counter = if failure.is_some() { &metrics.logins_failed } else { &metrics.logins };
+        counter.inc();
+        let mut skipped_count = None;
+        if failure.is_some() || self.session.user.is_none() {
+            let Some(count) = self.session.authenticator.log_limit.admit(self.services.clock.mono()) else { return };
+            skipped_count = (count > 0).then_some(count);
+        }
+        if let Some(cause) = failure {
+            warn!(target: "audit", event = "login_failed", principal, %peer, %listener, mechanism, is_renewal, skipped_count, %cause);
+        } else {
+            info!(target: "audit", event = "login", principal, %peer, %listener, mechanism, is_renewal, skipped_count);
+        }
+    }
+}
+
+impl LoginError {
+    fn is_disconnect(&self) -> bool {
+        let (LoginError::Io(error) | LoginError::Input(InputError::Io(error))) = self else { return false };
+        error.kind() != io::ErrorKind::InvalidData
+    }
+}
+
+/// A client needs two if it starts with a version that is too new.
+const API_VERSIONS_MAX: usize = 4;
+const LOGGED_CHARS_MAX: usize = 512;

@@ -1,0 +1,29 @@
+//! The Inspect documents that explain an authorization decision. Fields are only ever added.
+
+use core::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+/// The kind of an Inspect request whose subject is an [`AccessRequest`]. It returns an [`AccessReport`].
+pub const INSPECT_KIND: i8 = 90;
+
+/// An operation to decide on. The numbers are those of [`thalweg_model::acl`].
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub struct AccessRequest {
+    pub principal: String,
+    /// `None`: the address that this request comes from.
+    pub host: Option<IpAddr>,
+    pub operation: i8,
+    pub resource_type: i8,
+    pub name: String,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct AccessReport {
+    pub allowed: bool,
+    /// The client address that the decision holds for.
+    pub host: String,
+    /// The ACL or setting that decides.
+    pub reason: String,
+}
