@@ -17,6 +17,7 @@ use crate::config::ClientConfig;
 use crate::error::{ClientError, Result};
 use crate::metadata::{Metadata, TopicInfo};
 use crate::net::{Connection, ConnectionConfig};
+use crate::security::Security;
 
 /// The entry to a cluster. Cheap to clone; clones share connections and metadata.
 #[derive(Clone, Debug)]
@@ -63,6 +64,7 @@ impl Lane {
 #[derive(Debug)]
 struct Inner {
     config: ClientConfig,
+    security: Security,
     clock: Clock,
     metadata: Mutex<Arc<Metadata>>,
     /// Topics whose metadata is kept fresh.
@@ -98,6 +100,14 @@ impl Client {
     /// # Errors
     /// [`ClientError::Unreachable`] if none does.
     pub async fn connect(config: ClientConfig) -> Result<Client> {
+        Client::connect_secure(config, Security::default()).await
+    }
+
+    /// As [`Client::connect`], with TLS, a login or both.
+    ///
+    /// # Errors
+    /// Also [`ClientError::Broker`] if the login is refused.
+    pub async fn connect_secure(config: ClientConfig, security: Security) -> Result<Client> {
         if config.bootstrap.is_empty() {
             return Err(ClientError::InvalidUse {
                 what: "no broker address was given".to_owned(),
@@ -107,6 +117,7 @@ impl Client {
         let client = Client {
             inner: Arc::new(Inner {
                 config,
+                security,
                 clock: Clock::real(),
                 metadata: Mutex::default(),
                 tracked: Mutex::default(),
@@ -122,6 +133,10 @@ impl Client {
 
     pub fn config(&self) -> &ClientConfig {
         &self.inner.config
+    }
+
+    pub fn security(&self) -> &Security {
+        &self.inner.security
     }
 
     /// A name for a new producer or consumer.
@@ -411,7 +426,8 @@ impl Client {
                 }
             }
         }
-        Err(unreachable(&causes))
+        // A refused login is not retriable, and must not look like an outage.
+        Err(causes.values().find(|error| error.is_refused_login()).cloned().unwrap_or_else(|| unreachable(&causes)))
     }
 
     fn open_connection(&self, target: &Target) -> Option<Connection> {
@@ -444,6 +460,7 @@ impl Client {
             request_timeout: config.request_timeout,
             in_flight_max: config.in_flight_max,
             response_bytes_max: config.response_bytes_max,
+            security: self.inner.security.clone(),
         };
         match Connection::open(address, settings).await {
             Ok(connection) => {

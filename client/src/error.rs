@@ -99,6 +99,11 @@ impl ClientError {
         }
     }
 
+    pub(crate) fn is_refused_login(&self) -> bool {
+        use ErrorCode::{IllegalSaslState, SaslAuthenticationFailed, UnsupportedSaslMechanism};
+        matches!(self.code(), Some(IllegalSaslState | SaslAuthenticationFailed | UnsupportedSaslMechanism))
+    }
+
     /// Whether the same call may succeed later without anyone changing anything.
     pub fn is_retriable(&self) -> bool {
         match self {

@@ -1,7 +1,7 @@
 //! A Kafka client in pure Rust: producer, consumer with groups, admin.
 //!
 //! Works against Thalweg and against Apache Kafka. Start with [`Client::connect`]; whatever is made from it shares its
-//! connections.
+//! connections. For TLS and SASL see [`Security`].
 //!
 //! Writing. Records of one partition keep their order; [`Producer::send`] waits only for room, and the [`Delivery`] tells
 //! what became of the record:
@@ -68,6 +68,7 @@ mod error;
 mod metadata;
 mod net;
 mod offsets;
+mod security;
 
 pub mod admin;
 pub mod consumer;
@@ -84,5 +85,9 @@ pub use producer::{
     Acks, Delivered, Delivery, Header, Producer, ProducerConfig, ProducerRecord, TransactionConfig, TransactionError,
     TransactionalProducer,
 };
+pub use security::Security;
 pub use thalweg_model::{ErrorCode, Offset, Timestamp, TopicPartition};
+pub use thalweg_security::sasl::SaslMechanism;
+pub use thalweg_security::scram::Mechanism as ScramMechanism;
+pub use thalweg_security::tls::Identity;
 pub use thalweg_wire::records::{Record, RecordHeader, RecordHeaders};

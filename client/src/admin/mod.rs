@@ -1,5 +1,6 @@
 //! Managing a cluster: topics, configurations, groups, offsets.
 
+mod acls;
 mod compaction;
 mod configs;
 mod group_offsets;
@@ -12,6 +13,7 @@ mod quorum;
 mod replicas;
 mod topics;
 mod transactions;
+mod users;
 
 use std::time::Duration;
 
@@ -20,9 +22,12 @@ pub use groups::{GroupDescription, GroupListing, GroupMember};
 pub use log_dirs::LogDir;
 pub use moves::Reassignment;
 pub use quorum::QuorumMember;
+pub use thalweg_model::acl;
+pub use thalweg_wire::access::{AccessReport, AccessRequest};
 pub use thalweg_wire::{inspect as report, placement};
 pub use topics::{NewTopic, TopicCreated};
 pub use transactions::{OpenTransaction, TransactionDescription, TransactionListing};
+pub use users::User;
 
 use crate::client::Client;
 use crate::error::{ClientError, Result};

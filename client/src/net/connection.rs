@@ -1,5 +1,7 @@
 //! One TCP connection: requests leave in order, answers come back in the same order.
 
+mod writer;
+
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -13,16 +15,16 @@ use thalweg_wire::codec::{Message, Reader, Request};
 use thalweg_wire::frame::FrameDecoder;
 use thalweg_wire::header::{decode_response_header, encode_request};
 use thalweg_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use thalweg_world::net::end_after_silence;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tracing::debug;
 
+use self::writer::Writer;
+use super::stream::{self, ReadHalf};
 use super::versions::OfferedVersions;
 use crate::error::{ClientError, Result};
+use crate::security::Security;
 
 /// A connection that has agreed on versions. Clones share it; it closes when the last is dropped.
 #[derive(Clone, Debug)]
@@ -38,6 +40,7 @@ pub(crate) struct ConnectionConfig {
     pub(crate) request_timeout: Duration,
     pub(crate) in_flight_max: usize,
     pub(crate) response_bytes_max: usize,
+    pub(crate) security: Security,
 }
 
 /// A request that was queued; its answer comes later.
@@ -76,7 +79,8 @@ struct Waiting {
     key: ApiKey,
     version: i16,
     reply: oneshot::Sender<Result<Bytes>>,
-    _permit: OwnedSemaphorePermit,
+    /// `None` for the requests of a login.
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 #[derive(Debug)]
@@ -92,8 +96,9 @@ impl Connection {
     /// # Errors
     /// [`ClientError::Disconnected`], [`ClientError::TimedOut`], [`ClientError::Malformed`].
     pub(crate) async fn open(address: &str, config: ConnectionConfig) -> Result<Connection> {
-        let connecting = tokio::time::timeout(config.connect_timeout, TcpStream::connect(address)).await;
-        let stream = match connecting {
+        let connecting =
+            tokio::time::timeout(config.connect_timeout, stream::connect(address, config.security.tls.as_ref())).await;
+        let (read, write) = match connecting {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return Err(disconnected(address, describe_io(&error))),
             Err(_) => {
@@ -101,14 +106,16 @@ impl Connection {
                 return Err(ClientError::TimedOut { what: "connecting", address: address.to_owned(), after });
             }
         };
-        // Only latency is lost without it.
-        let _ = stream.set_nodelay(true);
-        // Without it the request timeout ends what waits in vain.
-        let _ = end_after_silence(&stream, SILENCE_MAX);
-        let (read, write) = stream.into_split();
         let (outgoing, queue) = mpsc::channel(config.in_flight_max + 1);
         let pending = Arc::new(Mutex::new(Pending::default()));
-        let writer = tokio::spawn(write_requests(write, queue, Arc::clone(&pending), address.to_owned()));
+        let writer = Writer {
+            stream: write,
+            pending: Arc::clone(&pending),
+            address: address.to_owned(),
+            client_id: config.client_id.clone(),
+            request_timeout: config.request_timeout,
+        };
+        let writer = tokio::spawn(writer.run(queue, config.security.sasl.clone()));
         let reader =
             tokio::spawn(read_answers(read, Arc::clone(&pending), address.to_owned(), config.response_bytes_max));
         let mut shared = Shared {
@@ -222,7 +229,7 @@ impl Shared {
         };
         let (frame, correlation_id) = self.frame(request, version)?;
         let (reply, receiver) = oneshot::channel();
-        let waiting = Waiting { correlation_id, key: R::KEY, version, reply, _permit: permit };
+        let waiting = Waiting { correlation_id, key: R::KEY, version, reply, _permit: Some(permit) };
         let sent = self.outgoing.send(Outgoing { frame, waiting: Some(waiting) }).await;
         sent.map_err(|_| self.closed_error())?;
         Ok(receiver)
@@ -230,15 +237,7 @@ impl Shared {
 
     fn frame<R: Request>(&self, request: &R, version: i16) -> Result<(Bytes, i32)> {
         let correlation_id = self.correlation_ids.fetch_add(1, Ordering::Relaxed) & i32::MAX;
-        let mut frame = BytesMut::new();
-        let client_id = Some(self.config.client_id.as_str());
-        encode_request(&mut frame, version, correlation_id, client_id, request).map_err(|error| {
-            ClientError::InvalidUse {
-                what: format!("{} cannot be written: {error}", R::KEY),
-                remedy: "shorten its names or send less at once".to_owned(),
-            }
-        })?;
-        Ok((frame.freeze(), correlation_id))
+        Ok((encode(request, version, correlation_id, &self.config.client_id)?, correlation_id))
     }
 
     fn closed_error(&self) -> ClientError {
@@ -294,30 +293,7 @@ async fn negotiate(shared: &Shared) -> Result<OfferedVersions> {
     })
 }
 
-async fn write_requests(
-    mut write: OwnedWriteHalf,
-    mut queue: mpsc::Receiver<Outgoing>,
-    pending: Arc<Mutex<Pending>>,
-    address: String,
-) {
-    while let Some(Outgoing { frame, waiting }) = queue.recv().await {
-        if let Some(waiting) = waiting {
-            let mut pending = lock(&pending);
-            if let Some(error) = &pending.closed {
-                let _ = waiting.reply.send(Err(error.clone()));
-                continue;
-            }
-            // Before the bytes leave, for the answer may be faster than we are.
-            pending.waiting.push_back(waiting);
-        }
-        if let Err(error) = write.write_all(&frame).await {
-            close(&pending, disconnected(&address, describe_io(&error)));
-            return;
-        }
-    }
-}
-
-async fn read_answers(mut read: OwnedReadHalf, pending: Arc<Mutex<Pending>>, address: String, bytes_max: usize) {
+async fn read_answers(mut read: ReadHalf, pending: Arc<Mutex<Pending>>, address: String, bytes_max: usize) {
     loop {
         let frame = match read_frame(&mut read, &address, bytes_max).await {
             Ok(frame) => frame,
@@ -340,7 +316,7 @@ async fn read_answers(mut read: OwnedReadHalf, pending: Arc<Mutex<Pending>>, add
     }
 }
 
-async fn read_frame(read: &mut OwnedReadHalf, address: &str, bytes_max: usize) -> Result<Bytes> {
+async fn read_frame(read: &mut ReadHalf, address: &str, bytes_max: usize) -> Result<Bytes> {
     let mut prefix = [0; 4];
     read.read_exact(&mut prefix).await.map_err(|error| disconnected(address, describe_io(&error)))?;
     // With only the size read, what is missing is the frame.
@@ -369,6 +345,17 @@ fn body_of(frame: &Bytes, waiting: &Waiting, address: &str) -> Result<Bytes> {
         return Err(malformed(what, address, detail));
     }
     Ok(body)
+}
+
+fn encode<R: Request>(request: &R, version: i16, correlation_id: i32, client_id: &str) -> Result<Bytes> {
+    let mut frame = BytesMut::new();
+    encode_request(&mut frame, version, correlation_id, Some(client_id), request).map_err(|error| {
+        ClientError::InvalidUse {
+            what: format!("{} cannot be written: {error}", R::KEY),
+            remedy: "shorten its names or send less at once".to_owned(),
+        }
+    })?;
+    Ok(frame.freeze())
 }
 
 fn decode<M: Message>(body: &Bytes, version: i16, what: &'static str, address: &str) -> Result<M> {
@@ -414,5 +401,3 @@ fn describe_io(error: &std::io::Error) -> String {
 
 /// Version 5 only adds the cluster and node that we expect, which we do not know when we connect.
 const API_VERSIONS_FIRST: i16 = 4;
-/// Of the broker's machine: about as long as a cluster takes to replace one that is silent.
-const SILENCE_MAX: Duration = Duration::from_secs(10);

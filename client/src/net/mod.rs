@@ -1,6 +1,7 @@
 //! Connections to brokers: pipelined requests, negotiated versions.
 
 mod connection;
+mod stream;
 mod versions;
 
 pub(crate) use connection::{Answer, Connection, ConnectionConfig};

@@ -1,0 +1,101 @@
+//! Users that log in with a password.
+
+use thalweg_model::ErrorCode;
+use thalweg_security::scram::{self, ITERATIONS, Mechanism};
+use thalweg_wire::messages::alter_user_scram_credentials::{ScramCredentialDeletion, ScramCredentialUpsertion};
+use thalweg_wire::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
+
+use super::{Admin, missing};
+use crate::error::{ClientError, Result};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct User {
+    pub name: String,
+    /// Each mechanism that has a password, with its iteration count.
+    pub credentials: Vec<(Mechanism, i32)>,
+}
+
+impl Admin {
+    /// All users, sorted by name.
+    ///
+    /// # Errors
+    /// The caller lacks Describe on the cluster (31).
+    pub async fn users(&self) -> Result<Vec<User>> {
+        let request = DescribeUserScramCredentialsRequest { users: None };
+        let response = self.client.call_controller(&request, self.timeout()).await?;
+        ClientError::check(response.error_code, || "users".to_owned(), response.error_message)?;
+        let users = response.results.into_iter().map(|result| {
+            let infos = result.credential_infos.iter();
+            let credentials = infos.filter_map(|info| Some((Mechanism::from_code(info.mechanism)?, info.iterations)));
+            User { credentials: credentials.collect(), name: result.user }
+        });
+        let mut users: Vec<User> = users.collect();
+        users.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(users)
+    }
+
+    /// Sets the password for both SCRAM mechanisms, and creates the user if necessary.
+    ///
+    /// The request holds hashes that are enough to log in, so send it over TLS or a private network.
+    ///
+    /// # Errors
+    /// `iterations` is outside 4,096 to 16,384, the name is refused (93), or the caller lacks Alter on the cluster (31).
+    pub async fn set_password(&self, user: &str, password: &str, iterations: u16) -> Result<()> {
+        if !ITERATIONS.contains(&u32::from(iterations)) {
+            let remedy = format!("use {} to {}", ITERATIONS.start(), ITERATIONS.end());
+            return Err(ClientError::InvalidUse { what: format!("{iterations} iterations are not accepted"), remedy });
+        }
+        let upsertions = Mechanism::ALL.iter().map(|mechanism| {
+            let salt = scram::random_salt();
+            ScramCredentialUpsertion {
+                name: user.to_owned(),
+                mechanism: mechanism.code(),
+                iterations: iterations.into(),
+                salted_password: scram::salted_password(*mechanism, password.as_bytes(), &salt, iterations.into())
+                    .into(),
+                salt: salt.into(),
+            }
+        });
+        let upsertions: Vec<_> = upsertions.collect();
+        match self.alter_user(user, Vec::new(), upsertions.clone()).await {
+            // Apache Kafka accepts only one change of a user per request.
+            Err(ClientError::Broker { code: ErrorCode::DuplicateResource, .. }) => {
+                for upsertion in upsertions {
+                    self.alter_user(user, Vec::new(), vec![upsertion]).await?;
+                }
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Deletes all credentials of a user, and returns whether there were any. The user's ACLs remain.
+    ///
+    /// # Errors
+    /// The caller lacks Alter on the cluster (31).
+    pub async fn delete_user(&self, user: &str) -> Result<bool> {
+        let mut existed = false;
+        for mechanism in Mechanism::ALL {
+            let deletion = ScramCredentialDeletion { name: user.to_owned(), mechanism: mechanism.code() };
+            match self.alter_user(user, vec![deletion], Vec::new()).await {
+                Ok(()) => existed = true,
+                Err(ClientError::Broker { code: ErrorCode::ResourceNotFound, .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(existed)
+    }
+
+    async fn alter_user(
+        &self,
+        user: &str,
+        deletions: Vec<ScramCredentialDeletion>,
+        upsertions: Vec<ScramCredentialUpsertion>,
+    ) -> Result<()> {
+        let request = AlterUserScramCredentialsRequest { deletions, upsertions };
+        let mut response = self.client.call_controller(&request, self.timeout()).await?;
+        let result = response.results.pop().ok_or_else(|| missing("AlterUserScramCredentials", user))?;
+        ClientError::check(result.error_code, || format!("user {user:?}"), result.error_message)
+    }
+}

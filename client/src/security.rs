@@ -1,0 +1,65 @@
+//! TLS and SASL settings.
+
+use std::fmt;
+use std::path::Path;
+
+use thalweg_security::Secret;
+use thalweg_security::sasl::SaslMechanism;
+use thalweg_security::tls::{self, Identity};
+use tokio_rustls::TlsConnector;
+
+use crate::error::{ClientError, Result};
+
+/// How connections are encrypted and authenticated. The default is PLAINTEXT.
+///
+/// ```no_run
+/// # async fn example(password: String) -> thalweg_client::Result<()> {
+/// use thalweg_client::{Client, ClientConfig, SaslMechanism, ScramMechanism, Security};
+///
+/// let security = Security::default()
+///     .tls(Some("ca.pem".as_ref()), None)?
+///     .sasl(SaslMechanism::Scram(ScramMechanism::Sha256), "orders", password);
+/// let client = Client::connect_secure(ClientConfig::new("localhost:9094"), security).await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Default)]
+pub struct Security {
+    pub(crate) tls: Option<TlsConnector>,
+    pub(crate) sasl: Option<SaslCredentials>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct SaslCredentials {
+    pub mechanism: SaslMechanism,
+    pub user: String,
+    pub password: Secret,
+}
+
+impl Security {
+    /// Uses TLS. A broker's certificate must name its host and be signed by a CA in the PEM file `ca`, or without one by a CA
+    /// of the system. `identity` is the client's own certificate. The files are read once, here.
+    ///
+    /// # Errors
+    /// [`ClientError::InvalidUse`]: a file is missing or not PEM, the key does not match, or the certificate has expired.
+    pub fn tls(self, ca: Option<&Path>, identity: Option<&Identity>) -> Result<Security> {
+        let config = tls::client_config(ca, identity).map_err(|error| ClientError::InvalidUse {
+            what: "TLS cannot be set up".to_owned(),
+            remedy: error.to_string(),
+        })?;
+        Ok(Security { tls: Some(config.into()), ..self })
+    }
+
+    /// Logs in on every connection, and again before a session expires (KIP-368). Apache Kafka must be 2.2 or newer.
+    #[must_use]
+    pub fn sasl(self, mechanism: SaslMechanism, user: impl Into<String>, password: impl Into<String>) -> Security {
+        let credentials = SaslCredentials { mechanism, user: user.into(), password: Secret::new(password.into()) };
+        Security { sasl: Some(credentials), ..self }
+    }
+}
+
+impl fmt::Debug for Security {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Security").field("tls", &self.tls.is_some()).field("sasl", &self.sasl).finish()
+    }
+}
