@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, anyhow, bail};
 use serde::Deserialize;
 use thalweg_broker::ListenerConfig;
+use thalweg_broker::config::Properties;
+use thalweg_broker::config::security::Protocol;
 use thalweg_coordinator::CoordinatorPeer;
 
 use crate::joining::{JoinArguments, Membership};
@@ -143,13 +145,30 @@ impl NodeConfig {
         Ok(config)
     }
 
-    /// The broker's listeners, the one where brokers meet first.
+    /// The broker's listeners; `broker.inter_broker_listener` comes first if it is set.
     ///
     /// # Errors
     /// Names or addresses that do not fit together; whoever wrote them is at fault.
     pub fn listeners(&self) -> Result<Vec<ListenerConfig>> {
         let broker = &self.broker;
         listeners::listeners(&broker.listen, &broker.advertised, broker.inter_broker_listener.as_deref())
+    }
+
+    /// As [`NodeConfig::listeners`], with the first PLAINTEXT one in front unless another is named for replication.
+    pub fn ordered_listeners(&self, properties: &Properties) -> Result<Vec<ListenerConfig>> {
+        let mut listeners = self.listeners()?;
+        let is_plain = |listener: &ListenerConfig| Protocol::of(properties, &listener.name) == Protocol::Plaintext;
+        if let (None, Some(at)) = (&self.broker.inter_broker_listener, listeners.iter().position(is_plain)) {
+            listeners[..=at].rotate_right(1);
+        }
+        Ok(listeners)
+    }
+
+    /// # Errors
+    /// An unknown property or an invalid value.
+    pub fn parsed_properties(&self) -> Result<Properties> {
+        let texts = self.property_texts()?;
+        Ok(Properties::parse(texts.iter().map(|(key, value)| (key.as_str(), value.as_str())))?)
     }
 
     pub fn has_role(&self, role: Role) -> bool {
@@ -306,7 +325,7 @@ listen = ["127.0.0.1:9092"]
 # "internal@10.0.0.0/8://broker-1.example:9092"]. Unset: the address that the client came in on, and of the other brokers
 # theirs in the same network.
 advertised = []
-# The listener where brokers meet. Unset: the first.
+# The listener where brokers meet; it must be PLAINTEXT. Unset: the first such one.
 # inter_broker_listener = "internal"
 # Folders for partition logs, one per disk. Empty: data_dir/logs.
 log_dirs = []

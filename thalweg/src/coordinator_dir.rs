@@ -4,6 +4,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use thalweg_coordinator_rocks::RocksStore;
 use thalweg_storage::checkpoint;
 use thalweg_world::Clock;
 use thalweg_world::disk::RealDisk;
+use tracing::warn;
 
 /// The caller holds the lock of the data directory.
 #[derive(Clone)]
@@ -34,7 +36,7 @@ impl CoordinatorDir {
         if let Ok(reason) = fs::read(self.store_path().join(OUTDATED)) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, String::from_utf8_lossy(&reason)));
         }
-        RocksStore::open_with_mark(&self.store_path(), &self.data_dir.join(MARK))
+        open_private(&self.store_path(), &self.data_dir.join(MARK))
     }
 
     /// As [`thalweg_coordinator_rocks::salvage`].
@@ -55,7 +57,7 @@ impl CoordinatorDir {
         if next.try_exists()? {
             fs::remove_dir_all(&next)?;
         }
-        let store: Arc<dyn KvStore> = Arc::new(RocksStore::open_with_mark(&next, &next.join(MARK))?);
+        let store: Arc<dyn KvStore> = Arc::new(open_private(&next, &next.join(MARK))?);
         fill(&store)?;
         drop(store);
         let kept =
@@ -80,6 +82,18 @@ impl CoordinatorDir {
         let lines: Vec<String> = members.iter().map(|member| format!("{member}\n")).collect();
         checkpoint::replace(&RealDisk, &self.data_dir.join(MEMBERS), lines.concat().as_bytes())
     }
+}
+
+/// The store holds password hashes, so only the owner and the group keep access to its folder.
+fn open_private(path: &Path, mark: &Path) -> io::Result<RocksStore> {
+    let store = RocksStore::open_with_mark(path, mark)?;
+    let mode = fs::metadata(path)?.permissions().mode();
+    if mode & 0o007 != 0
+        && let Err(error) = fs::set_permissions(path, fs::Permissions::from_mode(mode & 0o7770))
+    {
+        warn!(path = %path.display(), %error, "all users of this machine can read the coordinator's store; chmod o= it");
+    }
+    Ok(store)
 }
 
 const MARK: &str = "coordinator.synced";

@@ -36,7 +36,7 @@ pub struct DevArguments {
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
     /// error, warn, info, debug, trace, or a filter
-    #[arg(long, env = "THALWEG_LOG", default_value = "warn,openraft=error")]
+    #[arg(long, env = "THALWEG_LOG", default_value = "warn,openraft=error,audit=info")]
     log_level: String,
 }
 

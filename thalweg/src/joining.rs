@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use thalweg_broker::config::security::Protocol;
 use thalweg_coordinator::JoinToken;
 use tokio::time::{Instant, sleep};
 use tracing::info;
@@ -162,10 +163,12 @@ fn check_listeners(config: &NodeConfig, address: &str) -> Result<()> {
              0.0.0.0:{port} or {local}:{port}"
         )
     };
-    let kafka = config.broker.listen.iter().find(|listen| listen.address.ip().is_loopback());
+    // Brokers cannot use each other's secured listeners.
+    let (mut plain, properties) = (config.listeners()?, config.parsed_properties()?);
+    plain.retain(|listener| Protocol::of(&properties, &listener.name) == Protocol::Plaintext);
     if config.has_role(Role::Broker)
-        && config.broker.listen.iter().all(|listen| listen.address.ip().is_loopback())
-        && let Some(listen) = kafka
+        && plain.iter().all(|listen| listen.address.ip().is_loopback())
+        && let Some(listen) = plain.first()
     {
         return Err(unreachable("the broker", "--listen", listen.address));
     }

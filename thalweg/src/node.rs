@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use futures_util::FutureExt;
 use thalweg_broker::config::Properties;
+use thalweg_broker::config::security::{self, Protocol};
 use thalweg_broker::{Broker, BrokerConfig, Readiness};
 use thalweg_coordinator::store::ReopeningStore;
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined, RaftTiming};
@@ -82,9 +83,8 @@ impl StopWith {
 pub fn run(mut config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(&Node)) -> Result<()> {
     Budget::raise();
     let _lock = lock_data_dir(&config.data_dir)?;
-    let texts = config.property_texts()?;
-    let properties = Properties::parse(texts.iter().map(|(key, value)| (key.as_str(), value.as_str())))?;
-    warn_if_open(&config);
+    let properties = config.parsed_properties()?;
+    warn_if_open(&config, &properties)?;
 
     let shutdown = Shutdown::new(properties.millis("node.shutdown.timeout.ms"))?;
     // Two runtimes: produce load must not starve Raft.
@@ -327,7 +327,7 @@ fn broker_config(
         rack: config.broker.rack.clone(),
         coordinators,
         log_dirs: log_dirs(config),
-        listeners: config.listeners()?,
+        listeners: config.ordered_listeners(&properties)?,
         properties,
     })
 }
@@ -369,9 +369,16 @@ fn runtime(name: &'static str, threads: Option<usize>) -> Result<Runtime> {
     builder.enable_all().thread_name(name).build().context("threads cannot be started; raise the limit on processes")
 }
 
-fn warn_if_open(config: &NodeConfig) {
-    let kafka = config.broker.listen.iter().map(|listen| ("Kafka clients", listen.address));
-    let kafka = kafka.filter(|_| config.has_role(Role::Broker));
+fn warn_if_open(config: &NodeConfig, properties: &Properties) -> Result<()> {
+    let listeners = if config.has_role(Role::Broker) { config.listeners()? } else { Vec::new() };
+    if listeners.iter().any(|listener| Protocol::of(properties, &listener.name) != Protocol::Plaintext) {
+        warn!(
+            "TLS and SASL protect client listeners only: the inter-broker listener and the gRPC and HTTP ports are \
+             unencrypted and WITHOUT AUTHENTICATION; keep them on a private network (docs/SECURITY.md)"
+        );
+    }
+    let open = listeners.iter().filter(|listener| !security::authenticates(properties, &listener.name));
+    let kafka = open.map(|listener| ("Kafka clients", listener.address));
     for (what, address) in kafka.chain([("HTTP", config.http.listen)]) {
         if !address.ip().is_loopback() {
             warn!(
@@ -385,6 +392,7 @@ fn warn_if_open(config: &NodeConfig) {
     if config.has_role(Role::Coordinator) && !grpc.ip().is_loopback() {
         warn!(address = %grpc, "the coordinator listens beyond this machine WITHOUT AUTHENTICATION");
     }
+    Ok(())
 }
 
 #[cfg(test)]

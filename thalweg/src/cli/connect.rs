@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use thalweg_client::{Client, ClientConfig, ClientError};
+use thalweg_client::{Client, ClientConfig, ClientError, Security};
 
+use super::credentials::Credentials;
 use super::failure::Failure;
 use super::profile::Profiles;
 
@@ -21,6 +22,8 @@ pub struct Connection {
     /// How long to wait for an answer, in seconds [default: the profile's, or 30]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     timeout: Option<u64>,
+    #[command(flatten)]
+    credentials: Credentials,
 }
 
 /// Where to connect, and who said so.
@@ -48,7 +51,7 @@ impl Connection {
         let mut config = ClientConfig::new(&target.brokers).request_timeout(timeout);
         config.connect_timeout = config.connect_timeout.min(timeout);
         let started = Instant::now();
-        match Client::connect(config).await {
+        match Client::connect_secure(config, self.security(&target.source)?).await {
             Err(ClientError::Unreachable { addresses, cause }) => {
                 let tried = started.elapsed().as_secs_f64();
                 Err(Failure::unreachable(
@@ -57,17 +60,33 @@ impl Connection {
                     &format!("tried for {tried:.1} s{}", target.source.said()),
                 ))
             }
+            // A SASL listener responds to ApiVersions and closes at the next request.
+            Err(error @ ClientError::Disconnected { .. }) => {
+                Err(Failure::failed(format!("{error}; if this listener needs a login, give --sasl-user")))
+            }
             result => Ok(result?),
         }
+    }
+
+    /// In the order of [`Connection::target`]. A profile's credentials go only to that profile's brokers.
+    fn security(&self, source: &Source) -> Result<Security, Failure> {
+        let mut credentials = self.credentials.clone();
+        if self.profile.is_none() {
+            credentials = credentials.or(Credentials::from_environment()?);
+        }
+        if let Source::Profile(name) = source {
+            let stored = Profiles::read()?.find(Some(name))?.and_then(|(_, profile)| profile.security.clone());
+            credentials = credentials.or(stored.unwrap_or_default());
+        }
+        credentials.or_password_from_environment()?.load()
     }
 
     /// Writes commands that reach the same cluster as this one.
     pub fn commands(&self) -> Commands {
         let flag = |name: &str, value: &String| format!(" {name} {}", shell_word(value));
         let brokers = self.brokers.as_ref().map(|brokers| flag("-b", brokers));
-        Commands {
-            flags: brokers.or_else(|| self.profile.as_ref().map(|name| flag("--profile", name))).unwrap_or_default(),
-        }
+        let target = brokers.or_else(|| self.profile.as_ref().map(|name| flag("--profile", name)));
+        Commands { flags: target.unwrap_or_default() + &self.credentials.flags() }
     }
 
     /// Whether nobody says which brokers to ask.
@@ -135,7 +154,7 @@ impl Source {
 }
 
 /// A variable that is set to nothing counts as not set.
-fn variable(name: &str) -> Option<String> {
+pub(super) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
@@ -149,8 +168,12 @@ mod tests {
     fn target(flag: Option<&str>, profile: Option<&str>, variables: [Option<&str>; 2]) -> Result<Target, Failure> {
         let text =
             "current = 'home'\n[profiles.home]\nbrokers = 'h:1'\ntimeout = 5\n[profiles.work]\nbrokers = 'w:1'\n";
-        let connection =
-            Connection { brokers: flag.map(str::to_owned), profile: profile.map(str::to_owned), timeout: None };
+        let connection = Connection {
+            brokers: flag.map(str::to_owned),
+            profile: profile.map(str::to_owned),
+            timeout: None,
+            credentials: Credentials::default(),
+        };
         let [brokers, named] = variables.map(|value| value.map(str::to_owned));
         connection.target(brokers, named, || Profiles::parse(text))
     }

@@ -40,8 +40,14 @@ impl Failure {
             "check the name's spelling, or give the address as a number"
         } else if cause.contains("got no answer") {
             "check that the machine is up and that no firewall drops what is sent to this port"
+        } else if cause.contains("invalid peer certificate") {
+            "name the brokers' CA with --tls-ca, and use a host name that their certificate lists"
+        } else if cause.contains("fatal alert") {
+            "give a client certificate that the broker trusts with --tls-cert and --tls-key; its log has the cause"
+        } else if cause.contains("TLS handshake") {
+            "check that this listener uses TLS"
         } else {
-            "check that it is a Kafka listener: not one for HTTP or gRPC, and without TLS"
+            "check that it is a Kafka listener, not one for HTTP or gRPC; a TLS listener needs --tls or --tls-ca"
         };
         Failure { code: 4, message: format!("no broker answers at {addresses} ({tried}): {cause}; {remedy}") }
     }

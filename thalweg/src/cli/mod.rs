@@ -3,6 +3,7 @@
 //! Data goes to stdout, everything else to stderr. Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found,
 //! 4 no cluster there, 130 interrupted before the end.
 
+mod acl;
 mod broker;
 mod cluster;
 mod completion;
@@ -11,6 +12,7 @@ mod confirm;
 mod connect;
 mod coordinator;
 mod coordinators;
+mod credentials;
 mod doctor;
 mod drain;
 mod export;
@@ -36,6 +38,7 @@ mod top;
 mod topic;
 mod traffic;
 mod txn;
+mod user;
 mod yaml;
 
 use std::process::ExitCode;
@@ -56,6 +59,12 @@ pub enum Command {
     /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(txn::TxnCommand),
+    /// Create, list and delete users, and change passwords
+    #[command(subcommand)]
+    User(user::UserCommand),
+    /// Add, list, delete and explain access rules
+    #[command(subcommand)]
+    Acl(acl::AclCommand),
     /// Look at the cluster as a whole: what it is, whether it is well, how it is configured
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -113,6 +122,8 @@ fn carry_out(command: Command, whole: impl FnOnce() -> clap::Command) -> Result<
         Command::Topic(command) => in_runtime(topic::run(command)),
         Command::Group(command) => in_runtime(group::run(command)),
         Command::Txn(command) => in_runtime(txn::run(command)),
+        Command::User(command) => in_runtime(user::run(command)),
+        Command::Acl(command) => in_runtime(acl::run(command)),
         Command::Cluster(command) => in_runtime(cluster::run(command)),
         Command::Broker(command) => in_runtime(broker::run(command)),
         Command::Partition(command) => in_runtime(partition::run(command)),

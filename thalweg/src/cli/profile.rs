@@ -1,6 +1,8 @@
 //! `thalweg profile`: clusters by name, in one file of the user's.
 
 use std::collections::BTreeMap;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
@@ -8,6 +10,7 @@ use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::credentials::Credentials;
 use super::failure::Failure;
 use super::output::{Output, Table, note, print_value};
 
@@ -38,6 +41,8 @@ pub struct Create {
     /// Change the profile if there is one of this name
     #[arg(long)]
     replace: bool,
+    #[command(flatten)]
+    credentials: Credentials,
 }
 
 #[derive(Debug, Args)]
@@ -82,6 +87,14 @@ pub struct Profile {
     /// In seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub security: Option<Credentials>,
+}
+
+impl Profile {
+    fn security_flags(&self) -> Option<String> {
+        self.security.as_ref().map(|security| security.flags().trim_start().to_owned())
+    }
 }
 
 pub fn run(command: ProfileCommand) -> Result<(), Failure> {
@@ -110,7 +123,8 @@ impl Create {
             return Err(Failure::failed(format!("profile {name} exists already; --replace changes it")));
         }
         let path = profile_path()?;
-        profiles.profiles.insert(self.name.clone(), Profile { brokers: self.brokers, timeout: self.timeout });
+        let security = self.credentials.for_profile()?;
+        profiles.profiles.insert(self.name.clone(), Profile { brokers: self.brokers, timeout: self.timeout, security });
         profiles.current = Some(self.name.clone());
         profiles.write(&path)?;
         note(&format!("profile {} is in use now; kept in {}", self.name, path.display()));
@@ -160,6 +174,9 @@ impl Show {
         let mut table = Table::new(&["PROFILE", name]);
         table.row(vec!["brokers".into(), profile.brokers.clone()]);
         table.row(vec!["timeout".into(), profile.timeout.map_or("-".to_owned(), |timeout| format!("{timeout} s"))]);
+        if let Some(flags) = profile.security_flags() {
+            table.row(vec!["security".into(), flags]);
+        }
         table.row(vec!["in use".into(), if profiles.is_current(name) { "yes" } else { "no" }.into()]);
         table.print()
     }
@@ -193,7 +210,17 @@ impl Profiles {
     }
 
     pub fn parse(text: &str) -> Result<Profiles, Failure> {
-        toml::from_str(text).map_err(|error| Failure::usage(error.to_string()))
+        toml::from_str(text).map_err(|error| {
+            if !text.contains("sasl_") && !text.contains("password") {
+                return Failure::usage(error.to_string());
+            }
+            // The parser's message quotes the line.
+            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+            let line = before.filter(|byte| *byte == b'\n').count() + 1;
+            Failure::usage(format!(
+                "line {line} has a wrong key, value or syntax; it is not shown, as it may hold a password"
+            ))
+        })
     }
 
     /// The profile of this name, or without a name the one in use.
@@ -222,12 +249,16 @@ impl Profiles {
 
     fn value(&self, name: &str) -> serde_json::Value {
         let profile = self.profiles.get(name);
-        json!({
+        let mut value = json!({
             "profile": name,
             "brokers": profile.map(|profile| profile.brokers.as_str()),
             "timeout_s": profile.and_then(|profile| profile.timeout),
             "current": self.is_current(name),
-        })
+        });
+        if let Some(flags) = profile.and_then(Profile::security_flags) {
+            value["security"] = flags.into();
+        }
+        value
     }
 
     /// All or nothing: whoever reads at the same time sees the old file or the new one.
@@ -238,7 +269,9 @@ impl Profiles {
                 fs::create_dir_all(folder)?;
             }
             let beside = path.with_extension(format!("toml.{}", std::process::id()));
-            fs::write(&beside, text)?;
+            // A leftover would keep its permissions.
+            let _ = fs::remove_file(&beside);
+            fs::File::options().write(true).create_new(true).mode(0o600).open(&beside)?.write_all(text.as_bytes())?;
             fs::rename(&beside, path)
         };
         replace().map_err(|error: io::Error| Failure::failed(format!("cannot write {}: {error}", path.display())))

@@ -7,7 +7,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use serde_json::json;
 use thalweg_client::admin::report::{ArrivalReport, EndpointReport, NodeReport};
-use thalweg_client::{Client, ClientConfig};
+use thalweg_client::{Client, ClientConfig, Security};
 use thalweg_model::NodeId;
 
 use crate::cli::connect::Connection;
@@ -51,7 +51,7 @@ impl Listeners {
         // Over the connection that stands: what is told may be what does not work.
         let report = admin.explain_any_broker().await?;
         let cluster_id = client.metadata().cluster_id.clone();
-        let tried = try_all(&report, cluster_id.as_deref()).await;
+        let tried = try_all(&report, cluster_id.as_deref(), client.security()).await;
         let mut findings = Findings { arrivals: Vec::new(), left_out: 0, report, tried };
         for node in findings.report.asker.told.iter().map(|told| told.node_id) {
             let asked = if node == findings.report.node_id {
@@ -77,7 +77,7 @@ impl Listeners {
 }
 
 /// Every address of every broker, all at once.
-async fn try_all(report: &NodeReport, cluster_id: Option<&str>) -> BTreeMap<(i32, String), Tried> {
+async fn try_all(report: &NodeReport, cluster_id: Option<&str>, security: &Security) -> BTreeMap<(i32, String), Tried> {
     let registered = report
         .brokers
         .iter()
@@ -87,17 +87,34 @@ async fn try_all(report: &NodeReport, cluster_id: Option<&str>) -> BTreeMap<(i32
     asked.sort();
     asked.dedup();
     let asked = asked.into_iter().map(|(node, address)| async move {
-        let tried = try_one(node, &address, cluster_id).await;
+        let tried = match other_listener(report, &address) {
+            // Its protocol is not known here, and the credentials were not given for it.
+            Some(listener) => match try_one(node, &address, cluster_id, Security::default()).await {
+                Tried::Fails(why) if why.contains("closed by the broker") || why.contains("reset") => Tried::Fails(format!(
+                    "the port is open and refuses PLAINTEXT; if {listener} is secured, check it with -b {address} and its credentials"
+                )),
+                tried => tried,
+            },
+            None => try_one(node, &address, cluster_id, security.clone()).await,
+        };
         ((node, address), tried)
     });
     join_all(asked).await.into_iter().collect()
 }
 
-async fn try_one(node: i32, address: &str, cluster_id: Option<&str>) -> Tried {
+/// The listener of an address, unless it is the one that this command came in on.
+fn other_listener<'a>(report: &'a NodeReport, address: &str) -> Option<&'a str> {
+    let is_told = report.asker.told.iter().any(|told| told.address.as_deref() == Some(address));
+    let endpoint =
+        report.brokers.iter().flat_map(|broker| &broker.endpoints).find(|endpoint| endpoint.address == address)?;
+    (!is_told && endpoint.listener != report.asker.listener).then_some(endpoint.listener.as_str())
+}
+
+async fn try_one(node: i32, address: &str, cluster_id: Option<&str>, security: Security) -> Tried {
     let mut config = ClientConfig::new(address).request_timeout(TRY_TIMEOUT);
     config.connect_timeout = TRY_TIMEOUT;
     let started = Instant::now();
-    let client = match Client::connect(config).await {
+    let client = match Client::connect_secure(config, security).await {
         Ok(client) => client,
         Err(thalweg_client::ClientError::Unreachable { cause, .. }) => return Tried::Fails(cause.to_string()),
         Err(error) => return Tried::Fails(error.to_string()),

@@ -1,0 +1,190 @@
+//! The TLS and SASL settings of a verb, from flags, the environment and a profile.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use thalweg_client::{Identity, SaslMechanism, Security};
+use thalweg_security::Secret;
+
+use super::connect::{shell_word, variable};
+use super::failure::Failure;
+
+// No flag takes the password, because other users of a machine can read command lines.
+#[derive(Clone, Debug, Default, Args, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Credentials {
+    /// Connect with TLS; the other --tls flags imply it
+    #[arg(long, help_heading = HEADING)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    tls: bool,
+    /// PEM file with the brokers' CA [default: the system's CAs]
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    tls_ca: Option<PathBuf>,
+    /// PEM file with a client certificate
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    tls_cert: Option<PathBuf>,
+    /// PEM file with its private key [default: the certificate's file]
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    tls_key: Option<PathBuf>,
+    /// Log in as this user
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    sasl_user: Option<String>,
+    /// File with the password [default: the variable THALWEG_SASL_PASSWORD]
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    sasl_password_file: Option<PathBuf>,
+    /// SCRAM-SHA-256, SCRAM-SHA-512 or PLAIN [default: SCRAM-SHA-256]
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    sasl_mechanism: Option<String>,
+    #[arg(skip)]
+    #[serde(
+        serialize_with = "write_password",
+        deserialize_with = "read_password",
+        skip_serializing_if = "Option::is_none"
+    )]
+    sasl_password: Option<Secret>,
+}
+
+impl Credentials {
+    /// Each flag has a variable of its name, such as `THALWEG_TLS_CA`.
+    pub fn from_environment() -> Result<Credentials, Failure> {
+        let path = |name| variable(name).map(PathBuf::from);
+        Ok(Credentials {
+            tls: match variable("THALWEG_TLS").map(|value| value.to_ascii_lowercase()).as_deref() {
+                Some("true" | "1") => true,
+                Some("false" | "0") | None => false,
+                Some(other) => return Err(Failure::usage(format!("THALWEG_TLS is true or false, not '{other}'"))),
+            },
+            tls_ca: path("THALWEG_TLS_CA"),
+            tls_cert: path("THALWEG_TLS_CERT"),
+            tls_key: path("THALWEG_TLS_KEY"),
+            sasl_user: variable("THALWEG_SASL_USER"),
+            sasl_password_file: path("THALWEG_SASL_PASSWORD_FILE"),
+            sasl_mechanism: variable("THALWEG_SASL_MECHANISM"),
+            sasl_password: variable("THALWEG_SASL_PASSWORD").map(Secret::new),
+        })
+    }
+
+    /// Fills the gaps from `fallback`, but never with another user's password or another certificate's key.
+    pub fn or(self, mut fallback: Credentials) -> Credentials {
+        if self.has_password() || differ(self.sasl_user.as_ref(), fallback.sasl_user.as_ref()) {
+            (fallback.sasl_password, fallback.sasl_password_file) = (None, None);
+        }
+        if differ(self.tls_cert.as_ref(), fallback.tls_cert.as_ref()) {
+            fallback.tls_key = None;
+        }
+        Credentials {
+            tls: self.tls || fallback.tls,
+            tls_ca: self.tls_ca.or(fallback.tls_ca),
+            tls_cert: self.tls_cert.or(fallback.tls_cert),
+            tls_key: self.tls_key.or(fallback.tls_key),
+            sasl_user: self.sasl_user.or(fallback.sasl_user),
+            sasl_password_file: self.sasl_password_file.or(fallback.sasl_password_file),
+            sasl_mechanism: self.sasl_mechanism.or(fallback.sasl_mechanism),
+            sasl_password: self.sasl_password.or(fallback.sasl_password),
+        }
+    }
+
+    /// Takes from the environment only the password that its user lacks.
+    pub fn or_password_from_environment(self) -> Result<Credentials, Failure> {
+        let Credentials { sasl_user, sasl_password, sasl_password_file, .. } = Credentials::from_environment()?;
+        let password = Credentials { sasl_user, sasl_password, sasl_password_file, ..Credentials::default() };
+        Ok(if self.sasl_user.is_some() { self.or(password) } else { self })
+    }
+
+    /// Checked and with absolute paths; `None` if nothing is set.
+    pub fn for_profile(self) -> Result<Option<Credentials>, Failure> {
+        let mut kept = self.or_password_from_environment()?;
+        let paths = [&mut kept.tls_ca, &mut kept.tls_cert, &mut kept.tls_key, &mut kept.sasl_password_file];
+        for path in paths.into_iter().flatten() {
+            *path = std::path::absolute(&*path)?;
+        }
+        // The password may come later, from the environment.
+        Credentials { sasl_password: Some(Secret::new(String::new())), ..kept.clone() }.load()?;
+        Ok((kept.uses_tls() || kept.sasl_user.is_some()).then_some(kept))
+    }
+
+    /// Reads the files.
+    pub fn load(&self) -> Result<Security, Failure> {
+        let mut security = Security::default();
+        if self.tls_key.is_some() && self.tls_cert.is_none() {
+            return Err(Failure::usage("--tls-key needs --tls-cert"));
+        }
+        if self.uses_tls() {
+            let identity = self.tls_cert.as_ref().map(|certificate| Identity {
+                certificate: certificate.clone(),
+                key: self.tls_key.as_ref().unwrap_or(certificate).clone(),
+            });
+            let with_tls = security.tls(self.tls_ca.as_deref(), identity.as_ref());
+            security = with_tls.map_err(|error| Failure::usage(error.to_string()))?;
+        }
+        let Some(user) = &self.sasl_user else {
+            if self.sasl_mechanism.is_some() || self.sasl_password_file.is_some() {
+                return Err(Failure::usage("a SASL mechanism or password file needs --sasl-user"));
+            }
+            return Ok(security);
+        };
+        let mechanism = self.sasl_mechanism.as_deref().unwrap_or("SCRAM-SHA-256");
+        let mechanism = mechanism.parse::<SaslMechanism>().map_err(Failure::usage)?;
+        let password = match (&self.sasl_password_file, &self.sasl_password) {
+            (Some(path), _) => password_in(path)?,
+            (None, Some(password)) => password.expose().to_owned(),
+            (None, None) => {
+                let remedy = "set THALWEG_SASL_PASSWORD, or give --sasl-password-file";
+                return Err(Failure::usage(format!("no password for user {user}; {remedy}")));
+            }
+        };
+        Ok(security.sasl(mechanism, user, password))
+    }
+
+    /// The settings as flags, each after a space. The password is never among them.
+    pub fn flags(&self) -> String {
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
+        let values = [
+            ("tls-ca", path(&self.tls_ca)),
+            ("tls-cert", path(&self.tls_cert)),
+            ("tls-key", path(&self.tls_key)),
+            ("sasl-user", self.sasl_user.clone()),
+            ("sasl-password-file", path(&self.sasl_password_file)),
+            ("sasl-mechanism", self.sasl_mechanism.clone()),
+        ];
+        let flags = values.into_iter().filter_map(|(name, value)| Some(format!(" --{name} {}", shell_word(&value?))));
+        self.tls.then(|| " --tls".to_owned()).into_iter().chain(flags).collect()
+    }
+
+    fn uses_tls(&self) -> bool {
+        self.tls || self.tls_ca.is_some() || self.tls_cert.is_some()
+    }
+
+    fn has_password(&self) -> bool {
+        self.sasl_password.is_some() || self.sasl_password_file.is_some()
+    }
+}
+
+fn differ<T: PartialEq>(a: Option<T>, b: Option<T>) -> bool {
+    a.zip(b).is_some_and(|(a, b)| a != b)
+}
+
+fn password_in(path: &Path) -> Result<String, Failure> {
+    let mut text = String::new();
+    let read = File::open(path).and_then(|file| file.take(PASSWORD_BYTES_MAX as u64 + 1).read_to_string(&mut text));
+    read.map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
+    let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    if password.is_empty() || password.contains('\n') || text.len() > PASSWORD_BYTES_MAX {
+        return Err(Failure::usage(format!("{} must hold a password on one line of at most 8 KiB", path.display())));
+    }
+    Ok(password.to_owned())
+}
+
+fn write_password<S: Serializer>(password: &Option<Secret>, to: S) -> Result<S::Ok, S::Error> {
+    password.as_ref().map(Secret::expose).serialize(to)
+}
+
+fn read_password<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Secret>, D::Error> {
+    String::deserialize(from).map(|text| Some(Secret::new(text)))
+}
+
+const HEADING: &str = "TLS and login";
+const PASSWORD_BYTES_MAX: usize = 8 << 10;
