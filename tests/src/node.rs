@@ -23,6 +23,7 @@ pub struct Node {
     dir: Option<TempDir>,
     data_dir: PathBuf,
     addr: String,
+    listen: String,
     http: String,
     settings: Vec<String>,
 }
@@ -53,10 +54,16 @@ impl Node {
     /// # Errors
     /// What the process printed, when it ends before it serves.
     pub fn try_start_in(data_dir: &Path, settings: &[&str]) -> Result<Node, String> {
+        Node::try_start_listening(data_dir, &[], settings)
+    }
+
+    /// As [`Node::try_start_in`], with further listeners (`NAME://ADDRESS`) after the one at [`Node::addr`].
+    pub fn try_start_listening(data_dir: &Path, listeners: &[&str], settings: &[&str]) -> Result<Node, String> {
         let (addr, http) = (free_addr(), free_addr());
+        let listen = [&[addr.as_str()], listeners].concat().join(",");
         let settings: Vec<String> = settings.iter().map(|s| (*s).to_owned()).collect();
-        let child = spawn(data_dir, &addr, &http, &settings)?;
-        Ok(Node { child, dir: None, data_dir: data_dir.to_owned(), addr, http, settings })
+        let child = spawn(data_dir, &listen, &http, &settings)?;
+        Ok(Node { child, dir: None, data_dir: data_dir.to_owned(), addr, listen, http, settings })
     }
 
     pub fn addr(&self) -> &str {
@@ -97,7 +104,7 @@ impl Node {
     pub fn restart(&mut self) -> Duration {
         let started = Instant::now();
         self.child =
-            spawn(&self.data_dir, &self.addr, &self.http, &self.settings).unwrap_or_else(|why| panic!("{why}"));
+            spawn(&self.data_dir, &self.listen, &self.http, &self.settings).unwrap_or_else(|why| panic!("{why}"));
         started.elapsed()
     }
 

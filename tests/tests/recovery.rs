@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
@@ -79,7 +80,10 @@ fn a_restore_keeps_what_is_newer_than_the_backup_and_repeats_no_number() {
     cli.ok("topic create moved -r 1 -c retention.ms=3600000");
     cli.ok("partition move moved:0 --to 1");
     cli.ok("topic create deleted recreated -r 3");
+    cli.ok("user create alice");
+    let acls = cli.json("acl add --principal alice --producer --topic t");
     cli.ok(&format!("cluster backup {backup}"));
+    assert_eq!(fs::metadata(&backup).unwrap().permissions().mode() & 0o777, 0o600);
     assert_eq!(cli.run(&format!("cluster backup {backup}")).code, 2, "a file is not replaced without confirmation");
 
     // Node 4 is a broker that the backup does not know, and that keeps running throughout.
@@ -120,6 +124,8 @@ fn a_restore_keeps_what_is_newer_than_the_backup_and_repeats_no_number() {
     let mut unread: Vec<char> = nodes.read("t -G g").replace('\n', "").chars().collect();
     unread.sort_unstable();
     assert_eq!(unread, ['1', 'b', 'c']);
+    assert_eq!(cli.json("acl list"), acls);
+    assert_eq!(cli.json("user list")[0]["name"], "alice");
     for topic in written {
         cli.ok_with(&format!("topic produce {topic}"), b"2\n");
         assert_eq!(nodes.read(topic), "1\n2\n", "{topic}");
@@ -182,7 +188,8 @@ impl Nodes {
             };
             let config = format!(
                 "data_dir = '{}'\n{role}\nbroker.id = {id}\nbroker.listen = ['{kafka}']\nhttp.listen = '{}'\n\
-                 properties.group.initial.rebalance.delay.ms = 0\n",
+                 properties.group.initial.rebalance.delay.ms = 0\n\
+                 properties.authorizer.enable = true\nproperties.super.users = 'User:ANONYMOUS'\n",
                 nodes.data(id).display(),
                 free_addr()
             );
