@@ -109,7 +109,8 @@ fn contents(image: &Image) -> Catalog {
         })
     });
     let brokers = image.brokers.keys().map(|id| id.0).collect();
-    Catalog { index: 0, brokers, topics: topics.collect(), configs: configs.collect() }
+    let level = if image.level() >= thalweg_proto::LEVEL_OF_TRANSACTIONS { image.level() } else { 0 };
+    Catalog { index: 0, level, brokers, topics: topics.collect(), configs: configs.collect() }
 }
 
 const FILE: &str = "topic-catalog";

@@ -13,15 +13,15 @@ use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, TopicId, Top
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    AcceptedLossRecord, AdoptLogs, BrokerRecord, BrokerRemoved, Catalog, ConfigRecord, LogReport, PartitionRecord,
-    Record, RecoveryRecord, RegisterBrokerRequest, TopicPartitions, TopicRecord, TopicRef,
+    AcceptedLossRecord, AdoptLogs, BrokerRecord, BrokerRemoved, Catalog, ConfigRecord, FeatureRecord, LogReport,
+    PartitionRecord, Record, RecoveryRecord, RegisterBrokerRequest, TopicPartitions, TopicRecord, TopicRef,
 };
 
 use super::context::Context;
 use super::election::Partition;
 use super::recovery::{must_report, unled};
 use super::state::{State, id_bytes, topic_id};
-use super::{Outcome, error, topics};
+use super::{Outcome, error, features, topics};
 
 /// The (leader epoch, log end offset) of each broker's log of one partition.
 type Copies = BTreeMap<NodeId, (i32, i64)>;
@@ -81,6 +81,7 @@ pub(super) fn adopt(state: &State, context: &Context, command: &AdoptLogs) -> (O
     let mut draft = Draft { state: state.clone(), records: Vec::new(), recovery, now_ms: context.time.0 };
     if recovery.pending {
         if let Some(catalog) = newer_catalog(recovery, command) {
+            draft.take_level(catalog);
             draft.take_topics(catalog);
             draft.take_configs(catalog);
             draft.take_brokers(catalog);
@@ -109,6 +110,15 @@ struct Draft<'a> {
 }
 
 impl Draft<'_> {
+    /// The logs may hold gaps and open transactions, which need their level. The level of ACLs is left to the operator: the catalog
+    /// has no ACLs, and until then an authorizer admits only super users.
+    fn take_level(&mut self, catalog: &Catalog) {
+        let level = catalog.level.min(thalweg_proto::LEVEL_OF_TRANSACTIONS);
+        if level > self.state.feature_level(features::VERSION) {
+            self.put(Kind::Feature(FeatureRecord { name: features::VERSION.to_owned(), level }));
+        }
+    }
+
     /// Skips a malformed record from a broker, which would otherwise stop every coordinator.
     fn put(&mut self, kind: Kind) {
         let record = Record { kind: Some(kind) };

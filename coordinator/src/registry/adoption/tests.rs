@@ -90,7 +90,7 @@ fn only_a_newer_catalog_changes_the_brokers_that_are_awaited() {
     let topics = vec![CatalogTopic { name: "t".into(), topic_id: id_bytes(OLD), internal: false, partitions }];
     let with = |index| AdoptLogs {
         reports: vec![report(1, &[])],
-        catalog: Some(Catalog { index, brokers: vec![1, 4], topics: topics.clone(), configs: Vec::new() }),
+        catalog: Some(Catalog { index, brokers: vec![1, 4], topics: topics.clone(), ..Catalog::default() }),
     };
     assert_eq!((awaited(&state, &with(10)), awaited(&state, &with(11))), (vec![2, 3], vec![4]));
 }
@@ -126,4 +126,14 @@ fn a_topic_that_only_an_older_source_lists_stays_deleted() {
     assert_eq!(adopted(OLD, &[], 20), None, "deleted after the backup");
     assert_eq!(adopted(NEW, &[NEW], 20), None, "created and deleted after the backup");
     assert_eq!(adopted(NEW, &[], 20), Some(NEW), "newer than every catalog");
+}
+
+#[test]
+fn old_registries_return_to_the_level_that_the_logs_need() {
+    for (level, expected) in [(0, 8), (9, 9), (10, 9)] {
+        let mut state = recovered(&[], NOW);
+        let catalog = Catalog { index: 20, level, brokers: vec![1], ..Catalog::default() };
+        assert!(apply(&mut state, vec![report(1, &[])], Some(catalog)));
+        assert_eq!(state.feature_level(features::VERSION), expected);
+    }
 }
