@@ -174,7 +174,8 @@ fn the_command_line_manages_users_and_acls_and_they_survive_a_crash() {
         ("acl delete --yes", 2),
         ("acl delete --principal alice", 2),
         ("acl delete --principal alice --yes", 0),
-        ("user delete alice", 0),
+        ("user delete alice", 2),
+        ("user delete alice --yes", 0),
         ("user delete alice", 3),
     ] {
         assert_eq!(cli.run(line).code, code, "{line}");

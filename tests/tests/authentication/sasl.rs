@@ -162,7 +162,7 @@ fn an_expired_session_serves_only_a_new_login_of_the_same_user() {
     assert_eq!(log_in(&mut renamed, SCRAM, "billing", PASSWORD).0.error_code, FAILED);
     renamed.expect_closed();
     assert_eq!(handshake(&mut downgraded, 1, "PLAIN"), ErrorCode::UnsupportedSaslMechanism.code());
-    Cli::at(secured.node.addr()).ok("user delete billing");
+    Cli::at(secured.node.addr()).ok("user delete billing --yes");
     thread::sleep(Duration::from_secs(3));
 
     assert!(!is_served(&mut expired));

@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use thalweg_client::admin::User;
 
+use super::confirm::Confirm;
 use super::connect::Connection;
 use super::failure::Failure;
 use super::output::{self, Output, Table};
@@ -136,18 +137,27 @@ pub struct Delete {
     /// The login name
     name: String,
     #[command(flatten)]
+    confirm: Confirm,
+    #[command(flatten)]
     connection: Connection,
 }
 
 impl Delete {
     async fn run(self) -> Result<(), Failure> {
-        if !self.connection.open().await?.admin().delete_user(&self.name).await? {
+        let admin = self.connection.open().await?.admin();
+        if admin.users().await?.iter().all(|user| user.name != self.name) {
+            return Err(not_found(&self.name, &self.connection));
+        }
+        output::note(&format!("User {} will no longer be able to log in.", quoted(&self.name)));
+        output::note("If it is the last administrator, only a restart with another super.users restores access.");
+        self.confirm.ask()?;
+        if !admin.delete_user(&self.name).await? {
             return Err(not_found(&self.name, &self.connection));
         }
         let principal = quoted(&format!("User:{}", self.name));
         let revoke = self.connection.commands().line(&format!("acl delete --principal {principal}"));
         output::note(&format!("deleted user {}", quoted(&self.name)));
-        output::note(&format!("Its open connections and ACLs remain; to revoke its access now, run {revoke}"));
+        output::note(&format!("Its open connections and ACLs remain; to remove the ACLs, run {revoke}"));
         Ok(())
     }
 }
