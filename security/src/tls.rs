@@ -88,8 +88,12 @@ impl Identity {
     fn load(&self) -> Result<Arc<SingleCertAndKey>, TlsError> {
         let chain = certificates(&self.certificate)?;
         check_dates(&chain[0]).map_err(|cause| invalid(&self.certificate, cause))?;
-        let key = PrivateKeyDer::from_pem_slice(&read(&self.key)?)
-            .map_err(|_| invalid(&self.key, "no unencrypted PEM private key in it"))?;
+        let key = PrivateKeyDer::from_pem_slice(&read(&self.key)?).map_err(|_| {
+            invalid(
+                &self.key,
+                "no unencrypted PEM private key in it; name the key file, or decrypt it with openssl pkey",
+            )
+        })?;
         match CertifiedKey::from_der(chain, key, &provider()) {
             Ok(certified) => Ok(Arc::new(certified.into())),
             Err(rustls::Error::InconsistentKeys(_)) => Err(invalid(

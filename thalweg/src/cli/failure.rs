@@ -40,6 +40,8 @@ impl Failure {
             "check the name's spelling, or give the address as a number"
         } else if cause.contains("got no answer") {
             "check that the machine is up and that no firewall drops what is sent to this port"
+        } else if cause.contains("CaUsedAsEndEntity") {
+            "the broker presents a CA's certificate; give it one with basicConstraints=CA:FALSE"
         } else if cause.contains("invalid peer certificate") {
             "name the brokers' CA with --tls-ca, and use a host name that their certificate lists"
         } else if cause.contains("fatal alert") {

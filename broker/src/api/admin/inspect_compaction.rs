@@ -40,7 +40,7 @@ async fn status(services: &Services, topic: &str) -> Vec<ReplicaCompaction> {
 fn compact(services: &Services, topic: &str, ends: &[(i32, i64)]) -> Result<(), Refusal> {
     if !services.topic_config(&services.image(), topic).cleanup_policy.compact {
         let message = format!(
-            "topic {topic} is not compacted; to keep only the last record of each key, run: \
+            "topic {topic} is not compacted; to delete its keyless records and all but the last of each key, run: \
              thalweg topic alter {topic} --append cleanup.policy=compact"
         );
         return Err((ErrorCode::PolicyViolation, message));
