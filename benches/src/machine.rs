@@ -35,6 +35,7 @@ impl Occasion {
         // Where a machine keeps what it builds is of no interest elsewhere.
         let named = |argument: String| match argument.find("/target/") {
             Some(at) if argument.starts_with('/') => argument[at + 1..].to_owned(),
+            _ if argument.contains(' ') => format!("{argument:?}"),
             _ => argument,
         };
         let arguments: Vec<String> = std::env::args().skip(1).map(named).collect();
