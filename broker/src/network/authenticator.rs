@@ -38,6 +38,9 @@ impl Authenticator {
         if certificates.is_none() && settings.mechanisms.contains(&SaslMechanism::Plain) {
             warn!(listener, "PLAIN without TLS sends passwords unencrypted; use SASL_SSL");
         }
+        if !authorizer::is_enabled(&config.properties) {
+            warn!(listener, "every admitted client has full access; set authorizer.enable=true to enforce ACLs");
+        }
         let mut super_users = authorizer::super_users(config.properties.text("super.users").unwrap_or_default().0);
         if !authenticates(&config.properties, listener) && super_users.any(|user| user == "User:ANONYMOUS") {
             warn!(listener, "clients without a certificate are super users; remove User:ANONYMOUS from super.users");
