@@ -174,7 +174,7 @@ mod tests {
     fn an_unknown_key_or_version_is_named_with_its_correlation_id() {
         let unknown = RequestError::UnknownApi { api_key: 4, api_version: 1, correlation_id: 5 };
         assert_eq!(header(&[0, 4, 0, 1, 0, 0, 0, 5]).unwrap_err(), unknown);
-        for (key, version) in [(ApiKey::ApiVersions, 9), (ApiKey::Produce, 2), (ApiKey::Produce, 12)] {
+        for (key, version) in [(ApiKey::ApiVersions, 9), (ApiKey::Produce, 2), (ApiKey::Produce, 14)] {
             let bytes = [0, key.code() as u8, 0, version as u8, 0, 0, 0, 5, 0xff, 0xff];
             let error = RequestError::UnsupportedVersion { api_key: key, api_version: version, correlation_id: 5 };
             assert_eq!(header(&bytes).unwrap_err(), error);
