@@ -40,7 +40,7 @@ enum Command {
     /// Run a node as a configuration file, flags and variables say
     Start(Box<StartArguments>),
     #[command(flatten)]
-    Verb(cli::Command),
+    Verb(Box<cli::Command>),
 }
 
 #[derive(clap::Args)]
@@ -64,7 +64,7 @@ fn main() -> ExitCode {
     let outcome = match arguments.command {
         Command::Dev(dev) => dev::run(&dev),
         Command::Start(start) => run_start(*start),
-        Command::Verb(verb) => return cli::run(verb, Arguments::command),
+        Command::Verb(verb) => return cli::run(*verb, Arguments::command),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

@@ -17,7 +17,7 @@ use super::output::{Output, Table, note, print_value};
 #[derive(Debug, Subcommand)]
 pub enum ProfileCommand {
     /// Name a cluster, and use it from now on
-    Create(Create),
+    Create(Box<Create>),
     /// List profiles; a star marks the one in use
     List(List),
     /// Use a profile where no -b, --profile or THALWEG_BROKERS says otherwise
