@@ -2,29 +2,27 @@
 //!
 //! One task at a time; by the time [`Reconciler::apply`] returns, the partitions serve as the image says.
 
+mod opening;
+
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::join_all;
-use thalweg_model::{
-    ErrorCode, Offset, PartitionEpoch, PartitionIndex, TopicConfig, TopicId, TopicName, TopicPartition,
-};
-use thalweg_storage::{LogConfig, LogDir, OpenError, PartitionLog, ScrubError, is_damaged_topic_id};
+use thalweg_model::{ErrorCode, PartitionEpoch, PartitionIndex, TopicConfig, TopicId, TopicName, TopicPartition};
+use thalweg_storage::{LogConfig, PartitionLog};
 use tokio::task::JoinHandle;
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
+use self::opening::open_one;
 use super::repair::ReplicaRepair;
 use super::replica_fetcher::ReplicaFetcherManager;
 use crate::machine::image::{Changes, Image, TopicImage};
 use crate::machine::replica::ReplicaSettings;
-use crate::partition::integrity::{Cause, DamagedReplica, Job};
 use crate::partition::log_dirs::{FoundLog, LogDirs};
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
-use crate::partition::partitions::{NewPartition, Partition};
-use crate::partition::writer::{Configuration, PartitionWriter, replica_of};
-use crate::transport::open_files;
+use crate::partition::partitions::Partition;
+use crate::partition::writer::{Configuration, PartitionWriter};
 
 /// Owner of the set of local partitions.
 pub struct Reconciler {
@@ -56,16 +54,6 @@ struct Wanted {
     is_new: bool,
     /// What is said of the topic is no older than this life.
     is_current: bool,
-}
-
-/// Why a replica has no open log.
-enum Unopened {
-    /// Its files in this directory are damaged or missing.
-    Damaged(PathBuf, String),
-    /// There is no space or no file descriptor for it now.
-    Deferred,
-    /// The cause has been logged.
-    Other,
 }
 
 impl Reconciler {
@@ -409,149 +397,6 @@ fn replica_settings(manager: &ReplicaManager, config: &TopicConfig) -> ReplicaSe
         min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
         lag_max: manager.config.properties.millis("replica.lag.time.max.ms"),
     }
-}
-
-fn open_one(manager: &ReplicaManager, dirs: &LogDirs, wanted: Wanted, found: Vec<FoundLog>) -> Option<PartitionWriter> {
-    let log_config = log_config(manager, &wanted.config);
-    let opened = match choose(found, wanted.topic_id) {
-        Some(mut found) => {
-            found.log.set_config(log_config);
-            dirs.count(found.dir.path());
-            Ok((found.dir, found.log))
-        }
-        None => open_or_create(dirs, &wanted, log_config),
-    };
-    manager.resources.set_deferred(&wanted.tp, matches!(opened, Err(Unopened::Deferred)));
-    // The coordinator hears of a failure with the next heartbeat.
-    let (dir, log) = match opened.and_then(|(dir, log)| check_segments(dirs, dir, log)) {
-        Ok(opened) => opened,
-        Err(Unopened::Damaged(dir, reason)) => {
-            let (topic_id, cause) = (wanted.topic_id, Cause::Damage(reason));
-            manager
-                .partitions
-                .note_damaged(wanted.tp, DamagedReplica { topic_id, dir, cause, active_epoch: None, job: Job::None });
-            return None;
-        }
-        // A replica that waits for room is not offline: that would put its records in doubt.
-        Err(Unopened::Deferred) => return None,
-        Err(Unopened::Other) => {
-            manager.partitions.note_unopened(wanted.topic_id, wanted.tp.partition);
-            return None;
-        }
-    };
-    let stored = dir.high_watermark(&wanted.tp);
-    let partition = Partition::new(NewPartition {
-        worker: manager.workers().owner_of(wanted.topic_id, wanted.tp.partition),
-        topic_id: wanted.topic_id,
-        index: wanted.tp.partition,
-        dir: dir.path().to_owned(),
-        view: log.view(),
-        high_watermark: stored.unwrap_or(Offset::ZERO).max(log.log_start_offset()).min(log.log_end_offset()),
-        topic: wanted.tp.topic,
-        config: wanted.config,
-    });
-    let settings = replica_settings(manager, &partition.config());
-    let replica = replica_of(manager.node_id(), settings, &partition);
-    // After a clean shutdown the recovery point has proved that the log is complete.
-    let is_proved = dir.clean_stop().is_some() && log.log_end_offset() > Offset::ZERO;
-    let mut writer = PartitionWriter::new(Arc::new(partition), log, replica, manager.worker_env.clone());
-    writer.set_unverified(if is_proved { Duration::ZERO } else { settings.lag_max });
-    Some(writer)
-}
-
-fn check_segments(
-    dirs: &LogDirs,
-    dir: Arc<LogDir>,
-    log: PartitionLog,
-) -> Result<(Arc<LogDir>, PartitionLog), Unopened> {
-    match log.snapshot().check_segment_ends() {
-        Ok(()) => {}
-        Err(ScrubError::Io(error)) => {
-            warn!(tp = %log.topic_partition(), %error, "the sealed segments are left to the scrub")
-        }
-        Err(ScrubError::Damaged(damage)) => {
-            dirs.discount(dir.path());
-            return Err(Unopened::Damaged(dir.path().to_owned(), damage.to_string()));
-        }
-    }
-    Ok((dir, log))
-}
-
-fn open_or_create(dirs: &LogDirs, wanted: &Wanted, config: LogConfig) -> Result<(Arc<LogDir>, PartitionLog), Unopened> {
-    if dirs.undeleted().iter().any(|(_, tp)| *tp == wanted.tp) {
-        return Err(Unopened::Deferred);
-    }
-    // One that could not be opened at start, or was half made, is where it was.
-    for dir in dirs.all() {
-        match dir.open_partition(&wanted.tp, wanted.topic_id, config.clone()) {
-            Ok(log) => {
-                dirs.count(dir.path());
-                return Ok((Arc::clone(dir), log));
-            }
-            Err(OpenError::NotFound { .. } | OpenError::LogDirOffline) => {}
-            Err(error) if error.shortage().is_some() => return Err(Unopened::Deferred),
-            Err(error @ OpenError::Corrupt { .. }) => {
-                return Err(Unopened::Damaged(dir.path().to_owned(), error.to_string()));
-            }
-            // Of a deleted topic: only its damage has kept it so long.
-            Err(error @ OpenError::OtherTopicId { .. }) if wanted.is_current => {
-                match dir.set_aside_partition(&wanted.tp) {
-                    Ok(name) => warn!(tp = %wanted.tp, %error, %name, "a log is set aside, and another one begun"),
-                    Err(error) if error.shortage().is_some() => return Err(Unopened::Deferred),
-                    Err(error) => {
-                        error!(tp = %wanted.tp, %error, "a log cannot be set aside");
-                        return Err(Unopened::Other);
-                    }
-                }
-            }
-            Err(error) => {
-                error!(tp = %wanted.tp, %error, "a partition is not served: its log cannot be opened");
-                return Err(Unopened::Other);
-            }
-        }
-    }
-    let had_records = |dir: &&Arc<LogDir>| !dir.is_offline() && dir.flushed_offset(&wanted.tp) > Offset::ZERO;
-    if let Some(dir) = dirs.all().iter().find(had_records).filter(|_| !wanted.is_new) {
-        let (path, end) = (dir.path().join(wanted.tp.to_string()), dir.flushed_offset(&wanted.tp));
-        let reason = format!("{} is missing; it had records up to offset {end}", path.display());
-        return Err(Unopened::Damaged(dir.path().to_owned(), reason));
-    }
-    if !dirs.is_whole() && !wanted.is_spare && !wanted.is_new {
-        // An empty log in its place would pass for the one that is counted on.
-        error!(tp = %wanted.tp, "a partition is not served: its log may be in a log directory that does not work");
-        return Err(Unopened::Other);
-    }
-    if open_files::too_many_for_partition(dirs.partition_count()).is_some() {
-        return Err(Unopened::Deferred);
-    }
-    let Some(dir) = dirs.place() else {
-        error!(tp = %wanted.tp, "a partition cannot be made: no log directory works");
-        return Err(Unopened::Other);
-    };
-    match dir.create_partition(&wanted.tp, wanted.topic_id, config) {
-        Ok(log) => {
-            info!(tp = %wanted.tp, topic_id = %wanted.topic_id, dir = %dir.path().display(), "partition made");
-            Ok((dir, log))
-        }
-        Err(error) => {
-            dirs.discount(dir.path());
-            if error.shortage().is_some() {
-                return Err(Unopened::Deferred);
-            }
-            error!(tp = %wanted.tp, %error, "a partition cannot be made");
-            Err(Unopened::Other)
-        }
-    }
-}
-
-/// Of a partition's logs the one of this life of the topic; sets the others aside.
-fn choose(mut found: Vec<FoundLog>, topic_id: TopicId) -> Option<FoundLog> {
-    let at = found.iter().position(|one| one.log.topic_id() == topic_id);
-    let chosen = at.map(|at| found.swap_remove(at));
-    // One whose `partition.metadata` is damaged is closed, and opened again with the right id.
-    found.retain(|one| chosen.is_some() || !is_damaged_topic_id(one.log.topic_id(), topic_id));
-    found.into_iter().for_each(FoundLog::set_aside);
-    chosen
 }
 
 /// Partitions made or opened at a time: enough that the disk syncs for many at once; each has a thread meanwhile.
