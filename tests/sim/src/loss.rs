@@ -122,6 +122,10 @@ impl World {
             return false;
         }
         let (log, high_watermark) = (&this.disk.logs[partition], replica.high_watermark());
+        // Until its watermark reaches its own epoch, a new leader may expose less than its predecessor did.
+        if !losses.is_recovered && log.record(high_watermark).is_some_and(|next| next.epoch < registered.leader_epoch) {
+            return false;
+        }
         self.checker.losses_mut(partition).is_open = false;
         if let Err(what) = self.checker.begin_anew(partition, log, high_watermark, losses.is_recovered) {
             self.checker.fail(4, format!("partition {partition}, broker {}: {what}", broker + 1));

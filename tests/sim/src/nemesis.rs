@@ -375,6 +375,10 @@ impl World {
         {
             min_isr = fewest.max(1);
         }
+        // The change may reach a topic that is being created, on any brokers.
+        if self.parts.live().is_empty() && self.brokers.iter().filter(|one| one.is_in_trouble()).count() >= min_isr {
+            return false;
+        }
         for partition in self.parts.live() {
             let Some(registered) = self.partition(partition) else { return false };
             let hit = registered.replicas.iter().filter(|id| self.is_hit(partition, id)).count();
