@@ -427,7 +427,9 @@ impl PartitionLog {
     fn write_snapshot(&mut self) -> io::Result<Arc<dyn DiskFile>> {
         self.finish_rollback()?;
         let offset = self.active.next_offset;
-        let bytes = producer_snapshot::encode(&self.producers, &txn_repair::digests(&self.segments)?);
+        // Release 0.1.0 cannot read digests. The start marker shows that it can no longer return.
+        let digests = self.start_marker.map(|_| txn_repair::digests(&self.segments)).transpose()?;
+        let bytes = producer_snapshot::encode(&self.producers, &digests.unwrap_or_default());
         let file = self.place.open(offset, SNAPSHOT, OpenMode::CreateOrWrite)?;
         // Not truncated first: on a full disk an existing snapshot would not get its space back.
         if let Err(error) = file.write_at(&bytes, 0).and_then(|()| file.set_len(bytes.len() as u64)) {

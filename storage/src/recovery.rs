@@ -160,7 +160,8 @@ impl Recovery<'_> {
         let epochs = self.recover_epochs(&segments, &scanned, log_start_offset)?;
         // Nothing else of the scan is needed: the producers' state is to have its room.
         let builder = scanned.into_iter().next_back().map_or_else(IndexBuilder::new, |last| last.builder);
-        let (producers, snapshots) = self.recover_producers(&segments, files.snapshots, point)?;
+        let (producers, snapshots) =
+            self.recover_producers(&segments, files.snapshots, point, start_marker.is_some())?;
         self.rebuild_sealed(&segments[..begin], &files.names)?;
         if self.dir.is_doubtful() {
             self.write_anew(&segments[begin..], point)?;
@@ -308,6 +309,7 @@ impl Recovery<'_> {
         segments: &[Arc<Segment>],
         mut snapshots: BTreeSet<Offset>,
         point: Offset,
+        writes_digests: bool,
     ) -> Result<(ProducerState, BTreeSet<Offset>), OpenError> {
         let log_end_offset = segments.last().map_or(Offset::ZERO, |segment| segment.end().next_offset);
         let beyond = snapshots.split_off(&log_end_offset.plus(1));
@@ -318,7 +320,7 @@ impl Recovery<'_> {
         let limit = point.min(log_end_offset);
         let loaded = producer_replay::load_snapshot(self.place, self.config, &mut snapshots, limit)
             .map_err(|error| self.io(error))?;
-        if let Some(loaded) = &loaded {
+        if let Some(loaded) = loaded.as_ref().filter(|loaded| writes_digests || !loaded.digests.is_empty()) {
             match txn_repair::repair(segments, self.config, &mut snapshots, loaded).map_err(|error| self.io(error))? {
                 Repair::Done { rebuilt_count } => self.report.rebuilt_count += rebuilt_count,
                 Repair::Damaged { base_offset } => {

@@ -13,6 +13,7 @@ use thalweg_world::disk::{Disk, Fault, OpenMode, Operation, SimDisk};
 /// A closed log of several segments in which two producers' transactions overlap, and its aborted transactions.
 fn closed_log() -> (SimDisk, Vec<AbortedTxn>) {
     let (disk, dir, mut log) = new_log(small_config());
+    log.mark_log_start().unwrap();
     for round in 0..11 {
         append(&mut log, transactional(1, 0, round * 2, 2)).unwrap();
         append(&mut log, transactional(2, 0, round, 1)).unwrap();
@@ -152,4 +153,20 @@ fn a_refused_write_does_not_lower_the_last_stable_offset() {
     assert!(append(&mut log, marker(2, 0, false)).is_err());
     append(&mut log, batch(0, 1)).unwrap();
     assert_eq!((log.last_stable_offset(), aborted(&log)), (Offset(1), Vec::new()));
+}
+
+#[test]
+fn a_snapshot_has_no_digests_while_the_released_binary_may_return() {
+    let snapshot_len = |is_finalized: bool, committed: bool| {
+        let (disk, _dir, mut log) = new_log(small_config());
+        if is_finalized {
+            log.mark_log_start().unwrap();
+        }
+        append(&mut log, transactional(1, 0, 0, 1)).unwrap();
+        append(&mut log, marker(1, 0, committed)).unwrap();
+        log.close().unwrap();
+        disk.contents(&partition_path("00000000000000000002.snapshot")).unwrap().len()
+    };
+    assert_eq!(snapshot_len(false, false), snapshot_len(false, true));
+    assert_eq!(snapshot_len(true, false), snapshot_len(true, true) + 16);
 }

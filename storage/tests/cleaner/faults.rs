@@ -19,6 +19,7 @@ use crate::support::{dir_path, marker, open_dir, open_log, small_config, tp};
 /// Two groups of segments, with a tombstone and an aborted transaction that span both.
 fn history() -> SimDisk {
     let mut replica = Replica::with(&["a bc"]);
+    replica.log.mark_log_start().unwrap();
     replica.append(in_txn(1, 0, "b"));
     replica.roll();
     replica.dir.write_checkpoints().unwrap();
