@@ -12,7 +12,7 @@ pub mod v1 {
 
 /// The levels of the feature `thalweg.version` that this program can work at (REPLICATION R4). A new one comes with whatever is
 /// added to commands or records; none was given up yet.
-pub const LEVELS: RangeInclusive<u32> = 1..=10;
+pub const LEVELS: RangeInclusive<u32> = 1..=11;
 
 /// The level at which brokers heed `log.durability`, since the coordinators do.
 pub const LEVEL_OF_ONE_DURABILITY: u32 = 6;
@@ -28,6 +28,18 @@ pub const LEVEL_OF_TRANSACTIONS: u32 = 9;
 
 /// The level of users and ACLs.
 pub const LEVEL_OF_SECURITY: u32 = 10;
+
+/// The level of node certificates.
+pub const LEVEL_OF_NODE_IDENTITY: u32 = 11;
+
+/// The level of client quotas.
+pub const LEVEL_OF_QUOTAS: u32 = 11;
+
+/// The level at which log directories have a journal. Older binaries refuse such a directory.
+pub const LEVEL_OF_JOURNAL: u32 = 11;
+
+/// The level of consumer groups (KIP-848), share groups (KIP-932) and group configs.
+pub const LEVEL_OF_ASSIGNMENT: u32 = 11;
 
 /// The most ACLs or credentials that one request changes.
 pub const SECURITY_CHANGES_MAX: usize = 10_000;
