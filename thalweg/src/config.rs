@@ -1,7 +1,9 @@
 //! The configuration file: what a node is, where it keeps its data, what it listens on.
 
+mod kafka;
 mod listeners;
 mod overrides;
+mod properties;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -15,9 +17,14 @@ use thalweg_broker::config::security::Protocol;
 use thalweg_coordinator::CoordinatorPeer;
 
 use crate::joining::{JoinArguments, Membership};
+use crate::{environment, text_file, values};
+use kafka::keys::{Support, support};
+use kafka::{ConfigFile, Import, Settings};
 
+pub use kafka::Variables;
 pub use listeners::{Advertise, Listen};
 pub use overrides::Overrides;
+pub use properties::pairs as property_pairs;
 
 /// A node's configuration; each field's meaning and default stand in [`commented_defaults`].
 #[derive(Clone, Debug, Deserialize)]
@@ -71,6 +78,7 @@ pub struct BrokerSection {
 #[serde(deny_unknown_fields, default)]
 pub struct CoordinatorSection {
     pub id: Option<u64>,
+    #[serde(deserialize_with = "listeners::address")]
     pub listen: SocketAddr,
     pub advertised: Option<String>,
     pub peers: Vec<String>,
@@ -79,6 +87,7 @@ pub struct CoordinatorSection {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct HttpSection {
+    #[serde(deserialize_with = "listeners::address")]
     pub listen: SocketAddr,
 }
 
@@ -103,17 +112,41 @@ impl NodeConfig {
     /// A file that cannot be read, is no TOML, or names something unknown: names the file, the line and what is known. What
     /// does not fit together: names the keys.
     pub fn read(path: Option<&Path>, overrides: Overrides) -> Result<NodeConfig> {
-        let text = match path {
-            Some(path) => std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?,
-            None => String::new(),
-        };
+        Ok(NodeConfig::load(path, overrides)?.0)
+    }
+
+    /// As [`NodeConfig::read`], and reports what was taken from Kafka's settings.
+    pub fn load(path: Option<&Path>, mut overrides: Overrides) -> Result<(NodeConfig, Import)> {
         let named = || path.map(|path| path.display().to_string()).unwrap_or_default();
-        let mut config = NodeConfig::parse(&text).with_context(named)?;
+        let (mut config, file) = NodeConfig::read_file(path).with_context(|| format!("cannot read {}", named()))?;
+        let import = kafka::import(file, &environment::variables(), &mut overrides, &mut config)?;
         overrides.apply(&mut config)?;
-        if let Some(membership) = Membership::load(&config.data_dir)? {
+        for dir in config.broker.log_dirs.iter_mut().chain([&mut config.data_dir]) {
+            *dir = values::path(std::mem::take(dir)).map_err(|cause| anyhow!(cause))?;
+        }
+        if !config.data_dir.as_os_str().is_empty()
+            && let Some(membership) = Membership::load(&config.data_dir)?
+        {
             membership.apply(&mut config)?;
         }
-        if path.is_none() { config.checked() } else { config.checked().with_context(named) }
+        let config = if path.is_none() { config.checked() } else { config.checked().with_context(named) };
+        Ok((config?, import))
+    }
+
+    /// A file that is not valid for Thalweg is Kafka's if its name or one of its keys says so.
+    fn read_file(path: Option<&Path>) -> Result<(NodeConfig, ConfigFile)> {
+        let Some(path) = path else { return Ok((NodeConfig::parse("")?, ConfigFile::None)) };
+        let error = match text_file::read(path).map_err(Into::into).and_then(|text| NodeConfig::parse(&text)) {
+            Ok(config) => return Ok((config, ConfigFile::Toml)),
+            Err(error) if path.is_file() => error,
+            Err(error) => return Err(error),
+        };
+        let is_named = |ending: &str| path.extension().is_some_and(|extension| extension == ending);
+        let settings = text_file::read_properties(path).map(Settings);
+        if is_named("properties") || (!is_named("toml") && settings.as_ref().is_ok_and(Settings::describe_a_node)) {
+            return Ok((NodeConfig::parse("")?, ConfigFile::Kafka(settings?)));
+        }
+        Err(error)
     }
 
     fn parse(text: &str) -> Result<NodeConfig> {
@@ -167,8 +200,25 @@ impl NodeConfig {
     /// # Errors
     /// An unknown property or an invalid value.
     pub fn parsed_properties(&self) -> Result<Properties> {
+        properties::parse(&self.property_texts()?)
+    }
+
+    /// Logs one line with the settings that have no effect, `not_needed` among them.
+    ///
+    /// # Errors
+    /// As [`NodeConfig::parsed_properties`].
+    pub fn check_settings(&self, not_needed: &[String]) -> Result<()> {
+        self.parsed_properties()?;
         let texts = self.property_texts()?;
-        Ok(Properties::parse(texts.iter().map(|(key, value)| (key.as_str(), value.as_str())))?)
+        let keys = texts.iter().filter(|(key, value)| support(key, value) == Support::NotNeeded).map(|(key, _)| key);
+        let names: Vec<&str> = keys.chain(not_needed).map(String::as_str).collect();
+        if !names.is_empty() {
+            tracing::warn!("these Kafka settings are not needed and have no effect: {}", names.join(", "));
+        }
+        for dir in self.broker.log_dirs.iter().chain([&self.data_dir]).filter(|dir| dir.starts_with("~")) {
+            tracing::warn!("using the existing directory ./{}, which is not in the home directory", dir.display());
+        }
+        Ok(())
     }
 
     pub fn has_role(&self, role: Role) -> bool {
@@ -180,12 +230,7 @@ impl NodeConfig {
     /// # Errors
     /// A word without `=`; whoever typed it is at fault. Unknown keys are found when the node starts.
     pub fn set_properties(&mut self, words: &[String]) -> Result<()> {
-        for word in words {
-            let Some((key, value)) = word.split_once('=') else {
-                bail!("--set takes key=value, such as --set num.partitions=4, not '{word}'");
-            };
-            self.properties.insert(key.trim().to_owned(), toml::Value::String(value.trim().to_owned()));
-        }
+        self.properties.extend(properties::pairs(words)?.into_iter().map(|(key, value)| (key, value.into())));
         Ok(())
     }
 

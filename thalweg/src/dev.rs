@@ -71,6 +71,7 @@ pub fn run(arguments: &DevArguments) -> Result<()> {
     };
     config.set_properties(&arguments.set)?;
     telemetry::start(config.log.format, &config.log.level)?;
+    config.check_settings(&[])?;
     node::run(config, StopWith::Signals, |node| telemetry::say(&banner(node, arguments, started)))
 }
 

@@ -16,6 +16,9 @@ mod reserve;
 mod shortage;
 mod shutdown;
 mod telemetry;
+mod text;
+mod text_file;
+mod values;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -35,9 +38,9 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run a node on this machine for development: no set-up, loopback only
+    /// Run a development node on this machine, with no setup
     Dev(dev::DevArguments),
-    /// Run a node as a configuration file, flags and variables say
+    /// Run a node from a configuration file, flags and environment variables
     Start(Box<StartArguments>),
     #[command(flatten)]
     Verb(Box<cli::Command>),
@@ -45,12 +48,12 @@ enum Command {
 
 #[derive(clap::Args)]
 struct StartArguments {
-    /// The configuration file (TOML); `--print-config` shows every key with its default
+    /// A TOML file (see --print-config), or Kafka's server.properties
     #[arg(long, env = "THALWEG_CONFIG")]
     config: Option<PathBuf>,
     #[command(flatten)]
     overrides: Overrides,
-    /// Stop when standard input ends: for whoever starts nodes and must not leave any behind
+    /// Stop when standard input closes, so that the node does not outlive its parent
     #[arg(long, hide = true)]
     stop_with_parent: bool,
     /// Print a commented configuration with the defaults and exit
@@ -59,10 +62,15 @@ struct StartArguments {
 }
 
 fn main() -> ExitCode {
-    let arguments = Arguments::from_arg_matches(&environment::without_empty(Arguments::command()).get_matches());
+    let arguments = Arguments::from_arg_matches(&environment::prepare(Arguments::command()).get_matches());
     let arguments = arguments.unwrap_or_else(|error| error.exit());
     let outcome = match arguments.command {
-        Command::Dev(dev) => dev::run(&dev),
+        Command::Dev(dev) => {
+            if let Some(warning) = environment::unread_variables(&Arguments::command(), "dev") {
+                telemetry::pass_on(&format!("warning: {warning}"));
+            }
+            dev::run(&dev)
+        }
         Command::Start(start) => run_start(*start),
         Command::Verb(verb) => return cli::run(*verb, Arguments::command),
     };
@@ -80,8 +88,16 @@ fn run_start(arguments: StartArguments) -> Result<()> {
         telemetry::say(&config::commented_defaults());
         return Ok(());
     }
-    let config = NodeConfig::read(arguments.config.as_deref(), arguments.overrides)?;
+    let (config, import) = NodeConfig::load(arguments.config.as_deref(), arguments.overrides)?;
     telemetry::start(config.log.format, &config.log.level)?;
+    for warning in import.warnings.iter().chain(&environment::unread_variables(&Arguments::command(), "start")) {
+        tracing::warn!("{warning}");
+    }
+    if import.uses_variables {
+        tracing::info!("this node is configured through KAFKA_* variables");
+    }
+    config.check_settings(&import.not_needed)?;
+    import.remember(&config.data_dir)?;
     let stop_with = if arguments.stop_with_parent { StopWith::Parent } else { StopWith::Signals };
     node::run(config, stop_with, |node| {
         let listening: Vec<String> = node.addresses().iter().map(ToString::to_string).collect();

@@ -35,7 +35,11 @@ pub async fn open_store(config: &mut NodeConfig) -> Result<RocksStore> {
         Err(cause) if cause.kind() == ErrorKind::InvalidData => cause,
         opened => return opened.with_context(context),
     };
-    let node = format!("--data-dir {} --coordinator-id {}", config.data_dir.display(), config.coordinator.number());
+    let node = format!(
+        "--data-dir {} --coordinator-id {}",
+        crate::text::shell_word(&config.data_dir.to_string_lossy()),
+        config.coordinator.number()
+    );
     let way_out = format!(
         "run `thalweg coordinator recover {node}` to continue with what is readable, or `thalweg cluster restore \
          FILE {node}` to use a backup"

@@ -4,23 +4,73 @@ use std::io::{self, IsTerminal, Write};
 
 use anyhow::{Context, Result};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
 use crate::config::LogFormat;
+use crate::text::{printable, printable_lines};
 
 /// Sends logs to standard error. `level` is a level or a filter such as `info,thalweg_broker=debug`.
 ///
 /// # Errors
 /// A filter that cannot be read; the configuration's fault.
 pub fn start(format: LogFormat, level: &str) -> Result<()> {
-    let filter = EnvFilter::try_new(level).with_context(|| format!("log.level '{level}' is no level and no filter"))?;
+    let (filter, unknown) = directives(level);
+    let filter = EnvFilter::try_new(filter).with_context(|| format!("invalid log.level '{level}'; {LEVELS}"))?;
     let logs = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
     // A failed write would be reported with `eprintln!`, which panics if standard error is a file on a full disk.
     let logs = logs.log_internal_errors(false);
     match format {
-        LogFormat::Text => logs.with_ansi(io::stderr().is_terminal()).init(),
+        LogFormat::Text => logs.with_ansi(io::stderr().is_terminal()).fmt_fields(EscapedFields).init(),
         LogFormat::Json => logs.json().flatten_event(true).init(),
     }
+    for word in unknown {
+        tracing::warn!("'{word}' in log.level is not a level or a module of Thalweg; {LEVELS}");
+    }
     Ok(())
+}
+
+/// Returns the filter and its unknown words. `EnvFilter` takes any word for a module and turns all others off, so a
+/// filter with an unknown word gets the default level.
+fn directives(level: &str) -> (String, Vec<&str>) {
+    let words = level.split(',').map(str::trim).filter(|word| !word.is_empty());
+    let mut words: Vec<String> = words
+        .map(|word| match word.rsplit_once('=') {
+            Some((module, level)) => format!("{module}={}", level_name(level)),
+            None => level_name(word).to_owned(),
+        })
+        .collect();
+    let is_level = |word: &str| level_name(word).parse::<LevelFilter>().is_ok();
+    let is_known =
+        |word: &str| is_level(word) || word.contains('=') || MODULES.iter().any(|name| word.starts_with(name));
+    let unknown: Vec<&str> =
+        level.split(',').map(str::trim).filter(|word| !word.is_empty() && !is_known(word)).collect();
+    if words.is_empty() || (!unknown.is_empty() && !words.iter().any(|word| is_level(word))) {
+        words.insert(0, crate::config::LogSection::default().level);
+    }
+    (words.join(","), unknown)
+}
+
+/// Accepts the level names of Log4j, Python and syslog.
+fn level_name(word: &str) -> &str {
+    match word.to_ascii_lowercase().as_str() {
+        "warning" => "warn",
+        "err" | "fatal" | "critical" => "error",
+        "none" => "off",
+        _ => word,
+    }
+}
+
+/// Keeps each entry on one line, whatever names clients choose.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&printable(&text))
+    }
 }
 
 /// One message to standard output, flushed, so that whoever started the process sees it at once.
@@ -37,7 +87,7 @@ pub fn pass_on(line: &str) {
 
 /// The reason why the process ends, as one line with its causes.
 pub fn complain(error: &anyhow::Error) {
-    let _ = writeln!(io::stderr(), "thalweg: {}", one_line(error));
+    let _ = writeln!(io::stderr(), "thalweg: {}", printable_lines(&one_line(error)));
 }
 
 /// Many errors quote their cause themselves; it is not said twice.
@@ -51,9 +101,19 @@ fn one_line(error: &anyhow::Error) -> String {
     line
 }
 
+const LEVELS: &str = "use error, warn, info, debug, trace, or a filter such as info,thalweg_broker=debug";
+const MODULES: [&str; 3] = ["thalweg", "openraft", "audit"];
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_misspelled_level_does_not_turn_the_log_off() {
+        assert_eq!(directives("WARNING, audit=fatal"), ("warn,audit=error".to_owned(), vec![]));
+        assert_eq!(directives("verbose"), ("info,openraft=error,verbose".to_owned(), vec!["verbose"]));
+        assert_eq!(directives("thalweg_broker").0, "thalweg_broker");
+    }
 
     #[test]
     fn a_cause_is_said_once() {

@@ -22,7 +22,7 @@ fn a_listener_that_cannot_speak_its_protocol_stops_the_start() {
         ("SSL", identity("password", "server.key"), "no PEM certificate"),
         ("SSL", identity("server.pem", "password"), "no unencrypted PEM private key"),
         ("SSL", identity("server.pem", "server.key") + " ssl.client.auth=required", "ssl.truststore.location"),
-        ("SSL", format!("ssl.key.password={PASSWORD}"), "unknown property"),
+        ("SSL", format!("ssl.key.password={PASSWORD}"), "unencrypted PEM"),
         ("SSL", format!("ssl.key.location=-----BEGIN{PASSWORD}"), "not PEM text"),
         ("SASL_SSL", map("SASL_SSL:PLAINTEXT"), "keep the protocol of its name"),
         ("external", map("extrenal:SASL_SSL"), "does not name it"),

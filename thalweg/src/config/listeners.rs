@@ -10,6 +10,8 @@ use serde::{Deserialize, Deserializer};
 use thalweg_broker::config::Network;
 use thalweg_broker::{Advertised, ListenerConfig};
 
+use crate::values;
+
 /// Where to listen: `[NAME://]ADDRESS:PORT`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listen {
@@ -37,12 +39,12 @@ impl FromStr for Listen {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Listen, String> {
-        let (name, address) = match text.split_once("://") {
+        let (name, address) = match text.trim().split_once("://") {
             Some((name, address)) => (Some(listener_name(name)?), address),
             None => (None, text),
         };
-        let address = address.parse().map_err(|_| {
-            format!("'{text}' is not where to listen: an address of this machine and a port, such as 0.0.0.0:9092 or internal://0.0.0.0:9092")
+        let address = values::socket_address(address).map_err(|_| {
+            format!("'{text}' is not a listener; use an address of this machine and a port, such as 0.0.0.0:9092 or internal://0.0.0.0:9092")
         })?;
         Ok(Listen { name, address })
     }
@@ -52,7 +54,7 @@ impl FromStr for Advertise {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Advertise, String> {
-        let (head, address) = match text.split_once("://") {
+        let (head, address) = match text.trim().split_once("://") {
             Some((head, address)) => (Some(head), address),
             None => (None, text),
         };
@@ -63,8 +65,8 @@ impl FromStr for Advertise {
         let address: Advertised = address.parse()?;
         if address.host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
             return Err(format!(
-                "clients cannot connect to {}: it is every address of a machine and none that they could reach; leave it \
-                 out, and they are told the address that they came in on",
+                "clients cannot connect to {}: it is a wildcard address; leave it out to advertise the address that \
+                 each client connected to",
                 address.host
             ));
         }
@@ -108,8 +110,8 @@ pub fn listeners(
         match one.network {
             None if listener.advertised.is_some() => {
                 bail!(
-                    "broker.advertised has two addresses for all clients of listener {name}; one is all it can tell, others \
-                     are for networks: {name}@10.0.0.0/8://{address}"
+                    "broker.advertised has two addresses for all clients of listener {name}; keep one, or limit one \
+                     to a network: {name}@10.0.0.0/8://{address}"
                 );
             }
             None => listener.advertised = Some(address),
@@ -130,14 +132,19 @@ pub fn listeners(
     Ok(listeners)
 }
 
-fn listener_name(text: &str) -> Result<String, String> {
+pub(super) fn listener_name(text: &str) -> Result<String, String> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
     if text.is_empty() || !text.chars().all(is_plain) {
         return Err(format!(
-            "'{text}' is no name of a listener; take letters, digits, '_', '-' and '.', such as internal"
+            "'{text}' is not a valid listener name; use letters, digits, '_', '-' and '.', such as internal"
         ));
     }
     Ok(text.to_owned())
+}
+
+/// Deserializes with [`values::socket_address`].
+pub fn address<'de, D: Deserializer<'de>>(from: D) -> Result<SocketAddr, D::Error> {
+    values::socket_address(&String::deserialize(from)?).map_err(serde::de::Error::custom)
 }
 
 /// One word, or a list of words.
@@ -197,7 +204,7 @@ mod tests {
         type Case<'a> = (&'a [&'a str], &'a [&'a str], Option<&'a str>, &'a str);
         let cases: [Case<'_>; 14] = [
             (&[], &[], None, "one listener at least"),
-            (&["localhost:9092"], &[], None, "internal://0.0.0.0:9092"),
+            (&["a.example:9092"], &[], None, "internal://0.0.0.0:9092"),
             (&["0.0.0.0"], &[], None, "an address of this machine and a port"),
             (&["a b://0.0.0.0:1"], &[], None, "letters, digits"),
             (&["a://0.0.0.0:1", "a://0.0.0.0:2"], &[], None, "a twice"),

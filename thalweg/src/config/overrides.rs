@@ -1,5 +1,6 @@
 //! Flags and variables of `thalweg start` that stand over the file: a flag over its variable, a variable over the file.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -59,9 +60,13 @@ pub struct Overrides {
     /// text or json
     #[arg(long, env = "THALWEG_LOG_FORMAT")]
     pub log_format: Option<LogFormat>,
-    /// Set one property, under Kafka's name; the variable holds several with spaces between
-    #[arg(long = "set", env = "THALWEG_PROPERTIES", value_name = "KEY=VALUE", value_delimiter = ' ')]
+    /// Set a broker property, such as log.retention.ms=7d; repeatable, or several pairs separated by spaces
+    #[arg(long = "set", env = "THALWEG_PROPERTIES", value_name = "KEY=VALUE")]
     pub set: Vec<String>,
+    /// Apply KAFKA_* variables [default: only if they alone configured the node at its first start]
+    #[arg(long, env = "THALWEG_KAFKA_ENV", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new())]
+    pub kafka_env: Option<bool>,
     #[command(flatten)]
     pub join: JoinArguments,
 }
@@ -88,8 +93,44 @@ impl Overrides {
         put(&mut config.log.level, self.log_level);
         put(&mut config.log.format, self.log_format);
         config.join = self.join;
-        let words: Vec<String> = self.set.into_iter().filter(|word| !word.is_empty()).collect();
-        config.set_properties(&words)
+        config.set_properties(&self.set)
+    }
+
+    /// Moves out the values that the container image sets (deploy/Dockerfile), because Kafka's settings override those.
+    pub(super) fn take_image_defaults(&mut self, environment: &BTreeMap<String, String>) -> Overrides {
+        let is_default =
+            |name: &str, default: &str, value: String| value == default && environment.get(name) == Some(&value);
+        let is_listen_default = matches!(&self.listen[..], [Listen { name: None, address }]
+            if is_default("THALWEG_LISTEN", "0.0.0.0:9092", address.to_string()));
+        Overrides {
+            data_dir: self
+                .data_dir
+                .take_if(|dir| is_default("THALWEG_DATA_DIR", "/var/lib/thalweg", dir.display().to_string())),
+            listen: if is_listen_default { std::mem::take(&mut self.listen) } else { Vec::new() },
+            coordinator_listen: self
+                .coordinator_listen
+                .take_if(|at| is_default("THALWEG_COORDINATOR_LISTEN", "0.0.0.0:9093", at.to_string())),
+            ..Overrides::default()
+        }
+    }
+
+    /// Whether anything is set that Kafka's settings could also express.
+    pub(super) fn describe_a_node(&self) -> bool {
+        let lists = [
+            self.roles.len(),
+            self.listen.len(),
+            self.advertised.len(),
+            self.coordinators.len(),
+            self.coordinator_peers.len(),
+            self.set.len(),
+        ];
+        let texts = [&self.inter_broker_listener, &self.rack, &self.coordinator_advertised, &self.join.join];
+        lists.iter().any(|count| *count > 0)
+            || texts.iter().any(|text| text.is_some())
+            || self.data_dir.is_some()
+            || self.broker_id.is_some()
+            || self.coordinator_id.is_some()
+            || self.coordinator_listen.is_some()
     }
 }
 
@@ -137,7 +178,7 @@ mod tests {
     #[test]
     fn wrong_words_are_refused_where_they_are_typed() {
         for line in
-            ["x --listen localhost:1", "x --advertised a", "x --roles king", "x --coordinator-id 0", "x --broker-id=-1"]
+            ["x --listen a.example:1", "x --advertised a", "x --roles king", "x --coordinator-id 0", "x --broker-id=-1"]
         {
             assert!(Line::try_parse_from(line.split_ascii_whitespace()).is_err(), "{line}");
         }

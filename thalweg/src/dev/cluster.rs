@@ -46,6 +46,7 @@ enum News {
 /// What keeps the cluster from starting, with the way out.
 pub fn run(arguments: &DevArguments, started: Instant) -> Result<()> {
     let places = places(arguments)?;
+    crate::config::property_pairs(&arguments.set)?;
     check_free(&places)?;
     for place in &places {
         fs::create_dir_all(&place.data_dir)
@@ -233,8 +234,7 @@ fn config(place: &Place, places: &[Place], arguments: &DevArguments) -> String {
         DEV_PROPERTIES.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
     properties.push(("default.replication.factor".into(), factor.to_string()));
     properties.push(("min.insync.replicas".into(), factor.div_ceil(2).to_string()));
-    let words = arguments.set.iter().filter_map(|word| word.split_once('='));
-    properties.extend(words.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned())));
+    properties.extend(crate::config::property_pairs(&arguments.set).expect("checked before the nodes start"));
     let mut text = format!(
         "# Written by `thalweg dev -n {count}` at each start.\n\
          data_dir = {data:?}\n\

@@ -1,0 +1,105 @@
+//! Classifies Kafka's broker properties (as of 4.4) that are not in Thalweg's own table.
+
+use thalweg_broker::config::Properties;
+use thalweg_broker::config::properties::PropertyError;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Support {
+    Supported,
+    /// Describes the node's identity or addresses. Holds the equivalent flag.
+    Layout(&'static str),
+    NotNeeded,
+    /// Ignoring it would weaken security or durability. Holds the reason and the fix.
+    Refused(&'static str),
+    Unknown,
+}
+
+pub fn support(key: &str, value: &str) -> Support {
+    if let Some((_, flag)) = LAYOUT.iter().find(|(name, _)| *name == key) {
+        return Support::Layout(flag);
+    }
+    if !matches!(Properties::default().set(key, value), Err(PropertyError::UnknownKey { .. })) {
+        return Support::Supported;
+    }
+    let of_listener = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
+    let key = of_listener.map_or(key, |(_, key)| key);
+    let value = value.replace(' ', "");
+    // A login module without options holds no users.
+    if key.ends_with("sasl.jaas.config") && !value.contains('=') {
+        return Support::NotNeeded;
+    }
+    match RESTRICTED.iter().find(|(keys, ..)| matches_any(keys, key)) {
+        Some((_, safe, _)) if value.is_empty() || matches_any(safe, &value.to_ascii_lowercase()) => Support::NotNeeded,
+        Some((.., reason)) => Support::Refused(reason),
+        None if matches_any(NOT_NEEDED, key) => Support::NotNeeded,
+        None if of_listener.is_some() => Support::Refused("it cannot be set for one listener"),
+        None => Support::Unknown,
+    }
+}
+
+/// `patterns` are separated by white space, and each may have one `*`.
+pub fn matches_any(patterns: &str, text: &str) -> bool {
+    patterns.split_whitespace().any(|pattern| match pattern.split_once('*') {
+        Some((start, end)) => text.starts_with(start) && text.ends_with(end),
+        None => text == pattern,
+    })
+}
+
+const LAYOUT: &[(&str, &str)] = &[
+    ("advertised.listeners", "--advertised"),
+    ("broker.id", "--broker-id"),
+    ("broker.rack", "--rack"),
+    ("controller.listener.names", "--coordinator-listen"),
+    ("controller.quorum.bootstrap.servers", "--coordinators"),
+    ("controller.quorum.voters", "--coordinator-peers"),
+    ("inter.broker.listener.name", "--inter-broker-listener"),
+    ("listeners", "--listen"),
+    ("log.dir", "--data-dir"),
+    ("log.dirs", "--data-dir"),
+    ("metadata.log.dir", "--data-dir"),
+    ("node.id", "--broker-id"),
+    ("process.roles", "--roles"),
+    ("security.inter.broker.protocol", "--inter-broker-listener"),
+];
+
+/// Keys, their harmless values in lower case, and the reason to refuse any other value.
+#[rustfmt::skip]
+const RESTRICTED: &[(&str, &str, &str)] = &[
+    ("zookeeper.connect", "", "Thalweg does not use ZooKeeper, so each broker would form its own cluster; remove it, and for several nodes set controller.quorum.voters"),
+    ("host.name advertised.host.name advertised.port", "", "use listeners and advertised.listeners"),
+    ("port", "9092", "use listeners"),
+    ("delete.topic.enable", "true", "topics can always be deleted; deny the Delete operation with an ACL instead"),
+    ("remote.log.storage.system.enable confluent.tier.enable", "false", "there is no tiered storage; size the disks for the full retention and remove it"),
+    ("transaction.two.phase.commit.enable", "false", "two-phase commit is not supported"),
+    ("cordoned.log.dirs", "", "only whole brokers can be cordoned; see `thalweg broker cordon --help`"),
+    ("config.providers", "", "placeholders are not expanded; write the values themselves"),
+    ("max.connection.creation.rate", "2147483647", "limit connections with max.connections and max.connections.per.ip instead"),
+    ("max.decompressed.message.bytes", "2147483639", "the limit is fixed at 128 MiB per batch"),
+    ("*sasl.jaas.config client.users client.passwords", "", "users are stored in the cluster; remove it and see `thalweg user create --help`"),
+    ("*.policy.class.name *.callback.class *.callback.handler.class *sasl.login.class principal.builder.class ssl.engine.factory.class ssl.provider security.providers sasl.oauthbearer.jwt.*", "org.apache.kafka.common.security.*", "Java plugins cannot be loaded"),
+    ("ssl.*.password ssl.*.credentials ssl.*.filename ssl.keystore.key ssl.keystore.certificate.chain ssl.truststore.certificates", "", "use unencrypted PEM files in ssl.keystore.location and ssl.truststore.location; docs/MIGRATING.md shows how to convert a store"),
+    ("ssl.enabled.protocols", "tlsv1.2* *tlsv1.2", "TLS 1.2 and 1.3 are always enabled"),
+    ("ssl.cipher.suites", "", "the cipher suites cannot be changed"),
+];
+
+/// Internal topics, thread pools, buffers, JMX, and the tuning of components that Thalweg does not have.
+const NOT_NEEDED: &str = "
+    add.partitions.to.txn.* auto.include.jmx.reporter auto.leader.rebalance.enable background.threads
+    broker.id.generation.enable compression.*.level config.providers.* confluent.* controlled.shutdown.*
+    controller.performance.* controller.quorum.*.ms controller.quorum.*.bytes controller.quorum.auto.join.enable
+    controller.socket.timeout.ms delegation.token.* early.start.listeners errors.deadletterqueue.*
+    follower.fetch.last.tiered.offset.enable group.consumer.* group.coordinator.* group.share.* group.streams.*
+    initial.broker.registration.timeout.ms inter.broker.protocol.version internal.metadata.* kafka.metrics.*
+    leader.imbalance.* log.cleaner.io.buffer.* log.dir.failure.timeout.ms log.flush.scheduler.interval.ms
+    log.initial.task.delay.ms log.local.retention.* log.message.downconversion.enable log.message.format.version
+    log.remote.* log.roll.jitter.hours max.request.partition.size.limit metadata.log.* metadata.max.* metric.reporters
+    metrics.* num.network.threads num.replica.* offsets.commit.* offsets.load.buffer.size offsets.topic.*
+    producer.id.expiration.check.interval.ms *.purgatory.purge.interval.requests *quota.window.num
+    *quota.window.size.seconds remote.* replica.fetch.min.bytes replica.selector.class
+    replica.socket.receive.buffer.bytes request.timeout.ms reserved.broker.max.id sasl.kerberos.* sasl.login.*
+    sasl.mechanism.*.protocol sasl.oauthbearer.allow.* sasl.oauthbearer.assertion.* sasl.oauthbearer.client.*
+    sasl.oauthbearer.jwks.endpoint.retry.* sasl.oauthbearer.scope* sasl.oauthbearer.token.endpoint.url
+    server.max.startup.time.ms share.coordinator.* socket.connection.setup.* socket.listen.backlog.size
+    socket.*.buffer.bytes ssl.allow.* ssl.*.algorithm ssl.protocol ssl.secure.random.implementation telemetry.max.bytes
+    transaction.*.cleanup.interval.ms transaction.partition.verification.enable transaction.state.log.*
+    unclean.leader.election.interval.ms unstable.* zookeeper.*";

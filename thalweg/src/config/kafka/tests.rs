@@ -1,0 +1,101 @@
+use super::*;
+use crate::config::Role;
+
+fn pairs(text: &str) -> BTreeMap<String, String> {
+    let pairs = text.split_whitespace().filter_map(|word| word.split_once('='));
+    pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+}
+
+fn load(file: ConfigFile, environment: &str, mut overrides: Overrides) -> Result<(NodeConfig, Import)> {
+    let mut config = NodeConfig::parse("")?;
+    let import = import(file, &pairs(environment), &mut overrides, &mut config)?;
+    overrides.apply(&mut config)?;
+    config.parsed_properties()?;
+    Ok((config.checked()?, import))
+}
+
+fn of_file(text: &str) -> Result<NodeConfig> {
+    let file = ConfigFile::Kafka(Settings(pairs(&format!("log.dirs=/none/a,/none/b {text}"))));
+    Ok(load(file, "", Overrides::default())?.0)
+}
+
+#[test]
+fn a_combined_node_gets_its_listeners_quorum_and_directories() {
+    let config = of_file(
+        "process.roles=broker,controller node.id=0 controller.quorum.voters=0@a:9093,1@b:9093 \
+         listeners=host://localhost:29092,PLAINTEXT://:9092,CONTROLLER://:9093 controller.listener.names=CONTROLLER \
+         advertised.listeners=PLAINTEXT://a:9092 num.network.threads=3 log.retention.hours=2",
+    )
+    .unwrap();
+    let listeners = config.listeners().unwrap().into_iter();
+    let listeners: Vec<_> =
+        listeners.map(|one| format!("{} {} {}", one.name, one.address, one.advertised.unwrap())).collect();
+    assert_eq!(listeners, ["PLAINTEXT 0.0.0.0:9092 a:9092", "HOST 127.0.0.1:29092 localhost:29092"]);
+    assert_eq!((config.broker.id, config.coordinator.id), (Some(0), Some(1)));
+    assert_eq!(config.coordinator.peers, ["1@a:9093", "2@b:9093"]);
+    assert_eq!(config.coordinator.listen.to_string(), "0.0.0.0:9093");
+    assert_eq!(config.data_dir, Path::new("/none/a"));
+    assert_eq!(config.broker.log_dirs, [Path::new("/none/a/logs"), Path::new("/none/b/logs")]);
+    assert_eq!(config.parsed_properties().unwrap().number("log.retention.ms"), 7_200_000);
+}
+
+#[test]
+fn a_broker_gets_the_controllers_addresses() {
+    let config = of_file("process.roles=broker node.id=4 controller.quorum.voters=1@a:1,2@b:1").unwrap();
+    assert_eq!(config.roles, [Role::Broker]);
+    assert_eq!(config.broker.coordinators, ["a:1", "b:1"]);
+}
+
+#[test]
+fn unsafe_settings_are_refused_without_showing_secrets() {
+    for (text, reason) in [
+        ("zookeeper.connect=z:2181", "its own cluster"),
+        ("delete.topic.enable=false", "ACL"),
+        ("create.topic.policy.class.name=a.B", "Java plugins"),
+        ("ssl.keystore.password=secret", "PEM"),
+        ("listener.name.a.plain.sasl.jaas.config=user_a=secret", "user create"),
+        ("controller.quorum.bootstrap.servers=a:9093", "controller.quorum.voters"),
+        ("controller.listener.names=C listener.security.protocol.map=C:SSL", "must be PLAINTEXT"),
+        ("node.id=3 controller.quorum.voters=1@a:1", "node.id"),
+        ("num.partitons=3", "num.partitions"),
+    ] {
+        let error = of_file(text).unwrap_err().to_string();
+        assert!(error.contains(reason) && !error.contains("secret"), "{text}: {error}");
+    }
+    of_file("delete.topic.enable=TRUE controller.quorum.bootstrap.servers=localhost:9093").unwrap();
+}
+
+#[test]
+fn a_directory_with_kafkas_data_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("meta.properties"), "").unwrap();
+    assert!(of_file(&format!("log.dirs={}", dir.path().display())).unwrap_err().to_string().contains("MirrorMaker"));
+}
+
+#[test]
+fn variables_override_the_defaults_of_the_image() {
+    let environment = "THALWEG_LISTEN=0.0.0.0:9092 KAFKA_CFG_LISTENERS=A://:1 KAFKA_LOG_DIRS=/none KAFKA_PORT=tcp://a:1 \
+                       KAFKA_HEAP_OPTS=-Xmx1g KAFKA_NUM_PARTITONS=2";
+    let image = Overrides { listen: vec!["0.0.0.0:9092".parse().unwrap()], ..Overrides::default() };
+    let (config, import) = load(ConfigFile::None, environment, image).unwrap();
+    assert_eq!(config.broker.listen, ["A://0.0.0.0:1".parse().unwrap()]);
+    assert_eq!(import.not_needed, ["KAFKA_HEAP_OPTS"]);
+    assert_eq!(import.warnings, ["ignoring unknown variables: KAFKA_NUM_PARTITONS"]);
+}
+
+#[test]
+fn a_node_keeps_the_choice_of_its_first_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let variables = Variables::of(&pairs("KAFKA_NODE_ID=7"));
+    let image = Overrides { data_dir: Some(dir.path().to_owned()), ..Overrides::default() };
+    let choices = || {
+        let flags = [None, Some("a".to_owned())].map(|rack| Overrides { rack, ..Overrides::default() });
+        flags.map(|explicit| uses_variables(&ConfigFile::None, &variables, &explicit, &image))
+    };
+    assert_eq!(choices(), [true, false]);
+    std::fs::create_dir(dir.path().join("logs")).unwrap();
+    assert_eq!(choices(), [false, false]);
+    Import { uses_variables: true, ..Import::default() }.remember(dir.path()).unwrap();
+    assert_eq!(choices(), [true, true]);
+    assert!(!uses_variables(&ConfigFile::Toml, &variables, &Overrides::default(), &image));
+}

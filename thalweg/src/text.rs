@@ -1,0 +1,64 @@
+//! Prints text from users and clients so that neither a terminal nor a shell interprets it.
+
+/// Replaces control characters, including line breaks, with escapes such as `\n` and `\u{1b}`.
+pub fn printable(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if is_control(character) {
+            escaped.extend(character.escape_default());
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
+}
+
+/// As [`printable`], but keeps line breaks.
+pub fn printable_lines(text: &str) -> String {
+    text.split('\n').map(printable).collect::<Vec<_>>().join("\n")
+}
+
+/// Quotes `text` as one shell word. The result has no control characters, and no backticks, which delimit commands
+/// in messages.
+pub fn shell_word(text: &str) -> String {
+    // shlex would quote the commas of address lists.
+    if !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.,:/".contains(c)) {
+        return text.to_owned();
+    }
+    if !text.contains(|c| is_control(c) || c == '`')
+        && let Ok(quoted) = shlex::try_quote(text)
+    {
+        return quoted.into_owned();
+    }
+    let escape = |byte: u8| match byte {
+        b' '..=b'~' if !b"'\\`!".contains(&byte) => char::from(byte).to_string(),
+        _ => format!("\\{byte:03o}"),
+    };
+    format!("$'{}'", text.bytes().map(escape).collect::<String>())
+}
+
+/// Quotes the last argument of a command, with `--` in front if it looks like a flag.
+pub fn last_argument(text: &str) -> String {
+    format!("{}{}", if text.starts_with('-') { "-- " } else { "" }, shell_word(text))
+}
+
+/// Includes Unicode's line separators and direction overrides.
+fn is_control(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bash_reads_a_quoted_word_as_the_original() {
+        for text in ["", "a:1,b:2", "my app; echo x", "it's $HOME!", "`echo x`", "a\n\x1b[31m\\", "~", "*", "é\u{202e}"]
+        {
+            let word = shell_word(text);
+            assert_eq!(printable(&word), word);
+            let output = std::process::Command::new("bash").arg("-c").arg(format!("printf '<%s>' {word} end")).output();
+            assert_eq!(String::from_utf8(output.unwrap().stdout).unwrap(), format!("<{text}><end>"));
+        }
+    }
+}

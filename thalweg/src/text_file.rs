@@ -1,0 +1,88 @@
+//! Reads the text files that users write, with a size limit and in the encodings that editors save.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+/// Reads a configuration file of up to 1 MiB.
+pub fn read(path: &Path) -> io::Result<String> {
+    read_at_most(path, BYTES_MAX)
+}
+
+/// Reads UTF-8, or UTF-16 with a byte-order mark. The mark is removed.
+pub fn read_at_most(path: &Path, bytes_max: u64) -> io::Result<String> {
+    decode(&read_bytes(path, bytes_max)?).ok_or_else(|| invalid("the file is not UTF-8 text; save it as UTF-8"))
+}
+
+/// Reads a Java properties file. Text that is not Unicode is read as Latin-1, as Java does.
+pub fn read_properties(path: &Path) -> io::Result<BTreeMap<String, String>> {
+    let bytes = read_bytes(path, BYTES_MAX)?;
+    let text = decode(&bytes).unwrap_or_else(|| bytes.iter().copied().map(char::from).collect());
+    // The mark selects UTF-8 in the parser.
+    let text = format!("\u{feff}{text}");
+    let mut pairs = BTreeMap::new();
+    for line in java_properties::PropertiesIter::new(text.as_bytes()) {
+        let line = line.map_err(|error| invalid(&error.to_string()))?;
+        let java_properties::LineContent::KVPair(key, value) = line.content() else { continue };
+        if key.is_empty() || !key.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)) {
+            // The line may hold a password, so it is not shown.
+            return Err(invalid(&format!("line {} is not of the form key=value", line.line_number())));
+        }
+        pairs.insert(key.clone(), value.trim().to_owned());
+    }
+    Ok(pairs)
+}
+
+fn read_bytes(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(bytes_max + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > bytes_max {
+        return Err(invalid(&format!("the file is larger than the limit of {bytes_max} bytes")));
+    }
+    Ok(bytes)
+}
+
+fn decode(bytes: &[u8]) -> Option<String> {
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (pairs, []) = bytes.as_chunks::<2>() else { return None };
+        char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>().ok()
+    };
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        _ => Some(str::from_utf8(bytes).ok()?.trim_start_matches('\u{feff}').to_owned()),
+    }
+}
+
+fn invalid(message: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message)
+}
+
+const BYTES_MAX: u64 = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn properties_are_the_same_in_every_encoding() {
+        let text = "\u{feff}a.b = caf\u{e9}, \\\r\n  x \r\n";
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for bytes in [
+            text.as_bytes().to_vec(),
+            text.as_bytes()[3..].to_vec(),
+            text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            b"# c\na.b:caf\xe9, x".to_vec(),
+        ] {
+            std::fs::write(&file, bytes).unwrap();
+            assert_eq!(read_properties(file.path()).unwrap(), [("a.b".into(), "caf\u{e9}, x".into())].into());
+        }
+    }
+
+    #[test]
+    fn an_endless_file_is_refused() {
+        assert!(read(Path::new("/dev/zero")).unwrap_err().to_string().contains("limit"));
+    }
+}
