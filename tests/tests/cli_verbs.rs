@@ -73,7 +73,7 @@ fn traffic_is_shown_by_partition_and_by_broker() {
     }
     let brokers = rows("broker list --format wide");
     assert!(brokers[0].iter().all(|cell| cell != "0 B/s"), "{brokers:?}");
-    assert!(cli.ok("rebalance plan --goals traffic --out /dev/null").err.contains("nothing is to be moved"));
+    assert!(cli.ok("rebalance plan --goals traffic --out /dev/null").err.contains("nothing to move"));
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn the_cluster_and_its_brokers_describe_themselves() {
     assert_eq!((&broker["leaders"], &broker["replicas"], &broker["out_of_sync"]), (&json!(2), &json!(2), &json!(0)));
     assert!(broker["log_dirs"][0]["size_bytes"].as_u64().unwrap() > 0);
     let ran = cli.run("broker describe 9");
-    assert!(ran.code == 3 && ran.err.contains("there are 1"), "{}", ran.err);
+    assert!(ran.code == 3 && ran.err.contains("live brokers are 1"), "{}", ran.err);
     cli.ok("cluster config set -c log.retention.ms=123456");
     assert_eq!(cli.ok("cluster config get log.retention.ms").out, "123456\n");
     cli.ok("cluster config set --unset log.retention.ms");
@@ -329,7 +329,7 @@ fn perf_counts_every_record_and_tells_latencies_in_order() {
     assert!(both["seconds"].as_f64().unwrap() >= 49.0 / 500.0, "the rate is kept: {both}");
     ordered(&both);
     let table = cli.ok("perf produce p -n 10").out;
-    assert!(table.contains("p99.9") && table.contains("set the pace"), "{table}");
+    assert!(table.contains("p99.9") && table.contains("was the bottleneck"), "{table}");
     let ran = cli.run("perf consume t");
     assert!(ran.code == 1 && ran.err.contains("empty"), "{}", ran.err);
     assert_eq!(cli.run("perf consume gone").code, 3);

@@ -82,7 +82,7 @@ fn an_export_that_is_killed_again_and_again_has_each_record_once() {
         produce(&cli, 4_000 + (files - 1) * 10, if files == 1 { 10 } else { 0 });
     }
     let last = cli.ok(&line);
-    assert!(last.err.contains("going on with"), "{}", last.err);
+    assert!(last.err.contains("resuming"), "{}", last.err);
     assert_whole(&dir, 4_000);
     let next = cli.ok(&line);
     assert_eq!(next.out.lines().count(), 3, "{next:?}");
@@ -153,8 +153,8 @@ fn an_export_refuses_what_would_leave_out_or_double_records() {
     running.signal(Signal::TERM);
     running.signal(Signal::CONT);
     let stopped = running.end();
-    assert!(stopped.code == 130 && stopped.err.contains("the same line goes on"), "{stopped:?}");
-    refused(&format!("export t -G load --dir {} --format json", other.display()), 1, "end that first");
+    assert!(stopped.code == 130 && stopped.err.contains("repeat the command"), "{stopped:?}");
+    refused(&format!("export t -G load --dir {} --format json", other.display()), 1, "finish that export first");
     refused(&format!("export t -G load --dir {}", dir.display()), 1, "as json");
     cli.ok(&line);
     refused(&format!("export t -G second --dir {} --format json", dir.display()), 1, "already, by another export");

@@ -157,10 +157,10 @@ fn plans_edited_into_nonsense_and_the_last_brokers_end_are_refused_with_the_reas
         (with("to", json!([kept])), 1, "min.insync.replicas is 2"),
         (with("partition", json!(7)), 1, "has no such partition"),
         (with("topic", json!("u")), 1, "make a new plan"),
-        (with("bytes", json!(-1)), 2, "is no plan"),
+        (with("bytes", json!(-1)), 2, "is not a valid plan"),
         (with("steps", json!([step, step])), 1, "named more than once"),
-        (with("version", json!(9)), 2, "make it anew"),
-        (with("cluster_id", json!("other")), 2, "name the other with -b"),
+        (with("version", json!(9)), 2, "thalweg rebalance plan"),
+        (with("cluster_id", json!("other")), 2, "select that cluster with -b"),
         (with("throttle", json!(1)), 2, "unknown field"),
     ] {
         let ran = apply(&plan.to_string());
@@ -172,7 +172,7 @@ fn plans_edited_into_nonsense_and_the_last_brokers_end_are_refused_with_the_reas
     for line in [format!("partition move t:0 --to {kept},{free}"), format!("rebalance apply {}", file.display())] {
         std::fs::write(&file, planned.to_string()).expect("written");
         let ran = cli.run(&line);
-        assert!(ran.code == 1 && ran.err.contains(&format!("`thalweg broker uncordon {free}`")), "{line}: {ran:?}");
+        assert!(ran.code == 1 && ran.err.contains(&format!("`thalweg broker uncordon {free} -b ")), "{line}: {ran:?}");
     }
     let others: Vec<i64> = (1..=3).filter(|id| *id != free).collect();
     assert_eq!(cli.run(&format!("broker drain {}", others[0])).code, 1, "nobody can take what it has");
@@ -245,12 +245,12 @@ fn a_cluster_grows_and_shrinks_by_plans_that_end_by_themselves() {
     cluster.restart_coordinator(coordinator);
     assert_eq!(shares(&cli, &topics), (1..=5).map(|id| (id, 6)).collect(), "as planned");
     let again = cli.ok(&format!("rebalance plan --out {file} --goals racks,replicas,leaders"));
-    assert!(again.err.contains("nothing is to be moved"), "{again:?}");
+    assert!(again.err.contains("nothing to move"), "{again:?}");
     numbers.write_some();
 
     for id in [4, 5] {
         let drained = cli.ok(&format!("broker drain {id}"));
-        assert!(drained.err.contains("holds nothing"), "{drained:?}");
+        assert!(drained.err.contains("holds no replicas"), "{drained:?}");
     }
     assert_eq!(shares(&cli, &topics), (1..=5).map(|id| (id, if id <= 3 { 10 } else { 0 })).collect());
     let stuck = cli.run("broker drain 3");

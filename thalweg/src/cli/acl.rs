@@ -321,7 +321,7 @@ fn print(acls: &[Acl], output: Output) -> Result<(), Failure> {
     }
     let mut table = Table::new(&["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"]);
     for row in rows {
-        table.row(row.iter().map(|cell| cell.escape_debug().to_string()).collect());
+        table.row(row.into());
     }
     table.print()
 }

@@ -18,21 +18,21 @@ use super::traffic::Traffic;
 
 #[derive(Debug, Subcommand)]
 pub enum BrokerCommand {
-    /// List brokers with what they hold
+    /// List brokers with their replica counts and sizes
     List(List),
     /// Show a broker's partitions, disks and configuration
     Describe(Describe),
-    /// Move everything away from a broker, and give it nothing any more
+    /// Move all replicas off a broker and assign it no new ones
     Drain(drain::Drain),
     /// Stop draining
     Undrain(drain::OneBroker),
-    /// Give a broker no new replicas; it keeps those that it has
+    /// Assign no new replicas to a broker; it keeps its current ones
     Cordon(drain::OneBroker),
-    /// Give it replicas again
+    /// Allow new replicas on a broker again
     Uncordon(drain::OneBroker),
-    /// Forget a broker that is empty and gone for good
+    /// Unregister a broker that is empty and stopped
     Remove(drain::OneBroker),
-    /// Say whether a broker can be restarted without anybody noticing; exit code 0 if so
+    /// Check that a broker can restart without an outage
     SafeToRestart(SafeToRestart),
     /// List or delete logs that a broker has set aside because no partition uses them
     Strays(Strays),
@@ -195,16 +195,6 @@ impl Described {
     }
 
     fn value(&self) -> Value {
-        let dir = |dir: &LogDir| {
-            json!({
-                "path": dir.path,
-                "error": dir.error.as_ref().map(ToString::to_string),
-                "partitions": dir.partitions.len(),
-                "size_bytes": dir.size_bytes(),
-                "usable_bytes": dir.usable_bytes,
-                "total_bytes": dir.total_bytes,
-            })
-        };
         json!({
             "broker": self.broker.node.0,
             "host": self.broker.host,
@@ -214,7 +204,18 @@ impl Described {
             "leaders": self.leader_count,
             "replicas": self.replica_count,
             "out_of_sync": self.out_of_sync_count,
-            "log_dirs": self.dirs.iter().map(dir).collect::<Vec<_>>(),
+            "log_dirs": self.dirs.iter().map(log_dir_value).collect::<Vec<_>>(),
         })
     }
+}
+
+pub fn log_dir_value(dir: &LogDir) -> Value {
+    json!({
+        "path": dir.path,
+        "error": dir.error.as_ref().map(ToString::to_string),
+        "partitions": dir.partitions.len(),
+        "size_bytes": dir.size_bytes(),
+        "usable_bytes": dir.usable_bytes,
+        "total_bytes": dir.total_bytes,
+    })
 }

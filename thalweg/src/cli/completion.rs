@@ -7,8 +7,9 @@ use clap_complete::Shell;
 
 use super::failure::Failure;
 
-/// For bash: `source <(thalweg completion bash)`; for zsh and fish see their folders for completions.
 #[derive(Debug, Args)]
+#[command(after_help = "For bash: `source <(thalweg completion bash)`; for zsh and fish see their folders for\n\
+                        completions.")]
 pub struct Completion {
     #[arg(value_enum)]
     shell: Shell,

@@ -8,21 +8,22 @@ use thalweg_model::topic_config;
 use super::failure::Failure;
 use super::output::{Table, note};
 use super::topic::key_value;
+use crate::values;
 
 /// At least one change of a configuration.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 pub struct Changes {
-    /// Set a value, such as retention.ms=3600000; may be repeated
-    #[arg(short = 'c', long = "set", visible_aliases = ["config", "topic-config"], value_parser = key_value, value_name = "KEY=VALUE")]
+    /// Set a value, such as retention.ms=7d; may be repeated
+    #[arg(short = 'c', long = "set", visible_aliases = ["config", "topic-config"], alias = "add-config", value_parser = setting, value_name = "KEY=VALUE")]
     set: Vec<(String, String)>,
-    /// Back to the default; may be repeated
-    #[arg(long, value_name = "KEY")]
+    /// Reset a key to its default; may be repeated
+    #[arg(long, aliases = ["delete", "delete-config"], value_name = "KEY")]
     unset: Vec<String>,
     /// Add to a list, such as cleanup.policy=compact; may be repeated
     #[arg(long, value_parser = key_value, value_name = "KEY=VALUE")]
     append: Vec<(String, String)>,
-    /// Take from a list; may be repeated
+    /// Remove from a list; may be repeated
     #[arg(long, value_parser = key_value, value_name = "KEY=VALUE")]
     subtract: Vec<(String, String)>,
 }
@@ -38,6 +39,12 @@ impl Changes {
         let subtract = self.subtract.iter().map(pair(ConfigChange::Subtract));
         set.chain(unset).chain(append).chain(subtract).collect()
     }
+}
+
+/// Splits `key=value` and converts a duration or a size to the key's unit.
+pub fn setting(text: &str) -> Result<(String, String), String> {
+    let (key, value) = key_value(text)?;
+    Ok((key.trim().to_owned(), values::config_value(key.trim(), &value)?))
 }
 
 /// Prints a warning if the cluster accepts this value without effect.

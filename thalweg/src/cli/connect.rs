@@ -5,23 +5,30 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use thalweg_client::{Client, ClientConfig, ClientError, Security};
 
-use super::credentials::Credentials;
+use super::credentials::{ClientProperties, Credentials};
 use super::failure::Failure;
 use super::profile::Profiles;
+pub use super::suggest::Commands;
+pub use crate::text::shell_word;
+use crate::values;
 
 /// Options of every verb that talks to a cluster.
 #[derive(Clone, Debug, Args)]
 pub struct Connection {
-    /// Broker addresses, host:port, comma-separated; one that answers is enough. Left out: THALWEG_BROKERS, then the
-    /// profile in use, then 127.0.0.1:9092
-    #[arg(short = 'b', long, visible_alias = "bootstrap-server", value_name = "ADDRESSES", conflicts_with = "profile")]
+    /// Bootstrap brokers, comma-separated [PROTOCOL://]host:port [default: THALWEG_BROKERS, the current profile, or
+    /// 127.0.0.1:9092]
+    #[arg(short = 'b', long, visible_alias = "bootstrap-server", aliases = ["bootstrap-servers", "broker-list"], value_name = "ADDRESSES", conflicts_with = "profile")]
     brokers: Option<String>,
-    /// Use this profile, over THALWEG_BROKERS; see `thalweg profile`
+    /// Use this profile instead of THALWEG_BROKERS; see `thalweg profile list`
     #[arg(long, value_name = "NAME")]
     profile: Option<String>,
-    /// How long to wait for an answer, in seconds [default: the profile's, or 30]
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
-    timeout: Option<u64>,
+    /// Request timeout, in seconds or as 500ms, 2m [default: the profile's, or 30s]
+    #[arg(long, value_name = "DURATION", value_parser = values::timeout)]
+    timeout: Option<Duration>,
+    /// A client.properties file with bootstrap.servers, TLS and SASL settings; flags override it
+    #[arg(short = 'F', long, value_name = "FILE", value_parser = |path: &str| ClientProperties::read(path).map(Box::new))]
+    #[arg(aliases = ["consumer.config", "producer.config"], conflicts_with = "profile")]
+    command_config: Option<Box<ClientProperties>>,
     #[command(flatten)]
     credentials: Credentials,
 }
@@ -30,7 +37,7 @@ pub struct Connection {
 #[derive(Debug, PartialEq, Eq)]
 struct Target {
     brokers: String,
-    timeout_s: u64,
+    timeout: Duration,
     source: Source,
 }
 
@@ -47,11 +54,17 @@ impl Connection {
     /// Nobody answers; says which address was tried, for how long, and what to check.
     pub async fn open(&self) -> Result<Client, Failure> {
         let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
-        let timeout = Duration::from_secs(target.timeout_s);
-        let mut config = ClientConfig::new(&target.brokers).request_timeout(timeout);
+        self.commands().install();
+        let (addresses, _) = split_listener_names(&target.brokers)?;
+        let mut file = self.command_config.clone().unwrap_or_default();
+        let of_file = file.take("request.timeout.ms", |ms| values::timeout(&format!("{ms}ms")))?;
+        let timeout = self.timeout.or(of_file).unwrap_or(target.timeout);
+        let mut config = ClientConfig::new(&addresses).request_timeout(timeout);
+        config.client_id = file.take("client.id", |id| Ok(id.to_owned()))?.unwrap_or(config.client_id);
+        file.note_unused();
         config.connect_timeout = config.connect_timeout.min(timeout);
         let started = Instant::now();
-        match Client::connect_secure(config, self.security(&target.source)?).await {
+        match Client::connect_secure(config, self.security(&target)?).await {
             Err(ClientError::Unreachable { addresses, cause }) => {
                 let tried = started.elapsed().as_secs_f64();
                 Err(Failure::unreachable(
@@ -69,16 +82,29 @@ impl Connection {
     }
 
     /// In the order of [`Connection::target`]. A profile's credentials go only to that profile's brokers.
-    fn security(&self, source: &Source) -> Result<Security, Failure> {
+    fn security(&self, target: &Target) -> Result<Security, Failure> {
         let mut credentials = self.credentials.clone();
-        if self.profile.is_none() {
+        if let Some(file) = &self.command_config {
+            credentials = credentials.or(file.credentials.clone());
+        } else if self.profile.is_none() {
             credentials = credentials.or(Credentials::from_environment()?);
         }
-        if let Source::Profile(name) = source {
+        if let Source::Profile(name) = &target.source {
             let stored = Profiles::read()?.find(Some(name))?.and_then(|(_, profile)| profile.security.clone());
             credentials = credentials.or(stored.unwrap_or_default());
         }
-        credentials.or_password_from_environment()?.load()
+        let (_, mut protocols) = split_listener_names(&target.brokers)?;
+        protocols.extend(self.command_config.as_ref().map(|file| file.protocol.clone()));
+        credentials.for_protocols(&protocols)?.or_password_from_environment()?.load()
+    }
+
+    /// Takes a setting from the file of --command-config. [`Connection::open`] lists those that are left.
+    pub fn take_property<T>(
+        &mut self,
+        key: &str,
+        parse: impl Fn(&str) -> Result<T, String>,
+    ) -> Result<Option<T>, Failure> {
+        self.command_config.as_mut().map_or(Ok(None), |file| file.take(key, parse))
     }
 
     /// Writes commands that reach the same cluster as this one.
@@ -86,7 +112,8 @@ impl Connection {
         let flag = |name: &str, value: &String| format!(" {name} {}", shell_word(value));
         let brokers = self.brokers.as_ref().map(|brokers| flag("-b", brokers));
         let target = brokers.or_else(|| self.profile.as_ref().map(|name| flag("--profile", name)));
-        Commands { flags: target.unwrap_or_default() + &self.credentials.flags() }
+        let file = self.command_config.as_ref().map(|file| flag("--command-config", &file.path.display().to_string()));
+        Commands::new(target.into_iter().chain(file).collect::<String>() + &self.credentials.flags())
     }
 
     /// Whether nobody says which brokers to ask.
@@ -95,16 +122,15 @@ impl Connection {
         target.is_ok_and(|target| target.source == Source::Default)
     }
 
-    /// The order of who is heard: -b, --profile, the two variables, the profile in use, the default.
+    /// In order of precedence: -b, --command-config or --profile, the two variables, the profile in use, the default.
     fn target(
         &self,
         environment_brokers: Option<String>,
         environment_profile: Option<String>,
         profiles: impl FnOnce() -> Result<Profiles, Failure>,
     ) -> Result<Target, Failure> {
-        let of_brokers =
-            |brokers: String, source| Target { brokers, timeout_s: self.timeout.unwrap_or(TIMEOUT_S), source };
-        if let Some(brokers) = &self.brokers {
+        let of_brokers = |brokers: String, source| Target { brokers, timeout: self.timeout.unwrap_or(TIMEOUT), source };
+        if let Some(brokers) = self.brokers.as_ref().or_else(|| self.command_config.as_ref()?.brokers.as_ref()) {
             return Ok(of_brokers(brokers.clone(), Source::Flag));
         }
         if let (None, Some(brokers)) = (&self.profile, environment_brokers) {
@@ -115,7 +141,7 @@ impl Connection {
         match profiles.find(named.as_deref())? {
             Some((name, profile)) => Ok(Target {
                 brokers: profile.brokers.clone(),
-                timeout_s: self.timeout.or(profile.timeout).unwrap_or(TIMEOUT_S),
+                timeout: self.timeout.or(profile.timeout.map(Duration::from_secs)).unwrap_or(TIMEOUT),
                 source: Source::Profile(name.to_owned()),
             }),
             None => Ok(of_brokers(BROKERS.to_owned(), Source::Default)),
@@ -123,23 +149,21 @@ impl Connection {
     }
 }
 
-/// Formats commands for messages, so that they work when pasted.
-#[derive(Clone, Debug, Default)]
-pub struct Commands {
-    flags: String,
-}
-
-impl Commands {
-    /// `thalweg`, `words` and the connection flags, in backticks.
-    pub fn line(&self, words: &str) -> String {
-        format!("`thalweg {words}{}`", self.flags)
+/// Removes listener names, as in `PLAINTEXT://host:9092`. Returns the addresses, and the names in upper case.
+fn split_listener_names(brokers: &str) -> Result<(String, Vec<String>), Failure> {
+    let (mut addresses, mut names) = (Vec::new(), Vec::new());
+    for item in brokers.split([',', ' ']).filter(|item| !item.is_empty()) {
+        let (name, address) = item.split_once("://").unwrap_or(("", item));
+        let name = name.to_ascii_uppercase();
+        if matches!(name.as_str(), "HTTP" | "HTTPS") {
+            return Err(Failure::usage(format!("{item} is an HTTP address; give a Kafka listener as HOST:PORT")));
+        }
+        let host =
+            if address.strip_prefix(':').is_some_and(|port| port.parse::<u16>().is_ok()) { "127.0.0.1" } else { "" };
+        addresses.push(format!("{host}{}", address.trim_end_matches('/')));
+        names.push(name);
     }
-}
-
-/// Quoted if a shell would interpret any of it.
-pub fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.,:/".contains(c));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    Ok((addresses.join(","), names))
 }
 
 impl Source {
@@ -159,7 +183,7 @@ pub(super) fn variable(name: &str) -> Option<String> {
 }
 
 const BROKERS: &str = "127.0.0.1:9092";
-const TIMEOUT_S: u64 = 30;
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
@@ -172,6 +196,7 @@ mod tests {
             brokers: flag.map(str::to_owned),
             profile: profile.map(str::to_owned),
             timeout: None,
+            command_config: None,
             credentials: Credentials::default(),
         };
         let [brokers, named] = variables.map(|value| value.map(str::to_owned));
@@ -186,7 +211,10 @@ mod tests {
         assert_eq!(brokers(None, None, [Some("e:1"), Some("work")]), "e:1");
         assert_eq!(brokers(None, None, [None, Some("work")]), "w:1");
         let used = target(None, None, [None, None]).unwrap();
-        assert_eq!(used, Target { brokers: "h:1".into(), timeout_s: 5, source: Source::Profile("home".into()) });
+        assert_eq!(
+            used,
+            Target { brokers: "h:1".into(), timeout: Duration::from_secs(5), source: Source::Profile("home".into()) }
+        );
     }
 
     #[test]

@@ -19,11 +19,11 @@ use super::output::{self, Output, Table};
 pub enum CoordinatorCommand {
     /// List the coordinators with their roles, and whether each is in sync
     List(List),
-    /// Make a running node part of the cluster (nodes with `peers` do so by themselves), or change a member's address
+    /// Add a running coordinator to the quorum, or change a member's address
     Add(Add),
-    /// Take a node out of the cluster, whether it runs or not; its id is never used again
+    /// Remove a coordinator from the quorum; its id cannot be reused
     Remove(Remove),
-    /// Hand the lead over
+    /// Transfer leadership to another coordinator
     Transfer(Transfer),
     /// Make this stopped node the only coordinator, after the majority or its own store was lost
     Recover(Box<super::recover::Recover>),
@@ -55,7 +55,7 @@ pub struct Remove {
 
 #[derive(Debug, Args)]
 pub struct Transfer {
-    /// Who is to lead; by default whoever has caught up furthest
+    /// The new leader [default: the most up-to-date voter]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     id: Option<u64>,
     #[command(flatten)]
@@ -122,7 +122,7 @@ impl Add {
             async move { AdminClient::new(channel).add_coordinator(in_time(request)).await }
         };
         told(self.connect.find().await?.call(add).await?.error)?;
-        output::note(&format!("coordinator {id} at {address} votes"));
+        output::note(&format!("coordinator {id} at {address} is now a voter"));
         Ok(())
     }
 }

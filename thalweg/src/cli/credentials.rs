@@ -1,5 +1,7 @@
 //! The TLS and SASL settings of a verb, from flags, the environment and a profile.
 
+mod properties;
+
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -11,6 +13,7 @@ use thalweg_security::Secret;
 
 use super::connect::{shell_word, variable};
 use super::failure::Failure;
+pub use properties::ClientProperties;
 
 // No flag takes the password, because other users of a machine can read command lines.
 #[derive(Clone, Debug, Default, Args, Deserialize, Serialize)]
@@ -156,6 +159,18 @@ impl Credentials {
 
     fn uses_tls(&self) -> bool {
         self.tls || self.tls_ca.is_some() || self.tls_cert.is_some()
+    }
+
+    /// Never connects with less security than a protocol such as `SASL_SSL` names.
+    pub fn for_protocols(mut self, protocols: &[String]) -> Result<Credentials, Failure> {
+        let find = |names: [&str; 2]| protocols.iter().find(|protocol| names.contains(&protocol.as_str()));
+        self.tls |= find(["SSL", "SASL_SSL"]).is_some();
+        match find(["SASL_PLAINTEXT", "SASL_SSL"]) {
+            Some(protocol) if self.sasl_user.is_none() => Err(Failure::usage(format!(
+                "{protocol} needs a login; add --sasl-user, or a username in sasl.jaas.config"
+            ))),
+            _ => Ok(self),
+        }
     }
 
     fn has_password(&self) -> bool {

@@ -15,7 +15,7 @@ use super::rebalance::{Situation, made, watch};
 pub struct Drain {
     #[arg(value_name = "BROKER")]
     id: i32,
-    /// Return once the moves are under way
+    /// Return as soon as the moves have started
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]
@@ -36,12 +36,12 @@ impl Drain {
         let admin = self.connection.open().await?.admin();
         known(&admin.placement().await?, self.id)?;
         admin.order(&Order::Mark { broker: self.id, cordoned: None, draining: Some(true) }).await?;
-        note(&format!("broker {} is given no replicas any more", self.id));
+        note(&format!("broker {} is draining and gets no new replicas", self.id));
         let situation = Situation::look(&admin, false).await?;
         let made = made(&situation, Goals::NONE, 0);
         if !made.steps.is_empty() {
             admin.order(&Order::Start { steps: made.steps.clone() }).await?;
-            note(&format!("{} moves are under way; they go on without this command", made.steps.len()));
+            note(&format!("started {} move(s); they continue if this command is interrupted", made.steps.len()));
             if self.no_wait {
                 return Ok(());
             }
@@ -66,7 +66,7 @@ impl Drain {
         }
         if last.is_empty() && left.is_empty() {
             note(&format!(
-                "broker {id} holds nothing; stop it when you like, and `thalweg broker remove {id}` forgets it",
+                "broker {id} holds no replicas; stop it, then unregister it with `thalweg broker remove {id}`",
                 id = self.id
             ));
             return Ok(());
@@ -93,10 +93,10 @@ impl OneBroker {
         let is_leaving = |from: &[i32], to: &[i32]| from.contains(&self.id) && !to.contains(&self.id);
         if let Some(plan) = report.plan.filter(|plan| plan.steps.iter().any(|step| is_leaving(&step.from, &step.to))) {
             admin.order(&Order::End { id: plan.id, cancel: true }).await?;
-            note("the moves away from it are called off; what has gone stays where it is");
+            note("cancelled the remaining moves; replicas that have moved stay on their new brokers");
         }
         admin.order(&Order::Mark { broker: self.id, cordoned: None, draining: Some(false) }).await?;
-        note(&format!("broker {} is given replicas again; `thalweg rebalance plan` gives it its share", self.id));
+        note(&format!("broker {} accepts replicas again; to move some back, run `thalweg rebalance plan`", self.id));
         Ok(())
     }
 
@@ -104,8 +104,8 @@ impl OneBroker {
         let admin = self.connection.open().await?.admin();
         known(&admin.placement().await?, self.id)?;
         admin.order(&Order::Mark { broker: self.id, cordoned: Some(cordoned), draining: None }).await?;
-        let given = if cordoned { "no replicas any more; it keeps those that it has" } else { "replicas again" };
-        note(&format!("broker {} is given {given}", self.id));
+        let given = if cordoned { "no new replicas and keeps its current ones" } else { "new replicas again" };
+        note(&format!("broker {} gets {given}", self.id));
         Ok(())
     }
 
@@ -113,7 +113,7 @@ impl OneBroker {
         let admin = self.connection.open().await?.admin();
         known(&admin.placement().await?, self.id)?;
         admin.unregister_broker(NodeId(self.id)).await?;
-        note(&format!("broker {} is forgotten", self.id));
+        note(&format!("removed broker {}", self.id));
         Ok(())
     }
 }

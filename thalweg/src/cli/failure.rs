@@ -1,35 +1,39 @@
 //! Why a verb did not do it, and the number that says so to scripts.
 
-use std::io::{self, Write};
+use std::io;
 
 use thalweg_client::ClientError;
 use thalweg_model::ErrorCode;
+
+use super::output::note;
+use crate::text::{last_argument, printable};
 
 /// A message for people and an exit code for scripts.
 #[derive(Debug)]
 pub struct Failure {
     code: u8,
+    error_code: Option<ErrorCode>,
     /// Empty for an end that needs no words.
     message: String,
 }
 
 impl Failure {
     pub fn failed(message: impl Into<String>) -> Failure {
-        Failure { code: 1, message: message.into() }
+        Failure { code: 1, error_code: None, message: message.into() }
     }
 
     /// Whoever typed the command is at fault.
     pub fn usage(message: impl Into<String>) -> Failure {
-        Failure { code: 2, message: message.into() }
+        Failure { code: 2, error_code: None, message: message.into() }
     }
 
     pub fn not_found(message: impl Into<String>) -> Failure {
-        Failure { code: 3, message: message.into() }
+        Failure { code: 3, error_code: None, message: message.into() }
     }
 
     /// Nobody answers who could do it.
     pub fn no_cluster(message: impl Into<String>) -> Failure {
-        Failure { code: 4, message: message.into() }
+        Failure { code: 4, error_code: None, message: message.into() }
     }
 
     /// Nobody answers at `addresses`. `tried` says for how long, and who named them.
@@ -37,9 +41,9 @@ impl Failure {
         let remedy = if cause.contains("nothing listens") {
             "start a node with `thalweg dev`, or name another with -b"
         } else if cause.contains("lookup") {
-            "check the name's spelling, or give the address as a number"
+            "check the name's spelling, or use an IP address"
         } else if cause.contains("got no answer") {
-            "check that the machine is up and that no firewall drops what is sent to this port"
+            "check that the machine is up and that no firewall blocks this port"
         } else if cause.contains("CaUsedAsEndEntity") {
             "the broker presents a CA's certificate; give it one with basicConstraints=CA:FALSE"
         } else if cause.contains("invalid peer certificate") {
@@ -51,12 +55,16 @@ impl Failure {
         } else {
             "check that it is a Kafka listener, not one for HTTP or gRPC; a TLS listener needs --tls or --tls-ca"
         };
-        Failure { code: 4, message: format!("no broker answers at {addresses} ({tried}): {cause}; {remedy}") }
+        Failure {
+            code: 4,
+            error_code: None,
+            message: format!("no broker answers at {addresses} ({tried}): {cause}; {remedy}"),
+        }
     }
 
     /// The user stopped it before its end; the code is the shell's for SIGINT.
     pub fn interrupted(message: impl Into<String>) -> Failure {
-        Failure { code: 130, message: message.into() }
+        Failure { code: 130, error_code: None, message: message.into() }
     }
 
     /// Says where it happened.
@@ -69,6 +77,11 @@ impl Failure {
         self.code
     }
 
+    /// The broker's error, if that is the cause.
+    pub fn error_code(&self) -> Option<ErrorCode> {
+        self.error_code
+    }
+
     pub fn message(&self) -> &str {
         &self.message
     }
@@ -76,29 +89,54 @@ impl Failure {
     /// One line on stderr.
     pub fn complain(&self) {
         if !self.message.is_empty() {
-            // Without a stderr there is nobody to tell.
-            let _ = writeln!(io::stderr(), "thalweg: {}", self.message);
+            note(&format!("thalweg: {}", self.message));
         }
     }
 }
 
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Failure {
-        match &error {
+        let failure = match &error {
             ClientError::Unreachable { addresses, cause } => Failure::unreachable(addresses, cause, "tried once"),
             ClientError::UnknownTopic { topic } => Failure::not_found(format!(
-                "topic {topic} does not exist; create it with `thalweg topic create {topic}`, or see `thalweg topic list`"
+                "topic {topic} does not exist; create it with `thalweg topic create {}`, or see `thalweg topic list`",
+                last_argument(topic)
             )),
-            ClientError::UnsupportedApi { api: "Inspect", address, .. } => Failure::failed(format!(
-                "the broker at {address} is not Thalweg, or an older one: it does not keep what this verb shows"
-            )),
+            ClientError::UnsupportedApi { api: "Inspect", address, .. } => {
+                Failure::failed(format!("the broker at {address} is not Thalweg, or is too old for this command"))
+            }
             ClientError::UnknownPartition { .. } => Failure::not_found(error.to_string()),
             ClientError::Broker { code: ErrorCode::GroupIdNotFound, subject, .. } => {
                 Failure::not_found(format!("{subject} does not exist; see `thalweg group list`"))
             }
+            ClientError::Broker { code: ErrorCode::InvalidTopicException, detail: None, .. } => {
+                Failure::usage(format!("{error}; use 1 to 249 of a-z, A-Z, 0-9, '.', '_' and '-'"))
+            }
             ClientError::Broker { code: ErrorCode::InvalidTopicException, .. } => Failure::usage(error.to_string()),
+            // The standard texts of these codes, such as "the request is malformed", would hide the broker's reason.
+            ClientError::Broker {
+                code:
+                    code @ (ErrorCode::InvalidRequest
+                    | ErrorCode::InvalidConfig
+                    | ErrorCode::InvalidRecord
+                    | ErrorCode::InvalidPartitions
+                    | ErrorCode::InvalidReplicationFactor
+                    | ErrorCode::InvalidReplicaAssignment
+                    | ErrorCode::PolicyViolation
+                    | ErrorCode::UnsupportedVersion),
+                subject,
+                detail: Some(detail),
+            } => {
+                let failure = Failure::failed(format!("{} ({})", super::suggest::complete(detail), code.name()));
+                if detail.starts_with(&format!("{subject} ")) { failure } else { failure.at(subject) }
+            }
+            ClientError::TimedOut { what, address, after } => Failure::failed(format!(
+                "{what} to {address} got no answer within {} ms; raise --timeout, or check `thalweg cluster health`",
+                after.as_millis()
+            )),
             _ => Failure::failed(error.to_string()),
-        }
+        };
+        Failure { error_code: error.code(), message: printable(&failure.message), ..failure }
     }
 }
 
@@ -106,7 +144,7 @@ impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         match error.kind() {
             // The reader of our output has seen enough.
-            io::ErrorKind::BrokenPipe => Failure { code: 0, message: String::new() },
+            io::ErrorKind::BrokenPipe => Failure { code: 0, error_code: None, message: String::new() },
             _ => Failure::failed(error.to_string()),
         }
     }

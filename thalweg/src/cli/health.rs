@@ -9,13 +9,13 @@ use clap::Args;
 use super::failure::Failure;
 use super::output::print_line;
 
-/// Exit code 0 once the node serves and has caught up after its start; else 1 and the reason.
 #[derive(Debug, Args)]
+#[command(after_help = "The exit code is 0 once the node serves requests and has caught up after its start.")]
 pub struct Health {
-    /// Where the node's HTTP listens; a wildcard stands for this machine
+    /// The node's HTTP address; a wildcard address means this machine
     #[arg(long, env = "THALWEG_HTTP", default_value = "127.0.0.1:9644")]
     http: SocketAddr,
-    /// Only whether its process answers, also while it recovers or waits for others
+    /// Check only that the process responds, even during recovery
     #[arg(long)]
     live: bool,
 }
@@ -30,7 +30,7 @@ impl Health {
         match split(&answer) {
             Some((200, body)) => print_line(body.trim()),
             Some((_, body)) => Err(Failure::failed(body.trim().to_owned())),
-            None => Err(Failure::failed(format!("what answers at http://{address} is no thalweg node"))),
+            None => Err(Failure::failed(format!("the server at http://{address} is not a Thalweg node"))),
         }
     }
 }

@@ -4,8 +4,8 @@
 //! 4 no cluster there, 130 interrupted before the end.
 
 mod acl;
-mod broker;
-mod cluster;
+pub mod broker;
+pub mod cluster;
 mod completion;
 mod configs;
 mod confirm;
@@ -16,7 +16,7 @@ mod credentials;
 mod doctor;
 mod drain;
 mod export;
-mod failure;
+pub mod failure;
 mod generate;
 mod group;
 mod health;
@@ -25,21 +25,21 @@ mod man;
 mod output;
 mod partition;
 mod perf;
-mod place;
+pub mod place;
 mod profile;
-mod rebalance;
+pub mod rebalance;
 mod recover;
 mod safe_to_restart;
 mod select;
 mod stop;
 mod strays;
-mod time;
+pub mod suggest;
+pub mod time;
 mod top;
-mod topic;
+pub mod topic;
 mod traffic;
 mod txn;
 mod user;
-mod yaml;
 
 use std::process::ExitCode;
 
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn familiar_lines_are_read() {
         for line in [
-            "topic produce t -K: -H a=1 -H b=2 -p 0 -z zstd --acks all -Z",
+            "topic produce t -K: -H a=1 -H b:2 -p 0 -z zstd --acks all -Z",
             "topic produce t --acks 1 -b a:1,b:2",
             "topic produce t --acks=-1 -K \\t",
             "topic consume t -o beginning -e -c 5 -f %k%s",
@@ -221,6 +221,13 @@ mod tests {
             "partition transfer-leader a:0 --to 2",
             "log dump /d/t-0 --print-data-log -n 3",
             "log verify /d --format json",
+            "topic consume t -g g -n 5 -o @-1h",
+            "topic consume t --from-beginning --max-messages 5",
+            "topic alter-config t --set retention.ms=7d --delete segment.ms",
+            "topic trim-prefix t -o 42",
+            "topic ls --timeout 500ms",
+            "export t -g g --dir d --max-file-bytes 1GiB",
+            "perf produce t -s 1KiB --linger 1s --throughput -1",
         ] {
             let words = ["thalweg"].into_iter().chain(line.split(' '));
             if let Err(error) = Arguments::try_parse_from(words) {

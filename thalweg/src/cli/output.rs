@@ -6,25 +6,27 @@ use clap::{Args, ValueEnum};
 use serde_json::Value;
 
 use super::failure::Failure;
-use super::yaml;
+use super::suggest;
+use crate::text::{printable, printable_lines};
 
 /// Options of every verb that shows a list.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Output {
-    /// How to print
-    #[arg(long, value_enum, default_value_t = Format::Table)]
+    /// Output format
+    #[arg(long, value_enum, ignore_case = true, default_value_t = Format::Table)]
     pub format: Format,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// Columns for people
+    /// A table
+    #[value(alias = "text")]
     Table,
     /// More columns
     Wide,
-    /// For programs
+    /// JSON on one line
     Json,
-    /// For programs, and for people who read them
+    /// YAML
     Yaml,
 }
 
@@ -48,23 +50,27 @@ pub struct Table {
 
 impl Table {
     pub fn new(headings: &[&str]) -> Table {
-        Table { rows: vec![headings.iter().map(|heading| (*heading).to_owned()).collect()] }
+        Table { rows: vec![headings.iter().map(|heading| printable(heading)).collect()] }
     }
 
     pub fn row(&mut self, cells: Vec<String>) {
-        self.rows.push(cells);
+        self.rows.push(cells.iter().map(|cell| printable(cell)).collect());
     }
 
     /// The rows of text, each ending in a newline; two spaces between columns, none at the end of a line.
     fn render(&self) -> String {
         let column_count = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let width = |column: usize| {
-            self.rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max().unwrap_or(0)
+            self.rows.iter().filter_map(|row| row.get(column)).map(|cell| columns(cell)).max().unwrap_or(0)
         };
         let widths: Vec<usize> = (0..column_count).map(width).collect();
         let mut text = String::new();
         for row in &self.rows {
-            let line: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+            let line: Vec<String> = row
+                .iter()
+                .zip(&widths)
+                .map(|(cell, width)| cell.clone() + &" ".repeat(width - columns(cell)))
+                .collect();
             text.push_str(line.join("  ").trim_end());
             text.push('\n');
         }
@@ -76,25 +82,35 @@ impl Table {
     }
 }
 
+/// The width on a terminal.
+fn columns(text: &str) -> usize {
+    ratatui::text::Span::raw(text).width()
+}
+
 /// A value: JSON on one line, or YAML.
 pub fn print_value(format: Format, value: &Value) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     if format == Format::Yaml {
-        return Ok(out.write_all(yaml::render(value).as_bytes())?);
+        return Ok(out.write_all(yaml(value)?.as_bytes())?);
     }
     serde_json::to_writer(&mut out, value)?;
     Ok(out.write_all(b"\n")?)
 }
 
+fn yaml(value: &Value) -> Result<String, Failure> {
+    let options = serde_saphyr::ser_options! { compact_list_indent: false, prefer_block_scalars: false };
+    serde_saphyr::to_string_with_options(value, options).map_err(|error| Failure::failed(error.to_string()))
+}
+
 /// A line of data.
 pub fn print_line(line: &str) -> Result<(), Failure> {
-    Ok(writeln!(io::stdout().lock(), "{line}")?)
+    Ok(writeln!(io::stdout().lock(), "{}", printable_lines(line))?)
 }
 
 /// A line for people, on stderr.
 pub fn note(line: &str) {
     // Without a stderr there is nobody to tell.
-    let _ = writeln!(io::stderr(), "{line}");
+    let _ = writeln!(io::stderr(), "{}", printable_lines(&suggest::complete(line)));
 }
 
 /// Items with commas between, or a dash if there are none.
@@ -133,6 +149,37 @@ const BYTE_UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn cells_are_escaped_and_measured_in_terminal_columns() {
+        let mut table = Table::new(&["a\nb", "N"]);
+        table.row(vec!["日本".into(), "\x1b".into()]);
+        assert_eq!(table.render(), "a\\nb  N\n日本  \\u{1b}\n");
+    }
+
+    #[test]
+    fn yaml_quotes_text_that_a_parser_would_take_for_another_type() {
+        for text in [
+            "no",
+            "On",
+            "~",
+            "null",
+            "007",
+            "1_000",
+            "1:30",
+            "0x1f",
+            "1e3",
+            "2026-01-31",
+            "<<",
+            "=",
+            "a: b",
+            "\x7f",
+            "",
+        ] {
+            let printed = yaml(&serde_json::json!([text])).unwrap();
+            assert!(printed[2..].starts_with(['"', '\'']) && !printed.contains('\x7f'), "{printed}");
+        }
+    }
 
     #[test]
     fn columns_are_aligned_and_lines_end_without_spaces() {

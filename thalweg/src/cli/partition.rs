@@ -22,11 +22,11 @@ use super::traffic::Traffic;
 
 #[derive(Debug, Subcommand)]
 pub enum PartitionCommand {
-    /// List partitions with their replicas, and the moves under way
+    /// List partitions with their replicas and moves in progress
     List(List),
-    /// Move partitions to other brokers, change their number of replicas, or call moves off
+    /// Move partitions to other brokers, change their replica count, or cancel moves
     Move(Move),
-    /// Let another in-sync replica lead
+    /// Transfer leadership to another in-sync replica
     TransferLeader(TransferLeader),
     /// Read every replica, verify its checksums and compare it with the others
     Verify(verify::Verify),
@@ -41,10 +41,10 @@ pub struct List {
     /// `topic` or `topic:0,3`; by default every partition
     #[arg(value_name = "TOPIC[:PARTITIONS]")]
     selections: Vec<Selection>,
-    /// Only those that are being moved
+    /// Only partitions that are being moved
     #[arg(long)]
     moving: bool,
-    /// Only those that lack in-sync replicas or a leader
+    /// Only partitions that are under-replicated or have no leader
     #[arg(long)]
     unhealthy: bool,
     #[command(flatten)]
@@ -58,13 +58,13 @@ pub struct Move {
     /// `topic` or `topic:0,3`
     #[arg(required = true, value_name = "TOPIC[:PARTITIONS]")]
     selections: Vec<Selection>,
-    /// The brokers that are to hold it, the first preferred as leader
+    /// The new replicas; the first is the preferred leader
     #[arg(long, value_delimiter = ',', value_name = "BROKERS", required_unless_present = "cancel")]
     to: Vec<i32>,
-    /// Go back to where the moves under way began
+    /// Cancel the moves in progress and restore the original replicas
     #[arg(long, conflicts_with = "to")]
     cancel: bool,
-    /// Return at once; the moves go on
+    /// Return as soon as the moves have started
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]
@@ -76,7 +76,7 @@ pub struct TransferLeader {
     /// `topic` or `topic:0,3`
     #[arg(required = true, value_name = "TOPIC[:PARTITIONS]")]
     selections: Vec<Selection>,
-    /// Who is to lead, and to be preferred as leader from now on; by default the preferred leader
+    /// The new leader, which also becomes the preferred leader [default: the preferred leader]
     #[arg(long, value_name = "BROKER")]
     to: Option<i32>,
     #[command(flatten)]
@@ -126,7 +126,7 @@ impl List {
             });
             return print_value(self.output.format, &value.collect());
         }
-        let mut headings = vec!["TOPIC", "PARTITION", "LEADER", "REPLICAS", "ISR", "COMING", "GOING"];
+        let mut headings = vec!["TOPIC", "PARTITION", "LEADER", "REPLICAS", "ISR", "ADDING", "REMOVING"];
         let is_wide = self.output.format.is_wide();
         if is_wide {
             headings.extend(["IN", "OUT"]);
@@ -226,7 +226,7 @@ async fn until_settled(admin: &Admin, begun: &[TopicPartition]) -> Result<(), Fa
         let moving = admin.reassignments().await?;
         let (still, done): (Vec<_>, Vec<_>) = left.into_iter().partition(|tp| moving.contains_key(*tp));
         for tp in done {
-            note(&format!("{tp} is settled"));
+            note(&format!("{tp} has finished moving"));
         }
         left = still;
         if !left.is_empty() {

@@ -28,16 +28,22 @@ impl FromStr for Place {
     fn from_str(text: &str) -> Result<Place, String> {
         let unknown = || {
             format!(
-                "'{text}' is none of: earliest, latest, 123, +10, -10, 2026-01-31T12:00, @1767225600000, 90s, 15m, 6h, 2d"
+                "'{text}' is not a position; use earliest, latest, an offset (123, -10), a time (2026-01-31T12:00, \
+                 @1767225600000) or an age (90s, 1h30m, 7d)"
             )
         };
-        match text {
-            "earliest" | "beginning" | "start" => return Ok(Place::Earliest),
-            "latest" | "end" => return Ok(Place::Latest),
+        match text.to_ascii_lowercase().as_str() {
+            "earliest" | "beginning" | "start" | "oldest" => return Ok(Place::Earliest),
+            "latest" | "end" | "newest" => return Ok(Place::Latest),
             _ => {}
         }
         if let Some(time) = text.strip_prefix('@') {
-            return time::parse(time).map(Place::Time).ok_or_else(unknown);
+            let as_ms = time.parse::<i64>().ok().map(|seconds| seconds.saturating_mul(1_000));
+            if let Some(ms) = as_ms.filter(|ms| plausible_ms(time::now()).contains(ms)) {
+                return Err(format!("@ takes milliseconds, and {time} looks like seconds; for that time use @{ms}"));
+            }
+            let ago = time.strip_prefix('-').and_then(time::parse_duration).map(Place::Ago);
+            return ago.or_else(|| time::parse(time).map(Place::Time)).ok_or_else(unknown);
         }
         if text.starts_with(['+', '-']) {
             return text.parse().map(Place::By).map_err(|_| unknown());
@@ -45,7 +51,7 @@ impl FromStr for Place {
         if let Ok(offset) = text.parse::<i64>() {
             return Ok(Place::At(Offset(offset)));
         }
-        let ago = time::parse_duration(text).map(Place::Ago);
+        let ago = time::parse_duration(text.trim_end_matches(" ago")).map(Place::Ago);
         ago.or_else(|| time::parse(text).map(Place::Time)).ok_or_else(unknown)
     }
 }
@@ -78,7 +84,7 @@ impl Logs {
         let ends = ask(OffsetSpec::Latest).await?;
         let at_time = match place {
             Place::Time(time) => ask(OffsetSpec::AtTime(time)).await?,
-            Place::Ago(ms) => ask(OffsetSpec::AtTime(Timestamp(time::now().0.saturating_sub(ms)))).await?,
+            Place::Ago(ms) => ask(OffsetSpec::AtTime(Timestamp(time::now().0.saturating_sub(ms).max(0)))).await?,
             Place::Earliest | Place::Latest | Place::At(_) | Place::By(_) => BTreeMap::new(),
         };
         Ok(Logs { place, starts: ask(OffsetSpec::Earliest).await?, ends, at_time })
@@ -145,13 +151,17 @@ impl BeyondEnd {
 }
 
 /// Reads `YYYYMMDD`, Unix seconds or Unix milliseconds, from 2010 to a year from now.
-fn as_time(number: i64, now: Timestamp) -> Option<String> {
+pub fn as_time(number: i64, now: Timestamp) -> Option<String> {
     let date = format!("{}-{:02}-{:02}", number / 10_000, number / 100 % 100, number % 100);
-    let plausible = START_OF_2010_MS..now.0.saturating_add(YEAR_MS);
+    let plausible = plausible_ms(now);
     if time::parse(&date).is_some_and(|at| plausible.contains(&at.0)) {
         return Some(date);
     }
     [number, number.saturating_mul(1_000)].into_iter().find(|ms| plausible.contains(ms)).map(|ms| format!("@{ms}"))
+}
+
+fn plausible_ms(now: Timestamp) -> std::ops::Range<i64> {
+    START_OF_2010_MS..now.0.saturating_add(YEAR_MS)
 }
 
 const START_OF_2010_MS: i64 = 1_262_304_000_000;
@@ -190,6 +200,8 @@ mod tests {
             ("+10", Place::By(10)),
             ("@5", Place::Time(Timestamp(5))),
             ("1970-01-02", Place::Time(Timestamp(86_400_000))),
+            ("@-1m", Place::Ago(60_000)),
+            ("2 minutes ago", Place::Ago(120_000)),
             ("90s", Place::Ago(90_000)),
             ("2d", Place::Ago(172_800_000)),
         ] {

@@ -10,21 +10,23 @@ use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::credentials::Credentials;
+use super::credentials::{ClientProperties, Credentials};
 use super::failure::Failure;
 use super::output::{Output, Table, note, print_value};
+use crate::{text_file, values};
 
 #[derive(Debug, Subcommand)]
 pub enum ProfileCommand {
-    /// Name a cluster, and use it from now on
+    /// Create a profile and make it current
     Create(Box<Create>),
     /// List profiles; a star marks the one in use
     List(List),
-    /// Use a profile where no -b, --profile or THALWEG_BROKERS says otherwise
+    /// Make a profile current; -b, --profile and THALWEG_BROKERS override it
     Use(Use),
     /// Show one profile
+    #[command(alias = "print")]
     Show(Show),
-    /// Forget a profile
+    /// Delete a profile
     Delete(Delete),
 }
 
@@ -33,12 +35,21 @@ pub struct Create {
     /// 1 to 64 of a-z, A-Z, 0-9, '_', '-'
     name: String,
     /// Broker addresses, host:port, comma-separated
-    #[arg(short = 'b', long, visible_alias = "bootstrap-server", value_name = "ADDRESSES")]
-    brokers: String,
-    /// How long to wait for an answer, in seconds
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(
+        short = 'b',
+        long,
+        visible_alias = "bootstrap-server",
+        value_name = "ADDRESSES",
+        required_unless_present = "command_config"
+    )]
+    brokers: Option<String>,
+    /// Copy bootstrap.servers, TLS and SASL settings from a client.properties file
+    #[arg(short = 'F', long, value_name = "FILE", value_parser = ClientProperties::read)]
+    command_config: Option<ClientProperties>,
+    /// Request timeout, in seconds or as 2m
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| values::seconds(text).and_then(values::positive))]
     timeout: Option<u64>,
-    /// Change the profile if there is one of this name
+    /// Overwrite an existing profile of this name
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
@@ -58,7 +69,7 @@ pub struct Use {
 
 #[derive(Debug, Args)]
 pub struct Show {
-    /// Left out: the one in use
+    /// The profile [default: the current one]
     name: Option<String>,
     #[command(flatten)]
     output: Output,
@@ -113,7 +124,7 @@ impl Create {
             && self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'));
         if !is_name {
             return Err(Failure::usage(format!(
-                "'{}' is no profile name; use 1 to 64 of a-z, A-Z, 0-9, _, -",
+                "'{}' is not a valid profile name; use 1 to 64 of a-z, A-Z, 0-9, _, -",
                 self.name
             )));
         }
@@ -123,11 +134,15 @@ impl Create {
             return Err(Failure::failed(format!("profile {name} exists already; --replace changes it")));
         }
         let path = profile_path()?;
-        let security = self.credentials.for_profile()?;
-        profiles.profiles.insert(self.name.clone(), Profile { brokers: self.brokers, timeout: self.timeout, security });
+        let file = self.command_config.unwrap_or_default();
+        file.note_unused();
+        let brokers = self.brokers.or(file.brokers);
+        let brokers = brokers.ok_or_else(|| Failure::usage("the file has no bootstrap.servers; add -b HOST:PORT"))?;
+        let security = self.credentials.or(file.credentials).for_protocols(&[file.protocol])?.for_profile()?;
+        profiles.profiles.insert(self.name.clone(), Profile { brokers, timeout: self.timeout, security });
         profiles.current = Some(self.name.clone());
         profiles.write(&path)?;
-        note(&format!("profile {} is in use now; kept in {}", self.name, path.display()));
+        note(&format!("profile {} is in use now; saved in {}", self.name, path.display()));
         Ok(())
     }
 }
@@ -164,9 +179,7 @@ impl Show {
     fn run(self) -> Result<(), Failure> {
         let profiles = Profiles::read()?;
         let Some((name, profile)) = profiles.find(self.name.as_deref())? else {
-            return Err(Failure::not_found(
-                "no profile is in use; make one with `thalweg profile create NAME -b host:port`",
-            ));
+            return Err(Failure::not_found("no profile is in use; see `thalweg profile create --help`"));
         };
         if self.output.format.is_data() {
             return print_value(self.output.format, &profiles.value(name));
@@ -202,7 +215,7 @@ impl Profiles {
     pub fn read() -> Result<Profiles, Failure> {
         // Without a home there are no profiles; only whoever wants to keep one must know where.
         let Ok(path) = profile_path() else { return Ok(Profiles::default()) };
-        match fs::read_to_string(&path) {
+        match text_file::read(&path) {
             Ok(text) => Profiles::parse(&text).map_err(|failure| failure.at(&path.display().to_string())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Profiles::default()),
             Err(error) => Err(Failure::failed(format!("cannot read {}: {error}", path.display()))),

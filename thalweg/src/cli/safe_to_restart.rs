@@ -14,9 +14,9 @@ use super::connect::Connection;
 use super::failure::Failure;
 use super::output::{Output, note, print_value};
 
-/// Exit code 0 if it may stop: others can lead all that it leads, every partition still takes acks=all, and the
-/// coordinators keep their majority.
 #[derive(Debug, Args)]
+#[command(after_help = "The exit code is 0 if other brokers can lead its partitions, acks=all still succeeds, and\n\
+                        the coordinators keep their majority.")]
 pub struct SafeToRestart {
     #[arg(value_name = "BROKER")]
     id: i32,
@@ -38,12 +38,12 @@ impl SafeToRestart {
             )?;
         }
         if reasons.is_empty() {
-            note(&format!("broker {} may be restarted: nobody will miss it", self.id));
+            note(&format!("broker {} is safe to restart", self.id));
             return Ok(());
         }
         let health = self.connection.commands().line("cluster health");
         let remedy = format!("fix what {health} reports; if it reports nothing, add replicas or coordinators");
-        Err(Failure::failed(format!("broker {} is needed now: {}; {remedy}", self.id, reasons.join("; "))))
+        Err(Failure::failed(format!("broker {} is not safe to restart: {}; {remedy}", self.id, reasons.join("; "))))
     }
 }
 
@@ -112,7 +112,7 @@ fn judge(cluster: &Metadata, min_isrs: &BTreeMap<String, usize>, id: NodeId) -> 
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         (!names.is_empty()).then(|| format!("{what} {shown}{more}"))
     };
-    let missing = "without it acks=all is refused, for want of min.insync.replicas, by";
+    let missing = "without it these partitions fall below min.insync.replicas and refuse acks=all:";
     [said(&only_copy, "it has the only copy in sync of"), said(&too_few, missing)].into_iter().flatten().collect()
 }
 
@@ -166,7 +166,7 @@ mod tests {
         };
         assert_eq!(judged(&[1, 2, 3], &[1, 2, 3], &[1, 2, 3], 2), [""; 0]);
         assert_eq!(judged(&[1, 2, 3], &[1, 2, 3], &[2, 3], 2), [""; 0], "it is not in sync, so nobody counts on it");
-        assert!(judged(&[1, 2, 3], &[1, 2, 3], &[1, 2], 2)[0].contains("acks=all is refused"));
+        assert!(judged(&[1, 2, 3], &[1, 2, 3], &[1, 2], 2)[0].contains("refuse acks=all"));
         assert!(judged(&[1, 3], &[1, 2, 3], &[1, 2, 3], 2)[0].contains("t-0"), "broker 2 is down");
         assert!(judged(&[1, 2, 3], &[1], &[1], 1)[0].contains("the only copy in sync of t-0"));
         assert_eq!(judged(&[1, 2, 3], &[2], &[2], 1), [""; 0], "it has nothing to do with it");

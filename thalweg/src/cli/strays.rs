@@ -10,9 +10,9 @@ use super::connect::{Connection, shell_word};
 use super::failure::Failure;
 use super::output::{Output, Table, bytes, note, print_value};
 
-/// A broker sets a log aside when the coordinators do not know its topic, usually because the topic was deleted while the
-/// broker was down. It never deletes such a log by itself.
 #[derive(Debug, Args)]
+#[command(after_help = "A broker sets a log aside when the coordinators do not know its topic, usually because the\n\
+                        topic was deleted while the broker was down. It never deletes such a log by itself.")]
 pub struct Strays {
     #[arg(value_name = "BROKER")]
     id: i32,

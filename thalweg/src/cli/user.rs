@@ -13,6 +13,7 @@ use super::connect::Connection;
 use super::failure::Failure;
 use super::output::{self, Output, Table};
 use super::txn::quoted;
+use crate::text::last_argument;
 
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
@@ -62,7 +63,7 @@ impl SetPassword {
         let admin = self.connection.open().await?.admin();
         let exists = admin.users().await?.iter().any(|user| user.name == self.name);
         if is_new && exists {
-            let command = self.connection.commands().line(&format!("user set-password {name}"));
+            let command = self.connection.commands().line(&format!("user set-password {}", last_argument(&self.name)));
             return Err(Failure::failed(format!("user {name} exists; to change the password, run {command}")));
         }
         if !is_new && !exists {

@@ -5,14 +5,14 @@ use thalweg_client::Client;
 use thalweg_client::admin::{ConfigChange, ConfigEntry, ConfigResource};
 use thalweg_model::NodeId;
 
-use crate::cli::configs::{Changes, config_value, print_configs, warn_of_ignored_changes};
+use crate::cli::configs::{Changes, config_value, print_configs, setting, warn_of_ignored_changes};
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, note, print_line, print_value};
 
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// List settings as they hold on a broker
+    /// List a broker's effective settings
     List(List),
     /// Print one setting's value
     Get(Get),
@@ -22,10 +22,10 @@ pub enum ConfigCommand {
 
 #[derive(Debug, Args)]
 pub struct List {
-    /// As this broker has them; left out: the controller
+    /// The broker to query [default: the controller]
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
-    /// Defaults too
+    /// Include default values
     #[arg(short = 'a', long)]
     all: bool,
     #[command(flatten)]
@@ -37,7 +37,7 @@ pub struct List {
 #[derive(Debug, Args)]
 pub struct Get {
     key: String,
-    /// As this broker has it; left out: the controller
+    /// The broker to query [default: the controller]
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
     #[command(flatten)]
@@ -46,15 +46,15 @@ pub struct Get {
 
 #[derive(Debug, Args)]
 pub struct Set {
-    /// A key and its new value, such as coordinators 3
-    #[arg(num_args = 2, value_names = ["KEY", "VALUE"], group = "Changes")]
-    pair: Vec<String>,
+    /// Settings such as log.retention.ms=7d, or one KEY and its VALUE
+    #[arg(value_name = "KEY=VALUE", group = "Changes", allow_negative_numbers = true)]
+    pairs: Vec<String>,
     #[command(flatten)]
     changes: Changes,
-    /// Only this broker; left out: all of them
+    /// Change only this broker [default: all brokers]
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
-    /// Only check whether it could be changed
+    /// Validate the request and change nothing
     #[arg(short = 'd', long)]
     dry_run: bool,
     #[command(flatten)]
@@ -91,15 +91,20 @@ impl Get {
 
 impl Set {
     async fn run(self) -> Result<(), Failure> {
+        let mut changes = self.changes.list();
+        let pairs = match &self.pairs[..] {
+            [key, value] if !key.contains('=') => vec![format!("{key}={value}")],
+            pairs => pairs.to_vec(),
+        };
+        for pair in pairs {
+            let (key, value) = setting(&pair).map_err(Failure::usage)?;
+            changes.push(ConfigChange::Set(key, value));
+        }
         let client = self.connection.open().await?;
         let resource = match self.broker {
             Some(id) => ConfigResource::Broker(known(&client, NodeId(id))?),
             None => ConfigResource::AllBrokers,
         };
-        let mut changes = self.changes.list();
-        if let [key, value] = &self.pair[..] {
-            changes.push(ConfigChange::Set(key.clone(), value.clone()));
-        }
         client.admin().alter_configs(&resource, &changes, self.dry_run).await?;
         warn_of_ignored_changes(&changes);
         let whose = self.broker.map_or("all brokers".to_owned(), |id| format!("broker {id}"));
@@ -114,7 +119,7 @@ async fn configs(client: &Client, broker: Option<i32>) -> Result<Vec<ConfigEntry
         Some(id) => known(client, NodeId(id))?,
         None => {
             let any = metadata.controller.or_else(|| metadata.brokers.keys().next().copied());
-            any.ok_or_else(|| Failure::failed("the cluster names no broker"))?
+            any.ok_or_else(|| Failure::failed("the cluster has no live broker; see `thalweg cluster health`"))?
         }
     };
     Ok(client.admin().describe_configs(&ConfigResource::Broker(node)).await?)
@@ -127,7 +132,7 @@ pub fn known(client: &Client, node: NodeId) -> Result<NodeId, Failure> {
         return Ok(node);
     }
     let ids: Vec<String> = metadata.brokers.keys().map(ToString::to_string).collect();
-    Err(Failure::not_found(format!("there is no broker {node} now; there are {}", ids.join(", "))))
+    Err(Failure::not_found(format!("there is no broker {node} online; the live brokers are {}", ids.join(", "))))
 }
 
 #[cfg(test)]
@@ -145,8 +150,8 @@ mod tests {
     #[test]
     fn a_key_and_its_value_are_a_change_as_flags_are() {
         let set = |line: &str| Line::try_parse_from(line.split(' ')).map(|line| line.set);
-        assert_eq!(set("x coordinators 3").unwrap().pair, ["coordinators", "3"]);
+        assert_eq!(set("x coordinators 3").unwrap().pairs, ["coordinators", "3"]);
         assert_eq!(set("x --set a=b").unwrap().changes.list().len(), 1);
-        assert!(set("x coordinators").is_err() && set("x").is_err());
+        assert!(setting("coordinators").is_err() && set("x").is_err());
     }
 }

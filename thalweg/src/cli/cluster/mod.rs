@@ -19,21 +19,21 @@ use super::failure::Failure;
 pub enum ClusterCommand {
     /// Show the cluster's id, brokers and counts
     Info(info::Info),
-    /// Say whether every partition has its leader and copies; exit code 0 only if so
+    /// Check partitions, brokers, disks and coordinators; exit code 1 if a check fails
     Health(health::Health),
-    /// Restart the nodes of `thalweg dev -n N` one by one while clients go on
+    /// Restart the nodes of a development cluster one at a time
     Restart(restart::Restart),
     /// Write the registries of a running cluster to a file: topics, configuration, committed offsets
     Backup(backup::Backup),
     /// Make this stopped node the only coordinator, with the registries of a backup
     Restore(Box<super::recover::Restore>),
-    /// Look at and change what brokers use where a topic says nothing
+    /// Show and change broker settings and topic defaults
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Make, list and revoke what lets new nodes in
+    /// Create, list and revoke join tokens
     #[command(subcommand)]
     Token(token::TokenCommand),
-    /// From one version to the next: who can do what, and letting the cluster do it
+    /// Show and raise the cluster's feature level
     #[command(subcommand)]
     Upgrade(upgrade::UpgradeCommand),
 }

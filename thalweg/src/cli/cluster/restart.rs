@@ -13,17 +13,18 @@ use crate::cli::output::note;
 use crate::cli::safe_to_restart::{SmallQuorum, reasons};
 use crate::dev::control;
 
-/// For the nodes of `thalweg dev -n N`. Elsewhere whoever runs the nodes restarts them, after `thalweg broker safe-to-restart`.
 #[derive(Debug, Args)]
+#[command(after_help = "Only for a cluster of `thalweg dev`. Restart other nodes with their service manager; see\n\
+                        `thalweg broker safe-to-restart --help`.")]
 pub struct Restart {
-    /// One node after the other, each only when nobody would miss it
+    /// Restart each node only when that causes no outage
     #[arg(long, required = true)]
     rolling: bool,
-    /// Where the cluster has its data
+    /// The cluster's data directory
     #[arg(long, env = "THALWEG_DATA_DIR", default_value = "./thalweg-data")]
     data_dir: PathBuf,
-    /// How long to wait for a broker to be spared, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 120)]
+    /// How long to wait until a broker is safe to restart, in seconds or as 5m
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::values::seconds)]
     patience: u64,
     #[command(flatten)]
     connection: Connection,
@@ -36,7 +37,7 @@ impl Restart {
         if nodes.is_empty() {
             let place = self.data_dir.display();
             return Err(Failure::not_found(format!(
-                "{place} has no data of several nodes; name theirs with --data-dir"
+                "{place} is not the data directory of a development cluster; set --data-dir"
             )));
         }
         for node in nodes {
@@ -47,7 +48,7 @@ impl Restart {
             let took = restarted
                 .map_err(|error| Failure::failed(error.to_string()))?
                 .map_err(|error| Failure::failed(format!("{error:#}")))?;
-            note(&format!("node {node} was restarted, away for {:.1} s", took.as_secs_f64()));
+            note(&format!("node {node} was restarted, down for {:.1} s", took.as_secs_f64()));
         }
         Ok(())
     }
@@ -64,7 +65,7 @@ impl Restart {
             };
             if Instant::now() >= deadline {
                 return Err(Failure::failed(format!(
-                    "broker {node} was needed for {} s, so that it was not restarted: {why}",
+                    "broker {node} did not become safe to restart within {} s: {why}",
                     self.patience
                 )));
             }

@@ -8,12 +8,13 @@ use thalweg_proto::v1::{DescribeLevelsRequest, DescribeLevelsResponse, NodeLevel
 use crate::cli::coordinators::{Connect, Coordinators, in_time, told};
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, note, print_line, print_value};
+use crate::cli::suggest;
 
 #[derive(Debug, Subcommand)]
 pub enum UpgradeCommand {
-    /// Show the cluster's level, and which levels each node can do
+    /// Show the cluster's feature level and the levels that each node supports
     Status(Status),
-    /// Let the cluster do what the new version brought; earlier versions cannot come back afterwards
+    /// Enable the features of the new version; this prevents a downgrade
     Finalize(Finalize),
 }
 
@@ -27,10 +28,10 @@ pub struct Status {
 
 #[derive(Debug, Args)]
 pub struct Finalize {
-    /// The level; left out: the highest that the coordinators' leader knows
+    /// The feature level [default: the highest that the leading coordinator supports]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     level: Option<u32>,
-    /// Only check whether it could be done
+    /// Validate the request and change nothing
     #[arg(short = 'd', long)]
     dry_run: bool,
     #[command(flatten)]
@@ -58,7 +59,7 @@ impl Status {
         }
         table.print()?;
         print_line("")?;
-        print_line(&summary(&known))
+        print_line(&suggest::complete(&summary(&known)))
     }
 }
 
@@ -79,7 +80,7 @@ impl Finalize {
         let from = before.level;
         note(&match self.dry_run {
             true => format!("every node can go from level {from} to {level}"),
-            false => format!("the cluster went from level {from} to {level}; earlier versions cannot come back"),
+            false => format!("the cluster went from level {from} to {level}; a downgrade is no longer possible"),
         });
         Ok(())
     }
@@ -101,16 +102,17 @@ fn summary(known: &DescribeLevelsResponse) -> String {
     let behind: Vec<String> =
         known.nodes.iter().filter(|node| !node.levels.is_some_and(|levels| levels.contains(most))).map(name).collect();
     if most <= level {
-        return format!("The cluster is at level {level}, the highest that its leading coordinator knows.");
+        return format!("The cluster is at level {level}, the highest that its leading coordinator supports.");
     }
     if behind.is_empty() {
         return format!(
-            "The cluster is at level {level}; every node can do {most}. Until `thalweg cluster upgrade finalize` the version \
-             before can come back."
+            "The cluster is at level {level}; every node supports {most}. You can downgrade until you run `thalweg \
+             cluster upgrade finalize`."
         );
     }
     format!(
-        "The cluster is at level {level}; {most} waits for {}: start the newer version there, or remove who is gone for good.",
+        "The cluster is at level {level}; {most} is not supported by {}: upgrade those nodes, or remove them if they \
+         are lost.",
         behind.join(", ")
     )
 }
@@ -159,6 +161,6 @@ mod tests {
         assert!(summary(&with(4, vec![node(1, 4)])).contains("the highest"));
         assert!(summary(&with(3, vec![node(1, 4), node(2, 4)])).contains("upgrade finalize"));
         let waits = summary(&with(3, vec![node(1, 4), node(2, 3), NodeLevels { id: 3, ..NodeLevels::default() }]));
-        assert!(waits.contains("waits for broker 2, broker 3"), "{waits}");
+        assert!(waits.contains("not supported by broker 2, broker 3"), "{waits}");
     }
 }

@@ -3,6 +3,7 @@
 use thalweg_client::admin::report::ClientReport;
 
 use super::findings::Finding;
+use crate::text::printable;
 
 /// A fault of librdkafka, from a version to another, exclusive.
 struct Fault {
@@ -61,7 +62,7 @@ pub fn judge(about: &str, clients: &[ClientReport]) -> Vec<Finding> {
     }
     if found.is_empty() {
         let kinds = clients.len();
-        found.push(Finding::good(about, format!("{kinds} kind(s) of clients have connected, none known to be wrong")));
+        found.push(Finding::good(about, format!("{kinds} kind(s) of clients have connected, none with known bugs")));
     }
     found
 }
@@ -75,11 +76,6 @@ fn librdkafka(client: &ClientReport) -> Option<[u32; 3]> {
     };
     let mut numbers = text.split(['.', '-']).map_while(|part| part.parse().ok());
     Some([numbers.next()?, numbers.next()?, numbers.next().unwrap_or(0)])
-}
-
-/// What a client chose must not steer a terminal.
-fn printable(text: &str) -> String {
-    text.chars().filter(|c| !c.is_control()).collect()
 }
 
 #[cfg(test)]

@@ -87,11 +87,13 @@ fn of_listeners(about: &str, report: &NodeReport) -> Vec<Finding> {
         match &listener.advertised {
             Some(at) if is_open && advertised_loopback(at) => Finding::bad(
                 about,
-                format!("{place} tells clients to connect to {at}: on every other machine that is another machine"),
-                "see `thalweg doctor listeners`; right only where a port of every client's own machine leads here",
+                format!("{place} advertises {at}, which clients on other machines cannot reach"),
+                crate::cli::suggest::complete(
+                    "change broker.advertised unless clients use port forwarding; see `thalweg doctor listeners`",
+                ),
             ),
-            Some(at) => Finding::good(about, format!("{place} tells clients {at}")),
-            None => Finding::good(about, format!("{place} tells clients the address that they came in on")),
+            Some(at) => Finding::good(about, format!("{place} advertises {at}")),
+            None => Finding::good(about, format!("{place} advertises the address that each client connected to")),
         }
     };
     report.listeners.iter().map(judge).collect()
@@ -105,7 +107,7 @@ fn of_clock(about: &str, broker_ms: i64, sent_at: Timestamp, round_trip_ms: i64)
     if skew_ms > SKEW_MS_MAX {
         let direction = if early > late { "behind" } else { "ahead of" };
         let what = format!("its clock is {} {direction} this machine's", time::span(skew_ms));
-        return Finding::bad(about, what, "run a time service on both; retention and lag in time go by these clocks");
+        return Finding::bad(about, what, "run NTP on both machines; retention and time lag depend on these clocks");
     }
     Finding::good(about, format!("its clock agrees with this machine's to {}", time::span(round_trip_ms.max(skew_ms))))
 }
@@ -168,7 +170,11 @@ pub fn of_topics(cluster: &Metadata, min_isrs: &BTreeMap<String, i64>, commands:
         Finding::good("topics", "every topic has more than one copy".to_owned())
     } else {
         let what = format!("{count} topic(s) have one copy of each record: {names}");
-        Finding::warning("topics", what, "one broker less, and they are gone; create topics with -r 3")
+        Finding::warning(
+            "topics",
+            what,
+            format!("losing one broker loses them; add replicas with {}", commands.line("rebalance plan --grow-to 3")),
+        )
     });
     let (count, names) = named(&|topic| copies(topic) >= 3 && min_isrs.get(&topic.name) == Some(&1));
     if count > 0 {

@@ -14,8 +14,8 @@ use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, note, print_line, print_value};
 
-/// Exit code 0 if every address that you are told works from here.
 #[derive(Debug, Args)]
+#[command(after_help = "The exit code is 0 if every advertised address is reachable from this machine.")]
 pub struct Listeners {
     #[command(flatten)]
     connection: Connection,
@@ -138,20 +138,20 @@ impl Findings {
         let listener = &self.report.asker.listener;
         let judge = |told: &thalweg_client::admin::report::ToldReport| match &told.address {
             None => Some(format!(
-                "broker {} has no listener {listener}, so its partitions are out of your reach; give it one, or come in \
-                 on a listener that every broker has",
+                "broker {} has no listener {listener}, so you cannot reach its partitions; add the listener, or \
+                 connect to one that every broker has",
                 told.node_id
             )),
             Some(address) => match self.tried.get(&(told.node_id, address.clone())) {
                 Some(Tried::Works { .. }) | None => None,
                 Some(Tried::Other(who)) => Some(format!(
-                    "you are told that broker {} is at {address}, and {who}; give each broker an address of its own in \
+                    "broker {} advertises {address}, but {who}; give each broker an address of its own in \
                      broker.advertised",
                     told.node_id
                 )),
                 Some(Tried::Fails(why)) => Some(format!(
-                    "you are told that broker {} is at {address}, and that does not work from here ({why}); start it if it \
-                     is down, else add an address that you can reach for you to its broker.advertised: \
+                    "broker {} advertises {address}, which is not reachable from here ({why}); start it if it \
+                     is down, or add a reachable address to its broker.advertised: \
                      \"{listener}@{}://HOST:PORT\"",
                     told.node_id,
                     network_of(&self.report.asker.from),
@@ -164,10 +164,10 @@ impl Findings {
     fn print(&self) -> Result<(), Failure> {
         let asker = &self.report.asker;
         print_line(&format!(
-            "you come from {}, and came in on {} of broker {}, listener {}\n",
+            "connected from {} to {} of broker {}, listener {}\n",
             asker.from, asker.to, self.report.node_id, asker.listener
         ))?;
-        let mut table = Table::new(&["BROKER", "LISTENER", "WHO", "IS TOLD", "FROM HERE"]);
+        let mut table = Table::new(&["BROKER", "LISTENER", "FOR", "ADVERTISED", "FROM HERE"]);
         for (node, endpoint) in self.endpoints() {
             let outcome = self.tried.get(&(node, endpoint.address.clone())).map(said).unwrap_or_default();
             let listener = endpoint.listener.clone();
@@ -175,7 +175,7 @@ impl Findings {
         }
         table.print()?;
         print_line("")?;
-        let mut table = Table::new(&["CLIENT", "CAME IN ON", "LISTENER", "CONNECTIONS", "IS TOLD"]);
+        let mut table = Table::new(&["CLIENT", "CONNECTED TO", "LISTENER", "CONNECTIONS", "ADVERTISED"]);
         for (node, arrival) in &self.arrivals {
             let told = arrival
                 .told
@@ -209,9 +209,9 @@ impl Findings {
         let others = if has_rules { "others" } else { "clients" };
         match (&endpoint.clients, &endpoint.network) {
             (Some(network), _) => format!("clients from {network}"),
-            (None, Some(network)) => format!("{others} that came in through {network}"),
+            (None, Some(network)) => format!("{others} that connect through {network}"),
             (None, None) if has_rules => "all others".to_owned(),
-            (None, None) => "everybody".to_owned(),
+            (None, None) => "all clients".to_owned(),
         }
     }
 
@@ -299,6 +299,6 @@ mod tests {
     fn whom_an_address_is_for_is_said() {
         let findings = findings(None, Tried::Works { ms: 1 });
         let who: Vec<String> = findings.endpoints().map(|(node, endpoint)| findings.who(node, endpoint)).collect();
-        assert_eq!(who, ["all others", "clients from 10.0.0.0/8", "others that came in through 172.16.0.0/12"]);
+        assert_eq!(who, ["all others", "clients from 10.0.0.0/8", "others that connect through 172.16.0.0/12"]);
     }
 }

@@ -19,8 +19,8 @@ use super::output::{Output, Table, note, print_value};
 use super::time;
 use findings::{Finding, Level};
 
-/// Asks every broker under the address that clients are told. Exit code 0 if nothing is bad.
 #[derive(Debug, Args)]
+#[command(after_help = "Connects to every broker at its advertised address. The exit code is 0 if no check fails.")]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct Doctor {
     #[command(subcommand)]
@@ -34,7 +34,7 @@ pub struct Doctor {
 /// What to look at alone, and closely.
 #[derive(Debug, Subcommand)]
 enum About {
-    /// Show what each client is told to connect to, and try it from here
+    /// Show the advertised addresses and test them from this machine
     Listeners(listeners::Listeners),
 }
 
@@ -102,16 +102,13 @@ async fn examine_broker(admin: &Admin, broker: &BrokerInfo, commands: &Commands)
         }
         Err(ClientError::UnsupportedApi { .. }) => Ok(vec![Finding::good(
             &about,
-            format!(
-                "answers at {}; it is not Thalweg, so that disks, limits and clients stay unknown",
-                broker.address()
-            ),
+            format!("answers at {}; it is not Thalweg, so disks, limits and clients are not checked", broker.address()),
         )]),
         Err(
             error @ (ClientError::Disconnected { .. } | ClientError::TimedOut { .. } | ClientError::Unreachable { .. }),
         ) => Ok(vec![Finding::bad(
             &about,
-            format!("clients are told to connect to {}, and that does not work from here: {error}", broker.address()),
+            format!("the advertised address {} is not reachable from here: {error}", broker.address()),
             format!("start it if it is down; otherwise run {}", commands.line("doctor listeners")),
         )]),
         Err(error) => Err(error.into()),

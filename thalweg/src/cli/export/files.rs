@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
+use sha2::{Digest, Sha256};
 use thalweg_model::{Offset, TopicPartition};
 
 use super::Format;
@@ -42,7 +43,9 @@ impl Folder {
         let path = path.canonicalize()?;
         let handle = File::open(&path)?;
         flock(&handle, FlockOperation::NonBlockingLockExclusive).map_err(|error| match error {
-            rustix::io::Errno::WOULDBLOCK => io::Error::other("another thalweg export writes there; wait for its end"),
+            rustix::io::Errno::WOULDBLOCK => {
+                io::Error::other("another thalweg export writes there; wait until it finishes")
+            }
             other => other.into(),
         })?;
         Ok(Folder { path, handle })
@@ -110,7 +113,7 @@ impl Folder {
     /// The finished file's path. Names sort as offsets do.
     pub fn path_of(&self, tp: &TopicPartition, covered: Covered, format: Format) -> PathBuf {
         let (first, last, ending) = (covered.first.0, covered.last.0, format.ending());
-        self.path.join(format!("{}-{}-{first:020}-{last:020}.{ending}", tp.topic, tp.partition))
+        self.path.join(format!("{}-{first:020}-{last:020}.{ending}", prefix(tp, OFFSETS_BYTES + ending.len())))
     }
 }
 
@@ -126,7 +129,7 @@ impl Drop for Unfinished {
 /// The offsets in a finished file's name; `None` if it is another partition's, or something else.
 fn covered_by(name: &str, tp: &TopicPartition, format: Format) -> Option<Covered> {
     let stem = name.strip_suffix(format.ending())?.strip_suffix('.')?;
-    let offsets = stem.strip_prefix(&format!("{}-{}-", tp.topic, tp.partition))?;
+    let offsets = stem.strip_prefix(&prefix(tp, OFFSETS_BYTES + format.ending().len()))?.strip_prefix('-')?;
     let (first, last) = offsets.split_once('-')?;
     let number = |text: &str| -> Option<Offset> {
         let is_ours = text.len() == 20 && text.bytes().all(|byte| byte.is_ascii_digit());
@@ -138,7 +141,17 @@ fn covered_by(name: &str, tp: &TopicPartition, format: Format) -> Option<Covered
 
 /// Begins with a dot, so that `*` does not name it.
 fn unfinished_name(tp: &TopicPartition) -> String {
-    format!(".{}-{}.unfinished", tp.topic, tp.partition)
+    format!(".{}.unfinished", prefix(tp, "..unfinished".len()))
+}
+
+/// `TOPIC-PARTITION`. If that and `other_bytes` exceed a file name, `~` and a hash replace the end of the topic.
+fn prefix(tp: &TopicPartition, other_bytes: usize) -> String {
+    let whole = format!("{}-{}", tp.topic, tp.partition);
+    if whole.len() + other_bytes <= NAME_BYTES_MAX {
+        return whole;
+    }
+    let hash = format!("{:x}", Sha256::digest(tp.topic.as_str()));
+    format!("{:.160}~{hash:.32}-{}", tp.topic.as_str(), tp.partition)
 }
 
 /// Makes a folder and those above it, durably.
@@ -153,6 +166,10 @@ fn make_durable(path: &Path) -> io::Result<()> {
         _ => File::open(parent)?.sync_all(),
     }
 }
+
+const NAME_BYTES_MAX: usize = 255;
+/// The length of `-FIRST-LAST.`
+const OFFSETS_BYTES: usize = 43;
 
 #[cfg(test)]
 mod tests {

@@ -33,42 +33,44 @@ use crate::cli::place::{Logs, Place};
 use crate::cli::select::{Selection, existing};
 use crate::cli::stop::Stop;
 use crate::cli::time;
+use crate::text::{last_argument, shell_word};
+use crate::values;
 use files::{Covered, Folder};
 pub use ownership::GroupHistory;
 use partition::Exporting;
 use progress::{Counts, Progress};
 use range::{Known, Task, Wanted, task};
 
-/// Stopped or killed it goes on where it was: type the same line again. A run that has ended well is followed by one for
-/// what has come since. Prints the path of each file when it is whole; records of open or aborted transactions are left
-/// out.
 #[derive(Debug, Args)]
+#[command(after_help = "Repeat the command to resume an interrupted export, or to export the records written since\n\
+                        the last one. Prints the path of each finished file. Skips records of open and aborted\n\
+                        transactions.")]
 pub struct Export {
     /// Topics, or topic:partition,partition
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<Selection>,
-    /// Where the files go; made if it does not exist
+    /// The output directory; created if missing
     #[arg(long, value_name = "FOLDER")]
     dir: PathBuf,
-    /// Remembers how far this export has come; a group of its own, without members
-    #[arg(short = 'G', long)]
+    /// The group that stores the export's progress; no consumer may use it
+    #[arg(short = 'G', visible_short_alias = 'g', long)]
     group: String,
     /// Use the group even if an application committed its offsets; that application then skips the exported records
     #[arg(long)]
     adopt_group: bool,
     #[arg(long, value_enum, default_value_t = Format::Parquet)]
     format: Format,
-    /// Where to begin what the group has not begun yet: earliest, an offset, -10 (before the end), a time such as
-    /// 2026-01-31T12:00 (UTC) or @1767225600000 (ms), or that long ago: 90s, 15m, 6h, 2d
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, default_value = "earliest")]
+    /// The start, if the group has no offset: earliest, an offset, -10 (before the end), a time (2026-01-31T12:00 in
+    /// UTC, or @1767225600000) or an age (90s, 7d)
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, default_value = "earliest")]
     from: Place,
-    /// Where to end, exclusive: as --from, or +10 (after where it begins)
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, default_value = "latest")]
+    /// The exclusive end: as --from, or +10 (after the start)
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, default_value = "latest")]
     to: Place,
-    /// Begin another file when one has as many bytes; in memory Parquet takes at most 32 MiB more a partition
-    #[arg(long, value_name = "BYTES", default_value_t = 256 << 20, value_parser = clap::value_parser!(u64).range(1..))]
+    /// Start a new file at this size, such as 1GB
+    #[arg(long, value_name = "SIZE", default_value = "256MiB", value_parser = |text: &str| values::bytes(text).and_then(values::positive))]
     max_file_bytes: u64,
-    /// How many partitions at a time [default: one for each processor]
+    /// Partitions to export in parallel [default: the number of CPUs]
     #[arg(long, value_name = "N")]
     parallel: Option<NonZeroUsize>,
     #[command(flatten)]
@@ -141,8 +143,8 @@ impl Export {
         match group.members.len() {
             0 => Ok(!group.protocol_type.is_empty()),
             count => Err(Failure::failed(format!(
-                "group {} has {count} member(s) that read; an export needs a --group of its own",
-                self.group
+                "group {} has {count} member(s); an export needs a --group of its own",
+                shell_word(&self.group)
             ))),
         }
     }
@@ -162,7 +164,7 @@ impl Export {
         Err(Failure::failed(format!(
             "group {} was used by something other than an export, and an application that reads with it would skip the \
              exported records; give the export a --group of its own, or add --adopt-group once if no application uses it",
-            self.group
+            shell_word(&self.group)
         )))
     }
 
@@ -179,8 +181,12 @@ impl Export {
         let dir = folder.path().to_string_lossy();
         let mut tasks = BTreeMap::new();
         for tp in partitions {
-            if let Some(beyond) = from.beyond_end(tp, None, time::now()).filter(|beyond| beyond.time_meant.is_some()) {
-                return Err(beyond.refusal("--from"));
+            for (flag, logs) in [("--from", &from), ("--to", &to)] {
+                if let Some(beyond) =
+                    logs.beyond_end(tp, None, time::now()).filter(|beyond| beyond.time_meant.is_some())
+                {
+                    return Err(beyond.refusal(flag));
+                }
             }
             let files = folder.finished(tp, self.format)?;
             let topic_id = client.topic(tp.topic.as_str(), false).await?.id.to_string();
@@ -198,7 +204,7 @@ impl Export {
         files: &[Covered],
         (dir, topic_id): (&str, &str),
     ) -> Result<Task, String> {
-        let unknown = || "its leader does not say where its log begins and ends".to_owned();
+        let unknown = || "its leader did not report the start and end offsets".to_owned();
         let (log_start, log_end) = from.start(tp).zip(to.end(tp)).ok_or_else(unknown)?;
         // Backwards counts from the end, forwards from the beginning.
         let base = |place: Place, start: Offset| match place {
@@ -209,7 +215,8 @@ impl Export {
         let start = committed.map_or(begin, |committed| committed.offset);
         let end = to.resolve(tp, Some(base(self.to, start))).ok_or_else(unknown)?;
         let stored = committed.map(|committed| (committed.offset, committed.metadata.as_str()));
-        let wanted = Wanted { from: begin, to: end, topic_id, dir, format: self.format.name() };
+        let target = &format!("--topic={}:{} {}", tp.topic, tp.partition, last_argument(&self.group));
+        let wanted = Wanted { target, from: begin, to: end, topic_id, dir, format: self.format.name() };
         task(&Known { log_start, log_end, stored, files }, &wanted)
     }
 
@@ -241,7 +248,10 @@ impl Export {
         }
         let unfinished: Vec<&Task> = tasks.values().filter(|task| !task.is_new).collect();
         if !unfinished.is_empty() {
-            note(&format!("going on with {} partition(s) to the end that was begun for", unfinished.len()));
+            note(&format!(
+                "resuming {} partition(s) up to the end offsets of the interrupted export",
+                unfinished.len()
+            ));
         }
         Ok(())
     }
@@ -275,7 +285,7 @@ impl Export {
             }
             let ended = tokio::select! {
                 biased;
-                () = stop.asked() => Err(Failure::interrupted("stopped before the end; the same line goes on")),
+                () = stop.asked() => Err(Failure::interrupted("interrupted; repeat the command to resume")),
                 ended = running.join_next() => match ended {
                     None => return Ok(()),
                     Some(ended) => ended.unwrap_or_else(|error| Err(Failure::failed(error.to_string()))),

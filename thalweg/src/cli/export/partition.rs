@@ -58,7 +58,7 @@ impl Exporting {
                 Ok(Some(set)) => set,
                 Ok(None) if heard.elapsed() > SILENCE_MAX => {
                     return Err(Failure::no_cluster(format!(
-                        "nothing has come for {} s, at offset {next} of {end}; see `thalweg cluster health`",
+                        "no record arrived for {} s, at offset {next} of {end}; see `thalweg cluster health`",
                         SILENCE_MAX.as_secs()
                     )));
                 }

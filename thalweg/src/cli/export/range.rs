@@ -37,6 +37,8 @@ pub struct Known<'a> {
 /// What is wanted now.
 #[derive(Debug)]
 pub struct Wanted<'a> {
+    /// The partition and the group as command-line arguments, for messages.
+    pub target: &'a str,
     /// Where a group begins that has stored nothing.
     pub from: Offset,
     /// Where a range ends that is begun now, exclusive.
@@ -84,8 +86,9 @@ pub fn task(known: &Known, wanted: &Wanted) -> Result<Task, String> {
     let begun = known.stored.and_then(|(_, text)| Begun::from_text(text));
     if let Some(begun) = begun.as_ref().filter(|begun| begun.topic_id != wanted.topic_id) {
         return Err(format!(
-            "the topic was deleted and made anew since it was exported to {}; `thalweg group offset-delete GROUP -t TOPIC` forgets the old one",
-            begun.dir
+            "the topic was deleted and recreated since it was exported to {}; `thalweg group offset-delete {}` \
+             resets the export",
+            begun.dir, wanted.target
         ));
     }
     let stored = known.stored.map(|(offset, _)| offset);
@@ -100,7 +103,7 @@ pub fn task(known: &Known, wanted: &Wanted) -> Result<Task, String> {
             Task { begun, at: from, found: Vec::new(), is_new: true }
         }
     };
-    check_log(&task, known)?;
+    check_log(&task, known, wanted.target)?;
     let end = Offset(task.begun.to);
     if let Some(file) = known.files.iter().find(|file| file.first < end && file.last >= task.at) {
         return Err(format!(
@@ -117,7 +120,8 @@ pub fn task(known: &Known, wanted: &Wanted) -> Result<Task, String> {
 fn go_on(begun: Begun, stored: Offset, known: &Known, wanted: &Wanted) -> Result<Task, String> {
     if begun.dir != wanted.dir || begun.format != wanted.format {
         return Err(format!(
-            "the group is at {stored} of a range up to {}, written to {} as {}: end that first, or give another --group",
+            "the group is at {stored} of a range up to {}, written to {} as {}: finish that export first, or give \
+             another --group",
             begun.to, begun.dir, begun.format
         ));
     }
@@ -130,18 +134,18 @@ fn go_on(begun: Begun, stored: Offset, known: &Known, wanted: &Wanted) -> Result
 }
 
 /// Whether the log still has what is left, and has it yet.
-fn check_log(task: &Task, known: &Known) -> Result<(), String> {
+fn check_log(task: &Task, known: &Known, target: &str) -> Result<(), String> {
     let end = Offset(task.begun.to);
     if task.at < end && task.at < known.log_start {
         return Err(format!(
-            "records {} to {} were deleted before they were exported; `thalweg group seek GROUP -t TOPIC:PARTITION --to earliest` leaves them out",
+            "records {} to {} were deleted before they were exported; `thalweg group seek --to earliest {target}` skips them",
             task.at,
             known.log_start.plus(-1).min(end.plus(-1))
         ));
     }
     if task.at > known.log_end || end > known.log_end {
         return Err(format!(
-            "the log ends at {}, before {}, where the group is or has to go: records were lost, or the topic was made anew",
+            "the log ends at {}, but the export expects offset {}: records were lost, or the topic was recreated",
             known.log_end,
             end.max(task.at)
         ));
@@ -153,7 +157,8 @@ fn check_log(task: &Task, known: &Known) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    const WANTED: Wanted = Wanted { from: Offset(0), to: Offset(100), topic_id: "id", dir: "/d", format: "json" };
+    const WANTED: Wanted =
+        Wanted { target: "--topic=t:0 g", from: Offset(0), to: Offset(100), topic_id: "id", dir: "/d", format: "json" };
 
     fn begun(from: i64, to: i64) -> Begun {
         let owned = |text: &str| text.to_owned();
@@ -206,7 +211,7 @@ mod tests {
         let otherwise = Begun { format: "parquet".to_owned(), ..begun(0, 40) };
         assert!(plan(Some((10, &otherwise.to_text())), &[]).unwrap_err().contains("/d as parquet"));
         let anew = Begun { topic_id: "old".to_owned(), ..begun(0, 40) };
-        assert!(plan(Some((10, &anew.to_text())), &[]).unwrap_err().contains("made anew"));
+        assert!(plan(Some((10, &anew.to_text())), &[]).unwrap_err().contains("recreated"));
     }
 
     #[test]
@@ -218,7 +223,9 @@ mod tests {
         let gone = at(15, 200, Some((Offset(10), &text))).unwrap_err();
         assert!(gone.contains("10 to 14") && gone.contains("group seek"), "{gone}");
         assert!(at(15, 200, Some((Offset(10), ""))).is_err());
-        assert!(at(15, 30, Some((Offset(20), &text))).unwrap_err().contains("ends at 30, before 40"));
+        assert!(
+            at(15, 30, Some((Offset(20), &text))).unwrap_err().contains("ends at 30, but the export expects offset 40")
+        );
         assert!(at(500, 500, Some((Offset(40), &text))).is_err(), "between two ranges");
     }
 }

@@ -11,9 +11,9 @@ use super::output::print_line;
 
 #[derive(Debug, Subcommand)]
 pub enum GenerateCommand {
-    /// A dashboard for Grafana (JSON); its source of data is a Prometheus with the uid `prometheus`
+    /// A Grafana dashboard (JSON) for a Prometheus data source with the uid `prometheus`
     GrafanaDashboard,
-    /// Rules for Prometheus (YAML) that say what is wrong and what to type
+    /// Prometheus alert rules (YAML)
     PrometheusAlerts,
 }
 

@@ -7,6 +7,7 @@ use thalweg_model::ErrorCode;
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::note;
+use crate::text::{last_argument, shell_word};
 
 #[derive(Debug, Args)]
 pub struct Delete {
@@ -23,18 +24,20 @@ impl Delete {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         for group in &self.groups {
+            let name = shell_word(group);
             match admin.delete_group(group).await {
                 Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) if self.if_exists => {
-                    note(&format!("group {group} does not exist"));
+                    note(&format!("group {name} does not exist"));
                 }
                 Err(ClientError::Broker { code: ErrorCode::NonEmptyGroup, .. }) => {
                     return Err(Failure::failed(format!(
-                        "group {group} has members; stop them first, `thalweg group describe {group}` shows them"
+                        "group {name} has members; stop them first, `thalweg group describe {}` shows them",
+                        last_argument(group)
                     )));
                 }
                 result => {
                     result?;
-                    note(&format!("deleted group {group}"));
+                    note(&format!("deleted group {name}"));
                 }
             }
         }

@@ -17,6 +17,7 @@ use super::failure::Failure;
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
     /// List groups
+    #[command(alias = "ls")]
     List(list::List),
     /// Show a group's members, stored offsets, and lag in records and seconds
     Describe(describe::Describe),

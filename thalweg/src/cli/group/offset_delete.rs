@@ -8,6 +8,7 @@ use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::note;
 use crate::cli::select::{Selection, among};
+use crate::text::shell_word;
 
 /// The group begins anew there: at its reset policy's place.
 #[derive(Debug, Args)]
@@ -23,20 +24,20 @@ pub struct OffsetDelete {
 impl OffsetDelete {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
-        let group = &self.group;
+        let (group, name) = (&self.group, shell_word(&self.group));
         // Says so if there is no such group.
         admin.describe_group(group).await?;
         let committed = admin.group_offsets(group).await?;
         let chosen = among(&committed, &self.topics)
-            .map_err(|topic| Failure::not_found(format!("group {group} has no stored offset there: {topic}")))?;
+            .map_err(|topic| Failure::not_found(format!("group {name} has no stored offset there: {topic}")))?;
         let chosen: Vec<TopicPartition> = chosen.into_iter().collect();
         match admin.delete_group_offsets(group, &chosen).await {
             Err(ClientError::Broker { code: ErrorCode::GroupSubscribedToTopic, .. }) => Err(Failure::failed(format!(
-                "members of group {group} are subscribed to the topic; stop them, or move it with `thalweg group seek --live`"
+                "members of group {name} are subscribed to the topic; stop them, or see --live in `thalweg group seek --help`"
             ))),
             result => {
                 result?;
-                note(&format!("deleted {} offset(s) of group {group}", chosen.len()));
+                note(&format!("deleted {} offset(s) of group {name}", chosen.len()));
                 Ok(())
             }
         }

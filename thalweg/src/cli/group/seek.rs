@@ -16,6 +16,7 @@ use crate::cli::output::{Output, Table, note, print_value};
 use crate::cli::place::{Logs, Place};
 use crate::cli::select::{Selection, existing};
 use crate::cli::time;
+use crate::text::{printable, shell_word};
 
 /// Without --topic it moves every partition that the group has a stored offset of. Places outside the log become its
 /// nearest end; an offset beyond the end that reads as a date or a Unix time is refused.
@@ -54,7 +55,7 @@ impl Seek {
         let admin = client.admin();
         let group = match admin.describe_group(&self.group).await {
             Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) if !self.topics.is_empty() => {
-                note(&format!("group {} is new", self.group));
+                note(&format!("group {} is new", shell_word(&self.group)));
                 None
             }
             result => Some(result?),
@@ -95,7 +96,8 @@ impl Seek {
             topics => existing(admin, topics).await?,
         };
         if partitions.is_empty() {
-            let message = format!("group {} has no stored offsets; name what to set with --topic", self.group);
+            let message =
+                format!("group {} has no stored offsets; name what to set with --topic", shell_word(&self.group));
             return Err(Failure::not_found(message));
         }
         let logs = Logs::ask(client, &partitions, self.to, Isolation::ReadUncommitted).await?;
@@ -147,8 +149,8 @@ fn refuse(group: &GroupDescription) -> Failure {
     let clients: Vec<&str> = clients.into_iter().take(5).collect();
     Failure::failed(format!(
         "group {} has {} member(s) ({}) that would go on from where they are; stop them, or use --live",
-        group.group_id,
+        shell_word(&group.group_id),
         group.members.len(),
-        clients.join(", ")
+        printable(&clients.join(", "))
     ))
 }

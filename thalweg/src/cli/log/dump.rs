@@ -15,16 +15,16 @@ use crate::cli::failure::Failure;
 
 #[derive(Debug, Args)]
 pub struct Dump {
-    /// Files, or partition directories: then their segments in order
+    /// Files, or partition directories to dump all their segments
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
-    /// The records of each batch too
+    /// Include the records of each batch
     #[arg(short, long, visible_alias = "print-data-log")]
     records: bool,
-    /// Only batches that reach this offset or lie behind it
+    /// Skip batches that end before this offset
     #[arg(short, long, default_value_t = 0)]
     offset: i64,
-    /// Stop after so many batches or entries
+    /// Stop after this many batches or entries
     #[arg(short = 'n', long)]
     count: Option<u64>,
     /// One JSON object a line, for programs
@@ -86,7 +86,7 @@ impl Dump {
                     self.print_lines(out, text.lines().map(str::to_owned), left)
                 }
                 _ => Err(Failure::usage(format!(
-                    "{} is no file of a log; those end in .log, .index, .timeindex, .txnindex, .snapshot or checkpoint",
+                    "{} is not a log file; those end in .log, .index, .timeindex, .txnindex, .snapshot or checkpoint",
                     path.display()
                 ))),
             },
@@ -257,7 +257,7 @@ fn aborted(bytes: &[u8]) -> Vec<String> {
 fn producers(bytes: &[u8], path: &Path) -> Result<Vec<String>, Failure> {
     let count = bytes.get(6..10).map(number).filter(|_| bytes.starts_with(&[0, 1]));
     let Some(count) = count else {
-        return Err(Failure::failed(format!("{} is no producer snapshot of version 1", path.display())));
+        return Err(Failure::failed(format!("{} is not a producer snapshot of version 1", path.display())));
     };
     let line = |entry: &[u8]| {
         let signed = |bytes: &[u8]| match bytes.len() {

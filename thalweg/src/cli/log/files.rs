@@ -30,7 +30,7 @@ pub fn read_small(path: &Path) -> Result<Vec<u8>, Failure> {
     };
     let len = fs::metadata(path).map_err(refuse)?.len();
     if len > SMALL_BYTES_MAX {
-        return Err(Failure::failed(format!("{} has {len} bytes, too many for its kind", path.display())));
+        return Err(Failure::failed(format!("{} has {len} bytes, too large for this file type", path.display())));
     }
     fs::read(path).map_err(refuse)
 }

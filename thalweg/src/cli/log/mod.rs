@@ -12,7 +12,7 @@ use super::failure::Failure;
 
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
-    /// Print what a file of a log holds: .log, .index, .timeindex, .txnindex, .snapshot, checkpoints
+    /// Print a .log, .index, .timeindex, .txnindex, .snapshot or checkpoint file
     Dump(dump::Dump),
     /// Check checksums, offsets and indexes of segments, partitions or whole log directories
     Verify(verify::Verify),

@@ -15,9 +15,9 @@ use super::segment::{FoundBatch, SegmentFile, Step, UNPACKED_BYTES_MAX};
 use crate::cli::failure::Failure;
 use crate::cli::output::{Format, Output, Table, grouped, note, print_line, print_value};
 
-/// Checksums, record contents, offsets, leader epochs, and that each index entry leads to its batch. Of a partition
-/// that a node has open the last batch may look unfinished.
 #[derive(Debug, Args)]
+#[command(after_help = "Checks checksums, records, offsets, leader epochs and index entries. On a running node, the\n\
+                        last batch may appear incomplete.")]
 pub struct Verify {
     /// Segments (.log), partition directories, or directories of partitions
     #[arg(required = true, value_name = "PATH")]
@@ -70,7 +70,7 @@ fn verify_path(path: &Path, reports: &mut Vec<Report>) -> Result<(), Failure> {
     }
     if !path.is_dir() {
         if path.extension().is_none_or(|extension| extension != "log") {
-            return Err(Failure::usage(format!("{} is no segment: those end in .log", path.display())));
+            return Err(Failure::usage(format!("{} is not a segment: those end in .log", path.display())));
         }
         let mut report = Report::new(path);
         report.segment(path, true)?;
@@ -131,7 +131,7 @@ impl Report {
     /// `is_last`: the partition's active segment, whose end may be unfinished.
     fn segment(&mut self, path: &Path, is_last: bool) -> Result<(), Failure> {
         let Some(base) = base_offset(path) else {
-            self.problem(path, "", "the name is no base offset of 20 digits");
+            self.problem(path, "", "the name is not a base offset of 20 digits");
             return Ok(());
         };
         self.segment_count += 1;
@@ -179,7 +179,7 @@ impl Report {
         self.batch_count += 1;
         self.byte_count += batch.bytes.len() as u64;
         if header.base_offset.0 < self.end {
-            self.problem(path, &place, &format!("offsets go back: {} is due", self.end));
+            self.problem(path, &place, &format!("offsets go back: expected {}", self.end));
         }
         self.end = self.end.max(header.next_offset().0);
         if header.leader_epoch.0 < self.last_epoch {
@@ -213,7 +213,7 @@ impl Report {
     fn epoch_checkpoint(&mut self, path: &Path) -> Result<(), Failure> {
         if !path.exists() {
             if !self.epochs.is_empty() {
-                self.notes.push(format!("{} is missing; a node makes it anew", path.display()));
+                self.notes.push(format!("{} is missing; the node rebuilds it", path.display()));
             }
             return Ok(());
         }
@@ -291,10 +291,10 @@ impl Indexes {
         let time = time_entries(&read(&time_path)?, base);
         let mut problems = Vec::new();
         if index.windows(2).any(|pair| pair[0].offset >= pair[1].offset || pair[0].position >= pair[1].position) {
-            problems.push(format!("{}: entries do not grow", index_path.display()));
+            problems.push(format!("{}: entries are not in ascending order", index_path.display()));
         }
         if time.windows(2).any(|pair| pair[0].timestamp > pair[1].timestamp || pair[0].offset > pair[1].offset) {
-            problems.push(format!("{}: entries do not grow", time_path.display()));
+            problems.push(format!("{}: entries are not in ascending order", time_path.display()));
         }
         Ok(Indexes {
             index_path,
@@ -332,15 +332,15 @@ impl Indexes {
         }
     }
 
-    /// What is left leads behind the end of the log.
+    /// What is left points beyond the end of the log.
     fn finish(mut self, end: i64) -> Vec<String> {
         if let Some(entry) = self.index.next() {
             let path = self.index_path.display();
-            self.problems.push(format!("{path}: offset {} leads behind the end of the segment", entry.offset));
+            self.problems.push(format!("{path}: offset {} points beyond the end of the segment", entry.offset));
         }
         if let Some(entry) = self.time.find(|entry| entry.offset >= end) {
             let path = self.time_path.display();
-            self.problems.push(format!("{path}: offset {} lies behind the end of the segment", entry.offset));
+            self.problems.push(format!("{path}: offset {} is beyond the end of the segment", entry.offset));
         }
         self.problems
     }

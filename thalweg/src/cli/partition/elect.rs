@@ -189,7 +189,7 @@ impl Election {
             self.chosen.1.log_end_offset
         ))?;
         print_line(
-            "New records take those offsets: move groups that have committed beyond them back with `thalweg group seek`.",
+            "New records take those offsets: move groups that have committed beyond them back; see `thalweg group seek --help`.",
         )?;
         if !self.down.is_empty() {
             print_line("A replica that is down may be complete: if its broker can be started, do that instead.")?;

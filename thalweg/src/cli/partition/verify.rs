@@ -15,6 +15,7 @@ use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, bytes, list, print_value};
 use crate::cli::select::{Selection, existing};
+use crate::cli::suggest;
 
 #[derive(Debug, Args)]
 pub struct Verify {
@@ -92,7 +93,11 @@ impl Verify {
                 super::offset_range(result.offsets.start.0, result.offsets.end.0),
                 bytes(result.bytes),
                 list(&result.replicas),
-                if result.problems.is_empty() { "ok".to_owned() } else { result.problems.join("; ") },
+                if result.problems.is_empty() {
+                    "ok".to_owned()
+                } else {
+                    suggest::complete(&result.problems.join("; "))
+                },
             ]);
         }
         table.print()

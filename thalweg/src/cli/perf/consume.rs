@@ -13,11 +13,14 @@ use crate::cli::failure::Failure;
 use crate::cli::output::Output;
 use crate::cli::stop::Stop;
 
-/// Records are unpacked and counted, not printed. Ends at what is the end when it begins.
 #[derive(Debug, Args)]
+#[command(
+    after_help = "Decompresses and counts records without printing them. Stops at the end offsets found at the\n\
+                        start."
+)]
 pub struct Consume {
     topic: String,
-    /// At most so many records
+    /// Stop after this many records
     #[arg(short = 'n', long, visible_alias = "num-records", value_name = "N")]
     records: Option<u64>,
     #[command(flatten)]
@@ -41,7 +44,11 @@ impl Consume {
         let ends: BTreeMap<TopicPartition, Offset> =
             logs.into_iter().filter(|(_, log)| log.end > log.start).map(|(tp, log)| (tp, log.end)).collect();
         if ends.is_empty() {
-            return Err(Failure::failed(format!("topic {} is empty; fill it with `thalweg perf produce`", self.topic)));
+            return Err(Failure::failed(format!(
+                "topic {} is empty; fill it with `thalweg perf produce {}`",
+                self.topic,
+                crate::text::last_argument(&self.topic)
+            )));
         }
         let mut consumer = Consumer::new(&client, ConsumerConfig::default())?;
         let mut latencies = Latencies::new()?;
@@ -56,16 +63,16 @@ impl Consume {
         let took = started.elapsed();
         let share = counted.waited.as_secs_f64() / took.as_secs_f64().max(1e-9);
         let verdict = if share > 0.5 {
-            "The cluster set the pace: this process waited for records most of the time."
+            "The cluster was the bottleneck: this process waited for records most of the time."
         } else {
-            "This process set the pace: unpacking records took most of the time."
+            "This process was the bottleneck: decoding records took most of the time."
         };
         let summary = Summary {
             record_count: counted.record_count,
             failed_count: 0,
             byte_count: counted.byte_count,
             took,
-            latency_of: "each wait for the next records, which come many at once",
+            latency_of: "the wait for each fetched set of records",
             latencies,
             waited: counted.waited,
             waited_for: "for records",

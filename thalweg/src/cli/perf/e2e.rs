@@ -18,22 +18,24 @@ use crate::cli::failure::Failure;
 use crate::cli::output::Output;
 use crate::cli::topic::AcksName;
 
-/// One process writes and reads, so that one clock measures. One partition at a time: the first of the topic. A missing
-/// topic is created.
 #[derive(Debug, Args)]
+#[command(
+    after_help = "Produces to and consumes from partition 0 in one process, so one clock measures the latency.\n\
+                        Creates the topic if needed."
+)]
 pub struct EndToEnd {
     topic: String,
-    /// So many records
+    /// Number of records
     #[arg(short = 'n', long, visible_alias = "num-records", default_value_t = 1_000, value_name = "N")]
     records: u64,
-    /// Bytes of each value
-    #[arg(short, long, visible_alias = "record-size", default_value_t = 1_024, value_name = "BYTES")]
+    /// Size of each value, such as 100 or 1KiB
+    #[arg(short, long, visible_alias = "record-size", default_value_t = 1_024, value_name = "SIZE", value_parser = crate::values::bytes::<usize>)]
     size: usize,
     /// Records per second
     #[arg(short, long, default_value_t = 200, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,
-    /// Who must have a record before it counts: every in-sync replica, the leader, nobody
-    #[arg(long, value_enum, default_value_t = AcksName::All)]
+    /// Wait for all in-sync replicas, the leader (1), or no acknowledgement (0)
+    #[arg(long, value_enum, allow_negative_numbers = true, default_value_t = AcksName::All)]
     acks: AcksName,
     #[command(flatten)]
     connection: Connection,
@@ -48,7 +50,8 @@ impl EndToEnd {
         let tp = topic_partition(&self.topic, 0)?;
         let latest = client.list_offsets(&[(tp.clone(), OffsetSpec::Latest)].into(), Default::default()).await?;
         let start = latest.get(&tp).map(|listed| listed.offset);
-        let start = start.ok_or_else(|| Failure::failed(format!("{tp} has no end")))?;
+        let start =
+            start.ok_or_else(|| Failure::failed(format!("the leader of {tp} did not report its end offset")))?;
         // Each value begins with this: what others write meanwhile is not ours.
         let mark: [u8; 8] = rand::random();
         let (sent, times) = mpsc::unbounded_channel();
@@ -76,7 +79,7 @@ impl EndToEnd {
             waited,
             waited_for: "in the consumer, for records",
             verdict: if is_steady {
-                format!("The rate was given: {} records/s.", self.rate)
+                format!("The cluster sustained the requested rate: {} records/s.", self.rate)
             } else {
                 format!("The cluster did not keep up with {} records/s.", self.rate)
             },

@@ -12,11 +12,11 @@ use super::failure::Failure;
 
 #[derive(Debug, Subcommand)]
 pub enum PerfCommand {
-    /// Write records and measure until each is acknowledged
+    /// Measure produce throughput and acknowledgement latency
     Produce(produce::Produce),
-    /// Read a topic from its beginning to its end as fast as it comes
+    /// Measure consume throughput over a whole topic
     Consume(consume::Consume),
-    /// Write records at a steady rate and measure until a consumer has each of them
+    /// Measure the latency from producer to consumer at a fixed rate
     E2e(e2e::EndToEnd),
 }
 

@@ -17,32 +17,33 @@ use crate::cli::output::Output;
 use crate::cli::stop::Stop;
 use crate::cli::topic::{AcksName, CodecName};
 
-/// Values are random bytes, which no codec makes smaller. A missing topic is created.
 #[derive(Debug, Args)]
+#[command(after_help = "Values are random, incompressible bytes. Creates the topic if needed.")]
 pub struct Produce {
     topic: String,
-    /// So many records
+    /// Number of records
     #[arg(short = 'n', long, visible_alias = "num-records", default_value_t = 100_000, value_name = "N")]
     records: u64,
-    /// Bytes of each value
-    #[arg(short, long, visible_alias = "record-size", default_value_t = 1_024, value_name = "BYTES")]
+    /// Size of each value, such as 100 or 1KiB
+    #[arg(short, long, visible_alias = "record-size", default_value_t = 1_024, value_name = "SIZE", value_parser = crate::values::bytes::<usize>)]
     size: usize,
-    /// Records per second; left out: as fast as it goes
+    /// Records per second; 0 or -1 for no limit
     #[arg(short, long, visible_alias = "throughput", default_value_t = 0, value_name = "N")]
+    #[arg(allow_negative_numbers = true, value_parser = |text: &str| if text == "-1" { Ok(0) } else { text.parse::<u64>() })]
     rate: u64,
-    /// Spread over so many keys; left out: records without a key
+    /// Number of distinct keys; 0 for records without a key
     #[arg(long, default_value_t = 0, value_name = "N")]
     keys: u64,
     #[arg(short = 'z', long, value_enum, default_value_t = CodecName::None)]
     compression: CodecName,
-    /// Who must have a record before it counts: every in-sync replica, the leader, nobody
-    #[arg(long, value_enum, default_value_t = AcksName::All)]
+    /// Wait for all in-sync replicas, the leader (1), or no acknowledgement (0)
+    #[arg(long, value_enum, allow_negative_numbers = true, default_value_t = AcksName::All)]
     acks: AcksName,
     /// How long a batch waits for more records, in milliseconds
-    #[arg(long, default_value_t = 5, value_name = "MS")]
+    #[arg(long, default_value_t = 5, value_name = "DURATION", value_parser = crate::values::millis)]
     linger: u64,
-    /// A batch holds up to so many bytes
-    #[arg(long, default_value_t = 16 << 10, value_name = "BYTES")]
+    /// Maximum batch size
+    #[arg(long, default_value_t = 16 << 10, value_name = "SIZE", value_parser = crate::values::bytes::<usize>)]
     batch_bytes: usize,
     #[command(flatten)]
     connection: Connection,
@@ -100,10 +101,8 @@ impl Produce {
             byte_count: tally.written_count.saturating_mul(self.size as u64),
             took,
             latency_of: match self.rate {
-                0 => {
-                    "from handing over to the acknowledgement; without --rate this is mostly the queue in this process"
-                }
-                _ => "from when a record was due until it was acknowledged; the linger time is in it",
+                0 => "from send to acknowledgement; without --rate this is mostly the queue in this process",
+                _ => "from when a record was due until it was acknowledged; includes the linger time",
             },
             verdict: self.verdict(waited, took),
             latencies: tally.latencies,
@@ -146,10 +145,12 @@ impl Produce {
     fn verdict(&self, waited: Duration, took: Duration) -> String {
         let share = waited.as_secs_f64() / took.as_secs_f64().max(1e-9);
         match self.rate {
-            0 if share > 0.5 => "The cluster set the pace: this process waited for it most of the time.".to_owned(),
-            0 => "This process set the pace: it was busy handing records over most of the time.".to_owned(),
+            0 if share > 0.5 => {
+                "The cluster was the bottleneck: this process waited for it most of the time.".to_owned()
+            }
+            0 => "This process was the bottleneck: it was busy sending records most of the time.".to_owned(),
             rate if share > 0.05 => format!("The cluster did not keep up with {rate} records/s."),
-            rate => format!("The rate was given: {rate} records/s."),
+            rate => format!("The cluster sustained the requested rate: {rate} records/s."),
         }
     }
 }

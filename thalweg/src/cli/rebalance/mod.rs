@@ -14,29 +14,30 @@ use thalweg_client::admin::placement::Order;
 use super::connect::Connection;
 use super::failure::Failure;
 use super::output::{Output, Table, bytes, list, note, print_line, print_value};
-use plan::PlanFile;
-pub use plan::made;
+use crate::text::last_argument;
+use crate::text_file;
+pub use plan::{DEFAULT_GOALS, Goal, PlanFile, made, preview};
 pub use situation::Situation;
 pub use watch::{Show, progress_of, watch};
 
 #[derive(Debug, Subcommand)]
 pub enum RebalanceCommand {
-    /// Show what should move and why, and write it to a file; nothing is changed
+    /// Compute a plan and write it to a file; the cluster is not changed
     Plan(Plan),
-    /// Carry out a plan from a file
+    /// Apply a plan from a file
     Apply(Apply),
-    /// Show how far the plan under way has come
+    /// Show the progress of the running plan
     Status(Status),
-    /// Call off the plan under way, and its moves
+    /// Cancel the running plan and its moves
     Cancel(Cancel),
 }
 
 #[derive(Debug, Args)]
 pub struct Plan {
-    /// What is to be equal, or apart
-    #[arg(long, value_enum, value_delimiter = ',', default_values = ["racks", "replicas", "bytes", "leaders"])]
+    /// The goals to balance for
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = DEFAULT_GOALS)]
     goals: Vec<plan::Goal>,
-    /// Give topics with fewer replicas than this more of them, as far as there are brokers
+    /// Raise the replica count of topics to this number, limited by the number of brokers
     #[arg(long, value_name = "REPLICAS", value_parser = clap::value_parser!(u16).range(1..=100))]
     grow_to: Option<u16>,
     /// Where to write the plan
@@ -50,10 +51,10 @@ pub struct Plan {
 
 #[derive(Debug, Args)]
 pub struct Apply {
-    /// What `rebalance plan` has written
+    /// A file from `thalweg rebalance plan`
     #[arg(value_name = "FILE", default_value = "thalweg-plan.json")]
     file: PathBuf,
-    /// Return at once; the plan goes on
+    /// Return as soon as the moves have started
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]
@@ -62,7 +63,7 @@ pub struct Apply {
 
 #[derive(Debug, Args)]
 pub struct Status {
-    /// Go on until the plan has ended
+    /// Show progress until the plan ends
     #[arg(long)]
     watch: bool,
     #[command(flatten)]
@@ -92,7 +93,7 @@ impl Plan {
         let situation = Situation::look(&admin, self.goals.contains(&plan::Goal::Traffic)).await?;
         if let Some(plan) = &situation.report.plan {
             return Err(Failure::failed(format!(
-                "plan {} is under way; wait for its end (`thalweg rebalance status --watch`), or `thalweg rebalance cancel`",
+                "plan {} is in progress; wait with `thalweg rebalance status --watch`, or run `thalweg rebalance cancel`",
                 plan.id
             )));
         }
@@ -109,35 +110,38 @@ impl Plan {
             note(stuck);
         }
         if made.steps.is_empty() {
-            note("nothing is to be moved: the cluster is as the goals want it");
+            note("nothing to move: the cluster meets the goals");
             return Ok(());
         }
         plan::show(&situation, &made.steps)?;
         print_line("")?;
         print_line(&format!(
-            "written to {file}; carry it out with: thalweg rebalance apply {file}",
-            file = self.out.display()
+            "wrote {}; apply it with {}",
+            self.out.display(),
+            self.connection.commands().line(&format!("rebalance apply {}", last_argument(&self.out.to_string_lossy())))
         ))
     }
 }
 
 impl Apply {
     async fn run(self) -> Result<(), Failure> {
-        let text = fs::read_to_string(&self.file).map_err(|error| {
-            Failure::usage(format!("{}: {error}; make it with `thalweg rebalance plan`", self.file.display()))
+        let text = text_file::read_at_most(&self.file, PLAN_BYTES_MAX).map_err(|error| {
+            Failure::usage(format!(
+                "{}: {error}; create a plan with {}",
+                self.file.display(),
+                self.connection.commands().line("rebalance plan")
+            ))
         })?;
         let file: PlanFile = serde_json::from_str(&text)
-            .map_err(|error| Failure::usage(format!("{} is no plan: {error}", self.file.display())))?;
+            .map_err(|error| Failure::usage(format!("{} is not a valid plan: {error}", self.file.display())))?;
         let admin = self.connection.open().await?.admin();
-        let report = admin.placement().await?;
-        file.check(&report.cluster_id)?;
+        file.start(&admin).await?;
         let steps = file.steps;
         if steps.is_empty() {
             note("the plan moves nothing");
             return Ok(());
         }
-        admin.order(&Order::Start { steps: steps.clone() }).await?;
-        note(&format!("{} moves are under way; they go on without this command", steps.len()));
+        note(&format!("started {} move(s); they continue if this command is interrupted", steps.len()));
         if self.no_wait { Ok(()) } else { watch(&admin, &steps).await }
     }
 }
@@ -150,7 +154,7 @@ impl Status {
             if self.output.format.is_data() {
                 return print_value(self.output.format, &json!({"plan": null}));
             }
-            note("no plan is under way");
+            note("no plan is in progress");
             return Ok(());
         };
         if self.watch {
@@ -167,7 +171,7 @@ impl Status {
         }
         print_line(&format!("plan {}: {}", plan.id, come.line(Show::default())))?;
         for broker in come.waits_for {
-            note(&format!("broker {broker} is not alive; its moves go on when it is back"));
+            note(&format!("broker {broker} is down; its moves resume when it returns"));
         }
         if self.output.format.is_wide() {
             let mut table = Table::new(&["PARTITION", "FROM", "TO", "BYTES", "PROGRESS", "WHY"]);
@@ -192,10 +196,12 @@ impl Cancel {
         let admin = self.connection.open().await?.admin();
         admin.order(&Order::End { id: 0, cancel: true }).await?;
         let left = admin.reassignments().await?.len();
-        note("the plan is called off; what it has moved stays moved");
+        note("cancelled the plan; completed moves are kept");
         if left > 0 {
-            note(&format!("{left} moves go on to their end: too few of their old replicas are in sync to go back"));
+            note(&format!("{left} move(s) continue: too few of their old replicas are in sync to revert them"));
         }
         Ok(())
     }
 }
+
+const PLAN_BYTES_MAX: u64 = 128 << 20;

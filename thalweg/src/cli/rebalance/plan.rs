@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
-use thalweg_client::admin::placement::PlanStep;
+use serde_json::{Value, json};
+use thalweg_client::admin::Admin;
+use thalweg_client::admin::placement::{Order, PlanStep};
 use thalweg_coordinator::planner::{self, Goals};
 
 use super::Situation;
@@ -24,13 +26,13 @@ pub struct PlanFile {
 pub enum Goal {
     /// Replicas of one partition in different racks
     Racks,
-    /// Brokers hold equally many replicas
+    /// Equal replica counts
     Replicas,
-    /// Brokers hold equally many bytes
+    /// Equal disk usage
     Bytes,
-    /// Brokers are written to equally
+    /// Equal traffic
     Traffic,
-    /// Brokers lead equally many partitions
+    /// Equal leader counts
     Leaders,
 }
 
@@ -83,6 +85,28 @@ pub fn made(situation: &Situation, goals: Goals, grow_to: usize) -> Made {
     Made { steps: steps.collect(), stuck: stuck.collect() }
 }
 
+/// A plan with the figures of [`show`], as if broker `drain` were draining. Changes nothing.
+pub async fn preview(admin: &Admin, wanted: &[Goal], drain: Option<i32>) -> Result<Value, Failure> {
+    let mut situation = Situation::look(admin, wanted.contains(&Goal::Traffic)).await?;
+    if let Some(id) = drain {
+        let broker = situation.report.brokers.iter_mut().find(|broker| broker.id == id);
+        broker.ok_or_else(|| Failure::not_found(format!("there is no broker {id}")))?.is_draining = true;
+    }
+    let Made { steps, stuck } = made(&situation, goals(wanted), 0);
+    let share =
+        |[replicas, leaders, bytes]: [u64; 3]| json!({"replicas": replicas, "leaders": leaders, "bytes": bytes});
+    let brokers = shares(&situation, &steps).into_iter();
+    let brokers =
+        brokers.map(|(id, [before, after])| json!({"broker": id, "before": share(before), "after": share(after)}));
+    Ok(json!({
+        "brokers": brokers.collect::<Value>(),
+        "seconds": seconds(&steps, situation.report.move_rate),
+        "risk": risk(&situation, &steps),
+        "stuck": stuck,
+        "plan": PlanFile::new(&situation, steps),
+    }))
+}
+
 /// What moves, what it costs, and how the brokers will stand.
 pub fn show(situation: &Situation, steps: &[PlanStep]) -> Result<(), Failure> {
     let mut table = Table::new(&["PARTITION", "FROM", "TO", "BYTES", "WHY"]);
@@ -100,7 +124,7 @@ pub fn show(situation: &Situation, steps: &[PlanStep]) -> Result<(), Failure> {
         print_line(&format!("... and {} more, all of them in the file", steps.len() - SHOWN_MAX))?;
     }
     print_line("")?;
-    shares(situation, steps).print()?;
+    share_table(situation, steps).print()?;
     print_line("")?;
     let copied: u64 = steps.iter().map(|step| step.bytes).sum();
     let count = steps.iter().map(|step| step.newcomers().count()).sum::<usize>();
@@ -150,7 +174,7 @@ fn risk(situation: &Situation, steps: &[PlanStep]) -> String {
 }
 
 /// Replicas, preferred leaders and bytes of each broker, before and after.
-fn shares(situation: &Situation, steps: &[PlanStep]) -> Table {
+fn shares(situation: &Situation, steps: &[PlanStep]) -> BTreeMap<i32, [[u64; 3]; 2]> {
     let moved: BTreeMap<(&str, i32), &PlanStep> =
         steps.iter().map(|step| ((step.topic.as_str(), step.partition), step)).collect();
     let mut shares: BTreeMap<i32, [[u64; 3]; 2]> =
@@ -169,8 +193,12 @@ fn shares(situation: &Situation, steps: &[PlanStep]) -> Table {
             }
         }
     }
+    shares
+}
+
+fn share_table(situation: &Situation, steps: &[PlanStep]) -> Table {
     let mut table = Table::new(&["BROKER", "REPLICAS", "LEADERS", "BYTES"]);
-    for (id, [before, after]) in shares {
+    for (id, [before, after]) in shares(situation, steps) {
         let change = |at: usize, text: &dyn Fn(u64) -> String| match before[at] == after[at] {
             true => text(before[at]),
             false => format!("{} -> {}", text(before[at]), text(after[at])),
@@ -195,22 +223,37 @@ impl PlanFile {
         PlanFile { version: VERSION, cluster_id: situation.report.cluster_id.clone(), steps }
     }
 
+    /// Starts the moves, if there are any.
+    pub async fn start(&self, admin: &Admin) -> Result<(), Failure> {
+        self.check(&admin.placement().await?.cluster_id)?;
+        if !self.steps.is_empty() {
+            admin.order(&Order::Start { steps: self.steps.clone() }).await?;
+        }
+        Ok(())
+    }
+
     /// # Errors
     /// It is for another cluster, or of another version.
-    pub fn check(&self, cluster_id: &str) -> Result<(), Failure> {
+    fn check(&self, cluster_id: &str) -> Result<(), Failure> {
         if self.version != VERSION {
-            let message = format!("the plan has version {}, this program knows {VERSION}; make it anew", self.version);
+            let message = format!(
+                "the plan has version {}, but only {VERSION} is supported; run `thalweg rebalance plan` again",
+                self.version
+            );
             return Err(Failure::usage(message));
         }
         if self.cluster_id != cluster_id {
-            let message =
-                format!("the plan is for cluster {}, this is {cluster_id}; name the other with -b", self.cluster_id);
+            let message = format!(
+                "the plan is for cluster {}, this is {cluster_id}; select that cluster with -b",
+                self.cluster_id
+            );
             return Err(Failure::usage(message));
         }
         Ok(())
     }
 }
 
+pub const DEFAULT_GOALS: [Goal; 4] = [Goal::Racks, Goal::Replicas, Goal::Bytes, Goal::Leaders];
 const VERSION: u32 = 1;
 const SHOWN_MAX: usize = 40;
 

@@ -104,7 +104,7 @@ impl Come {
             format!(", {}/s, {} left", bytes(rate), duration(left))
         });
         format!(
-            "{bar}{share} %: {} of {total} moves done, {} under way, {} of {} copied{rate}",
+            "{bar}{share} %: {} of {total} moves done, {} in progress, {} of {} copied{rate}",
             self.done,
             self.moving,
             bytes(self.copied),
@@ -170,7 +170,7 @@ fn ended(come: &Come) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::failed(format!(
-        "the plan has ended with {left} moves not made: somebody else moved those partitions, deleted them, or called it off; \
+        "the plan has ended with {left} moves not made: the partitions were moved or deleted, or the plan was cancelled; \
          `thalweg rebalance plan` shows what is left to do"
     )))
 }

@@ -19,13 +19,14 @@ use super::stop::Stop;
 use gather::Gatherer;
 use state::{Key, View};
 
-/// q or Ctrl-C ends it; Tab goes between topics and groups, arrows scroll, s changes the order.
 #[derive(Debug, Args)]
+#[command(after_help = "Keys: q quits, Tab switches between topics and groups, arrows scroll, s changes the sort\n\
+                        order.")]
 pub struct Top {
-    /// Look again after so many seconds
-    #[arg(short, long, default_value_t = 2, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
-    interval: u64,
-    /// Print one picture as text and end, as when stdout is no terminal
+    /// Refresh interval, in seconds or as 500ms
+    #[arg(short, long, default_value = "2s", value_name = "DURATION", value_parser = crate::values::timeout)]
+    interval: Duration,
+    /// Print one snapshot and exit; the default if stdout is not a terminal
     #[arg(long)]
     once: bool,
     #[command(flatten)]
@@ -36,7 +37,7 @@ impl Top {
     pub async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let mut gatherer = Gatherer::new(client);
-        let interval = Duration::from_secs(self.interval);
+        let interval = self.interval;
         // Rates need two looks.
         let mut view = View::new(gatherer.look().await?);
         if self.once || !io::stdout().is_terminal() {

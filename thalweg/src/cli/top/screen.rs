@@ -12,6 +12,7 @@ use super::state::{GroupRow, Pane, TopicRow, View};
 use crate::cli::failure::Failure;
 use crate::cli::output::{bytes, grouped};
 use crate::cli::time;
+use crate::text::printable;
 
 /// Draws everything.
 pub fn draw(frame: &mut Frame, view: &View) {
@@ -55,12 +56,12 @@ fn headline(view: &View) -> Line<'_> {
     let state = match (&view.failure, picture.troubles.is_empty()) {
         (Some(reason), _) => Span::styled(format!("not answering: {}", printable(reason)), bad()),
         (None, true) => Span::styled("healthy", Style::new().fg(Color::Green)),
-        (None, false) => Span::styled(format!("{} trouble(s)", picture.troubles.len()), bad()),
+        (None, false) => Span::styled(format!("{} problem(s)", picture.troubles.len()), bad()),
     };
     let rate: f64 = picture.topics.iter().filter_map(|topic| topic.records_per_s).sum();
     let byte_rate: f64 = picture.topics.iter().filter_map(|topic| topic.bytes_per_s).sum();
     let facts = format!(
-        "  {}  {} broker(s)  {} topic(s)  {} group(s)  in {}/s, {}/s  looked in {} ms",
+        "  {}  {} broker(s)  {} topic(s)  {} group(s)  in {}/s, {}/s  refresh {} ms",
         picture.cluster_id,
         picture.broker_count,
         picture.topics.len(),
@@ -136,11 +137,6 @@ fn rate(rate: Option<f64>) -> String {
     rate.map_or("-".to_owned(), |rate| grouped(rate.max(0.0).round() as u64))
 }
 
-/// Names come from others: none of them steers the terminal.
-fn printable(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
-}
-
 fn bad() -> Style {
     Style::new().fg(Color::Red)
 }
@@ -190,7 +186,7 @@ mod tests {
             |word: &str| text.lines().find(|line| line.contains(word)).unwrap_or_else(|| panic!("{word}: {text}"));
         assert!(find("thalweg healthy").contains("3 broker(s)"));
         let orders = find("orders");
-        for part in ["1,234,567", "3.0 GiB", "1,500", "2.0 KiB/s", "\u{fffd}[2J"] {
+        for part in ["1,234,567", "3.0 GiB", "1,500", "2.0 KiB/s", r"\u{1b}[2J"] {
             assert!(orders.contains(part), "{part}: {orders}");
         }
         let billing = find("billing");
@@ -205,7 +201,7 @@ mod tests {
         let mut view = view();
         view.picture.troubles = (0..9).map(|i| format!("trouble {i}")).collect();
         let text = as_text(&view, 100, 24).unwrap();
-        assert!(text.contains("9 trouble(s)") && text.contains("trouble 4") && !text.contains("trouble 5"), "{text}");
+        assert!(text.contains("9 problem(s)") && text.contains("trouble 4") && !text.contains("trouble 5"), "{text}");
         view.fail("nothing listens");
         assert!(as_text(&view, 100, 24).unwrap().contains("not answering: nothing listens"));
     }

@@ -6,16 +6,16 @@ use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::note;
 
-/// Records of one key may go to another partition from then on: their order with earlier ones is not kept. Partitions
-/// are never taken away again.
 #[derive(Debug, Args)]
+#[command(after_help = "A key may then map to another partition, which breaks its ordering with earlier records.\n\
+                        Partitions cannot be removed.")]
 #[group(id = "count", required = true, args = ["by", "to"])]
 pub struct AddPartitions {
     topic: String,
-    /// So many more
+    /// Number of partitions to add
     #[arg(short = 'n', long, visible_alias = "num", value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     by: Option<i32>,
-    /// So many in all
+    /// The new total number of partitions
     #[arg(long, visible_alias = "partitions", value_name = "N", value_parser = clap::value_parser!(i32).range(1..), conflicts_with = "by")]
     to: Option<i32>,
     #[command(flatten)]
@@ -33,13 +33,11 @@ impl AddPartitions {
         };
         if count <= before {
             return Err(Failure::failed(format!(
-                "topic {topic} has {before} partition(s) already; they can only grow"
+                "topic {topic} has {before} partition(s) already; the count can only grow"
             )));
         }
         admin.add_partitions(topic, count).await?;
-        note(&format!(
-            "topic {topic} has {count} partitions now, before {before}; keyed records may map to other ones"
-        ));
+        note(&format!("topic {topic} grew from {before} to {count} partitions; keys may now map to other partitions"));
         Ok(())
     }
 }

@@ -14,7 +14,7 @@ pub struct Alter {
     topics: Vec<String>,
     #[command(flatten)]
     changes: Changes,
-    /// Only check whether it could be changed
+    /// Validate the request and change nothing
     #[arg(short = 'd', long)]
     dry_run: bool,
     #[command(flatten)]

@@ -15,10 +15,12 @@ use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, bytes, print_value};
 use crate::cli::select::{Selection, existing};
+use crate::cli::suggest;
 
-/// Closes the active segment of every replica, compacts the log whatever its dirty ratio, and waits for the result.
-/// min.compaction.lag.ms and delete.retention.ms still apply. The brokers continue if this command is interrupted.
 #[derive(Debug, Args)]
+#[command(after_help = "Closes the active segment of every replica, compacts the log whatever its dirty ratio, and\n\
+                        waits for the result. min.compaction.lag.ms and delete.retention.ms still apply. The brokers\n\
+                        continue if this command is interrupted.")]
 pub struct Compact {
     /// Topics, or topic:partition,partition
     #[arg(required = true, value_name = "TOPIC")]
@@ -91,7 +93,7 @@ impl Compact {
                 cleaned_offset.map_or("-".to_owned(), |offset| offset.to_string()),
                 target.bytes_before.map_or("-".to_owned(), bytes),
                 bytes_after.map_or("-".to_owned(), bytes),
-                result.join("; "),
+                suggest::complete(&result.join("; ")),
             ]);
         }
         if self.output.format.is_data() { print_value(self.output.format, &entries.into()) } else { table.print() }

@@ -27,14 +27,17 @@ pub struct Consume {
     /// beginning or end, and only where the group has stored nothing [default: beginning]
     #[arg(short, long, value_name = "START", allow_hyphen_values = true)]
     offset: Option<StartPoint>,
+    /// The same as -o beginning
+    #[arg(long, conflicts_with = "offset")]
+    from_beginning: bool,
     /// Only this partition; may be repeated
-    #[arg(short, long = "partition", value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "group")]
+    #[arg(short, long = "partition", alias = "partitions", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "group")]
     partitions: Vec<i32>,
     /// Stop at what is the end now
     #[arg(short, long)]
     exit: bool,
     /// Stop after so many records
-    #[arg(short = 'c', long, visible_alias = "num", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(short = 'c', visible_short_alias = 'n', long, visible_aliases = ["num", "max-messages"], value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
     /// %s value, %k key, %h headers, %t topic, %p partition, %o offset, %T timestamp, %S %K lengths, %R length as 4
     /// bytes, \n \t \xFF; or json [default: '%s\n']
@@ -47,14 +50,14 @@ pub struct Consume {
     #[arg(short = 'J', long, conflicts_with = "format")]
     json: bool,
     /// Read as a member of this group
-    #[arg(short = 'G', long)]
+    #[arg(short = 'G', visible_short_alias = 'g', long)]
     group: Option<String>,
     /// How the group shares partitions: what its other members name, in order of preference; may be repeated
     /// [default: range, cooperative-sticky]
     #[arg(long = "assignor", value_name = "NAME", value_parser = assignors(), requires = "group")]
     assignors: Vec<Assignor>,
     /// Only records of committed transactions
-    #[arg(long)]
+    #[arg(long, alias = "read-committed")]
     committed: bool,
     /// Say at the end how many records were printed
     #[arg(short, long)]
@@ -70,7 +73,8 @@ fn assignors() -> impl TypedValueParser<Value = Assignor> {
 }
 
 impl Consume {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub async fn run(mut self) -> Result<(), Failure> {
+        self.take_properties()?;
         let printer = self.printer()?;
         let client = self.connection.open().await?;
         let mut topics = Vec::new();
@@ -86,6 +90,7 @@ impl Consume {
             if start == StartPoint::Stored {
                 return Err(Failure::usage("-o stored needs a group: -G GROUP"));
             }
+            start.check(&ends)?;
             consumer.assign(ends.iter().map(|(tp, log)| (tp.clone(), start.resolve(log.start, log.end))))?;
         }
         let mut reading = Reading {
@@ -103,6 +108,28 @@ impl Consume {
         }
         result?;
         Ok(closed?)
+    }
+
+    /// Flags override the file of --command-config.
+    fn take_properties(&mut self) -> Result<(), Failure> {
+        if self.group.is_none() && self.partitions.is_empty() {
+            self.group = self.connection.take_property("group.id", |id| Ok(id.to_owned()))?;
+        }
+        if self.offset.is_none() && !self.from_beginning {
+            self.offset = self.connection.take_property("auto.offset.reset", str::parse)?;
+        }
+        let is_committed = |level: &str| match level {
+            "read_committed" => Ok(true),
+            "read_uncommitted" => Ok(false),
+            _ => Err("expected read_committed or read_uncommitted".to_owned()),
+        };
+        self.committed |= self.connection.take_property("isolation.level", is_committed)?.unwrap_or(false);
+        if self.group.is_some() {
+            let refusal = "this command always commits in a group; remove this setting, or read without a group";
+            let check = |text: &str| if text.eq_ignore_ascii_case("true") { Ok(()) } else { Err(refusal.to_owned()) };
+            self.connection.take_property("enable.auto.commit", check)?;
+        }
+        Ok(())
     }
 
     fn printer(&self) -> Result<Printer, Failure> {

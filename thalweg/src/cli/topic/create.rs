@@ -5,30 +5,30 @@ use serde_json::json;
 use thalweg_client::{ClientError, NewTopic};
 use thalweg_model::ErrorCode;
 
-use super::key_value;
-use crate::cli::configs::warn_if_ignored;
+use crate::cli::configs::{setting, warn_if_ignored};
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Format, Output, Table, note, print_value};
+use crate::text::last_argument;
 
 #[derive(Debug, Args)]
 pub struct Create {
     /// Names: 1 to 249 of a-z, A-Z, 0-9, '.', '_', '-'
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Partitions; left out: the cluster's num.partitions
+    /// Number of partitions [default: the cluster's num.partitions]
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// Copies of each partition; left out: the cluster's default
+    /// Replication factor [default: the cluster's]
     #[arg(short, long, visible_alias = "replication-factor", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
-    /// A setting such as retention.ms=3600000; may be repeated
-    #[arg(short = 'c', long = "config", visible_alias = "topic-config", value_parser = key_value, value_name = "KEY=VALUE")]
+    /// A setting such as retention.ms=7d; may be repeated
+    #[arg(short = 'c', long = "config", visible_alias = "topic-config", value_parser = setting, value_name = "KEY=VALUE")]
     configs: Vec<(String, String)>,
-    /// It is fine if the topic exists
+    /// Succeed if the topic already exists
     #[arg(long)]
     if_not_exists: bool,
-    /// Only check whether it could be created
+    /// Validate the request and change nothing
     #[arg(short = 'd', long)]
     dry_run: bool,
     #[command(flatten)]
@@ -57,7 +57,8 @@ impl Create {
                 }
                 Err(ClientError::Broker { code: ErrorCode::TopicAlreadyExists, .. }) => {
                     return Err(Failure::failed(format!(
-                        "topic {name} exists already; see `thalweg topic describe {name}`, or use --if-not-exists"
+                        "topic {name} exists already; see `thalweg topic describe {}`, or use --if-not-exists",
+                        last_argument(name)
                     )));
                 }
                 result => result?,

@@ -11,7 +11,7 @@ use crate::cli::output::note;
 pub struct Delete {
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// It is fine if the topic does not exist
+    /// Succeed if the topic does not exist
     #[arg(long)]
     if_exists: bool,
     #[command(flatten)]

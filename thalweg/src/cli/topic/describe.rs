@@ -7,12 +7,12 @@ use clap::Args;
 use serde_json::{Value, json};
 use thalweg_client::admin::{Admin, ConfigEntry, ConfigResource};
 use thalweg_client::{Isolation, PartitionInfo, TopicInfo};
-use thalweg_model::Offset;
+use thalweg_model::{ErrorCode, Offset};
 
 use crate::cli::configs::{config_value, print_configs};
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, list, print_line, print_value};
+use crate::cli::output::{Output, Table, list, note, print_line, print_value};
 
 #[derive(Debug, Args)]
 pub struct Describe {
@@ -57,7 +57,13 @@ impl Describe {
 impl Described {
     async fn ask(admin: &Admin, name: &str) -> Result<Described, Failure> {
         let topic = admin.topic(name).await?;
-        let configs = admin.describe_configs(&ConfigResource::Topic(name.to_owned())).await?;
+        let configs = match admin.describe_configs(&ConfigResource::Topic(name.to_owned())).await {
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+                note(&format!("the configuration is not shown: it needs DescribeConfigs on topic {name}"));
+                Vec::new()
+            }
+            configs => configs?,
+        };
         // Partitions without a leader are shown as such; the others' ends are asked for.
         let mut led = topic.clone();
         led.partitions.retain(|partition| partition.leader.is_some());

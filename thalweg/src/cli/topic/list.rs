@@ -12,7 +12,7 @@ use crate::cli::output::{Format, Output, Table, print_value};
 pub struct List {
     /// Only names that contain this
     filter: Option<String>,
-    /// Internal topics too
+    /// Include internal topics
     #[arg(short, long)]
     internal: bool,
     #[command(flatten)]

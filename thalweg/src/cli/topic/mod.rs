@@ -7,6 +7,7 @@ mod consume;
 mod create;
 mod delete;
 mod describe;
+mod lines;
 mod list;
 pub mod print;
 mod produce;
@@ -26,14 +27,17 @@ pub enum TopicCommand {
     /// Create topics
     Create(create::Create),
     /// List topics
+    #[command(alias = "ls")]
     List(list::List),
     /// Show a topic's partitions, durability and configuration
     Describe(describe::Describe),
     /// Change a topic's configuration
+    #[command(alias = "alter-config")]
     Alter(alter::Alter),
     /// Give a topic more partitions
     AddPartitions(add_partitions::AddPartitions),
     /// Delete a topic's oldest records
+    #[command(alias = "trim-prefix")]
     Trim(trim::Trim),
     /// Compact a topic now
     Compact(compact::Compact),

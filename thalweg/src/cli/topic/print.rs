@@ -52,6 +52,9 @@ impl Printer {
         if format == "json" {
             return Ok(Printer::Json);
         }
+        if matches!(format, "yaml" | "table" | "wide") {
+            return Err(format!(r"records have no {format} format; use json, or a pattern such as '%k %s\n'"));
+        }
         let mut words = Vec::new();
         let mut text = String::new();
         let mut characters = format.chars();

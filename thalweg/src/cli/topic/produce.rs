@@ -4,56 +4,66 @@ use std::io::{IsTerminal, Read};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use thalweg_client::{
     Acks, Client, ClientError, Compression, Delivery, Header, Producer, ProducerConfig, ProducerRecord,
 };
+use thalweg_model::ErrorCode;
 use tokio::sync::mpsc;
 
 use super::key_value;
+use super::lines::{LineSplitter, Lines};
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{grouped, note};
 use crate::cli::stop::Stop;
 
-/// A record ends at each newline; all other bytes, carriage returns too, are sent as they are.
 #[derive(Debug, Args)]
+#[command(after_help = "Each line is one record. All bytes except the newline are sent unchanged, unless --strip is\n\
+                        given.")]
 pub struct Produce {
     topic: String,
     /// Read this file instead of stdin
     #[arg(short = 'l', long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// What stands between key and value, such as ':' or '\t'; a line without it has no key
+    /// Send one record with this value instead of reading stdin
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true, conflicts_with_all = ["file", "key_delimiter", "strip"])]
+    value: Option<String>,
+    /// The delimiter between key and value, such as ':' or '\t'; a line without it has no key
     #[arg(short = 'K', long, value_name = "DELIMITER")]
     key_delimiter: Option<String>,
     /// The key of every record
     #[arg(short = 'k', long, conflicts_with = "key_delimiter")]
     key: Option<String>,
     /// A header of every record; may be repeated
-    #[arg(short = 'H', long = "header", value_parser = key_value, value_name = "KEY=VALUE")]
+    #[arg(short = 'H', long = "header", value_parser = header, value_name = "KEY=VALUE")]
     headers: Vec<(String, String)>,
-    /// Send to this partition; left out: by the key, or evenly without one
+    /// Send to this partition [default: by key, or evenly without a key]
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    #[arg(short = 'z', long, value_enum, default_value_t = CodecName::None)]
-    compression: CodecName,
-    /// Who must have a record before it counts: every in-sync replica, the leader, nobody
-    #[arg(long, value_enum, default_value_t = AcksName::All)]
-    acks: AcksName,
+    /// Compression codec [default: none]
+    #[arg(short = 'z', long, value_enum)]
+    compression: Option<CodecName>,
+    /// Wait for all in-sync replicas, the leader (1), or no acknowledgement (0) [default: all]
+    #[arg(long, value_enum, allow_negative_numbers = true)]
+    acks: Option<AcksName>,
+    /// Remove a byte-order mark and the carriage returns of CRLF line endings
+    #[arg(long)]
+    strip: bool,
     /// Send an empty value, and an empty key, as null
     #[arg(short = 'Z', long)]
     null_empty: bool,
     /// Fail instead of letting the broker create a missing topic
     #[arg(long)]
     no_create: bool,
-    /// How long a batch waits for more records, in milliseconds
-    #[arg(long, default_value_t = 5, value_name = "MS")]
-    linger: u64,
-    /// Records up to this size, in bytes; the topic's max.message.bytes must allow it
-    #[arg(long, default_value_t = 1 << 20, value_name = "BYTES")]
+    /// How long a batch waits for more records, in milliseconds or as 1s [default: 5]
+    #[arg(long, value_name = "DURATION", value_parser = crate::values::millis)]
+    linger: Option<u64>,
+    /// Maximum size of a line; the topic's max.message.bytes must allow it
+    #[arg(long, default_value = "1MiB", value_name = "SIZE", value_parser = crate::values::bytes::<usize>)]
     max_record_bytes: usize,
-    /// Say at the end how many records were written
+    /// Print the number of records at the end
     #[arg(short, long)]
     verbose: bool,
     #[command(flatten)]
@@ -127,17 +137,22 @@ struct Tally {
 }
 
 impl Produce {
-    pub async fn run(self) -> Result<(), Failure> {
+    pub async fn run(mut self) -> Result<(), Failure> {
+        let acks = self.acks.or(self.connection.take_property("acks", |text| AcksName::from_str(text, true))?);
+        let codec = self.connection.take_property("compression.type", |text| CodecName::from_str(text, true))?;
+        let linger = self.linger.or(self.connection.take_property("linger.ms", crate::values::millis)?);
+        self.connection
+            .take_property::<()>("transactional.id", |_| Err("this command does not use transactions".into()))?;
         let input = self.open_input()?;
         let client = self.connection.open().await?;
         self.announce(&client).await?;
-        let acks = self.acks.acks();
+        let acks = acks.unwrap_or(AcksName::All).acks();
         let request_bytes_max = self.max_record_bytes.saturating_add(REQUEST_OVERHEAD_BYTES).max(1 << 20);
         let config = ProducerConfig {
             acks,
-            compression: self.compression.compression(),
+            compression: self.compression.or(codec).unwrap_or(CodecName::None).compression(),
             idempotent: acks == Acks::All,
-            linger: Duration::from_millis(self.linger),
+            linger: Duration::from_millis(linger.unwrap_or(5)),
             request_bytes_max,
             buffer_bytes: (32 << 20_usize).max(request_bytes_max.saturating_mul(2)),
             create_topics: !self.no_create,
@@ -148,7 +163,7 @@ impl Produce {
         let (deliveries, queue) = mpsc::channel(DELIVERIES_MAX);
         let is_shown = std::io::stderr().is_terminal();
         let tally = tokio::spawn(count(queue, is_shown.then_some(started)));
-        let (mut lines, reader) = read_lines(input);
+        let (mut lines, reader) = self.lines(input);
         let mut stop = Stop::listen()?;
         // Biased, so that a key that was pressed ends it however fast lines come.
         let sent = tokio::select! {
@@ -157,7 +172,7 @@ impl Produce {
             sent = self.send_all(&producer, &mut lines, &deliveries) => sent,
         };
         if matches!(sent, Err(End::Interrupted)) {
-            note("finishing what was handed over; again Ctrl-C ends at once");
+            note("waiting for records in flight; press Ctrl-C again to exit immediately");
         }
         // Whatever ended the input, what was handed over is finished.
         tokio::select! {
@@ -171,6 +186,15 @@ impl Produce {
         let tally = tally.await.unwrap_or_default();
         drop(lines);
         self.report(tally, sent, reader, started, is_shown).await
+    }
+
+    fn lines(&self, input: Box<dyn Read + Send>) -> (Lines, tokio::task::JoinHandle<()>) {
+        let delimiter_bytes = self.key_delimiter.as_deref().map_or(0, |delimiter| unescape(delimiter).len());
+        let splitter = LineSplitter::new(self.max_record_bytes.saturating_add(delimiter_bytes), self.strip);
+        let Some(value) = &self.value else { return splitter.spawn(input) };
+        let record = splitter.check_length(value.len()).map(|()| vec![Bytes::from(value.clone())]);
+        let (sender, lines) = mpsc::channel(1);
+        (lines, tokio::spawn(async move { drop(sender.send(record).await) }))
     }
 
     fn open_input(&self) -> Result<Box<dyn Read + Send>, Failure> {
@@ -204,7 +228,7 @@ impl Produce {
     async fn send_all(
         &self,
         producer: &Producer,
-        lines: &mut mpsc::Receiver<std::io::Result<Vec<Bytes>>>,
+        lines: &mut Lines,
         deliveries: &mpsc::Sender<Delivery>,
     ) -> Result<(), End> {
         let delimiter = self.key_delimiter.as_deref().map(unescape);
@@ -216,9 +240,7 @@ impl Produce {
         let headers: Vec<Header> = self.headers.iter().map(header).collect();
         let mut line_count: u64 = 0;
         while let Some(chunk) = lines.recv().await {
-            for line in
-                chunk.map_err(|error| End::at(line_count + 1, Failure::failed(format!("cannot read on: {error}"))))?
-            {
+            for line in chunk.map_err(|failure| End::at(line_count + 1, failure))? {
                 line_count += 1;
                 let (line_key, value) = split_key(line, delimiter.as_deref());
                 let record = ProducerRecord {
@@ -239,6 +261,30 @@ impl Produce {
         Ok(())
     }
 
+    /// The cause and the fix, for errors that a flag or a topic setting resolves.
+    fn explain(&self, error: &ClientError) -> Option<String> {
+        match error.code()? {
+            ErrorCode::InvalidRecord
+                if ["without a key", "without key"].iter().any(|text| error.to_string().contains(text)) =>
+            {
+                let remedy = match self.key_delimiter {
+                    Some(_) => "every line needs a key before the delimiter of -K",
+                    None => "add -K : for lines of the form key:value, or -k KEY for one key",
+                };
+                Some(format!(
+                    "topic {} is compacted and refuses records without a key (INVALID_RECORD); {remedy}",
+                    self.topic
+                ))
+            }
+            ErrorCode::MessageTooLarge => Some(format!(
+                "{error}; raise the limit with `thalweg topic alter --set max.message.bytes={} {}`",
+                self.max_record_bytes.saturating_add(REQUEST_OVERHEAD_BYTES).min(i32::MAX as usize),
+                crate::text::last_argument(&self.topic)
+            )),
+            _ => None,
+        }
+    }
+
     fn non_null(&self, bytes: Option<Bytes>) -> Option<Bytes> {
         bytes.filter(|bytes| !(self.null_empty && bytes.is_empty()))
     }
@@ -255,9 +301,11 @@ impl Produce {
         let took = started.elapsed();
         let rate = tally.written_count as f64 / took.as_secs_f64().max(1e-9);
         if self.verbose || is_shown || tally.failed_count > 0 || sent.is_err() {
-            let clear = if is_shown { "\r\x1b[K" } else { "" };
+            if is_shown {
+                show("\r\x1b[K");
+            }
             let line = format!(
-                "{clear}{} record(s) acknowledged in {:.1} s ({}/s)",
+                "{} record(s) acknowledged in {:.1} s ({}/s)",
                 grouped(tally.written_count),
                 took.as_secs_f64(),
                 grouped(rate as u64)
@@ -266,12 +314,13 @@ impl Produce {
         }
         if let Some(error) = tally.first_error {
             let failed = grouped(tally.failed_count);
-            return Err(Failure::failed(format!("{failed} record(s) not acknowledged: {error}")));
+            let cause = self.explain(&error).unwrap_or_else(|| Failure::from(error).message().to_owned());
+            return Err(Failure::failed(format!("{failed} record(s) not acknowledged: {cause}")));
         }
         match sent {
             Ok(()) => Ok(()),
             Err(End::Failed { line, failure }) => Err(failure.at(&format!("line {line}"))),
-            Err(End::Interrupted) => Err(Failure::interrupted("interrupted: what was read and not sent is left out")),
+            Err(End::Interrupted) => Err(Failure::interrupted("interrupted: the rest of the input was not sent")),
         }
     }
 }
@@ -307,65 +356,9 @@ fn show(text: &str) {
     let _ = std::io::stderr().write_all(text.as_bytes());
 }
 
-/// Reads in a thread of its own and hands over whole lines, many at once.
-fn read_lines(
-    mut input: Box<dyn Read + Send>,
-) -> (mpsc::Receiver<std::io::Result<Vec<Bytes>>>, tokio::task::JoinHandle<()>) {
-    let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
-    let reader = tokio::task::spawn_blocking(move || {
-        let mut splitter = LineSplitter::default();
-        let mut buffer = vec![0; CHUNK_BYTES];
-        loop {
-            let lines = match input.read(&mut buffer) {
-                Ok(0) => {
-                    let _ = sender.blocking_send(Ok(splitter.finish()));
-                    return;
-                }
-                Ok(count) => splitter.push(&buffer[..count]),
-                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
-                Err(error) => {
-                    let _ = sender.blocking_send(Err(error));
-                    return;
-                }
-            };
-            // The sending side has stopped.
-            if !lines.is_empty() && sender.blocking_send(Ok(lines)).is_err() {
-                return;
-            }
-        }
-    });
-    (receiver, reader)
-}
-
-/// Cuts a stream at its newlines. A last line without one is a line, an empty rest is none.
-#[derive(Debug, Default)]
-struct LineSplitter {
-    /// The beginning of a line whose end has not come.
-    rest: BytesMut,
-}
-
-impl LineSplitter {
-    /// The lines that end in `chunk`, without their newlines: slices of one buffer.
-    fn push(&mut self, chunk: &[u8]) -> Vec<Bytes> {
-        let Some(last) = chunk.iter().rposition(|byte| *byte == b'\n') else {
-            self.rest.extend_from_slice(chunk);
-            return Vec::new();
-        };
-        self.rest.extend_from_slice(&chunk[..=last]);
-        let whole = std::mem::replace(&mut self.rest, BytesMut::from(&chunk[last + 1..])).freeze();
-        let mut lines = Vec::new();
-        let mut start = 0;
-        while let Some(length) = whole[start..].iter().position(|byte| *byte == b'\n') {
-            lines.push(whole.slice(start..start + length));
-            start += length + 1;
-        }
-        lines
-    }
-
-    fn finish(&mut self) -> Vec<Bytes> {
-        let rest = std::mem::take(&mut self.rest).freeze();
-        if rest.is_empty() { Vec::new() } else { vec![rest] }
-    }
+/// `key=value`, or rpk's `key:value`.
+fn header(text: &str) -> Result<(String, String), String> {
+    if text.contains('=') { key_value(text) } else { key_value(&text.replacen(':', "=", 1)) }
 }
 
 /// Key and value of a line; without a delimiter, or without one in the line, there is no key.
@@ -406,36 +399,11 @@ pub(super) fn unescape(text: &str) -> Vec<u8> {
 const REQUEST_OVERHEAD_BYTES: usize = 1_024;
 /// Records whose acknowledgement nobody has looked at yet.
 const DELIVERIES_MAX: usize = 16_384;
-const CHUNK_BYTES: usize = 256 << 10;
-const CHUNKS_MAX: usize = 8;
 const SHOW_EVERY: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn lines(chunks: &[&[u8]]) -> Vec<Vec<u8>> {
-        let mut splitter = LineSplitter::default();
-        let mut all: Vec<Bytes> = chunks.iter().flat_map(|chunk| splitter.push(chunk)).collect();
-        all.extend(splitter.finish());
-        all.into_iter().map(|line| line.to_vec()).collect()
-    }
-
-    #[test]
-    fn lines_are_the_same_wherever_the_reads_cut_them() {
-        let text = b"a\r\n\n\xff\0b\nlast";
-        let expected = [&b"a\r"[..], b"", b"\xff\0b", b"last"].map(<[u8]>::to_vec);
-        for cut in 0..=text.len() {
-            assert_eq!(lines(&[&text[..cut], &text[cut..]]), expected, "cut at {cut}");
-        }
-    }
-
-    #[test]
-    fn a_final_newline_begins_no_record() {
-        assert_eq!(lines(&[b"a\n"]), [b"a"]);
-        assert_eq!(lines(&[b"\n"]), [b""]);
-        assert_eq!(lines(&[]), Vec::<Vec<u8>>::new());
-    }
 
     #[test]
     fn the_first_delimiter_ends_the_key() {

@@ -1,10 +1,15 @@
 //! Where to start reading, as people write it.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::str::FromStr;
 
 use thalweg_client::{OffsetSpec, StartAt};
-use thalweg_model::{Offset, Timestamp};
+use thalweg_model::{Offset, Timestamp, TopicPartition};
 
+use crate::cli::failure::Failure;
+use crate::cli::output::note;
+use crate::cli::place::{Place, as_time};
 use crate::cli::time;
 
 /// `-o`: a place in every partition.
@@ -24,37 +29,43 @@ impl FromStr for StartPoint {
     type Err = String;
 
     fn from_str(text: &str) -> Result<StartPoint, String> {
-        let unknown = || {
-            format!(
-                "'{text}' is none of: beginning, end, stored, 123, -10 (before the end), @time (ms or 2026-01-31T12:00)"
-            )
-        };
-        match text {
-            "beginning" | "start" | "earliest" => return Ok(StartPoint::Beginning),
-            "end" | "latest" => return Ok(StartPoint::End),
-            "stored" | "committed" => return Ok(StartPoint::Stored),
-            _ => {}
+        if matches!(text, "stored" | "committed") {
+            return Ok(StartPoint::Stored);
         }
-        let time = text.strip_prefix('@').or_else(|| text.strip_prefix("s@"));
-        if let Some(time) = time {
-            return time::parse(time).map(StartPoint::Time).ok_or_else(unknown);
-        }
-        match text.parse::<i64>() {
-            Ok(offset) if offset >= 0 && !text.starts_with('-') => Ok(StartPoint::At(Offset(offset))),
-            Ok(offset) => Ok(StartPoint::BeforeEnd(offset.saturating_neg())),
-            Err(_) => Err(unknown()),
-        }
+        // kcat writes a time as s@MILLISECONDS.
+        let text = text.strip_prefix('s').filter(|rest| rest.starts_with('@')).unwrap_or(text);
+        Ok(match text.parse()? {
+            Place::Earliest => StartPoint::Beginning,
+            Place::Latest => StartPoint::End,
+            Place::At(offset) => StartPoint::At(offset),
+            Place::By(count) if text.starts_with('-') => StartPoint::BeforeEnd(count.saturating_neg()),
+            Place::By(offset) => StartPoint::At(Offset(offset)),
+            Place::Time(time) => StartPoint::Time(time),
+            Place::Ago(ms) => StartPoint::Time(Timestamp(time::now().0.saturating_sub(ms).max(0))),
+        })
     }
 }
 
 impl StartPoint {
+    /// Warns of an offset beyond the end of a log, and refuses one that looks like a date or a Unix time.
+    pub fn check(self, logs: &BTreeMap<TopicPartition, Range<Offset>>) -> Result<(), Failure> {
+        let StartPoint::At(offset) = self else { return Ok(()) };
+        let Some((tp, log)) = logs.iter().find(|(_, log)| offset > log.end) else { return Ok(()) };
+        let problem = format!("offset {offset} is beyond the end of {tp}, which is offset {}", log.end);
+        if let Some(time) = as_time(offset.0, time::now()) {
+            return Err(Failure::failed(format!("{problem}; for that time use -o {time}")));
+        }
+        note(&format!("warning: {problem}; using the end"));
+        Ok(())
+    }
+
     /// The consumer's words for it, in a partition whose log is `start..end`.
     pub fn resolve(self, start: Offset, end: Offset) -> StartAt {
         match self {
             StartPoint::Beginning => StartAt::Spec(OffsetSpec::Earliest),
             StartPoint::End => StartAt::Offset(end),
             StartPoint::Stored => StartAt::Committed,
-            StartPoint::At(offset) => StartAt::Offset(offset),
+            StartPoint::At(offset) => StartAt::Offset(offset.min(end)),
             StartPoint::BeforeEnd(count) => StartAt::Offset(end.plus(count.saturating_neg()).max(start)),
             StartPoint::Time(time) => StartAt::Spec(OffsetSpec::AtTime(time)),
         }
@@ -81,7 +92,7 @@ mod tests {
             assert_eq!(text.parse(), Ok(point), "{text}");
         }
         for text in ["", "x", "@", "@x", "1.5", "--1"] {
-            assert!(text.parse::<StartPoint>().unwrap_err().contains("beginning"), "{text}");
+            assert!(text.parse::<StartPoint>().unwrap_err().contains("earliest"), "{text}");
         }
     }
 

@@ -14,18 +14,25 @@ use crate::cli::place::{Logs, Place};
 use crate::cli::select::{Selection, existing};
 use crate::cli::time;
 
-/// Deletes every record before a place, for good. The space comes back when whole segments lie before it. A place
-/// beyond the end of any selected partition is refused, and nothing is deleted.
 #[derive(Debug, Args)]
+#[command(after_help = "Permanently deletes every record before a position. Disk space is freed in whole segments.\n\
+                        If the position is beyond the end of any selected partition, nothing is deleted.")]
 pub struct Trim {
     /// Topics, or topic:partition,partition
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<Selection>,
-    /// The first record to keep: latest (none), an offset such as 123, +10 (all but the first ten), a time such as
-    /// 2026-01-31T12:00 (UTC) or @1767225600000 (ms), or that long ago: 90s, 15m, 6h, 2d
-    #[arg(long, visible_alias = "before", value_name = "PLACE", allow_hyphen_values = true)]
+    /// The first record to keep: latest (none), an offset, +10 (delete the first ten), a time (2026-01-31T12:00 in UTC,
+    /// or @1767225600000) or an age (90s, 7d)
+    #[arg(
+        short = 'o',
+        long,
+        visible_alias = "before",
+        alias = "offset",
+        value_name = "POSITION",
+        allow_hyphen_values = true
+    )]
     to: Place,
-    /// Show what would go, and delete nothing
+    /// Show the result and delete nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
     #[command(flatten)]

@@ -13,11 +13,11 @@ use thalweg_wire::compaction::ReplicaCompaction;
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, bytes, note, print_line, print_value};
-use crate::cli::time;
+use crate::cli::{suggest, time};
 
-/// Retention deletes whole segments, from the oldest on. This tells of each why it is still there, and when that ends as
-/// far as it depends on time. For a compacted topic it also shows what the cleaner of each replica waits for.
 #[derive(Debug, Args)]
+#[command(after_help = "Retention deletes whole segments, oldest first. For a compacted topic, this also shows the\n\
+                        cleaner's state on each replica.")]
 pub struct WhyKept {
     topic: String,
     #[command(flatten)]
@@ -81,7 +81,7 @@ fn print_compaction(replicas: &[ReplicaCompaction]) -> Result<(), Failure> {
             replica.cleaned_offset.to_string(),
             bytes(replica.dirty_bytes),
             replica.waits_for.clone(),
-            why.join("; "),
+            suggest::complete(&why.join("; ")),
         ]);
     }
     print_line("")?;
@@ -114,7 +114,7 @@ fn row(partition: &PartitionReport, segment: &SegmentReport, is_wide: bool) -> V
         when(segment.newest_ms),
         held_by,
         when(segment.until_ms),
-        why,
+        suggest::complete(&why),
     ];
     if is_wide {
         row.extend(

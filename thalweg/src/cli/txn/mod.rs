@@ -13,8 +13,10 @@ use thalweg_client::consumer::topic_partition;
 use thalweg_client::{ClientError, Metadata};
 use thalweg_model::{ErrorCode, NodeId, Timestamp, TopicPartition};
 
-use super::connect::{Commands, shell_word};
+use super::connect::Commands;
 use super::failure::Failure;
+use crate::text::last_argument;
+pub use crate::text::shell_word as quoted;
 
 #[derive(Debug, Subcommand)]
 pub enum TxnCommand {
@@ -80,20 +82,5 @@ pub fn timeout_ms(transaction: &TransactionDescription) -> i64 {
 }
 
 pub fn abort_command(id: &str, commands: &Commands) -> String {
-    if id.starts_with('-') {
-        return format!("{} -- {}`", commands.line("txn abort").trim_end_matches('`'), quoted(id));
-    }
-    commands.line(&format!("txn abort {}", quoted(id)))
-}
-
-/// One shell word without control characters: any client can choose a transactional id.
-pub fn quoted(id: &str) -> String {
-    if !id.contains(char::is_control) {
-        return shell_word(id);
-    }
-    let escape = |byte: u8| match byte {
-        b' '..=b'~' if !b"'\\`!".contains(&byte) => char::from(byte).to_string(),
-        _ => format!("\\{byte:03o}"),
-    };
-    format!("$'{}'", id.bytes().map(escape).collect::<String>())
+    commands.line(&format!("txn abort {}", last_argument(id)))
 }

@@ -126,7 +126,10 @@ fn disk(id: NodeId, dir: &LogDir, reserve_bytes: u64, commands: &Commands) -> Ch
         return check;
     };
     let look = match dir.partitions.iter().max_by_key(|(_, size)| **size) {
-        Some((tp, _)) => format!("for the largest see {}", commands.line(&format!("topic why-kept {}", tp.topic))),
+        Some((tp, _)) => format!(
+            "for the largest see {}",
+            commands.line(&format!("topic why-kept {}", crate::text::last_argument(tp.topic.as_str())))
+        ),
         None => format!("see {describe}"),
     };
     let used = format!("partitions use {} of {}", bytes(dir.size_bytes()), bytes(total));

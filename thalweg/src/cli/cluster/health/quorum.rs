@@ -44,7 +44,10 @@ pub fn checks(report: &QuorumReport, commands: &Commands) -> Vec<Check> {
     if let Some(stalled) = report.member(leader).filter(|own| own.state == MemberState::Stuck) {
         quorum = quorum.failing(
             format!("coordinator {leader} leads but commits nothing: {} entries are waiting", stalled.lag_count),
-            format!("check the coordinators' disks and logs; {} moves the lead", commands.line("coordinator transfer")),
+            format!(
+                "check the coordinators' disks and logs; {} transfers leadership",
+                commands.line("coordinator transfer")
+            ),
         );
     }
     let (name, count) = ("every voter is in sync", report.voters().count());
