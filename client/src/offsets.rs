@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicPartition};
+use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp, TopicPartition};
 use thalweg_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use thalweg_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use crate::client::{Client, Lane};
+use crate::consumer::topic_partition;
 use crate::error::{ClientError, Result};
 
 /// What to ask of a partition's log.
@@ -98,19 +99,23 @@ impl Client {
         found: &mut BTreeMap<TopicPartition, ListedOffset>,
     ) -> Result<()> {
         let mut by_leader: BTreeMap<NodeId, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
+        let mut partition_count = 0;
+        let mut counted = None;
         for (tp, spec) in specs {
-            let topic = self.topic(tp.topic.as_str(), false).await?;
-            let partition_count = topic.partition_count();
+            // Once for each topic: the call copies the metadata of all its partitions.
+            if counted.replace(&tp.topic) != Some(&tp.topic) {
+                partition_count = self.topic(tp.topic.as_str(), false).await?.partition_count();
+            }
             if !(0..partition_count).contains(&tp.partition.0) {
                 return Err(ClientError::UnknownPartition {
-                    topic: topic.name,
+                    topic: tp.topic.to_string(),
                     partition: tp.partition.0,
                     partition_count,
                 });
             }
             let (leader, leader_epoch) = self
                 .leader(tp.topic.as_str(), tp.partition.0)
-                .ok_or(ClientError::NoLeader { topic: topic.name, partition: tp.partition.0 })?;
+                .ok_or_else(|| ClientError::NoLeader { topic: tp.topic.to_string(), partition: tp.partition.0 })?;
             by_leader.entry(leader).or_default().entry(tp.topic.as_str()).or_default().push(ListOffsetsPartition {
                 partition_index: tp.partition.0,
                 current_leader_epoch: leader_epoch.0,
@@ -146,11 +151,8 @@ fn take_offsets(
     let mut first_error = None;
     for topic in &answer.topics {
         for partition in &topic.partitions {
-            let Some(tp) = specs.keys().find(|tp| {
-                tp.topic.as_str() == topic.name && tp.partition == PartitionIndex(partition.partition_index)
-            }) else {
-                continue;
-            };
+            let tp = topic_partition(&topic.name, partition.partition_index).ok();
+            let Some(tp) = tp.filter(|tp| specs.contains_key(tp)) else { continue };
             if partition.error_code != ErrorCode::None as i16 {
                 first_error.get_or_insert(ClientError::from_code(partition.error_code, tp.to_string(), None));
                 continue;
@@ -160,7 +162,7 @@ fn take_offsets(
                 timestamp: Timestamp(partition.timestamp),
                 leader_epoch: LeaderEpoch(partition.leader_epoch),
             };
-            found.insert((*tp).clone(), listed);
+            found.insert(tp, listed);
         }
     }
     first_error.map_or(Ok(()), Err)
