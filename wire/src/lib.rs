@@ -15,6 +15,7 @@ pub mod fetch_response;
 pub mod frame;
 pub mod header;
 pub mod health;
+pub mod history;
 pub mod inspect;
 pub mod messages;
 pub mod placement;

@@ -8,6 +8,7 @@ use thalweg_wire::inspect::ClientReport;
 use thalweg_world::Clock;
 
 use super::access::audit::DenialLimit;
+use super::admin::inspect_history::SharedHistory;
 use super::connection_registry::ConnectionRegistry;
 use super::data::fetch_sessions::SharedSessions;
 use crate::cluster::context::ClusterContext;
@@ -27,6 +28,7 @@ pub struct Services {
     pub groups: GroupCalls,
     pub fetch_sessions: SharedSessions,
     pub producer_ids: ProducerIds,
+    pub(crate) history: SharedHistory,
     pub clients: SeenClients,
     pub arrivals: Arc<ConnectionRegistry>,
 }
@@ -43,6 +45,7 @@ impl Services {
             denial_limit: DenialLimit::default(),
             fetch_sessions,
             producer_ids: ProducerIds::default(),
+            history: SharedHistory::default(),
             clients: SeenClients::default(),
             arrivals: Arc::default(),
             manager,

@@ -30,6 +30,7 @@ pub mod delayed;
 pub mod fetch_session;
 pub mod follower;
 pub mod follower_session;
+pub(crate) mod history;
 pub mod image;
 pub mod isr;
 pub mod leader;

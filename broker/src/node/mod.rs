@@ -5,5 +5,6 @@ pub mod catalog;
 pub mod lifecycle;
 pub mod log_report;
 pub mod maintenance;
+mod sampler;
 pub mod shutdown;
 pub mod topic_metrics;

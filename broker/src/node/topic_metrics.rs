@@ -75,13 +75,13 @@ struct Led {
 
 /// How far behind a group is in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Lag {
-    group: String,
-    topic: String,
+pub(super) struct Lag {
+    pub group: String,
+    pub topic: String,
     partition: i32,
-    records: i64,
+    pub records: i64,
     /// Since the oldest batch was written that the group has not read.
-    seconds: i64,
+    pub seconds: i64,
 }
 
 /// The tiers above [`MetricsDetail::Node`], ready to be written out.
@@ -92,7 +92,7 @@ pub async fn read(services: &Services, detail: MetricsDetail) -> Registry {
     }
     let led = led(services);
     register_topics(&mut registry, &led);
-    let lags = lags(services).await;
+    let lags = lags(services).await.unwrap_or_default();
     register_groups(&mut registry, &lags);
     if detail == MetricsDetail::Partition {
         register_partitions(&mut registry, &led, &lags);
@@ -176,12 +176,12 @@ fn register_partitions(registry: &mut Registry, led: &[Led], lags: &[Lag]) {
     }
 }
 
-/// Of every group with committed offsets, in partitions led here. Empty if no coordinator answers in time.
-async fn lags(services: &Services) -> Vec<Lag> {
+/// Of every group with committed offsets, in partitions led here. `None` if no coordinator answers in time.
+pub(super) async fn lags(services: &Services) -> Option<Vec<Lag>> {
     let asked = tokio::time::timeout(OFFSETS_TIMEOUT, committed(services)).await;
     let Some(groups) = asked.ok().flatten() else {
         debug!("lags are left out: no coordinator tells what is committed");
-        return Vec::new();
+        return None;
     };
     let mut read = Vec::new();
     for group in groups {
@@ -199,7 +199,7 @@ async fn lags(services: &Services) -> Vec<Lag> {
         let mut times = BTreeMap::new();
         read.into_iter().map(|(group, partition, at)| lag(group, &partition, at, now, &mut times)).collect()
     });
-    measured.await.unwrap_or_default()
+    measured.await.ok()
 }
 
 async fn committed(services: &Services) -> Option<Vec<v1::FetchedGroup>> {

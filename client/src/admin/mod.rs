@@ -6,6 +6,7 @@ mod configs;
 mod group_offsets;
 mod groups;
 mod health;
+mod history;
 mod inspect;
 mod log_dirs;
 mod moves;

@@ -8,7 +8,7 @@ use thalweg_wire::compaction::{self, CompactionRequest};
 use thalweg_wire::inspect::{GroupReport, InspectKind};
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
 use thalweg_wire::replicas::{self, ReplicaRequest};
-use thalweg_wire::{ApiKey, health};
+use thalweg_wire::{ApiKey, health, history};
 
 use super::Access;
 use super::guard::{Admission, Guarded, whole};
@@ -57,6 +57,8 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, ResourceType, Str
         (Some(InspectKind::Placement), _) => on_cluster("placement"),
         (Some(InspectKind::Order), _) => on_cluster("order"),
         (Some(InspectKind::Traffic), _) => on_cluster("traffic"),
+        (None, history::KIND_THROUGHPUT | history::KIND_LAGS) => on_cluster("traffic"),
+        (None, history::KIND_LAG_HISTORY) => ("group", ResourceType::Group, subject.clone()),
         (None, health::KIND_QUORUM) => on_cluster("quorum"),
         (None, health::KIND_BROKER) => on_cluster("health"),
         (None, health::KIND_DELETE_STRAY) => on_cluster("delete-stray"),

@@ -10,6 +10,7 @@ use thalweg_proto::v1;
 use thalweg_storage::retention::{DeleteReason, KeepReason, SegmentAge, Verdict};
 use thalweg_storage::{LogConfig, LogError};
 use thalweg_wire::health;
+use thalweg_wire::history::{KIND_LAG_HISTORY, KIND_LAGS, KIND_THROUGHPUT};
 use thalweg_wire::inspect::{
     CauseReport, GroupReport, InspectKind, MemberReport, MoveReport, PartitionReport, PartitionTraffic, ProgressReport,
     RebalanceReport, SegmentReport, TopicReport, TrafficReport,
@@ -52,6 +53,9 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
             super::inspect_access::explain(services, cx, &request.subject).ok_or((ErrorCode::InvalidRequest, None))
         }
         Some(InspectKind::Traffic) => Ok(json!(traffic(services))),
+        None if matches!(request.kind, KIND_THROUGHPUT | KIND_LAG_HISTORY | KIND_LAGS) => {
+            super::inspect_history::handle(services, cx, &request).await.map_err(|code| (code, None))
+        }
         Some(InspectKind::Node) => Ok(json!(inspect_node::report(services, cx))),
         None if request.kind == health::KIND_QUORUM => Ok(json!(inspect_health::quorum(services).await)),
         None if request.kind == health::KIND_BROKER => Ok(json!(inspect_health::broker(services).await)),

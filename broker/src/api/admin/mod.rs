@@ -23,6 +23,7 @@ pub mod inspect;
 mod inspect_access;
 mod inspect_compaction;
 pub mod inspect_health;
+pub(crate) mod inspect_history;
 pub mod inspect_node;
 pub mod inspect_placement;
 pub mod inspect_replicas;
