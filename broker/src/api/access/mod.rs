@@ -9,6 +9,7 @@ mod data;
 mod groups;
 pub mod guard;
 mod inspect;
+mod proxy;
 pub mod table;
 mod transactions;
 

@@ -1,0 +1,27 @@
+//! Checks for a proxy in the broker's process, such as the console. Brokers see the proxy's address, not its client's.
+
+use std::net::IpAddr;
+
+use thalweg_model::acl::{Hosts, Permission, WILDCARD};
+
+use crate::api::services::Services;
+use crate::cluster::endpoints::interfaces;
+
+impl Services {
+    /// Whether an ACL with a host could allow `principal` more from this machine than from `client`.
+    pub fn proxy_would_widen_access(&self, principal: &str, client: IpAddr) -> bool {
+        if !self.authorizer.is_enabled || self.authorizer.is_super_user(principal) {
+            return false;
+        }
+        let (image, own) = (self.next_image(), std::cell::LazyCell::new(interfaces));
+        let with_host = image.acls.iter().filter(|acl| acl.host != WILDCARD);
+        with_host.filter(|acl| acl.principal == principal || acl.principal == "User:*").any(|acl| {
+            let Ok(hosts) = acl.host.parse::<Hosts>() else { return false };
+            let has_own = |wanted| own.is_empty() || own.iter().any(|own| hosts.contains(own.address) == wanted);
+            match acl.permission {
+                Permission::Allow => !hosts.contains(client) && has_own(true),
+                Permission::Deny => hosts.contains(client) && has_own(false),
+            }
+        })
+    }
+}
