@@ -75,6 +75,8 @@ struct Inner {
     /// never will: they are asked first.
     at_a_loss: Mutex<Option<String>>,
     slots: Mutex<Slots>,
+    /// Used in place of the advertised addresses.
+    broker_addresses: Mutex<BTreeMap<NodeId, String>>,
     next_owner: AtomicU64,
 }
 
@@ -124,6 +126,7 @@ impl Client {
                 refreshing: tokio::sync::Mutex::default(),
                 at_a_loss: Mutex::default(),
                 slots: Mutex::default(),
+                broker_addresses: Mutex::default(),
                 next_owner: AtomicU64::new(0),
             }),
         };
@@ -137,6 +140,11 @@ impl Client {
 
     pub fn security(&self) -> &Security {
         &self.inner.security
+    }
+
+    /// Reaches a broker at `address` (`host:port`), whatever it advertises.
+    pub fn set_broker_address(&self, node: NodeId, address: String) {
+        self.inner.broker_addresses.lock().unwrap_or_else(PoisonError::into_inner).insert(node, address);
     }
 
     /// A name for a new producer or consumer.
@@ -164,6 +172,14 @@ impl Client {
     /// No broker answers.
     pub async fn fetch_all_metadata(&self) -> Result<Metadata> {
         self.ask_metadata(None, false).await
+    }
+
+    /// The live brokers, without any topic.
+    ///
+    /// # Errors
+    /// No broker responds.
+    pub async fn fetch_brokers(&self) -> Result<Metadata> {
+        self.ask_metadata(Some(Vec::new()), false).await
     }
 
     /// These topics as they are now, in one question; the snapshot takes them up. Missing ones are not created.
@@ -286,7 +302,8 @@ impl Client {
 
     /// A connection to a node of the snapshot; made if there is none, after the wait that earlier failures demand.
     pub(crate) async fn connection(&self, node: NodeId, lane: Lane) -> Result<Connection> {
-        let address = self.metadata().brokers.get(&node).map(crate::metadata::BrokerInfo::address);
+        let address = self.inner.broker_addresses.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned();
+        let address = address.or_else(|| self.metadata().brokers.get(&node).map(crate::metadata::BrokerInfo::address));
         match address {
             Some(address) => self.connect_to(Target::Node(node), lane, &address).await,
             None => Err(ClientError::Disconnected {

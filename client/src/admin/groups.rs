@@ -62,7 +62,7 @@ impl Admin {
     /// # Errors
     /// A broker that does not answer.
     pub async fn groups(&self) -> Result<Vec<GroupListing>> {
-        let cluster = self.client.fetch_all_metadata().await?;
+        let cluster = self.client.fetch_brokers().await?;
         let mut groups = BTreeMap::new();
         for node in cluster.brokers.into_keys() {
             let request = ListGroupsRequest::default();
