@@ -1,0 +1,78 @@
+// The dialog for every change: it shows a preview and the equivalent command, and waits for confirmation.
+
+import { post } from "./api.js";
+import { button, command, dialog, failure, fill, h, notices, toast } from "./dom.js";
+
+/**
+ * @template {keyof Routes} R
+ * @param {R} route
+ * @param {object} action
+ * @param {string} action.title
+ * @param {string} action.verb the label of the confirming button
+ * @param {Child} action.content
+ * @param {(form: Record<string, string | undefined>) => Values} action.parameters empty fields are undefined
+ * @param {boolean} [action.isDestructive]
+ * @param {(data: Routes[R]) => Child} [action.preview] shows the dry run, which must succeed before the change
+ * @param {(data: Routes[R]) => void} [action.done]
+ */
+export function act(route, { title, verb, content, parameters, isDestructive, preview, done }) {
+  const [outcome, equivalent] = [h("div", "outcome"), h("div", "outcome")];
+  const confirm = h("button", isDestructive ? "danger" : "primary", verb);
+  const cancel = button("Close", () => element.close());
+  const form = h("form", "", content, outcome, equivalent, h("div", "actions", cancel, confirm));
+  cancel.autofocus = !form.querySelector("input, textarea");
+  const element = dialog(title, form);
+  const read = () => parameters(Object.fromEntries([...new FormData(form)].map(([name, value]) => [name, String(value) || undefined])));
+  let timer = 0;
+  let newest = 0;
+  let isSending = false;
+
+  const dryRun = async () => {
+    const turn = newest;
+    if (form.querySelector(":invalid:not([name=confirm])")) return [outcome, equivalent].forEach((part) => fill(part));
+    try {
+      const reply = await post(route, { ...read(), dry_run: true });
+      if (turn !== newest) return;
+      fill(outcome, notices(reply.notes.filter((note) => !note.includes("--dry-run"))), preview?.(reply.data));
+      fill(equivalent, command(reply.command));
+      confirm.disabled = false;
+    } catch (error) {
+      if (turn !== newest) return;
+      fill(outcome, failure(error));
+      fill(equivalent);
+    }
+  };
+  const cancelDryRun = () => {
+    newest++;
+    clearTimeout(timer);
+  };
+  form.oninput = () => {
+    cancelDryRun();
+    confirm.disabled = Boolean(preview);
+    timer = setTimeout(dryRun, 200);
+  };
+  form.onsubmit = async (event) => {
+    event.preventDefault();
+    if (isSending) return;
+    cancelDryRun();
+    isSending = true;
+    confirm.ariaDisabled = "true";
+    try {
+      const reply = await post(route, read());
+      element.close();
+      reply.notes.slice(0, 5).forEach(toast);
+      done?.(reply.data);
+    } catch (error) {
+      if (element.open) fill(outcome, failure(error));
+      else dialog(title, failure(error));
+    }
+    isSending = false;
+    confirm.ariaDisabled = null;
+    dispatchEvent(new Event("changed"));
+  };
+  confirm.disabled = Boolean(preview);
+  dryRun();
+}
+
+/** @param {string | undefined} text */
+export const lines = (text) => text?.split("\n").filter((line) => line.trim());

@@ -1,0 +1,139 @@
+// The frame: login, navigation, theme and keyboard shortcuts.
+
+import { TOKEN, get, post } from "./api.js";
+import { address, button, dialog, empty, failure, field, fill, h, heading, input, muted, svg, toast, toasts } from "./dom.js";
+import { access } from "./pages/access.js";
+import { groups } from "./pages/groups.js";
+import { overview } from "./pages/overview.js";
+import { rebalance } from "./pages/rebalance.js";
+import { topics } from "./pages/topics.js";
+import { transactions } from "./pages/transactions.js";
+import { leavePage } from "./panel.js";
+
+/** @type {{path: string, name: string, key: string, page: (...path: string[]) => Child, icon: string}[]} */
+const SECTIONS = [
+  { path: "", name: "Overview", key: "o", page: overview, icon: "M1 8h3l2-5 4 10 2-5h3" },
+  { path: "topics", name: "Topics", key: "t", page: topics, icon: "M2 4h12M2 8h8M2 12h10" },
+  { path: "groups", name: "Groups", key: "g", page: groups, icon: "M1 8h5M10 4H6v8h4M10 2h4v4h-4zM10 10h4v4h-4z" },
+  { path: "rebalance", name: "Rebalancing", key: "r", page: rebalance, icon: "M2 5h12l-3-3M14 11H2l3 3" },
+  { path: "transactions", name: "Transactions", key: "x", page: transactions, icon: "M4 2H2v12h2M12 2h2v12h-2M5 8l2 2 4-4" },
+  { path: "access", name: "Users and ACLs", key: "u", page: access, icon: "M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2" },
+];
+const THEME = "thalweg.theme";
+
+const main = h("main", { tabIndex: -1 });
+const navigation = h("nav", { ariaLabel: "Sections" });
+const brand = () => h("div", "brand", h("img", { src: "assets/icon.svg", alt: "" }), "Thalweg");
+
+async function start() {
+  try {
+    const { needs_login, user, version } = (await get("session")).data;
+    if (needs_login && user === null) return showLogin();
+    const account = user !== null && [h("strong", "", user), button("Log out", logOut, "quiet")];
+    const tools = [button("Switch theme", switchTheme, "quiet"), button("Keyboard shortcuts", showShortcuts, "quiet")];
+    const side = h("aside", "", brand(), navigation, h("footer", "", account, tools, muted(`Version ${version}`)));
+    fill(document.body, button("Skip to content", () => main.focus(), "skip"), side, main, toasts);
+    showPage();
+  } catch (error) {
+    fill(document.body, h("main", "login card", brand(), failure(error), button("Try again", start)));
+  }
+}
+
+function showLogin() {
+  leavePage();
+  fill(main);
+  document.title = "Log in · Thalweg";
+  const user = input("user", { required: true, autocomplete: "username" });
+  const password = input("password", { required: true, type: "password", autocomplete: "current-password" });
+  const outcome = h("div", "outcome", !isSecureContext && h("p", "notice warn", "This connection does not encrypt your password."));
+  const form = h("form", "", field("User", user), field("Password", password), outcome, h("button", "primary", "Log in"));
+  form.onsubmit = async (event) => {
+    event.preventDefault();
+    try {
+      localStorage.setItem(TOKEN, (await post("login", { user: user.value, password: password.value })).data.token);
+      await start();
+    } catch (error) {
+      fill(outcome, failure(error));
+      password.select();
+    }
+  };
+  fill(document.body, h("main", "login card", brand(), muted("Log in as a Kafka user. Your ACLs apply."), form));
+  user.focus();
+}
+
+async function logOut() {
+  await post("logout", {}).catch(() => toast("The node did not confirm the last logout."));
+  localStorage.removeItem(TOKEN);
+  showLogin();
+}
+
+function showPage() {
+  if (!main.isConnected) return;
+  leavePage();
+  document.querySelectorAll("dialog").forEach((open) => open.close());
+  const [first, ...rest] = location.hash.slice(2).split("?")[0].split("/");
+  const links = SECTIONS.map(({ path, name, icon }) => {
+    const picture = svg("svg", { viewBox: "0 0 16 16", "aria-hidden": "true" }, svg("path", { d: icon }));
+    return h("a", { href: address(path), ariaCurrent: path === first ? "page" : null }, picture, name);
+  });
+  fill(navigation, links);
+  const section = SECTIONS.find(({ path }) => path === first);
+  try {
+    fill(main, section?.page(...rest.map(decodeURIComponent)) ?? [heading("Not found"), empty("There is no such page")]);
+  } catch (error) {
+    fill(main, failure(error));
+  }
+  if (!main.contains(document.activeElement)) main.focus();
+  scrollTo(0, 0);
+}
+
+function switchTheme() {
+  const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+  const next = (localStorage.getItem(THEME) || system) === "dark" ? "light" : "dark";
+  localStorage.setItem(THEME, next === system ? "" : next);
+  applyTheme();
+}
+
+function applyTheme() {
+  document.documentElement.style.colorScheme = localStorage.getItem(THEME) ?? "";
+}
+
+function showShortcuts() {
+  const others = [["/", "Filter or search"], ["j", "Next row"], ["k", "Previous row"], ["Esc", "Close a dialog or leave a field"]];
+  const rows = [...SECTIONS.map(({ key, name }) => [`g ${key}`, name]), ...others];
+  const keys = (/** @type {string} */ text) => text.split(" ").map((key) => h("kbd", "", key));
+  dialog("Keyboard shortcuts", h("dl", "pairs", rows.map(([key, name]) => [h("dt", "", keys(key)), h("dd", "", name)])));
+}
+
+let isAfterG = false;
+
+/** @param {KeyboardEvent} event */
+function onKey(event) {
+  const { key, target } = event;
+  if (event.ctrlKey || event.metaKey || event.altKey || !main.isConnected || document.querySelector("dialog[open]")) return;
+  if (target instanceof Element && target.matches("input, textarea, select")) {
+    if (key !== "Escape") return;
+    event.preventDefault();
+    return main.focus({ preventScroll: true });
+  }
+  const section = isAfterG && SECTIONS.find((one) => one.key === key);
+  isAfterG = key === "g" && !section;
+  /** @type {Element | null | undefined} */
+  let next;
+  if (section) location.hash = address(section.path);
+  else if (key === "?") showShortcuts();
+  else if (key === "/") next = main.querySelector("[type=search]");
+  else if (key === "j" || key === "k") {
+    const rows = [...main.querySelectorAll("tbody tr:has(a, button)")];
+    next = rows[rows.findIndex((row) => row.contains(document.activeElement)) + (key === "j" ? 1 : -1)]?.querySelector("a, button");
+  } else return;
+  if (next instanceof HTMLElement) next.focus();
+  event.preventDefault();
+}
+
+addEventListener("keydown", onKey);
+addEventListener("hashchange", showPage);
+addEventListener("session-ended", () => main.isConnected && showLogin());
+addEventListener("storage", (event) => (event.key === TOKEN ? start() : applyTheme()));
+applyTheme();
+start();

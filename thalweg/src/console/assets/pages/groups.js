@@ -1,0 +1,153 @@
+// The list of groups, and one group's lag, members and rebalances.
+
+import { act } from "../action.js";
+import { badge, button, checkbox, empty, field, fill, h, heading, input, link, muted, stats, toast } from "../dom.js";
+import { NONE, compact, count, plural, sentence, span } from "../format.js";
+import { Feed, panel } from "../panel.js";
+import { plot, timeCeiling } from "../plot.js";
+import { Table, figure, offset, text } from "../table.js";
+
+/** @param {string} [group] */
+export function groups(group) {
+  if (group === undefined) return list();
+  const feed = new Feed("group/describe", { group });
+  const reset = button("Reset offsets", () => seek(group, feed.reply?.data[0]));
+  return [heading(group, reset, "groups"), lag(group, feed), partitions(feed), h("div", "columns", members(feed), rebalances(group, feed))];
+}
+
+/** @param {{state: string}} group */
+const state = (group) => badge(group.state === "Stable" ? "good" : group.state === "Empty" ? "plain" : "warn", group.state);
+
+function list() {
+  const table = new Table({ filter: "Filter groups", none: empty("No groups", "A group appears when a consumer joins it or commits an offset.") });
+  const [feed, extra] = [new Feed("group/list"), new Feed("group/lags")];
+  const render = (/** @type {Routes["group/list"]} */ rows) =>
+    table.show(rows, [
+      text("Group", (row) => row.group, (row) => link("groups", row.group)),
+      text("State", (row) => row.state, state),
+      text("Type", (row) => sentence(row.type)),
+      figure("Lag in records", (row) => extra.reply?.data[row.group]?.records),
+      figure("Lag in time", (row) => extra.reply?.data[row.group]?.seconds, (seconds) => span(seconds && Number(seconds) * 1_000)),
+    ]);
+  return [heading("Groups"), panel("", feed, render, { extra })];
+}
+
+/** The brokers' samples, continued by this page's own. @param {string} group @param {Feed<"group/describe">} feed */
+function lag(group, feed) {
+  const extra = new Feed("group/lag-history", { group }, 60_000);
+  /** @type {Routes["group/lag-history"]} */
+  let live = [];
+  feed.listeners.push(() => {
+    const data = feed.reply?.data[0];
+    if (data) live = [...live.slice(-720), { time_ms: Date.now(), records: data.total_lag, seconds: (data.time_lag_ms ?? NaN) / 1_000 }];
+  });
+  const render = (/** @type {Group[]} */ [data]) => {
+    const stored = (extra.reply?.data ?? []).filter(({ time_ms }) => time_ms < live[live.length - 1].time_ms);
+    const inGaps = stored.filter(({ time_ms }) => live.every((own) => own.time_ms < time_ms || own.time_ms > time_ms + 10_000));
+    const samples = [...inGaps, ...live].sort((a, b) => a.time_ms - b.time_ms);
+    const isPartial = data.partitions.some((partition) => partition.log_end_offset === null);
+    const { drained_in_ms: drained } = data;
+    return [
+      stats({
+        State: state(data),
+        Type: sentence(data.type ?? "classic"),
+        Assignor: data.assignor || NONE,
+        "Lag in records": count(data.total_lag),
+        ...(data.type === "share"
+          ? { Waiting: count(data.waiting), "In flight": count(data.in_flight), "Dead-lettered": count(data.dead_lettered) }
+          : { "Caught up": isPartial ? NONE : drained === 0 ? "Now" : drained ? `In ${span(drained)}` : "Not at this rate" }),
+      }),
+      h("div", "plots", [
+        plot("Lag in records", samples.map((one) => [one.time_ms, Number(one.records)]), compact),
+        plot("Lag in time", samples.filter((one) => one.seconds >= 0).map((one) => [one.time_ms, one.seconds]), (seconds) => span(seconds * 1_000), timeCeiling),
+      ]),
+    ];
+  };
+  return panel("", feed, render, { extra });
+}
+
+/** @param {Feed<"group/describe">} feed */
+function partitions(feed) {
+  const table = new Table({ none: empty("No committed offsets"), pageSize: 12 });
+  const render = (/** @type {Group[]} */ [data]) => {
+    const clients = new Map(data.members.map(({ member, client }) => [member, client]));
+    /** @type {import("../table.js").Column<GroupPartition>[]} */
+    const ofType = data.type === "share"
+      ? [figure("In flight", (row) => row.in_flight), figure("Dead-lettered", (row) => row.dead_lettered)]
+      : [text("Client", (row) => clients.get(row.member ?? ""))];
+    return table.show(data.partitions, [
+      text("Topic", (row) => row.topic, (row) => link("topics", row.topic)),
+      text("Partition", (row) => row.partition),
+      ...ofType,
+      offset(data.type === "share" ? "Start offset" : "Committed", (row) => row.committed_offset),
+      offset("End offset", (row) => row.log_end_offset),
+      figure("Lag in records", (row) => row.lag),
+      figure("Lag in time", (row) => row.time_lag_ms, span),
+    ]);
+  };
+  return panel("Partitions", feed, render, { isSecondary: true });
+}
+
+/** @param {Feed<"group/describe">} feed */
+function members(feed) {
+  const table = new Table({ none: empty("No members"), pageSize: 12 });
+  const render = (/** @type {Group[]} */ [data]) =>
+    table.show(data.members, [
+      text("Client", (row) => row.client, (row) => [h("div", "", row.client), h("small", "", row.instance ?? row.member)]),
+      text("Host", (row) => row.host, (row) => h("span", "mono nowrap", row.host.replace(/^\//, ""))),
+      figure("Partitions", (row) => Object.values(row.assignment ?? {}).flat().length),
+    ]);
+  return panel("Members", feed, render, { isSecondary: true });
+}
+
+/** @param {string} group @param {Feed<"group/describe">} feed */
+function rebalances(group, feed) {
+  const timeline = h("ol", "timeline");
+  const entry = (/** @type {Rebalance} */ one) => {
+    const took = one.assignment_ms === null ? "not finished" : `took ${span((one.barrier_ms ?? 0) + one.assignment_ms)}`;
+    const causes = one.causes.map(({ kind, member, reason }) => {
+      const client = member.client_host && `: ${member.client_id} from ${member.client_host.replace(/^\//, "")}`;
+      return h("div", "", sentence(kind), client, reason && muted(` “${reason}”`));
+    });
+    return h("li", "", [
+      h("strong", "", one.generation_id < 0 ? "In progress" : `${one.protocol.startsWith("consumer/") ? "Epoch" : "Generation"} ${one.generation_id}`),
+      h("small", "aside", `${span(one.age_ms)} ago`),
+      causes,
+      one.causes_left_out > 0 && h("div", "", `and ${count(one.causes_left_out)} more`),
+      h("div", "muted", `${plural(one.members.length, "member")} · ${plural(one.moved_count, "partition")} moved · ${took}`),
+    ]);
+  };
+  const element = panel("Rebalances", new Feed("group/explain", { group, count: "20" }), (data) => {
+    fill(timeline, data.rebalances.map(entry));
+    return data.rebalances.length ? timeline : empty(`No rebalance in the last ${span(data.journal_age_ms)}`);
+  });
+  feed.listeners.push(() => (element.hidden = feed.reply?.data[0].type === "share"));
+  return element;
+}
+
+/** @param {string} group @param {Group | undefined} described */
+function seek(group, described) {
+  const table = new Table({ pageSize: 8 });
+  const memberCount = described?.members.length ?? 0;
+  act("group/seek", {
+    title: `Reset the offsets of ${group}?`,
+    verb: "Reset",
+    isDestructive: true,
+    content: [
+      h("div", "row", [
+        field("Move to", input("to", { required: true, value: "earliest" }), "latest, 123, -10, 15m, or 2026-01-31T12:00Z"),
+        field("Topic", input("topic", { placeholder: "All" }), "orders, or orders:0,3 for some partitions"),
+      ]),
+      memberCount > 0 && described?.type !== "share" && checkbox("live", `Interrupt ${plural(memberCount, "running member")} to apply the new offsets`),
+    ],
+    parameters: (form) => ({ ...form, group, live: Boolean(form.live) }),
+    preview: (moves) =>
+      table.show(moves, [
+        text("Partition", (row) => `${row.topic}-${row.partition}`),
+        offset("From", (row) => row.from),
+        offset("To", (row) => row.to),
+        figure("Effect", (row) => row.delta, (delta) => (!delta ? NONE : delta > 0 ? `skips ${count(delta)}` : `rereads ${count(-delta)}`)),
+      ]),
+    done: (moves) => toast(`Reset the offsets of ${plural(moves.length, "partition")}`),
+  });
+}

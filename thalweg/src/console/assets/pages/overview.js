@@ -1,0 +1,92 @@
+// Health, throughput, brokers, disks and coordinators.
+
+import { badge, bar, empty, fill, h, heading, mono, muted, prose } from "../dom.js";
+import { NONE, bytes, compact, plural, rate, sentence } from "../format.js";
+import { Feed, panel } from "../panel.js";
+import { binaryCeiling, plot } from "../plot.js";
+import { Table, figure, text } from "../table.js";
+
+export function overview() {
+  const [cluster, brokers, summary] = [new Feed("cluster/brokers"), new Table(), muted("")];
+  const brokerPanel = panel("Brokers", cluster, (data) => {
+    fill(summary, `${plural(data.topics, "topic")} · ${plural(data.partitions, "partition")} · cluster `, mono(data.cluster_id));
+    return brokers.show(data.brokers, BROKER_COLUMNS);
+  });
+  return [heading("Overview", summary), health(), throughput(), brokerPanel, h("div", "columns", disks(cluster), coordinators())];
+}
+
+/** @type {import("../table.js").Column<Broker>[]} */
+export const BROKER_COLUMNS = [
+  text("Broker", (row) => row.broker),
+  text("State", (row) => brokerState(row)[1], (row) => badge(...brokerState(row))),
+  text("Address", (row) => row.address, (row) => mono(row.address ?? NONE)),
+  text("Rack", (row) => row.rack),
+  figure("Leaders", (row) => row.leaders),
+  figure("Replicas", (row) => row.replicas),
+  figure("Out of sync", (row) => row.out_of_sync),
+  figure("Data", (row) => (row.up ? row.log_dirs.reduce((sum, dir) => sum + dir.size_bytes, 0) : null), bytes),
+];
+
+/** @param {Broker} broker @returns {[Tone, string]} */
+function brokerState({ up, draining, cordoned, replicas }) {
+  if (!up) return ["bad", "Down"];
+  if (draining) return ["warn", replicas ? "Draining" : "Drained"];
+  return cordoned ? ["warn", "Cordoned"] : ["good", "Up"];
+}
+
+function health() {
+  const details = h("details", "health");
+  const fault = (/** @type {Tone} */ tone) => (/** @type {Fault} */ { problem, remedy }) =>
+    h("div", `fault ${tone}`, h("strong", "", prose(problem)), h("p", "", prose(remedy)));
+  return panel("", new Feed("cluster/health", {}, 10_000), ({ healthy, checks, warnings }) => {
+    const [passed, failed] = [true, false].map((good) => checks.filter((check) => check.good === good));
+    // A broker that is down is usually the cause of the problems of partitions.
+    failed.sort((a, b) => Number(b.check.includes("broker")) - Number(a.check.includes("broker")));
+    const title = healthy ? "The cluster is healthy" : `The cluster has ${plural(failed.length, "problem")}`;
+    fill(
+      details,
+      h("summary", healthy ? "good" : "bad", h("strong", "", title), muted(`${passed.length} of ${checks.length} checks pass`)),
+      h("dl", "pairs", passed.map(({ check, detail }) => [h("dt", "", sentence(check)), h("dd", "", detail)])),
+    );
+    return [details, failed.map(fault("bad")), warnings.map(fault("warn"))];
+  });
+}
+
+function throughput() {
+  return panel("", new Feed("cluster/throughput"), (samples) =>
+    h("div", "plots", [
+      plot("Produced", samples.map((one) => [one.time_ms, one.bytes_in]), rate, binaryCeiling),
+      plot("Consumed", samples.map((one) => [one.time_ms, one.bytes_out]), rate, binaryCeiling),
+      plot("Records produced", samples.map((one) => [one.time_ms, one.records_in]), (value) => `${compact(value)}/s`),
+    ]),
+  );
+}
+
+/** @param {Feed<"cluster/brokers">} cluster */
+function disks(cluster) {
+  const table = new Table();
+  const used = (/** @type {LogDir} */ dir) => (dir.total_bytes ? 1 - dir.usable_bytes / dir.total_bytes : 0);
+  const gauge = (/** @type {number} */ share) =>
+    h("span", "gauge", bar(share, share > 0.95 ? "bad" : share > 0.85 ? "warn" : "info"), `${Math.round(share * 100)}%`);
+  const render = (/** @type {Routes["cluster/brokers"]} */ { brokers }) =>
+    table.show(brokers.flatMap(({ broker, log_dirs }) => log_dirs.map((dir) => ({ broker, ...dir }))), [
+      text("Broker", (row) => row.broker),
+      text("Directory", (row) => row.path, (row) => mono(row.path)),
+      text("Used", used, (row) => (row.error ? badge("bad", "Offline") : gauge(used(row)))),
+      figure("Free", (row) => row.usable_bytes, bytes),
+    ]);
+  return panel("Disks", cluster, render, { isSecondary: true });
+}
+
+function coordinators() {
+  const table = new Table({ none: empty("No coordinator responds") });
+  const render = (/** @type {Routes["cluster/coordinators"]} */ { leader, members }) =>
+    table.show(members, [
+      text("ID", (row) => row.id),
+      text("State", (row) => row.state, ({ state }) => (state === "ok" ? badge("good", "In sync") : badge("bad", sentence(state)))),
+      text("Role", (row) => (row.id === leader ? "Leader" : row.is_voter ? "Voter" : "Learner")),
+      text("Address", (row) => row.address, (row) => mono(row.address)),
+      figure("Lag", (row) => row.lag_count),
+    ]);
+  return panel("Coordinators", new Feed("cluster/coordinators", {}, 10_000), render, { isSecondary: true });
+}

@@ -1,0 +1,143 @@
+// Plans that move replicas: preview, apply, progress, cancel and drain.
+
+import { act } from "../action.js";
+import { get } from "../api.js";
+import { badge, bar, button, checkbox, command, dialog, empty, failure, fill, h, heading, muted, notices, prose, toast } from "../dom.js";
+import { bytes, count, plural, sentence, span } from "../format.js";
+import { Feed, card, pageSignal, panel } from "../panel.js";
+import { Table, controls, figure, text } from "../table.js";
+import { BROKER_COLUMNS } from "./overview.js";
+
+export function rebalance() {
+  const [status, table] = [new Feed("rebalance/status", {}, 2_000), new Table()];
+  const control = (/** @type {Broker} */ { broker, draining }) =>
+    draining
+      ? button("Undrain", () => undrain(broker), "quiet", `Undrain broker ${broker}`)
+      : button("Drain", () => drain(broker), "quiet", `Drain broker ${broker}`);
+  const brokers = panel("Brokers", new Feed("cluster/brokers"), (data) => table.show(data.brokers, [...BROKER_COLUMNS, controls(control)]));
+  const [running, planner] = [progress(status), plan()];
+  running.hidden = true;
+  status.listeners.push(() => {
+    if (!status.reply) return;
+    const isRunning = status.reply.data.plan !== null;
+    if (planner.hidden && !isRunning) dispatchEvent(new Event("changed"));
+    [running.hidden, planner.hidden] = [!isRunning, isRunning];
+  });
+  return [heading("Rebalancing"), running, planner, brokers];
+}
+
+/** @param {number[]} ids @param {number[]} others @param {Tone} tone for the ids that are not among the others */
+const chips = (ids, others, tone) => ids.map((id) => h("span", `chip ${others.includes(id) ? "plain" : tone}`, id));
+
+/** @type {import("../table.js").Column<Step>[]} */
+const STEP_COLUMNS = [
+  text("Partition", (row) => `${row.topic}-${row.partition}`),
+  text("From", (row) => row.from.join(), (row) => chips(row.from, row.to, "warn")),
+  text("To", (row) => row.to.join(), (row) => chips(row.to, row.from, "info")),
+  text("Reason", (row) => sentence(row.reason)),
+  figure("To copy", (row) => row.bytes, bytes),
+];
+
+function plan() {
+  const goals = ["racks", "replicas", "bytes", "leaders", "traffic"].map((goal) => checkbox(goal, sentence(goal), goal !== "traffic"));
+  const [actions, body, signal] = [h("div", "actions"), h("div", "", h("div", "empty", "Planning…")), pageSignal()];
+  const form = h("form", "toolbar", muted("Balance"), goals, actions);
+  const element = card("Proposed plan", form, body);
+  let newest = 0;
+  const load = async () => {
+    const [turn, chosen] = [++newest, [...new FormData(form).keys()].join()];
+    fill(actions);
+    element.ariaBusy = String(Boolean(chosen));
+    if (!chosen) return fill(body, empty("Choose at least one goal"));
+    try {
+      const reply = await get("rebalance/plan", { goals: chosen }, signal);
+      if (turn !== newest) return;
+      const { steps } = reply.data.plan;
+      const table = new Table({ pageSize: 8, none: "" }).show(steps, STEP_COLUMNS);
+      fill(body, h("div", "padded", picture(reply.data)), table, command(reply.command));
+      fill(actions, steps.length > 0 && button("Apply plan", () => apply(reply), "primary"));
+    } catch (error) {
+      if (turn !== newest) return;
+      fill(body, failure(error));
+    }
+    element.ariaBusy = "false";
+  };
+  form.onchange = load;
+  form.onsubmit = (event) => event.preventDefault();
+  addEventListener("changed", load, { signal });
+  load();
+  return element;
+}
+
+/** Each broker's replicas, leaders and bytes before and after. @param {Routes["rebalance/plan"]} preview */
+function picture({ brokers, plan: { steps }, seconds, risk, stuck }) {
+  const cell = (/** @type {(typeof brokers)[0]} */ row, /** @type {keyof Share} */ key) => {
+    const most = Math.max(...brokers.flatMap((one) => [one.before[key], one.after[key]]));
+    const [before, after, format] = [row.before[key], row.after[key], key === "bytes" ? bytes : count];
+    return h("div", "change", bar(before / most, "plain"), muted(format(before)), bar(after / most), h("strong", "", format(after)));
+  };
+  const copied = bytes(steps.reduce((sum, step) => sum + step.bytes, 0));
+  const summary = steps.length ? `${plural(steps.length, "move")}, ${copied} to copy in about ${span(seconds * 1_000)}` : "Nothing to move";
+  return [
+    h("div", "heading", h("strong", "", summary), h("div", "actions", badge("plain", "Before"), badge("info", "After"))),
+    h("div", "shares", [
+      ["", "Replicas", "Preferred leaders", "Data"].map(muted),
+      brokers.map((row) => [h("span", "", `Broker ${row.broker}`), cell(row, "replicas"), cell(row, "leaders"), cell(row, "bytes")]),
+    ]),
+    steps.length > 0 && h("p", "muted", prose(risk)),
+    notices(stuck.slice(0, 1).map((first) => (stuck.length > 1 ? `${first} (and ${count(stuck.length - 1)} more)` : first))),
+  ];
+}
+
+/** @param {Feed<"rebalance/status">} status */
+function progress(status) {
+  const table = new Table({ pageSize: 8 });
+  const state = (/** @type {Step} */ { progress: word = "waiting" }) =>
+    badge(word === "done" ? "good" : word === "moving" ? "info" : "plain", sentence(word));
+  return panel("Plan in progress", status, (data) => {
+    if (data.plan === null) return null;
+    const facts = muted(`${bytes(data.copied_bytes)} of ${bytes(data.bytes)} copied · started ${span(data.age_ms)} ago`);
+    const title = h("strong", "", `${count(data.done)} of ${plural(data.moves, "move")} done`);
+    return [
+      h("div", "padded", [
+        h("div", "heading", title, facts, h("div", "actions", button("Cancel plan", cancel))),
+        bar(data.bytes ? data.copied_bytes / data.bytes : data.done / data.moves),
+      ]),
+      table.show(data.steps, [...STEP_COLUMNS, text("State", (row) => row.progress, state)]),
+    ];
+  });
+}
+
+/** @param {Reply<Routes["rebalance/plan"]>} reply */
+function apply(reply) {
+  act("rebalance/apply", {
+    title: "Apply this plan?",
+    verb: "Apply",
+    content: [picture(reply.data), command(reply.command)],
+    parameters: () => ({ plan: reply.data.plan }),
+    done: () => toast("The plan has started. It continues if you close this page."),
+  });
+}
+
+function cancel() {
+  const content = h("p", "", "Finished moves stay. The others are rolled back, and their partial copies are deleted.");
+  act("rebalance/cancel", { title: "Cancel the plan?", verb: "Cancel the moves", isDestructive: true, content, parameters: () => ({}) });
+}
+
+/** @param {number} broker */
+async function drain(broker) {
+  const title = `Drain broker ${broker}?`;
+  try {
+    const { data } = await get("rebalance/plan", { drain: String(broker) });
+    const content = [h("p", "", "Its replicas move to other brokers, and it gets no new ones."), picture(data)];
+    act("broker/drain", { title, verb: "Drain", isDestructive: true, content, parameters: () => ({ broker }) });
+  } catch (error) {
+    dialog(title, failure(error));
+  }
+}
+
+/** @param {number} broker */
+function undrain(broker) {
+  const content = h("p", "", "The broker accepts replicas again. A running plan that moves replicas away from it is canceled.");
+  act("broker/undrain", { title: `Undrain broker ${broker}?`, verb: "Undrain", content, parameters: () => ({ broker }) });
+}

@@ -1,0 +1,126 @@
+// One record: its JSON, text and hex views, and the form that produces one.
+
+import { act, lines } from "../action.js";
+import { post } from "../api.js";
+import { button, checkbox, copy, dialog, failure, field, fill, h, input, muted, notices, toast } from "../dom.js";
+import { bytes, time } from "../format.js";
+
+/** One line. @param {Field} part */
+export function preview(part, length = 200) {
+  if (!part?.size) return h("em", "muted", part ? "empty" : "null");
+  return isText(part) ? part.text?.slice(0, length) : [h("span", "chip plain", "hex"), hex(bytesOf(part).subarray(0, length))];
+}
+
+/** @param {string} topic @param {KafkaRecord} record */
+export async function showRecord(topic, record) {
+  const body = h("div", "record", details(record));
+  dialog(`Partition ${record.partition}, offset ${record.offset}`, body, "drawer");
+  if (!record.truncated) return;
+  try {
+    const query = { topic, partition: record.partition, from: String(record.offset), limit: 1 };
+    const [whole] = (await post("topic/consume", query)).data.records;
+    if (whole?.offset === record.offset) fill(body, details(whole));
+  } catch (error) {
+    body.prepend(failure(error));
+  }
+}
+
+/** @param {KafkaRecord} record */
+function details({ time_ms, key, value, headers, truncated }) {
+  const pairs = headers.map((one) => [h("dt", "", preview(one.key, Infinity)), h("dd", "", preview(one.value, Infinity))]);
+  return [
+    muted(`${time(time_ms)} local time · timestamp ${time_ms}`),
+    truncated && notices(["This record is large, and only its beginning is shown."]),
+    viewer("Key", key),
+    viewer("Value", value),
+    pairs.length > 0 && h("section", "", h("h3", "", "Headers"), h("dl", "pairs mono", pairs)),
+  ];
+}
+
+/** @param {string} title @param {Field} part */
+function viewer(title, part) {
+  if (!part?.size) return h("section", "", h("h3", "", title), preview(part));
+  const text = part.text ?? new TextDecoder().decode(bytesOf(part));
+  const views = { ...(isJson(text) && { JSON: () => indented(text) }), Text: () => text, Hex: () => hexDump(bytesOf(part)) };
+  const content = h("pre", "");
+  const choices = Object.entries(views).map(([name, render]) => {
+    const choose = () => {
+      for (const choice of choices) choice.ariaPressed = String(choice.textContent === name);
+      fill(content, render());
+    };
+    return button(name, choose, "quiet", `${title} as ${name}`);
+  });
+  choices.at(isText(part) ? 0 : -1)?.click();
+  const tools = h("div", "actions", choices, button("Copy", () => copy(content), "quiet", `Copy ${title}`));
+  return h("section", "", h("header", "heading", h("h3", "", title), muted(bytes(part.size)), tools), content);
+}
+
+/** @param {NonNullable<Field>} part */
+const isText = ({ text }) => text !== null && !/[^\P{Cc}\t\r\n]/u.test(text);
+
+/** @param {NonNullable<Field>} part */
+function bytesOf({ text, base64 }) {
+  return base64 === null ? new TextEncoder().encode(text ?? "") : Uint8Array.from(atob(base64), (char) => char.charCodeAt(0));
+}
+
+/** @param {string} text */
+function isJson(text) {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Works on tokens, so that large numbers and repeated keys stay as they were written. @param {string} json */
+function indented(json) {
+  const tokens = json.match(/"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:]+/g) ?? [];
+  const isColored = tokens.length < 10_000;
+  let depth = 0;
+  const newline = (/** @type {number} */ level) => `\n${"  ".repeat(Math.min(level, 16))}`;
+  const parts = tokens.map((token, i) => {
+    if (token === "{" || token === "[") return token + newline(++depth);
+    if (token === "}" || token === "]") return newline(--depth) + token;
+    if (token === ",") return token + newline(depth);
+    if (token === ":") return ": ";
+    return isColored && tokens[i + 1] !== ":" ? h("span", token[0] === '"' ? "string" : "literal", token) : token;
+  });
+  return isColored ? parts : parts.join("");
+}
+
+/** @param {Uint8Array} data */
+const hex = (data) => Array.from(data, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
+
+/** @param {Uint8Array} data */
+function hexDump(data) {
+  const rows = [];
+  for (let position = 0; position < data.length; position += 16) {
+    const row = data.subarray(position, position + 16);
+    rows.push(`${position.toString(16).padStart(6, "0")}  ${hex(row).padEnd(47)}  ${String.fromCharCode(...row).replace(/[^ -~]/g, ".")}`);
+  }
+  return rows.join("\n");
+}
+
+/** @param {string} topic */
+export function produce(topic) {
+  const partition = input("partition", { type: "number", min: "0", placeholder: "Chosen by key" });
+  act("topic/produce", {
+    title: `Produce to ${topic}`,
+    verb: "Produce",
+    content: [
+      h("div", "row", field("Key", input("key", { placeholder: "None" })), field("Partition", partition)),
+      field("Value", h("textarea", { name: "value", rows: 6, spellcheck: false })),
+      field("Headers", h("textarea", { name: "header", spellcheck: false }), "One NAME=VALUE per line"),
+      checkbox("tombstone", "Send a null value, which deletes the key from a compacted topic"),
+    ],
+    parameters: (form) => ({
+      ...form,
+      topic,
+      header: lines(form.header),
+      value: form.tombstone ? form.value : (form.value ?? ""),
+      tombstone: Boolean(form.tombstone),
+    }),
+    done: (written) => toast(`Written to partition ${written.partition} at offset ${written.offset}`),
+  });
+}

@@ -1,0 +1,123 @@
+// Browsing, searching and tailing a topic. The search is kept in the address, so that it can be shared.
+
+import { ApiError, post } from "../api.js";
+import { button, command, empty, failure, field, fill, h, input, muted, notices } from "../dom.js";
+import { bytes, count, plural, time } from "../format.js";
+import { card, pageSignal } from "../panel.js";
+import { Table } from "../table.js";
+import { preview, showRecord } from "./record.js";
+
+const ROWS_MAX = 500;
+
+/** @param {string} topic */
+export function records(topic) {
+  const page = pageSignal();
+  const tail = button("Live tail", () => search(tail.ariaPressed !== "true"));
+  const { form, parameters } = searchForm(tail);
+  const [notes, results, status, footer] = [h("div", ""), h("div", "records"), h("div", "pager"), h("div", "")];
+  const element = card("", form, notes, results, status, footer);
+  const table = new Table({ pageSize: ROWS_MAX });
+  let current = new AbortController();
+
+  /** @param {boolean} isLive */
+  function search(isLive) {
+    const wasLive = tail.ariaPressed === "true";
+    current.abort();
+    current = new AbortController();
+    tail.ariaPressed = String(isLive);
+    if (wasLive && !isLive) return fill(status, muted("The live tail is stopped"));
+    const signal = AbortSignal.any([page, current.signal]);
+    const query = { topic, ...parameters(), ...(isLive && { from: undefined, limit: 100 }) };
+    /** @type {KafkaRecord[]} */
+    let rows = [];
+    let [scanned, skipped] = [0, 0];
+
+    /** @param {{cursor?: string, since?: string}} position */
+    const load = async (position) => {
+      const poll = (/** @type {string | undefined} */ since) => setTimeout(load, 1_000, { since });
+      if (signal.aborted) return;
+      if (isLive && document.hidden) return void poll(position.since);
+      element.ariaBusy = String(!isLive);
+      try {
+        const { data, ...reply } = await post("topic/consume", { ...query, ...position }, signal);
+        rows = isLive ? [...data.records, ...rows].slice(0, ROWS_MAX) : [...rows, ...data.records].slice(-ROWS_MAX);
+        scanned += data.scanned;
+        if (position.since) skipped += Number(data.remaining);
+        const isSearch = Boolean(query.key || query.contains);
+        const none = empty(isLive ? "Waiting for records" : isSearch ? "No matching records" : "No records");
+        if (data.records.length || !rows.length) fill(results, rows.length ? table.show(rows, columns(topic)) : none);
+        const facts = [
+          `${plural(rows.length, "record")}, ${query.from ? "oldest" : "newest"} first`,
+          isSearch && `${count(scanned)} searched`,
+          isLive ? skipped && `${plural(skipped, "offset")} skipped to keep up` : data.remaining && `${plural(data.remaining, "offset")} left`,
+          data.partial && "stopped at the search limit",
+        ];
+        const more = button(isSearch ? "Continue search" : "Load more", () => element.ariaBusy === "true" || load({ cursor: data.cursor }));
+        fill(status, muted(facts.filter(Boolean).join(" · ")), !isLive && data.remaining > 0 && more);
+        fill(notes, notices(reply.notes));
+        fill(footer, command(reply.command));
+        if (isLive) poll(data.ends);
+      } catch (error) {
+        if (signal.aborted) return;
+        fill(notes, failure(error));
+        if (!rows.length) [results, status, footer].forEach((part) => fill(part));
+        const isFinal = error instanceof ApiError && error.status >= 400 && error.status <= 404;
+        if (isLive && !isFinal) poll(position.since);
+        else tail.ariaPressed = "false";
+      }
+      element.ariaBusy = "false";
+    };
+    load({});
+  }
+
+  form.onsubmit = (event) => {
+    event.preventDefault();
+    const given = [...new FormData(form)].filter(([, value]) => value).map(([name, value]) => [name, String(value)]);
+    history.replaceState(null, "", `${location.hash.split("?")[0]}?${new URLSearchParams(given)}`);
+    tail.ariaPressed = "false";
+    search(false);
+  };
+  addEventListener("changed", () => tail.ariaPressed === "true" || search(false), { signal: page });
+  search(false);
+  return element;
+}
+
+/** @param {HTMLElement} tail */
+function searchForm(tail) {
+  const saved = new URLSearchParams(location.hash.split("?")[1]);
+  /** @type {typeof input} */
+  const box = (name, properties) => input(name, { ...properties, value: saved.get(name) ?? "" });
+  const options = ["Newest", "Oldest", "Offset", "Time"].map((name) => h("option", { selected: name === saved.get("start") }, name));
+  const start = h("select", { name: "start" }, options);
+  const offset = box("offset", { required: true, pattern: "\\d+", inputMode: "numeric", size: 12 });
+  const at = box("time", { required: true, type: "datetime-local", step: "1" });
+  const partition = box("partition", { pattern: "\\d+", inputMode: "numeric", placeholder: "All", size: 5 });
+  const key = box("key", { placeholder: "Exact key", size: 14 });
+  const contains = box("contains", { type: "search", placeholder: "Text in the key, value or headers" });
+  const place = h("div", "outcome");
+  const showPlace = () => fill(place, start.value === "Offset" && field("Offset", offset), start.value === "Time" && field("Local time", at));
+  start.onchange = showPlace;
+  showPlace();
+  const filters = [field("Partition", partition), field("Key", key), field("Contains", contains)];
+  const parameters = () => ({
+    from: { Oldest: "earliest", Offset: offset.value, Time: `@${new Date(at.value).getTime()}` }[start.value],
+    partition: partition.value || undefined,
+    key: key.value || undefined,
+    contains: contains.value || undefined,
+  });
+  return { form: h("form", "toolbar search", field("Start at", start), place, filters, h("button", "", "Search"), tail), parameters };
+}
+
+/** @param {string} topic @returns {import("../table.js").Column<KafkaRecord>[]} */
+function columns(topic) {
+  const open = (/** @type {KafkaRecord} */ row) =>
+    button(time(row.time_ms), () => showRecord(topic, row), "open", `Partition ${row.partition}, offset ${row.offset}`);
+  return [
+    { name: "Local time", show: open },
+    { name: "Partition", show: (row) => row.partition, className: "figure" },
+    { name: "Offset", show: (row) => row.offset, className: "figure" },
+    { name: "Key", show: (row) => preview(row.key), className: "key mono" },
+    { name: "Value", show: (row) => preview(row.value), className: "value mono" },
+    { name: "Size", show: (row) => bytes(row.value?.size), className: "figure" },
+  ];
+}

@@ -1,0 +1,152 @@
+// The list of topics, and one topic's partitions, configuration and retention.
+
+import { act, lines } from "../action.js";
+import { address, badge, button, checkbox, empty, field, h, heading, input, link, mono, muted, prose, stats } from "../dom.js";
+import { NONE, bytes, count, rate, sentence, span, time } from "../format.js";
+import { Feed, panel } from "../panel.js";
+import { Table, controls, figure, offset, text } from "../table.js";
+import { produce } from "./record.js";
+import { records } from "./records.js";
+
+const TABS = new Map(Object.entries({ records, partitions, configuration, retention }));
+
+/** @param {string} [topic] */
+export function topics(topic, tab = "records") {
+  if (!topic) return list();
+  const tabs = [...TABS.keys()].map((name) =>
+    h("a", { href: address("topics", topic, name), ariaCurrent: name === tab ? "page" : null }, sentence(name)),
+  );
+  const actions = [button("Delete topic", () => remove(topic)), button("Produce a record", () => produce(topic), "primary")];
+  return [heading(topic, actions, "topics"), h("nav", { className: "tabs", ariaLabel: "Topic" }, tabs), TABS.get(tab)?.(topic)];
+}
+
+function list() {
+  const table = new Table({ filter: "Filter topics", none: empty("No topics", "Create one, or produce to a new name from any Kafka client.") });
+  const [feed, extra] = [new Feed("topic/list"), new Feed("topic/usage")];
+  /** @param {Routes["topic/list"][0]} row @returns {[Tone, string]} */
+  const state = ({ leaderless_partitions: offline, under_replicated_partitions: short }) =>
+    offline ? ["bad", `${count(offline)} offline`] : short ? ["warn", `${count(short)} under-replicated`] : ["good", "Healthy"];
+  const render = (/** @type {Routes["topic/list"]} */ rows) =>
+    table.show(rows, [
+      text("Topic", (row) => row.topic, (row) => link("topics", row.topic)),
+      text("State", (row) => state(row)[1], (row) => badge(...state(row))),
+      figure("Partitions", (row) => row.partitions),
+      figure("Replicas", (row) => row.replicas),
+      figure("Produced", (row) => extra.reply?.data[row.topic]?.bytes_in, rate),
+      figure("Consumed", (row) => extra.reply?.data[row.topic]?.bytes_out, rate),
+      figure("Size, all replicas", (row) => extra.reply?.data[row.topic]?.size_bytes, bytes),
+    ]);
+  return [heading("Topics", button("Create topic", create, "primary")), panel("", feed, render, { extra })];
+}
+
+/** @param {string} topic */
+function partitions(topic) {
+  const table = new Table();
+  const length = (/** @type {Partition} */ { log_start_offset: start, log_end_offset: end }) =>
+    start === null || end === null ? null : BigInt(end) - BigInt(start);
+  const replicas = (/** @type {Partition} */ row) =>
+    row.replicas.map((id) => (row.isr.includes(id) ? h("span", "chip plain", id) : h("span", "chip bad", `${id} out of sync`)));
+  return panel("", new Feed("topic/describe", { topic }), ([data]) => [
+    stats({
+      Partitions: count(data.partitions.length),
+      Replicas: data.partitions[0]?.replicas.length,
+      "Minimum in sync": data.configs.find((config) => config.name === "min.insync.replicas")?.value ?? NONE,
+      Durability: sentence(data.durability ?? NONE),
+      "Offsets in the log": count(data.partitions.reduce((sum, row) => sum + (length(row) ?? 0n), 0n)),
+    }),
+    table.show(data.partitions, [
+      text("Partition", (row) => row.partition),
+      text("Leader", (row) => row.leader, (row) => row.leader ?? badge("bad", "No leader")),
+      text("Replicas", (row) => row.isr.length - row.replicas.length, replicas),
+      offset("Start offset", (row) => row.log_start_offset),
+      offset("End offset", (row) => row.log_end_offset),
+      figure("Offsets in the log", length),
+    ]),
+  ]);
+}
+
+/** @param {string} topic */
+function configuration(topic) {
+  const table = new Table({ filter: "Filter settings", none: empty("Access denied") });
+  const readable = (/** @type {Config} */ { name, value }) => {
+    const number = Number(value);
+    if (!Number.isSafeInteger(number) || number < 1_000) return "";
+    return name.endsWith(".ms") ? span(number) : name.endsWith(".bytes") ? bytes(number) : "";
+  };
+  return panel("", new Feed("topic/describe", { topic }), ([{ configs }]) =>
+    table.show(configs.toSorted((a, b) => Number(a.source === "default") - Number(b.source === "default")), [
+      text("Setting", (row) => row.name, (row) => mono(row.name)),
+      text("Value", (row) => row.value, (row) => [mono(row.value || NONE), h("small", "aside", readable(row))]),
+      text("Source", (row) => row.source, ({ source }) => (source === "default" ? muted(source) : h("span", "chip info", source))),
+      controls((row) => !row.read_only && button("Edit", () => edit(topic, row), "quiet", `Edit ${row.name}`)),
+    ]),
+  );
+}
+
+/** @param {string} topic */
+function retention(topic) {
+  const [segments, cleaners] = [new Table({ none: empty("No segments") }), new Table({ none: "", pageSize: 12 })];
+  return panel("Why each segment is kept", new Feed("topic/why-kept", { topic }, 15_000), (data) => [
+    segments.show(data.flatMap(({ partition, segments: all }) => all.map((segment) => ({ partition, ...segment }))), [
+      text("Partition", (row) => row.partition),
+      offset("Start offset", (row) => row.base_offset),
+      offset("End offset", (row) => row.next_offset),
+      figure("Size", (row) => row.size_bytes, bytes),
+      text("Kept by", (row) => row.rule, (row) => (row.is_held ? h("span", "chip plain", row.rule) : badge("warn", "To be deleted"))),
+      figure("Until", (row) => row.until_ms, (ms) => time(ms).replace(/:\d+\.\d+$/, "")),
+      text("Reason", (row) => sentence(row.why) + (row.is_active ? " (active segment)" : "")),
+    ]),
+    cleaners.show(data.flatMap((partition) => partition.compaction), [
+      text("Partition", (row) => row.partition),
+      text("Broker", (row) => row.broker),
+      offset("Compacted to", (row) => row.cleaned_offset),
+      figure("Not compacted", (row) => row.dirty_bytes, bytes),
+      text("Cleaner", (row) => row.why, (row) => prose(row.why)),
+    ]),
+  ]);
+}
+
+function create() {
+  const number = { type: "number", min: "1", placeholder: "Cluster default" };
+  act("topic/create", {
+    title: "Create a topic",
+    verb: "Create",
+    content: [
+      field("Name", input("topic", { required: true })),
+      h("div", "row", field("Partitions", input("partitions", number)), field("Replicas", input("replicas", number))),
+      field("Settings", h("textarea", { name: "config", placeholder: "retention.ms=7d" }), "One KEY=VALUE per line"),
+    ],
+    parameters: (form) => ({ ...form, config: lines(form.config) }),
+    done: ([{ topic }]) => location.assign(address("topics", topic)),
+  });
+}
+
+/** @param {string} topic @param {Config} config */
+function edit(topic, { name, value }) {
+  const isDestructive = /retention|cleanup|unclean/.test(name);
+  act("topic/alter", {
+    title: `Change ${name}`,
+    verb: "Change",
+    isDestructive,
+    content: [
+      field("Value", input("value", { value: value ?? "" })),
+      checkbox("unset", "Use the cluster default"),
+      isDestructive && h("p", "notice warn", "Changing this setting can delete records."),
+    ],
+    parameters: (form) => (form.unset ? { topic, unset: name } : { topic, set: `${name}=${form.value ?? ""}` }),
+  });
+}
+
+/** @param {string} topic */
+function remove(topic) {
+  const name = input("confirm", { required: true });
+  name.oninput = () => name.setCustomValidity(name.value === topic ? "" : `Type ${topic}`);
+  act("topic/delete", {
+    title: `Delete ${topic}?`,
+    verb: "Delete",
+    isDestructive: true,
+    content: [h("p", "", "This deletes every record of the topic, and cannot be undone."), field("Type its name to confirm", name)],
+    parameters: () => ({ topic }),
+    done: () => location.assign(address("topics")),
+  });
+}

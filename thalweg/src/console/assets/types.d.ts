@@ -1,0 +1,92 @@
+// The fields of the API that the pages use. Not served.
+
+/** An integer above 2^53 is a bigint. */
+type Int64 = number | bigint;
+type Child = Node | string | Int64 | null | undefined | false | Child[];
+type Tone = "good" | "warn" | "bad" | "info" | "plain";
+type Values = Record<string, unknown>;
+type Reply<T> = { data: T; command: string | null; notes: string[] };
+
+type Fault = { problem: string; remedy: string };
+type LogDir = { path: string; error: string | null; size_bytes: number; usable_bytes: number; total_bytes: number | null };
+type Broker = {
+  broker: number; address: string | null; rack: string | null; up: boolean; cordoned: boolean; draining: boolean;
+  leaders: number; replicas: number; out_of_sync: number; log_dirs: LogDir[];
+};
+type Partition = {
+  partition: number; leader: number | null; replicas: number[]; isr: number[];
+  log_start_offset: Int64 | null; log_end_offset: Int64 | null;
+};
+type Config = { name: string; value: string | null; source: string; read_only: boolean };
+type Segment = {
+  base_offset: Int64; next_offset: Int64; size_bytes: number; is_active: boolean; is_held: boolean;
+  rule: string; why: string; until_ms: Int64 | null;
+};
+type Cleaner = { partition: number; broker: number; cleaned_offset: Int64; dirty_bytes: number; why: string };
+type Field = { size: number; text: string | null; base64: string | null } | null;
+type KafkaRecord = {
+  partition: number; offset: Int64; time_ms: Int64; key: Field; value: Field;
+  headers: { key: Field; value: Field }[]; truncated: boolean;
+};
+type Lag = { records: Int64; seconds: number };
+type Member = { member: string; instance: string | null; client: string; host: string; assignment: Record<string, number[]> | null };
+type Queue = { waiting?: Int64 | null; in_flight?: Int64; dead_lettered?: Int64 };
+type GroupPartition = Queue & {
+  topic: string; partition: number; committed_offset: Int64 | null; log_end_offset: Int64 | null;
+  lag: Int64 | null; time_lag_ms: number | null; member: string | null;
+};
+type Group = Queue & {
+  type?: string; state: string; assignor: string; total_lag: Int64; time_lag_ms: number | null; drained_in_ms: number | null;
+  partitions: GroupPartition[]; members: Member[];
+};
+type Rebalance = {
+  generation_id: number; age_ms: number; barrier_ms: number | null; assignment_ms: number | null; moved_count: number;
+  protocol: string; members: unknown[]; causes_left_out: number;
+  causes: { kind: string; reason: string; member: { client_id: string; client_host: string } }[];
+};
+type Step = { topic: string; partition: number; from: number[]; to: number[]; bytes: number; reason: string; progress?: string };
+type Share = { replicas: number; leaders: number; bytes: number };
+
+interface Routes {
+  session: { needs_login: boolean; user: string | null; version: string };
+  login: { token: string };
+  logout: null;
+  "cluster/health": { healthy: boolean; checks: (Fault & { check: string; good: boolean; detail: string })[]; warnings: Fault[] };
+  "cluster/brokers": { cluster_id: string; topics: number; partitions: number; brokers: Broker[] };
+  "cluster/coordinators": {
+    leader: number | null; members: { id: number; address: string; is_voter: boolean; state: string; lag_count: number }[];
+  };
+  "cluster/throughput": { time_ms: number; bytes_in: number; bytes_out: number; records_in: number }[];
+  "topic/list": {
+    topic: string; partitions: number; replicas: number; leaderless_partitions: number; under_replicated_partitions: number;
+  }[];
+  "topic/usage": Record<string, { size_bytes: number; bytes_in: number; bytes_out: number }>;
+  "topic/describe": { durability: string | null; partitions: Partition[]; configs: Config[] }[];
+  "topic/why-kept": { partition: number; segments: Segment[]; compaction: Cleaner[] }[];
+  "topic/consume": { records: KafkaRecord[]; cursor: string; ends: string; remaining: Int64; scanned: number; partial: boolean };
+  "topic/produce": { partition: number; offset: Int64 };
+  "topic/create": { topic: string }[];
+  "topic/alter": null;
+  "topic/delete": null;
+  "group/list": { group: string; state: string; type: string }[];
+  "group/lags": Record<string, Lag>;
+  "group/lag-history": (Lag & { time_ms: number })[];
+  "group/describe": Group[];
+  "group/explain": { rebalances: Rebalance[]; journal_age_ms: number };
+  "group/seek": { topic: string; partition: number; from: Int64 | null; to: Int64; delta: Int64 | null }[];
+  "rebalance/plan": {
+    plan: { steps: Step[] }; brokers: { broker: number; before: Share; after: Share }[]; stuck: string[]; seconds: number; risk: string;
+  };
+  "rebalance/apply": null;
+  "rebalance/status": { plan: Int64 | null; age_ms: number; moves: number; done: number; bytes: number; copied_bytes: number; steps: Step[] };
+  "rebalance/cancel": null;
+  "broker/drain": null;
+  "broker/undrain": null;
+  "txn/list": { transactional_id: string; state: string; producer_id: Int64 }[];
+  "txn/describe": {
+    state: string; producer_id: Int64; producer_epoch: number; timeout_ms: number; open_ms: number | null;
+    partitions: { topic: string; partition: number; first_offset: Int64 | null }[];
+  }[];
+  "user/list": { name: string; credentials: { mechanism: string }[] }[];
+  "acl/list": Record<"principal" | "permission" | "operation" | "resource_type" | "name" | "pattern" | "host", string>[];
+}

@@ -1,0 +1,173 @@
+//! Fills a page by reading windows of offsets, within a budget of time and bytes.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use regex::bytes::Regex;
+use serde_json::{Value, json};
+use thalweg_client::consumer::topic_partition;
+use thalweg_client::{Consumer, Offset, Record, StartAt};
+
+use super::page::{Direction, Found, Page};
+use crate::cli::topic::{as_base64, as_text};
+use crate::console::error::{ApiError, Result};
+
+pub struct Scan {
+    pub topic: String,
+    pub direction: Direction,
+    pub limit: usize,
+    pub key: Option<String>,
+    pub contains: Option<Regex>,
+}
+
+#[derive(Default)]
+pub struct Scanned {
+    pub record_count: u64,
+    pub bytes: u64,
+    /// The budget ended the scan.
+    pub is_partial: bool,
+}
+
+struct Window {
+    offsets: Range<i64>,
+    matches: VecDeque<Found<Value>>,
+    bytes: u64,
+}
+
+impl Scan {
+    pub async fn fill(&self, consumer: &mut Consumer, page: &mut Page<Value>) -> Result<Scanned> {
+        let (started, mut scanned) = (Instant::now(), Scanned::default());
+        let unread = page.unread.iter().filter(|(_, range)| !range.is_empty());
+        let first_count = (self.limit / unread.clone().count().max(1) + 1) as i64;
+        let mut queue: VecDeque<(i32, i64)> = unread.map(|(partition, _)| (*partition, first_count)).collect();
+        let mut has_progress = false;
+        while !queue.is_empty() && started.elapsed() < TIME_BUDGET && scanned.bytes < BYTES_BUDGET {
+            let window = |(partition, count)| {
+                (partition, Window { offsets: page.window(partition, count), matches: VecDeque::new(), bytes: 0 })
+            };
+            let mut windows: BTreeMap<_, _> = queue.drain(..queue.len().min(PARTITIONS_AT_ONCE)).map(window).collect();
+            for (partition, window) in self.read(consumer, &mut windows, started + TIME_MAX, &mut scanned).await? {
+                has_progress = true;
+                page.add(partition, &window.offsets, window.matches.into());
+                let growth = (WINDOW_BYTES / window.bytes.max(1)).clamp(1, 4) as i64;
+                if !page.unread[&partition].is_empty() {
+                    queue.push_back((partition, (window.offsets.end - window.offsets.start).saturating_mul(growth)));
+                }
+            }
+            let full: BTreeSet<i32> = page.trim().into_iter().collect();
+            queue.retain(|(partition, _)| !full.contains(partition));
+            scanned.is_partial = !windows.is_empty() || !queue.is_empty();
+        }
+        if scanned.is_partial && !has_progress {
+            return Err(ApiError::unavailable("the leaders sent too few records in time; check the cluster's health"));
+        }
+        Ok(scanned)
+    }
+
+    /// Takes the windows that it has read to their end out of `open`.
+    async fn read(
+        &self,
+        consumer: &mut Consumer,
+        open: &mut BTreeMap<i32, Window>,
+        deadline: Instant,
+        scanned: &mut Scanned,
+    ) -> Result<Vec<(i32, Window)>> {
+        let start = |(partition, window): (&i32, &Window)| {
+            Ok((topic_partition(&self.topic, *partition)?, StartAt::Offset(Offset(window.offsets.start))))
+        };
+        consumer.assign(open.iter().map(start).collect::<Result<Vec<_>>>()?)?;
+        let mut done = Vec::new();
+        'polls: while !open.is_empty() && Instant::now() < deadline {
+            let Some(set) = consumer.poll(deadline - Instant::now()).await? else { break };
+            let (tp, next_offset) = (set.tp.clone(), set.next_offset.0);
+            let Some(window) = open.get_mut(&tp.partition.0) else { continue };
+            for record in set {
+                let record = record?;
+                if record.offset.0 >= window.offsets.end {
+                    break;
+                }
+                // A small response can decompress to gigabytes.
+                if Instant::now() >= deadline {
+                    break 'polls;
+                }
+                let bytes = fields(&record).map(|field| field.len() as u64).sum::<u64>() + RECORD_OVERHEAD_BYTES;
+                window.bytes += bytes;
+                scanned.bytes += bytes;
+                scanned.record_count += 1;
+                self.collect(window, tp.partition.0, &record);
+            }
+            if next_offset >= window.offsets.end {
+                consumer.pause(&tp)?;
+                done.extend(open.remove_entry(&tp.partition.0));
+            }
+        }
+        consumer.assign([])?;
+        Ok(done)
+    }
+
+    fn collect(&self, window: &mut Window, partition: i32, record: &Record) {
+        let is_match = window.offsets.contains(&record.offset.0)
+            && self.key.as_ref().is_none_or(|key| record.key.as_deref() == Some(key.as_bytes()))
+            && self.contains.as_ref().is_none_or(|text| fields(record).any(|field| text.is_match(&field)));
+        let is_full = window.matches.len() > self.limit;
+        if !is_match || (is_full && self.direction == Direction::Forward) {
+            return;
+        }
+        if is_full {
+            window.matches.pop_front();
+        }
+        let value = record_value(partition, record, if self.limit == 1 { FIELD_BYTES_MAX } else { PREVIEW_BYTES });
+        window.matches.push_back(Found { offset: record.offset.0, time_ms: record.timestamp.0, record: value });
+    }
+}
+
+fn fields(record: &Record) -> impl Iterator<Item = bytes::Bytes> {
+    let headers = record.headers.iter().flat_map(|header| [Some(header.key), header.value]);
+    [record.key.clone(), record.value.clone()].into_iter().chain(headers).flatten()
+}
+
+/// The key, the value and all headers together are each cut to `bytes_max`.
+fn record_value(partition: i32, record: &Record, bytes_max: usize) -> Value {
+    let header_count = record.headers.iter().count();
+    let shown_count = header_count.min(bytes_max / 256).min(HEADERS_MAX);
+    let mut is_truncated = shown_count < header_count;
+    let mut field = |bytes: Option<&[u8]>, bytes_max: usize| {
+        let Some(bytes) = bytes else { return Value::Null };
+        let mut shown = &bytes[..bytes.len().min(bytes_max)];
+        if shown.len() < bytes.len() {
+            is_truncated = true;
+            // A cut inside a character must not turn text into binary data.
+            if let Some(error) = std::str::from_utf8(shown).err().filter(|error| error.error_len().is_none()) {
+                shown = &shown[..error.valid_up_to()];
+            }
+        }
+        json!({ "size": bytes.len(), "text": as_text(Some(shown)), "base64": as_base64(Some(shown)) })
+    };
+    let each = bytes_max / (2 * shown_count).max(1);
+    let headers: Value = (record.headers.iter().take(shown_count))
+        .map(|header| json!({ "key": field(Some(&header.key), each), "value": field(header.value.as_deref(), each) }))
+        .collect();
+    let (key, value) = (field(record.key.as_deref(), bytes_max), field(record.value.as_deref(), bytes_max));
+    json!({
+        "partition": partition,
+        "offset": record.offset.0,
+        "time_ms": record.timestamp.0,
+        "key": key,
+        "value": value,
+        "headers": headers,
+        "truncated": is_truncated,
+    })
+}
+
+const PARTITIONS_AT_ONCE: usize = 16;
+/// No further window is started after either budget is spent.
+const TIME_BUDGET: Duration = Duration::from_secs(3);
+const BYTES_BUDGET: u64 = 64 << 20;
+/// Unfinished windows are dropped at this time.
+const TIME_MAX: Duration = Duration::from_secs(10);
+const WINDOW_BYTES: u64 = 2 << 20;
+const RECORD_OVERHEAD_BYTES: u64 = 16;
+const PREVIEW_BYTES: usize = 2 << 10;
+const FIELD_BYTES_MAX: usize = 1 << 20;
+const HEADERS_MAX: usize = 256;

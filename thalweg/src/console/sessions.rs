@@ -1,0 +1,131 @@
+//! Logins and their idle Kafka connections. Both are bounded in number and age.
+
+use std::collections::{HashMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use thalweg_client::{Client, Consumer};
+
+use super::upstream::Login;
+
+/// 256 random bits. A console without a login uses the default.
+pub type Token = String;
+
+#[derive(Default)]
+pub struct Sessions {
+    /// The keyed hash keeps the time of a lookup from revealing a token's prefix.
+    sessions: HashMap<Token, Session>,
+    /// Least recently used first.
+    idle: VecDeque<(Token, Link)>,
+}
+
+struct Session {
+    login: Login,
+    started: Instant,
+    used: Instant,
+}
+
+/// Connections that serve one HTTP request at a time, so that a slow request does not delay another.
+pub struct Link {
+    pub client: Client,
+    /// Kept so that a live tail does not log in for each poll.
+    pub consumer: Option<Consumer>,
+    opened: Instant,
+}
+
+impl Link {
+    pub fn new(client: Client) -> Link {
+        Link { client, consumer: None, opened: Instant::now() }
+    }
+}
+
+impl Sessions {
+    /// At a limit, ends the least recently used session: the user's own if the limit is the user's.
+    pub fn start(&mut self, login: Login, now: Instant) -> Token {
+        let is_own = |session: &Session| session.login.user == login.user;
+        let is_user_full = self.sessions.values().filter(|session| is_own(session)).count() >= SESSIONS_PER_USER_MAX;
+        if is_user_full || self.sessions.len() >= SESSIONS_MAX {
+            let candidates = self.sessions.iter().filter(|(_, session)| !is_user_full || is_own(session));
+            if let Some((token, _)) = candidates.min_by_key(|(_, session)| session.used) {
+                self.end(&token.clone());
+            }
+        }
+        let token = format!("{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>());
+        self.sessions.insert(token.clone(), Session { login, started: now, used: now });
+        token
+    }
+
+    pub fn find(&mut self, token: &str, now: Instant) -> Option<Login> {
+        self.expire(now);
+        let session = self.sessions.get_mut(token)?;
+        session.used = now;
+        Some(session.login.clone())
+    }
+
+    pub fn end(&mut self, token: &str) {
+        self.sessions.remove(token);
+        self.idle.retain(|(owner, _)| owner != token);
+    }
+
+    pub fn take_link(&mut self, token: &str) -> Option<Link> {
+        let position = self.idle.iter().rposition(|(owner, _)| owner == token)?;
+        self.idle.remove(position).map(|(_, link)| link)
+    }
+
+    pub fn return_link(&mut self, token: Token, link: Link) {
+        self.idle.push_back((token, link));
+        if self.idle.len() > IDLE_LINKS_MAX {
+            self.idle.pop_front();
+        }
+    }
+
+    pub fn expire(&mut self, now: Instant) {
+        self.sessions.retain(|_, session| now - session.used < IDLE_MAX && now - session.started < AGE_MAX);
+        self.idle.retain(|(_, link)| now - link.opened < LINK_AGE_MAX);
+    }
+}
+
+const SESSIONS_MAX: usize = 256;
+const SESSIONS_PER_USER_MAX: usize = 16;
+const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
+const AGE_MAX: Duration = Duration::from_secs(12 * 3_600);
+const IDLE_LINKS_MAX: usize = 16;
+/// A new link logs in again, so a changed password or a deleted user ends the session within this time.
+const LINK_AGE_MAX: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use thalweg_client::{SaslMechanism, Security};
+
+    use super::*;
+
+    fn login(user: &str) -> Login {
+        Login { user: user.to_owned(), mechanism: SaslMechanism::Plain, security: Security::default() }
+    }
+
+    #[test]
+    fn a_session_ends_when_idle_or_old() {
+        let (mut sessions, start) = (Sessions::default(), Instant::now());
+        let [idle, busy] = ["a", "b"].map(|user| sessions.start(login(user), start));
+        for step in 1..=48 {
+            let now = start + Duration::from_secs(15 * 60) * step;
+            assert_eq!(sessions.find(&busy, now).is_some(), step < 48);
+            assert_eq!(sessions.sessions.contains_key(&idle), step < 2);
+        }
+    }
+
+    #[test]
+    fn sessions_are_bounded_and_one_user_cannot_evict_another() {
+        let (mut sessions, start) = (Sessions::default(), Instant::now());
+        let other = sessions.start(login("other"), start);
+        let later = start + Duration::from_secs(1);
+        for _ in 0..1_000 {
+            sessions.start(login("busy"), later);
+        }
+        assert_eq!(sessions.sessions.len(), 17);
+        assert!(sessions.find(&other, later).is_some());
+        for user in 0..1_000 {
+            sessions.start(login(&user.to_string()), later);
+        }
+        assert_eq!(sessions.sessions.len(), 256);
+    }
+}
