@@ -148,6 +148,14 @@ accidents: all-packages quick
 test-upgrade: test-packages quick
 	tests/upgrade
 
+# These need Chromium and chromedriver.
+.PHONY: test-console bench-console
+test-console: quick
+	tests/console/run
+
+bench-console: $(RELEASE_BUILD)
+	THALWEG_BIN=$(RELEASE_BIN) tests/console/run bench
+
 # Needs promtool, which comes with Prometheus.
 test-alerts:
 	promtool test rules deploy/monitoring/alerts-test.yaml

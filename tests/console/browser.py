@@ -1,0 +1,85 @@
+"""Headless Chromium, operated by keyboard only."""
+
+import atexit
+import functools
+import os
+import shutil
+from urllib.parse import quote
+
+from nodes import until
+from selenium import webdriver
+from selenium.webdriver import Keys
+
+
+@functools.cache
+def shared_browser():
+    return Browser()
+
+
+class Browser:
+    def __init__(self):
+        options = webdriver.ChromeOptions()
+        options.binary_location = shutil.which("chromium")
+        options.accept_insecure_certs = True
+        options.set_capability("goog:loggingPrefs", {"browser": "SEVERE"})
+        for flag in ["headless", "no-sandbox", "disable-gpu", "disable-dev-shm-usage", "no-proxy-server", "window-size=1360,1000"]:
+            options.add_argument(f"--{flag}")
+        options.add_argument("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
+        self.driver = webdriver.Chrome(options, webdriver.ChromeService(shutil.which("chromedriver")))
+        self.run = self.driver.execute_script
+        atexit.register(self.driver.quit)
+
+    def open(self, node, *path):
+        address = node.url + "#/" + "/".join(quote(part, safe="") for part in path)
+        if self.driver.current_url == address:
+            self.driver.refresh()
+        else:
+            self.driver.get(address)
+
+    def text(self, selector="body"):
+        return self.run("return [...document.querySelectorAll(arguments[0])].map(e => e.innerText).join('\\n')", selector)
+
+    def see(self, *texts, within="body"):
+        def is_shown():
+            text = self.text(within)
+            return all(part in text for part in texts) and not self.run("return !!document.querySelector('[aria-busy=true]')")
+
+        until(is_shown, lambda: f"{texts} is not in: {self.text()}")
+
+    def keys(self, *keys):
+        webdriver.ActionChains(self.driver).send_keys(*keys).perform()
+
+    def focus(self, name):
+        """Focuses the control with this label, text or name. It must be reachable with the Tab key."""
+        script = """
+            const all = [...(document.querySelector('dialog[open]') ?? document).querySelectorAll('*')];
+            const found = all.find(e => e.tabIndex >= 0 && [e.ariaLabel, e.textContent, e.name].includes(arguments[0]));
+            found?.focus();
+            found?.select?.();
+            return found === document.activeElement;"""
+        until(lambda: self.run(script, name), lambda: f"no control {name} in: {self.text()}")
+
+    def press(self, name, key=Keys.ENTER):
+        self.focus(name)
+        self.keys(key)
+
+    def type(self, **fields):
+        for name, text in fields.items():
+            self.press(name, text or Keys.DELETE)
+
+    def confirm(self, name):
+        self.press(name)
+        until(lambda: not self.text("dialog"), self.text)
+
+    def check(self, name):
+        """Fails after a script error, a policy violation or injected markup. Saves screenshots to $CONSOLE_SHOTS."""
+        log = self.driver.get_log("browser")
+        errors = [entry for entry in log if not (entry["source"] == "network" and "/api/v1/" in entry["message"])]
+        assert not errors, errors
+        assert not self.run("return !!document.querySelector('b, img[onerror]')"), "markup became elements"
+        text = self.text()
+        assert not any(word in text for word in ["undefined", "NaN", "[object"]), text
+        assert self.run("return document.documentElement.scrollWidth <= innerWidth"), "the page is wider than the window"
+        for scheme in ["dark", "light"] if "CONSOLE_SHOTS" in os.environ else []:
+            self.driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": [{"name": "prefers-color-scheme", "value": scheme}]})
+            self.driver.save_screenshot(f"{os.environ['CONSOLE_SHOTS']}/{name}-{scheme}.png")

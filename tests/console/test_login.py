@@ -1,0 +1,91 @@
+"""Secured nodes. Their private listener has a super user, so any request with the node's rights would succeed."""
+
+import re
+import unittest
+from pathlib import Path
+
+from browser import Keys, shared_browser
+from nodes import commit, start_cluster, until
+
+PASSWORD = "correct horse"
+
+
+class Login(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        flags = ["--set", "authorizer.enable=true", "--set", "super.users=User:ANONYMOUS;User:admin"]
+        cls.node = node = start_cluster(cls.addClassCleanup, *flags, secured="SASL_PLAINTEXT")[0]
+        for user in ["admin", "alice", "local", "watcher", "<b>x</b>"]:
+            node.cli("user", "create", user, "--password-stdin", stdin=PASSWORD)
+        node.cli(*"acl add --principal alice --consumer --topic public --group readers".split())
+        node.cli(*"acl add --principal local --operation read --topic secret --host 127.0.0.1".split())
+        node.cli(*"acl add --principal watcher --operation describe --topic public --group readers".split())
+        for topic in ["public", "secret"]:
+            node.cli("topic", "produce", topic, stdin=f"{topic} record\n")
+            commit(node, "readers", topic, [0])
+
+    def log_in(self, user):
+        return {"Authorization": "Bearer " + self.node.api("login", {"user": user, "password": PASSWORD})["data"]["token"]}
+
+    def test_every_route_needs_a_session(self):
+        ended = self.log_in("admin")
+        self.node.api("topic/list", headers=ended)
+        self.node.api("logout", {}, ended)
+        routes = re.findall(r"^\| `(GET|POST) (\w+/\S+)`", Path("../../docs/CONSOLE.md").read_text(), re.M)
+        self.assertGreater(len(routes), 25)
+        for method, route in routes:
+            for headers in [{}, ended]:
+                self.assertEqual(self.node.status(route, {} if method == "POST" else None, headers), 401, route)
+
+    def test_the_acls_of_the_user_apply(self):
+        node, admin, alice = self.node, self.log_in("admin"), self.log_in("alice")
+        for user, lag in [(admin, 2), (alice, 1)]:
+            self.assertEqual(node.api("group/lag-history", headers=user, group="readers")["data"][-1]["records"], lag)
+        reads = "cluster/health cluster/brokers cluster/coordinators cluster/throughput topic/usage group/lags rebalance/plan user/list acl/list"
+        for route in [*reads.split(), "group/lag-history?group=other", "topic/why-kept?topic=secret"]:
+            self.assertEqual(node.status(route, headers=alice), 403, route)
+        for route, body in {
+            "topic/consume": {"topic": "secret"},
+            "topic/produce": {"topic": "public", "value": "x"},
+            "topic/delete": {"topic": "public"},
+            "broker/drain": {"broker": 1},
+            "rebalance/cancel": {},
+        }.items():
+            self.assertEqual(node.status(route, body, alice), 403, route)
+
+    def test_describe_shows_the_lag_but_no_record(self):
+        watcher = self.log_in("watcher")
+        self.assertEqual(self.node.api("group/describe", headers=watcher, group="readers")["data"][0]["total_lag"], 1)
+        self.assertEqual(self.node.status("topic/consume", {"topic": "public"}, watcher), 403)
+
+    def test_an_acl_for_the_host_of_the_node_gives_nothing_to_other_hosts(self):
+        local = self.log_in("local")
+        for source, status in [("127.0.0.1", 200), ("127.0.0.2", 403)]:
+            self.assertEqual(self.node.status("topic/consume", {"topic": "secret"}, local, source=source), status)
+
+    def test_pages_show_what_the_user_may_see(self):
+        page = shared_browser()
+        page.open(self.node)
+        page.type(user="alice", password="wrong" + Keys.ENTER)
+        page.see("Wrong user name or password")
+        page.check("login")
+        page.keys(PASSWORD, Keys.ENTER)
+        page.see("Access denied", "User:alice")
+        page.check("denied-overview")
+        for path, text in {"topics": "public", "topics/public": "public record", "topics/public/partitions": "End offset", "groups/readers": "Committed"}.items():
+            page.open(self.node, *path.split("/"))
+            page.see(text)
+            self.assertNotIn("secret", page.text())
+        for path in ["topics/secret", "topics/public/configuration", "rebalance", "access"]:
+            page.open(self.node, *path.split("/"))
+            page.see("Access denied")
+            page.check("denied-" + path.split("/")[-1])
+        page.press("Log out")
+        page.type(user="admin", password=PASSWORD + Keys.ENTER)
+        page.see("<b>x</b>", "User:alice", "--sasl-user admin")
+        page.check("access")
+        until(lambda: re.search("console_login.*User:admin", self.node.log.read_text()))
+        self.assertNotIn(PASSWORD, self.node.log.read_text())
+        self.node.api("logout", {}, {"Authorization": "Bearer " + page.run("return localStorage['thalweg.token']")})
+        page.keys("gt")
+        page.see("Log in as a Kafka user")

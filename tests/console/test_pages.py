@@ -1,0 +1,197 @@
+"""Every page against three open nodes. The tests run in order: the first needs an empty cluster, and the last kills nodes."""
+
+import json
+import unittest
+
+from browser import Keys, shared_browser
+from confluent_kafka import Consumer, Producer
+from nodes import commit, start_cluster, until
+
+MARKUP = '<b>"x"</b><img src=x onerror=alert(1)>'
+
+
+class Pages(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.browser = shared_browser()
+        cls.nodes = start_cluster(cls.addClassCleanup)
+        cls.node = cls.nodes[0]
+
+    def test_1_shortcuts_reach_each_page_of_an_empty_cluster(self):
+        page = self.browser
+        page.open(self.node)
+        page.see("The cluster is healthy", "0 topics", *(node.kafka for node in self.nodes), self.nodes[2].grpc)
+        page.check("empty-overview")
+        for key, text in {"t": "No topics", "g": "No groups", "r": "Nothing to move", "x": "No transactions", "u": "ACLs are off"}.items():
+            page.keys("g", key)
+            page.see(text)
+            page.check(f"empty-{key}")
+        background = "return getComputedStyle(document.body).backgroundColor"
+        light = page.run(background)
+        page.press("Switch theme")
+        self.assertNotEqual(page.run(background), light)
+        page.press("Switch theme")
+
+    def test_2_a_topic_is_created_changed_and_deleted_after_confirmation(self):
+        page = self.browser
+        page.open(self.node, "topics")
+        page.press("Create topic")
+        page.keys("draft", Keys.TAB, "4")
+        page.see("thalweg topic create draft", "--partitions 4")
+        page.check("create")
+        self.assertNotIn("draft", self.node.cli("topic", "list"))
+        page.confirm("Create")
+        page.see("No records")
+        page.press("Configuration")
+        page.press("Edit retention.ms")
+        page.type(value="2h")
+        page.confirm("Change")
+        page.see("7200000")
+        page.check("configuration")
+        page.press("Delete topic")
+        page.keys("wrong", Keys.ENTER)
+        page.see("thalweg topic delete draft")
+        self.assertIn("draft", self.node.cli("topic", "list"))
+        page.type(confirm="draft")
+        page.confirm("Delete")
+        page.see("No topics")
+
+    def test_3_records_are_browsed_searched_tailed_and_produced(self):
+        page = self.browser
+        self.node.cli("topic", "create", "notes", "-p1", "-r3")
+        producer = Producer({"bootstrap.servers": self.node.kafka})
+        for number in range(70):
+            producer.produce("notes", f"note-{number}.", f"k{number}")
+        producer.produce("notes", "é" * 5_000 + "the end")
+        producer.produce("notes", b"\xff\x00\x01")
+        producer.produce("notes", json.dumps({"id": 2**63 - 1, "html": MARKUP}), MARKUP, headers={MARKUP: MARKUP})
+        producer.flush()
+        page.open(self.node, "topics", "notes")
+        page.see("50 records, newest first", "ff 00 01", MARKUP)
+        page.keys("j", Keys.ENTER)
+        page.see('"id": 9223372036854775807', MARKUP, within="dialog")
+        page.check("record-markup")
+        page.press("Value as Hex")
+        page.see("000000  7b 22 69 64")
+        page.keys(Keys.ESCAPE, "jj", Keys.ENTER)
+        page.see("éthe end")
+        page.keys(Keys.ESCAPE)
+        page.press("Load more")
+        page.see("73 records", "note-0.")
+        page.keys(Keys.ESCAPE, "/", "note-6", Keys.ENTER)
+        page.see("11 records")
+        page.type(contains="", key="k6" + Keys.ENTER)
+        page.see("1 record,", "note-6.")
+        page.type(key="", start="Of", offset="68" + Keys.ENTER)
+        page.driver.refresh()
+        page.see("5 records, oldest first")
+        page.press("Live tail")
+        page.see("73 records")
+        page.press("Produce a record")
+        page.type(key="from-form", value="two\nlines", header="a=b")
+        page.see("--header", within="dialog")
+        page.check("produce")
+        page.confirm("Produce")
+        page.see("74 records", "from-form")
+        self.assertEqual(self.node.cli("topic", "consume", "notes", "-o73", "-e", "-f%k %h %s"), "from-form a=b two\nlines")
+        page.press("Retention")
+        page.see("retention.ms", "active segment")
+        page.check("retention")
+
+    def test_4_a_group_shows_lag_and_causes_and_is_reset_after_a_preview(self):
+        page, group = self.browser, f"../{MARKUP}?#%"
+        self.node.cli("topic", "create", "jobs", "-p2", "-r3")
+        self.node.cli("topic", "produce", "jobs", "-p0", stdin="x\n" * 1_234)
+        commit(self.node, group, "jobs", [200, 2**53 + 1])
+        member = Consumer({"bootstrap.servers": self.node.kafka, "group.id": group, "client.id": MARKUP, "enable.auto.commit": False})
+        self.addCleanup(member.close)
+        member.subscribe(["jobs"])
+        until(lambda: member.poll(0.1))
+        page.open(self.node, "groups")
+        page.see("1,034", "Stable")
+        page.press(group)
+        page.see("1,034", "9007199254740993", f"Joined: {MARKUP}")
+        page.check("group-markup")
+        page.press("Reset offsets")
+        page.see("rereads 200", "rereads 9,007,199,254,740,993", "--to earliest")
+        page.press("Reset")
+        page.see("--live", within="[role=alert]")
+        self.assertEqual(self.node.api("group/describe", group=group)["data"][0]["total_lag"], 1_034)
+        page.press("live", " ")
+        page.see("--live", within="dialog .command")
+        page.check("reset")
+        page.confirm("Reset")
+        page.see("1,234", within=".stats")
+
+    def test_5_an_open_transaction_shows_its_partitions(self):
+        page = self.browser
+        self.node.cli("topic", "create", "ledger", "-p1", "-r3")
+        producer = Producer({"bootstrap.servers": self.node.kafka, "transactional.id": MARKUP})
+        producer.init_transactions()
+        producer.begin_transaction()
+        producer.produce("ledger", "x")
+        producer.flush()
+        page.open(self.node, "transactions")
+        page.see("Ongoing")
+        page.check("transactions")
+        page.press(MARKUP)
+        page.see("ledger\t0\t0")
+        page.check("transaction")
+        producer.abort_transaction()
+
+    def test_6_a_plan_is_applied_and_canceled_and_a_broker_is_drained(self):
+        page, node = self.browser, self.node
+
+        def brokers():
+            return {one["replicas"][0] for one in node.api("topic/describe", topic="skewed")["data"][0]["partitions"]}
+
+        node.cli("broker", "cordon", "3")
+        node.cli("topic", "create", "skewed", "-p6", "-r1")
+        node.cli("broker", "uncordon", "3")
+        for partition in range(6):
+            node.cli("topic", "produce", "skewed", f"-p{partition}", stdin=("x" * 10_000 + "\n") * 300)
+        node.cli("cluster", "config", "set", "follower.replication.throttled.rate", "1024")
+        page.open(node, "rebalance")
+        page.see("to copy", "skewed-")
+        page.check("plan")
+        page.press("Apply plan")
+        page.confirm("Apply")
+        page.see("Plan in progress", "Moving")
+        page.check("progress")
+        page.press("Cancel plan")
+        page.confirm("Cancel the moves")
+        page.see("Proposed plan")
+        self.assertEqual(brokers(), {1, 2})
+        node.cli("cluster", "config", "set", "follower.replication.throttled.rate", "100000000")
+        page.press("Drain broker 2")
+        page.see("thalweg broker drain 2")
+        page.check("drain")
+        page.confirm("Drain")
+        until(lambda: brokers() == {1, 3} and node.api("rebalance/status")["data"]["plan"] is None)
+        page.press("Undrain broker 2")
+        page.confirm("Undrain")
+        self.assertFalse(node.api("cluster/brokers")["data"]["brokers"][1]["draining"])
+
+    def test_7_dead_nodes_are_reported_and_the_rest_stays_readable(self):
+        page = self.browser
+        until(lambda: any(sample["bytes_in"] for sample in self.node.api("cluster/throughput")["data"]))
+        commit(self.node, "stranded", "skewed", [0] * 6)
+        self.nodes[2].kill()
+        until(lambda: any(topic["leaderless_partitions"] for topic in self.node.api("topic/list")["data"]))
+        page.open(self.node)
+        page.see("problems", "Down", "Start broker 3", "no leader")
+        page.check("dead-overview")
+        for path, text in {
+            "topics": "offline",
+            "topics/skewed/records": "have no leader and were not read",
+            "topics/skewed/partitions": "No leader",
+            "groups": "not counted in the lag",
+            "groups/stranded": "3 partition(s) have no leader",
+            "rebalance": "Down",
+        }.items():
+            page.open(self.node, *path.split("/"))
+            page.see(text)
+            page.check("dead-" + path.split("/")[-1])
+        self.node.kill()
+        page.keys("gt")
+        page.see("This node does not respond")
