@@ -44,6 +44,8 @@ pub struct NodeConfig {
     #[serde(default)]
     pub log: LogSection,
     #[serde(default)]
+    pub console: crate::console::ConsoleSection,
+    #[serde(default)]
     pub properties: BTreeMap<String, toml::Value>,
     /// The cluster that it joined and that gave it its numbers; not a key.
     #[serde(skip)]
@@ -396,6 +398,15 @@ peers = []
 [http]
 # /metrics, /health/live, /health/ready.
 listen = "127.0.0.1:9644"
+
+[console]
+# The web console on the HTTP port: on, off, or auto (on for a loopback address, or with both HTTPS and a login).
+# mode = "auto"
+# Host names that browsers may use, besides localhost and IP addresses.
+hosts = []
+# The Kafka listener that it connects to, and the CA of that listener's certificates.
+# listener = "SASL_SSL"
+# ca = "ca.pem"
 
 [log]
 # error, warn, info, debug, trace, or a filter such as "info,thalweg_broker=debug".

@@ -32,6 +32,8 @@ pub struct DevArguments {
     /// Metrics and health; with several nodes the first one's address
     #[arg(long, env = "THALWEG_HTTP", default_value = "127.0.0.1:9644")]
     http: SocketAddr,
+    #[command(flatten)]
+    console: crate::console::ConsoleSection,
     /// Set one property under Kafka's name
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
@@ -66,6 +68,7 @@ pub fn run(arguments: &DevArguments) -> Result<()> {
         http: HttpSection { listen: arguments.http },
         log: LogSection { level: arguments.log_level.clone(), ..LogSection::default() },
         properties: DEV_PROPERTIES.iter().map(|(key, value)| ((*key).to_owned(), (*value).into())).collect(),
+        console: arguments.console.clone(),
         joined: None,
         join: JoinArguments::default(),
     };
@@ -88,6 +91,7 @@ fn banner(node: &Node, arguments: &DevArguments, started: Instant) -> String {
         "thalweg {version} ready in {ms} ms
 
   Kafka clients   {clients}
+  web console     {console}
   metrics, health http://{http}/metrics, /health/ready
   data            {data}
 
@@ -100,6 +104,7 @@ Ctrl-C stops the node; the data stays.",
         version = env!("CARGO_PKG_VERSION"),
         ms = started.elapsed().as_millis(),
         clients = all.join(", "),
+        console = arguments.console.address(node.http_address(), false),
         http = node.http_address(),
         data = arguments.data_dir.display(),
     )

@@ -1,4 +1,4 @@
-//! HTTP for operators: metrics and health.
+//! HTTP for operators: metrics, health and the console.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,7 +29,12 @@ pub trait Status: Send + Sync + 'static {
 ///
 /// # Errors
 /// The address cannot be bound; names it and the key that sets it.
-pub async fn start(listen: SocketAddr, status: Arc<dyn Status>, stop: CancellationToken) -> Result<SocketAddr> {
+pub async fn start(
+    listen: SocketAddr,
+    status: Arc<dyn Status>,
+    console: Router,
+    stop: CancellationToken,
+) -> Result<SocketAddr> {
     let listener = TcpListener::bind(listen).await.with_context(|| {
         format!("cannot listen on {listen} for HTTP; choose another address with --http or http.listen")
     })?;
@@ -40,9 +45,15 @@ pub async fn start(listen: SocketAddr, status: Arc<dyn Status>, stop: Cancellati
         .route("/metrics/{tier}", get(metrics_of_tier))
         .route("/health/live", get(|| async { "live\n" }))
         .route("/health/ready", get(ready))
-        .with_state(status);
+        .with_state(status)
+        .merge(console);
     tokio::spawn(async move {
-        let served = axum::serve(listener, pages).with_graceful_shutdown(stop.cancelled_owned()).await;
+        let served = axum::serve(
+            axum::serve::ListenerExt::tap_io(listener, |_| {}),
+            pages.into_make_service_with_connect_info::<SocketAddr>(),
+        )
+        .with_graceful_shutdown(stop.cancelled_owned())
+        .await;
         if let Err(error) = served {
             tracing::error!(%error, "the HTTP service ended");
         }
@@ -131,7 +142,8 @@ mod tests {
     async fn readiness_tells_why_not() {
         let status = Arc::new(Fake::default());
         let stop = CancellationToken::new();
-        let address = start(SocketAddr::from(([127, 0, 0, 1], 0)), status.clone(), stop.clone()).await.unwrap();
+        let address =
+            start(SocketAddr::from(([127, 0, 0, 1], 0)), status.clone(), Router::new(), stop.clone()).await.unwrap();
         let answer = get(address, "/health/ready").await;
         assert!(answer.starts_with("HTTP/1.1 503") && answer.ends_with("recovering 3 of 7 partitions\n"), "{answer}");
         status.ready.store(true, Ordering::SeqCst);

@@ -2,6 +2,7 @@
 
 mod cli;
 mod config;
+mod console;
 mod coordinator_dir;
 mod dev;
 mod environment;

@@ -184,7 +184,8 @@ async fn serve(
     .with_coordinator(coordinator, &config.coordinator);
     // Ends with the runtime.
     tokio::spawn(memory::give_back_when_quiet());
-    let http_address = http::start(config.http.listen, Arc::new(exposition), stop.clone()).await?;
+    let console = crate::console::router(config, broker.as_ref(), coordinator, stop.clone())?;
+    let http_address = http::start(config.http.listen, Arc::new(exposition), console, stop.clone()).await?;
     let node = Node { broker, http_address, coordinator_address: coordinator.map(Coordinator::local_addr) };
 
     let outcome = tokio::select! {

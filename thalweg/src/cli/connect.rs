@@ -53,6 +53,9 @@ impl Connection {
     /// # Errors
     /// Nobody answers; says which address was tried, for how long, and what to check.
     pub async fn open(&self) -> Result<Client, Failure> {
+        if let Some(client) = super::embedded::client() {
+            return Ok(client);
+        }
         let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
         self.commands().install();
         let (addresses, _) = split_listener_names(&target.brokers)?;

@@ -15,6 +15,7 @@ mod coordinators;
 mod credentials;
 mod doctor;
 mod drain;
+pub mod embedded;
 mod export;
 pub mod failure;
 mod generate;

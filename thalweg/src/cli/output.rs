@@ -89,6 +89,9 @@ fn columns(text: &str) -> usize {
 
 /// A value: JSON on one line, or YAML.
 pub fn print_value(format: Format, value: &Value) -> Result<(), Failure> {
+    if super::embedded::capture_value(value) {
+        return Ok(());
+    }
     let mut out = io::stdout().lock();
     if format == Format::Yaml {
         return Ok(out.write_all(yaml(value)?.as_bytes())?);
@@ -104,11 +107,17 @@ fn yaml(value: &Value) -> Result<String, Failure> {
 
 /// A line of data.
 pub fn print_line(line: &str) -> Result<(), Failure> {
+    if super::embedded::capture_note(line) {
+        return Ok(());
+    }
     Ok(writeln!(io::stdout().lock(), "{}", printable_lines(line))?)
 }
 
 /// A line for people, on stderr.
 pub fn note(line: &str) {
+    if super::embedded::capture_note(line) {
+        return;
+    }
     // Without a stderr there is nobody to tell.
     let _ = writeln!(io::stderr(), "{}", printable_lines(&suggest::complete(line)));
 }

@@ -54,6 +54,8 @@ pub struct Overrides {
     /// Metrics and health
     #[arg(long, env = "THALWEG_HTTP")]
     pub http: Option<SocketAddr>,
+    #[command(flatten)]
+    pub console: crate::console::ConsoleSection,
     /// error, warn, info, debug, trace, or a filter
     #[arg(long, env = "THALWEG_LOG")]
     pub log_level: Option<String>,
@@ -90,6 +92,7 @@ impl Overrides {
         put(&mut config.coordinator.listen, self.coordinator_listen);
         put_list(&mut config.coordinator.peers, self.coordinator_peers.iter().map(ToString::to_string).collect());
         put(&mut config.http.listen, self.http);
+        config.console = self.console.or(std::mem::take(&mut config.console));
         put(&mut config.log.level, self.log_level);
         put(&mut config.log.format, self.log_format);
         config.join = self.join;

@@ -241,6 +241,7 @@ fn config(place: &Place, places: &[Place], arguments: &DevArguments) -> String {
          [broker]\nid = {number}\nlisten = [\"{kafka}\"]\n\
          [coordinator]\nid = {number}\nlisten = \"{coordinator}\"\npeers = {peers:?}\n\
          [http]\nlisten = \"{http}\"\n\
+         [console]\n{console}\
          [log]\nlevel = {level:?}\n\
          [properties]\n",
         count = places.len(),
@@ -249,6 +250,7 @@ fn config(place: &Place, places: &[Place], arguments: &DevArguments) -> String {
         kafka = place.kafka,
         coordinator = place.coordinator,
         http = place.http,
+        console = toml::to_string(&arguments.console).unwrap_or_default(),
         level = arguments.log_level,
     );
     // The last of two equal keys counts, as it does on the command line.
@@ -365,6 +367,7 @@ fn banner(places: &[Place], arguments: &DevArguments, started: Instant) -> Strin
         "thalweg {version}: {count} nodes ready in {ms} ms
 
   Kafka clients   {clients}
+  web console     {console}
   metrics, health http://{host}, ports {http}
   data            {data}/1 to {count}, each with its configuration in {CONFIG_FILE}
 
@@ -378,6 +381,7 @@ Ctrl-C stops all nodes; the data stays.",
         count = places.len(),
         ms = started.elapsed().as_millis(),
         clients = kafka.join(","),
+        console = arguments.console.address(arguments.http, false),
         host = arguments.http.ip(),
         http = http.join(", "),
         data = arguments.data_dir.display(),
@@ -402,6 +406,7 @@ mod tests {
             listen: vec!["127.0.0.1:21900".parse().unwrap()],
             advertised: Vec::new(),
             http: "127.0.0.1:21950".parse().unwrap(),
+            console: Default::default(),
             set: vec!["num.partitions=4".into(), "min.insync.replicas = 1".into()],
             log_level: "warn".into(),
         };

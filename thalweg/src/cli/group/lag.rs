@@ -11,7 +11,7 @@ use thalweg_client::{Client, ClientError, Consumer, ConsumerConfig, Isolation, O
 use thalweg_model::{ErrorCode, Offset, Timestamp, TopicPartition};
 
 use crate::cli::failure::Failure;
-use crate::cli::time;
+use crate::cli::{embedded, time};
 
 /// What is known of one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -87,7 +87,12 @@ async fn record_times(
     let deadline = Instant::now() + READ_WAIT;
     while !wanted.is_empty() && Instant::now() < deadline {
         consumer.assign(wanted.iter().map(|(tp, offset)| (tp.clone(), StartAt::Offset(*offset))))?;
-        let Some(mut set) = consumer.poll(deadline.saturating_duration_since(Instant::now())).await? else { break };
+        let polled = match consumer.poll(deadline.saturating_duration_since(Instant::now())).await {
+            // The lag in records needs only Describe on the topic.
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => return Ok(BTreeMap::new()),
+            polled => polled?,
+        };
+        let Some(mut set) = polled else { break };
         let tp = set.tp.clone();
         let record = set.next().transpose()?;
         if record.is_some() || set.next_offset >= set.high_watermark {
@@ -117,7 +122,21 @@ async fn existing(admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> Resul
         counts.insert(topic, count);
     }
     let is_there = |tp: &&TopicPartition| counts.get(tp.topic.as_str()).is_some_and(|count| tp.partition.0 < *count);
-    Ok(partitions.iter().filter(is_there).cloned().collect())
+    let mut found: BTreeSet<TopicPartition> = partitions.iter().filter(is_there).cloned().collect();
+    // The console must show a group during an outage. A script must wait or fail, and not get a total that is too low.
+    if let Some(client) = embedded::client() {
+        let (metadata, count) = (client.metadata(), found.len());
+        found.retain(|tp| {
+            metadata.topic(tp.topic.as_str()).and_then(|topic| topic.partition(tp.partition.0)?.leader).is_some()
+        });
+        if found.len() < count {
+            embedded::capture_note(&format!(
+                "{} partition(s) have no leader and are not counted in the lag",
+                count - found.len()
+            ));
+        }
+    }
+    Ok(found)
 }
 
 /// How long until everything is read, in ms: `lag` records, read at one rate while others come at another, both in
