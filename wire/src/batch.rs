@@ -363,8 +363,13 @@ pub enum BatchError {
     },
 }
 
+/// CRC-32C, with the widest instructions that the CPU has.
+pub fn checksum(bytes: &[u8]) -> u32 {
+    crc_fast::crc32_iscsi(bytes)
+}
+
 fn crc_of(batch: &[u8]) -> u32 {
-    crc32c::crc32c(&batch[ATTRIBUTES..])
+    checksum(&batch[ATTRIBUTES..])
 }
 
 fn header_mut(batch: &mut [u8]) -> &mut [u8; BATCH_HEADER_BYTES] {
