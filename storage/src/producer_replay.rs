@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thalweg_model::Offset;
+use thalweg_model::{LeaderEpoch, Offset};
 use thalweg_wire::batch::BatchHeader;
 use thalweg_wire::records::{ControlRecord, Records};
 use thalweg_world::disk::DiskFile;
@@ -14,6 +14,7 @@ use tracing::warn;
 use crate::batch_walk::{BatchWalk, FoundBatch, Step};
 use crate::checkpoint;
 use crate::config::LogConfig;
+use crate::damage::{self, Expected};
 use crate::place::{Place, SNAPSHOT};
 use crate::producer_snapshot;
 use crate::producer_state::{Marker, ProducedBatch, ProducerState};
@@ -30,6 +31,8 @@ pub(crate) struct Loaded {
 pub(crate) struct Replayed {
     pub state: ProducerState,
     pub txn_indexes_changed: u32,
+    /// The base offset of a segment whose damage would have changed a transaction index. The replay stopped there.
+    pub damaged: Option<Offset>,
 }
 
 /// The newest readable snapshot at or below `limit`. Unreadable ones are removed, from the disk and the set.
@@ -58,15 +61,63 @@ pub(crate) fn load_snapshot(
 /// Applies every batch from the snapshot's offset on, and makes the transaction indexes agree.
 pub(crate) fn replay(segments: &[Arc<Segment>], config: &LogConfig, loaded: Option<Loaded>) -> io::Result<Replayed> {
     let (offset, state) = starting_point(loaded);
-    let mut replayed = Replayed { state, txn_indexes_changed: 0 };
+    let mut replayed = Replayed { state, txn_indexes_changed: 0, damaged: None };
     let begin = segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1);
+    let mut unverified = Unverified::new(offset);
     for segment in &segments[begin..] {
         let mut aborted = segment.txn_index.entries()?;
         aborted.retain(|entry| entry.last_offset < offset);
         apply_segment(segment, offset, config, &mut replayed.state, &mut aborted)?;
+        unverified.push(segment);
+        replayed.damaged = unverified.damage_behind(segment, &aborted)?;
+        if replayed.damaged.is_some() {
+            break;
+        }
         replayed.txn_indexes_changed += u32::from(segment.txn_index.replace(aborted)?);
     }
     Ok(replayed)
+}
+
+/// Segments that were replayed from their batch headers, without checksums.
+pub(crate) struct Unverified<'a> {
+    from: Offset,
+    segments: Vec<&'a Segment>,
+}
+
+impl<'a> Unverified<'a> {
+    pub fn new(from: Offset) -> Unverified<'a> {
+        Unverified { from, segments: Vec::new() }
+    }
+
+    pub fn push(&mut self, segment: &'a Segment) {
+        self.segments.push(segment);
+    }
+
+    /// Verifies them if `aborted` differs from the index of `segment`, and returns the base offset of a damaged one. One changed bit
+    /// would otherwise turn an abort into a commit.
+    pub fn damage_behind(&mut self, segment: &Segment, aborted: &[AbortedTxn]) -> io::Result<Option<Offset>> {
+        if segment.txn_index.entries()? != aborted {
+            for segment in self.segments.drain(..) {
+                if !is_intact(segment, self.from)? {
+                    return Ok(Some(segment.base_offset));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn is_intact(segment: &Segment, from: Offset) -> io::Result<bool> {
+    let (end, base_offset) = (segment.end(), segment.base_offset);
+    let mut position = segment.indexed_before(from, end)?.map_or(0, |found| found.position);
+    let mut expected = Expected { base_offset, offset: base_offset, gaps: true, leader_epoch: LeaderEpoch::NONE };
+    let (file, size, mut bytes) = (&**segment.log()?, u64::from(end.size), Vec::new());
+    while position < size {
+        let Ok(header) = damage::check_batch(file, position, size, &expected, &mut bytes)? else { return Ok(false) };
+        position += header.size_bytes() as u64;
+        expected.offset = header.next_offset();
+    }
+    Ok(expected.offset <= end.next_offset)
 }
 
 pub(crate) fn starting_point(loaded: Option<Loaded>) -> (Offset, ProducerState) {

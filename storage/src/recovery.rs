@@ -329,6 +329,9 @@ impl Recovery<'_> {
             }
         }
         let replayed = producer_replay::replay(segments, self.config, loaded).map_err(|error| self.io(error))?;
+        if let Some(base_offset) = replayed.damaged {
+            return Err(self.corrupt(base_offset, 0, base_offset, "a transaction index cannot be rebuilt"));
+        }
         self.report.rebuilt_count += replayed.txn_indexes_changed;
         Ok((replayed.state, snapshots))
     }

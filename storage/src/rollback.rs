@@ -43,7 +43,12 @@ impl PartitionLog {
         file.sync_data()?;
         let end = self.active.next_offset;
         let loaded = producer_replay::load_snapshot(&self.place, &self.config, &mut self.snapshots, end)?;
-        let mut producers = producer_replay::replay(&self.segments, &self.config, loaded)?.state;
+        let replayed = producer_replay::replay(&self.segments, &self.config, loaded)?;
+        if replayed.damaged.is_some() {
+            // This kind of error affects only this log.
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "a segment is damaged"));
+        }
+        let mut producers = replayed.state;
         // The replay does not know which markers the high watermark has passed.
         producers.completed.retain(|first_offset, _| self.producers.completed.contains_key(first_offset));
         self.producers = producers;

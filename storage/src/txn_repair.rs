@@ -7,7 +7,7 @@ use std::sync::Arc;
 use thalweg_model::Offset;
 
 use crate::config::LogConfig;
-use crate::producer_replay::{self, Loaded};
+use crate::producer_replay::{self, Loaded, Unverified};
 use crate::segment::Segment;
 use crate::txn_index::Digests;
 
@@ -52,6 +52,7 @@ pub(crate) fn repair(
     };
     let older = producer_replay::load_snapshot(&segments[0].place, config, snapshots, first)?;
     let (from, mut state) = producer_replay::starting_point(older);
+    let mut unverified = Unverified::new(from);
     for segment in segments.iter().filter(|segment| segment.end().next_offset > from && segment.base_offset <= last) {
         let mut aborted = Vec::new();
         if !producer_replay::apply_segment(segment, from, config, &mut state, &mut aborted)? {
@@ -59,7 +60,11 @@ pub(crate) fn repair(
         }
         // Committed transactions are not needed here, and would fill the memory.
         state.advance_high_watermark(Offset::MAX);
+        unverified.push(segment);
         if suspects.binary_search(&segment.base_offset).is_ok() {
+            if let Some(base_offset) = unverified.damage_behind(segment, &aborted)? {
+                return Ok(Repair::Damaged { base_offset });
+            }
             rebuilt_count += u32::from(segment.txn_index.replace(aborted)?);
         }
     }

@@ -170,3 +170,21 @@ fn a_snapshot_has_no_digests_while_the_released_binary_may_return() {
     assert_eq!(snapshot_len(false, false), snapshot_len(false, true));
     assert_eq!(snapshot_len(true, false), snapshot_len(true, true) + 16);
 }
+
+#[test]
+fn a_changed_bit_in_a_segment_does_not_change_which_transactions_are_aborted() {
+    let (disk, expected) = closed_log();
+    let (segment, len) = files(&disk, ".log").remove(0);
+    for removed in [".txnindex", ".snapshot"] {
+        let bare = disk.fork();
+        files(&disk, removed).iter().for_each(|(path, _)| bare.remove_file(path).unwrap());
+        for at in 0..len as usize / 2 {
+            let damaged = bare.fork();
+            damaged.corrupt(&segment, |bytes| bytes[at] ^= 1).unwrap();
+            match open_log(&open_dir(&damaged).unwrap(), small_config()) {
+                Ok(log) => assert_eq!(aborted(&log), expected, "no {removed}, byte {at}"),
+                Err(error) => assert!(matches!(error, thalweg_storage::OpenError::Corrupt { .. }), "{error}"),
+            }
+        }
+    }
+}
