@@ -46,6 +46,11 @@ impl<'a> BatchWalk<'a> {
         BatchWalk { file, position, end, buffer: Vec::new(), buffer_start: 0, chunk: CHUNK_MIN }
     }
 
+    /// The batch at `position`, without reading ahead.
+    pub fn one(file: &dyn DiskFile, position: u64, end: u64) -> io::Result<Option<FoundBatch>> {
+        BatchWalk { chunk: BATCH_HEADER_BYTES, ..BatchWalk::new(file, position, end) }.next_batch()
+    }
+
     /// # Errors
     /// Only what the disk says; bytes that are no batch are a [`Step::Invalid`], again at each call.
     pub fn next(&mut self) -> io::Result<Step> {

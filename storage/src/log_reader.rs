@@ -381,6 +381,8 @@ fn slice(
     let limit = first.position.saturating_add(max_bytes as u64).min(u64::from(end.size));
     let (stop, next_offset) = if upper_bound >= end.next_offset && limit == u64::from(end.size) {
         (limit, end.next_offset)
+    } else if let Some(stop) = segment.appended_at(upper_bound, end).filter(|stop| *stop <= limit) {
+        (stop, upper_bound)
     } else {
         walk_to_stop(segment, end, first, upper_bound, limit)?
     };

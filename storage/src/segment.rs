@@ -3,7 +3,7 @@
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use thalweg_model::{Offset, Timestamp};
 use thalweg_world::disk::{DiskFile, OpenMode};
@@ -28,6 +28,9 @@ pub(crate) struct Segment {
     end: AtomicU64,
     /// Where recent reads ended, by offset: a consumer goes on there without a search. Packed as `end` is.
     recent: [AtomicU64; RECENT],
+    /// The ends before the last appends, oldest overwritten first. Consumers at the tail begin and stop at these.
+    earlier_ends: [AtomicU64; EARLIER_ENDS],
+    append_count: AtomicUsize,
     /// A reader met an index entry that is not true.
     index_damaged: AtomicBool,
 }
@@ -50,6 +53,8 @@ impl Segment {
             log: SegmentFile::unopened(place),
             end: AtomicU64::new(pack(relative(base_offset, end.next_offset), end.size)),
             recent: Default::default(),
+            earlier_ends: Default::default(),
+            append_count: AtomicUsize::new(0),
             index_damaged: AtomicBool::new(false),
         }
     }
@@ -109,6 +114,8 @@ impl Segment {
 
     /// Shows readers what the writer has appended.
     pub fn publish_end(&self, end: SegmentEnd) {
+        let slot = self.append_count.fetch_add(1, Ordering::Relaxed) % EARLIER_ENDS;
+        self.earlier_ends[slot].store(self.end.load(Ordering::Relaxed), Ordering::Relaxed);
         self.end.store(pack(relative(self.base_offset, end.next_offset), end.size), Ordering::Release);
     }
 
@@ -121,7 +128,7 @@ impl Segment {
     pub fn find(&self, offset: Offset, end: SegmentEnd) -> io::Result<Option<FoundBatch>> {
         let file = &**self.log()?;
         if let Some(position) = self.recent_end(offset, end) {
-            let found = BatchWalk::new(file, position, u64::from(end.size)).next_batch()?;
+            let found = BatchWalk::one(file, position, u64::from(end.size))?;
             if found.is_some_and(|found| found.header.base_offset == offset) {
                 return Ok(found);
             }
@@ -224,11 +231,20 @@ impl Segment {
         self.index_damaged.load(Ordering::Relaxed)
     }
 
+    /// The position at which a recent append began with `offset`.
+    pub fn appended_at(&self, offset: Offset, end: SegmentEnd) -> Option<u64> {
+        self.earlier_ends.iter().find_map(|word| position_in(word, self.relative(offset), end))
+    }
+
     fn recent_end(&self, offset: Offset, end: SegmentEnd) -> Option<u64> {
         let wanted = self.relative(offset);
-        let (relative, position) = unpack(self.recent[wanted as usize % RECENT].load(Ordering::Relaxed));
-        (relative == wanted && 0 < position && position < end.size).then_some(u64::from(position))
+        position_in(&self.recent[wanted as usize % RECENT], wanted, end).or_else(|| self.appended_at(offset, end))
     }
+}
+
+fn position_in(word: &AtomicU64, wanted: u32, end: SegmentEnd) -> Option<u64> {
+    let (relative, position) = unpack(word.load(Ordering::Relaxed));
+    (relative == wanted && 0 < position && position < end.size).then_some(u64::from(position))
 }
 
 fn relative(base_offset: Offset, offset: Offset) -> u32 {
@@ -244,3 +260,4 @@ fn unpack(word: u64) -> (u32, u32) {
 }
 
 const RECENT: usize = 4;
+const EARLIER_ENDS: usize = 8;
