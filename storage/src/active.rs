@@ -72,9 +72,9 @@ impl ActiveSegment {
         Ok(())
     }
 
-    /// Whether there are pending index entries, and their files are open or fit into the descriptor budget.
-    pub fn should_write_indexes(&self) -> bool {
-        !self.builder.offset_entries.is_empty()
+    /// Whether pending index entries cover `lag_bytes` of the log, and their files are open or fit into the descriptor budget.
+    pub fn should_write_indexes(&self, lag_bytes: u32) -> bool {
+        self.builder.offset_entries.first().is_some_and(|first| self.size - first.position >= lag_bytes)
             && (self.segment.offset_index.file().opened().is_some()
                 || Budget::current().has_room(Purpose::ActiveSegment))
     }

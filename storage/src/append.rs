@@ -16,6 +16,8 @@ use crate::producer_state::Verdict;
 use crate::segment::SegmentEnd;
 use crate::txn_index::AbortedTxn;
 
+const INDEX_LAG_BYTES: u32 = 64 << 10;
+
 /// Who brings a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
@@ -255,7 +257,12 @@ impl PartitionLog {
         // From here on these offsets are taken, whatever happens to the derived files.
         self.view.publish_first_unstable(self.producers.first_unstable_offset());
         segment.publish_end(SegmentEnd { next_offset: self.active.next_offset, size: self.active.size });
-        if self.active.should_write_indexes()
+        self.write_due_indexes()
+    }
+
+    /// A log with small appends collects index entries: writing each would take two more system calls.
+    pub(crate) fn write_due_indexes(&mut self) -> io::Result<()> {
+        if self.active.should_write_indexes(if self.journaled.is_some() { INDEX_LAG_BYTES } else { 0 })
             && let Err(cause) = self.active.write_indexes()
         {
             self.dir.room.note(Shortage::of(&cause).ok_or(cause)?);

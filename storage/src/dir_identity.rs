@@ -61,7 +61,7 @@ pub(crate) fn check_meta(disk: &dyn Disk, path: &Path, identity: &DirIdentity) -
         }
         let directory_id = Some(identity.new_directory_id);
         let meta = MetaProperties { cluster_id: identity.cluster_id.clone(), node_id: identity.node_id, directory_id };
-        checkpoint::replace(disk, &file, meta.encode().as_bytes()).map_err(io)?;
+        write_meta(disk, path, &meta, None).map_err(io)?;
         return Ok(meta);
     };
     if meta.cluster_id != identity.cluster_id {
@@ -74,9 +74,20 @@ pub(crate) fn check_meta(disk: &dyn Disk, path: &Path, identity: &DirIdentity) -
     }
     if meta.directory_id.is_none() {
         meta.directory_id = Some(identity.new_directory_id);
-        checkpoint::replace(disk, &file, meta.encode().as_bytes()).map_err(io)?;
+        write_meta(disk, path, &meta, journal_id(disk, path).map_err(io)?).map_err(io)?;
     }
     Ok(meta)
+}
+
+pub(crate) fn write_meta(disk: &dyn Disk, path: &Path, meta: &MetaProperties, journal: Option<u64>) -> io::Result<()> {
+    let text = journal.map_or_else(|| meta.encode(), |id| meta.encode_with_journal(id));
+    checkpoint::replace(disk, &path.join(META), text.as_bytes())
+}
+
+/// See [`meta_properties::journal_id`].
+pub(crate) fn journal_id(disk: &dyn Disk, path: &Path) -> io::Result<Option<u64>> {
+    let bytes = checkpoint::read_small(disk, &path.join(META))?.unwrap_or_default();
+    Ok(meta_properties::journal_id(&String::from_utf8_lossy(&bytes)))
 }
 
 /// Reads the mark of a clean stop and removes it, durably.

@@ -15,6 +15,7 @@ use crate::checkpoint::{self, HIGH_WATERMARK, LOG_START, OffsetCheckpoint, RECOV
 use crate::cleaner::checkpoint::CleanerCheckpoint;
 use crate::error::{AppendError, LogError, OpenError};
 use crate::failure_mark::{self, FailureMarks};
+use crate::journal::Journal;
 use crate::log_reader::ReadView;
 use crate::room::Room;
 
@@ -24,6 +25,7 @@ pub(crate) struct DirState {
     pub disk: Arc<dyn Disk>,
     pub path: PathBuf,
     pub room: Room,
+    pub journal: Journal,
     pub cleaned: CleanerCheckpoint,
     /// Set by the first failed write or sync, for good (REPLICATION G2).
     offline: AtomicBool,
@@ -60,6 +62,7 @@ impl DirState {
         DirState {
             room: Room::new(Arc::clone(&disk), path.clone(), reserve_bytes),
             cleaned: CleanerCheckpoint::new(Arc::clone(&disk), path.join(checkpoint::CLEANER), cleaned),
+            journal: Journal::default(),
             disk,
             path,
             offline: AtomicBool::new(false),

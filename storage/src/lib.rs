@@ -22,6 +22,7 @@ mod failure_mark;
 mod flush;
 mod gaps;
 mod index_builder;
+mod journal;
 mod leader_epochs;
 mod log_dir;
 mod log_reader;

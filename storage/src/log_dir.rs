@@ -1,6 +1,7 @@
 //! A directory of partitions on one disk: identity, lock, checkpoints, clean stops.
 
 mod damaged;
+mod journaling;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,7 @@ use crate::dir_identity::{
 use crate::dir_state::DirState;
 use crate::error::{LogDirError, OpenError};
 use crate::failure_mark;
+use crate::journal;
 use crate::meta_properties::MetaProperties;
 use crate::partition_log::PartitionLog;
 use crate::place::Place;
@@ -63,7 +65,7 @@ pub struct FoundPartition {
 impl LogDir {
     /// Locks and checks a log dir; makes it if it is not there. Counts this opening as a new incarnation, durably.
     ///
-    /// Removes the mark of a clean stop: from now on the directory may be written to.
+    /// Replays the journal and removes the mark of a clean stop: from now on the directory may be written to.
     ///
     /// # Errors
     /// See [`LogDirError`]; each is one sentence for an operator.
@@ -80,6 +82,7 @@ impl LogDir {
             _ => io(source),
         })?;
         let meta = check_meta(&*disk, path, identity)?;
+        journal::replay::replay(&disk, path).map_err(io)?;
         let marks = failure_mark::read(&*disk, path).map_err(io)?;
         let registration = Registration::read(&*disk, path).map_err(io)?;
         // In this order, so that an attempt that finds no space leaves the mark of a clean stop.
@@ -372,6 +375,7 @@ impl LogDir {
     /// # Errors
     /// [`OpenError::LogDirOffline`].
     pub fn mark_clean(&self, broker_epoch: Option<i64>) -> Result<(), OpenError> {
+        self.close_journal()?;
         let text = match broker_epoch {
             Some(epoch) => format!("{{\"version\":0,\"brokerEpoch\":{epoch}}}"),
             None => "{\"version\":0}".to_owned(),
@@ -456,6 +460,6 @@ const LOCK: &str = ".lock";
 const POINT_UNKNOWN: Offset = Offset::MAX;
 const PARTITION_METADATA: &str = "partition.metadata";
 const DELETED_DIR_SUFFIX: &str = "-delete";
-const STRAY_DIR_SUFFIX: &str = "-stray";
+pub(crate) const STRAY_DIR_SUFFIX: &str = "-stray";
 const FILE_NAME_LEN_MAX: usize = 255;
 const RESERVE_BYTES: u64 = 64 << 20;

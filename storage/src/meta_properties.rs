@@ -27,11 +27,16 @@ impl MetaProperties {
         text
     }
 
+    /// Kafka and older releases refuse this version. They would lose the records that only the journal has.
+    pub(crate) fn encode_with_journal(&self, journal_id: u64) -> String {
+        self.encode().replacen("version=1", &format!("version={JOURNAL_VERSION}\njournal.id={journal_id}"), 1)
+    }
+
     pub(crate) fn parse(bytes: &[u8]) -> Result<MetaProperties, MetaError> {
         let malformed = |detail: &str| MetaError::Malformed(detail.to_owned());
         let text = std::str::from_utf8(bytes).map_err(|_| malformed("meta.properties is no text"))?;
         match property(text, "version").as_deref() {
-            Some("1") => {}
+            Some("1" | JOURNAL_VERSION) => {}
             Some("0") => return Err(malformed("meta.properties has version 0, from before KRaft")),
             Some(version) if version.parse::<u32>().is_ok() => return Err(MetaError::NewerVersion(version.to_owned())),
             _ => return Err(malformed("meta.properties has no version")),
@@ -50,6 +55,14 @@ impl MetaProperties {
         Ok(MetaProperties { cluster_id, node_id, directory_id })
     }
 }
+
+/// The id of the journal that the directory depends on. An unreadable id matches no frame, so the journal counts as damaged.
+pub(crate) fn journal_id(text: &str) -> Option<u64> {
+    let id = property(text, "journal.id").and_then(|id| id.parse().ok());
+    id.or((property(text, "version").as_deref() == Some(JOURNAL_VERSION)).then_some(0))
+}
+
+const JOURNAL_VERSION: &str = "1001";
 
 /// The value of a key in a Java properties text, as far as these files use that format.
 pub(crate) fn property(text: &str, key: &str) -> Option<String> {

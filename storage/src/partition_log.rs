@@ -5,8 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use thalweg_model::invariant::InvariantId;
-use thalweg_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicPartition, check};
+use thalweg_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicPartition};
 use thalweg_wire::batch::BatchHeader;
 use thalweg_world::Shortage;
 use thalweg_world::disk::{DiskFile, OpenMode};
@@ -19,9 +18,9 @@ use crate::dir_state::DirState;
 use crate::entry_file::EntryFile;
 use crate::epoch_file::EpochFile;
 use crate::error::{AppendError, LogError, OpenError};
-use crate::flush::{FlushOutcome, FlushTicket};
 use crate::gaps::Gaps;
 use crate::index_builder::IndexBuilder;
+use crate::journal::marker::JournaledSegment;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log_reader::ReadView;
 use crate::place::{OFFSET_INDEX, Place, SNAPSHOT, TIME_INDEX};
@@ -34,7 +33,7 @@ use crate::txn_repair;
 
 /// The single writer of a partition's files; owned by one thread.
 ///
-/// Appends are in append.rs, cuts at its end in truncation.rs, at its start in pruning.rs, opening in recovery.rs.
+/// Appends are in append.rs, flushes in flush.rs, cuts at its end in truncation.rs, at its start in pruning.rs, opening in recovery.rs.
 /// Any failed write or sync takes the whole log dir offline (G2): every later change then fails, reads go on. A [`Shortage`] only
 /// refuses the operation, which may be retried (G8).
 #[derive(Debug)]
@@ -63,7 +62,10 @@ pub struct PartitionLog {
     pub(crate) bytes_at_snapshot: u64,
     /// Files of closed segments that were not synced yet, besides the active `.log`.
     pub(crate) unsynced: Vec<Arc<dyn DiskFile>>,
-    names_unsynced: bool,
+    pub(crate) names_unsynced: bool,
+    /// The size of the active segment when the last ticket was made.
+    pub(crate) size_at_flush: u32,
+    pub(crate) journaled: Option<Arc<JournaledSegment>>,
     /// Of deleted segments.
     pub(crate) retired: Vec<PathBuf>,
     /// A ticket is out.
@@ -131,6 +133,8 @@ impl PartitionLog {
             config,
             view,
             segments,
+            size_at_flush: active.size,
+            journaled: None,
             active,
             epochs,
             producers,
@@ -245,81 +249,6 @@ impl PartitionLog {
         }
     }
 
-    /// What is to be synced, if anything is and no other ticket is out.
-    pub fn flush_ticket(&mut self) -> Option<FlushTicket> {
-        let clean = self.flushed_offset() == self.active.next_offset
-            && self.unsynced.is_empty()
-            && !self.names_unsynced
-            && !self.epochs_unsaved;
-        if clean || self.flushing || self.dir.is_offline() {
-            return None;
-        }
-        let mut files = std::mem::take(&mut self.unsynced);
-        // It is open if it was written to: files of the active segment are never closed.
-        files.extend(self.active.segment.pinned_log().ok());
-        let names = std::mem::take(&mut self.names_unsynced).then(|| Arc::clone(&self.place));
-        let epochs = std::mem::take(&mut self.epochs_unsaved).then(|| self.epoch_file.unsaved(self.epochs.clone()));
-        self.flushing = true;
-        let (up_to, generation) = (self.active.next_offset, self.generation);
-        Some(FlushTicket { dir: Arc::clone(&self.dir), files, epochs, names, up_to, generation })
-    }
-
-    /// Begins to write the last `bytes` of the log to the disk, as far as they are in its last segment: a flush that comes much later
-    /// then holds up nobody else's.
-    pub fn write_out(&self, bytes: usize) {
-        if let Ok(file) = self.active.segment.log() {
-            let size = u64::from(self.active.size);
-            let position = size.saturating_sub(bytes as u64);
-            file.write_out(position, size - position);
-        }
-    }
-
-    /// Takes a flush's result; returns the flushed offset.
-    ///
-    /// # Errors
-    /// [`LogError::LogDirOffline`]: the sync failed, nothing since the last one may be acknowledged.
-    /// A [`LogError::shortage`]: nothing may be acknowledged before a later flush succeeds.
-    pub fn flushed(&mut self, outcome: FlushOutcome) -> Result<Offset, LogError> {
-        self.flushing = false;
-        if self.dir.is_offline() {
-            return Err(LogError::LogDirOffline);
-        }
-        if let Err(error) = outcome.result {
-            (self.names_unsynced, self.epochs_unsaved) = (true, true);
-            return Err(*error);
-        }
-        if outcome.generation == self.generation && outcome.up_to > self.flushed_offset() {
-            check!(InvariantId::Log3, outcome.up_to <= self.active.next_offset);
-            self.view.publish_flushed(outcome.up_to);
-        }
-        Ok(self.flushed_offset())
-    }
-
-    /// Syncs everything here and now, also what a ticket that is out was to sync. Blocks for as long as the disk takes; returns the
-    /// flushed offset, which is the log's end.
-    ///
-    /// # Errors
-    /// [`LogError::LogDirOffline`].
-    pub fn sync(&mut self) -> Result<Offset, LogError> {
-        if self.dir.is_offline() {
-            return Err(LogError::LogDirOffline);
-        }
-        let is_flushing = std::mem::take(&mut self.flushing);
-        self.names_unsynced |= is_flushing;
-        self.epochs_unsaved |= is_flushing;
-        let outcome = self.flush_ticket().map(FlushTicket::sync);
-        let flushed = outcome.map_or(Ok(self.flushed_offset()), |outcome| self.flushed(outcome));
-        // The other one may save its older epochs yet: the next flush sees to that.
-        self.epochs_unsaved |= is_flushing;
-        self.flushing = is_flushing;
-        flushed
-    }
-
-    /// Whether files of sealed segments are held open for the next flush.
-    pub fn has_unsynced_roll(&self) -> bool {
-        self.names_unsynced && !self.unsynced.is_empty()
-    }
-
     /// Checks that there are space and descriptors for a truncation. After one that fails halfway the log must be reopened.
     ///
     /// # Errors
@@ -348,9 +277,12 @@ impl PartitionLog {
     /// [`LogError::LogDirOffline`].
     pub fn prepare_checkpoint(&mut self) -> Result<(), LogError> {
         self.rebuild_damaged()?;
-        // What the checkpoint lets recovery take on trust is synced with the next flush.
-        let indexes = [self.active.segment.offset_index.file(), self.active.segment.time_index.file()];
-        self.unsynced.extend(indexes.into_iter().filter_map(EntryFile::opened));
+        self.change(PartitionLog::check_journal_marker)?;
+        // Synced indexes shorten recovery. That is not worth taking a flush out of the journal.
+        if self.journaled.is_none() {
+            let indexes = [self.active.segment.offset_index.file(), self.active.segment.time_index.file()];
+            self.unsynced.extend(indexes.into_iter().filter_map(EntryFile::opened));
+        }
         if u64::from(self.active.size) < self.bytes_at_snapshot + SNAPSHOT_BYTES {
             return Ok(());
         }
@@ -362,7 +294,11 @@ impl PartitionLog {
     /// # Errors
     /// [`LogError::LogDirOffline`].
     pub fn close(mut self) -> Result<(), LogError> {
-        self.change(|log| log.take_snapshot())?;
+        self.change(|log| {
+            log.leave_journal()?;
+            log.write_due_indexes()?;
+            log.take_snapshot()
+        })?;
         self.sync().map(drop)
     }
 
@@ -399,6 +335,7 @@ impl PartitionLog {
         closed.time_index.append(&[])?;
         // Before the next segment has a byte: else a crash could keep later batches and lose these (G3).
         closed.log()?.sync_data()?;
+        self.leave_journal()?;
         let snapshot = self.write_snapshot()?;
         let base_offset = self.active.next_offset;
         let segment =
@@ -411,7 +348,7 @@ impl PartitionLog {
         self.names_unsynced = true;
         self.active = ActiveSegment::new(Arc::clone(&segment), IndexBuilder::new(), None, &self.config)?;
         closed.release();
-        self.bytes_at_snapshot = 0;
+        (self.bytes_at_snapshot, self.size_at_flush) = (0, 0);
         self.segments.push(segment);
         self.view.publish_segments(self.segments.clone());
         Ok(())
@@ -516,6 +453,9 @@ impl Drop for PartitionLog {
         self.epoch_file.close();
         self.cleaner.void_job();
         self.place.close();
+        if self.journaled.is_some() {
+            self.dir.journal.want_checkpoint();
+        }
         self.dir.unregister(&self.tp);
     }
 }

@@ -28,6 +28,7 @@ use crate::dir_state::DirState;
 use crate::error::OpenError;
 use crate::gaps::Gaps;
 use crate::index_builder::IndexBuilder;
+use crate::journal;
 use crate::leader_epochs::LeaderEpochs;
 use crate::offset_index;
 use crate::place::{self, CLEANED, DELETED, DERIVED, LOG, Place, SNAPSHOT, SWAP};
@@ -114,6 +115,7 @@ pub(crate) struct Files {
 impl Recovery<'_> {
     fn run(mut self, log_start_checkpoint: Offset) -> Result<Recovered, OpenError> {
         let mut files = self.list()?;
+        self.synced(journal::marker::remove_all(self.place, files.names.iter()))?;
         if files.names.iter().any(|name| name.ends_with(SWAP)) {
             self.synced(swap::recover(self.place, &files.names))?;
             files = self.list()?;

@@ -47,9 +47,14 @@ impl Room {
         Ok(())
     }
 
-    /// The free bytes beyond the reserve, if they are at least `bytes`.
+    /// The free bytes beyond the reserve.
+    pub fn spare_bytes(&self) -> io::Result<u64> {
+        Ok(self.disk.free_bytes(&self.path)?.saturating_sub(self.reserve_bytes))
+    }
+
+    /// [`Room::spare_bytes`], if they are at least `bytes`.
     fn require(&self, bytes: u64) -> io::Result<u64> {
-        let spare = self.disk.free_bytes(&self.path)?.saturating_sub(self.reserve_bytes);
+        let spare = self.spare_bytes()?;
         if spare < bytes {
             // The margin keeps leaderships from moving back and forth at the edge of the reserve.
             self.wanted_bytes.fetch_max(bytes.max(self.reserve_bytes / 8), Ordering::Relaxed);

@@ -112,8 +112,9 @@ impl PartitionLog {
         self.reload(offset, offset)
     }
 
-    /// Makes sure that no checkpoint promises more than `end`, before the log is cut there.
+    /// Makes sure that neither a checkpoint nor the journal promises more than `end`, before the log is cut there.
     fn lower(&mut self, end: Offset) -> io::Result<()> {
+        self.leave_journal()?;
         self.lower_cleaned(end)?;
         self.generation += 1;
         if self.flushed_offset() > end {
@@ -145,6 +146,7 @@ impl PartitionLog {
         (self.segments, self.epochs, self.producers, self.snapshots) = (segments, epochs, producers, snapshots);
         self.retired = retired;
         self.bytes_at_snapshot = 0;
+        self.size_at_flush = self.active.size;
         // Opening wrote what the file lacked.
         self.epochs_unsaved = false;
         self.unsynced.clear();

@@ -33,6 +33,11 @@ fn segments_of_the_corpus_are_survived() {
 }
 
 #[test]
+fn journals_of_the_corpus_are_survived() {
+    replay("journal_replay", storage_targets::journal_replay);
+}
+
+#[test]
 fn checkpoints_of_the_corpus_are_survived() {
     replay("checkpoint_files", storage_targets::checkpoint_files);
 }

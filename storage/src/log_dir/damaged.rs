@@ -13,6 +13,7 @@ use super::{LogDir, POINT_UNKNOWN, STRAY_DIR_SUFFIX, aside_name, read_topic_id};
 use crate::config::LogConfig;
 use crate::error::OpenError;
 use crate::gaps::Gaps;
+use crate::journal;
 use crate::place::{DAMAGE_MARKER, LOG, Place};
 use crate::salvage::{Salvage, Survey};
 
@@ -119,6 +120,7 @@ impl LogDir {
         place.disk.create_dir_all(&place.dir)?;
         place.disk.sync_dir(self.path())?;
         self.mark_damaged(tp)?;
+        journal::marker::remove_all(&place, place.disk.list(&place.dir)?.iter().map(|file| &file.name))?;
         let salvage = Salvage::plan(&place, self.known_offsets(tp), self.gaps(tp, config), leader_epoch)?;
         salvage.apply()?;
         Ok(salvage.into_survey())

@@ -1,0 +1,176 @@
+//! Appends frames to the journal's files. Each frame is synced before the next is written.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use thalweg_world::disk::{DiskFile, OpenMode};
+
+use super::frame::{BLOCK_BYTES, Frame, Header};
+use super::marker::JournaledSegment;
+use super::schedule::Usage;
+use crate::dir_state::DirState;
+use crate::flush::FlushTicket;
+
+#[derive(Debug)]
+pub(super) struct Writer {
+    active: JournalFile,
+    other: JournalFile,
+    file_bytes_max: u64,
+    next: Header,
+    /// The sequence of the first frame in `active`.
+    first_active: u64,
+    /// Those with entries in `active`.
+    segments: Vec<Arc<JournaledSegment>>,
+    is_full: bool,
+    is_other_missing: bool,
+    frame: Frame,
+}
+
+#[derive(Debug)]
+struct JournalFile {
+    file: Arc<dyn DiskFile>,
+    path: PathBuf,
+    /// Where the next frame goes.
+    position: u64,
+    len: u64,
+}
+
+impl Writer {
+    /// Starts with an empty frame, so that a journal without any frame is known to be damaged.
+    pub fn create(dir: &DirState, journal_id: u64, bytes_max: u64) -> io::Result<Writer> {
+        super::remove_files(&*dir.disk, &dir.path)?;
+        let [active, other] = super::paths(&dir.path).map(|path| {
+            dir.disk.open(&path, OpenMode::CreateNew).map(|file| JournalFile { file, path, position: 0, len: 0 })
+        });
+        let mut writer = Writer {
+            active: active?,
+            other: other?,
+            file_bytes_max: bytes_max / 2 / BLOCK * BLOCK,
+            next: Header { journal_id, sequence: 1, oldest_needed: 1 },
+            first_active: 1,
+            segments: Vec::new(),
+            is_full: false,
+            is_other_missing: false,
+            frame: Frame::default(),
+        };
+        writer.frame.clear();
+        writer.write_frame(dir)?;
+        dir.disk.sync_dir(&dir.path)?;
+        Ok(writer)
+    }
+
+    pub fn usage(&self) -> Usage {
+        Usage {
+            bytes: self.active.position,
+            bytes_max: self.file_bytes_max,
+            segment_count: self.segments.len(),
+            is_full: self.is_full,
+            can_shrink: self.active.len.max(self.other.len) > BLOCK,
+        }
+    }
+
+    pub fn into_segments(self) -> Vec<Arc<JournaledSegment>> {
+        self.segments
+    }
+
+    pub fn commit(&mut self, dir: &DirState, tickets: &mut [&mut FlushTicket]) -> io::Result<()> {
+        let mut included = Vec::with_capacity(tickets.len());
+        self.frame.clear();
+        for ticket in tickets {
+            let (Some(entry), [file]) = (&ticket.entry, &ticket.files[..]) else { continue };
+            if !self.frame.has_room(entry.range.len()) {
+                self.finish_frame(dir, &mut included)?;
+            }
+            if self.frame.push(entry.segment.token, &**file, &entry.range)? {
+                included.push(&mut **ticket);
+            }
+        }
+        self.finish_frame(dir, &mut included)
+    }
+
+    fn finish_frame(&mut self, dir: &DirState, included: &mut Vec<&mut FlushTicket>) -> io::Result<()> {
+        if !included.is_empty() && self.make_room(dir)? {
+            self.write_frame(dir)?;
+            for ticket in included.iter_mut() {
+                ticket.files.clear();
+                let segment = ticket.entry.take().map(|entry| entry.segment);
+                self.segments.extend(segment.filter(|segment| segment.is_new_in(self.first_active)));
+            }
+        }
+        included.clear();
+        self.frame.clear();
+        Ok(())
+    }
+
+    /// Whether the frame fits. The file grows ahead with zeros, because syncing an overwrite is about twice as fast as an append.
+    fn make_room(&mut self, dir: &DirState) -> io::Result<bool> {
+        let frame_bytes = self.frame.padded_len() as u64;
+        let end = self.active.position + frame_bytes;
+        // One block is kept for the frame that ends a checkpoint.
+        if end + BLOCK <= self.active.len {
+            return Ok(true);
+        }
+        let ahead = if frame_bytes * 4 < GROWTH_BYTES_MAX { end.min(GROWTH_BYTES_MAX) } else { BLOCK };
+        let len = (end + ahead).min(self.file_bytes_max);
+        self.is_full = end + BLOCK > len || dir.room.spare_bytes()? / SPARE_SPACE_DIVISOR < len;
+        if !self.is_full {
+            self.active.file.write_at(&vec![0; (len - end) as usize], end)?;
+            self.active.len = len;
+        }
+        Ok(!self.is_full)
+    }
+
+    fn write_frame(&mut self, dir: &DirState) -> io::Result<()> {
+        if dir.is_offline() {
+            return Err(io::Error::other("the log dir is offline"));
+        }
+        let bytes = self.frame.seal(self.next);
+        self.active.file.write_at(bytes, self.active.position)?;
+        // Before the lock is released: no frame may follow one whose sync failed.
+        self.active.file.sync_data().inspect_err(|cause| dir.fail("syncing the journal", cause))?;
+        self.active.position += bytes.len() as u64;
+        self.active.len = self.active.len.max(self.active.position);
+        self.next.sequence += 1;
+        Ok(())
+    }
+
+    /// Creates the released file again if it was removed from outside: frames in a file without a name would not be replayed.
+    pub fn restore_other(&mut self, dir: &DirState) -> io::Result<()> {
+        let is_missing = |error: io::Error| error.kind() == io::ErrorKind::NotFound;
+        self.is_other_missing |= dir.disk.open(&self.other.path, OpenMode::Read).is_err_and(is_missing);
+        if self.is_other_missing {
+            (self.other.file, self.other.len) = (dir.disk.open(&self.other.path, OpenMode::CreateOrWrite)?, 0);
+            dir.disk.sync_dir(&dir.path)?;
+            self.is_other_missing = false;
+            tracing::warn!(path = %self.other.path.display(), "a journal file was removed; it has been created again");
+        }
+        Ok(())
+    }
+
+    /// Continues in the other file, which must have been released. Returns the segments to sync before the next release.
+    pub fn switch(&mut self) -> Vec<Arc<JournaledSegment>> {
+        std::mem::swap(&mut self.active, &mut self.other);
+        (self.active.position, self.first_active, self.is_full) = (0, self.next.sequence, false);
+        // Frees the memory that a burst has left.
+        self.frame = Frame::default();
+        std::mem::take(&mut self.segments)
+    }
+
+    /// Records that the other file is no longer needed. Returns it with a new length if much of it was unused.
+    pub fn release_other(&mut self, dir: &DirState) -> io::Result<Option<(Arc<dyn DiskFile>, u64)>> {
+        self.next.oldest_needed = self.first_active;
+        self.frame.clear();
+        self.write_frame(dir)?;
+        if self.other.len < 2 * self.other.position {
+            return Ok(None);
+        }
+        self.other.len = self.other.position;
+        Ok(Some((Arc::clone(&self.other.file), self.other.len)))
+    }
+}
+
+const BLOCK: u64 = BLOCK_BYTES as u64;
+const GROWTH_BYTES_MAX: u64 = 256 << 10;
+/// A file grows to at most this fraction of the free space beyond the reserve.
+const SPARE_SPACE_DIVISOR: u64 = 16;

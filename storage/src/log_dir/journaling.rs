@@ -1,0 +1,36 @@
+//! Starts, maintains and closes the journal of a log dir.
+
+use std::time::Duration;
+
+use thalweg_model::MonoTime;
+
+use super::LogDir;
+use crate::error::OpenError;
+
+impl LogDir {
+    /// Starts the journal unless it runs or was closed. Until it is closed, Kafka and older releases refuse the directory.
+    ///
+    /// `id` must be random. The journal's files take at most `bytes_max` together.
+    ///
+    /// # Errors
+    /// [`OpenError::LogDirOffline`], or a shortage. The logs work without a journal.
+    pub fn start_journal(&self, id: u64, bytes_max: u64) -> Result<(), OpenError> {
+        self.change("starting the journal", || self.state.journal.start(&self.state, &self.meta, id, bytes_max))
+    }
+
+    /// Syncs segments so that the journal can be reused; returns when to call again. Blocks on the disk.
+    ///
+    /// # Errors
+    /// [`OpenError::LogDirOffline`], or a shortage.
+    pub fn maintain_journal(&self, now: MonoTime) -> Result<Duration, OpenError> {
+        self.change("a checkpoint of the journal", || self.state.journal.maintain(&self.state, now))
+    }
+
+    /// Syncs the segments and removes the journal. Logs that are closed after this need fewer syncs.
+    ///
+    /// # Errors
+    /// [`OpenError::LogDirOffline`], or a shortage.
+    pub fn close_journal(&self) -> Result<(), OpenError> {
+        self.change("closing the journal", || self.state.journal.close(&self.state, &self.meta))
+    }
+}
