@@ -12,7 +12,7 @@ use rustix::net::SendFlags;
 use tokio::io::{AsyncWrite, AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 
-use crate::disk::DiskFile;
+use crate::disk::{self, DiskFile};
 
 /// A piece of what is to be sent.
 #[derive(Clone, Debug)]
@@ -59,6 +59,9 @@ impl Part {
 /// # Errors
 /// The connection is unusable; some of the bytes may have left. `UnexpectedEof` if a file is shorter than its slice.
 pub async fn send(stream: &TcpStream, parts: &[Part]) -> io::Result<Sent> {
+    if parts.iter().filter(|part| matches!(part, Part::File(_))).nth(1).is_some() {
+        return send_gathered(stream, parts).await;
+    }
     let mut sent = Sent::default();
     let last = parts.iter().rposition(|part| !part.is_empty());
     let mut index = 0;
@@ -77,6 +80,47 @@ pub async fn send(stream: &TcpStream, parts: &[Part]) -> io::Result<Sent> {
         }
     }
     Ok(sent)
+}
+
+/// For several file slices. Small ones are copied into one write: a sendfile and a packet for each would cost more than the copy.
+async fn send_gathered(stream: &TcpStream, parts: &[Part]) -> io::Result<Sent> {
+    let mut sent = Sent::default();
+    let mut left = &parts[..parts.iter().rposition(|part| !part.is_empty()).map_or(0, |last| last + 1)];
+    while let Some(first) = left.first() {
+        let (mut count, mut bytes) = (0, 0);
+        while let Some(part) = left.get(count).filter(|part| part.len() <= SMALL_BYTES && bytes < COPY_BYTES) {
+            (count, bytes) = (count + 1, bytes + part.len() as usize);
+        }
+        let (run, rest) = left.split_at(count.max(1));
+        match first {
+            Part::File(slice) if count == 0 => send_slice(stream, slice, &mut sent).await?,
+            Part::Bytes(_) if count <= 1 => sent.total_bytes += send_bytes(stream, run, !rest.is_empty()).await?,
+            _ => {
+                let gathered = [Part::Bytes(gather(run, bytes, &mut sent)?)];
+                sent.total_bytes += send_bytes(stream, &gathered, !rest.is_empty()).await?;
+            }
+        }
+        left = rest;
+    }
+    Ok(sent)
+}
+
+fn gather(parts: &[Part], bytes: usize, sent: &mut Sent) -> io::Result<Bytes> {
+    let mut buffer = Vec::with_capacity(bytes);
+    for part in parts {
+        match part {
+            Part::Bytes(bytes) => buffer.extend_from_slice(bytes),
+            Part::File(slice) => {
+                let start = buffer.len();
+                buffer.resize(start + slice.length as usize, 0);
+                if slice.file.read_at(&mut buffer[start..], slice.position)? as u64 != slice.length {
+                    return Err(too_short(slice));
+                }
+                sent.copied_bytes += slice.length;
+            }
+        }
+    }
+    Ok(buffer.into())
 }
 
 /// Sends all parts in order through anything that takes bytes, copying file slices.
@@ -108,14 +152,18 @@ pub async fn send_copied<W: AsyncWrite + Unpin>(stream: &mut W, parts: &[Part]) 
 ///
 /// A guess that errs towards "no": the middle is not looked at, and kernels that cannot tell count as warm.
 pub fn is_cold(slice: &FileSlice) -> bool {
-    let Some(fd) = slice.file.fd() else { return false };
-    let Some(last) = slice.length.checked_sub(1) else { return false };
-    [slice.position, slice.position + last].into_iter().any(|position| {
-        let mut byte = [0; 1];
-        let buffers = &mut [io::IoSliceMut::new(&mut byte)];
-        let read = rustix::io::preadv2(fd, buffers, position, rustix::io::ReadWriteFlags::NOWAIT);
-        matches!(read, Err(rustix::io::Errno::AGAIN))
-    })
+    slice.length > 0 && (is_cold_at(slice, slice.position) || ends_cold(slice))
+}
+
+/// As [`is_cold`], for a slice whose first page was just read to find it.
+pub fn ends_cold(slice: &FileSlice) -> bool {
+    let last = slice.position + slice.length.saturating_sub(1);
+    last / PAGE_BYTES != slice.position / PAGE_BYTES && is_cold_at(slice, last)
+}
+
+fn is_cold_at(slice: &FileSlice, position: u64) -> bool {
+    let read = disk::without_waiting(|| slice.file.read_at(&mut [0], position));
+    read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
 }
 
 /// Brings the slice into the page cache. Blocks; for a thread that may.
@@ -215,6 +263,8 @@ fn too_short(slice: &FileSlice) -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, message)
 }
 
+const SMALL_BYTES: u64 = 16 << 10;
+const PAGE_BYTES: u64 = 4096;
 const SLICES_MAX: usize = 64;
 const SENDFILE_BYTES: usize = 1 << 20;
 const COPY_BYTES: usize = 64 << 10;

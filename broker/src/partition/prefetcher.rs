@@ -19,7 +19,7 @@ impl Prefetcher {
 
     /// Returns when the slices are in the page cache, or cannot be brought there (the send then says why).
     pub async fn warm(&self, slices: impl Iterator<Item = &FileSlice>) {
-        let cold: Vec<FileSlice> = slices.filter(|slice| send::is_cold(slice)).cloned().collect();
+        let cold: Vec<FileSlice> = slices.filter(|slice| send::ends_cold(slice)).cloned().collect();
         if cold.is_empty() {
             return;
         }

@@ -8,8 +8,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use rustix::fs::{FallocateFlags, FlockOperation};
+use rustix::fs::{FallocateFlags, FlockOperation, OFlags};
 use rustix::io::{Errno, ReadWriteFlags};
+use rustix::mm;
 use thalweg_model::Timestamp;
 
 use super::waiting::may_wait;
@@ -36,7 +37,10 @@ impl Disk for RealDisk {
                 options.write(true).create_new(true);
             }
         }
-        Ok(Arc::new(RealFile(options.open(path)?)))
+        let file = options.open(path)?;
+        // With relatime, each read after an append would update the inode. Only the file's owner may set this.
+        let _ = rustix::fs::fcntl_setfl(&file, OFlags::NOATIME);
+        Ok(Arc::new(RealFile(file)))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -175,10 +179,32 @@ impl DiskLock for RealLock {}
 /// Reads what is in the page cache; `WouldBlock` if nothing at `position` is.
 fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
     match rustix::io::preadv2(file, &mut [IoSliceMut::new(buffer)], position, ReadWriteFlags::NOWAIT) {
-        // A file system that cannot tell.
-        Err(Errno::OPNOTSUPP | Errno::NOSYS) => file.read_at(buffer, position),
+        // overlayfs, for one.
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
+            if is_resident(file, position) == Some(false) && position < file.metadata()?.len() {
+                return Err(io::ErrorKind::WouldBlock.into());
+            }
+            file.read_at(buffer, position)
+        }
         other => Ok(other?),
     }
+}
+
+/// Whether the page at `position` is in the page cache; `None` if the kernel cannot tell.
+#[expect(unsafe_code, reason = "mincore needs a mapping; this one is private to the function and never accessed")]
+fn is_resident(file: &File, position: u64) -> Option<bool> {
+    let page = rustix::param::page_size();
+    let start = position - position % page as u64;
+    let mut state = 0;
+    // SAFETY: the kernel picks the address, and mincore writes one byte for the one page.
+    let result = unsafe {
+        let mapping =
+            mm::mmap(std::ptr::null_mut(), page, mm::ProtFlags::empty(), mm::MapFlags::PRIVATE, file, start).ok()?;
+        let result = libc::mincore(mapping, page, &raw mut state);
+        mm::munmap(mapping, page).ok()?;
+        result
+    };
+    (result == 0).then_some(state & 1 == 1)
 }
 
 /// Writes up to [`IOV_MAX`] parts; the rest of a short write goes out part by part.
@@ -239,4 +265,17 @@ pub fn create_dir_durable(path: &Path) -> io::Result<()> {
 pub fn preallocate(path: &Path, bytes: u64) -> io::Result<()> {
     let file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
     Ok(rustix::fs::fallocate(&file, FallocateFlags::KEEP_SIZE, 0, bytes)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn residency_is_known_without_reading() {
+        let file = tempfile::tempfile().unwrap();
+        file.write_all_at(b"cached", 0).unwrap();
+        file.set_len(1 << 30).unwrap();
+        assert_eq!((is_resident(&file, 3), is_resident(&file, 1 << 29)), (Some(true), Some(false)));
+    }
 }
