@@ -368,6 +368,32 @@ fn fetch_sessions_check_their_id_and_epoch() {
     assert_eq!(gone.error_code, code(ErrorCode::FetchSessionIdNotFound));
 }
 
+#[test]
+fn idle_partitions_of_a_session_report_records_trims_and_deletion() {
+    let target = target();
+    let mut conn = target.conn();
+    let topic = target.topic_with(&mut conn, 40, &[]);
+    let at = |offset| (0..40).map(|index| (index, offset)).collect::<Vec<_>>();
+    let session_id = Fetch { session_epoch: 0, ..Fetch::default() }.call(&mut conn, &topic, &at(0)).session_id;
+    let mut epochs = 1..;
+    let mut next = || Fetch { session_id, session_epoch: epochs.next().unwrap(), ..Fetch::default() };
+    for round in 0..3 {
+        assert!(conn.call(12, &none_added(&next())).responses.is_empty());
+        // Ranges that are copied, between ranges that leave by sendfile.
+        let sent: Vec<String> = (10..50).map(|n| n.to_string().repeat(if n % 19 == 0 { 9000 } else { 2500 })).collect();
+        let batches: Vec<_> = (0..).zip(sent.iter().map(|value| Some(Batch::values(&[value]).encode()))).collect();
+        conn.call(9, &produce_request(-1, &topic, &batches));
+        assert!(values(&conn.call(12, &none_added(&next()))) == sent, "round {round}");
+        assert!(next().call(&mut conn, &topic, &at(round + 1)).responses.is_empty());
+    }
+    delete_records(&mut conn, &topic, 2);
+    let trimmed = conn.call(12, &none_added(&next())).responses.remove(0).partitions;
+    assert_eq!((trimmed.len(), trimmed[0].log_start_offset), (1, 2));
+    assert_eq!(delete_topic(&mut conn, &topic), 0);
+    let gone = conn.call(12, &none_added(&Fetch { min_bytes: 1, max_wait_ms: 10_000, ..next() }));
+    assert_ne!(gone.responses[0].partitions[0].error_code, 0);
+}
+
 fn none_added(fetch: &Fetch) -> FetchRequest {
     fetch.request("", Uuid::nil(), &[]).with_topics(vec![])
 }

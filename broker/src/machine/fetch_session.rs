@@ -20,13 +20,13 @@ pub struct FetchSessions {
 }
 
 /// Which topic a fetch means: by name up to version 12, by id from version 13.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TopicKey {
     Name(TopicName),
     Id(TopicId),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionKey {
     pub topic: TopicKey,
     pub partition: PartitionIndex,
@@ -126,6 +126,14 @@ impl FetchSessions {
             return Ok(FetchPlan { session_id, incremental: false, wanted });
         }
         let id = request.session_id;
+        self.resume(now, request)?;
+        let wanted = self.sessions.get(&id).into_iter().flat_map(|session| session.turns.values());
+        Ok(self.incremental_plan(id, wanted.map(|cached| cached.wanted.clone()).collect()))
+    }
+
+    /// As [`FetchSessions::begin`] for an incremental request, without making a plan.
+    pub(crate) fn resume(&mut self, now: MonoTime, request: SessionRequest) -> Result<(), ErrorCode> {
+        let id = request.session_id;
         let session = self.sessions.get_mut(&id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         if session.epoch != request.session_epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
@@ -138,12 +146,38 @@ impl FetchSessions {
         self.by_last_use.insert((now, id));
         session.update(request.wanted, &request.forgotten);
         session.epoch = next_epoch(session.epoch);
-        let wanted: Vec<Wanted> = session.turns.values().map(|cached| cached.wanted.clone()).collect();
-        if wanted.is_empty() {
+        if session.turns.is_empty() {
             self.end(id);
-            return Ok(FetchPlan { session_id: NO_SESSION, incremental: false, wanted });
         }
-        Ok(FetchPlan { session_id: id, incremental: true, wanted })
+        Ok(())
+    }
+
+    pub(crate) fn contains(&self, id: i32) -> bool {
+        self.sessions.contains_key(&id)
+    }
+
+    pub(crate) fn keys(&self, id: i32) -> Vec<PartitionKey> {
+        self.sessions.get(&id).into_iter().flat_map(|session| session.turn_of.keys().cloned()).collect()
+    }
+
+    /// A plan for some partitions of a session, and the caller's numbers for them in the plan's order.
+    pub(crate) fn plan<'a>(
+        &self,
+        id: i32,
+        keys: impl Iterator<Item = (&'a PartitionKey, usize)>,
+    ) -> (FetchPlan, Vec<usize>) {
+        let session = self.sessions.get(&id);
+        let mut turns: Vec<_> = keys.filter_map(|(key, number)| Some((*session?.turn_of.get(key)?, number))).collect();
+        turns.sort_unstable();
+        let wanted =
+            turns.into_iter().filter_map(|(turn, number)| Some((session?.turns.get(&turn)?.wanted.clone(), number)));
+        let (wanted, numbers) = wanted.unzip();
+        (self.incremental_plan(id, wanted), numbers)
+    }
+
+    fn incremental_plan(&self, id: i32, wanted: Vec<Wanted>) -> FetchPlan {
+        let incremental = self.contains(id);
+        FetchPlan { session_id: if incremental { id } else { NO_SESSION }, incremental, wanted }
     }
 
     /// Takes note of what is answered. For an incremental fetch the result says, in the plan's order, what the answer must

@@ -74,6 +74,11 @@ impl DelayedFetch {
         &self.0
     }
 
+    /// As [`DelayedFetch::told`], without waiting.
+    pub(crate) fn take_told(&self) -> Vec<usize> {
+        std::mem::take(&mut *self.0.told.lock().expect("no code panics while it holds this lock"))
+    }
+
     /// Resolves with the partitions that have told this fetch since the last time, once there are any.
     pub async fn told(&self) -> Vec<usize> {
         std::future::poll_fn(|context: &mut Context<'_>| {

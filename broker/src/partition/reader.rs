@@ -24,7 +24,7 @@ pub struct Reader<'a> {
 }
 
 /// Bounds of a fetch as a whole.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadBounds {
     pub bytes_max: usize,
     /// Up to the last stable offset, with the aborted transactions (read_committed).
@@ -118,6 +118,11 @@ impl<'a> Reader<'a> {
         reads
     }
 
+    /// In the order of the fetch; `None` for those that cannot be read.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = Option<&Arc<Partition>>> {
+        self.found.iter().map(|found| found.as_ref().ok())
+    }
+
     /// Takes note of what consumers are given.
     pub fn count_out(&self, reads: &[PartitionRead]) {
         for (found, read) in self.found.iter().zip(reads) {
@@ -169,6 +174,10 @@ impl<'a> Reader<'a> {
             if let diverging @ Some(_) = diverging(partition, wanted) {
                 return Err(PartitionRead { diverging, ..PartitionRead::failed(ErrorCode::None, visible) });
             }
+        }
+        if wanted.fetch_offset == visible.high_watermark {
+            let aborted = self.bounds.committed_only.then(Vec::new);
+            return Err(PartitionRead { aborted, ..PartitionRead::failed(ErrorCode::None, visible) });
         }
         Ok(Look {
             partition: Arc::clone(partition),

@@ -331,6 +331,7 @@ impl PartitionWriter {
     pub fn log_started(&mut self) {
         self.replica.log_started(self.partition.view().log_start_offset());
         self.partition.publish_high_watermark(self.replica.high_watermark());
+        self.partition.waiters.tell();
         self.partition.followers.tell();
     }
 

@@ -12,6 +12,8 @@
 //!   serve consumers up to their own high watermark; what they do not have yet is error 78, and the consumer asks the leader.
 //! - Whose last record is of an epoch that ended earlier here hears where it ended (KIP-320).
 
+pub(super) mod watch;
+
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -62,24 +64,22 @@ pub async fn handle(
     let bounds = bounds(services, cx.version(), &request);
     // A full response is enough, whatever `min_bytes` asks for.
     let min_bytes = request.min_bytes.min(i32::try_from(bounds.bytes_max.max(1)).unwrap_or(i32::MAX));
-    let max_wait_ms = request.max_wait_ms;
-    let plan = match services.fetch_sessions.begin(services, session_request(services, cx.version(), request)) {
-        Ok(plan) => plan,
+    let may_wait = min_bytes > 0 && impossible.is_empty();
+    let wait_ms = if may_wait { u64::try_from(request.max_wait_ms).unwrap_or(0) } else { 0 };
+    let deadline = started + Duration::from_millis(wait_ms);
+    let request = session_request(services, cx.version(), request);
+    let read = if request.session_epoch > 0 && min_bytes <= 1 {
+        // Boxed, so that an idle connection does not carry the state of it.
+        Box::pin(watch::read(services, cx, request, bounds, deadline)).await
+    } else {
+        read_all(services, cx, request, bounds, min_bytes, deadline).await
+    };
+    let (plan, reads) = match read {
+        Ok(read) => read,
         Err(error) => return encode(cx, refused(error)),
     };
-    let mut reader = Reader::new(services, bounds, &plan.wanted);
-    authorize(services, cx, plan.session_id, &mut reader);
-    let deadline = started + Duration::from_millis(u64::try_from(max_wait_ms).unwrap_or(0));
-    let mut reads = reader.read_all().await;
-    if deadline > started && impossible.is_empty() && !is_enough(&reads, min_bytes) {
-        wait(&reader, &reads, min_bytes, deadline).await;
-        // The permission may have been revoked during the wait.
-        authorize(services, cx, plan.session_id, &mut reader);
-        reads = reader.read_all().await;
-    }
     services.warmer.warm(reads.iter().flat_map(|read| &read.slices)).await;
     services.metrics.fetched_bytes.inc_by(reads.iter().map(PartitionRead::bytes).sum());
-    reader.count_out(&reads);
     let mut answer = answer(services, cx, &plan, reads);
     answer.topics.extend(impossible);
     let reply = encode(cx, answer);
@@ -87,7 +87,30 @@ pub async fn handle(
     reply
 }
 
-/// Checks every topic of the session, including those that this request does not name.
+/// Reads every partition of the request and its session, and waits until `deadline` for `min_bytes`.
+async fn read_all(
+    services: &Services,
+    cx: &RequestContext,
+    request: SessionRequest,
+    bounds: ReadBounds,
+    min_bytes: i32,
+    deadline: Instant,
+) -> Result<(FetchPlan, Vec<PartitionRead>), ErrorCode> {
+    let plan = services.fetch_sessions.begin(services, request)?;
+    let mut reader = Reader::new(services, bounds, &plan.wanted);
+    authorize(services, cx, plan.session_id, &mut reader);
+    let mut reads = reader.read_all().await;
+    if !is_enough(&reads, min_bytes) && Instant::now() < deadline {
+        wait(&reader, &reads, min_bytes, deadline).await;
+        // The permission may have been revoked during the wait.
+        authorize(services, cx, plan.session_id, &mut reader);
+        reads = reader.read_all().await;
+    }
+    reader.count_out(&reads);
+    Ok((plan, reads))
+}
+
+/// Checks every topic that is read, including those of the session that this request does not name.
 fn authorize(services: &Services, cx: &RequestContext, session_id: i32, reader: &mut Reader<'_>) {
     if let Some(access) = Access::of(services, cx)
         && reader.refuse(|topic| access.fetch_denial(topic)) > REFUSED_IN_SESSION_MAX

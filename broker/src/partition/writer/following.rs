@@ -208,6 +208,7 @@ impl PartitionWriter {
         self.log.advance_high_watermark(self.replica.high_watermark());
         self.publish_synced_counted();
         self.partition.publish_high_watermark(self.replica.high_watermark());
+        self.partition.waiters.tell();
         self.next_fetch()
     }
 
