@@ -357,6 +357,8 @@ pub const PROPERTIES: &[Property] = &[
     number("log.flush.start.offset.checkpoint.interval.ms", Int, "60000", 1, Broker, "how often log start offsets are written"),
     number("log.index.interval.bytes", Int, "4096", 0, TopicDefault("index.interval.bytes"), "bytes of log between two index entries"),
     number("log.index.size.max.bytes", Int, "10485760", 12, TopicDefault("segment.index.bytes"), "the largest index of a segment"),
+    number("log.journal.bytes", Long, "1073741824", 1_048_576, Broker, "the largest size of a log directory's journal, which bounds the replay after a crash"),
+    other("log.journal.enable", Boolean, "true", Broker, "make small appends to all logs of a directory durable with one sync; needs feature level 11"),
     number("log.message.timestamp.after.max.ms", Long, "3600000", 0, TopicDefault("message.timestamp.after.max.ms"), "how far a timestamp may lie in the future"),
     number("log.message.timestamp.before.max.ms", Long, "9223372036854775807", 0, TopicDefault("message.timestamp.before.max.ms"), "how far a timestamp may lie in the past"),
     other("log.message.timestamp.type", Text, "CreateTime", TopicDefault("message.timestamp.type"), "whose clock stamps records: the producer's or the broker's"),

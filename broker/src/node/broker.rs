@@ -163,6 +163,9 @@ async fn run(
     let maintenance = maintenance::run(Arc::clone(services), Arc::clone(&dirs), life.ready.clone(), life.stop.clone());
     life.tasks.spawn(maintenance);
     life.tasks.spawn(super::sampler::run(Arc::clone(services), life.stop.clone()));
+    for dir in dirs.all() {
+        life.tasks.spawn(super::journals::run(Arc::clone(services), Arc::clone(dir), life.stop.clone()));
+    }
     let properties = &services.config.properties;
     let limits = ConnectionLimits::with_overrides(
         properties.size("max.connections").min(crate::transport::open_files::for_connections()),

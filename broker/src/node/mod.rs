@@ -2,6 +2,7 @@
 
 pub mod broker;
 pub mod catalog;
+mod journals;
 pub mod lifecycle;
 pub mod log_report;
 pub mod maintenance;

@@ -24,6 +24,10 @@ pub async fn close_logs(services: &Arc<Services>, dirs: &Arc<LogDirs>, broker_ep
     }
     let dirs = Arc::clone(dirs);
     let closed = tokio::task::spawn_blocking(move || {
+        for dir in dirs.all() {
+            // Marking the directory clean tries again and reports the error.
+            let _ = dir.close_journal();
+        }
         let mut failed = Vec::new();
         let logs = Mutex::new(logs.into_iter());
         let closed = Mutex::new(Vec::new());

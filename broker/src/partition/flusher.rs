@@ -1,7 +1,9 @@
 //! Threads that sync logs: blocked most of the time, so there are many, and each log directory has its own.
 //!
 //! A log has one flush under way at a time; when it ends, the owner starts the next one with everything that was written
-//! meanwhile. That is all there is to group commit.
+//! meanwhile. Small flushes of all logs share one sync of the journal.
+
+mod journal;
 
 use std::collections::{HashMap, VecDeque};
 use std::path::{Path, PathBuf};
@@ -10,12 +12,14 @@ use std::time::Instant;
 
 use thalweg_storage::{FlushOutcome, FlushTicket};
 
+use self::journal::JournalQueue;
+pub(crate) use self::journal::{Flush, FlushOwner, grouped};
 use crate::metrics::{Metrics, observe};
 
 /// The flush threads of every log directory.
 #[derive(Debug)]
 pub struct Flushers {
-    pools: HashMap<PathBuf, Arc<Pool>>,
+    pools: Vec<Arc<Pool>>,
 }
 
 /// Where the outcome of a flush goes.
@@ -27,6 +31,7 @@ struct Pool {
     metrics: Arc<Metrics>,
     state: Mutex<State>,
     work: Condvar,
+    journal: JournalQueue,
 }
 
 #[derive(Default)]
@@ -49,25 +54,43 @@ impl Flushers {
     pub fn new(dirs: impl IntoIterator<Item = PathBuf>, metrics: &Arc<Metrics>) -> Flushers {
         let pool = |dir: PathBuf| {
             let (state, work) = (Mutex::default(), Condvar::new());
-            (dir.clone(), Arc::new(Pool { dir, metrics: Arc::clone(metrics), state, work }))
+            Arc::new(Pool { dir, metrics: Arc::clone(metrics), state, work, journal: JournalQueue::new() })
         };
         Flushers { pools: dirs.into_iter().map(pool).collect() }
     }
 
     /// Syncs on a thread of `dir`; `done` is called there.
     pub fn flush(&self, dir: &Path, ticket: FlushTicket, done: Done) {
-        match self.pools.get(dir) {
+        match self.pool(dir) {
             Some(pool) => pool.push(ticket, done),
             // Not a directory of this broker: an error of the program, but the log must not wait for ever.
             None => done(ticket.sync()),
         }
     }
 
+    /// As [`Flushers::flush`], through the journal if the flush is small.
+    pub(crate) fn submit(&self, dir: &Path, flush: Flush) {
+        match self.pool(dir) {
+            Some(pool) => pool.submit(flush),
+            None => flush.owner.flushed(vec![(flush.number, flush.ticket.sync())]),
+        }
+    }
+
+    fn pool(&self, dir: &Path) -> Option<&Arc<Pool>> {
+        self.pools.iter().find(|pool| pool.dir == dir)
+    }
+
     /// How long the oldest flush under way has been running, in seconds; 0 if there is none.
     pub fn oldest_seconds(&self) -> f64 {
-        let ages = self.pools.values().filter_map(|pool| {
+        let ages = self.pools.iter().filter_map(|pool| {
             let state = pool.state.lock().expect("no code panics while it holds this lock");
-            state.running.values().map(|started| started.elapsed().as_secs_f64()).reduce(f64::max)
+            state
+                .running
+                .values()
+                .copied()
+                .chain(pool.journal.running_since())
+                .map(|started| started.elapsed().as_secs_f64())
+                .reduce(f64::max)
         });
         ages.fold(0.0, f64::max)
     }
@@ -75,9 +98,10 @@ impl Flushers {
 
 impl Drop for Flushers {
     fn drop(&mut self) {
-        for pool in self.pools.values() {
+        for pool in &self.pools {
             pool.state.lock().expect("no code panics while it holds this lock").stopping = true;
             pool.work.notify_all();
+            pool.journal.stop();
         }
     }
 }

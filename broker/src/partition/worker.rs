@@ -13,10 +13,10 @@ use thalweg_world::Clock;
 use tokio::sync::oneshot;
 use tracing::error;
 
-use super::flusher::Flushers;
+use super::flusher::{Flushers, grouped};
 use super::isr_queue::ProposalSender;
 use super::partitions::Partition;
-use super::worker_state::{Message, WorkerHandle, WorkerState};
+use super::worker_state::{Message, Question, WorkerHandle, WorkerState};
 use super::writer::PartitionWriter;
 use crate::cluster::lease::LeaseCell;
 use crate::machine::image::Image;
@@ -94,23 +94,27 @@ impl Workers {
     ///
     /// They are written here and now if the worker sleeps: waking it, and being woken by it, would take longer.
     pub async fn append(&self, appends: Vec<Append>) {
-        let mut left = appends;
-        while let Some(worker) = left.first().map(|append| append.partition.worker) {
-            let (appends, others) = left.into_iter().partition(|append| append.partition.worker == worker);
-            left = others;
-            self.append_at(&self.handles[worker], appends).await;
+        for (handle, appends) in grouped(|| self.append_inline(appends)) {
+            handle.mailbox.send_bounded(Message::Append(appends)).await;
         }
     }
 
-    async fn append_at(&self, handle: &Arc<WorkerHandle>, appends: Vec<Append>) {
-        let bytes: usize = appends.iter().map(|append| append.batch.len()).sum();
-        let appends = match bytes <= WRITTEN_HERE_MAX {
-            true => self.inline_permits.receive(appends, |appends| handle.try_run_inline(appends, WorkerState::append)),
-            false => Err(appends),
-        };
-        if let Err(appends) = appends {
-            handle.mailbox.send_bounded(Message::Append(appends)).await;
+    /// Returns the batches that were not written, by worker.
+    fn append_inline(&self, mut left: Vec<Append>) -> Vec<(&Arc<WorkerHandle>, Vec<Append>)> {
+        let mut queued = Vec::new();
+        while let Some(worker) = left.first().map(|append| append.partition.worker) {
+            let appends: Vec<Append> = left.extract_if(.., |append| append.partition.worker == worker).collect();
+            let handle = &self.handles[worker];
+            let bytes: usize = appends.iter().map(|append| append.batch.len()).sum();
+            let written = match bytes <= WRITTEN_HERE_MAX {
+                true => {
+                    self.inline_permits.receive(appends, |appends| handle.try_run_inline(appends, WorkerState::append))
+                }
+                false => Err(appends),
+            };
+            queued.extend(written.err().map(|appends| (handle, appends)));
         }
+        queued
     }
 
     /// Gives a log into the hands of its worker.
@@ -153,7 +157,25 @@ impl Workers {
 
     /// As [`Workers::ask`], without waiting for it.
     pub fn tell(&self, partition: &Arc<Partition>, order: impl FnOnce(&mut PartitionWriter) + Send + 'static) {
-        self.handles[partition.worker].mailbox.send(Message::Ask(Arc::clone(partition), Box::new(order)));
+        self.handles[partition.worker].mailbox.send(Message::Ask(vec![(partition.number, Box::new(order))]));
+    }
+
+    /// As [`Workers::tell`] for many partitions. If the tasks `are_short`, those of a sleeping worker run on the calling thread.
+    pub(crate) fn tell_each(&self, mut left: Vec<(Arc<Partition>, Question)>, are_short: bool) {
+        grouped(|| {
+            while let Some(worker) = left.first().map(|(partition, _)| partition.worker) {
+                let own = left.extract_if(.., |(partition, _)| partition.worker == worker);
+                let tasks = Message::Ask(own.map(|(partition, task)| (partition.number, task)).collect());
+                let handle = &self.handles[worker];
+                let done = match are_short {
+                    true => self.inline_permits.receive(tasks, |tasks| handle.try_control(tasks)),
+                    false => Err(tasks),
+                };
+                if let Err(tasks) = done {
+                    handle.mailbox.send(tasks);
+                }
+            }
+        });
     }
 
     /// Runs `question` for many partitions, with one message per worker; answers in the order of `asked`. For what does not
@@ -161,6 +183,16 @@ impl Workers {
     pub async fn ask_each<Q: Send + 'static, T: Send + 'static>(
         &self,
         asked: Vec<(Arc<Partition>, Q)>,
+        question: impl Fn(&mut PartitionWriter, Q) -> T + Send + Sync + Clone + 'static,
+    ) -> Vec<Result<T, Gone>> {
+        self.ask_many(asked, false, question).await
+    }
+
+    /// As [`Workers::ask_each`]. A `question` that `is_short` does no I/O, and runs on the calling thread if the worker sleeps.
+    pub(crate) async fn ask_many<Q: Send + 'static, T: Send + 'static>(
+        &self,
+        asked: Vec<(Arc<Partition>, Q)>,
+        is_short: bool,
         question: impl Fn(&mut PartitionWriter, Q) -> T + Send + Sync + Clone + 'static,
     ) -> Vec<Result<T, Gone>> {
         let mut by_worker: Vec<Vec<(usize, u64, Q)>> = self.handles.iter().map(|_| Vec::new()).collect();
@@ -173,13 +205,16 @@ impl Workers {
         for (handle, share) in self.handles.iter().zip(by_worker).filter(|(_, share)| !share.is_empty()) {
             let (sender, receiver) = oneshot::channel();
             let question = question.clone();
-            handle.mailbox.send(Message::WithWriters(Box::new(move |writers| {
+            let task = Message::WithWriters(Box::new(move |writers| {
                 let answer =
                     |(index, number, asked): (usize, u64, Q)| Some((index, question(writers.get_mut(&number)?, asked)));
                 let answers: Vec<(usize, T)> = share.into_iter().filter_map(answer).collect();
                 // Nobody waits any more: as good as answered.
                 let _ = sender.send(answers);
-            })));
+            }));
+            if let Err(task) = if is_short { handle.try_control(task) } else { Err(task) } {
+                handle.mailbox.send(task);
+            }
             receivers.push(receiver);
         }
         for receiver in receivers {
@@ -230,40 +265,43 @@ struct Worker {
 
 impl Worker {
     fn run(self) {
-        let handle = &self.handle;
         let mut messages = Vec::new();
-        let mut flushed = Vec::new();
         loop {
-            let patience = handle.state().patience();
-            handle.mailbox.take(&mut messages, patience);
-            let mut state = handle.state();
-            let mut appends = 0;
-            let mut stop = false;
-            for message in messages.drain(..) {
-                match message {
-                    Message::Append(group) => {
-                        appends += 1;
-                        state.append(group);
-                    }
-                    Message::Flushed(partition, outcome) => flushed.push((partition.number, outcome)),
-                    other => {
-                        // It must find what came before it done.
-                        state.settle(handle);
-                        stop |= state.control(other, handle);
-                    }
-                }
-            }
-            handle.mailbox.made_room(appends);
-            state.settle(handle);
-            let now = state.now();
-            for (number, outcome) in flushed.drain(..) {
-                state.flushed(number, outcome, now, handle);
-            }
-            state.flush_due(now, handle);
-            if stop {
+            let patience = self.handle.state().patience();
+            self.handle.mailbox.take(&mut messages, patience);
+            if grouped(|| self.process(&mut messages)) {
                 return;
             }
         }
+    }
+
+    /// Returns whether to stop.
+    fn process(&self, messages: &mut Vec<Message>) -> bool {
+        let handle = &self.handle;
+        let mut state = handle.state();
+        let mut flushed = Vec::new();
+        let mut appends = 0;
+        let mut stop = false;
+        for message in messages.drain(..) {
+            match message {
+                Message::Append(group) => {
+                    appends += 1;
+                    state.append(group);
+                }
+                Message::Flushed(outcomes) => flushed.extend(outcomes),
+                other => {
+                    // It must find what came before it done.
+                    state.settle(handle);
+                    stop |= state.control(other, handle);
+                }
+            }
+        }
+        handle.mailbox.made_room(appends);
+        state.settle(handle);
+        state.flushed(flushed, handle);
+        let now = state.now();
+        state.flush_due(now, handle);
+        stop
     }
 }
 

@@ -5,10 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::time::Duration;
 
 use thalweg_model::{ErrorCode, MonoTime};
-use thalweg_storage::{FlushOutcome, FlushTicket};
+use thalweg_storage::FlushOutcome;
 use tokio::sync::oneshot;
 
 use super::ack::AppendOutcome;
+use super::flusher::{Flush, FlushOwner};
 use super::mailbox::Mailbox;
 use super::partitions::Partition;
 use super::worker::WorkerEnv;
@@ -33,16 +34,17 @@ pub(super) struct WorkerState {
     due: BTreeSet<(MonoTime, u64)>,
 }
 
-pub(super) type Question = Box<dyn FnOnce(&mut PartitionWriter) + Send>;
+pub(crate) type Question = Box<dyn FnOnce(&mut PartitionWriter) + Send>;
 pub(super) type WithWriters = Box<dyn FnOnce(&mut Writers) + Send>;
 pub(super) type Writers = HashMap<u64, Box<PartitionWriter>>;
 
 pub(super) enum Message {
     /// What one connection sent at a time.
     Append(Vec<Append>),
-    Flushed(Arc<Partition>, FlushOutcome),
+    Flushed(Vec<(u64, FlushOutcome)>),
     Take(Box<PartitionWriter>),
-    Ask(Arc<Partition>, Question),
+    /// By partition number.
+    Ask(Vec<(u64, Question)>),
     /// Looks at any of a worker's logs; does not write to them.
     WithWriters(WithWriters),
     Release(Arc<Partition>, oneshot::Sender<Box<PartitionWriter>>),
@@ -63,6 +65,13 @@ impl WorkerHandle {
     /// As [`WorkerHandle::state`], after a panic too.
     pub fn state_after_panic(&self) -> MutexGuard<'_, WorkerState> {
         self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+
+    /// Handles a message as [`WorkerHandle::try_run_inline`] does.
+    pub fn try_control(self: &Arc<Self>, message: Message) -> Result<(), Message> {
+        self.try_run_inline(message, |state, message| {
+            state.control(message, self);
+        })
     }
 
     /// Does `work` here and now if the worker sleeps and its state is not locked. It sleeps only when all that was sent before
@@ -127,11 +136,24 @@ impl WorkerState {
         self.touched = touched;
     }
 
-    pub fn flushed(&mut self, number: u64, outcome: FlushOutcome, now: MonoTime, handle: &Arc<WorkerHandle>) {
-        if let Some(writer) = self.writers.get_mut(&number) {
-            writer.flushed(outcome, now);
+    pub fn flushed(&mut self, outcomes: Vec<(u64, FlushOutcome)>, handle: &Arc<WorkerHandle>) {
+        let now = self.now();
+        for (number, outcome) in outcomes {
+            if let Some(writer) = self.writers.get_mut(&number) {
+                writer.flushed(outcome, now);
+            }
+            self.after(number, now, handle);
         }
-        self.after(number, now, handle);
+    }
+
+    pub fn run_each(&mut self, tasks: Vec<(u64, Question)>, handle: &Arc<WorkerHandle>) {
+        let now = self.now();
+        for (number, task) in tasks {
+            if let Some(writer) = self.writers.get_mut(&number) {
+                task(writer);
+            }
+            self.after(number, now, handle);
+        }
     }
 
     /// Returns whether to stop.
@@ -140,12 +162,7 @@ impl WorkerState {
             Message::Take(writer) => {
                 self.writers.insert(writer.partition().number, writer);
             }
-            Message::Ask(partition, question) => {
-                if let Some(writer) = self.writers.get_mut(&partition.number) {
-                    question(writer);
-                }
-                self.after(partition.number, self.env.clock.mono(), handle);
-            }
+            Message::Ask(tasks) => self.run_each(tasks, handle),
             Message::WithWriters(task) => task(&mut self.writers),
             Message::Release(partition, sender) => {
                 if let Some(writer) = self.writers.remove(&partition.number) {
@@ -194,24 +211,18 @@ impl WorkerState {
     fn after(&mut self, number: u64, now: MonoTime, handle: &Arc<WorkerHandle>) {
         let Some(writer) = self.writers.get_mut(&number) else { return };
         if let Some(ticket) = writer.wanted_flush(now) {
-            let partition = Arc::clone(writer.partition());
-            self.flush(partition, ticket, handle);
+            let owner = Arc::clone(handle) as Arc<dyn FlushOwner>;
+            self.env.flushers.submit(&writer.partition().dir, Flush { number, ticket, owner });
         } else if let Some(due) = writer.flush_due() {
             self.due.insert((due, number));
         }
     }
+}
 
-    fn flush(&self, partition: Arc<Partition>, ticket: FlushTicket, handle: &Arc<WorkerHandle>) {
-        let handle = Arc::clone(handle);
-        let dir = partition.dir.clone();
-        let done = Box::new(move |outcome| {
-            let told = handle.try_run_inline((partition, outcome), |state, (partition, outcome)| {
-                state.flushed(partition.number, outcome, state.now(), &handle);
-            });
-            if let Err((partition, outcome)) = told {
-                handle.mailbox.send(Message::Flushed(partition, outcome));
-            }
-        });
-        self.env.flushers.flush(&dir, ticket, done);
+impl FlushOwner for WorkerHandle {
+    fn flushed(self: Arc<Self>, outcomes: Vec<(u64, FlushOutcome)>) {
+        if let Err(outcomes) = self.try_run_inline(outcomes, |state, outcomes| state.flushed(outcomes, &self)) {
+            self.mailbox.send(Message::Flushed(outcomes));
+        }
     }
 }

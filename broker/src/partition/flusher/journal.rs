@@ -1,0 +1,146 @@
+//! The journal thread of a log directory: it takes all small flushes that wait and commits them with one sync.
+
+use std::cell::RefCell;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Instant;
+
+use thalweg_storage::{FlushOutcome, FlushTicket};
+
+use super::Pool;
+use crate::metrics::observe;
+use crate::partition::mailbox::Mailbox;
+
+/// Receives the outcomes of flushes, by partition number.
+pub(crate) trait FlushOwner: Send + Sync {
+    fn flushed(self: Arc<Self>, outcomes: Vec<(u64, FlushOutcome)>);
+}
+
+pub(crate) struct Flush {
+    pub number: u64,
+    pub ticket: FlushTicket,
+    pub owner: Arc<dyn FlushOwner>,
+}
+
+pub(super) struct JournalQueue {
+    /// `None` stops the thread.
+    mailbox: Mailbox<Option<Vec<Flush>>>,
+    has_thread: OnceLock<bool>,
+    running_since: Mutex<Option<Instant>>,
+}
+
+type Collected = Vec<(Arc<Pool>, Vec<Flush>)>;
+
+thread_local! {
+    /// `Some` within [`grouped`].
+    static COLLECTED: RefCell<Option<Collected>> = const { RefCell::new(None) };
+}
+
+/// Submits the small flushes that `work` starts together when it ends. Else the first of a request would get a sync of its own.
+pub(crate) fn grouped<T>(work: impl FnOnce() -> T) -> T {
+    struct Submit;
+    impl Drop for Submit {
+        fn drop(&mut self) {
+            for (pool, flushes) in COLLECTED.take().into_iter().flatten() {
+                pool.journal.mailbox.send(Some(flushes));
+            }
+        }
+    }
+    if COLLECTED.with_borrow(Option::is_some) {
+        return work();
+    }
+    COLLECTED.set(Some(Vec::new()));
+    let _submit = Submit;
+    work()
+}
+
+impl JournalQueue {
+    pub fn new() -> JournalQueue {
+        JournalQueue { mailbox: Mailbox::new(1), has_thread: OnceLock::new(), running_since: Mutex::new(None) }
+    }
+
+    pub fn stop(&self) {
+        self.mailbox.send(None);
+    }
+
+    /// When the commit in flight began.
+    pub fn running_since(&self) -> Option<Instant> {
+        *self.running_since.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn set_running_since(&self, since: Option<Instant>) {
+        *self.running_since.lock().unwrap_or_else(PoisonError::into_inner) = since;
+    }
+}
+
+impl std::fmt::Debug for JournalQueue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("JournalQueue").field("running_since", &self.running_since).finish()
+    }
+}
+
+impl Pool {
+    pub(super) fn submit(self: &Arc<Self>, flush: Flush) {
+        if flush.ticket.journal_bytes().is_none() || !self.has_journal_thread() {
+            return self.sync_segment(flush);
+        }
+        COLLECTED.with_borrow_mut(|collected| match collected {
+            None => self.journal.mailbox.send(Some(vec![flush])),
+            Some(collected) => match collected.iter_mut().find(|(pool, _)| Arc::ptr_eq(pool, self)) {
+                Some((_, flushes)) => flushes.push(flush),
+                None => collected.push((Arc::clone(self), vec![flush])),
+            },
+        });
+    }
+
+    fn sync_segment(self: &Arc<Self>, Flush { number, ticket, owner }: Flush) {
+        self.push(ticket, Box::new(move |outcome| owner.flushed(vec![(number, outcome)])));
+    }
+
+    fn has_journal_thread(self: &Arc<Self>) -> bool {
+        *self.journal.has_thread.get_or_init(|| {
+            let pool = Arc::clone(self);
+            let thread = std::thread::Builder::new().name("journal".to_owned()).spawn(move || pool.run_journal());
+            thread
+                .inspect_err(|error| tracing::warn!(%error, "no journal thread; each log syncs its own segment"))
+                .is_ok()
+        })
+    }
+
+    fn run_journal(self: Arc<Self>) {
+        let mut messages = Vec::new();
+        loop {
+            self.journal.mailbox.take(&mut messages, None);
+            let is_stopping = messages.iter().any(Option::is_none);
+            self.commit(messages.drain(..).flatten().flatten().collect());
+            if is_stopping {
+                return;
+            }
+        }
+    }
+
+    fn commit(self: &Arc<Self>, mut flushes: Vec<Flush>) {
+        let started = Instant::now();
+        let bytes: usize = flushes.iter().filter_map(|flush| flush.ticket.journal_bytes()).sum();
+        self.journal.set_running_since(Some(started));
+        FlushTicket::write_to_journal(flushes.iter_mut().map(|flush| &mut flush.ticket));
+        self.journal.set_running_since(None);
+        let mut left_bytes = 0;
+        for flush in flushes.extract_if(.., |flush| flush.ticket.journal_bytes().is_some()) {
+            left_bytes += flush.ticket.journal_bytes().unwrap_or(0);
+            self.sync_segment(flush);
+        }
+        if !flushes.is_empty() {
+            observe(&self.metrics.flush_seconds, started.elapsed());
+            self.metrics.flushes.inc();
+            self.metrics.journal_bytes.inc_by((bytes - left_bytes) as u64);
+        }
+        grouped(|| {
+            while let Some(owner) = flushes.first().map(|flush| Arc::clone(&flush.owner)) {
+                let own = flushes.extract_if(.., |flush| Arc::ptr_eq(&flush.owner, &owner));
+                let outcomes = own.map(|flush| (flush.number, flush.ticket.sync())).collect();
+                // A panic ends that worker. The other workers still need this thread.
+                let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| owner.flushed(outcomes)));
+            }
+        });
+    }
+}
