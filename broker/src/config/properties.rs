@@ -330,7 +330,7 @@ pub const PROPERTIES: &[Property] = &[
     number("coordinators", Int, "3", 1, Cluster, "how many coordinators there should be: 1, 3 or 5; unless set, 3 and whatever more were put there by hand"),
     number("default.replication.factor", Int, "3", 1, Coordinator, "replicas of a topic whose creator does not say; unless set, as many as there are brokers if those are fewer"),
     number("fetch.max.bytes", Int, "57671680", 1_024, Broker, "the most one fetch answers, whatever the client asks"),
-    number("follower.replication.throttled.rate", Long, "10485760", 1, Running, "bytes per second that replicas moved to this broker may copy, all together; in-sync replicas are never held back"),
+    number("follower.replication.throttled.rate", Long, "9223372036854775807", 1, Running, "bytes per second for all replicas moved to this broker; by default the rate adapts to the latency of producers; in-sync replicas are never throttled"),
     number("group.initial.rebalance.delay.ms", Int, "3000", 0, Coordinator, "how long an empty group waits for more members before its first rebalance"),
     number("group.max.session.timeout.ms", Int, "1800000", 1, Coordinator, "the longest session timeout a member may ask for"),
     number("group.max.size", Int, "2147483647", 1, Coordinator, "the most members of a group"),

@@ -25,6 +25,7 @@
 pub mod addresses;
 pub(crate) mod authorizer;
 pub mod catch_up;
+pub(crate) mod client_strain;
 pub mod clients;
 pub mod delayed;
 pub mod fetch_session;

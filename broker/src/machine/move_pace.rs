@@ -1,5 +1,6 @@
 //! How fast replicas on their way in are copied: under a limit, slower while others wait for disks or processors, and faster
 //! than the limit where a move would never end otherwise.
+//! Without a limit the rate rises until producers or disks show strain, and never falls below [`ADAPTIVE_RATE_MIN`].
 //!
 //! Only those replicas ask here. What an in-sync replica copies is never held back: producers wait for it.
 
@@ -16,6 +17,10 @@ pub struct MovePace {
     /// Bytes per second at present.
     rate: u64,
     judged_at: MonoTime,
+    /// Since `judged_at`.
+    copied_bytes: u64,
+    was_strained: bool,
+    strained_at: Option<MonoTime>,
     /// How often the limit was doubled because a move made no progress under it.
     doublings: u32,
     doubled_at: MonoTime,
@@ -47,14 +52,24 @@ pub struct Limit {
 impl MovePace {
     pub fn new(now: MonoTime, rate_max: u64) -> MovePace {
         let rate = (rate_max / 4).max(1);
-        MovePace { credit: 0, counted_at: now, rate, judged_at: now, doublings: 0, doubled_at: now }
+        MovePace {
+            credit: 0,
+            counted_at: now,
+            rate,
+            judged_at: now,
+            copied_bytes: 0,
+            was_strained: false,
+            strained_at: None,
+            doublings: 0,
+            doubled_at: now,
+        }
     }
 
     /// A move has made no progress. If it is the limit that holds it, the limit is doubled for some time; gives what it is
     /// then.
     pub fn give_way(&mut self, now: MonoTime, limit: Limit) -> Option<u64> {
         let rate_max = self.rate_max(limit);
-        let is_held = self.credit < 0 && self.rate >= rate_max && !limit.is_strained;
+        let is_held = self.credit < 0 && (limit.is_adaptive() || (self.rate >= rate_max && !limit.is_strained));
         if !is_held || self.doublings == DOUBLINGS_MAX {
             return None;
         }
@@ -66,8 +81,9 @@ impl MovePace {
         Some(self.rate_max(limit))
     }
 
+    /// The limit with its doublings; without a limit, the lowest rate.
     fn rate_max(&self, limit: Limit) -> u64 {
-        limit.rate_max.saturating_mul(1 << self.doublings)
+        planned_rate(limit.rate_max).saturating_mul(1 << self.doublings)
     }
 
     /// Bytes per second at present.
@@ -77,6 +93,7 @@ impl MovePace {
 
     /// Takes note of `bytes` copied; how long to leave off before the next are asked for, if at all.
     pub fn copied(&mut self, now: MonoTime, bytes: u64, limit: Limit) -> Option<Duration> {
+        self.copied_bytes = self.copied_bytes.saturating_add(bytes);
         self.judge(now, limit);
         let rate = i64::try_from(self.rate).unwrap_or(i64::MAX).max(1);
         let earned = i128::from(rate) * now.since(self.counted_at).as_nanos() as i128 / 1_000_000_000;
@@ -98,13 +115,47 @@ impl MovePace {
             self.doublings -= 1;
             self.doubled_at = now;
         }
+        if limit.is_adaptive() {
+            return self.adapt(now, limit);
+        }
         let least = RATE_MIN.min(limit.rate_max).max(1);
         if now.since(self.judged_at) >= JUDGE_INTERVAL {
-            self.judged_at = now;
+            (self.judged_at, self.copied_bytes) = (now, 0);
             self.rate = if limit.is_strained { self.rate / 2 } else { self.rate.saturating_add(self.rate / 4 + 1) };
         }
         self.rate = self.rate.clamp(least, self.rate_max(limit).max(least));
     }
+
+    /// Follows the rate that was reached, so that halving it has an effect. Doubles it while there is no recent strain.
+    fn adapt(&mut self, now: MonoTime, limit: Limit) {
+        self.was_strained |= limit.is_strained;
+        let elapsed = now.since(self.judged_at);
+        if elapsed >= JUDGE_INTERVAL {
+            let reached = std::mem::take(&mut self.copied_bytes).saturating_mul(1000) / elapsed.as_millis() as u64;
+            self.judged_at = now;
+            self.rate = if std::mem::take(&mut self.was_strained) {
+                self.strained_at = Some(now);
+                self.rate.min(reached) / 2
+            } else if self.strained_at.is_some_and(|at| now.since(at) < PROGRESS_WINDOW) {
+                self.rate.saturating_add(self.rate / 8).min(reached.saturating_mul(2))
+            } else {
+                reached.saturating_mul(2)
+            };
+        }
+        self.rate = self.rate.max(self.rate_max(limit));
+    }
+}
+
+impl Limit {
+    /// No rate is configured.
+    pub(crate) fn is_adaptive(self) -> bool {
+        self.rate_max >= NO_LIMIT
+    }
+}
+
+/// The rate that a move can count on under this setting.
+pub(crate) fn planned_rate(rate_max: u64) -> u64 {
+    if rate_max >= NO_LIMIT { ADAPTIVE_RATE_MIN } else { rate_max }
 }
 
 impl Progress {
@@ -134,7 +185,9 @@ impl AnswerTimes {
 
 /// The part of a second whose worth of bytes may be saved up.
 const BURST_PER_SECOND: i64 = 10;
-const JUDGE_INTERVAL: Duration = Duration::from_millis(250);
+const NO_LIMIT: u64 = i64::MAX.unsigned_abs();
+const ADAPTIVE_RATE_MIN: u64 = 10 << 20;
+pub(crate) const JUDGE_INTERVAL: Duration = Duration::from_millis(250);
 /// Bytes per second that a move gets in any case, so that it ends.
 const RATE_MIN: u64 = 1 << 20;
 /// A move that has come no nearer for so long is stuck.
@@ -244,5 +297,24 @@ mod tests {
         assert_eq!(pace.rate(), 1_000);
         let none = Limit { rate_max: u64::MAX, is_strained: false };
         assert_eq!(MovePace::new(at(0), u64::MAX).copied(at(9_000), 1 << 40, none), None);
+    }
+
+    #[test]
+    fn without_a_limit_a_move_takes_what_is_spare() {
+        let mut now = MonoTime(0);
+        let mut pace = MovePace::new(now, 1);
+        // MiB copied in one second, from a leader that needs 2 ms for each.
+        let mut second = |is_strained| {
+            let (end, mut count) = (now.plus(Duration::from_secs(1)), 0);
+            while now < end {
+                let wait = pace.copied(now, 1 << 20, Limit { rate_max: NO_LIMIT, is_strained });
+                (now, count) = (now.plus(wait.unwrap_or_default() + Duration::from_millis(2)), count + 1);
+            }
+            count
+        };
+        assert_eq!([false; 3].map(&mut second)[2], 500);
+        let strained = [true; 4].map(&mut second);
+        assert!(strained[0] < 300 && (9..=11).contains(&strained[3]), "{strained:?}");
+        assert_eq!([false; 12].map(&mut second)[11], 500);
     }
 }

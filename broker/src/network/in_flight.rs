@@ -118,6 +118,7 @@ impl Pending {
                 Work::Produce(produce) => {
                     produce.finish(services, &mut out)?;
                     crate::metrics::observe(&services.metrics.produce_seconds, started.elapsed());
+                    services.produce_latency.add(started.elapsed());
                 }
                 Work::Call(call) => call.finish(&mut out)?,
             }

@@ -12,6 +12,8 @@ use tracing::{error, info, warn};
 
 use crate::Readiness;
 use crate::api::services::Services;
+use crate::machine::client_strain::ClientStrain;
+use crate::machine::move_pace::JUDGE_INTERVAL;
 use crate::metrics::DirLabel;
 use crate::partition::log_dirs::LogDirs;
 use crate::partition::writer::PartitionWriter;
@@ -39,6 +41,10 @@ pub async fn run(
     let lag_max = services.config.properties.millis("replica.lag.time.max.ms");
     let mut in_sync = tokio::time::interval((lag_max / 4).clamp(TICK_MIN, TICK_MAX));
     let mut gauges = tokio::time::interval(GAUGES_PERIOD);
+    let mut latencies = tokio::time::interval(JUDGE_INTERVAL);
+    latencies.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut strain = ClientStrain::default();
+    let mut moved_bytes = 0;
     let mut metadata_index = 0;
     let mut checkpointed_bytes = 0;
     let mut flushed_sum = 0;
@@ -70,6 +76,11 @@ pub async fn run(
                     checkpointed_bytes = written_bytes;
                     write_recovery_points(&dirs).await;
                 }
+            }
+            _ = latencies.tick() => {
+                let moved_before = std::mem::replace(&mut moved_bytes, services.metrics.moved_bytes.get());
+                let is_moving = moved_bytes > moved_before || services.metrics.partitions_moving.get() > 0;
+                services.produce_latency.end_period(&mut strain, is_moving);
             }
             _ = gauges.tick() => {
                 measure(&services, &dirs);

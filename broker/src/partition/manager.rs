@@ -14,6 +14,7 @@ use super::isr_queue::ProposalQueue;
 use super::log_dirs::LogDirs;
 use super::partitions::Partitions;
 use super::prefetcher::Prefetcher;
+use super::produce_latency::ProduceLatency;
 use super::resources::Resources;
 use super::worker::{WorkerEnv, Workers};
 use crate::cluster::context::ClusterContext;
@@ -28,6 +29,7 @@ pub struct ReplicaManager {
     pub worker_env: WorkerEnv,
     /// For all that replicas moved here copy.
     pub move_pace: Mutex<MovePace>,
+    pub(crate) produce_latency: ProduceLatency,
     pub(crate) resources: Resources,
     pub(crate) cleaner: CleanerHandle,
     workers: Workers,
@@ -63,6 +65,7 @@ impl ReplicaManager {
             worker_env,
             move_pace: Mutex::new(MovePace::new(cluster.clock.mono(), MOVE_RATE_FIRST)),
             cleaner: CleanerHandle::default(),
+            produce_latency: ProduceLatency::default(),
             resources: Resources::default(),
             proposals: Mutex::new(Some(queue)),
             dirs: OnceLock::new(),

@@ -15,6 +15,7 @@ pub mod mailbox;
 pub mod manager;
 pub mod partitions;
 pub mod prefetcher;
+pub(crate) mod produce_latency;
 pub mod reader;
 pub mod resources;
 pub mod scrubber;

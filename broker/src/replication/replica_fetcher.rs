@@ -5,9 +5,10 @@
 //! or a partition that has just been made, waits for nobody.
 
 mod entries;
+mod moves;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,12 +28,13 @@ use self::entries::Entries;
 use crate::cluster::endpoints;
 use crate::cluster::unreachable;
 use crate::machine::follower::{EpochEnd, FetchAnswer, FetchId, FetchPosition};
-use crate::machine::move_pace::{AnswerTimes, Limit, MovePace};
+use crate::machine::move_pace::{AnswerTimes, MovePace};
 use crate::machine::tombstones::RemovalMark;
 use crate::partition::fetch_link::Event;
 use crate::partition::fetch_link::{FetchCompletion, FetchLink, Next};
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
 use crate::partition::partitions::Partition;
+use crate::partition::worker_state::Question;
 use crate::partition::writer::{Copied, PartitionWriter};
 use crate::transport::peer::{Peer, PeerError};
 
@@ -60,7 +62,11 @@ struct ReplicaFetcher {
     /// For what replicas moved here copy from this leader.
     pace: MovePace,
     answer_times: AnswerTimes,
+    /// The leader's producers wait longer than usual.
+    is_leader_strained: bool,
     is_failing: bool,
+    /// `replica.fetch.backoff.ms`
+    backoff_max: Duration,
 }
 
 struct InFlight {
@@ -137,7 +143,9 @@ impl ReplicaFetcher {
             hold: None,
             pace: MovePace::new(manager.clock.mono(), u64::MAX),
             answer_times: AnswerTimes::default(),
+            is_leader_strained: false,
             is_failing: false,
+            backoff_max: manager.config.properties.millis("replica.fetch.backoff.ms"),
             manager,
         }
     }
@@ -218,8 +226,7 @@ impl ReplicaFetcher {
             Event::Ask(partition, id, position) => self.entries.ask(&partition, id, position),
             Event::Forget(number) => self.entries.forget(number),
             Event::Done(number, next) => {
-                let wait_max = self.manager.config.properties.millis("replica.fetch.backoff.ms");
-                self.entries.done(number, next, wait_max);
+                self.entries.done(number, next, self.backoff_max);
                 self.entries.pay(number);
             }
         }
@@ -276,8 +283,7 @@ impl ReplicaFetcher {
         let is_first = self.session_epoch == 0;
         let mut topics: BTreeMap<_, Vec<FetchPartition>> = BTreeMap::new();
         for (partition, position) in self.entries.take_asked(number, is_first) {
-            // Small pieces, so that what in-sync replicas copy does not stand behind them in one answer.
-            let bytes_max = if partition.is_arriving() { bytes_max.min(MOVE_BYTES_MAX) } else { bytes_max };
+            let bytes_max = if partition.is_arriving() { bytes_max.min(self.move_bytes_max()) } else { bytes_max };
             let asked = fetch_partition(partition.index, &position, bytes_max);
             topics.entry(partition.topic_id.0).or_default().push(asked);
         }
@@ -318,7 +324,11 @@ impl ReplicaFetcher {
             Some(ErrorCode::None) => {}
             code => return Err(FetchError::Refused(code.unwrap_or(ErrorCode::UnknownServerError))),
         }
+        self.is_leader_strained = response.throttle_time_ms > 0;
         let mut bytes = 0;
+        let mut tasks = Vec::new();
+        // Truncating a log or moving its start waits for the disk.
+        let mut are_appends = true;
         for topic in response.responses {
             for data in topic.partitions {
                 let here = data.records.as_ref().map_or(0, Bytes::len);
@@ -332,44 +342,29 @@ impl ReplicaFetcher {
                             self.entries.owes(partition.number, wait);
                         }
                     }
-                    self.hand_over(partition, id, position, data);
+                    are_appends &= data.error_code == 0
+                        && data.diverging_epoch.end_offset < 0
+                        && data.log_start_offset <= position.log_start_offset.0;
+                    tasks.extend(self.task(&partition, id, position, data).map(|task| (partition, task)));
                 }
             }
         }
         self.manager.metrics.replicated_bytes.inc_by(bytes as u64);
         // Behind a full answer there is more at once.
         let is_full = bytes >= self.manager.config.properties.size("replica.fetch.max.bytes") / 2;
+        self.manager.workers().tell_each(tasks, are_appends && !is_full);
         self.hold = (bytes > 0 && !is_full).then(|| Instant::now() + HOLD_MAX);
         Ok(())
     }
 
-    /// Takes note of what a replica on its way in has copied in an answer that took so long, when it lacked `lag` records; how
-    /// long it is to leave off.
-    fn moved(&mut self, partition: &Partition, bytes: usize, lag: i64, took: Duration) -> Option<Duration> {
-        let (manager, now) = (&self.manager, self.manager.clock.mono());
-        manager.metrics.moved_bytes.inc_by(bytes as u64);
-        // A full piece was there before it was asked for: nobody waited for records.
-        let is_slow = bytes >= MOVE_BYTES_MAX as usize / 2 && self.answer_times.is_slow(took);
-        let is_strained = is_slow || manager.flushers.oldest_seconds() > STRAIN_SECONDS;
-        let limit = |node, name| {
-            let rate_max = u64::try_from(manager.running_number(node, name)).unwrap_or(1);
-            Limit { rate_max, is_strained }
-        };
-        let ours = limit(manager.node_id(), "follower.replication.throttled.rate");
-        let theirs = limit(self.leader, "leader.replication.throttled.rate");
-        let is_stuck = self.entries.is_stuck(partition.number, now, lag);
-        let mut pace = manager.move_pace.lock().unwrap_or_else(PoisonError::into_inner);
-        let here = pace.copied(now, bytes as u64, ours);
-        let there = self.pace.copied(now, bytes as u64, theirs);
-        for (pace, limit) in [(&mut *pace, ours), (&mut self.pace, theirs)] {
-            if is_stuck && let Some(rate) = pace.give_way(now, limit) {
-                warn!(tp = %partition.tp(), lag, rate, "a move made no progress under its limit, which gives way for a while");
-            }
-        }
-        here.max(there)
-    }
-
-    fn hand_over(&mut self, partition: Arc<Partition>, id: FetchId, position: FetchPosition, data: PartitionData) {
+    /// The writer's task for one partition of a response.
+    fn task(
+        &mut self,
+        partition: &Partition,
+        id: FetchId,
+        position: FetchPosition,
+        data: PartitionData,
+    ) -> Option<Question> {
         let high_watermark = Offset(data.high_watermark);
         let log_start_offset = Offset(data.log_start_offset);
         let records = data.records.unwrap_or_default();
@@ -381,10 +376,7 @@ impl ReplicaFetcher {
             let end = EpochEnd { epoch, end_offset: Offset(data.diverging_epoch.end_offset) };
             FetchAnswer::Diverging { end, log_start_offset }
         } else if records.is_empty() {
-            self.manager.workers().tell(&partition, move |writer| {
-                writer.marks_heard(id, high_watermark, log_start_offset);
-            });
-            return;
+            return Some(Box::new(move |writer| writer.marks_heard(id, high_watermark, log_start_offset)));
         } else {
             FetchAnswer::Records { high_watermark, log_start_offset }
         };
@@ -395,15 +387,14 @@ impl ReplicaFetcher {
             Ok(len) => Bytes::copy_from_slice(&records[..len]),
             Err(reason) => {
                 warn!(tp = %partition.tp(), leader = %self.leader, reason, "the leader's records are not taken");
-                let wait_max = self.manager.config.properties.millis("replica.fetch.backoff.ms");
-                self.entries.done(partition.number, Next::Later, wait_max);
-                return;
+                self.entries.done(partition.number, Next::Later, self.backoff_max);
+                return None;
             }
         };
         self.entries.in_hand(partition.number);
         let duty = FetchCompletion { link: self.link.clone(), number: partition.number, id, is_done: false };
         let copied = Copied { answer, records, duty };
-        self.manager.workers().tell(&partition, move |writer| writer.apply_fetch(copied, mark));
+        Some(Box::new(move |writer| writer.apply_fetch(copied, mark)))
     }
 
     fn disconnect(&mut self) {
@@ -494,9 +485,5 @@ const CLIENT_ID: &str = "thalweg-follower";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const BACKOFF_FIRST: Duration = Duration::from_millis(1);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// Of a partition that is moved here, at a time.
-const MOVE_BYTES_MAX: i32 = 256 << 10;
-/// A sync that takes longer is a sign that the disks have enough to do.
-const STRAIN_SECONDS: f64 = 0.1;
 /// A sync that takes longer is reported on its own.
 const HOLD_MAX: Duration = Duration::from_millis(5);

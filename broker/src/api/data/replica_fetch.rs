@@ -7,6 +7,7 @@
 //! - The answer names a partition only if there is something to say: records, an error, where the logs diverge, or a higher
 //!   watermark or log start. Those marks alone wait a moment for records to go with.
 //! - For a compacted log, `snapshot_id` carries the removal mark (REPLICATION C3). Kafka uses that field only for its metadata log.
+//! - A throttle time of 1 asks the follower to slow its moves down, because producers are waiting longer than usual.
 //! - The wait ends early when the follower has sent its next request: it has something to report.
 
 use std::collections::BTreeMap;
@@ -143,7 +144,8 @@ pub async fn handle(
             () = tokio::time::sleep_until(until) => {}
         }
     };
-    let answer = connection.answer(found);
+    let mut answer = connection.answer(found);
+    answer.throttle_time_ms = i32::from(services.produce_latency.is_strained());
     let slices = answer.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.records);
     services.metrics.replica_bytes_sent.inc_by(slices.clone().map(|slice| u64::from(slice.bytes)).sum());
     services.warmer.warm(slices.map(|slice| &slice.source)).await;
@@ -175,9 +177,9 @@ impl FollowerConnection {
             }
         }
         let now = services.clock.mono();
-        let answers = services
-            .workers()
-            .ask_each(asked, move |writer, position: FetchPosition| writer.follower_fetched(now, follower, &position));
+        let answers = services.workers().ask_many(asked, true, move |writer, position: FetchPosition| {
+            writer.follower_fetched(now, follower, &position)
+        });
         for (slot, answer) in slots.into_iter().zip(answers.await) {
             verdicts.insert(slot, answer.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)));
         }

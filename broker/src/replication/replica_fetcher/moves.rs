@@ -1,0 +1,54 @@
+//! Paces the replicas that are being moved to this broker.
+
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use tracing::warn;
+
+use super::ReplicaFetcher;
+use crate::machine::move_pace::Limit;
+use crate::partition::partitions::Partition;
+
+impl ReplicaFetcher {
+    /// Bytes to request for one moving partition: few, because records for in-sync replicas share the response.
+    pub(super) fn move_bytes_max(&self) -> i32 {
+        let rate = self.manager.move_pace.lock().unwrap_or_else(PoisonError::into_inner).rate().min(self.pace.rate());
+        i32::try_from(rate / REQUESTS_PER_SECOND).unwrap_or(i32::MAX).max(PIECE_BYTES_MIN)
+    }
+
+    /// Counts the bytes of a response that `took` so long, for a replica that lacked `lag` records. Returns how long to pause it.
+    pub(super) fn moved(&mut self, partition: &Partition, bytes: usize, lag: i64, took: Duration) -> Option<Duration> {
+        let (manager, now) = (&self.manager, self.manager.clock.mono());
+        manager.metrics.moved_bytes.inc_by(bytes as u64);
+        // The leader had a full piece at once, so the time includes no wait for records.
+        let is_slow = bytes >= PIECE_BYTES_MIN as usize / 2 && self.answer_times.is_slow(took);
+        let sync_seconds = manager.flushers.oldest_seconds();
+        let limit = |node, name| {
+            let rate_max = u64::try_from(manager.running_number(node, name)).unwrap_or(1);
+            Limit { rate_max, is_strained: is_slow || sync_seconds > SLOW_SYNC_SECONDS }
+        };
+        let mut ours = limit(manager.node_id(), "follower.replication.throttled.rate");
+        if ours.is_adaptive() {
+            // A move at full speed makes syncs and responses slow, which is harmless while no producer waits.
+            ours.is_strained =
+                self.is_leader_strained || manager.produce_latency.is_strained() || sync_seconds > STALLED_SYNC_SECONDS;
+        }
+        let theirs = Some(limit(self.leader, "leader.replication.throttled.rate")).filter(|limit| !limit.is_adaptive());
+        let is_stuck = self.entries.is_stuck(partition.number, now, lag);
+        let mut shared = manager.move_pace.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pause = None;
+        for (pace, limit) in [(&mut *shared, ours)].into_iter().chain(theirs.map(|limit| (&mut self.pace, limit))) {
+            pause = pause.max(pace.copied(now, bytes as u64, limit));
+            if is_stuck && let Some(rate) = pace.give_way(now, limit) {
+                warn!(tp = %partition.tp(), lag, rate, "a move made no progress under its limit, which gives way for a while");
+            }
+        }
+        pause
+    }
+}
+
+const PIECE_BYTES_MIN: i32 = 256 << 10;
+const REQUESTS_PER_SECOND: u64 = 128;
+const SLOW_SYNC_SECONDS: f64 = 0.1;
+/// Well below the election timeout of a coordinator on the same disk.
+const STALLED_SYNC_SECONDS: f64 = 0.4;
