@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::report::{percent, times};
+use crate::report::times;
 use crate::stats::number;
 
 /// What a figure should reach.
@@ -14,8 +14,6 @@ pub struct Aim {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Bound {
-    /// A share of a bare loop, 0.6 for 60 %.
-    ShareAtLeast(f64),
     /// How many times as much as a peer.
     TimesAtLeast(f64),
     /// How many times as much as something else of ours, or as a peer.
@@ -24,54 +22,19 @@ enum Bound {
 }
 
 impl Aim {
-    pub const PRODUCE_CPU: Aim = Aim {
-        statement: "produce, batched: records per broker CPU second at least 3x Kafka's",
-        bound: Bound::TimesAtLeast(3.0),
+    pub const STOCK_RATE: Aim = Aim { statement: "top rate: at least Kafka's", bound: Bound::TimesAtLeast(1.0) };
+    pub const STOCK_LATENCY: Aim =
+        Aim { statement: "p99 at 10,000 records/s: at most Kafka's", bound: Bound::TimesAtMost(1.0) };
+    pub const STOCK_CPU: Aim =
+        Aim { statement: "broker CPU at 10,000 records/s: at most half of Kafka's", bound: Bound::TimesAtMost(0.5) };
+    pub const STOCK_SYNCS: Aim = Aim {
+        statement: "syncs at 10,000 records/s: at most 1,500 a second",
+        bound: Bound::AtMost(1500.0, "a second"),
     };
-    pub const REQUEST_CPU: Aim = Aim {
-        statement: "produce, one record a request: at most 1/5 of Kafka's broker CPU",
-        bound: Bound::TimesAtLeast(5.0),
-    };
-    pub const CONSUME: Aim = Aim {
-        statement: "consume from the page cache: at least 80 % of the bare sendfile loop",
-        bound: Bound::ShareAtLeast(0.8),
-    };
-    pub const CONSUME_CPU: Aim = Aim {
-        statement: "consume: records per broker CPU second at least 3x Kafka's",
-        bound: Bound::TimesAtLeast(3.0),
-    };
-    pub const PRODUCE: Aim = Aim {
-        statement: "produce, batched: at least 60 % of the bare receive + CRC-32C + append loop",
-        bound: Bound::ShareAtLeast(0.6),
-    };
-    pub const LATENCY: Aim = Aim {
-        statement: "p99 from produce to consume at a modest rate: at most 1/5 of Kafka's",
-        bound: Bound::TimesAtLeast(5.0),
-    };
-    pub const FLUSHED: Aim =
-        Aim { statement: "`replicated` at most 1.3x as fast as `flushed`, batched", bound: Bound::TimesAtMost(1.3) };
-    pub const START: Aim =
-        Aim { statement: "start to ready: at most 1/30 of Kafka's", bound: Bound::TimesAtLeast(30.0) };
-    pub const IDLE_MEMORY: Aim =
-        Aim { statement: "idle resident memory: at most 1/10 of Kafka's", bound: Bound::TimesAtLeast(10.0) };
     pub const PARTITION_MEMORY: Aim =
         Aim { statement: "memory of a partition: at most 8 KiB", bound: Bound::AtMost(8.0, "KiB") };
     pub const CONNECTION_MEMORY: Aim =
         Aim { statement: "memory of an idle connection: at most 16 KiB", bound: Bound::AtMost(16.0, "KiB") };
-    pub const PAPER_BATCHED_PRODUCE: Aim = Aim {
-        statement: "the paper's experiment, batched: producing at least 20x RabbitMQ and ActiveMQ",
-        bound: Bound::TimesAtLeast(20.0),
-    };
-    pub const PAPER_BATCHED_CONSUME: Aim = Aim {
-        statement: "the paper's experiment, batched: consuming at least 25x RabbitMQ and ActiveMQ",
-        bound: Bound::TimesAtLeast(25.0),
-    };
-    pub const PAPER_UNBATCHED: Aim = Aim {
-        statement: "the paper's experiment, unbatched: at least 2x RabbitMQ and ActiveMQ",
-        bound: Bound::TimesAtLeast(2.0),
-    };
-    pub const PAPER_ABOVE: Aim =
-        Aim { statement: "the paper's experiment: above Kafka and NATS JetStream", bound: Bound::TimesAtLeast(1.0) };
     pub const TRANSACTIONS: Aim =
         Aim { statement: "transactions a second: at least 2x Kafka's", bound: Bound::TimesAtLeast(2.0) };
     pub const COMMIT_LATENCY: Aim =
@@ -85,14 +48,13 @@ impl Aim {
 
     pub fn reached(&self, value: f64) -> bool {
         match self.bound {
-            Bound::ShareAtLeast(least) | Bound::TimesAtLeast(least) => value >= least,
+            Bound::TimesAtLeast(least) => value >= least,
             Bound::TimesAtMost(most) | Bound::AtMost(most, _) => value <= most,
         }
     }
 
     fn show(&self, value: f64) -> String {
         match self.bound {
-            Bound::ShareAtLeast(_) => percent(value),
             Bound::TimesAtLeast(_) | Bound::TimesAtMost(_) => times(value),
             Bound::AtMost(_, unit) => format!("{} {unit}", number(value)),
         }
@@ -102,7 +64,7 @@ impl Aim {
     fn is_worse(&self, left: f64, right: f64) -> bool {
         match self.bound {
             _ if left.is_nan() => true,
-            Bound::ShareAtLeast(_) | Bound::TimesAtLeast(_) => left < right,
+            Bound::TimesAtLeast(_) => left < right,
             Bound::TimesAtMost(_) | Bound::AtMost(..) => left > right,
         }
     }
@@ -153,17 +115,17 @@ mod tests {
     #[test]
     fn an_aim_shows_its_worst_figure_and_how_many_missed() {
         let mut judged = Judged::default();
-        judged.add(&Aim::PRODUCE, "1 KiB", 0.70);
-        judged.add(&Aim::PRODUCE, "200 B", 0.59);
-        judged.add(&Aim::FLUSHED, "small", 1.2);
+        judged.add(&Aim::STOCK_RATE, "1 KiB", 1.7);
+        judged.add(&Aim::STOCK_RATE, "200 B", 0.59);
+        judged.add(&Aim::STOCK_CPU, "small", 0.2);
         let rows: Vec<String> = judged.rows().lines().map(str::to_owned).collect();
-        assert!(rows[0].ends_with("| 59 % (200 B, worst of 2) | **missed** in 1 of 2 |"), "{}", rows[0]);
-        assert!(rows[1].ends_with("| 1.20x (small) | met |"), "{}", rows[1]);
+        assert!(rows[0].ends_with("| 0.590x (200 B, worst of 2) | **missed** in 1 of 2 |"), "{}", rows[0]);
+        assert!(rows[1].ends_with("| 0.200x (small) | met |"), "{}", rows[1]);
     }
 
     #[test]
     fn a_figure_that_was_not_measured_is_a_miss() {
-        for aim in [&Aim::CONSUME, &Aim::PARTITION_MEMORY, &Aim::FLUSHED] {
+        for aim in [&Aim::STOCK_RATE, &Aim::PARTITION_MEMORY, &Aim::STOCK_CPU] {
             let mut judged = Judged::default();
             judged.add(aim, "measured", 1.0);
             judged.add(aim, "not", f64::NAN);

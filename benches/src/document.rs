@@ -84,19 +84,19 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("B.md");
         fs::write(&path, "# By hand\n\n<!-- bench:aims -->\n<!-- /bench:aims -->\n\nAlso by hand.\n").expect("a file");
-        let run = |id, share, about| {
+        let run = |id, ratio, about| {
             let mut report = Report::default();
             report.section(id, "A title");
-            report.judge(&Aim::PRODUCE, id, share);
+            report.judge(&Aim::STOCK_RATE, id, ratio);
             rewrite(&path, &report, about).expect("a document");
         };
-        run("first", 0.7, "run 1");
+        run("first", 1.7, "run 1");
         run("second", 0.5, "run 2");
-        run("first", 0.8, "run 3");
+        run("first", 1.8, "run 3");
         let text = fs::read_to_string(&path).expect("the document");
         assert!(text.starts_with("# By hand\n\n<!-- bench:aims -->\n## Aims\n\n1 of 2 met."), "{text}");
         assert!(text.contains("Also by hand.") && text.contains("*run 2*") && !text.contains("*run 1*"), "{text}");
-        assert!(text.matches("80 % (first)").count() == 2 && !text.contains("70 %"), "{text}");
+        assert!(text.matches("1.80x (first)").count() == 2 && !text.contains("1.70x"), "{text}");
         fs::write(&path, "<!-- bench:first -->").expect("a file");
         assert!(rewrite(&path, &Report::default(), "").is_ok());
     }

@@ -17,7 +17,7 @@ var (
 	topic         = flag.String("topic", "", "the topic (required)")
 	replicaCount  = flag.Int("replicas", 1, "replicas of a new topic")
 	producerCount = flag.Int("producers", 1, "transactions: concurrent producers")
-	duration      = flag.Duration("duration", time.Second, "transactions: how long to measure")
+	duration      = flag.Duration("duration", time.Second, "stock, transactions: how long to measure")
 	recordCount   = flag.Int64("records", 2000, "fill, clean, verify: records in the log")
 	keyCount      = flag.Int64("keys", 1000, "fill, clean, verify: distinct keys among them")
 	valueBytes    = flag.Int("value-bytes", 100, "the size of a value")
@@ -26,9 +26,10 @@ var (
 func main() {
 	flag.Parse()
 	commands := map[string]func(context.Context){"transactions": transactions, "fill": fill, "clean": clean, "verify": verify}
+	commands["create"], commands["stock"], commands["remove"] = create, stock, remove
 	command := commands[flag.Arg(0)]
 	if command == nil || *broker == "" || *topic == "" {
-		log.Fatal("usage: -broker HOST:PORT -topic NAME [flags] transactions|fill|clean|verify")
+		log.Fatal("usage: -broker HOST:PORT -topic NAME [flags] create|stock|remove|transactions|fill|clean|verify")
 	}
 	time.AfterFunc(15*time.Minute, func() { log.Fatal("not finished within 15 minutes") })
 	command(context.Background())

@@ -7,7 +7,6 @@ use thalweg_model::Durability;
 
 use super::figures::Throughput;
 use super::{Bench, in_turn, of_both};
-use crate::aims::Aim;
 use crate::load::{Batch, ConsumeLoad, Limits, ProduceLoad, Target, Topic, Wanted, consume, produce};
 use crate::loops;
 use crate::plot::{Bar, Bars, Group};
@@ -32,7 +31,7 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
             if !bench.wants(&shape.describe()) {
                 continue;
             }
-            let loads = measure(bench, report, &mut table, &shape, &logs, &file)?;
+            let loads = measure(bench, &mut table, &shape, &logs, &file)?;
             let bars = bench.targets.iter().zip(&loads);
             let bars = bars.map(|(target, of)| Bar::of(&target.name, &of.k_records_per_cpu_s)).collect();
             groups.push(Group { name: shape.describe(), bars });
@@ -87,7 +86,6 @@ impl Log {
 
 fn measure(
     bench: &Bench,
-    report: &mut Report,
     table: &mut Table,
     shape: &Shape,
     logs: &[Log],
@@ -110,22 +108,19 @@ fn measure(
             Ok(())
         })?;
     }
-    row(table, &shape.describe(), "bare sendfile loop", &bare, "", "");
+    row(table, &shape.describe(), "bare sendfile loop", &bare, "");
     for (target, throughput) in bench.targets.iter().zip(&loads) {
         let share = throughput.mb_per_s.median() / bare.mb_per_s.median();
-        let verdict =
-            if target.is_thalweg { report.judge(&Aim::CONSUME, &shape.describe(), share) } else { String::new() };
-        row(table, "", &target.name, throughput, &percent(share), &verdict);
+        row(table, "", &target.name, throughput, &percent(share));
     }
     if let Some((ours, kafka)) = of_both(bench, &loads, |of| of.k_records_per_cpu_s.median()) {
-        let verdict = report.judge(&Aim::CONSUME_CPU, &shape.describe(), ours / kafka);
-        let cells = ["", "records a CPU second against Kafka", "", "", &times(ours / kafka), "", "", "", "", &verdict];
+        let cells = ["", "records a CPU second against Kafka", "", "", &times(ours / kafka), "", "", "", ""];
         table.row(cells.map(str::to_owned).to_vec());
     }
     Ok(loads)
 }
 
-fn row(table: &mut Table, load: &str, system: &str, throughput: &Throughput, share: &str, verdict: &str) {
+fn row(table: &mut Table, load: &str, system: &str, throughput: &Throughput, share: &str) {
     table.row(vec![
         load.to_owned(),
         system.to_owned(),
@@ -136,11 +131,10 @@ fn row(table: &mut Table, load: &str, system: &str, throughput: &Throughput, sha
         throughput.client_cpu_s_per_gb.show(),
         percent(throughput.client_busy.median()),
         share.to_owned(),
-        verdict.to_owned(),
     ]);
 }
 
-const HEADER: [&str; 10] = [
+const HEADER: [&str; 9] = [
     "load",
     "system",
     "MB/s",
@@ -150,5 +144,4 @@ const HEADER: [&str; 10] = [
     "client CPU, s/GB",
     "client busy",
     "of the bare loop",
-    "aim",
 ];

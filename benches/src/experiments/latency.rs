@@ -6,7 +6,6 @@ use anyhow::Result;
 use thalweg_model::Durability;
 
 use super::{Bench, in_turn, of_both};
-use crate::aims::Aim;
 use crate::load::{Batch, Latencies, LatencyLoad, Target, Topic, Wanted, latency};
 use crate::plot::{Bar, Bars, Group};
 use crate::report::{Report, Table, progress, times};
@@ -18,7 +17,7 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         "One record of 200 bytes a request, at a rate that does not wait for answers; acks=1, one partition, one \
          replica. *To ack* is until the producer has its answer, *to consumer* until a consumer that waits has the \
          record. A rate above what a system takes shows as *sent a second* below the rate, and as time in queues. \
-         `flushed` on Kafka is `flush.messages=1`. Aims are judged at the modest rate, the first; at 50 a second p99.9 is the worst of 150 or fewer.",
+         `flushed` on Kafka is `flush.messages=1`. At 50 a second p99.9 is the worst of 150 or fewer.",
     );
     let mut groups = Vec::new();
     for durability in [Durability::Replicated, Durability::Flushed] {
@@ -29,7 +28,7 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
                 table.row(figures.row(per_second, &target.name));
             }
             if per_second == modest(durability) {
-                judge(bench, report, durability, &figures);
+                compare(bench, report, durability, &figures);
                 let bars = |pick: fn(&Figures) -> &Series| {
                     bench.targets.iter().zip(&figures).map(|(target, of)| Bar::of(&target.name, pick(of))).collect()
                 };
@@ -124,11 +123,10 @@ fn once(target: &Target, durability: Durability, per_second: f64, duration: Dura
     Ok(latencies)
 }
 
-fn judge(bench: &Bench, report: &mut Report, durability: Durability, figures: &[Figures]) {
+fn compare(bench: &Bench, report: &mut Report, durability: Durability, figures: &[Figures]) {
     if let Some((ours, kafka)) = of_both(bench, figures, |figures| figures.consumer[1].median()) {
-        let verdict = report.judge(&Aim::LATENCY, &durability.to_string(), kafka / ours);
         let (rate, ratio) = (modest(durability), times(kafka / ours));
-        report.paragraph(&format!("At {rate}/s, {durability}, Kafka's p99 is {ratio} ours: {verdict}."));
+        report.paragraph(&format!("At {rate}/s, {durability}, Kafka's p99 is {ratio} ours."));
     }
 }
 

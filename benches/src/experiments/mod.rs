@@ -14,6 +14,7 @@ mod paper;
 mod produce;
 mod sendfile;
 mod start;
+mod stock;
 mod tail;
 mod transactions;
 mod unbatched;
@@ -34,6 +35,7 @@ use crate::servers::{Cluster, Kafka, Software, Thalweg};
 /// In the order in which they are run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Experiment {
+    Stock,
     Paper,
     Start,
     Loops,
@@ -64,7 +66,8 @@ impl Experiment {
             | Experiment::Latency
             | Experiment::Memory
             | Experiment::Sendfile => true,
-            Experiment::Loops
+            Experiment::Stock
+            | Experiment::Loops
             | Experiment::Control
             | Experiment::Tail
             | Experiment::Growth
@@ -77,12 +80,15 @@ impl Experiment {
 
     /// These experiments also start and warm servers of their own.
     pub fn uses_franz_go(self) -> bool {
-        matches!(self, Experiment::Transactions | Experiment::Cleaning | Experiment::Keys)
+        matches!(self, Experiment::Stock | Experiment::Transactions | Experiment::Cleaning | Experiment::Keys)
     }
 
     /// What the peers' folder is asked for.
     pub fn software(wanted: &[Experiment]) -> Vec<&'static str> {
         let mut names = vec!["kafka"];
+        if wanted.contains(&Experiment::Stock) {
+            names.extend(["java", "librdkafka"]);
+        }
         if wanted.contains(&Experiment::Paper) {
             names.extend(["rabbitmq", "activemq", "nats", "load"]);
         }
@@ -101,6 +107,7 @@ impl Experiment {
             (Experiment::Unbatched, _) => unbatched::run(bench, report),
             (Experiment::Consume, _) => consume::run(bench, report),
             (Experiment::Latency, _) => latency::run(bench, report),
+            (Experiment::Stock, Some(node)) => stock::run(bench, node, report),
             (Experiment::Start, Some(node)) => start::run(bench, node, report),
             (Experiment::Memory, Some(node)) => memory::run(bench, node, report),
             (Experiment::Sendfile, Some(node)) => sendfile::run(bench, node, report),
@@ -112,7 +119,8 @@ impl Experiment {
             (Experiment::Cleaning, Some(node)) => compaction::speed(bench, node, report),
             (Experiment::Keys, Some(node)) => compaction::memory(bench, node, report),
             (
-                Experiment::Start
+                Experiment::Stock
+                | Experiment::Start
                 | Experiment::Memory
                 | Experiment::Sendfile
                 | Experiment::Control

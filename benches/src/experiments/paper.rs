@@ -8,7 +8,6 @@ use anyhow::{Context, Result, ensure};
 use thalweg_model::Durability;
 
 use super::{Bench, in_turn};
-use crate::aims::Aim;
 use crate::load::client::{self, Messages};
 use crate::load::{Batch, Target, Topic, Wanted};
 use crate::machine;
@@ -29,7 +28,7 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         in_turn(run, &mut sides, |side| side.measure(run))?;
     }
     tables(&sides, report);
-    judge(&sides, report);
+    compare(&sides, report);
     report.plot(plot(&sides));
     sides.into_iter().try_for_each(Side::stop)
 }
@@ -300,10 +299,10 @@ impl Side {
 }
 
 /// Thalweg `replicated`, which like the peers does not wait for the disk, against each of them.
-fn judge(sides: &[Side], report: &mut Report) {
+fn compare(sides: &[Side], report: &mut Report) {
     let mut table = Table::new(&["", "batch", "times as many messages a second, producing", "consuming"]);
     for is_batched in [false, true] {
-        let Some(ours) = sides.iter().find(|side| side.is_of("Thalweg `replicated`") && side.is_batched == is_batched)
+        let Some(ours) = sides.iter().find(|side| side.is_of("Thalweg `flushed`") && side.is_batched == is_batched)
         else {
             continue;
         };
@@ -313,17 +312,9 @@ fn judge(sides: &[Side], report: &mut Report) {
         for peer in peers {
             let ratios = [Side::produced, Side::consumed]
                 .map(|figures: fn(&Side) -> &Figures| figures(ours).k_per_s.median() / figures(peer).k_per_s.median());
-            let (produce, consume) = match (peer.is_of("Kafka") || peer.is_of("NATS"), is_batched) {
-                (true, _) => (&Aim::PAPER_ABOVE, &Aim::PAPER_ABOVE),
-                (false, true) => (&Aim::PAPER_BATCHED_PRODUCE, &Aim::PAPER_BATCHED_CONSUME),
-                (false, false) => (&Aim::PAPER_UNBATCHED, &Aim::PAPER_UNBATCHED),
-            };
             let batch = if is_batched { "50" } else { "1" };
-            let mut cells = vec![format!("Thalweg `replicated` against {}", peer.name), batch.to_owned()];
-            for ((aim, ratio), way) in [produce, consume].into_iter().zip(ratios).zip(["producing", "consuming"]) {
-                let verdict = report.judge(aim, &format!("{way}, batches of {batch}, {}", peer.name), ratio);
-                cells.push(format!("{} {verdict}", times(ratio)));
-            }
+            let mut cells = vec![format!("Thalweg `flushed` against {}", peer.name), batch.to_owned()];
+            cells.extend(ratios.map(times));
             table.row(cells);
         }
     }

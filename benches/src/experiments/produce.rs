@@ -5,7 +5,6 @@ use thalweg_model::Durability;
 
 use super::figures::Throughput;
 use super::{Bench, in_turn, of_both, synced_bytes};
-use crate::aims::Aim;
 use crate::load::{Batch, Limits, ProduceLoad, Target, Topic, Wanted, produce};
 use crate::loops;
 use crate::plot::{Bar, Bars, Group};
@@ -27,7 +26,7 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     for durability in [Durability::Replicated, Durability::Flushed] {
         let mut table = Table::new(&HEADER);
         for shape in &shapes {
-            let loads = measure(bench, report, &mut table, durability, shape)?;
+            let loads = measure(bench, &mut table, durability, shape)?;
             ours.push(loads.first().map_or(f64::NAN, |throughput| throughput.mb_per_s.median()));
             let bars = bench.targets.iter().zip(&loads);
             let bars = bars.map(|(target, of)| Bar::of(&target.name, &of.k_records_per_cpu_s)).collect();
@@ -38,10 +37,9 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     }
     if bench.node.is_some() {
         let (replicated, flushed) = ours.split_at(shapes.len());
-        let mut table = Table::new(&["load", "replicated / flushed", "aim"]);
+        let mut table = Table::new(&["load", "replicated / flushed"]);
         for ((shape, replicated), flushed) in shapes.iter().zip(replicated).zip(flushed) {
-            let verdict = report.judge(&Aim::FLUSHED, &shape.describe(), replicated / flushed);
-            table.row(vec![shape.describe(), times(replicated / flushed), verdict]);
+            table.row(vec![shape.describe(), times(replicated / flushed)]);
         }
         report.table(&table);
     }
@@ -95,13 +93,7 @@ fn shapes(quick: bool) -> Vec<Shape> {
     shapes
 }
 
-fn measure(
-    bench: &Bench,
-    report: &mut Report,
-    table: &mut Table,
-    durability: Durability,
-    shape: &Shape,
-) -> Result<Vec<Throughput>> {
+fn measure(bench: &Bench, table: &mut Table, durability: Durability, shape: &Shape) -> Result<Vec<Throughput>> {
     let limits = bench.limits();
     let load = ProduceLoad {
         batch: Batch::of(shape.value_bytes, shape.batch_bytes)?,
@@ -127,24 +119,18 @@ fn measure(
             Ok(())
         })?;
     }
-    row(table, &shape.describe(), "bare loop", &bare, "", "");
+    row(table, &shape.describe(), "bare loop", &bare, "");
     let bare_median = bare.mb_per_s.median();
     if durability == Durability::Flushed {
         let share = percent(bare_synced.mb_per_s.median() / bare_median);
-        row(table, "", "bare loop + fdatasync", &bare_synced, &share, "");
+        row(table, "", "bare loop + fdatasync", &bare_synced, &share);
     }
     for (target, throughput) in bench.targets.iter().zip(&loads) {
         let share = throughput.mb_per_s.median() / bare_median;
-        let verdict = if target.is_thalweg && durability == Durability::Replicated {
-            report.judge(&Aim::PRODUCE, &shape.describe(), share)
-        } else {
-            String::new()
-        };
-        row(table, "", &target.name, throughput, &percent(share), &verdict);
+        row(table, "", &target.name, throughput, &percent(share));
     }
     if let Some((ours, kafka)) = of_both(bench, &loads, |of| of.k_records_per_cpu_s.median()) {
-        let verdict = report.judge(&Aim::PRODUCE_CPU, &format!("{durability}, {}", shape.describe()), ours / kafka);
-        let cells = ["", "records a CPU second against Kafka", "", "", &times(ours / kafka), "", "", "", "", &verdict];
+        let cells = ["", "records a CPU second against Kafka", "", "", &times(ours / kafka), "", "", "", ""];
         table.row(cells.map(str::to_owned).to_vec());
     }
     Ok(loads)
@@ -161,7 +147,7 @@ fn once(target: &Target, durability: Durability, load: &ProduceLoad) -> Result<c
     Ok(outcome)
 }
 
-fn row(table: &mut Table, load: &str, system: &str, throughput: &Throughput, share: &str, verdict: &str) {
+fn row(table: &mut Table, load: &str, system: &str, throughput: &Throughput, share: &str) {
     table.row(vec![
         load.to_owned(),
         system.to_owned(),
@@ -172,11 +158,10 @@ fn row(table: &mut Table, load: &str, system: &str, throughput: &Throughput, sha
         throughput.client_cpu_s_per_gb.show(),
         percent(throughput.client_busy.median()),
         share.to_owned(),
-        verdict.to_owned(),
     ]);
 }
 
-const HEADER: [&str; 10] = [
+const HEADER: [&str; 9] = [
     "load",
     "system",
     "MB/s",
@@ -186,7 +171,6 @@ const HEADER: [&str; 10] = [
     "client CPU, s/GB",
     "client busy",
     "of the bare loop",
-    "aim",
 ];
 /// A just-in-time compiler gets some; a native broker does not need it.
 const WARM_UP: std::time::Duration = std::time::Duration::from_millis(200);

@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::{Bench, Node};
-use crate::aims::Aim;
 use crate::plot::{Bar, Bars, Group};
 use crate::report::{Report, Table, progress, times};
 use crate::servers::{Cluster, Kafka, Thalweg};
@@ -40,10 +39,8 @@ pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     if bench.software.get("kafka").is_ok() {
         let ratio = |pick: fn(&Figures) -> &Series| pick(&kafka.again).median() / pick(&ours.again).median();
         let (start, memory) = (ratio(|figures| &figures.ready_ms), ratio(|figures| &figures.resident_mb));
-        let start_verdict = report.judge(&Aim::START, "as a clean stop left it", start);
-        let memory_verdict = report.judge(&Aim::IDLE_MEMORY, "as a clean stop left it", memory);
         report.paragraph(&format!(
-            "As a clean stop left it, Kafka takes {} as long to be ready ({start_verdict}) and {} the memory ({memory_verdict}).",
+            "As a clean stop left it, Kafka takes {} as long to be ready and {} the memory.",
             times(start),
             times(memory)
         ));

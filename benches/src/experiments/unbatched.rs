@@ -4,7 +4,6 @@ use anyhow::Result;
 use thalweg_model::Durability;
 
 use super::{Bench, in_turn, of_both};
-use crate::aims::Aim;
 use crate::load::{Batch, Limits, ProduceLoad, Target, Topic, Wanted, produce};
 use crate::loops;
 use crate::plot::{Bar, Bars, Group};
@@ -27,7 +26,7 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
             }
             let limits = Limits { bytes: u64::MAX, ..bench.limits() };
             let load = ProduceLoad { in_flight, limits, timed: true, ..ProduceLoad::one_request_each(&batch, 1) };
-            let figures = measure(bench, report, &mut table, durability, &load)?;
+            let figures = measure(bench, &mut table, durability, &load)?;
             let bars = bench.targets.iter().zip(&figures);
             let bars = bars.map(|(target, figures)| Bar::of(&target.name, &figures.server_us)).collect();
             groups.push(Group { name: format!("{durability}, {in_flight} in flight"), bars });
@@ -67,13 +66,7 @@ impl Figures {
     }
 }
 
-fn measure(
-    bench: &Bench,
-    report: &mut Report,
-    table: &mut Table,
-    durability: Durability,
-    load: &ProduceLoad,
-) -> Result<Vec<Figures>> {
+fn measure(bench: &Bench, table: &mut Table, durability: Durability, load: &ProduceLoad) -> Result<Vec<Figures>> {
     let mut bare = Figures::default();
     let mut loads: Vec<Figures> = vec![Figures::default(); bench.targets.len()];
     let name = format!("{durability}, {} in flight", load.in_flight);
@@ -89,8 +82,7 @@ fn measure(
         table.row(figures.row("", &target.name));
     }
     if let Some((ours, kafka)) = of_both(bench, &loads, |of| of.server_us.median()) {
-        let verdict = report.judge(&Aim::REQUEST_CPU, &name, kafka / ours);
-        let cells = ["", "Kafka's broker CPU against ours", "", &times(kafka / ours), &verdict, "", "", ""];
+        let cells = ["", "Kafka's broker CPU against ours", "", &times(kafka / ours), "", "", "", ""];
         table.row(cells.map(str::to_owned).to_vec());
     }
     Ok(loads)
