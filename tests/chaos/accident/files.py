@@ -125,6 +125,13 @@ def directory_file(step: Step) -> None:
     lead_and_look_up(step, 0)
 
 
+def journal_file(step: Step) -> None:
+    """Only a node that was killed has a journal to replay."""
+    step.load.until_written()
+    damage_one(step, lambda: (step.home / "logs").glob("thalweg.journal.*"))
+    lead_and_look_up(step, 0)
+
+
 def checkpoint_digit(step: Step) -> None:
     """Checkpoints have no checksum: a wrong log start offset, high watermark, recovery point or leader epoch looks valid."""
     log = step.load.logs[step.tp]
