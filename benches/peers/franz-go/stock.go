@@ -52,10 +52,11 @@ func remove(ctx context.Context) {
 
 // stock runs producers and one consumer. It prints "begin", then for each window the records consumed a second and their
 // p50 and p99 latency in ms. A key starts with the time at which its record was due, in Unix microseconds.
+// Without a rate there is one window, which lasts until the consumer has every record.
 func stock(ctx context.Context) {
-	ends := must(kadm.NewClient(connect()).ListEndOffsets(ctx, *topic))
-	check(ends.Error())
+	ends := endOffsets(ctx)
 	consumer := connect(kgo.ConsumePartitions(ends.Offsets().KOffsets()))
+	var consumed atomic.Int64
 	var lock sync.Mutex
 	var latencies []int64
 	flowing := make(chan struct{})
@@ -71,6 +72,7 @@ func stock(ctx context.Context) {
 				latencies = append(latencies, now-int64(binary.BigEndian.Uint64(record.Key)))
 			}
 			lock.Unlock()
+			consumed.Add(int64(fetches.NumRecords()))
 		}
 	}()
 	take := func() (taken []int64, at time.Time) {
@@ -83,13 +85,20 @@ func stock(ctx context.Context) {
 	if *external != "" {
 		start = startExternalProducers
 	}
-	defer start(ctx)()
+	stop := sync.OnceFunc(start(ctx))
+	defer stop()
 	<-flowing
 	time.Sleep(*lead)
 	_, began := take()
 	fmt.Println("begin")
 	for range *windowCount {
 		time.Sleep(*duration)
+		if *recordRate == 0 {
+			stop()
+			for produced := sum(endOffsets(ctx)) - sum(ends); consumed.Load() < produced; {
+				time.Sleep(time.Millisecond)
+			}
+		}
 		window, ended := take()
 		if len(window) == 0 {
 			log.Fatal("no record arrived during the measurement")
@@ -99,6 +108,17 @@ func stock(ctx context.Context) {
 		fmt.Printf("%.0f %.2f %.2f\n", float64(len(window))/ended.Sub(began).Seconds(), ms(50), ms(99))
 		began = ended
 	}
+}
+
+func endOffsets(ctx context.Context) kadm.ListedOffsets {
+	ends := must(kadm.NewClient(connect()).ListEndOffsets(ctx, *topic))
+	check(ends.Error())
+	return ends
+}
+
+func sum(offsets kadm.ListedOffsets) (total int64) {
+	offsets.Each(func(listed kadm.ListedOffset) { total += listed.Offset })
+	return total
 }
 
 func startOwnProducers(ctx context.Context) (stop func()) {

@@ -42,9 +42,10 @@ pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     report.section("stock", "Stock clients on default settings");
     report.paragraph(
         "Four producers send keyed, uncompressed records of 1 KiB with `acks=all` and 5 ms of linger, and one franz-go \
-         consumer reads them. Rates are those at the consumer. Latency runs from the time a record was due until the consumer \
+         consumer reads them. Latency runs from the time a record was due until the consumer \
          has it. Thalweg syncs every record before it acknowledges it, and Kafka does not. A run measures 3 s at 10,000 \
-         records a second, then 2 s at the top rate, each after 1 s of the same load (Java: 4 s). With three replicas, \
+         records a second, after 1 s of the same load (Java: 4 s). For the top rate, producers send for 3 s (Java: 6 s), and \
+         the time ends when the consumer has every record. With three replicas, \
          all three nodes share the cores and the disk.",
     );
     let mut table = Table::new(&HEADER);
@@ -153,7 +154,9 @@ impl Load<'_> {
     }
 
     fn measure(&self, cluster: &Cluster, rate: u32, seconds: u32) -> Result<[f64; 4]> {
-        let Load { topic, lead_s, .. } = self;
+        let topic = &self.topic;
+        // At the top rate, a lead would leave a backlog that counts for the measurement.
+        let (lead_s, seconds) = if rate == 0 { (0, self.lead_s + seconds) } else { (self.lead_s, seconds) };
         let flags = format!(
             "-broker={} -topic={topic} -rate={rate} -lead={lead_s}s -duration={seconds}s",
             cluster.target().address
