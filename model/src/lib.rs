@@ -10,6 +10,7 @@ pub mod invariant;
 pub mod mutant;
 pub mod offset;
 pub mod partition;
+pub mod quota;
 pub mod time;
 pub mod topic;
 pub mod topic_config;

@@ -115,6 +115,8 @@ apis! {
     45 AlterPartitionReassignments known 0..=1, flexible 0, served 0..=1;
     46 ListPartitionReassignments known 0..=0, flexible 0, served 0..=0;
     47 OffsetDelete known 0..=0, flexible i16::MAX, served 0..=0;
+    48 DescribeClientQuotas known 0..=1, flexible 1, served 0..=1;
+    49 AlterClientQuotas known 0..=1, flexible 1, served 0..=1;
     50 DescribeUserScramCredentials known 0..=0, flexible 0, served 0..=0;
     51 AlterUserScramCredentials known 0..=0, flexible 0, served 0..=0;
     55 DescribeQuorum known 0..=2, flexible 0, served 0..=2;

@@ -67,6 +67,11 @@ pub trait Structure: Sized + Default {
     /// The declaration, for tests that walk it.
     fn fields() -> Vec<FieldSpec>;
 
+    /// The field `throttle_time_ms`, which most responses have.
+    fn throttle_time_ms_mut(&mut self) -> Option<&mut i32> {
+        None
+    }
+
     /// Reads the section of tagged fields; skips what is unknown.
     ///
     /// # Errors
@@ -120,6 +125,7 @@ number!(i16, i16, put_i16, Int16);
 number!(u16, u16, put_u16, Int16);
 number!(i32, i32, put_i32, Int32);
 number!(i64, i64, put_i64, Int64);
+number!(f64, f64, put_f64, Int64);
 
 impl Field for bool {
     fn read(reader: &mut Reader, _: Context, _: bool) -> Result<bool, DecodeError> {

@@ -107,6 +107,8 @@ macro_rules! structure {
                 Ok(())
             }
 
+            $(throttle_accessor! { $field })*
+
             fn fields() -> Vec<$crate::codec::FieldSpec> {
                 vec![$($crate::codec::FieldSpec {
                     name: stringify!($field),
@@ -174,6 +176,15 @@ macro_rules! message {
             const FLEXIBLE_FROM: i16 = $flexible;
         }
     };
+}
+
+macro_rules! throttle_accessor {
+    (throttle_time_ms) => {
+        fn throttle_time_ms_mut(&mut self) -> Option<&mut i32> {
+            Some(&mut self.throttle_time_ms)
+        }
+    };
+    ($other:ident) => {};
 }
 
 macro_rules! field_default {

@@ -79,6 +79,10 @@ impl Reader {
         self.array().map(i64::from_be_bytes)
     }
 
+    pub(super) fn f64(&mut self) -> Result<f64, DecodeError> {
+        self.array().map(f64::from_be_bytes)
+    }
+
     /// `N` bytes by value.
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         let mut bytes = [0; N];

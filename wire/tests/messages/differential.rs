@@ -83,6 +83,8 @@ fn oracles() -> Vec<Oracle> {
         AlterPartitionReassignmentsRequest AlterPartitionReassignmentsResponse,
         ListPartitionReassignmentsRequest ListPartitionReassignmentsResponse,
         OffsetDeleteRequest OffsetDeleteResponse,
+        DescribeClientQuotasRequest DescribeClientQuotasResponse,
+        AlterClientQuotasRequest AlterClientQuotasResponse,
         DescribeUserScramCredentialsRequest DescribeUserScramCredentialsResponse,
         AlterUserScramCredentialsRequest AlterUserScramCredentialsResponse,
         DescribeQuorumRequest DescribeQuorumResponse,
