@@ -12,6 +12,7 @@ use thalweg_proto::v1::{
     SecurityResult,
 };
 
+use super::quotas::Quotas;
 use super::state::ReplayError;
 use super::{Outcome, error};
 
@@ -21,6 +22,7 @@ pub(super) struct Security {
     /// By user and mechanism.
     credentials: BTreeMap<(String, i32), ScramCredentialRecord>,
     pub decoy_key: Option<DecoyKeyRecord>,
+    pub quotas: Quotas,
 }
 
 type Decided = Result<(Vec<SecurityResult>, Vec<Kind>), KafkaError>;
@@ -48,6 +50,7 @@ impl Security {
         let acls = self.acls.iter().map(|acl| Kind::Acl(acl.into()));
         acls.chain(self.credentials.values().cloned().map(Kind::ScramCredential))
             .chain(self.decoy_key.clone().map(Kind::DecoyKey))
+            .chain(self.quotas.records())
     }
 
     pub fn decide(&self, request: &AlterSecurityRequest) -> (Outcome, Vec<Record>) {
@@ -55,6 +58,9 @@ impl Security {
             Some(Change::CreateAcls(change)) => self.create_acls(&change.acls),
             Some(Change::DeleteAcls(change)) => self.delete_acls(&change.filters),
             Some(Change::AlterUsers(change)) => self.alter_users(change),
+            Some(Change::AlterQuotas(change)) => {
+                check_count(change.quotas.len()).and_then(|()| Ok((Vec::new(), self.quotas.alter(&change.quotas)?)))
+            }
             None => Err(error(ErrorCode::InvalidRequest, "no request")),
         };
         match decided {
@@ -166,6 +172,15 @@ impl Security {
             );
         }
         Ok((results, kinds))
+    }
+}
+
+pub(super) fn level(request: &AlterSecurityRequest) -> u32 {
+    match request.change {
+        Some(Change::AlterQuotas(_)) => thalweg_proto::LEVEL_OF_QUOTAS,
+        Some(Change::CreateAcls(_) | Change::DeleteAcls(_) | Change::AlterUsers(_)) | None => {
+            thalweg_proto::LEVEL_OF_SECURITY
+        }
     }
 }
 
