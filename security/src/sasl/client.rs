@@ -6,13 +6,15 @@ use super::{SaslError, SaslMechanism, attribute, decode, encode, escape_name, ut
 use crate::Secret;
 use crate::scram::{Credential, ITERATIONS, Mechanism, salted_password};
 
-/// One login. PLAIN: `SentPassword`, `Ended`. SCRAM: `SentFirst`, `SentProof`, `Ended`. Any error leads to `Ended`.
+/// One login. PLAIN: `SentPassword`, `Ended`. SCRAM: `SentFirst`, `SentProof`, `Ended`. OAUTHBEARER: `SentToken`, `Ended`.
+/// Any error leads to `Ended`.
 pub struct ClientExchange {
     state: State,
 }
 
 enum State {
     SentPassword,
+    SentToken,
     SentFirst { mechanism: Mechanism, password: Secret, nonce: String, first: String },
     SentProof { server_signature: Vec<u8> },
     Ended,
@@ -23,6 +25,9 @@ impl ClientExchange {
     pub fn start(mechanism: SaslMechanism, user: &str, password: &Secret, nonce: String) -> (ClientExchange, Vec<u8>) {
         let (token, state) = match mechanism {
             SaslMechanism::Plain => (format!("\0{user}\0{}", password.expose()), State::SentPassword),
+            SaslMechanism::OAuthBearer => {
+                (format!("{HEADER}\x01auth=Bearer {}\x01\x01", password.expose()), State::SentToken)
+            }
             SaslMechanism::Scram(mechanism) => {
                 let first = format!("n={},r={nonce}", escape_name(user));
                 (format!("{HEADER}{first}"), State::SentFirst { mechanism, password: password.clone(), nonce, first })
@@ -41,6 +46,8 @@ impl ClientExchange {
         let fields = &mut message.split(',');
         match state {
             State::SentPassword => Ok(None),
+            // A challenge reports an error. The server ends the login when the client has acknowledged it.
+            State::SentToken => Ok((!token.is_empty()).then(|| vec![1])),
             State::SentFirst { mechanism, password, nonce, first } => {
                 let full_nonce = attribute(fields, "r=")?;
                 let salt = decode(attribute(fields, "s=")?)?;

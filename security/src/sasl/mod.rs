@@ -1,4 +1,4 @@
-//! Both sides of SCRAM (RFC 5802) and PLAIN (RFC 4616) as pure machines: tokens in, tokens out.
+//! Both sides of SCRAM (RFC 5802), PLAIN (RFC 4616) and OAUTHBEARER (RFC 7628) as pure machines: tokens in, tokens out.
 
 mod client;
 mod server;
@@ -17,12 +17,14 @@ pub use server::{CredentialStore, PasswordCheck, ServerExchange, ServerStep};
 
 use crate::scram::Mechanism;
 
-/// How a client proves that it knows a password.
+/// How a client proves its identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SaslMechanism {
     /// Sends the password itself; safe only inside TLS.
     Plain,
     Scram(Mechanism),
+    /// Sends an access token in place of the password; safe only inside TLS.
+    OAuthBearer,
 }
 
 /// Why an exchange failed. A server logs it and never tells the client. No variant quotes a token.
@@ -46,6 +48,7 @@ impl SaslMechanism {
     pub fn name(self) -> &'static str {
         match self {
             SaslMechanism::Plain => "PLAIN",
+            SaslMechanism::OAuthBearer => "OAUTHBEARER",
             SaslMechanism::Scram(mechanism) => mechanism.name(),
         }
     }
@@ -63,11 +66,19 @@ impl FromStr for SaslMechanism {
     fn from_str(text: &str) -> Result<SaslMechanism, String> {
         match text.to_ascii_uppercase().as_str() {
             "PLAIN" => Ok(SaslMechanism::Plain),
+            "OAUTHBEARER" => Ok(SaslMechanism::OAuthBearer),
             name => Mechanism::from_name(name).map(SaslMechanism::Scram).ok_or_else(|| {
-                format!("SASL mechanism '{text}' is not supported; use SCRAM-SHA-256, SCRAM-SHA-512 or PLAIN")
+                format!(
+                    "SASL mechanism '{text}' is not supported; use SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or OAUTHBEARER"
+                )
             }),
         }
     }
+}
+
+/// The syntax of RFC 6750, 2.1.
+pub(crate) fn is_bearer_token(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte))
 }
 
 /// The value of the next field, which must start with `prefix`.

@@ -1,6 +1,6 @@
 //! The server's side of a login. An unknown user gets a decoy credential, and fails at the same step as a wrong password.
 
-use super::{SaslError, SaslMechanism, attribute, decode, encode, unescape_name, utf8};
+use super::{SaslError, SaslMechanism, attribute, decode, encode, is_bearer_token, unescape_name, utf8};
 use crate::Secret;
 use crate::scram::{Credential, ITERATIONS, Mechanism, SALT_BYTES, salted_password};
 
@@ -13,7 +13,7 @@ pub trait CredentialStore {
     fn decoy_key(&self) -> &[u8];
 }
 
-/// One login. PLAIN: `Start`, `Ended`. SCRAM: `Start`, `Challenged`, `Ended`. Any error leads to `Ended`.
+/// One login. PLAIN and OAUTHBEARER: `Start`, `Ended`. SCRAM: `Start`, `Challenged`, `Ended`. Any error leads to `Ended`.
 pub struct ServerExchange {
     state: State,
     user: Option<String>,
@@ -25,6 +25,8 @@ pub enum ServerStep {
     Challenge(Vec<u8>),
     /// The user is authenticated if [`PasswordCheck::run`] succeeds; then send an empty token.
     Check(PasswordCheck),
+    /// Validate this access token, whose user must equal [`ServerExchange::user`] if that is set; then send an empty token.
+    Validate(Secret),
     /// The user is authenticated; send this token.
     Authenticated(Vec<u8>),
 }
@@ -77,6 +79,7 @@ impl ServerExchange {
             State::Start { mechanism: SaslMechanism::Scram(mechanism), server_nonce } => {
                 self.challenge(mechanism, &server_nonce, utf8(token)?, store)
             }
+            State::Start { mechanism: SaslMechanism::OAuthBearer, .. } => self.bearer(utf8(token)?),
             State::Challenged(challenge) => {
                 // Looked up again, because the user may have been deleted since the challenge.
                 let candidate = Candidate::find(store, self.user().unwrap_or_default(), challenge.mechanism);
@@ -98,6 +101,24 @@ impl ServerExchange {
         }
         let candidates = Mechanism::ALL.map(|mechanism| Candidate::find(store, user, mechanism));
         Ok(ServerStep::Check(PasswordCheck { password: Secret::new(password.to_owned()), candidates }))
+    }
+
+    /// Ignores extensions (KIP-342).
+    fn bearer(&mut self, message: &str) -> Result<ServerStep, SaslError> {
+        let mut fields = message.strip_suffix("\x01\x01").ok_or(SaslError::Malformed)?.split('\x01');
+        let identity = attribute(&mut fields, "n,")?.strip_suffix(',').ok_or(SaslError::Malformed)?;
+        if !identity.is_empty() {
+            let name = unescape_name(identity.strip_prefix("a=").ok_or(SaslError::Malformed)?)?;
+            self.user = Some(name).filter(|name| !name.is_empty());
+        }
+        let values: Vec<&str> = fields.filter_map(|field| field.strip_prefix("auth=")).collect();
+        let [value] = values[..] else { return Err(SaslError::Malformed) };
+        match value.split_once(' ') {
+            Some((scheme, token)) if scheme.eq_ignore_ascii_case("Bearer") && is_bearer_token(token.trim_start()) => {
+                Ok(ServerStep::Validate(Secret::new(token.trim_start().to_owned())))
+            }
+            Some(_) | None => Err(SaslError::Malformed),
+        }
     }
 
     fn challenge(

@@ -31,6 +31,7 @@ impl OneUser {
     fn respond(&self, server: &mut ServerExchange, token: &str) -> Result<String, SaslError> {
         match server.step(token.as_bytes(), self)? {
             ServerStep::Challenge(token) | ServerStep::Authenticated(token) => Ok(String::from_utf8(token).unwrap()),
+            ServerStep::Validate(token) => Ok(token.expose().to_owned()),
             ServerStep::Check(check) => check.run().map(|()| String::new()),
         }
     }
