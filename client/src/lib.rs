@@ -87,6 +87,7 @@ pub use producer::{
 };
 pub use security::Security;
 pub use thalweg_model::{ErrorCode, Offset, Timestamp, TopicPartition};
+pub use thalweg_security::oauth::{Endpoint as OAuthEndpoint, TokenSource};
 pub use thalweg_security::sasl::SaslMechanism;
 pub use thalweg_security::scram::Mechanism as ScramMechanism;
 pub use thalweg_security::tls::Identity;

@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::Path;
 
 use thalweg_security::Secret;
+use thalweg_security::oauth::TokenSource;
 use thalweg_security::sasl::SaslMechanism;
 use thalweg_security::tls::{self, Identity};
 use tokio_rustls::TlsConnector;
@@ -30,10 +31,9 @@ pub struct Security {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct SaslCredentials {
-    pub mechanism: SaslMechanism,
-    pub user: String,
-    pub password: Secret,
+pub(crate) enum SaslCredentials {
+    Password { mechanism: SaslMechanism, user: String, password: Secret },
+    Token(TokenSource),
 }
 
 impl Security {
@@ -51,10 +51,18 @@ impl Security {
     }
 
     /// Logs in on every connection, and again before a session expires (KIP-368). Apache Kafka must be 2.2 or newer.
+    /// With OAUTHBEARER, `password` is a fixed access token.
     #[must_use]
     pub fn sasl(self, mechanism: SaslMechanism, user: impl Into<String>, password: impl Into<String>) -> Security {
-        let credentials = SaslCredentials { mechanism, user: user.into(), password: Secret::new(password.into()) };
+        let credentials =
+            SaslCredentials::Password { mechanism, user: user.into(), password: Secret::new(password.into()) };
         Security { sasl: Some(credentials), ..self }
+    }
+
+    /// Logs in with OAUTHBEARER, with a current token from `source` each time.
+    #[must_use]
+    pub fn oauth(self, source: TokenSource) -> Security {
+        Security { sasl: Some(SaslCredentials::Token(source)), ..self }
     }
 }
 

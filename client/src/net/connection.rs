@@ -11,17 +11,18 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use thalweg_model::ErrorCode;
 use thalweg_wire::api::ApiKey;
-use thalweg_wire::codec::{Message, Reader, Request};
+use thalweg_wire::codec::{Message, Reader, Request, Structure};
 use thalweg_wire::frame::FrameDecoder;
 use thalweg_wire::header::{decode_response_header, encode_request};
 use thalweg_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 use tracing::debug;
 
 use self::writer::Writer;
-use super::stream::{self, ReadHalf};
+use super::stream::{self, ReadHalf, SocketHandle};
 use super::versions::OfferedVersions;
 use crate::error::{ClientError, Result};
 use crate::security::Security;
@@ -62,6 +63,7 @@ struct Shared {
     outgoing: mpsc::Sender<Outgoing>,
     permits: Arc<Semaphore>,
     pending: Arc<Mutex<Pending>>,
+    socket: SocketHandle,
     tasks: [AbortHandle; 2],
 }
 
@@ -71,6 +73,8 @@ struct Pending {
     waiting: VecDeque<Waiting>,
     /// Set once; nothing is added after it.
     closed: Option<ClientError>,
+    /// The broker reads no request before this time, so none is written (KIP-219).
+    throttled_until: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -98,7 +102,7 @@ impl Connection {
     pub(crate) async fn open(address: &str, config: ConnectionConfig) -> Result<Connection> {
         let connecting =
             tokio::time::timeout(config.connect_timeout, stream::connect(address, config.security.tls.as_ref())).await;
-        let (read, write) = match connecting {
+        let (read, write, socket) = match connecting {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return Err(disconnected(address, describe_io(&error))),
             Err(_) => {
@@ -126,6 +130,7 @@ impl Connection {
             correlation_ids: AtomicI32::new(0),
             outgoing,
             pending,
+            socket,
             tasks: [writer.abort_handle(), reader.abort_handle()],
         };
         shared.offered = negotiate(&shared).await?;
@@ -200,10 +205,17 @@ impl<R: Request> Answer<R> {
     /// told apart from the answer that is missing.
     pub(crate) async fn wait(self) -> Result<R::Response> {
         let address = self.connection.address().to_owned();
-        match tokio::time::timeout(self.timeout, self.receiver).await {
-            Ok(Ok(body)) => decode::<R::Response>(&body?, self.version, R::KEY.name(), &address),
-            Ok(Err(_)) => Err(self.connection.shared.closed_error()),
-            Err(_) => {
+        let shared = &self.connection.shared;
+        match timeout_unthrottled(&shared.pending, self.timeout, self.receiver).await {
+            Some(Ok(body)) => {
+                let mut response = decode::<R::Response>(&body?, self.version, R::KEY.name(), &address)?;
+                if let Some(ms @ 1..) = response.throttle_time_ms_mut().copied() {
+                    shared.throttle(Duration::from_millis(ms.unsigned_abs().into()));
+                }
+                Ok(response)
+            }
+            Some(Err(_)) => Err(shared.closed_error()),
+            None => {
                 let error = ClientError::TimedOut { what: R::KEY.name(), address, after: self.timeout };
                 self.connection.close(error.clone());
                 Err(error)
@@ -213,6 +225,13 @@ impl<R: Request> Answer<R> {
 }
 
 impl Shared {
+    fn throttle(&self, time: Duration) {
+        debug!(address = self.address, ?time, "throttled by a quota");
+        self.socket.allow_stall(time * u32::try_from(self.config.in_flight_max).unwrap_or(u32::MAX));
+        let mut pending = lock(&self.pending);
+        pending.throttled_until = pending.throttled_until.max(Some(Instant::now() + time));
+    }
+
     fn version(&self, key: ApiKey, ours: &RangeInclusive<i16>) -> Result<i16> {
         self.offered.highest_common(key, ours).ok_or_else(|| ClientError::UnsupportedApi {
             api: key.name(),
@@ -252,6 +271,21 @@ impl Drop for Shared {
             task.abort();
         }
     }
+}
+
+/// A timeout that starts again at the end of a throttle. `None` if it expires.
+async fn timeout_unthrottled<F: Future>(pending: &Mutex<Pending>, limit: Duration, future: F) -> Option<F::Output> {
+    let (mut future, mut remaining) = (std::pin::pin!(future), limit);
+    loop {
+        if let Ok(output) = tokio::time::timeout(remaining, &mut future).await {
+            return Some(output);
+        }
+        remaining = throttled_until(pending)?.checked_add(limit)?.checked_duration_since(Instant::now())?;
+    }
+}
+
+fn throttled_until(pending: &Mutex<Pending>) -> Option<Instant> {
+    lock(pending).throttled_until
 }
 
 /// Asks for the versions; a broker that does not know ours answers in version 0 and says which it knows (KIP-511).

@@ -1,11 +1,15 @@
 //! Opens the byte stream to a broker, plain or with TLS.
 
 use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use thalweg_world::net::end_after_silence;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::net::tcp::OwnedWriteHalf;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
@@ -13,24 +17,77 @@ pub(super) type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
 pub(super) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
 
 /// The caller limits the time.
-pub(super) async fn connect(address: &str, tls: Option<&TlsConnector>) -> io::Result<(ReadHalf, WriteHalf)> {
+pub(super) async fn connect(
+    address: &str,
+    tls: Option<&TlsConnector>,
+) -> io::Result<(ReadHalf, WriteHalf, SocketHandle)> {
     let stream = TcpStream::connect(address).await?;
     // Only latency is lost without it.
     let _ = stream.set_nodelay(true);
     // Without it the request timeout ends what waits in vain.
     let _ = end_after_silence(&stream, SILENCE_MAX);
+    let (read, write) = stream.into_split();
+    let write = SharedWrite(Arc::new(Mutex::new(write)));
+    let socket = SocketHandle(Arc::downgrade(&write.0));
     let Some(tls) = tls else {
-        let (read, write) = stream.into_split();
-        return Ok((Box::new(read), Box::new(write)));
+        return Ok((Box::new(read), Box::new(write), socket));
     };
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     // Boxed, because every caller's future would carry the session.
-    let stream = Box::pin(tls.connect(name, stream)).await;
+    let stream = Box::pin(tls.connect(name, tokio::io::join(read, write))).await;
     let (read, write) =
         tokio::io::split(stream.map_err(|error| io::Error::other(format!("TLS handshake failed: {error}")))?);
-    Ok((Box::new(read), Box::new(write)))
+    Ok((Box::new(read), Box::new(write), socket))
+}
+
+/// Sets options of a socket without keeping it open.
+#[derive(Debug)]
+pub(super) struct SocketHandle(Weak<Mutex<OwnedWriteHalf>>);
+
+impl SocketHandle {
+    /// A broker that throttles stops reading, and the kernel counts a full receive window as silence.
+    pub fn allow_stall(&self, time: Duration) {
+        if let Some(write) = self.0.upgrade().map(SharedWrite) {
+            let _ = end_after_silence(write.half().as_ref(), SILENCE_MAX + time.min(STALL_MAX));
+        }
+    }
+}
+
+struct SharedWrite(Arc<Mutex<OwnedWriteHalf>>);
+
+impl SharedWrite {
+    fn half(&self) -> MutexGuard<'_, OwnedWriteHalf> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl AsyncWrite for SharedWrite {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut *self.half()).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut *self.half()).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.half()).poll_flush(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.half()).poll_shutdown(cx)
+    }
 }
 
 /// Of the broker's machine: about as long as a cluster takes to replace one that is silent.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
+const STALL_MAX: Duration = Duration::from_secs(3_600);

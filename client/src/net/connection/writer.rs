@@ -4,14 +4,19 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use thalweg_model::ErrorCode;
-use thalweg_security::sasl::ClientExchange;
+use thalweg_security::Secret;
+use thalweg_security::oauth::TokenSource;
+use thalweg_security::sasl::{ClientExchange, SaslMechanism};
 use thalweg_security::scram::random_nonce;
 use thalweg_wire::codec::Request;
 use thalweg_wire::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Outgoing, Pending, Waiting, close, decode, describe_io, disconnected, encode, lock};
+use super::{
+    Outgoing, Pending, Waiting, close, decode, describe_io, disconnected, encode, lock, throttled_until,
+    timeout_unthrottled,
+};
 use crate::error::{ClientError, Result};
 use crate::net::stream::WriteHalf;
 use crate::security::SaslCredentials;
@@ -30,12 +35,16 @@ impl Writer {
     pub async fn run(mut self, mut queue: mpsc::Receiver<Outgoing>, sasl: Option<SaslCredentials>) {
         let mut login_at = Some(Instant::now());
         while let Some(outgoing) = queue.recv().await {
+            while let Some(end) = throttled_until(&self.pending).filter(|end| *end > tokio::time::Instant::now()) {
+                tokio::time::sleep_until(end).await;
+            }
             if let Some(credentials) = &sasl
                 && login_at.is_some_and(|at| at <= Instant::now())
             {
                 let after = self.request_timeout;
                 let timed_out = ClientError::TimedOut { what: "the login", address: self.address.clone(), after };
-                match tokio::time::timeout(after, self.log_in(credentials)).await.unwrap_or(Err(timed_out)) {
+                let pending = Arc::clone(&self.pending);
+                match timeout_unthrottled(&pending, after, self.log_in(credentials)).await.unwrap_or(Err(timed_out)) {
                     Ok(next) => login_at = next,
                     Err(error) => {
                         // Replaces the disconnect that follows a refusal, which the reader may have seen first.
@@ -52,7 +61,12 @@ impl Writer {
 
     /// Returns when the next login is due.
     async fn log_in(&mut self, credentials: &SaslCredentials) -> Result<Option<Instant>> {
-        let SaslCredentials { mechanism, user, password } = credentials;
+        let (mechanism, user, password) = match credentials {
+            SaslCredentials::Password { mechanism, user, password } => (*mechanism, user.as_str(), password.clone()),
+            SaslCredentials::Token(source) => {
+                (SaslMechanism::OAuthBearer, "the token's user", access_token(source.clone(), &self.address).await?)
+            }
+        };
         let subject = format!("login of {user} at {}", self.address);
         let handshake = self.call(&SaslHandshakeRequest { mechanism: mechanism.to_string() }).await?;
         let offered = match handshake.mechanisms.as_slice() {
@@ -60,7 +74,7 @@ impl Writer {
             names => format!("this listener offers {}", names.join(", ")),
         };
         ClientError::check(handshake.error_code, || subject.clone(), Some(offered))?;
-        let (mut exchange, mut token) = ClientExchange::start(*mechanism, user, password, random_nonce());
+        let (mut exchange, mut token) = ClientExchange::start(mechanism, user, &password, random_nonce());
         loop {
             let sent_at = Instant::now();
             let response = self.call(&SaslAuthenticateRequest { auth_bytes: token.into() }).await?;
@@ -105,6 +119,18 @@ impl Writer {
         let broken = |error: std::io::Error| disconnected(&self.address, describe_io(&error));
         self.stream.write_all(&frame).await.map_err(broken)?;
         self.stream.flush().await.map_err(broken)
+    }
+}
+
+async fn access_token(source: TokenSource, address: &str) -> Result<Secret> {
+    match tokio::task::spawn_blocking(move || source.token()).await.map_err(|_| ClientError::Closed)? {
+        Ok(token) => Ok(token),
+        Err(error) if error.is_transient => Err(disconnected(address, format!("no access token from {error}"))),
+        Err(error) => Err(ClientError::Broker {
+            code: ErrorCode::SaslAuthenticationFailed,
+            subject: format!("login at {address}"),
+            detail: Some(format!("no access token from {error}")),
+        }),
     }
 }
 
