@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use rand::seq::SliceRandom;
 use thalweg_model::{ErrorCode, NodeId, Offset, ProducerId, TopicId};
 use thalweg_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use thalweg_wire::messages::{FetchRequest, FetchResponse};
@@ -67,6 +68,10 @@ async fn ask(
     let all_ids = topics.keys().all(|name| id_of(name).is_some());
     let version = connection.version_of::<FetchRequest>(if all_ids { i16::MAX } else { LAST_VERSION_WITH_NAMES })?;
     let ids = topics.keys().filter_map(|name| Some((id_of(name)?, (*name).to_owned()))).collect();
+    // The broker fills a response in the request's order, so under a quota a fixed order would starve the last partitions (KIP-74).
+    let mut topics = Vec::from_iter(topics);
+    topics.shuffle(&mut rand::rng());
+    topics.iter_mut().for_each(|(_, partitions)| partitions.shuffle(&mut rand::rng()));
     let request = FetchRequest {
         replica_id: -1,
         max_wait_ms: i32::try_from(config.fetch_wait.as_millis()).unwrap_or(i32::MAX),
