@@ -12,6 +12,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+use thalweg_model::quota::QuotaKey;
 use thalweg_wire::ApiKey;
 
 /// Handles to every metric. Cheap to use from any thread.
@@ -49,6 +50,9 @@ pub struct Metrics {
     pub connections_broken: Counter,
     pub(crate) logins: Counter,
     pub(crate) logins_failed: Counter,
+    pub(crate) jwks_failures: Counter,
+    throttled_requests: Family<QuotaLabel, Counter>,
+    throttled_seconds: Family<QuotaLabel, Counter<f64, AtomicU64>>,
     pub(crate) authorization_denials: Counter,
     pub fetch_sessions: Gauge,
     pub partitions: Gauge,
@@ -74,6 +78,11 @@ pub struct Metrics {
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct ApiLabel {
     api: &'static str,
+}
+
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct QuotaLabel {
+    quota: &'static str,
 }
 
 /// A log directory.
@@ -132,6 +141,9 @@ impl Metrics {
             connections_broken: counter(r, "connections_broken", "client connections closed because of what they sent"),
             logins: counter(r, "logins", "successful logins and re-authentications on secured listeners"),
             logins_failed: counter(r, "logins_failed", "failed TLS handshakes, logins and re-authentications"),
+            jwks_failures: counter(r, "jwks_failures", "failed attempts to load the keys of an OAuth issuer"),
+            throttled_requests: registered(r, "throttled_requests", "requests that exceeded a quota", by_quota()),
+            throttled_seconds: registered(r, "throttled_seconds", "pauses that quotas imposed on clients", by_quota()),
             authorization_denials: counter(r, "authorization_denials", "operations denied by the authorizer"),
             fetch_sessions: gauge(r, "fetch_sessions", "open fetch sessions"),
             partitions: gauge(r, "partitions", "partitions with a replica here"),
@@ -205,11 +217,26 @@ impl Metrics {
             counter.inc();
         }
     }
+
+    pub(crate) fn count_throttle(&self, key: QuotaKey, pause: Duration) {
+        let label = QuotaLabel { quota: key.name() };
+        self.throttled_requests.get_or_create(&label).inc();
+        self.throttled_seconds.get_or_create(&label).inc_by(pause.as_secs_f64());
+    }
 }
 
 /// Observes a duration in seconds.
 pub fn observe(histogram: &Histogram, duration: Duration) {
     histogram.observe(duration.as_secs_f64());
+}
+
+/// Every series exists from the start, so that its first increase shows in a rate.
+fn by_quota<M: Default>() -> Family<QuotaLabel, M> {
+    let family = Family::<QuotaLabel, M>::default();
+    for key in QuotaKey::ALL {
+        drop(family.get_or_create(&QuotaLabel { quota: key.name() }));
+    }
+    family
 }
 
 fn by_code(family: &Family<ApiLabel, Counter>) -> Vec<Option<Counter>> {

@@ -16,6 +16,7 @@ pub(crate) mod data;
 mod documented;
 mod group_gateway;
 pub(crate) mod groups;
+pub(crate) mod quotas;
 mod sasl;
 pub(crate) mod services;
 #[cfg(test)]
@@ -29,8 +30,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use thalweg_model::{ErrorCode, LeaderEpoch, PartitionIndex};
 use thalweg_wire::{ApiKey, messages};
+use tokio::time::Instant;
 
 pub(crate) use access::audit::DenialLimit;
+pub(crate) use access::http::HttpRoute;
 pub use context::{CloseReason, ConnectionInfo, Reply, RequestContext};
 
 #[doc(hidden)]
@@ -46,17 +49,27 @@ macro_rules! handlers {
         /// # Errors
         /// The connection must end; see [`CloseReason`].
         pub async fn answer(services: &Services, cx: &RequestContext, body: &Bytes) -> Result<Reply, CloseReason> {
+            answer_throttled(services, cx, body, None).await
+        }
+
+        /// As [`answer`], on a connection that a quota has muted until then.
+        pub(crate) async fn answer_throttled(
+            services: &Services,
+            cx: &RequestContext,
+            body: &Bytes,
+            muted_until: Option<Instant>,
+        ) -> Result<Reply, CloseReason> {
             match cx.header.api_key {
                 $(ApiKey::$key => {
                     let mut request = cx.decode::<messages::$request>(body)?;
                     let admitted = match access::guard::begin(services, cx, &mut request) {
                         ControlFlow::Continue(admitted) => admitted,
-                        ControlFlow::Break(denial) => return cx.encode(&denial),
+                        ControlFlow::Break(denial) => return cx.encode(&quotas::throttled(denial, muted_until)),
                     };
                     // Boxed, so that a connection does not carry the largest of all handlers' states.
                     let mut response = Box::pin($($module)::+::handle(services, cx, request)).await;
                     access::guard::finish(services, cx, admitted, &mut response);
-                    cx.encode(&response)
+                    cx.encode(&quotas::throttled(response, muted_until))
                 })+
                 api => Err(CloseReason::NotServed { api }),
             }
@@ -117,6 +130,8 @@ handlers! {
     DescribeAcls => admin::describe_acls(DescribeAclsRequest);
     CreateAcls => admin::create_acls(CreateAclsRequest);
     DeleteAcls => admin::delete_acls(DeleteAclsRequest);
+    DescribeClientQuotas => admin::describe_client_quotas(DescribeClientQuotasRequest);
+    AlterClientQuotas => admin::alter_client_quotas(AlterClientQuotasRequest);
     DescribeUserScramCredentials => admin::describe_user_scram_credentials(DescribeUserScramCredentialsRequest);
     AlterUserScramCredentials => admin::alter_user_scram_credentials(AlterUserScramCredentialsRequest);
     Inspect => admin::inspect(InspectRequest);

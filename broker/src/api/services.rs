@@ -2,7 +2,7 @@
 
 use std::io;
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use thalweg_wire::inspect::ClientReport;
 use thalweg_world::Clock;
@@ -11,10 +11,12 @@ use super::access::audit::DenialLimit;
 use super::admin::inspect_history::SharedHistory;
 use super::connection_registry::ConnectionRegistry;
 use super::data::fetch_sessions::SharedSessions;
+use super::quotas::SharedBuckets;
 use crate::cluster::context::ClusterContext;
 use crate::cluster::group_client::GroupCalls;
 use crate::cluster::producer_ids::ProducerIds;
 use crate::config::BrokerConfig;
+use crate::config::exposure::Exposure;
 use crate::machine::authorizer::Authorizer;
 use crate::machine::clients::ClientKinds;
 use crate::metrics::Metrics;
@@ -23,6 +25,7 @@ use crate::partition::manager::{HasReplicaManager, ReplicaManager};
 /// One per broker, shared by every connection. Dereferences to the [`ReplicaManager`] that it builds on.
 pub struct Services {
     manager: Arc<ReplicaManager>,
+    pub(super) quota_buckets: SharedBuckets,
     pub(super) authorizer: Authorizer,
     pub(super) denial_limit: DenialLimit,
     pub groups: GroupCalls,
@@ -31,6 +34,8 @@ pub struct Services {
     pub(crate) history: SharedHistory,
     pub clients: SeenClients,
     pub arrivals: Arc<ConnectionRegistry>,
+    /// Set by the process that hosts this broker, which knows the other ports.
+    pub exposure: OnceLock<Arc<Exposure>>,
 }
 
 impl Services {
@@ -42,12 +47,14 @@ impl Services {
         Ok(Services {
             groups: GroupCalls::new(Arc::clone(&manager.coordinators)),
             authorizer: Authorizer::new(&manager.config.properties),
+            quota_buckets: SharedBuckets::new(&manager.config.properties),
             denial_limit: DenialLimit::default(),
             fetch_sessions,
             producer_ids: ProducerIds::default(),
             history: SharedHistory::default(),
             clients: SeenClients::default(),
             arrivals: Arc::default(),
+            exposure: OnceLock::new(),
             manager,
         })
     }

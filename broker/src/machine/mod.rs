@@ -39,6 +39,7 @@ pub mod lease;
 pub mod loss_guard;
 pub mod move_pace;
 pub(crate) mod quorum_survey;
+pub(crate) mod quota;
 pub(crate) mod repair;
 pub mod replica;
 pub mod suspects;

@@ -1,4 +1,4 @@
-//! Forwards changes of ACLs and users to the coordinators.
+//! Forwards changes of ACLs, users and quotas to the coordinators.
 
 use std::time::Duration;
 
@@ -28,6 +28,7 @@ pub async fn alter(services: &Services, change: Change) -> Vec<v1::SecurityResul
         Change::CreateAcls(change) => change.acls.len(),
         Change::DeleteAcls(change) => change.filters.len(),
         Change::AlterUsers(change) => change.users.len(),
+        Change::AlterQuotas(change) => change.quotas.len(),
     };
     if count == 0 {
         return Vec::new();
@@ -38,8 +39,8 @@ pub async fn alter(services: &Services, change: Change) -> Vec<v1::SecurityResul
     })
 }
 
-async fn call(services: &Services, change: Change, count: usize) -> Result<Vec<v1::SecurityResult>, Refusal> {
-    if !matches!(change, Change::AlterUsers(_)) {
+pub(super) async fn call(services: &Services, change: Change, count: usize) -> Result<Vec<v1::SecurityResult>, Refusal> {
+    if matches!(change, Change::CreateAcls(_) | Change::DeleteAcls(_)) {
         require_authorizer(services)?;
     }
     if services.image().level() < LEVEL_OF_SECURITY {

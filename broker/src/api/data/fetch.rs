@@ -35,6 +35,7 @@ use tokio::time::Instant;
 use super::replica_fetch::{self, FollowerConnection};
 use crate::api::access::Access;
 use crate::api::context::{CloseReason, Reply, RequestContext};
+use crate::api::quotas;
 use crate::api::services::Services;
 use crate::machine::delayed::Delayed;
 use crate::machine::fetch_session::{Answered, FetchPlan, PartitionKey, SessionRequest, TopicKey, Wanted};
@@ -53,7 +54,7 @@ pub async fn handle(
     let started = Instant::now();
     let mut request: FetchRequest = cx.decode(body)?;
     if let Some(follower) = replica_fetch::follower(&request) {
-        if let Some(code) = Access::of(services, cx).and_then(|access| access.follower_denial()) {
+        if let Some(code) = Access::replica_denial(services, cx, follower.id) {
             return encode(cx, refused(code));
         }
         let connection = connection.get_or_insert_default();
@@ -61,7 +62,8 @@ pub async fn handle(
         return Box::pin(replica_fetch::handle(services, cx, connection, follower, request, arrived)).await;
     }
     let impossible = take_impossible(cx.version(), &mut request);
-    let bounds = bounds(services, cx.version(), &request);
+    let mut bounds = bounds(services, cx.version(), &request);
+    bounds.bytes_max = bounds.bytes_max.min(quotas::fetch_allowance(services, cx));
     // A full response is enough, whatever `min_bytes` asks for.
     let min_bytes = request.min_bytes.min(i32::try_from(bounds.bytes_max.max(1)).unwrap_or(i32::MAX));
     let may_wait = min_bytes > 0 && impossible.is_empty();

@@ -37,6 +37,7 @@ use tokio::time::Instant;
 use super::recompress::{recompress, wanted_codec};
 use crate::api::access::Access;
 use crate::api::context::{CloseReason, RequestContext};
+use crate::api::quotas;
 use crate::api::services::Services;
 use crate::api::transactions::verification;
 use crate::partition::ack::{Acks, AppendOutcome};
@@ -55,6 +56,8 @@ pub struct PendingProduce {
     acks: Arc<Acks>,
     deadline: Instant,
     expired: bool,
+    /// The end of the pause that a quota imposes for this request.
+    pub(crate) muted_until: Option<Instant>,
 }
 
 /// What to answer under which name, in the request's order.
@@ -135,7 +138,15 @@ pub fn start(
     }
     drop((duties, access));
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    Ok(PendingProduce { cx, required, topics, acks, deadline: Instant::now() + timeout, expired: false })
+    Ok(PendingProduce {
+        cx,
+        required,
+        topics,
+        acks,
+        deadline: Instant::now() + timeout,
+        expired: false,
+        muted_until: None,
+    })
 }
 
 /// Passes the batches that [`start`] collected to their logs, in order.
@@ -217,7 +228,7 @@ impl PendingProduce {
                 }),
             };
         }
-        let response = respond(services, &self.cx, self.topics, outcomes);
+        let response = quotas::throttled(respond(services, &self.cx, self.topics, outcomes), self.muted_until);
         header::encode_response(out, self.cx.version(), self.cx.header.correlation_id, &response)
             .map_err(|source| CloseReason::Unwritable { api: ApiKey::Produce, source })
     }

@@ -1,4 +1,4 @@
-//! The users and ACLs of an image.
+//! The users, ACLs and quotas of an image.
 
 use std::sync::Arc;
 
@@ -26,6 +26,11 @@ impl Image {
         if let Some(acl) = record.to_acl() {
             Arc::make_mut(&mut self.acls).set(acl, !record.removed);
         }
+    }
+
+    pub(super) fn apply_quota(&mut self, record: &v1::QuotaRecord) {
+        Arc::make_mut(self.quotas.get_or_insert_default()).apply(record);
+        self.quotas.take_if(|table| table.is_empty());
     }
 
     pub(super) fn apply_credential(&mut self, record: &v1::ScramCredentialRecord) {

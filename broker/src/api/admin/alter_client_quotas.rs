@@ -1,0 +1,76 @@
+//! AlterClientQuotas (key 49, versions 0-1). An invalid entry gets error 42 and changes nothing; the others are applied together.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_model::ErrorCode;
+use thalweg_model::quota::{QuotaEntity, QuotaKey};
+use thalweg_proto::v1::alter_security_request::Change;
+use thalweg_proto::{LEVEL_OF_QUOTAS, v1};
+use thalweg_wire::messages::alter_client_quotas::{EntityData, QuotaAlteration, QuotaAlterationResult};
+use thalweg_wire::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
+
+use super::security_calls::call;
+use crate::api::admin_calls::Refusal;
+use crate::api::context::RequestContext;
+use crate::api::services::Services;
+
+pub async fn handle(
+    services: &Services,
+    _: &RequestContext,
+    request: AlterClientQuotasRequest,
+) -> AlterClientQuotasResponse {
+    let mut entries = BTreeMap::new();
+    for entry in &request.entries {
+        let mut parts: Vec<_> = entry.entity.iter().map(EntityData::pair).collect();
+        parts.sort_unstable();
+        let changes = if entries.contains_key(&parts) {
+            Err("the request names this entity twice".to_owned())
+        } else {
+            records(entry)
+        };
+        entries.insert(parts, changes);
+    }
+    let quotas = entries.values().flatten().flatten().cloned().collect();
+    let refusal = store(services, quotas, request.validate_only).await.err();
+    let results = entries.into_iter().map(|(parts, changes)| {
+        let invalid = changes.err().map(|message| (ErrorCode::InvalidRequest, message));
+        let (code, error_message) = invalid.or_else(|| refusal.clone()).unzip();
+        let entity = parts.into_iter().map(EntityData::new).collect();
+        QuotaAlterationResult { error_code: code.unwrap_or(ErrorCode::None).code(), error_message, entity }
+    });
+    AlterClientQuotasResponse { entries: results.collect(), ..Default::default() }
+}
+
+fn records(entry: &QuotaAlteration) -> Result<Vec<v1::QuotaRecord>, String> {
+    let entity = QuotaEntity::from_parts(entry.entity.iter().map(EntityData::pair))?;
+    entity.check()?;
+    let (mut records, mut seen) = (Vec::new(), BTreeSet::new());
+    for op in &entry.ops {
+        match QuotaKey::from_name(&op.key) {
+            _ if !seen.insert(&op.key) => return Err(format!("the entry names {:.64} twice", op.key)),
+            // Tools remove all of Kafka's keys to clear an entity.
+            key if op.remove => records.extend(key.map(|key| v1::QuotaRecord::new(&entity, key, None))),
+            Some(key) => {
+                key.check(op.value)?;
+                records.push(v1::QuotaRecord::new(&entity, key, Some(op.value)));
+            }
+            None => {
+                let supported = QuotaKey::ALL.map(QuotaKey::name).join(", ");
+                return Err(format!("the quota '{:.64}' is not supported; use one of {supported}", op.key));
+            }
+        }
+    }
+    Ok(records)
+}
+
+async fn store(services: &Services, quotas: Vec<v1::QuotaRecord>, validate_only: bool) -> Result<(), Refusal> {
+    if services.image().level() < LEVEL_OF_QUOTAS {
+        let message = format!("quotas need feature level {LEVEL_OF_QUOTAS}; run: thalweg cluster upgrade finalize");
+        return Err((ErrorCode::UnsupportedVersion, message));
+    }
+    let count = quotas.len();
+    if !validate_only && count > 0 {
+        call(services, Change::AlterQuotas(v1::AlterQuotas { quotas }), count).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,66 @@
+//! DescribeClientQuotas (key 48, versions 0-1). A filter on `ip` is valid and matches nothing.
+
+use thalweg_model::ErrorCode;
+use thalweg_model::quota::QuotaEntity;
+use thalweg_wire::messages::alter_client_quotas::EntityData;
+use thalweg_wire::messages::describe_client_quotas::{ComponentData, EntryData, ValueData};
+use thalweg_wire::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
+
+use crate::api::admin_calls::Refusal;
+use crate::api::context::RequestContext;
+use crate::api::services::Services;
+
+pub async fn handle(
+    services: &Services,
+    _: &RequestContext,
+    request: DescribeClientQuotasRequest,
+) -> DescribeClientQuotasResponse {
+    if let Err((code, message)) = check(&request.components) {
+        return DescribeClientQuotasResponse {
+            error_code: code.code(),
+            error_message: Some(message),
+            entries: None,
+            ..Default::default()
+        };
+    }
+    let table = services.next_image().quotas.clone().unwrap_or_default();
+    let entries = table.entries().filter(|(entity, _)| matches(&request, entity)).map(|(entity, values)| EntryData {
+        entity: entity.parts().map(EntityData::new).collect(),
+        values: values.iter().map(|(key, value)| ValueData { key: key.name().to_owned(), value: *value }).collect(),
+    });
+    DescribeClientQuotasResponse { entries: Some(entries.collect()), ..Default::default() }
+}
+
+fn check(components: &[ComponentData]) -> Result<(), Refusal> {
+    let invalid = |message: &str| Err((ErrorCode::InvalidRequest, message.to_owned()));
+    for (index, component) in components.iter().enumerate() {
+        let entity_type = component.entity_type.as_str();
+        if entity_type.is_empty() || components[..index].iter().any(|earlier| earlier.entity_type == entity_type) {
+            return invalid("each component of the filter needs an entity type of its own");
+        }
+        if ![QuotaEntity::USER, QuotaEntity::CLIENT_ID, IP].contains(&entity_type) {
+            let message = format!("unknown entity type '{entity_type:.64}'; use user or client-id");
+            return Err((ErrorCode::UnsupportedVersion, message));
+        }
+        if !matches!((component.match_type, &component.r#match), (EXACT, Some(_)) | (DEFAULT | ANY, None)) {
+            return invalid("a component has match type 0 with a name, or 1 or 2 without one");
+        }
+        if entity_type == IP && components.len() > 1 {
+            return invalid("a filter cannot combine ip with other entity types");
+        }
+    }
+    Ok(())
+}
+
+fn matches(filter: &DescribeClientQuotasRequest, entity: &QuotaEntity) -> bool {
+    let is_met = |component: &ComponentData| {
+        let part = entity.parts().find(|(entity_type, _)| *entity_type == component.entity_type);
+        part.is_some_and(|(_, name)| component.match_type == ANY || name == component.r#match.as_deref())
+    };
+    filter.components.iter().all(is_met) && (!filter.strict || entity.parts().count() == filter.components.len())
+}
+
+const IP: &str = "ip";
+const EXACT: i8 = 0;
+const DEFAULT: i8 = 1;
+const ANY: i8 = 2;

@@ -1,0 +1,71 @@
+//! This broker's use of the client quotas, behind one lock that only clients with a quota take.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use thalweg_model::quota::QuotaKey;
+use thalweg_wire::Message;
+use tokio::time::Instant;
+use tracing::debug;
+
+use super::context::RequestContext;
+use super::services::Services;
+use crate::config::Properties;
+use crate::machine::quota::{Limit, QuotaBuckets};
+
+pub(super) struct SharedBuckets(Mutex<QuotaBuckets>);
+
+impl SharedBuckets {
+    pub fn new(properties: &Properties) -> SharedBuckets {
+        let window = Duration::from_secs(properties.number("quota.window.size.seconds").unsigned_abs());
+        SharedBuckets(Mutex::new(QuotaBuckets::new(window, &rand::random())))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, QuotaBuckets> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Counts `amount`, in bytes or seconds, and returns how long the client must pause. `None` if it has no such quota.
+pub fn charge(services: &Services, cx: &RequestContext, key: QuotaKey, amount: f64) -> Option<Duration> {
+    let pause = with_limit(services, cx, key, |buckets, limit| buckets.charge(services.clock.mono(), limit, amount))?;
+    if !pause.is_zero() {
+        services.metrics.count_throttle(key, pause);
+        debug!(target: "quota", principal = cx.caller().principal, client_id = cx.client_id(), quota = key.name(), ?pause, "throttled");
+    }
+    Some(pause)
+}
+
+/// The most bytes of records that a consumer's fetch may return.
+pub fn fetch_allowance(services: &Services, cx: &RequestContext) -> usize {
+    let key = QuotaKey::ConsumerByteRate;
+    with_limit(services, cx, key, |buckets, limit| buckets.allowance(services.clock.mono(), limit))
+        .unwrap_or(usize::MAX)
+}
+
+/// Tells the client of its pause, if the response has a field for it.
+pub fn throttled<M: Message>(mut response: M, muted_until: Option<Instant>) -> M {
+    if let Some(field) = response.throttle_time_ms_mut() {
+        *field = throttle_time_ms(muted_until).max(*field);
+    }
+    response
+}
+
+/// What is left of a pause, rounded up.
+pub fn throttle_time_ms(muted_until: Option<Instant>) -> i32 {
+    let left = muted_until.map(|end| end.saturating_duration_since(Instant::now()));
+    left.map_or(0, |left| i32::try_from(left.as_micros().div_ceil(1_000)).unwrap_or(i32::MAX))
+}
+
+fn with_limit<T>(
+    services: &Services,
+    cx: &RequestContext,
+    key: QuotaKey,
+    action: impl FnOnce(&mut QuotaBuckets, Limit<'_>) -> T,
+) -> Option<T> {
+    let image = services.next_image();
+    let (table, caller) = (image.quotas.as_ref()?, cx.caller());
+    let user = caller.principal.strip_prefix("User:").unwrap_or(&caller.principal);
+    let limit = table.limit(key, user, cx.client_id())?;
+    Some(action(&mut services.quota_buckets.lock(), limit))
+}
