@@ -8,7 +8,9 @@ use tracing::warn;
 
 use super::certificates::Certificates;
 use super::listener::ConnectionLimits;
+use super::token_validator::TokenValidator;
 use crate::api::DenialLimit;
+use crate::config::oauth::OAuthSettings;
 use crate::config::security::{ListenerSecurity, Protocol, authenticates};
 use crate::config::{BrokerConfig, authorizer};
 use crate::machine::image::Image;
@@ -19,6 +21,8 @@ use crate::transport::open_files;
 pub(crate) struct Authenticator {
     pub settings: ListenerSecurity,
     pub certificates: Option<Arc<Certificates>>,
+    /// `Some` if the listener offers OAUTHBEARER.
+    pub tokens: Option<Arc<TokenValidator>>,
     pub pool: CryptoPool,
     /// Counts the connections that have not logged in yet.
     pub pending: Arc<ConnectionLimits>,
@@ -38,6 +42,11 @@ impl Authenticator {
         if certificates.is_none() && settings.mechanisms.contains(&SaslMechanism::Plain) {
             warn!(listener, "PLAIN without TLS sends passwords unencrypted; use SASL_SSL");
         }
+        let validator = || TokenValidator::new(OAuthSettings::of(&config.properties, listener)?, listener);
+        let tokens = settings.mechanisms.contains(&SaslMechanism::OAuthBearer).then(validator).transpose()?;
+        if certificates.is_none() && tokens.is_some() {
+            warn!(listener, "OAUTHBEARER without TLS sends access tokens unencrypted; use SASL_SSL");
+        }
         if !authorizer::is_enabled(&config.properties) {
             warn!(listener, "every admitted client has full access; set authorizer.enable=true to enforce ACLs");
         }
@@ -54,6 +63,7 @@ impl Authenticator {
         Ok(Some(Arc::new(Authenticator {
             settings,
             certificates,
+            tokens,
             pool: pool.clone(),
             pending,
             log_limit: DenialLimit::default(),

@@ -4,11 +4,13 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_model::ErrorCode;
+use thalweg_security::oauth::TokenError;
 use thalweg_security::sasl::{SaslError, SaslMechanism, ServerExchange, ServerStep};
-use thalweg_security::{distinguished_name, scram};
+use thalweg_security::{Secret, distinguished_name, scram};
 use thalweg_wire::ApiKey;
 use thalweg_wire::header::{self, RequestError};
 use thalweg_wire::messages::{
@@ -65,6 +67,8 @@ enum LoginError {
     Input(#[from] InputError),
     #[error(transparent)]
     Sasl(#[from] SaslError),
+    #[error(transparent)]
+    Token(#[from] TokenError),
     #[error(transparent)]
     Close(#[from] CloseReason),
     #[error("{0} before the login; the client must be configured for SASL")]
@@ -197,6 +201,7 @@ impl<'a> Login<'a> {
                     self.session.authenticator.pool.run_hash(move || check.run()).await??;
                     Vec::new()
                 }
+                ServerStep::Validate(token) => return self.validate(cx, &token, previous).await,
                 ServerStep::Authenticated(token) => token,
             };
             self.check_user(previous)?;
@@ -205,6 +210,45 @@ impl<'a> Login<'a> {
             let lifetime_ms = i64::try_from(lifetime.unwrap_or_default().as_millis()).unwrap_or(i64::MAX);
             return self.send_token(cx, last_token, lifetime_ms).await;
         }
+    }
+
+    /// Completes an OAUTHBEARER login. The session ends when the access token is no longer accepted.
+    async fn validate(
+        &mut self,
+        cx: Option<RequestContext>,
+        token: &Secret,
+        previous: Option<&Session>,
+    ) -> Result<(), LoginError> {
+        let authenticator = Arc::clone(&self.session.authenticator);
+        let validator = authenticator.tokens.as_ref().expect("a listener that offers OAUTHBEARER has a validator");
+        let grant = match validator.validate(token, &self.services.clock, &authenticator.pool).await? {
+            Ok(grant) => grant,
+            Err(cause) => {
+                // The log gets this cause even if the client never acknowledges it.
+                let _ = timeout(ACKNOWLEDGEMENT_TIMEOUT, self.challenge_with_error(cx)).await;
+                return Err(cause.into());
+            }
+        };
+        if self.session.user.replace(grant.user.clone()).is_some_and(|claimed| claimed != grant.user) {
+            return Err(LoginError::Refused("the authorization identity is not the token's user"));
+        }
+        self.check_user(previous)?;
+        let lifetime = grant.lifetime.min(authenticator.settings.session_lifetime.unwrap_or(TOKEN_SESSION_MAX));
+        self.session.expires_at = Instant::now().checked_add(lifetime);
+        // The client should renew before the token's own expiry. A lifetime of 0 would mean no limit.
+        let announced = grant.lifetime.checked_sub(validator.clock_skew()).unwrap_or(lifetime).min(lifetime);
+        self.send_token(cx, Vec::new(), i64::try_from(announced.as_millis()).unwrap_or(i64::MAX).max(1)).await
+    }
+
+    /// RFC 7628, 3.2.2: the refusal is the response to the client's acknowledgement of this challenge.
+    async fn challenge_with_error(&mut self, cx: Option<RequestContext>) -> Result<(), LoginError> {
+        let is_wrapped = cx.is_some();
+        self.send_token(cx, br#"{"status":"invalid_token"}"#.to_vec(), 0).await?;
+        let frame = self.next_frame().await?;
+        if is_wrapped {
+            self.unwrap_token(&frame, SaslMechanism::OAuthBearer)?;
+        }
+        Ok(())
     }
 
     async fn choose_mechanism(
@@ -326,4 +370,7 @@ impl LoginError {
 
 /// A client needs two if it starts with a version that is too new.
 const API_VERSIONS_MAX: usize = 4;
+const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(4);
+/// Clients overflow on lifetimes of centuries.
+const TOKEN_SESSION_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
 const LOGGED_CHARS_MAX: usize = 512;

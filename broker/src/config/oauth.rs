@@ -1,0 +1,53 @@
+//! The OAUTHBEARER settings of a listener, under Kafka's names (KIP-768).
+
+use std::time::Duration;
+
+use thalweg_security::oauth::{Endpoint, TokenRules};
+
+use super::Properties;
+
+#[derive(Debug)]
+pub(crate) struct OAuthSettings {
+    pub jwks: Endpoint,
+    pub refresh_interval: Duration,
+    pub rules: TokenRules,
+}
+
+impl OAuthSettings {
+    /// # Errors
+    /// The settings are incomplete; says how to fix them.
+    pub fn of(properties: &Properties, listener: &str) -> Result<OAuthSettings, String> {
+        let properties = properties.of_listener(listener);
+        let text = |key: &str| properties.text(key).map(|(value, _)| value).filter(|value| !value.is_empty());
+        let url =
+            text(JWKS_URL).ok_or_else(|| format!("OAUTHBEARER needs the issuer's public keys; set {JWKS_URL}"))?;
+        let mut jwks: Endpoint = url.parse()?;
+        if let Some(ca) = text(JWKS_CA) {
+            jwks = jwks.with_ca(ca.as_ref()).map_err(|cause| format!("{JWKS_CA}: {cause}"))?;
+        }
+        let audiences = text("sasl.oauthbearer.expected.audience").unwrap_or_default().split(',').map(str::trim);
+        let rules = TokenRules {
+            issuer: text("sasl.oauthbearer.expected.issuer").map(str::to_owned),
+            audiences: audiences.filter(|audience| !audience.is_empty()).map(str::to_owned).collect(),
+            user_claim: text(USER_CLAIM)
+                .ok_or_else(|| format!("{USER_CLAIM} must name a claim, such as sub"))?
+                .to_owned(),
+            clock_skew: Duration::from_secs(properties.number("sasl.oauthbearer.clock.skew.seconds").unsigned_abs()),
+        };
+        Ok(OAuthSettings {
+            jwks,
+            rules,
+            refresh_interval: properties.millis("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
+        })
+    }
+}
+
+/// Checks the syntax of this module's properties. The error is what was expected.
+pub(super) fn check(key: &str, value: &str) -> Result<(), String> {
+    if key == JWKS_URL && !value.is_empty() { value.parse::<Endpoint>().map(drop) } else { Ok(()) }
+}
+
+pub(super) const PREFIX: &str = "sasl.oauthbearer.";
+const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const JWKS_CA: &str = "sasl.oauthbearer.jwks.endpoint.ca.location";
+const USER_CLAIM: &str = "sasl.oauthbearer.sub.claim.name";
