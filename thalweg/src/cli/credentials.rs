@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use thalweg_client::{Identity, SaslMechanism, Security};
+use thalweg_client::{Identity, OAuthEndpoint, SaslMechanism, Security, TokenSource};
 use thalweg_security::Secret;
 
 use super::connect::{shell_word, variable};
@@ -41,6 +41,15 @@ pub struct Credentials {
     /// SCRAM-SHA-256, SCRAM-SHA-512 or PLAIN [default: SCRAM-SHA-256]
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     sasl_mechanism: Option<String>,
+    /// Log in with the OAuth access token in this file
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    oauth_token_file: Option<PathBuf>,
+    /// Get access tokens from this URL, with the user and password as client id and secret
+    #[arg(long, value_name = "URL", help_heading = HEADING)]
+    oauth_token_url: Option<String>,
+    /// The scope to request from that URL
+    #[arg(long, value_name = "SCOPE", help_heading = HEADING)]
+    oauth_scope: Option<String>,
     #[arg(skip)]
     #[serde(
         serialize_with = "write_password",
@@ -66,12 +75,41 @@ impl Credentials {
             sasl_user: variable("THALWEG_SASL_USER"),
             sasl_password_file: path("THALWEG_SASL_PASSWORD_FILE"),
             sasl_mechanism: variable("THALWEG_SASL_MECHANISM"),
+            oauth_token_file: path("THALWEG_OAUTH_TOKEN_FILE"),
+            oauth_token_url: variable("THALWEG_OAUTH_TOKEN_URL"),
+            oauth_scope: variable("THALWEG_OAUTH_SCOPE"),
             sasl_password: variable("THALWEG_SASL_PASSWORD").map(Secret::new),
         })
     }
 
+    /// The files of `thalweg security init`.
+    pub fn of_admin(user: &str, dir: &Path) -> Credentials {
+        Credentials {
+            tls_ca: Some(dir.join("ca.pem")),
+            tls_cert: Some(dir.join("admin.pem")),
+            tls_key: Some(dir.join("admin.key")),
+            sasl_user: Some(user.to_owned()),
+            sasl_password_file: Some(dir.join("admin.password")),
+            ..Credentials::default()
+        }
+    }
+
+    /// For messages. Only the broker knows the name that it gives a token or a certificate.
+    pub fn principal(&self) -> String {
+        match (&self.sasl_user, &self.tls_cert) {
+            _ if self.uses_oauth() => "the token's principal".to_owned(),
+            (Some(user), _) => format!("User:{user}"),
+            (None, Some(path)) => format!("the principal of {}", path.display()),
+            (None, None) => "User:ANONYMOUS".to_owned(),
+        }
+    }
+
     /// Fills the gaps from `fallback`, but never with another user's password or another certificate's key.
     pub fn or(self, mut fallback: Credentials) -> Credentials {
+        if self.replaces_login_of(&fallback) {
+            let Credentials { tls, tls_ca, tls_cert, tls_key, .. } = fallback;
+            fallback = Credentials { tls, tls_ca, tls_cert, tls_key, ..Credentials::default() };
+        }
         if self.has_password() || differ(self.sasl_user.as_ref(), fallback.sasl_user.as_ref()) {
             (fallback.sasl_password, fallback.sasl_password_file) = (None, None);
         }
@@ -86,6 +124,9 @@ impl Credentials {
             sasl_user: self.sasl_user.or(fallback.sasl_user),
             sasl_password_file: self.sasl_password_file.or(fallback.sasl_password_file),
             sasl_mechanism: self.sasl_mechanism.or(fallback.sasl_mechanism),
+            oauth_token_file: self.oauth_token_file.or(fallback.oauth_token_file),
+            oauth_token_url: self.oauth_token_url.or(fallback.oauth_token_url),
+            oauth_scope: self.oauth_scope.or(fallback.oauth_scope),
             sasl_password: self.sasl_password.or(fallback.sasl_password),
         }
     }
@@ -101,12 +142,18 @@ impl Credentials {
     pub fn for_profile(self) -> Result<Option<Credentials>, Failure> {
         let mut kept = self.or_password_from_environment()?;
         let paths = [&mut kept.tls_ca, &mut kept.tls_cert, &mut kept.tls_key, &mut kept.sasl_password_file];
-        for path in paths.into_iter().flatten() {
+        for path in paths.into_iter().flatten().chain(&mut kept.oauth_token_file) {
             *path = std::path::absolute(&*path)?;
         }
         // The password may come later, from the environment.
         Credentials { sasl_password: Some(Secret::new(String::new())), ..kept.clone() }.load()?;
-        Ok((kept.uses_tls() || kept.sasl_user.is_some()).then_some(kept))
+        Ok((kept.uses_tls() || kept.sasl_user.is_some() || kept.uses_oauth()).then_some(kept))
+    }
+
+    /// The files of the CA and the client certificate, if both are given.
+    pub fn certificate(self) -> Option<(PathBuf, Identity)> {
+        let certificate = self.tls_cert?;
+        Some((self.tls_ca?, Identity { key: self.tls_key.unwrap_or_else(|| certificate.clone()), certificate }))
     }
 
     /// Reads the files.
@@ -123,14 +170,18 @@ impl Credentials {
             let with_tls = security.tls(self.tls_ca.as_deref(), identity.as_ref());
             security = with_tls.map_err(|error| Failure::usage(error.to_string()))?;
         }
+        let mechanism = self.mechanism()?;
+        if let Some(path) = &self.oauth_token_file {
+            let source = TokenSource::file(path);
+            source.token().map_err(|error| Failure::usage(error.to_string()))?;
+            return Ok(security.oauth(source));
+        }
         let Some(user) = &self.sasl_user else {
-            if self.sasl_mechanism.is_some() || self.sasl_password_file.is_some() {
-                return Err(Failure::usage("a SASL mechanism or password file needs --sasl-user"));
+            if self.sasl_mechanism.is_some() || self.sasl_password_file.is_some() || self.uses_oauth() {
+                return Err(Failure::usage("a token URL, a SASL mechanism or password file needs --sasl-user"));
             }
             return Ok(security);
         };
-        let mechanism = self.sasl_mechanism.as_deref().unwrap_or("SCRAM-SHA-256");
-        let mechanism = mechanism.parse::<SaslMechanism>().map_err(Failure::usage)?;
         let password = match (&self.sasl_password_file, &self.sasl_password) {
             (Some(path), _) => password_in(path)?,
             (None, Some(password)) => password.expose().to_owned(),
@@ -139,7 +190,44 @@ impl Credentials {
                 return Err(Failure::usage(format!("no password for user {user}; {remedy}")));
             }
         };
-        Ok(security.sasl(mechanism, user, password))
+        let Some(url) = &self.oauth_token_url else { return Ok(security.sasl(mechanism, user, password)) };
+        let endpoint = url.parse::<OAuthEndpoint>().ok().filter(|endpoint| !endpoint.is_file());
+        let endpoint = endpoint
+            .ok_or_else(|| Failure::usage("--oauth-token-url takes an https: or http: URL without a password"))?;
+        Ok(security.oauth(TokenSource::client_credentials(endpoint, user, &password, self.oauth_scope.as_deref())))
+    }
+
+    /// Also checks that the login's settings fit together.
+    fn mechanism(&self) -> Result<SaslMechanism, Failure> {
+        let default = if self.uses_oauth() { "OAUTHBEARER" } else { "SCRAM-SHA-256" };
+        let mechanism =
+            self.sasl_mechanism.as_deref().unwrap_or(default).parse::<SaslMechanism>().map_err(Failure::usage)?;
+        if (mechanism == SaslMechanism::OAuthBearer) != self.uses_oauth() {
+            return Err(Failure::usage(
+                "OAUTHBEARER needs --oauth-token-file or --oauth-token-url, and no other mechanism takes them",
+            ));
+        }
+        if self.oauth_token_file.is_some() && (self.sasl_user.is_some() || self.oauth_token_url.is_some()) {
+            return Err(Failure::usage("--oauth-token-file takes no --sasl-user or --oauth-token-url"));
+        }
+        if self.oauth_scope.is_some() && self.oauth_token_url.is_none() {
+            return Err(Failure::usage("--oauth-scope needs --oauth-token-url"));
+        }
+        Ok(mechanism)
+    }
+
+    /// Keeps a password for the brokers from going to a token URL, and a client secret from going to another one.
+    fn replaces_login_of(&self, other: &Credentials) -> bool {
+        let has_other_user = self.sasl_user.is_some() && self.sasl_user != other.sasl_user;
+        let has_other_url = self.oauth_token_url.is_some() && self.oauth_token_url != other.oauth_token_url;
+        self.oauth_token_file.is_some()
+            || ((has_other_user || has_other_url) && other.oauth_token_file.is_some())
+            || (has_other_user && other.uses_oauth() && other.sasl_user.is_some())
+            || (has_other_url && other.sasl_user.is_some())
+    }
+
+    fn uses_oauth(&self) -> bool {
+        self.oauth_token_file.is_some() || self.oauth_token_url.is_some()
     }
 
     /// The settings as flags, each after a space. The password is never among them.
@@ -152,6 +240,9 @@ impl Credentials {
             ("sasl-user", self.sasl_user.clone()),
             ("sasl-password-file", path(&self.sasl_password_file)),
             ("sasl-mechanism", self.sasl_mechanism.clone()),
+            ("oauth-token-file", path(&self.oauth_token_file)),
+            ("oauth-token-url", self.oauth_token_url.clone()),
+            ("oauth-scope", self.oauth_scope.clone()),
         ];
         let flags = values.into_iter().filter_map(|(name, value)| Some(format!(" --{name} {}", shell_word(&value?))));
         self.tls.then(|| " --tls".to_owned()).into_iter().chain(flags).collect()
@@ -182,7 +273,14 @@ fn differ<T: PartialEq>(a: Option<T>, b: Option<T>) -> bool {
     a.zip(b).is_some_and(|(a, b)| a != b)
 }
 
-fn password_in(path: &Path) -> Result<String, Failure> {
+/// Spaces are legal in a password, but at its ends they are usually a mistake that an editor does not show.
+pub(super) fn note_outer_spaces(password: &str) {
+    if password.trim() != password {
+        super::output::note("The password begins or ends with white space, which counts as part of it.");
+    }
+}
+
+pub(super) fn password_in(path: &Path) -> Result<String, Failure> {
     let mut text = String::new();
     let read = File::open(path).and_then(|file| file.take(PASSWORD_BYTES_MAX as u64 + 1).read_to_string(&mut text));
     read.map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
@@ -190,6 +288,7 @@ fn password_in(path: &Path) -> Result<String, Failure> {
     if password.is_empty() || password.contains('\n') || text.len() > PASSWORD_BYTES_MAX {
         return Err(Failure::usage(format!("{} must hold a password on one line of at most 8 KiB", path.display())));
     }
+    note_outer_spaces(password);
     Ok(password.to_owned())
 }
 
