@@ -50,8 +50,8 @@ class View:
 def sort_key(one):
     parts = ("transactionalId",
              "name", "topic", "topicName", "groupId", "key", "apiKey", "resourceName", "partitionIndex", "partition", "index",
-             "nodeId", "brokerId", "resourceType", "producerId", "producerEpoch", "errorCode")
-    return [str(one.get(p)).rjust(12) for p in parts]
+             "nodeId", "brokerId", "resourceType", "producerId", "producerEpoch", "errorCode", "entityType", "entityName")
+    return [str(one.get(p)).rjust(12) for p in parts] + sorted(map(sort_key, one.get("entity", [])))
 
 
 def differences(kafka, ours):

@@ -66,7 +66,7 @@ fn implies(granted: Operation, needed: Operation) -> bool {
 fn rows() -> Vec<(&'static str, Vec<Need>, Option<Need>)> {
     let (_, table) = include_str!("../../../docs/ACLS.md").split_once("## Permissions").unwrap();
     let mut rows = Vec::new();
-    for line in table.lines().filter(|line| line.starts_with('|')).skip(2) {
+    for line in table.lines().filter(|line| line.starts_with('|') && !line.starts_with("| HTTP")).skip(2) {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         for name in cells[1].split(", ").filter(|name| *name != "ApiVersions" && !name.starts_with("Sasl")) {
             let needs = cells[2].split_terminator(", ").map(|need| {
@@ -90,7 +90,7 @@ fn rows() -> Vec<(&'static str, Vec<Need>, Option<Need>)> {
 fn state(server: &Server) -> Vec<String> {
     let mut admin = server.admin();
     let names = "DescribeTopicPartitions Fetch ListOffsets OffsetFetch DescribeGroups DescribeTransactions DescribeConfigs \
-                 DescribeAcls DescribeUserScramCredentials ListConfigResources";
+                 DescribeAcls DescribeUserScramCredentials DescribeClientQuotas ListConfigResources";
     names.split(' ').chain(["Inspect placement"]).map(|name| Probe::new(&mut admin).send(name)).collect()
 }
 
@@ -192,6 +192,10 @@ impl Probe<'_> {
                 operation: (1), permission_type: (1)
             }),
             "DescribeUserScramCredentials" => call!(0, DescribeUserScramCredentialsRequest {}),
+            "DescribeClientQuotas" => call!(1, DescribeClientQuotasRequest {}),
+            "AlterClientQuotas" => call!(1, AlterClientQuotasRequest { entries: [{
+                entity: [{ entity_type: "user", entity_name: "bob" }], ops: [{ key: "producer_byte_rate", value: (1.0) }]
+            }] }),
             "DescribeLogDirs" => call!(4, DescribeLogDirsRequest {}),
             "DescribeQuorum" => call!(2, DescribeQuorumRequest {}),
             "ListPartitionReassignments" => call!(0, ListPartitionReassignmentsRequest {}),
@@ -231,6 +235,7 @@ impl Probe<'_> {
             "problems" | "extent" | "verify" | "elect" | "rebuild" => (40, document.as_str()),
             "cleaner" | "digest" | "compact" => (70, document.as_str()),
             "access" => (90, ""),
+            "exposure" => (107, ""),
             _ => panic!("no request for the row {question}"),
         };
         let body = [&[kind, subject.len() as u8 + 1][..], subject.as_bytes(), &[0]].concat();

@@ -15,6 +15,7 @@ fn a_listener_that_cannot_speak_its_protocol_stops_the_start() {
         format!("ssl.keystore.location={} ssl.key.location={}", files.path(certificate), files.path(key))
     };
     let map = |entries| format!("listener.security.protocol.map={entries}");
+    let jwks = |url: &str| format!("sasl.enabled.mechanisms=OAUTHBEARER sasl.oauthbearer.jwks.endpoint.url={url}");
     let cases = [
         ("SASL_SSL", String::new(), "TLS needs a certificate"),
         ("ssl", identity("server.pem", "ca.key"), "the key does not match"),
@@ -27,7 +28,10 @@ fn a_listener_that_cannot_speak_its_protocol_stops_the_start() {
         ("SASL_SSL", map("SASL_SSL:PLAINTEXT"), "keep the protocol of its name"),
         ("external", map("extrenal:SASL_SSL"), "does not name it"),
         ("SASL_PLAINTEXT", map("PLAINTEXT:SASL_PLAINTEXT"), "cannot replicate"),
-        ("SASL_PLAINTEXT", "sasl.enabled.mechanisms=OAUTHBEARER".to_owned(), "SCRAM-SHA-256"),
+        ("SASL_PLAINTEXT", "sasl.enabled.mechanisms=GSSAPI".to_owned(), "SCRAM-SHA-256"),
+        ("SASL_PLAINTEXT", jwks(""), "set sasl.oauthbearer.jwks.endpoint.url"),
+        ("SASL_PLAINTEXT", jwks(&format!("file:{}", files.path("password"))), "not JSON"),
+        ("SASL_PLAINTEXT", jwks(&format!("file:{}", files.path("missing"))), "No such file"),
     ];
     for (number, (name, settings, expected)) in cases.into_iter().enumerate() {
         let (data_dir, listener) = (files.path(&format!("data{number}")), format!("{name}://127.0.0.1:0"));

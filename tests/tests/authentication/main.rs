@@ -1,6 +1,8 @@
-//! TLS and SASL on a node's listeners. Certificates come from the `openssl` command.
+//! TLS, SASL and quotas on a node's listeners. Certificates come from the `openssl` command.
 
 mod configuration;
 mod fixture;
+mod oauth;
+mod quotas;
 mod sasl;
 mod tls;
