@@ -35,6 +35,20 @@ impl Aim {
         Aim { statement: "memory of a partition: at most 8 KiB", bound: Bound::AtMost(8.0, "KiB") };
     pub const CONNECTION_MEMORY: Aim =
         Aim { statement: "memory of an idle connection: at most 16 KiB", bound: Bound::AtMost(16.0, "KiB") };
+    pub const TLS_CPU: Aim =
+        Aim { statement: "TLS: bytes per broker CPU second at least 1.5x Kafka's", bound: Bound::TimesAtLeast(1.5) };
+    pub const TLS_CONNECTION_MEMORY: Aim =
+        Aim { statement: "memory of an idle TLS connection: at most 48 KiB", bound: Bound::AtMost(48.0, "KiB") };
+    pub const LOGIN_BURST: Aim = Aim {
+        statement: "longest request during a burst of logins: at most 100 ms",
+        bound: Bound::AtMost(100.0, "ms"),
+    };
+    pub const ACL_CPU: Aim = Aim {
+        statement: "10,000 ACLs: at most 1.03x the broker CPU without an authorizer",
+        bound: Bound::TimesAtMost(1.03),
+    };
+    pub const QUOTA: Aim =
+        Aim { statement: "a byte rate stays within 10 % of its quota", bound: Bound::AtMost(10.0, "%") };
     pub const TRANSACTIONS: Aim =
         Aim { statement: "transactions a second: at least 2x Kafka's", bound: Bound::TimesAtLeast(2.0) };
     pub const COMMIT_LATENCY: Aim =

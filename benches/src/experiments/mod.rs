@@ -12,6 +12,7 @@ mod matrix;
 mod memory;
 mod paper;
 mod produce;
+mod security;
 mod sendfile;
 mod start;
 mod stock;
@@ -46,6 +47,7 @@ pub enum Experiment {
     Memory,
     Sendfile,
     Control,
+    Security,
     Tail,
     Growth,
     Matrix,
@@ -69,6 +71,7 @@ impl Experiment {
             Experiment::Stock
             | Experiment::Loops
             | Experiment::Control
+            | Experiment::Security
             | Experiment::Tail
             | Experiment::Growth
             | Experiment::Matrix
@@ -112,6 +115,7 @@ impl Experiment {
             (Experiment::Memory, Some(node)) => memory::run(bench, node, report),
             (Experiment::Sendfile, Some(node)) => sendfile::run(bench, node, report),
             (Experiment::Control, Some(node)) => control::run(bench, node, report),
+            (Experiment::Security, Some(node)) => security::run(bench, node, report),
             (Experiment::Tail, Some(node)) => tail::run(bench, node, report),
             (Experiment::Growth, Some(node)) => growth::run(bench, node, report),
             (Experiment::Matrix, Some(node)) => matrix::run(bench, node, report),
@@ -124,6 +128,7 @@ impl Experiment {
                 | Experiment::Memory
                 | Experiment::Sendfile
                 | Experiment::Control
+                | Experiment::Security
                 | Experiment::Tail
                 | Experiment::Growth
                 | Experiment::Matrix

@@ -1,12 +1,13 @@
 //! One connection to a broker.
 
-use std::io::{self, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::{Bytes, BytesMut};
+use rustls::{ClientConnection, StreamOwned};
 use thalweg_wire::header::{decode_response_header, encode_request};
 use thalweg_wire::{Message, Request};
 
@@ -25,40 +26,76 @@ pub struct Connection {
 
 /// Both halves of a connection by one descriptor: thousands are open at a time.
 #[derive(Clone, Debug)]
-pub struct Socket(Arc<TcpStream>);
+pub enum Socket {
+    Plain(Arc<TcpStream>),
+    /// For one thread only: a read holds the lock.
+    Tls(Arc<Mutex<StreamOwned<ClientConnection, BufferedTcp>>>),
+}
+
+/// rustls reads 4 KiB at a time.
+#[derive(Debug)]
+pub struct BufferedTcp(BufReader<TcpStream>);
 
 impl Read for Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        (&*self.0).read(buffer)
+        match self {
+            Socket::Plain(stream) => (&**stream).read(buffer),
+            Socket::Tls(stream) => stream.lock().unwrap_or_else(PoisonError::into_inner).read(buffer),
+        }
     }
 }
 
-impl Write for Socket {
+impl Socket {
+    fn write_all(&self, bytes: &[u8]) -> io::Result<()> {
+        match self {
+            Socket::Plain(stream) => (&**stream).write_all(bytes),
+            Socket::Tls(stream) => stream.lock().unwrap_or_else(PoisonError::into_inner).write_all(bytes),
+        }
+    }
+}
+
+impl Read for BufferedTcp {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer)
+    }
+}
+
+impl Write for BufferedTcp {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        (&*self.0).write(bytes)
+        self.0.get_mut().write(bytes)
+    }
+
+    fn write_vectored(&mut self, slices: &[io::IoSlice<'_>]) -> io::Result<usize> {
+        self.0.get_mut().write_vectored(slices)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        (&*self.0).flush()
+        self.0.get_mut().flush()
     }
 }
 
 impl Connection {
     pub fn open(address: SocketAddr) -> Result<Connection> {
-        Connection::with_buffer(address, READ_BUFFER_BYTES)
+        Connection::with(address, READ_BUFFER_BYTES, None)
     }
 
     /// With a buffer so small that thousands fit.
     pub fn open_small(address: SocketAddr) -> Result<Connection> {
-        Connection::with_buffer(address, 1024)
+        Connection::with(address, 1024, None)
     }
 
-    fn with_buffer(address: SocketAddr, buffer_bytes: usize) -> Result<Connection> {
+    pub(super) fn with(address: SocketAddr, buffer_bytes: usize, tls: Option<ClientConnection>) -> Result<Connection> {
         let stream = TcpStream::connect(address).with_context(|| format!("cannot connect to {address}"))?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(ANSWER_WITHIN))?;
         stream.set_write_timeout(Some(ANSWER_WITHIN))?;
-        let output = Socket(Arc::new(stream));
+        let output = match tls {
+            None => Socket::Plain(Arc::new(stream)),
+            Some(session) => {
+                let stream = BufferedTcp(BufReader::with_capacity(buffer_bytes, stream));
+                Socket::Tls(Arc::new(Mutex::new(StreamOwned::new(session, stream))))
+            }
+        };
         let input = Input::with_buffer(output.clone(), buffer_bytes);
         Ok(Connection { output, queued: Vec::new(), input, next_correlation_id: 0 })
     }

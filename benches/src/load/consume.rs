@@ -35,7 +35,7 @@ pub fn consume(target: &Target, topic: &Topic, load: &ConsumeLoad) -> Result<Out
             .map(|_| {
                 let barrier = &barrier;
                 scope.spawn(move || {
-                    let connection = topic.leader(0).and_then(Connection::open);
+                    let connection = topic.connect(0);
                     barrier.wait();
                     run(connection?, topic, load)
                 })

@@ -10,6 +10,7 @@ mod franz_go;
 pub mod group;
 mod input;
 mod latency;
+mod login;
 mod produce;
 mod topic;
 
@@ -19,6 +20,7 @@ pub use connection::Connection;
 pub use consume::{ConsumeLoad, consume};
 pub use franz_go::FranzGo;
 pub use latency::{Latencies, LatencyLoad, latency};
+pub use login::Login;
 pub use produce::{ProduceLoad, produce};
 pub use topic::{Topic, Wanted};
 

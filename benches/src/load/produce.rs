@@ -120,12 +120,7 @@ impl Producer {
         let request =
             ProduceRequest { acks: load.acks, timeout_ms: 30_000, topic_data: vec![data], ..ProduceRequest::default() };
         let frame = Frame::encode(&request, VERSION)?;
-        Ok(Producer {
-            connection: Connection::open(topic.leader(first)?)?,
-            frame,
-            sent: VecDeque::new(),
-            next_offset: None,
-        })
+        Ok(Producer { connection: topic.connect(first)?, frame, sent: VecDeque::new(), next_offset: None })
     }
 
     fn run(mut self, load: &ProduceLoad) -> Result<Share> {

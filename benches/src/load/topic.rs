@@ -11,7 +11,8 @@ use thalweg_wire::messages::delete_topics::DeleteTopicsRequest;
 use thalweg_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use thalweg_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 
-use super::{Batch, Connection, ProduceLoad, Target, produce};
+use super::{Batch, Connection, Login, ProduceLoad, Target, produce};
+use crate::loops::READ_BUFFER_BYTES;
 
 /// A topic of its own for a measurement. Deleted with [`Topic::delete`], so that runs do not fill the disk.
 #[derive(Debug)]
@@ -19,6 +20,8 @@ pub struct Topic {
     pub name: String,
     /// Of each partition; what is sent elsewhere would be refused.
     pub leaders: Vec<SocketAddr>,
+    /// Replaces `leaders` for producers and consumers.
+    pub login: Option<Login>,
 }
 
 /// How a topic is to be.
@@ -84,7 +87,7 @@ impl Topic {
                 ensure!(result.error_code == 0, "cannot add partitions to {name}: error {}", result.error_code);
             }
         }
-        Ok(Topic { name: name.into(), leaders: Vec::new() })
+        Ok(Topic { name: name.into(), leaders: Vec::new(), login: None })
     }
 
     pub fn leader(&self, partition: i32) -> Result<SocketAddr> {
@@ -92,9 +95,16 @@ impl Topic {
         leader.copied().with_context(|| format!("{} has no leader for partition {partition}", self.name))
     }
 
+    pub fn connect(&self, partition: i32) -> Result<Connection> {
+        match &self.login {
+            Some(login) => login.connect(READ_BUFFER_BYTES),
+            None => Connection::open(self.leader(partition)?),
+        }
+    }
+
     /// The same topic after its one broker came back, under another address.
     pub fn at(&self, address: SocketAddr) -> Topic {
-        Topic { name: self.name.clone(), leaders: vec![address; self.leaders.len()] }
+        Topic { name: self.name.clone(), leaders: vec![address; self.leaders.len()], login: None }
     }
 
     /// The end of partition 0, exclusive.

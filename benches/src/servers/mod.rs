@@ -5,6 +5,7 @@ mod cluster;
 mod kafka;
 mod nats;
 mod rabbitmq;
+mod secured;
 mod software;
 mod spawned;
 mod thalweg;
@@ -14,6 +15,7 @@ pub use cluster::Cluster;
 pub use kafka::Kafka;
 pub use nats::Nats;
 pub use rabbitmq::RabbitMq;
+pub use secured::Secured;
 pub use software::Software;
 
 pub use thalweg::Thalweg;
