@@ -31,7 +31,7 @@ pub struct ServerFiles {
 /// Why the files cannot be used; the operator's fault.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{0}")]
-pub struct TlsError(String);
+pub struct TlsError(pub(crate) String);
 
 impl ServerFiles {
     /// # Errors
@@ -140,7 +140,7 @@ fn system_roots() -> Result<RootCertStore, TlsError> {
 }
 
 /// At least one.
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     match CertificateDer::pem_slice_iter(&read(path)?).collect::<Result<Vec<_>, _>>() {
         Ok(found) if found.is_empty() => {
             Err(invalid(path, "no PEM certificate in it; convert a JKS, PKCS#12 or DER file to PEM"))
@@ -150,7 +150,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     if path.to_string_lossy().contains("-----BEGIN") {
         return Err(TlsError("PEM text was given in place of a file's path".to_owned()));
     }
@@ -162,11 +162,13 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())
 }
 
-fn provider() -> Arc<CryptoProvider> {
+/// The cryptography of every TLS connection.
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but tonic links it and it is quick to build")]
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-fn invalid(path: &Path, cause: impl std::fmt::Display) -> TlsError {
+pub(crate) fn invalid(path: &Path, cause: impl std::fmt::Display) -> TlsError {
     TlsError(format!("{}: {cause}", path.display()))
 }
 

@@ -1,0 +1,95 @@
+//! Lazy gRPC channels to coordinators. Each new connection uses the current certificate.
+
+use std::error::Error;
+use std::io::{self, ErrorKind};
+use std::iter::successors;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
+use rustls::pki_types::{CertificateDer, ServerName};
+use thalweg_security::subject::Role;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::{Code, Status};
+use tower::{ServiceExt, service_fn};
+
+use crate::verifier::ServerVerifier;
+use crate::{Limited, Mode, NodeTls, with_role};
+
+/// A channel to any coordinator; in plain text without `tls`. The endpoint's scheme is `http` either way.
+pub fn channel(endpoint: Endpoint, tls: Option<&Arc<NodeTls>>) -> Channel {
+    channel_to(endpoint, tls, None)
+}
+
+/// As [`channel`]. With `id`, the server must prove that it is that coordinator.
+pub fn channel_to(endpoint: Endpoint, tls: Option<&Arc<NodeTls>>, id: Option<u64>) -> Channel {
+    let Some(tls) = tls.cloned() else { return endpoint.connect_lazy() };
+    endpoint.connect_with_connector_lazy(service_fn(move |uri| connect(uri, Arc::clone(&tls), id)))
+}
+
+/// A channel without a client certificate, to a coordinator of the CA with this fingerprint.
+pub fn pinned_channel(endpoint: Endpoint, pin: [u8; 32]) -> Channel {
+    let config = Arc::new(ServerVerifier::Pinned(pin).into_builder().with_no_client_auth());
+    endpoint.connect_with_connector_lazy(service_fn(move |uri| connect_pinned(uri, Arc::clone(&config))))
+}
+
+/// Whether the server is running, and one side did not accept the other's identity.
+pub fn is_refusal(status: &Status) -> bool {
+    let is_refused = |cause: &(dyn Error + 'static)| {
+        let kind = cause.downcast_ref::<io::Error>().map(io::Error::kind);
+        matches!(kind, Some(ErrorKind::InvalidData | ErrorKind::PermissionDenied | ErrorKind::Unsupported))
+    };
+    matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
+        || successors(status.source(), |cause| (*cause).source()).any(is_refused)
+}
+
+/// A placeholder: it is neither sent nor checked.
+pub fn server_name() -> ServerName<'static> {
+    Ipv4Addr::UNSPECIFIED.into()
+}
+
+async fn connect(uri: Uri, tls: Arc<NodeTls>, id: Option<u64>) -> io::Result<TokioIo<Limited<()>>> {
+    let stream = match handshake(uri.clone(), Arc::clone(&tls.keys().client)).await {
+        Err(error) if error.kind() == ErrorKind::Unsupported && tls.mode() == Mode::Optional => {
+            return Ok(TokioIo::new(Limited::new(Box::new(tcp(uri).await?), ())));
+        }
+        other => other?,
+    };
+    let is_wanted = |role: &Role| matches!(role, Role::Coordinator(found) if id.is_none_or(|id| id == *found));
+    let subject = tls.authenticate(certificate(&stream), is_wanted)?;
+    Ok(TokioIo::new(Limited::new(Box::new(stream), ()).until(tls.revoked(subject))))
+}
+
+async fn connect_pinned(uri: Uri, config: Arc<ClientConfig>) -> io::Result<TokioIo<Limited<()>>> {
+    let stream = handshake(uri, config).await?;
+    with_role(certificate(&stream), |role| matches!(role, Role::Coordinator(_)))?;
+    Ok(TokioIo::new(Limited::new(Box::new(stream), ())))
+}
+
+/// `Unsupported` if the server responds in plain text.
+async fn handshake(uri: Uri, config: Arc<ClientConfig>) -> io::Result<TlsStream<TcpStream>> {
+    TlsConnector::from(config).connect(server_name(), tcp(uri).await?).await.map_err(|error| {
+        match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+            Some(rustls::Error::InvalidMessage(_)) => {
+                io::Error::new(ErrorKind::Unsupported, "the server does not speak TLS; its node.authentication is off")
+            }
+            _ => error,
+        }
+    })
+}
+
+/// Connects as tonic does, which tries IPv4 and IPv6 side by side.
+async fn tcp(uri: Uri) -> io::Result<TcpStream> {
+    let mut connector = HttpConnector::new();
+    connector.set_nodelay(true);
+    connector.oneshot(uri).await.map(TokioIo::into_inner).map_err(io::Error::other)
+}
+
+fn certificate(stream: &TlsStream<TcpStream>) -> Option<&CertificateDer<'static>> {
+    stream.get_ref().1.peer_certificates()?.first()
+}
