@@ -11,6 +11,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "snapshot",
         "raft",
         "nodes",
+        "certificates",
         "recovery",
         "replicas",
         "security",
@@ -19,7 +20,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     .map(|name| format!("proto/thalweg/v1/{name}.proto"));
     println!("cargo:rerun-if-changed=proto");
     let descriptors = protox::compile(&files, ["proto"])?;
-    let with_secrets = [".thalweg.v1.ScramCredentialRecord", ".thalweg.v1.DecoyKeyRecord"];
+    let with_secrets =
+        [".thalweg.v1.ScramCredentialRecord", ".thalweg.v1.DecoyKeyRecord", ".thalweg.v1.FetchCaKeyResponse"];
     tonic_prost_build::configure().skip_debug(with_secrets).bytes(".").btree_map(".").compile_fds(descriptors)?;
     Ok(())
 }

@@ -2,6 +2,8 @@
 //!
 //! It names its cluster, so that a node does not ask the wrong one, and carries a checksum, so that one that was cut off or
 //! mistyped is told apart from one that was never made. The coordinators keep a hash of the secret, not the secret.
+//!
+//! With node identity the form is `thalweg2.CLUSTER.ID.SECRET.PIN.CHECK`, where PIN is the fingerprint of the CA.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,12 +18,15 @@ pub struct JoinToken {
     /// By which it is listed and revoked: 8 hexadecimal digits.
     pub id: String,
     secret: [u8; 16],
+    pin: Option<[u8; 32]>,
 }
 
 /// Why a text is no token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    #[error("this is no token of a cluster: it should begin with thalweg1. and have five parts; copy the whole of it")]
+    #[error(
+        "this is no token of a cluster: it should begin with thalweg1. and have five parts, or thalweg2. and six; copy the whole of it"
+    )]
     Form,
     #[error("the token is garbled: its last part does not fit the others; copy it once more, whole")]
     Checksum,
@@ -30,17 +35,32 @@ pub enum TokenError {
 impl JoinToken {
     /// `id` and `secret` are random.
     pub fn new(cluster_id: &str, id: u32, secret: [u8; 16]) -> JoinToken {
-        JoinToken { cluster_id: cluster_id.to_owned(), id: format!("{id:08x}"), secret }
+        JoinToken { cluster_id: cluster_id.to_owned(), id: format!("{id:08x}"), secret, pin: None }
+    }
+
+    #[must_use]
+    pub fn with_pin(self, pin: Option<[u8; 32]>) -> JoinToken {
+        JoinToken { pin, ..self }
+    }
+
+    /// SHA-256 of the certificate of the cluster's CA.
+    pub fn pin(&self) -> Option<[u8; 32]> {
+        self.pin
     }
 
     /// SHA-256 of the secret. It is random and long, so that no salt or slow hash is needed.
+    /// The hash covers the pin, so that nobody can add or remove one.
     pub fn secret_hash(&self) -> Vec<u8> {
-        Sha256::digest(self.secret).to_vec()
+        Sha256::new_with_prefix(self.secret).chain_update(self.pin.as_slice().as_flattened()).finalize().to_vec()
     }
 
     fn without_check(&self) -> String {
-        let secret: String = self.secret.iter().map(|byte| format!("{byte:02x}")).collect();
-        format!("{PREFIX}.{}.{}.{secret}", self.cluster_id, self.id)
+        let hex = |bytes: &[u8]| -> String { bytes.iter().map(|byte| format!("{byte:02x}")).collect() };
+        let body = format!("{}.{}.{}", self.cluster_id, self.id, hex(&self.secret));
+        match &self.pin {
+            None => format!("{PREFIX}.{body}"),
+            Some(pin) => format!("{PINNED_PREFIX}.{body}.{}", hex(pin)),
+        }
     }
 }
 
@@ -64,15 +84,21 @@ impl FromStr for JoinToken {
     fn from_str(text: &str) -> Result<JoinToken, TokenError> {
         let text = text.trim();
         let parts: Vec<&str> = text.split('.').collect();
-        let [PREFIX, cluster_id, id, secret, check] = parts[..] else { return Err(TokenError::Form) };
+        let (cluster_id, id, secret, pin, check) = match parts[..] {
+            [PREFIX, cluster_id, id, secret, check] => (cluster_id, id, secret, None, check),
+            [PINNED_PREFIX, cluster_id, id, secret, pin, check] => (cluster_id, id, secret, Some(pin), check),
+            _ => return Err(TokenError::Form),
+        };
         let (signed, _) = text.rsplit_once('.').ok_or(TokenError::Form)?;
         if format!("{:08x}", crc32c::crc32c(signed.as_bytes())) != check {
             return Err(TokenError::Checksum);
         }
         let secret = from_hex(secret).and_then(|bytes| bytes.try_into().ok()).ok_or(TokenError::Form)?;
+        let pin = pin.map(|pin| from_hex(pin).and_then(|bytes| bytes.try_into().ok()).ok_or(TokenError::Form));
+        let pin = pin.transpose()?;
         let is_well_formed = from_hex(id).is_some_and(|id| id.len() == 4) && TopicId::from_base64(cluster_id).is_some();
         is_well_formed
-            .then(|| JoinToken { cluster_id: cluster_id.to_owned(), id: id.to_owned(), secret })
+            .then(|| JoinToken { cluster_id: cluster_id.to_owned(), id: id.to_owned(), secret, pin })
             .ok_or(TokenError::Form)
     }
 }
@@ -89,6 +115,7 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
 }
 
 const PREFIX: &str = "thalweg1";
+const PINNED_PREFIX: &str = "thalweg2";
 
 #[cfg(test)]
 mod tests {

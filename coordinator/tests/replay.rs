@@ -211,6 +211,7 @@ fn nodes() -> impl Strategy<Value = Kind> {
             let (identity, address) = (vec![identity; 16].into(), format!("h:{port}"));
             Kind::OfferCoordinator(OfferCoordinator { id, identity, address })
         }),
+        1 => revocations(),
         1 => (0..4u64).prop_map(|id| Kind::RetireCoordinator(RetireCoordinator { id })),
         1 => (1..6u32, 1..4i32).prop_map(|(level, broker_id)| {
             let brokers = vec![BrokerLevels { broker_id, broker_epoch: 1, levels: Some(Levels::ours()) }];
@@ -264,12 +265,26 @@ fn security() -> impl Strategy<Value = Kind> {
             decoy_key: Some(DecoyKeyRecord::default()),
         }
     });
+    let name = || prop::option::of("a?");
+    let quota = (name(), name(), "(producer|consumer)_byte_rate", prop::option::of(0..9u8))
+        .prop_map(|(user, client_id, key, value)| QuotaRecord { user, client_id, key, value: value.map(f64::from) });
     let change = prop_oneof![
+        prop::collection::vec(quota, 0..6).prop_map(|quotas| Change::AlterQuotas(AlterQuotas { quotas })),
         prop::collection::vec(acl, 0..20).prop_map(|acls| Change::CreateAcls(CreateAcls { acls })),
         prop::collection::vec(filter, 0..3).prop_map(|filters| Change::DeleteAcls(DeleteAcls { filters })),
         user.prop_map(Change::AlterUsers),
     ];
     change.prop_map(|change| Kind::AlterSecurity(AlterSecurityRequest { change: Some(change) }))
+}
+
+fn revocations() -> impl Strategy<Value = Kind> {
+    use thalweg_proto::v1::revoke_certificates::Holder;
+    let holder = prop_oneof![
+        (-1..4).prop_map(Holder::BrokerId),
+        (1..4u64).prop_map(Holder::CoordinatorId),
+        "[ab ]".prop_map(Holder::Admin),
+    ];
+    holder.prop_map(|holder| Kind::RevokeCertificates(thalweg_proto::v1::RevokeCertificates { holder: Some(holder) }))
 }
 
 /// The producer's epoch is relative to the current one; see [`aim_transaction`].

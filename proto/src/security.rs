@@ -62,3 +62,9 @@ impl fmt::Debug for v1::DecoyKeyRecord {
         f.debug_struct("DecoyKeyRecord").finish_non_exhaustive()
     }
 }
+
+impl fmt::Debug for crate::v1::FetchCaKeyResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FetchCaKeyResponse").finish_non_exhaustive()
+    }
+}

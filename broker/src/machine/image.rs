@@ -17,6 +17,7 @@ use v1::record::Kind;
 
 use super::authorizer::AclIndex;
 use super::loss_guard::AcceptedLoss;
+use super::quota::QuotaTable;
 use crate::config::{Network, properties};
 
 /// A snapshot of the cluster as of [`Image::index`].
@@ -32,8 +33,12 @@ pub struct Image {
     /// The leader epoch of each partition's last unclean election.
     pub(crate) accepted_losses: Arc<BTreeMap<(TopicId, PartitionIndex), LeaderEpoch>>,
     pub(crate) acls: Arc<AclIndex>,
+    /// `None` while no quota is set.
+    pub(crate) quotas: Option<Arc<QuotaTable>>,
     pub(crate) users: Arc<BTreeMap<Arc<str>, Arc<Credentials>>>,
     pub(crate) decoy_key: v1::DecoyKeyRecord,
+    /// By role: the last time of enrollment that is revoked.
+    pub(crate) revocations: Arc<BTreeMap<String, i64>>,
     pub features: Arc<BTreeMap<String, u32>>,
     /// Moves under way that belong together.
     pub plan: Option<Arc<v1::PlanRecord>>,
@@ -283,7 +288,11 @@ impl ImageBuilder {
             }
             Kind::Config(config) => self.config(config, changes),
             Kind::Acl(record) => self.image.apply_acl(record),
+            Kind::Quota(record) => self.image.apply_quota(record),
             Kind::ScramCredential(record) => self.image.apply_credential(record),
+            Kind::Revocation(record) => {
+                Arc::make_mut(&mut self.image.revocations).insert(record.role.clone(), record.enrolled_until_ms);
+            }
             Kind::DecoyKey(record) => self.image.decoy_key = record.clone(),
             Kind::Plan(plan) => self.image.plan = Some(Arc::new(plan.clone())),
             Kind::PlanRemoved(removed) => drop(self.image.plan.take_if(|plan| plan.id == removed.id)),

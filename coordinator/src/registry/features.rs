@@ -54,8 +54,9 @@ pub fn level_of(kind: &Kind) -> u32 {
         | Kind::MarkBroker(_)
         | Kind::UnregisterBroker(_) => 3,
         Kind::CreateToken(_) | Kind::RevokeToken(_) | Kind::AdmitNode(_) | Kind::OfferCoordinator(_) => 4,
+        Kind::RevokeCertificates(_) => thalweg_proto::LEVEL_OF_NODE_IDENTITY,
         Kind::MarkSynced(_) => 7,
-        Kind::AlterSecurity(_) => thalweg_proto::LEVEL_OF_SECURITY,
+        Kind::AlterSecurity(request) => super::security::level(request),
         Kind::Transaction(_) => thalweg_proto::LEVEL_OF_TRANSACTIONS,
         Kind::ReportResources(_) => super::resources::LEVEL,
         Kind::WithdrawReplicas(_) | Kind::ElectReplica(_) => thalweg_proto::LEVEL_OF_REPAIR,

@@ -91,6 +91,12 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
             let key = Key::new(SCRAM_CREDENTIAL).text(&record.user).int(record.mechanism).end();
             vec![if record.removed { Op::Delete { key } } else { put(key) }]
         }
+        Kind::Quota(quota) => {
+            let key = Key::new(QUOTA).int(quota.user.is_some().into()).text(quota.user());
+            let key = key.int(quota.client_id.is_some().into()).text(quota.client_id()).rest(&quota.key);
+            vec![if quota.value.is_none() { Op::Delete { key } } else { put(key) }]
+        }
+        Kind::Revocation(record) => vec![put(Key::new(REVOCATION).rest(&record.role))],
         Kind::DecoyKey(_) => vec![put(vec![DECOY_KEY])],
         Kind::Recovery(_) => vec![put(vec![RECOVERY])],
         Kind::NodeIds(_) => vec![put(vec![NODE_IDS])],
@@ -159,3 +165,5 @@ const STAGED_OFFSET: u8 = 78;
 const ACL: u8 = 100;
 const SCRAM_CREDENTIAL: u8 = 101;
 const DECOY_KEY: u8 = 102;
+const REVOCATION: u8 = 103;
+const QUOTA: u8 = 108;

@@ -23,10 +23,12 @@ pub mod offsets;
 pub mod placement;
 pub mod plans;
 pub mod producer_ids;
+mod quotas;
 pub mod reassignment;
 pub(crate) mod recovery;
 mod replicas;
 pub(crate) mod resources;
+pub(crate) mod revocations;
 mod security;
 pub mod state;
 pub mod tokens;
@@ -249,7 +251,8 @@ pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Re
         Kind::StartPlan(command) => plans::start(state, context, command),
         Kind::EndPlan(command) => plans::end(state, context, command),
         Kind::MarkBroker(command) => marks::mark(state, command),
-        Kind::UnregisterBroker(command) => marks::unregister(state, command),
+        Kind::UnregisterBroker(command) => revocations::unregister(state, context, command),
+        Kind::RevokeCertificates(command) => revocations::revoke(state, context, command),
         Kind::ReportResources(command) => resources::report(state, context, command),
         Kind::WithdrawReplicas(request) => replicas::withdraw(state, context, request),
         Kind::ElectReplica(request) => replicas::elect(state, context, request),

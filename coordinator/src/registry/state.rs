@@ -8,8 +8,8 @@ use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     AcceptedLossRecord, BrokerRecord, ClusterRecord, ConfigRecord, CoordinatorRecord, FeatureRecord, GroupRecord,
-    NodeIdsRecord, OffsetRecord, PartitionRecord, PlanRecord, ProducerIdsRecord, Record, RecoveryRecord, TokenRecord,
-    TopicRecord,
+    NodeIdsRecord, OffsetRecord, PartitionRecord, PlanRecord, ProducerIdsRecord, Record, RecoveryRecord,
+    RevocationRecord, TokenRecord, TopicRecord,
 };
 
 use super::election::Partition;
@@ -33,6 +33,7 @@ pub struct State {
     coordinators: BTreeMap<u64, CoordinatorRecord>,
     plan: Option<PlanRecord>,
     tokens: BTreeMap<String, TokenRecord>,
+    revocations: BTreeMap<String, i64>,
     node_ids: NodeIdsRecord,
     recovery: Option<RecoveryRecord>,
     transactions: Transactions,
@@ -185,6 +186,11 @@ impl State {
         self.tokens.values()
     }
 
+    /// By role: the last time of enrollment that is revoked.
+    pub(crate) fn revocations(&self) -> &BTreeMap<String, i64> {
+        &self.revocations
+    }
+
     /// Every number below these is given out; others may be too, see [`super::tokens::next_ids`].
     pub fn node_ids(&self) -> NodeIdsRecord {
         self.node_ids
@@ -269,7 +275,11 @@ impl State {
             Kind::StagedOffset(record) => self.transactions.replay_staged(record)?,
             Kind::Acl(record) => self.security.replay_acl(record)?,
             Kind::ScramCredential(record) => self.security.replay_credential(record),
+            Kind::Quota(record) => self.security.quotas.replay(record)?,
             Kind::DecoyKey(record) => self.security.decoy_key = Some(record.clone()),
+            Kind::Revocation(record) => {
+                self.revocations.insert(record.role.clone(), record.enrolled_until_ms);
+            }
             Kind::NodeIds(ids) => self.node_ids = *ids,
             Kind::OffsetRemoved(removed) => {
                 remove_offset(&mut self.offsets, &removed.group_id, &removed.topic, removed.partition);
@@ -361,6 +371,9 @@ impl State {
             .chain(self.recovery.iter().cloned().map(Kind::Recovery))
             .chain(self.transactions.records())
             .chain(self.security.records())
+            .chain(self.revocations.iter().map(|(role, until_ms)| {
+                Kind::Revocation(RevocationRecord { role: role.clone(), enrolled_until_ms: *until_ms })
+            }))
             .map(|kind| Record { kind: Some(kind) })
     }
 
@@ -423,8 +436,10 @@ pub fn is_fed(record: &Record) -> bool {
             | Kind::Partition(_)
             | Kind::AcceptedLoss(_)
             | Kind::Acl(_)
+            | Kind::Quota(_)
             | Kind::ScramCredential(_)
             | Kind::DecoyKey(_)
+            | Kind::Revocation(_)
             | Kind::Config(_)
             | Kind::Plan(_)
             | Kind::PlanRemoved(_),

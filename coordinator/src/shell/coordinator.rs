@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use openraft::SnapshotPolicy;
 use openraft::async_runtime::WatchReceiver;
+use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::Levels;
 use thalweg_proto::v1::admin_server::AdminServer;
+use thalweg_proto::v1::certificates_server::CertificatesServer;
 use thalweg_proto::v1::group_server::GroupServer;
 use thalweg_proto::v1::nodes_server::NodesServer;
 use thalweg_proto::v1::raft_server::RaftServer;
@@ -24,17 +26,18 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 use tracing::{error, info, warn};
 
-use super::grpc::connections::{self, Connections};
-use super::grpc::fair_stream;
+use super::grpc::access::Authorized;
+use super::grpc::connections::Connections;
 use super::grpc::services::Services;
 use super::grpc::services::raft::RaftPeers;
 use super::grpc::services::recovery::RecoveryService;
+use super::grpc::{fair_stream, handshakes};
 use super::leader::LeaderRunner;
 use super::membership::contact::Contact;
 use super::membership::formation::{CoordinatorPeer, Formation, peer_list};
 use super::membership::members::Members;
-use super::membership::store_monitor;
 use super::membership::vote_guard::VoteGuard;
+use super::membership::{lockout, store_monitor};
 use super::raft::feed::FeedLimits;
 use super::raft::identity::Identity;
 use super::raft::log_store::LogStore;
@@ -137,6 +140,20 @@ impl Coordinator {
         store: Arc<dyn KvStore>,
         clock: Clock,
     ) -> Result<Coordinator, CoordinatorError> {
+        Coordinator::start_with_tls(config, timing, store, clock, None).await
+    }
+
+    /// [`Coordinator::start_with_timing`] with a node identity for the gRPC port and for calls to other coordinators.
+    ///
+    /// # Errors
+    /// As [`Coordinator::start`].
+    pub async fn start_with_tls(
+        config: CoordinatorConfig,
+        timing: RaftTiming,
+        store: Arc<dyn KvStore>,
+        clock: Clock,
+        tls: Option<Arc<NodeTls>>,
+    ) -> Result<Coordinator, CoordinatorError> {
         let queued = Arc::new(QueuedStore::start(store).map_err(CoordinatorError::Store)?);
         let store: Arc<dyn KvStore> = queued.clone();
         let me = Arc::new(Identity::claim(Arc::clone(&store), config.node_id)?);
@@ -158,7 +175,10 @@ impl Coordinator {
         if let Some(joined) = &config.joined {
             me.bind_to(&joined.cluster_id).map_err(CoordinatorError::Store)?;
         }
-        let network = Network::with_timing(Arc::clone(&me), timing);
+        if let Some(tls) = &tls {
+            tls.add_revocations(shared.machine().state().revocations());
+        }
+        let network = Network::with_timing(Arc::clone(&me), timing).with_tls(tls.clone());
         let raft_config = Arc::new(raft_config(&config, timing)?);
         let raft = Raft::new(config.node_id, raft_config, network.clone(), log_store, state_machine)
             .await
@@ -209,13 +229,14 @@ impl Coordinator {
             peers: peer_list(&config.peers),
             levels: config.levels,
         };
-        let serving = serve(listener, services, peers, stop.clone());
+        let serving = serve(listener, tls.clone(), services, peers, stop.clone());
         let serving = Some(tokio::spawn(serving));
         let mut tasks = vec![
             spawn_until(&stop, batching),
             tokio::spawn(leading),
             spawn_until(&stop, store_monitor::run(queued, members.clone())),
         ];
+        tasks.extend(tls.map(|tls| spawn_until(&stop, lockout::run(members.clone(), tls))));
         let (me, raft) = (Arc::clone(&members.me), raft);
         let guard = VoteGuard {
             me: Arc::clone(&me),
@@ -401,9 +422,15 @@ impl Drop for Coordinator {
     }
 }
 
-async fn serve(listener: TcpListener, services: Services, peers: RaftPeers, stop: CancellationToken) {
+async fn serve(
+    listener: TcpListener,
+    tls: Option<Arc<NodeTls>>,
+    services: Services,
+    peers: RaftPeers,
+    stop: CancellationToken,
+) {
     let limit = MESSAGE_BYTES_MAX;
-    let incoming = connections::incoming(listener);
+    let incoming = handshakes::incoming(listener, tls);
     let served = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -414,12 +441,14 @@ async fn serve(listener: TcpListener, services: Services, peers: RaftPeers, stop
         // Closes connections whose peer has vanished, and withdraws their waiting requests.
         .http2_keepalive_interval(Some(PING_INTERVAL))
         .http2_keepalive_timeout(Some(PING_INTERVAL))
+        .layer(tower::layer::layer_fn(Authorized))
         .add_service(RaftServer::new(peers).max_decoding_message_size(RAFT_BYTES_MAX))
         .add_service(RegistryServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(ReplicasServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(SecurityServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(TransactionsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(GroupServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(CertificatesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(NodesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(RecoveryServer::new(RecoveryService::new(services.clone())).max_decoding_message_size(limit))
         .add_service(AdminServer::new(services).max_decoding_message_size(limit))

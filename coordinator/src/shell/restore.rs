@@ -13,7 +13,7 @@ use super::membership::formation::CoordinatorPeer;
 use super::raft::identity::Identity;
 use super::raft::log_store::{PURGED, VOTE};
 use super::raft::state_machine::APPLIED;
-use crate::registry::{keys, recovery};
+use crate::registry::{keys, recovery, revocations};
 use crate::store::{Batch, KvStore, Space};
 
 /// Makes `node` the only voter. It gets a new identity, so the old coordinators cannot count its vote or overwrite its log.
@@ -41,7 +41,9 @@ pub fn restore(
     me.bind_to(state.cluster_id().unwrap_or_default())?;
     let own = CoordinatorRecord { id: node.id, identity: me.identity.clone(), ..CoordinatorRecord::default() };
     let mut batch = Batch::default();
-    for record in recovery::records(state, &plan, now).chain([Record { kind: Some(Kind::Coordinator(own)) }]) {
+    // The operator may restore under the id of a removed coordinator.
+    let kept = recovery::records(state, &plan, now).filter(|record| !revocations::is_of_coordinator(record, node.id));
+    for record in kept.chain([Record { kind: Some(Kind::Coordinator(own)) }]) {
         batch.ops.extend(keys::ops(&record).map_err(io::Error::other)?.into_iter().map(|op| (Space::StateA, op)));
     }
     let start = LogId { term: plan.epoch_floor.unsigned_abs().into(), node_id: node.id, index: plan.index };

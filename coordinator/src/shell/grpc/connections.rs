@@ -14,6 +14,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::server::Connected;
 use tracing::warn;
 
+use super::access::Caller;
 use crate::session::{Event, Life};
 use crate::shell::leader::Sessions;
 
@@ -27,7 +28,18 @@ pub struct Tracked {
 
 /// Goes with every request that came over it.
 #[derive(Clone)]
-pub struct Connection(CancellationToken);
+pub struct Connection(CancellationToken, Option<Arc<Caller>>);
+
+impl Connection {
+    pub(super) fn with_caller(self, caller: Arc<Caller>) -> Connection {
+        Connection(self.0, Some(caller))
+    }
+
+    /// `None` if this node has no identity.
+    pub(super) fn caller(&self) -> Option<&Arc<Caller>> {
+        self.1.as_ref()
+    }
+}
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -46,7 +58,7 @@ impl Connections {
     /// This life of a broker was heard over `connection`; its sessions are told when that ends, unless it was heard over
     /// another one meanwhile.
     pub fn heard(&self, life: Life, connection: Option<&Connection>) {
-        let Some(Connection(ended)) = connection else { return };
+        let Some(Connection(ended, _)) = connection else { return };
         let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
         let is_known = |(epoch, known): &(i64, CancellationToken)| *epoch == life.epoch && same(known, ended);
         if heard.get(&life.id.0).is_some_and(is_known) {
@@ -80,7 +92,11 @@ fn same(one: &CancellationToken, other: &CancellationToken) -> bool {
 impl Tracked {
     pub fn new(stream: TcpStream) -> Tracked {
         let ended = CancellationToken::new();
-        Tracked { stream, connection: Connection(ended.clone()), _ended: ended.drop_guard(), _slot: None }
+        Tracked { stream, connection: Connection(ended.clone(), None), _ended: ended.drop_guard(), _slot: None }
+    }
+
+    pub(super) fn tcp(&self) -> &TcpStream {
+        &self.stream
     }
 }
 

@@ -1,5 +1,9 @@
 //! The gRPC services and their connections.
 
+pub mod access;
+mod audit;
 pub mod connections;
 pub mod fair_stream;
+pub mod handshakes;
+mod permissions;
 pub mod services;

@@ -2,6 +2,7 @@
 
 pub mod contact;
 pub mod formation;
+pub mod lockout;
 pub mod members;
 pub mod store_monitor;
 pub mod vote_guard;

@@ -19,6 +19,7 @@ use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RaftNetworkFactory};
 use prost::Message;
+use thalweg_node_tls::{NodeTls, REVOKED_KEY};
 use thalweg_proto::v1;
 use thalweg_proto::v1::raft_client::RaftClient;
 use tokio::sync::mpsc;
@@ -41,14 +42,17 @@ use crate::timing::{RaftTiming, append_timeout};
 pub struct Network {
     me: Arc<Identity>,
     timing: RaftTiming,
+    tls: Option<Arc<NodeTls>>,
     shared: Arc<Mutex<Shared>>,
 }
 
 #[derive(Default)]
 struct Shared {
-    channels: BTreeMap<(String, Lane), Channel>,
+    channels: BTreeMap<(String, Lane, Option<u64>), Channel>,
     /// What each node refused last, so that it is said once.
     refusals: BTreeMap<u64, String>,
+    /// Addresses at which authentication has failed, so that it is logged once.
+    unauthenticated: BTreeSet<String>,
     /// Nodes whose last call failed.
     unreachable: BTreeSet<u64>,
     /// By id: the identity and address of a node that identified itself while Raft's requests to it were failing.
@@ -81,7 +85,11 @@ impl Network {
     }
 
     pub(crate) fn with_timing(me: Arc<Identity>, timing: RaftTiming) -> Network {
-        Network { me, timing, shared: Arc::default() }
+        Network { me, timing, tls: None, shared: Arc::default() }
+    }
+
+    pub(crate) fn with_tls(self, tls: Option<Arc<NodeTls>>) -> Network {
+        Network { tls, ..self }
     }
 
     /// Who answers at an address.
@@ -89,9 +97,10 @@ impl Network {
     /// # Errors
     /// Nobody does, in time.
     pub async fn identify(&self, address: &str) -> Result<v1::IdentifyResponse, Status> {
-        let mut client = RaftClient::new(self.channel(address, Lane::Heartbeat)?);
+        let mut client = RaftClient::new(self.channel(address, Lane::Heartbeat, None)?);
         let request = timed(v1::IdentifyRequest {}, self.timing.election_timeout() * 2);
-        let node = client.identify(request).await?.into_inner();
+        let response = client.identify(request).await.inspect_err(|status| self.note_refusal(address, status));
+        let node = response?.into_inner();
         let is_ours = self.me.cluster().as_ref() == Some(&node.cluster_id);
         if is_ours && self.is_failing(node.id) {
             let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
@@ -111,12 +120,14 @@ impl Network {
     /// # Errors
     /// The address is none.
     pub fn connection(&self, address: &str) -> Result<Channel, Status> {
-        self.channel(address, Lane::Heartbeat)
+        self.channel(address, Lane::Heartbeat, None)
     }
 
-    fn channel(&self, address: &str, lane: Lane) -> Result<Channel, Status> {
+    /// With TLS and `id`, only that coordinator is accepted at the address.
+    fn channel(&self, address: &str, lane: Lane, id: Option<u64>) -> Result<Channel, Status> {
+        let id = id.filter(|_| self.tls.is_some());
         let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = (address.to_owned(), lane);
+        let key = (address.to_owned(), lane, id);
         if let Some(channel) = shared.channels.get(&key) {
             return Ok(channel.clone());
         }
@@ -125,13 +136,13 @@ impl Network {
         let timeout = self.timing.election_timeout();
         // A ping queues behind the data in the socket's buffer.
         let ping_timeout = if lane == Lane::Heartbeat { timeout * 2 } else { timeout * 5 };
-        let channel = endpoint
+        let endpoint = endpoint
             .connect_timeout(timeout)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(timeout * 2)
             .keep_alive_timeout(ping_timeout)
-            .keep_alive_while_idle(true)
-            .connect_lazy();
+            .keep_alive_while_idle(true);
+        let channel = thalweg_node_tls::channel_to(endpoint, self.tls.as_ref(), id);
         shared.channels.insert(key, channel.clone());
         Ok(channel)
     }
@@ -147,6 +158,20 @@ impl Network {
             info!(coordinator = id, "another coordinator answers again");
         }
         shared.refusals.remove(&id);
+    }
+
+    /// Ends this node if its certificate is revoked, and logs other failures of authentication.
+    fn note_refusal(&self, address: &str, status: &Status) {
+        let mut shared = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        if status.metadata().contains_key(REVOKED_KEY) {
+            self.me.fail(status.message().to_owned());
+        } else if thalweg_node_tls::is_refusal(status) && shared.unauthenticated.insert(address.to_owned()) {
+            warn!(
+                address,
+                reason = told(status),
+                "authentication with a coordinator failed; check node.tls.dir on both"
+            );
+        }
     }
 
     /// A failure is said once, and so is a refusal; one that ends this node ends it.
@@ -210,7 +235,8 @@ impl Peer {
     }
 
     fn client(&self, lane: Lane) -> Result<RaftClient<Channel>, RPCError<TypeConfig>> {
-        let channel = self.network.channel(&self.address(), lane).map_err(|status| self.failed(&status))?;
+        let channel =
+            self.network.channel(&self.address(), lane, Some(self.id)).map_err(|status| self.failed(&status))?;
         Ok(RaftClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX))
     }
 

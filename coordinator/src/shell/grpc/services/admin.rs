@@ -21,6 +21,7 @@ use super::{Services, mismatch, refusal};
 use crate::registry::context::{Context, Seed};
 use crate::registry::{Outcome, decide, error, ok, topics};
 use crate::session::{Call, Reply};
+use crate::shell::grpc::access::{Caller, require_coordinator};
 use crate::shell::membership::contact::Contact;
 use crate::shell::membership::members::MembersError;
 
@@ -198,6 +199,9 @@ impl Admin for Services {
         &self,
         request: Request<AddCoordinatorRequest>,
     ) -> Result<Response<AddCoordinatorResponse>, Status> {
+        if !Caller::of(&request).is_some_and(|caller| caller.is_admin()) {
+            require_coordinator(&request, request.get_ref().id)?;
+        }
         let AddCoordinatorRequest { id, address } = request.into_inner();
         self.barrier().await?;
         let error = self.told(self.members.add(id, address).await)?;

@@ -9,11 +9,13 @@ use thalweg_proto::v1::{
     KafkaError, ListTokensRequest, ListTokensResponse, OfferRequest, OfferResponse, RevokeToken, RevokeTokenRequest,
     RevokeTokenResponse, TokenInfo,
 };
+use thalweg_security::certified::fingerprint;
 use tonic::{Request, Response, Status};
 
 use super::{Services, refusal};
 use crate::registry::tokens::Admitted;
 use crate::registry::{Outcome, error, ok};
+use crate::shell::grpc::access::{Caller, require_coordinator};
 use crate::token::JoinToken;
 
 #[tonic::async_trait]
@@ -22,10 +24,18 @@ impl Nodes for Services {
         &self,
         request: Request<CreateTokenRequest>,
     ) -> Result<Response<CreateTokenResponse>, Status> {
+        let keys = Caller::of(&request).map(|caller| caller.tls.keys());
         let ttl_ms = request.into_inner().ttl_ms;
         self.barrier().await?;
+        if keys.as_ref().is_some_and(|keys| keys.authority.is_none()) {
+            let message = "the coordinators have no ca.key, so a token cannot buy a certificate; start the new node with \
+                           its own certificate in node.tls.dir, and with --coordinators or --coordinator-peers";
+            let error = Some(error(ErrorCode::InvalidRequest, message));
+            return Ok(Response::new(CreateTokenResponse { error, ..CreateTokenResponse::default() }));
+        }
+        let pin = keys.map(|keys| fingerprint(keys.trust.issuer()));
         let cluster = self.cluster_id();
-        let token = JoinToken::new(&cluster, rand::random(), rand::random());
+        let token = JoinToken::new(&cluster, rand::random(), rand::random()).with_pin(pin);
         let command = CreateToken { id: token.id.clone(), secret_hash: token.secret_hash().into(), ttl_ms };
         let outcome = self.propose(Kind::CreateToken(command)).await?.outcome;
         if outcome != Outcome::Done {
@@ -62,6 +72,7 @@ impl Nodes for Services {
     }
 
     async fn offer(&self, request: Request<OfferRequest>) -> Result<Response<OfferResponse>, Status> {
+        require_coordinator(&request, request.get_ref().id)?;
         let OfferRequest { id, address } = request.into_inner();
         self.barrier().await?;
         let error = self.told(self.members.take_offer(id, address).await)?;

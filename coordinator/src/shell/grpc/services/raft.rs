@@ -12,6 +12,7 @@ use thalweg_proto::v1::raft_server::Raft as RaftService;
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::shell::grpc::access::require_coordinator;
 use crate::shell::membership::vote_guard::describe;
 use crate::shell::raft::codec::{invalid, log_id_from, vote_to};
 use crate::shell::raft::identity::{Identity, Refusal};
@@ -37,6 +38,7 @@ impl RaftService for RaftPeers {
         &self,
         request: Request<v1::RaftAppendRequest>,
     ) -> Result<Response<v1::RaftAppendResponse>, Status> {
+        require_coordinator(&request, sender(request.get_ref().parties.as_ref()))?;
         let is_heartbeat = request.metadata().contains_key(HEARTBEAT) && request.get_ref().entries.is_empty();
         let request = request.into_inner();
         self.admit(request.parties.as_ref())?;
@@ -51,6 +53,7 @@ impl RaftService for RaftPeers {
     }
 
     async fn vote(&self, request: Request<v1::RaftVoteRequest>) -> Result<Response<v1::RaftVoteResponse>, Status> {
+        require_coordinator(&request, sender(request.get_ref().parties.as_ref()))?;
         let request = request.into_inner();
         self.admit(request.parties.as_ref())?;
         let asked = codec::vote_request_from(&request).map_err(|cause| malformed(&cause))?;
@@ -65,6 +68,7 @@ impl RaftService for RaftPeers {
         &self,
         request: Request<v1::RaftTransferRequest>,
     ) -> Result<Response<v1::RaftTransferResponse>, Status> {
+        require_coordinator(&request, sender(request.get_ref().parties.as_ref()))?;
         let request = request.into_inner();
         self.admit(request.parties.as_ref())?;
         let vote = codec::required_vote(request.from_leader.as_ref()).map_err(|cause| malformed(&cause))?;
@@ -76,15 +80,15 @@ impl RaftService for RaftPeers {
 
     async fn install_snapshot(
         &self,
-        request: Request<Streaming<v1::RaftSnapshotPart>>,
+        mut request: Request<Streaming<v1::RaftSnapshotPart>>,
     ) -> Result<Response<v1::RaftSnapshotResponse>, Status> {
-        let mut parts = request.into_inner();
-        let Some(v1::RaftSnapshotPart { start: Some(start), .. }) = parts.message().await? else {
+        let Some(v1::RaftSnapshotPart { start: Some(start), .. }) = request.get_mut().message().await? else {
             return Err(Status::invalid_argument("a snapshot begins with what it is"));
         };
+        require_coordinator(&request, sender(start.parties.as_ref()))?;
         self.admit(start.parties.as_ref())?;
         let (vote, meta) = codec::snapshot_meta(&start).map_err(|cause| malformed(&cause))?;
-        let snapshot = self.receive(&start, &mut parts).await?;
+        let snapshot = self.receive(&start, request.get_mut()).await?;
         let answer = self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
         let vote = answer.map_err(|cause| stopped(&cause))?.vote;
         Ok(Response::new(v1::RaftSnapshotResponse { vote: Some(vote_to(&vote)) }))
@@ -178,6 +182,10 @@ fn write_parts(
     }
     file.seek(SeekFrom::Start(0))?;
     Ok(file)
+}
+
+fn sender(parties: Option<&v1::RaftParties>) -> u64 {
+    parties.map_or(0, |parties| parties.from)
 }
 
 fn malformed(cause: &io::Error) -> Status {

@@ -19,6 +19,7 @@ use crate::registry::adoption::{awaited, omit_deleted, superseded, topic_ids};
 use crate::registry::recovery::{Source, must_report};
 use crate::registry::state::State;
 use crate::shell::backup::Registries;
+use crate::shell::grpc::access::require_broker;
 use crate::shell::raft::network::PART_BYTES;
 
 pub struct RecoveryService {
@@ -73,6 +74,8 @@ impl Recovery for RecoveryService {
     }
 
     async fn report_logs(&self, request: Request<ReportLogsRequest>) -> Result<Response<ReportLogsResponse>, Status> {
+        let reporter = request.get_ref().report.as_ref().and_then(|report| report.broker.as_ref());
+        require_broker(&request, reporter.map_or(-1, |broker| broker.broker_id))?;
         let ReportLogsRequest { report, catalog, complete } = request.into_inner();
         let report = report.unwrap_or_default();
         let broker = report.broker.as_ref().ok_or_else(|| Status::invalid_argument("the report names no broker"))?;

@@ -17,6 +17,7 @@ use tonic::{Request, Response, Status};
 use super::{Services, mismatch, refusal};
 use crate::registry::Outcome;
 use crate::session::{Call, Life, Reply};
+use crate::shell::grpc::access::require_broker;
 use crate::shell::grpc::connections::Connection;
 
 #[tonic::async_trait]
@@ -27,6 +28,7 @@ impl Registry for Services {
         &self,
         request: Request<RegisterBrokerRequest>,
     ) -> Result<Response<RegisterBrokerResponse>, Status> {
+        require_broker(&request, request.get_ref().broker_id)?;
         let connection = request.extensions().get::<Connection>().cloned();
         match self.ask(Call::RegisterBroker(request.into_inner())).await? {
             Reply::RegisterBroker(answer) => {
@@ -42,6 +44,7 @@ impl Registry for Services {
         &self,
         request: Request<BrokerHeartbeatRequest>,
     ) -> Result<Response<BrokerHeartbeatResponse>, Status> {
+        require_broker(&request, request.get_ref().broker_id)?;
         let connection = request.extensions().get::<Connection>().cloned();
         let life = Life { id: NodeId(request.get_ref().broker_id), epoch: request.get_ref().broker_epoch };
         match self.ask(Call::BrokerHeartbeat(request.into_inner())).await? {
@@ -55,6 +58,7 @@ impl Registry for Services {
     }
 
     async fn feed(&self, request: Request<FeedRequest>) -> Result<Response<Self::FeedStream>, Status> {
+        require_broker(&request, request.get_ref().broker_id)?;
         self.barrier().await?;
         let FeedRequest { from_index, cluster_id, broker_epoch, .. } = request.into_inner();
         let subscription = {
@@ -75,6 +79,7 @@ impl Registry for Services {
         &self,
         request: Request<AllocateProducerIdsRequest>,
     ) -> Result<Response<AllocateProducerIdsResponse>, Status> {
+        require_broker(&request, request.get_ref().broker_id)?;
         let AllocateProducerIdsRequest { broker_id, broker_epoch } = request.into_inner();
         let command = AllocateProducerIds { broker_id, broker_epoch, count: self.settings.producer_id_block };
         let answer = match self.propose(Kind::AllocateProducerIds(command)).await?.outcome {
@@ -88,6 +93,7 @@ impl Registry for Services {
         &self,
         request: Request<ReportUnreachableRequest>,
     ) -> Result<Response<ReportUnreachableResponse>, Status> {
+        require_broker(&request, request.get_ref().broker_id)?;
         match self.ask(Call::ReportUnreachable(request.into_inner())).await? {
             Reply::ReportUnreachable(answer) => Ok(Response::new(answer)),
             _ => Err(mismatch("ReportUnreachable")),
@@ -95,6 +101,7 @@ impl Registry for Services {
     }
 
     async fn alter_isr(&self, request: Request<AlterIsrRequest>) -> Result<Response<AlterIsrResponse>, Status> {
+        require_broker(&request, request.get_ref().broker_id)?;
         let settled = self.propose(Kind::AlterIsr(request.into_inner())).await?;
         let answer = match settled.outcome {
             Outcome::AlteredIsr(answer) => AlterIsrResponse { index: settled.feed_index, ..answer },

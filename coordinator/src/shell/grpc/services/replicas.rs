@@ -7,6 +7,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Services, refusal};
 use crate::registry::{Outcome, ok};
+use crate::shell::grpc::access::require_broker;
 
 #[tonic::async_trait]
 impl Replicas for Services {
@@ -14,6 +15,7 @@ impl Replicas for Services {
         &self,
         request: Request<WithdrawReplicasRequest>,
     ) -> Result<Response<ReplicasResponse>, Status> {
+        require_broker(&request, request.get_ref().broker_id)?;
         commit(self, Kind::WithdrawReplicas(request.into_inner())).await
     }
 

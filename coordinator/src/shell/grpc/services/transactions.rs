@@ -18,6 +18,7 @@ use super::{Services, mismatch, refusal};
 use crate::registry::Outcome;
 use crate::registry::transactions::queries;
 use crate::session::{Call, Reply};
+use crate::shell::grpc::access::require_broker;
 use crate::shell::raft::blocking::blocking;
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -61,6 +62,7 @@ impl Transactions for Services {
     }
 
     async fn watch_markers(&self, request: Request<WatchMarkersRequest>) -> Answer<Self::WatchMarkersStream> {
+        require_broker(&request, request.get_ref().broker_id)?;
         let broker = NodeId(request.get_ref().broker_id);
         let Reply::PollMarkers(Some((id, first))) = self.ask(Call::PollMarkers { broker, stream: None }).await? else {
             return Err(Status::aborted("the broker has opened a newer stream"));

@@ -1,0 +1,149 @@
+//! Authorizes gRPC calls: the method before the request is read, and node ids in the handlers.
+
+use std::future::{Ready, ready};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_util::future::Either;
+use thalweg_node_tls::{Mode, NodeTls, REVOKED_KEY};
+use thalweg_security::subject::{Role, Subject};
+use tonic::body::Body;
+use tonic::codegen::{Service, http};
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Status};
+use tracing::info;
+
+use super::audit::Refusals;
+use super::connections::Connection;
+use super::permissions::{self, TOKEN};
+
+/// The peer of a connection to a node that has an identity. A revocation closes the connection, so this stays true.
+pub struct Caller {
+    pub address: SocketAddr,
+    pub is_encrypted: bool,
+    /// Without its revoked roles. `None` without a certificate.
+    pub subject: Option<Subject>,
+    pub revoked: Vec<Role>,
+    pub tls: Arc<NodeTls>,
+    pub refusals: Arc<Refusals>,
+}
+
+/// Passes on only the calls that the permission table allows.
+#[derive(Clone)]
+pub struct Authorized<S>(pub S);
+
+impl Caller {
+    /// `None` for plain text, which reaches a handler only where authentication is off or optional.
+    pub fn of<T>(request: &Request<T>) -> Option<&Arc<Caller>> {
+        request.extensions().get::<Connection>()?.caller().filter(|caller| caller.is_encrypted)
+    }
+
+    pub fn roles(&self) -> &[Role] {
+        self.subject.as_ref().map_or(&[], |subject| &subject.roles)
+    }
+
+    pub fn is_admin(&self) -> bool {
+        self.subject.as_ref().is_some_and(Subject::is_admin)
+    }
+
+    pub fn audit(&self, event: &str, detail: &str) {
+        info!(target: "audit", event, principal = self.principal(), peer = %self.address, listener = "gRPC", detail);
+    }
+
+    pub fn audit_denial(&self, cause: &str) {
+        self.refusals.log("denied", self.address, self.principal().as_deref(), cause);
+    }
+
+    /// An audited PERMISSION_DENIED.
+    pub fn deny(&self, message: String) -> Status {
+        self.audit_denial(&message);
+        Status::permission_denied(message)
+    }
+
+    fn principal(&self) -> Option<String> {
+        self.subject.as_ref().map(Subject::to_string)
+    }
+
+    fn authorize(&self, path: &str) -> Result<(), Status> {
+        if !self.is_encrypted && self.tls.mode() == Mode::Optional {
+            return Ok(());
+        }
+        // Newer nodes recognize an older one by this code.
+        let allowed = permissions::allowed(path).ok_or_else(|| Status::unimplemented("unknown method"))?;
+        let is_allowed = |role: &&Role| permissions::includes(allowed, role);
+        if (allowed == TOKEN && self.is_encrypted) || self.roles().iter().any(|role| is_allowed(&role)) {
+            if self.is_admin() {
+                self.audit("admin", path);
+            }
+            return Ok(());
+        }
+        if let Some(role) = self.revoked.iter().find(is_allowed) {
+            let mut status = Status::permission_denied(revoked(role));
+            status.metadata_mut().insert(REVOKED_KEY, MetadataValue::from_static("1"));
+            return Err(status);
+        }
+        let needed = permissions::describe(allowed);
+        Err(match &self.subject {
+            Some(subject) => Status::permission_denied(format!("{path} is for: {needed}; the caller is {subject}")),
+            None => Status::unauthenticated(format!("{path} needs TLS and an identity: {needed}")),
+        })
+    }
+}
+
+impl<S: Service<http::Request<Body>, Response = http::Response<Body>>> Service<http::Request<Body>> for Authorized<S> {
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = Either<S::Future, Ready<Result<S::Response, S::Error>>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.0.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let decision = match request.extensions().get::<Connection>().map(Connection::caller) {
+            Some(Some(caller)) => {
+                caller.authorize(request.uri().path()).inspect_err(|status| caller.audit_denial(status.message()))
+            }
+            Some(None) => Ok(()),
+            None => Err(Status::internal("the request has no connection")),
+        };
+        match decision {
+            Ok(()) => Either::Left(self.0.call(request)),
+            Err(status) => Either::Right(ready(Ok(status.into_http()))),
+        }
+    }
+}
+
+/// Denies a request that is made in the name of another broker.
+pub fn require_broker<T>(request: &Request<T>, id: i32) -> Result<(), Status> {
+    require(request, &Role::Broker(id))
+}
+
+/// Denies a request that is made in the name of another coordinator.
+pub fn require_coordinator<T>(request: &Request<T>, id: u64) -> Result<(), Status> {
+    require(request, &Role::Coordinator(id))
+}
+
+fn require<T>(request: &Request<T>, role: &Role) -> Result<(), Status> {
+    match Caller::of(request).filter(|caller| !caller.roles().contains(role)) {
+        Some(caller) => Err(caller.deny(format!("the request names {role}, and the caller's certificate does not"))),
+        None => Ok(()),
+    }
+}
+
+fn revoked(role: &Role) -> String {
+    match role {
+        Role::Broker(id) => format!(
+            "the certificate of broker {id} is revoked. If the broker was removed, join again with an empty data \
+             directory; otherwise give it a new certificate with `thalweg security issue`"
+        ),
+        Role::Coordinator(id) => format!(
+            "coordinator {id} was removed and its certificate is revoked; start this node without the coordinator role, \
+             or join again with an empty data directory"
+        ),
+        Role::Admin(name) => {
+            format!("the certificate of admin {name} is revoked; `thalweg security issue` creates a new one")
+        }
+    }
+}

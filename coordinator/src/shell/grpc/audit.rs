@@ -1,0 +1,40 @@
+//! Audit lines for refused gRPC connections and calls, with a rate limit.
+
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tracing::warn;
+
+#[derive(Default)]
+pub struct Refusals(Mutex<Window>);
+
+#[derive(Default)]
+struct Window {
+    ends_at: Option<Instant>,
+    logged_count: u64,
+    skipped_count: u64,
+}
+
+impl Refusals {
+    pub fn log(&self, event: &str, peer: SocketAddr, principal: Option<&str>, cause: impl Display) {
+        let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        if window.ends_at.is_none_or(|end| end <= now) {
+            (window.ends_at, window.logged_count) = (Some(now + WINDOW), 0);
+        }
+        if window.logged_count == LINES_PER_WINDOW {
+            window.skipped_count += 1;
+            return;
+        }
+        window.logged_count += 1;
+        let skipped_count = Some(std::mem::take(&mut window.skipped_count)).filter(|count| *count > 0);
+        drop(window);
+        warn!(target: "audit", event, principal, %peer, listener = "gRPC", skipped_count, %cause);
+    }
+}
+
+const WINDOW: Duration = Duration::from_secs(60);
+const LINES_PER_WINDOW: u64 = 1_000;
