@@ -261,7 +261,12 @@ impl BrokerLifecycle {
                 was_unfenced = unfenced;
             }
             if unfenced && !self.ready.borrow().is_ready() && self.is_let_in() {
-                self.ready.send_replace(Readiness::Ready);
+                // The feed may have failed the broker while its lease still stands.
+                self.ready.send_modify(|readiness| {
+                    if !matches!(readiness, Readiness::Failed(_)) {
+                        *readiness = Readiness::Ready;
+                    }
+                });
             }
             self.services.metrics.fenced.set(i64::from(!unfenced));
             // Until ready, soon again: being let in is all that is missing. And when nobody answered: the lease runs.
