@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use thalweg_model::NodeId;
+
 use super::RequestContext;
 
 /// Fixed for the life of a connection.
@@ -11,6 +13,8 @@ pub(crate) struct Caller {
     pub principal: String,
     /// The listener's protocol is not PLAINTEXT.
     pub is_secured: bool,
+    /// The broker whose node certificate the connection has.
+    pub broker: Option<NodeId>,
 }
 
 tokio::task_local! {
@@ -23,7 +27,11 @@ impl Caller {
     pub const ANONYMOUS: &str = "ANONYMOUS";
 
     pub fn new(user: Option<&str>, is_secured: bool) -> Caller {
-        Caller { principal: format!("User:{}", user.unwrap_or(Caller::ANONYMOUS)), is_secured }
+        Caller { principal: format!("User:{}", user.unwrap_or(Caller::ANONYMOUS)), is_secured, broker: None }
+    }
+
+    pub fn of_broker(id: NodeId) -> Caller {
+        Caller { principal: format!("Broker:{id}"), is_secured: true, broker: Some(id) }
     }
 
     /// Attributes the requests that `future` handles to this caller.

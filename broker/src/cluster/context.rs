@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicConfig};
+use thalweg_node_tls::NodeTls;
 use thalweg_world::Clock;
 use tokio::sync::watch;
 
@@ -55,6 +56,11 @@ impl ClusterContext {
         }
     }
 
+    /// `None` if node authentication is off.
+    pub fn node_tls(&self) -> Option<&Arc<NodeTls>> {
+        self.coordinators.tls.get()
+    }
+
     /// Whether the broker's lease stands (REPLICATION B4).
     pub fn may_lead(&self) -> bool {
         self.lease.may_lead(self.clock.mono())
@@ -93,6 +99,9 @@ impl ClusterContext {
     }
 
     pub(crate) fn set_next_image(&self, image: Arc<Image>) {
+        if let Some(tls) = self.node_tls() {
+            tls.add_revocations(&image.revocations);
+        }
         self.next_image.store(image);
     }
 

@@ -1,10 +1,11 @@
 //! Calls the leading coordinator, and follows redirects to it.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use thalweg_model::ErrorCode;
+use thalweg_node_tls::{NodeTls, REVOKED_KEY};
 use thiserror::Error;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
@@ -13,6 +14,8 @@ use tonic::{Code, Status};
 #[derive(Debug)]
 pub struct CoordinatorClient {
     seeds: Vec<String>,
+    /// Set before the first call, if the node has an identity.
+    pub(crate) tls: OnceLock<Arc<NodeTls>>,
     state: Mutex<State>,
 }
 
@@ -83,7 +86,7 @@ impl CoordinatorError {
 impl CoordinatorClient {
     /// `seeds` as `host:port`; at least one.
     pub fn new(seeds: Vec<String>) -> CoordinatorClient {
-        CoordinatorClient { seeds, state: Mutex::default() }
+        CoordinatorClient { seeds, tls: OnceLock::new(), state: Mutex::default() }
     }
 
     /// Runs a call against the leader, following redirections and waiting out elections for as long as `patience`.
@@ -160,7 +163,7 @@ impl CoordinatorClient {
         }
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|error| CoordinatorError::Refused { reason: format!("bad coordinator address: {error}") })?;
-        let channel = endpoint
+        let endpoint = endpoint
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEP_ALIVE)
@@ -169,8 +172,8 @@ impl CoordinatorClient {
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             // h2 counts late responses to cancelled requests, and by default closes the connection at the 1,024th.
-            .http2_max_local_error_reset_streams(usize::MAX)
-            .connect_lazy();
+            .http2_max_local_error_reset_streams(usize::MAX);
+        let channel = thalweg_node_tls::channel(endpoint, self.tls.get());
         state.channels.insert((address.clone(), lane), channel.clone());
         Ok((address, channel))
     }
@@ -226,6 +229,7 @@ fn verdict(status: &Status) -> Verdict {
     }
     match status.code() {
         Code::FailedPrecondition => Verdict::Foreign,
+        Code::PermissionDenied if status.metadata().contains_key(REVOKED_KEY) => Verdict::Foreign,
         Code::Unavailable if never_connected(status) => Verdict::NotSent,
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown | Code::Aborted => Verdict::Lost,
         // A status with a source comes from the transport, such as an HTTP/2 GOAWAY, and not from the coordinator.
@@ -248,6 +252,10 @@ fn verdict(status: &Status) -> Verdict {
 fn never_connected(status: &Status) -> bool {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = std::error::Error::source(status);
     while let Some(error) = cause {
+        // Includes a failed TLS handshake.
+        if error.is::<tonic::ConnectError>() {
+            return true;
+        }
         if let Some(io) = error.downcast_ref::<std::io::Error>() {
             use std::io::ErrorKind::{
                 AddrNotAvailable, ConnectionRefused, HostUnreachable, NetworkUnreachable, TimedOut,

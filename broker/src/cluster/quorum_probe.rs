@@ -1,9 +1,11 @@
 //! Queries every coordinator for a health report. Needs no leader, so it works while the quorum is lost.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::DescribeCoordinatorsRequest;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_wire::health::QuorumReport;
@@ -15,8 +17,13 @@ use crate::machine::quorum_survey::{Responses, Survey, members, response_of};
 /// Queries `seeds` (`host:port`) and the members that they name, until all are healthy or three seconds have passed.
 /// Takes at most about seven seconds. Responses of a cluster other than `cluster_id` are ignored, unless that is empty.
 pub async fn survey(seeds: Vec<String>, cluster_id: &str) -> QuorumReport {
+    survey_with_tls(seeds, cluster_id, None).await
+}
+
+/// [`survey`] with the identity of a node or an admin.
+pub async fn survey_with_tls(seeds: Vec<String>, cluster_id: &str, tls: Option<&Arc<NodeTls>>) -> QuorumReport {
     let started = Instant::now();
-    let mut channels = connect(seeds);
+    let mut channels = connect(seeds, tls);
     let mut survey = Survey::default();
     let mut is_first = true;
     loop {
@@ -25,7 +32,7 @@ pub async fn survey(seeds: Vec<String>, cluster_id: &str) -> QuorumReport {
         let named = responses.values().flat_map(members);
         let unknown =
             named.filter(|node| !channels.contains_key(&node.address) && response_of(&responses, node).is_none());
-        let added = connect(unknown.map(|node| node.address.clone()).collect());
+        let added = connect(unknown.map(|node| node.address.clone()).collect(), tls);
         responses.extend(query(&added, cluster_id).await);
         channels.extend(added);
         let (report, is_final) = survey.observe(&responses, elapsed_ms);
@@ -38,10 +45,10 @@ pub async fn survey(seeds: Vec<String>, cluster_id: &str) -> QuorumReport {
     }
 }
 
-fn connect(addresses: Vec<String>) -> BTreeMap<String, Channel> {
+fn connect(addresses: Vec<String>, tls: Option<&Arc<NodeTls>>) -> BTreeMap<String, Channel> {
     let connect = |address: String| {
         let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
-        Some((address, endpoint.connect_timeout(REQUEST_TIMEOUT).connect_lazy()))
+        Some((address, thalweg_node_tls::channel(endpoint.connect_timeout(REQUEST_TIMEOUT), tls)))
     };
     addresses.into_iter().filter_map(connect).collect()
 }

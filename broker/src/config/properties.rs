@@ -215,11 +215,18 @@ pub fn check(property: &'static Property, value: &str) -> Result<(), PropertyErr
         }
         ConfigType::Boolean | ConfigType::String | ConfigType::Double | ConfigType::List => {}
     }
-    if property.name.starts_with("ssl.") && value.contains("-----BEGIN") {
+    if property.name.contains("ssl.") && value.contains("-----BEGIN") {
         let (value, expected) = ("[hidden]".to_owned(), "a file's path, not PEM text".to_owned());
         return Err(PropertyError::InvalidValue { key: property.name, value, expected });
     }
+    // A refused URL may hold a password.
+    super::oauth::check(property.name, value).map_err(|expected| PropertyError::InvalidValue {
+        key: property.name,
+        value: "[hidden]".to_owned(),
+        expected,
+    })?;
     security::check(property.name, value).map_err(invalid)?;
+    super::http::check(property.name, value).map_err(invalid)?;
     super::authorizer::check(property.name, value).map_err(invalid)?;
     if let Scope::TopicDefault(key) = property.scope {
         let overrides = BTreeMap::from([(key.to_owned(), value.to_owned())]);
@@ -234,7 +241,12 @@ pub fn check(property: &'static Property, value: &str) -> Result<(), PropertyErr
 fn split_listener_prefix(key: &str) -> Option<(&str, &'static Property)> {
     let rest = key.strip_prefix("listener.name.")?;
     let mut allowed = PROPERTIES.iter().filter(|property| security::is_per_listener(property.name));
-    allowed.find_map(|property| Some((rest.strip_suffix(property.name)?.strip_suffix('.')?, property)))
+    let (listener, property) =
+        allowed.find_map(|property| Some((rest.strip_suffix(property.name)?.strip_suffix('.')?, property)))?;
+    // Kafka also accepts the mechanism after the listener's name.
+    let without_mechanism =
+        listener.strip_suffix(".oauthbearer").filter(|_| property.name.starts_with(super::oauth::PREFIX));
+    Some((without_mechanism.unwrap_or(listener), property))
 }
 
 fn key_name(key: &str) -> Option<&'static str> {
@@ -335,6 +347,11 @@ pub const PROPERTIES: &[Property] = &[
     number("group.max.session.timeout.ms", Int, "1800000", 1, Coordinator, "the longest session timeout a member may ask for"),
     number("group.max.size", Int, "2147483647", 1, Coordinator, "the most members of a group"),
     number("group.min.session.timeout.ms", Int, "6000", 1, Coordinator, "the shortest session timeout a member may ask for"),
+    other("http.metrics.principals", Text, "", Broker, "principals that may read metrics without an ACL, separated by semicolons"),
+    other("http.security", Text, "auto", Broker, "off; optional offers TLS; required demands TLS and a login; auto is required with http.ssl.keystore.location and otherwise follows node.authentication"),
+    other("http.ssl.key.location", Text, "", Broker, "PEM file with the HTTP port's private key; if empty, the key is in http.ssl.keystore.location"),
+    other("http.ssl.keystore.location", Text, "", Broker, "PEM file with the HTTP port's certificate chain; if empty, the node's certificate; reloaded when it changes"),
+    other("http.ssl.truststore.location", Text, "", Broker, "PEM file with the CAs of HTTP client certificates; if empty, the cluster's CA"),
     number("leader.replication.throttled.rate", Long, "9223372036854775807", 1, Running, "bytes per second that each broker may copy from this one for replicas moved there"),
     other("listener.security.protocol.map", Text, "", Broker, "NAME:PROTOCOL for each listener that is not named PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL; if empty, those are PLAINTEXT"),
     other("listeners", List, "", Shown, "the addresses that the broker listens on"),
@@ -378,8 +395,12 @@ pub const PROPERTIES: &[Property] = &[
     number("max.incremental.fetch.session.cache.slots", Int, "1000", 0, Broker, "the most fetch sessions kept (KIP-227)"),
     number("message.max.bytes", Int, "1048588", 0, TopicDefault("max.message.bytes"), "the largest batch accepted, as sent"),
     number("min.insync.replicas", Int, "1", 1, TopicDefault("min.insync.replicas"), "fewer in-sync replicas than this refuse acks=all; the file counts at the cluster's first start only, later changes are AlterConfigs on all brokers or on a topic"),
+    other("node.authentication", Text, "auto", Broker, "whether nodes must prove their identity to each other: off, optional, required, or auto for required once the node has a CA"),
+    number("node.certificate.lifetime.ms", Long, "7776000000", 3_000, Broker, "validity of the node certificates that this node issues; they are renewed after a third of it"),
     other("node.id", Int, "-1", Shown, "this node"),
     number("node.shutdown.timeout.ms", Int, "80000", 1_000, Broker, "a node whose shutdown takes longer exits with status 1 and recovers at its next start"),
+    other("node.tls.dir", Text, "", Broker, "directory with ca.pem, and with ca.key or node.pem and node.key; if empty, identity/ in the data directory"),
+    other("node.tls.hosts", Text, "", Broker, "more DNS names and IP addresses for the node certificate, with commas between"),
     number("num.io.threads", Int, "0", 0, Broker, "threads that append to logs; 0 for one per core, at most 8"),
     number("num.partitions", Int, "1", 1, Coordinator, "partitions of a topic whose creator does not say"),
     number("num.recovery.threads.per.data.dir", Int, "2", 1, Broker, "threads that open the logs of a directory at start"),
@@ -389,6 +410,7 @@ pub const PROPERTIES: &[Property] = &[
     number("producer.id.expiration.ms", Int, "86400000", 1, Broker, "an idle producer's sequence state is kept this long"),
     number("queued.max.request.bytes", Long, "134217728", 1_048_576, Broker, "bytes of all requests under way; more are not read from their sockets"),
     number("queued.max.requests", Int, "500", 1, Broker, "produce requests that wait for one worker thread"),
+    number("quota.window.size.seconds", Int, "1", 1, Broker, "how many seconds of unused quota a client can save for a burst"),
     number("replica.alter.log.dirs.io.max.bytes.per.second", Long, "9223372036854775807", 1, Running, "understood for Kafka's tools; replicas do not move between the directories of a broker"),
     number("replica.fetch.backoff.ms", Int, "1000", 1, Broker, "the longest that a follower leaves a partition alone that its leader cannot serve"),
     number("replica.fetch.max.bytes", Int, "1048576", 1_024, Broker, "bytes that a follower asks for per partition at a time"),
@@ -397,8 +419,16 @@ pub const PROPERTIES: &[Property] = &[
     number("replica.high.watermark.checkpoint.interval.ms", Long, "5000", 1, Broker, "how often high watermarks are written"),
     number("replica.lag.time.max.ms", Long, "10000", 1, Broker, "a follower that lacks something for longer than this leaves the in-sync replicas"),
     number("replica.socket.timeout.ms", Int, "30000", 1, Broker, "a leader that takes this long to answer a follower counts as gone"),
-    other("sasl.enabled.mechanisms", List, "SCRAM-SHA-256,SCRAM-SHA-512", Broker, "what SASL listeners offer, of SCRAM-SHA-256, SCRAM-SHA-512 and PLAIN"),
+    other("sasl.enabled.mechanisms", List, "SCRAM-SHA-256,SCRAM-SHA-512", Broker, "what SASL listeners offer, of SCRAM-SHA-256, SCRAM-SHA-512, PLAIN and OAUTHBEARER"),
+    number("sasl.oauthbearer.clock.skew.seconds", Int, "30", 0, Broker, "the tolerance for the exp and nbf claims of an access token"),
+    other("sasl.oauthbearer.expected.audience", List, "", Broker, "an access token must name one of these audiences; if empty, it must name none"),
+    other("sasl.oauthbearer.expected.issuer", Text, "", Broker, "the iss claim that an access token must have; if empty, any"),
+    other("sasl.oauthbearer.jwks.endpoint.ca.location", Text, "", Broker, "PEM file with the CA of an https: JWKS URL; if empty, the system's CAs"),
+    number("sasl.oauthbearer.jwks.endpoint.refresh.ms", Long, "3600000", 2_000, Broker, "how often the JWKS is downloaded; a file is read every 2 s"),
+    other("sasl.oauthbearer.jwks.endpoint.url", Text, "", Broker, "https:, http: or file: URL of the public keys that sign access tokens"),
+    other("sasl.oauthbearer.sub.claim.name", Text, "sub", Broker, "the claim of an access token that names the user"),
     number("sasl.server.max.receive.size", Int, "16384", 1_024, Broker, "the largest request accepted before a login"),
+    other("security.bootstrap.password.file", Text, "", Broker, "file with the password of the user admin, which is created if the cluster has never had a user"),
     number("socket.request.max.bytes", Int, "104857600", 1_024, Broker, "the largest request accepted"),
     other("ssl.client.auth", Text, "none", Broker, "whether SSL listeners ask for a client certificate: none, requested or required"),
     other("ssl.key.location", Text, "", Broker, "PEM file with the unencrypted private key; if empty, the key is in ssl.keystore.location"),

@@ -91,9 +91,12 @@ impl ListenerSecurity {
             None | Some(Protocol::Plaintext) => return Ok(None),
             Some(protocol) => protocol,
         };
-        if config.listeners.first().is_some_and(|first| first.name == listener) {
+        if config.listeners.first().is_some_and(|first| first.name == listener)
+            && !requires_node_identity(&config.properties)
+        {
             return Err(format!(
-                "brokers cannot replicate over {}; add a PLAINTEXT listener on a private address (for a single node, \
+                "brokers cannot replicate over {} without node.authentication=required; set node.tls.dir \
+                 (docs/NODE-IDENTITY.md), or add a PLAINTEXT listener on a private address (for a single node, \
                  PLAINTEXT://127.0.0.1:PORT) as the inter-broker listener",
                 protocol.name()
             ));
@@ -112,6 +115,11 @@ impl ListenerSecurity {
     }
 }
 
+/// The node replaces `auto` with the mode in effect before it starts the broker.
+pub(crate) fn requires_node_identity(properties: &Properties) -> bool {
+    text(properties, NODE_AUTHENTICATION).eq_ignore_ascii_case("required")
+}
+
 /// Whether every client of a listener must log in or present a certificate.
 pub fn authenticates(properties: &Properties, listener: &str) -> bool {
     let protocol = Protocol::of(properties, listener);
@@ -128,6 +136,7 @@ pub(crate) fn unused_settings(config: &BrokerConfig) -> Vec<String> {
         names.any(|name| {
             Protocol::of(properties, name).uses(key, only.is_some())
                 && (!needs_client_auth || client_auth(properties, name) != "none")
+                && (!key.starts_with(super::oauth::PREFIX) || offers_oauth(properties, name))
         })
     };
     let unused = properties.given_keys().filter(|(only, key)| is_per_listener(key) && !is_used(*only, key));
@@ -154,10 +163,16 @@ pub(super) fn check(key: &str, value: &str) -> Result<(), String> {
         MECHANISMS => mechanisms(value).map(drop),
         OVERRIDES => overrides(value).map(drop),
         MAPPING_RULES => value.parse::<PrincipalRules>().map(drop).map_err(|cause| format!("valid rules ({cause})")),
+        NODE_AUTHENTICATION => one_of(&["auto", "off", "optional", "required"]),
         CLIENT_AUTH => one_of(&["none", "requested", "required"]),
         "ssl.keystore.type" | "ssl.truststore.type" => one_of(&["PEM"]),
         _ => Ok(()),
     }
+}
+
+fn offers_oauth(properties: &Properties, listener: &str) -> bool {
+    mechanisms(text(&properties.of_listener(listener), MECHANISMS))
+        .is_ok_and(|all| all.contains(&SaslMechanism::OAuthBearer))
 }
 
 fn client_auth(properties: &Properties, listener: &str) -> String {
@@ -203,7 +218,9 @@ fn protocol_map(value: &str) -> Result<BTreeMap<String, Protocol>, String> {
 
 fn mechanisms(value: &str) -> Result<Vec<SaslMechanism>, String> {
     let parsed: Option<Vec<SaslMechanism>> = items(value).map(|item| item.parse().ok()).collect();
-    parsed.filter(|list| !list.is_empty()).ok_or_else(|| "a list of SCRAM-SHA-256, SCRAM-SHA-512 and PLAIN".to_owned())
+    parsed
+        .filter(|list| !list.is_empty())
+        .ok_or_else(|| "a list of SCRAM-SHA-256, SCRAM-SHA-512, PLAIN and OAUTHBEARER".to_owned())
 }
 
 fn overrides(value: &str) -> Result<BTreeMap<IpAddr, usize>, String> {
@@ -223,6 +240,7 @@ fn text<'a>(properties: &'a Properties, key: &str) -> &'a str {
 }
 
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+const NODE_AUTHENTICATION: &str = "node.authentication";
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
 const CLIENT_AUTH: &str = "ssl.client.auth";

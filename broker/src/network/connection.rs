@@ -10,6 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::OptionFuture;
+use thalweg_model::NodeId;
+use thalweg_security::subject::Subject;
 use thalweg_wire::ApiKey;
 use thalweg_wire::header::{self, RequestError, RequestHeader};
 use thalweg_world::send::{Part, Sent};
@@ -23,6 +26,8 @@ use tracing::{debug, warn};
 use super::authenticator::Authenticator;
 use super::in_flight::Pending;
 use super::login::{Login, Renewal, Session};
+use super::node_login::NodeLogin;
+use super::throttle::{self, Throttle};
 use crate::api::caller::Caller;
 use crate::api::data::replica_fetch::FollowerConnection;
 use crate::api::services::Services;
@@ -37,10 +42,13 @@ pub struct Connection {
     stream: Socket,
     /// `None` on a PLAINTEXT listener.
     session: Option<Box<Session>>,
+    /// From a node certificate, in place of a session.
+    broker: Option<Box<Subject>>,
     services: Arc<Services>,
     info: Arc<ConnectionInfo>,
     input: Input,
     pending: Pending,
+    throttle: Throttle,
     /// The next request, which must wait until `pending` is empty.
     held: Option<Frame>,
     /// If the client is a broker that follows this one.
@@ -70,10 +78,14 @@ enum Ended {
         "its request held memory that others waited for; if this client is not at fault, raise queued.max.request.bytes"
     )]
     Reclaimed,
-    #[error("its session expired (connections.max.reauth.ms) and the client did not re-authenticate")]
+    #[error(
+        "its session expired (connections.max.reauth.ms, or its access token) and the client did not re-authenticate"
+    )]
     SessionExpired,
     #[error("its re-authentication failed")]
     RenewalFailed,
+    #[error("the broker's certificate was revoked")]
+    Revoked,
 }
 
 impl From<InputError> for Ended {
@@ -91,15 +103,25 @@ impl Connection {
         Connection {
             stream: Socket::new(stream),
             session: None,
+            broker: None,
             services,
             info: Arc::new(info),
             input,
             pending: Pending::default(),
+            throttle: Throttle::default(),
             held: None,
             follower: None,
             last_active: Instant::now(),
             idle_max: Duration::from_millis(idle_ms.unsigned_abs()),
         }
+    }
+
+    /// As [`Connection::log_in`] if the client claims to be a broker; `None` for other clients.
+    pub(super) async fn log_in_broker(&mut self, login: &NodeLogin, stop: &CancellationToken) -> Option<bool> {
+        let outcome = stop.run_until_cancelled(login.run(&mut self.stream, &self.services, &self.info)).await;
+        let Some(Ok(subject)) = outcome else { return Some(false) };
+        self.broker = Some(Box::new(subject?));
+        Some(true)
     }
 
     /// Whether the client has logged in. If not, the connection must end.
@@ -120,8 +142,22 @@ impl Connection {
     /// answered, unless it only waits for others.
     pub async fn run(mut self, stop: CancellationToken) {
         let user = self.session.as_ref().and_then(|session| session.user.as_deref());
-        let caller = Caller::new(user, self.session.is_some());
-        match caller.scope(self.serve(&stop)).await {
+        let caller = match self.broker.as_ref().and_then(|subject| subject.broker()) {
+            Some(id) => Caller::of_broker(NodeId(id)),
+            None => Caller::new(user, self.session.is_some()),
+        };
+        let revoked = self.broker.take().zip(self.services.node_tls().cloned());
+        let revoked = OptionFuture::from(revoked.map(|(subject, tls)| Box::pin(tls.revoked(*subject))));
+        let busy = Arc::clone(&self.throttle.busy);
+        let outcome = {
+            let serving = std::pin::pin!(caller.scope(self.serve(&stop)));
+            tokio::select! {
+                biased;
+                Some(()) = revoked => Err(Ended::Revoked),
+                outcome = busy.measure(serving) => outcome,
+            }
+        };
+        match outcome {
             // The audit log has the failure.
             Ok(()) | Err(Ended::RenewalFailed) => {}
             Err(Ended::Io(error)) => debug!(peer = %self.info.peer, %error, "connection broke"),
@@ -176,7 +212,7 @@ impl Connection {
             tokio::select! {
                 biased;
                 () = self.pending.front_done(), if has_pending => {}
-                frame = self.input.next_from(&self.stream), if may_read => match frame? {
+                frame = self.throttle.next_frame(&self.services, &mut self.input, &self.stream), if may_read => match frame? {
                     Some(frame) => self.take_all(frame).await?,
                     None if has_pending => {}
                     None => return Ok(()),
@@ -223,7 +259,7 @@ impl Connection {
         let mut frame = first;
         loop {
             self.take(frame, appends)?;
-            if self.held.is_some() || !self.pending.has_room() {
+            if self.held.is_some() || !self.pending.has_room() || self.throttle.is_muted() {
                 return Ok(());
             }
             let bytes: usize = appends.iter().map(|append| append.batch.len()).sum();
@@ -258,14 +294,16 @@ impl Connection {
     fn begin(&mut self, frame: Frame, appends: &mut Vec<Append>) -> Result<(), Ended> {
         let (header, body) = header::decode_request_header(&frame.bytes)?;
         let cx = self.context(header);
+        let muted_until = self.throttle.charge_request(&self.services, &cx, frame.bytes.len());
         if cx.header.api_key == ApiKey::Produce {
-            let produce = api::produce::start(&self.services, cx, &body, frame.share, appends)?;
+            let mut produce = api::produce::start(&self.services, cx, &body, frame.share, appends)?;
+            produce.muted_until = muted_until;
             self.pending.push_produce(produce, self.last_active);
         } else {
             let key = cx.header.api_key;
             self.services.metrics.count_request(key);
             let services = Arc::clone(&self.services);
-            let answer = Box::pin(async move { api::answer(&services, &cx, &body).await });
+            let answer = Box::pin(async move { api::answer_throttled(&services, &cx, &body, muted_until).await });
             self.pending.push_call(key, answer, self.last_active, frame.share);
         }
         Ok(())
@@ -293,12 +331,14 @@ impl Connection {
         let key = header.api_key;
         let cx = self.context(header);
         self.services.metrics.count_request(key);
-        let reply = {
+        let is_fetch = throttle::is_fetch(key);
+        let muted_until = if is_fetch { None } else { self.throttle.charge_request(&self.services, &cx, bytes.len()) };
+        let mut reply = {
             let (services, follower, arrived) = (Arc::clone(&self.services), &mut self.follower, Notify::new());
             let answer = async {
                 match key {
                     ApiKey::Fetch => api::fetch::handle(&services, &cx, &body, follower, &arrived).await,
-                    _ => api::answer(&services, &cx, &body).await,
+                    _ => api::answer_throttled(&services, &cx, &body, muted_until).await,
                 }
             };
             tokio::pin!(answer);
@@ -324,6 +364,9 @@ impl Connection {
         };
         // Before the response is sent, which a client can delay.
         drop((bytes, body, share));
+        if is_fetch && self.follower.is_none() {
+            self.throttle.charge_fetch(&self.services, &cx, &mut reply);
+        }
         self.send(reply).await?;
         self.last_active = Instant::now();
         Ok(())

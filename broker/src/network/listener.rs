@@ -14,6 +14,7 @@ use tracing::{debug, warn};
 
 use super::authenticator::Authenticator;
 use super::connection::Connection;
+use super::node_login::NodeLogin;
 use crate::api::ConnectionInfo;
 use crate::api::services::Services;
 use crate::config::{BrokerConfig, ListenerConfig};
@@ -30,6 +31,8 @@ pub struct BoundListener {
     pub local: SocketAddr,
     /// `None`: PLAINTEXT.
     authenticator: Option<Arc<Authenticator>>,
+    /// On the inter-broker listener of a node with an identity.
+    node_login: Option<Arc<NodeLogin>>,
 }
 
 /// How many connections there may be. Shared by all listeners of a broker.
@@ -79,12 +82,12 @@ impl BoundListener {
         socket.set_nonblocking(true)?;
         let socket = TcpListener::from_std(socket.into())?;
         let local = socket.local_addr()?;
-        Ok(BoundListener { config: Arc::new(config), socket, local, authenticator: None })
+        Ok(BoundListener { config: Arc::new(config), socket, local, authenticator: None, node_login: None })
     }
 
     /// Accepts until `stop`; each connection is a task of `tracker`.
     pub async fn run(
-        self,
+        mut self,
         services: Arc<Services>,
         limits: Arc<ConnectionLimits>,
         budget: ByteBudget,
@@ -94,6 +97,12 @@ impl BoundListener {
         if let Some(certificates) = self.authenticator.as_ref().and_then(|secured| secured.certificates.clone()) {
             tracker.spawn(stop.clone().run_until_cancelled_owned(certificates.watch(self.config.name.clone())));
         }
+        if let Some(tokens) = self.authenticator.as_ref().and_then(|secured| secured.tokens.clone()) {
+            let reloads = tokens.watch(self.config.name.clone(), Arc::clone(&services.metrics));
+            tracker.spawn(stop.clone().run_until_cancelled_owned(reloads));
+        }
+        let is_first = services.config.listeners.first().is_some_and(|first| first.name == self.config.name);
+        self.node_login = services.node_tls().filter(|_| is_first).map(NodeLogin::new);
         let mut backoff = BACKOFF_FIRST;
         loop {
             let accepted = tokio::select! {
@@ -152,12 +161,19 @@ impl BoundListener {
         let arrived = services.arrivals.arrive(&info);
         let input = Input::new(services.config.properties.size("socket.request.max.bytes"), budget.clone());
         let mut connection = Connection::new(stream, Arc::clone(services), info, input);
-        let stop = stop.clone();
+        let (stop, node_login) = (stop.clone(), self.node_login.clone());
         tracker.spawn(async move {
             metrics.connections.inc();
-            let is_admitted = match login {
-                None => true,
-                Some((authenticator, _pending)) => Box::pin(connection.log_in(authenticator, None, &stop)).await,
+            let as_broker = match node_login {
+                Some(node_login) => Box::pin(connection.log_in_broker(&node_login, &stop)).await,
+                None => None,
+            };
+            let is_admitted = match (as_broker, login) {
+                (Some(is_admitted), _) => is_admitted,
+                (None, None) => true,
+                (None, Some((authenticator, _pending))) => {
+                    Box::pin(connection.log_in(authenticator, None, &stop)).await
+                }
             };
             if is_admitted {
                 connection.run(stop).await;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_model::NodeId;
+use thalweg_node_tls::NodeTls;
 use thalweg_world::Clock;
 use thalweg_world::disk::Disk;
 use tokio::sync::watch;
@@ -43,7 +44,22 @@ impl Broker {
     /// # Errors
     /// See [`BrokerError`]; nothing is left running.
     pub fn start(config: BrokerConfig, disk: Arc<dyn Disk>, clock: Clock) -> Result<Broker, BrokerError> {
-        let mut config = config;
+        Broker::start_with_tls(config, disk, clock, None)
+    }
+
+    /// [`Broker::start`] with a node identity for the connections to coordinators and other brokers.
+    ///
+    /// # Errors
+    /// As [`Broker::start`].
+    pub fn start_with_tls(
+        mut config: BrokerConfig,
+        disk: Arc<dyn Disk>,
+        clock: Clock,
+        tls: Option<Arc<NodeTls>>,
+    ) -> Result<Broker, BrokerError> {
+        if tls.is_none() && security::requires_node_identity(&config.properties) {
+            return Err(BrokerError::Missing { what: "the node's certificate" });
+        }
         check(&config)?;
         for (key, value) in config.properties.topic_defaults() {
             crate::config::properties::warn_if_ignored("this node's topic defaults", &key, &value);
@@ -67,6 +83,9 @@ impl Broker {
         show(&mut config, &listeners);
         let metrics = Metrics::new();
         let services = Arc::new(Services::new(config, clock, metrics).map_err(BrokerError::Threads)?);
+        if let Some(tls) = tls {
+            services.coordinators.tls.get_or_init(|| tls);
+        }
         let (ready, watched) = watch::channel(Readiness::Starting);
         let life = BrokerLifecycle::new(services, ready, CancellationToken::new());
         let local_addrs = listeners.iter().map(|listener| listener.local).collect();

@@ -52,6 +52,8 @@ pub(super) async fn send_if_needed(
                      coordinators and run `thalweg coordinator recover --without-brokers {ids}`"
                 );
             }
+            // The registration that follows gets the same refusal, and ends the broker.
+            Err(CoordinatorError::Foreign { .. }) => return found,
             Err(error) => warn!(%error, "no coordinator takes our registration, trying again"),
         }
         tokio::time::sleep(RETRY_INTERVAL).await;

@@ -271,7 +271,8 @@ impl ReplicaFetcher {
         if let Some(own) = self.manager.config.listeners.iter().find(|own| Some(own.address) == target) {
             return Err(FetchError::OwnAddress(own.address));
         }
-        let peer = Peer::connect(&address.host, address.port, CONNECT_TIMEOUT).await?;
+        let tls = self.manager.node_tls();
+        let peer = Peer::connect_to(self.leader, &address.host, address.port, CONNECT_TIMEOUT, tls).await?;
         unreachable::trust(&self.manager, self.leader);
         info!(leader = %self.leader, host = %address.host, port = address.port, "fetching from this leader");
         Ok(peer)

@@ -20,7 +20,7 @@ impl Default for CryptoPool {
 }
 
 impl CryptoPool {
-    fn new(thread_count: usize) -> CryptoPool {
+    pub fn new(thread_count: usize) -> CryptoPool {
         CryptoPool { threads: Arc::new(Semaphore::new(thread_count)), hashes: Arc::new(Semaphore::new(thread_count)) }
     }
 

@@ -1,24 +1,30 @@
 //! A connection to another broker, as its client.
 
-use std::io;
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use thalweg_model::NodeId;
+use thalweg_node_tls::{Mode, NodeTls};
+use thalweg_security::subject::Role;
 use thalweg_wire::frame::FRAME_BYTES_MAX;
 use thalweg_wire::header::EncodeFrameError;
 use thalweg_wire::{Request, header};
 use thalweg_world::net::end_after_silence;
+use thalweg_world::send::Part;
 use thiserror::Error;
-use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use super::frame_reader::{Input, InputError};
 use super::request_budget::ByteBudget;
+use super::socket::{Socket, Source};
+use super::tls::TlsSession;
 
 /// Requests go out and answers come back in order.
-#[derive(Debug)]
 pub struct Peer {
-    stream: TcpStream,
+    stream: Socket,
     input: Input,
     next_id: i32,
 }
@@ -48,7 +54,37 @@ impl Peer {
         end_after_silence(&stream, SILENCE_MAX)?;
         // One batch may be larger than what was asked for (KIP-74), and is no larger than a request that brought it.
         let input = Input::new(2 * FRAME_BYTES_MAX, ByteBudget::new(2 * FRAME_BYTES_MAX));
-        Ok(Peer { stream, input, next_id: 0 })
+        Ok(Peer { stream: Socket::new(stream), input, next_id: 0 })
+    }
+
+    /// As [`Peer::connect`]. With `tls`, both sides prove their ids, and the other must be `broker`.
+    pub(crate) async fn connect_to(
+        broker: NodeId,
+        host: &str,
+        port: u16,
+        timeout: Duration,
+        tls: Option<&Arc<NodeTls>>,
+    ) -> Result<Peer, PeerError> {
+        let mut peer = Peer::connect(host, port, timeout).await?;
+        let Some(tls) = tls else { return Ok(peer) };
+        let outcome = tokio::time::timeout(timeout, peer.authenticate(broker, tls)).await;
+        let Err(error) = outcome.map_err(|_| PeerError::TimedOut(timeout))? else { return Ok(peer) };
+        // A broker without node identity closes the connection at the marker.
+        let is_closed =
+            matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe);
+        if is_closed && tls.mode() == Mode::Optional {
+            Peer::connect(host, port, timeout).await
+        } else {
+            Err(error.into())
+        }
+    }
+
+    async fn authenticate(&mut self, broker: NodeId, tls: &NodeTls) -> io::Result<()> {
+        self.stream.send(&[Part::Bytes(Bytes::from_static(&[NODE_MARKER]))]).await?;
+        let session = TlsSession::connect(self.stream.tcp(), Arc::clone(&tls.keys().client)).await?;
+        tls.authenticate(session.peer_certificate().as_ref(), |role| *role == Role::Broker(broker.0))?;
+        self.stream.encrypt(session);
+        Ok(())
     }
 
     /// Returns the correlation id.
@@ -60,7 +96,7 @@ impl Peer {
         self.next_id = self.next_id.wrapping_add(1);
         let mut out = BytesMut::new();
         header::encode_request(&mut out, version, id, Some(client_id), request)?;
-        self.stream.write_all(&out).await?;
+        self.stream.send(&[Part::Bytes(out.freeze())]).await?;
         Ok(id)
     }
 
@@ -69,12 +105,20 @@ impl Peer {
     /// # Errors
     /// The connection is broken.
     pub async fn next(&mut self) -> Result<Bytes, PeerError> {
-        match self.input.next(&self.stream).await? {
+        match self.input.next_from(&self.stream).await? {
             Some(frame) => Ok(frame.bytes),
             None => Err(PeerError::Ended),
         }
     }
 }
 
+impl fmt::Debug for Peer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Peer").field("stream", self.stream.tcp()).finish_non_exhaustive()
+    }
+}
+
+/// A broker sends this byte before its TLS handshake. No TLS record and no Kafka frame starts with it.
+pub(crate) const NODE_MARKER: u8 = 0xfe;
 /// Of the leader's machine. Followers that wait for longer hold up everybody who waits for them.
 const SILENCE_MAX: Duration = Duration::from_secs(4);

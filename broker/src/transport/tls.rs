@@ -1,4 +1,4 @@
-//! The server's side of a TLS session, driven by the readiness of its socket.
+//! A TLS session, driven by the readiness of its socket.
 //!
 //! A stream wrapper would need a read buffer for as long as it waits, and would sign handshakes on the network threads.
 
@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf, Bytes, BytesMut};
 use rustls::pki_types::CertificateDer;
-use rustls::{ServerConfig, ServerConnection};
+use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 use thalweg_world::send::{Part, Sent};
 use tokio::net::TcpStream;
 
@@ -17,7 +17,7 @@ use super::crypto_pool::CryptoPool;
 pub(crate) struct TlsSession(Mutex<State>);
 
 struct State {
-    connection: ServerConnection,
+    connection: Connection,
     /// Read from the socket and not yet given to rustls, which takes 4 KiB at a time.
     ciphertext: Bytes,
 }
@@ -34,10 +34,20 @@ impl TlsSession {
             let cause = "plain text on a TLS listener; the client's security.protocol must be SSL or SASL_SSL";
             return Err(io::Error::new(ErrorKind::InvalidData, cause));
         }
-        let mut connection = ServerConnection::new(config).map_err(io::Error::other)?;
+        TlsSession::handshake(tcp, ServerConnection::new(config).map_err(io::Error::other)?.into(), pool).await
+    }
+
+    /// As [`TlsSession::accept`], as the client of another broker.
+    pub async fn connect(tcp: &TcpStream, config: Arc<ClientConfig>) -> io::Result<TlsSession> {
+        let connection = ClientConnection::new(config, thalweg_node_tls::server_name()).map_err(io::Error::other)?;
+        TlsSession::handshake(tcp, connection.into(), &CryptoPool::new(1)).await
+    }
+
+    async fn handshake(tcp: &TcpStream, mut connection: Connection, pool: &CryptoPool) -> io::Result<TlsSession> {
         // `send` bounds the buffer.
         connection.set_buffer_limit(None);
         let mut session = TlsSession(Mutex::new(State { connection, ciphertext: Bytes::new() }));
+        session.flush(tcp).await?;
         while session.state().connection.is_handshaking() {
             if !session.has_input() {
                 tcp.readable().await?;
@@ -61,7 +71,7 @@ impl TlsSession {
         Ok(session)
     }
 
-    /// The client's verified certificate.
+    /// The peer's verified certificate.
     pub fn peer_certificate(&self) -> Option<CertificateDer<'static>> {
         self.state().connection.peer_certificates()?.first().cloned()
     }
@@ -95,7 +105,7 @@ impl TlsSession {
                 state.process()?;
             } else if has_received && done == 0 {
                 return Err(ErrorKind::WouldBlock.into());
-            } else if done > 0 || state.receive(tcp, wanted.clamp(READ_BYTES_MIN, CHUNK_BYTES))? == 0 {
+            } else if done > 0 || state.receive(tcp, (wanted + RECORD_BYTES_MAX).min(CHUNK_BYTES))? == 0 {
                 // An end without close_notify is accepted, because a frame's size reveals truncation.
                 break;
             } else {
@@ -108,15 +118,23 @@ impl TlsSession {
     /// Sends all parts, holding one chunk of them and its ciphertext at a time.
     pub async fn send(&self, tcp: &TcpStream, parts: &[Part]) -> io::Result<Sent> {
         let mut sent = Sent { total_bytes: parts.iter().map(Part::len).sum(), ..Sent::default() };
+        if let [Part::Bytes(bytes)] = parts
+            && bytes.len() <= CHUNK_BYTES
+        {
+            return self.write(tcp, bytes).await.map(|()| sent);
+        }
         let mut chunk = vec![0; sent.total_bytes.min(CHUNK_BYTES as u64) as usize];
-        let mut filled = 0;
+        let (mut filled, mut chunk_count) = (0, 0_usize);
         for part in parts {
             let mut done = 0;
             while done < part.len() {
                 if filled == chunk.len() {
                     self.write(tcp, &chunk).await?;
                     filled = 0;
-                    tokio::task::yield_now().await;
+                    chunk_count += 1;
+                    if chunk_count.is_multiple_of(CHUNKS_PER_YIELD) {
+                        tokio::task::yield_now().await;
+                    }
                 }
                 let count = copy(part, done, &mut chunk[filled..])?;
                 filled += count;
@@ -221,5 +239,8 @@ impl Write for NonBlocking<'_> {
 
 const HANDSHAKE_RECORD: u8 = 0x16;
 const HANDSHAKE_READ_BYTES: usize = 4 << 10;
-const READ_BYTES_MIN: usize = 20 << 10;
+/// Added to each read, because the last wanted byte cannot be decrypted before its whole record has arrived.
+const RECORD_BYTES_MAX: usize = 17 << 10;
+/// Each yield costs a poll of the reactor. This many chunks take about 0.3 ms.
+const CHUNKS_PER_YIELD: usize = 4;
 const CHUNK_BYTES: usize = 112 << 10;

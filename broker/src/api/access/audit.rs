@@ -12,7 +12,6 @@ use tracing::{field, info};
 
 use super::{Access, inspect};
 use crate::api::admin::{create_acls, delete_acls};
-use crate::machine::authorizer::Decision;
 use crate::machine::image::Image;
 
 /// Limits the logged denials, so that a client without permissions cannot fill the disk.
@@ -57,7 +56,7 @@ macro_rules! audit {
     };
 }
 
-pub(super) fn denied(access: &Access<'_>, resource_type: ResourceType, name: &str, reason: Decision<'_>) {
+pub(super) fn denied(access: &Access<'_>, resource_type: ResourceType, name: &str, reason: impl std::fmt::Display) {
     let services = access.services;
     services.metrics.authorization_denials.inc();
     let Some(skipped_count) = services.denial_limit.admit(services.clock.mono()) else { return };

@@ -8,16 +8,19 @@ pub mod audit;
 mod data;
 mod groups;
 pub mod guard;
+pub mod http;
 mod inspect;
 mod proxy;
+mod quotas;
 pub mod table;
 mod transactions;
 
 use std::sync::Arc;
 
 use arc_swap::Guard;
-use thalweg_model::ErrorCode;
 use thalweg_model::acl::{CLUSTER_NAME, Operation, ResourceType, WILDCARD};
+use thalweg_model::{ErrorCode, NodeId};
+use thalweg_node_tls::Mode;
 
 use self::table::{Action, Row};
 use super::caller::Caller;
@@ -70,8 +73,32 @@ impl<'a> Access<'a> {
         Some(resource_type.denial())
     }
 
-    /// Brokers have no identity yet, so the PLAINTEXT listener that they replicate over accepts every follower.
+    /// The error for a fetch in the name of `follower`. A certificate must be that broker's own.
+    pub fn replica_denial(services: &Services, cx: &RequestContext, follower: NodeId) -> Option<ErrorCode> {
+        if services.node_tls().is_none() {
+            return Access::of(services, cx)?.follower_denial();
+        }
+        let access = Access { services, cx, caller: cx.caller(), image: services.next_image(), row: None };
+        if access.caller.broker.is_some_and(|id| id != follower) {
+            return Some(access.deny_follower(&format!("no certificate of broker {follower}")));
+        }
+        access.follower_denial()
+    }
+
+    fn deny_follower(&self, reason: &str) -> ErrorCode {
+        audit::denied(&self.to(Action::FollowerFetch), ResourceType::Cluster, CLUSTER_NAME, reason);
+        ErrorCode::ClusterAuthorizationFailed
+    }
+
+    /// The error unless the caller counts as a broker. Where node identity is required, only a certificate counts and no ACL
+    /// does. Elsewhere, the PLAINTEXT listener that brokers replicate over accepts everyone.
     pub fn follower_denial(&self) -> Option<ErrorCode> {
+        if self.caller.broker.is_some() {
+            return None;
+        }
+        if self.services.node_tls().is_some_and(|tls| tls.mode() == Mode::Required) {
+            return Some(self.deny_follower("no broker certificate"));
+        }
         let internal = self.services.config.listeners.first();
         if !self.caller.is_secured && internal.is_some_and(|listener| listener.name == self.cx.connection.listener.name)
         {

@@ -14,7 +14,7 @@ use crate::partition::log_dirs::LogDirs;
 
 pub async fn quorum(services: &Services) -> QuorumReport {
     let cluster_id = Arc::clone(&services.image().cluster_id);
-    quorum_probe::survey(services.coordinators.addresses(), &cluster_id).await
+    quorum_probe::survey_with_tls(services.coordinators.addresses(), &cluster_id, services.node_tls()).await
 }
 
 pub async fn broker(services: &Services) -> BrokerHealth {

@@ -6,6 +6,7 @@ use thalweg_proto::v1::registry_client::RegistryClient;
 use tracing::{info, warn};
 
 use super::{BACKOFF_FIRST, BACKOFF_MAX, BrokerLifecycle, CALL_PATIENCE, CALL_TIMEOUT};
+use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::endpoints;
 use crate::cluster::rpc::{in_time, kafka_code};
 use crate::config::BrokerConfig;
@@ -87,6 +88,7 @@ impl BrokerLifecycle {
                         }
                     }
                 },
+                Err(CoordinatorError::Foreign { reason }) => return Err(self.refused(&reason)),
                 Err(error) => warn!(%error, "no coordinator takes our registration, trying again"),
             }
             tokio::time::sleep(backoff).await;

@@ -1,0 +1,78 @@
+//! Authenticates other brokers on the inter-broker listener, whatever protocol it speaks with clients.
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_node_tls::NodeTls;
+use thalweg_security::subject::{Role, Subject};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+use crate::api::services::Services;
+use crate::api::{ConnectionInfo, DenialLimit};
+use crate::transport::crypto_pool::CryptoPool;
+use crate::transport::peer::NODE_MARKER;
+use crate::transport::socket::{Socket, Source};
+use crate::transport::tls::TlsSession;
+
+#[derive(Debug)]
+pub(super) struct NodeLogin {
+    tls: Arc<NodeTls>,
+    /// Its own, so that followers do not wait behind the logins of clients.
+    pool: CryptoPool,
+    log_limit: DenialLimit,
+}
+
+impl NodeLogin {
+    pub fn new(tls: &Arc<NodeTls>) -> Arc<NodeLogin> {
+        Arc::new(NodeLogin { tls: Arc::clone(tls), pool: CryptoPool::new(1), log_limit: DenialLimit::default() })
+    }
+
+    /// `None` for a client, of which nothing has been read. After an error the connection must end.
+    pub async fn run(
+        &self,
+        socket: &mut Socket,
+        services: &Services,
+        info: &ConnectionInfo,
+    ) -> io::Result<Option<Subject>> {
+        if !take_marker(socket.tcp()).await? {
+            return Ok(None);
+        }
+        let limit = services.config.properties.millis("connection.authentication.timeout.ms");
+        let late = |_| Err(io::Error::new(ErrorKind::TimedOut, "no login within connection.authentication.timeout.ms"));
+        let outcome = timeout(limit, self.handshake(socket)).await.unwrap_or_else(late);
+        let (peer, listener, mechanism) = (info.peer, &info.listener.name, "node certificate");
+        match &outcome {
+            Ok(principal) => {
+                services.metrics.logins.inc();
+                info!(target: "audit", event = "login", %principal, %peer, %listener, mechanism);
+            }
+            Err(cause) => {
+                services.metrics.logins_failed.inc();
+                if let Some(count) = self.log_limit.admit(services.clock.mono()) {
+                    let skipped_count = (count > 0).then_some(count);
+                    warn!(target: "audit", event = "login_failed", %peer, %listener, mechanism, skipped_count, %cause);
+                }
+            }
+        }
+        outcome.map(Some)
+    }
+
+    async fn handshake(&self, socket: &mut Socket) -> io::Result<Subject> {
+        let session = TlsSession::accept(socket.tcp(), Arc::clone(&self.tls.keys().server), &self.pool).await?;
+        let certificate = session.peer_certificate();
+        socket.encrypt(session);
+        self.tls.authenticate(certificate.as_ref(), |role| matches!(role, Role::Broker(_)))
+    }
+}
+
+/// A broker sends its marker at once, so a silent peer is a client.
+async fn take_marker(tcp: &TcpStream) -> io::Result<bool> {
+    let mut first = [0];
+    timeout(MARKER_WAIT, tcp.peek(&mut first)).await.unwrap_or(Ok(0))?;
+    Ok(first == [NODE_MARKER] && tcp.try_read(&mut first)? == 1)
+}
+
+const MARKER_WAIT: Duration = Duration::from_secs(1);
