@@ -8,6 +8,7 @@ mod properties;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, bail};
 use serde::Deserialize;
@@ -15,6 +16,7 @@ use thalweg_broker::ListenerConfig;
 use thalweg_broker::config::Properties;
 use thalweg_broker::config::security::Protocol;
 use thalweg_coordinator::CoordinatorPeer;
+use thalweg_node_tls::{Mode, NodeTls};
 
 use crate::joining::{JoinArguments, Membership};
 use crate::{environment, text_file, values};
@@ -53,6 +55,9 @@ pub struct NodeConfig {
     /// It is to join a cluster before it starts; not a key.
     #[serde(skip)]
     pub join: JoinArguments,
+    /// The node's identity, once it is loaded; not a key.
+    #[serde(skip)]
+    pub tls: Option<Arc<NodeTls>>,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, clap::ValueEnum)]
@@ -190,10 +195,14 @@ impl NodeConfig {
     }
 
     /// As [`NodeConfig::listeners`], with the first PLAINTEXT one in front unless another is named for replication.
+    /// With required node identity any protocol will do, and the first one that other machines can reach is in front.
     pub fn ordered_listeners(&self, properties: &Properties) -> Result<Vec<ListenerConfig>> {
         let mut listeners = self.listeners()?;
-        let is_plain = |listener: &ListenerConfig| Protocol::of(properties, &listener.name) == Protocol::Plaintext;
-        if let (None, Some(at)) = (&self.broker.inter_broker_listener, listeners.iter().position(is_plain)) {
+        let can_replicate = |listener: &ListenerConfig| match self.tls.as_ref().map(|tls| tls.mode()) {
+            Some(Mode::Required) => !listener.address.ip().is_loopback(),
+            Some(Mode::Optional) | None => Protocol::of(properties, &listener.name) == Protocol::Plaintext,
+        };
+        if let (None, Some(at)) = (&self.broker.inter_broker_listener, listeners.iter().position(can_replicate)) {
             listeners[..=at].rotate_right(1);
         }
         Ok(listeners)
@@ -372,7 +381,7 @@ listen = ["127.0.0.1:9092"]
 # "internal@10.0.0.0/8://broker-1.example:9092"]. Unset: the address that the client came in on, and of the other brokers
 # theirs in the same network.
 advertised = []
-# The listener where brokers meet; it must be PLAINTEXT. Unset: the first such one.
+# The listener where brokers meet; without node identity it must be PLAINTEXT. Unset: the first suitable one.
 # inter_broker_listener = "internal"
 # Folders for partition logs, one per disk. Empty: data_dir/logs.
 log_dirs = []

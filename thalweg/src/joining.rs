@@ -15,10 +15,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use thalweg_broker::config::security::Protocol;
 use thalweg_coordinator::JoinToken;
+use thalweg_node_tls::Mode;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use crate::config::{NodeConfig, Role};
+use crate::identity;
 
 pub use membership::{Membership, follow_coordinators};
 
@@ -77,11 +79,15 @@ pub async fn join(config: &mut NodeConfig, arguments: &JoinArguments) -> Result<
         ),
     };
     check_is_new(config)?;
-    check_listeners(config, address)?;
     let token = match given {
         Given::Token(token) => token,
         Given::File(path) => token_in(path).await?,
     };
+    let mode = identity::mode(&config.parsed_properties()?, token.pin().is_some());
+    if token.pin().is_some() && mode.is_none() {
+        bail!("the token is of a cluster with node identity; leave node.authentication=off out");
+    }
+    check_listeners(config, address, mode)?;
     let answer = ask::ask(config, address, &token).await?;
     let membership = Membership {
         cluster_id: answer.cluster_id,
@@ -153,7 +159,7 @@ fn cluster_of(path: &Path) -> Option<String> {
 }
 
 /// A node that listens for its own machine only is of no use to a cluster on others.
-fn check_listeners(config: &NodeConfig, address: &str) -> Result<()> {
+fn check_listeners(config: &NodeConfig, address: &str, mode: Option<Mode>) -> Result<()> {
     // Of a name that does not resolve the caller hears when it is called.
     let Some(local) = local_address(address).filter(|local| !local.is_loopback()) else { return Ok(()) };
     let unreachable = |what: &str, flag: &str, listen: SocketAddr| {
@@ -163,9 +169,11 @@ fn check_listeners(config: &NodeConfig, address: &str) -> Result<()> {
              0.0.0.0:{port} or {local}:{port}"
         )
     };
-    // Brokers cannot use each other's secured listeners.
+    // Without node identity, brokers cannot use each other's secured listeners.
     let (mut plain, properties) = (config.listeners()?, config.parsed_properties()?);
-    plain.retain(|listener| Protocol::of(&properties, &listener.name) == Protocol::Plaintext);
+    plain.retain(|listener| {
+        mode == Some(Mode::Required) || Protocol::of(&properties, &listener.name) == Protocol::Plaintext
+    });
     if config.has_role(Role::Broker)
         && plain.iter().all(|listen| listen.address.ip().is_loopback())
         && let Some(listen) = plain.first()
@@ -252,10 +260,10 @@ mod tests {
     fn a_node_for_its_own_machine_does_not_join_a_cluster_elsewhere() {
         let folder = tempfile::tempdir().unwrap();
         let config = config(folder.path());
-        check_listeners(&config, "127.0.0.1:9093").unwrap();
+        check_listeners(&config, "127.0.0.1:9093", None).unwrap();
         // A machine without a way out has nowhere else to join either.
         if local_address("192.0.2.1:9093").is_some_and(|local| !local.is_loopback()) {
-            let message = check_listeners(&config, "192.0.2.1:9093").unwrap_err().to_string();
+            let message = check_listeners(&config, "192.0.2.1:9093", None).unwrap_err().to_string();
             assert!(message.contains("--listen 0.0.0.0:9092"), "{message}");
         }
     }

@@ -14,7 +14,7 @@ use thalweg_broker::quorum_probe;
 use thalweg_coordinator::Coordinator;
 use thalweg_wire::health::MemberState;
 
-use crate::config::CoordinatorSection;
+use crate::config::NodeConfig;
 
 #[derive(Debug, Default)]
 pub struct CatchUpGate {
@@ -24,11 +24,12 @@ pub struct CatchUpGate {
 
 impl CatchUpGate {
     /// For a node that runs a coordinator. Its task ends once that has caught up, or with the runtime.
-    pub fn with_coordinator(coordinator: &Coordinator, config: &CoordinatorSection) -> CatchUpGate {
+    pub fn with_coordinator(coordinator: &Coordinator, config: &NodeConfig) -> CatchUpGate {
         let gate = CatchUpGate::default();
         if coordinator.metrics().contact().is_only_voter() {
             return gate;
         }
+        let (tls, config) = (config.tls.clone(), &config.coordinator);
         // A coordinator whose store is being rebuilt knows no members yet.
         let peers = config.parsed_peers().unwrap_or_default().into_iter().map(|peer| peer.address);
         let seeds: Vec<String> = peers.chain([coordinator.local_addr().to_string()]).collect();
@@ -36,7 +37,7 @@ impl CatchUpGate {
         is_behind.store(true, Ordering::Relaxed);
         tokio::spawn(async move {
             loop {
-                let report = quorum_probe::survey(seeds.clone(), "").await;
+                let report = quorum_probe::survey_with_tls(seeds.clone(), "", tls.as_ref()).await;
                 if report.leader.is_none() || report.member(id).is_none_or(|own| own.state == MemberState::Ok) {
                     break;
                 }

@@ -5,11 +5,13 @@ use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Error, Result, bail};
+use anyhow::{Context, Error, Result, anyhow, bail};
 use thalweg_coordinator::{Coordinator, CoordinatorPeer};
 use thalweg_coordinator_rocks::RocksStore;
+use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::raft_client::RaftClient;
 use thalweg_proto::v1::{CreateTopicsRequest, IdentifyRequest, IdentifyResponse};
@@ -50,7 +52,7 @@ pub async fn open_store(config: &mut NodeConfig) -> Result<RocksStore> {
     }
     warn!(%cause, "the coordinator's store cannot be used; this node casts no vote until it is rebuilt from the others");
     for attempt in 1_u64.. {
-        if survey(&peers).await.iter().any(|peer| peer.has_quorum) {
+        if survey(&peers, config.tls.as_ref()).await.iter().flatten().any(|peer| peer.has_quorum) {
             break;
         }
         if attempt.is_multiple_of(ATTEMPTS_PER_REMINDER) {
@@ -79,17 +81,31 @@ pub struct Surveyed {
     pub has_quorum: bool,
 }
 
-pub async fn survey(peers: &BTreeSet<CoordinatorPeer>) -> Vec<Surveyed> {
+/// Leaves out the peers that are down. An error stands for one that runs and did not authenticate.
+pub async fn survey(peers: &BTreeSet<CoordinatorPeer>, tls: Option<&Arc<NodeTls>>) -> Vec<Result<Surveyed>> {
     let requests = peers.iter().map(|peer| async move {
-        let channel = Endpoint::from_shared(format!("http://{}", peer.address)).ok()?.connect_lazy();
-        let node =
-            timeout(REQUEST_TIMEOUT, RaftClient::new(channel.clone()).identify(IdentifyRequest {})).await.ok()?.ok()?;
+        let channel = thalweg_node_tls::channel(Endpoint::from_shared(format!("http://{}", peer.address)).ok()?, tls);
+        let node = match timeout(REQUEST_TIMEOUT, RaftClient::new(channel.clone()).identify(IdentifyRequest {})).await {
+            Ok(Err(status)) if thalweg_node_tls::is_refusal(&status) || (tls.is_some() && had_connected(&status)) => {
+                return Some(Err(anyhow!(
+                    "coordinator {peer} is running and cannot be queried ({})",
+                    status.message()
+                )));
+            }
+            response => response.ok()?.ok()?,
+        };
         // An empty request changes nothing, and in every version only a confirmed leader answers it.
         let request = CreateTopicsRequest { validate_only: true, ..CreateTopicsRequest::default() };
         let confirmed = timeout(REQUEST_TIMEOUT, AdminClient::new(channel).create_topics(request)).await;
-        Some(Surveyed { node: node.into_inner(), has_quorum: matches!(confirmed, Ok(Ok(_))) })
+        Some(Ok(Surveyed { node: node.into_inner(), has_quorum: matches!(confirmed, Ok(Ok(_))) }))
     });
     futures_util::future::join_all(requests).await.into_iter().flatten().collect()
+}
+
+/// In TLS 1.3 a server refuses our certificate after we have connected, and its alert may be lost.
+fn had_connected(status: &tonic::Status) -> bool {
+    let mut causes = std::iter::successors(std::error::Error::source(status), |cause| (*cause).source());
+    !causes.any(|cause| cause.is::<tonic::ConnectError>())
 }
 
 /// Keeps the list of members on disk up to date.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use thalweg_broker::{Broker, BrokerConfig};
 use thalweg_coordinator::store::{KvStore, ReopeningStore, shortage_of};
+use thalweg_node_tls::NodeTls;
 use thalweg_world::disk::RealDisk;
 use thalweg_world::{Clock, Shortage};
 use tokio_util::sync::CancellationToken;
@@ -13,7 +14,13 @@ use tracing::warn;
 
 use crate::config::NodeConfig;
 use crate::coordinator_dir::CoordinatorDir;
-use crate::{rebuild, reserve};
+use crate::{identity, rebuild, reserve};
+
+/// As [`identity::start`].
+pub async fn load_identity(config: &mut NodeConfig) -> Result<()> {
+    reserve::release_if_needed(&config.data_dir);
+    wait_for_space(async || identity::start(config)).await
+}
 
 /// As [`rebuild::open_store`]. Until `stop`, the store also outlasts later shortages.
 pub async fn open_store(config: &mut NodeConfig, stop: CancellationToken) -> Result<ReopeningStore> {
@@ -28,9 +35,10 @@ pub async fn open_store(config: &mut NodeConfig, stop: CancellationToken) -> Res
 }
 
 /// As [`Broker::start`].
-pub async fn start_broker(config: BrokerConfig, clock: Clock) -> Result<Broker> {
+pub async fn start_broker(config: BrokerConfig, clock: Clock, tls: Option<Arc<NodeTls>>) -> Result<Broker> {
     config.log_dirs.iter().for_each(|dir| reserve::release_if_needed(dir));
-    wait_for_space(async || Ok(Broker::start(config.clone(), Arc::new(RealDisk), clock.clone())?)).await
+    wait_for_space(async || Ok(Broker::start_with_tls(config.clone(), Arc::new(RealDisk), clock.clone(), tls.clone())?))
+        .await
 }
 
 /// Too few descriptors at the start are a mistake in the configuration, and stay an error.

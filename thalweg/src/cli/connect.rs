@@ -1,9 +1,10 @@
 //! Which cluster a verb talks to, and what to say when nobody answers.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use thalweg_client::{Client, ClientConfig, ClientError, Security};
+use thalweg_client::{Client, ClientConfig, ClientError, Identity, Security};
 
 use super::credentials::{ClientProperties, Credentials};
 use super::failure::Failure;
@@ -84,8 +85,24 @@ impl Connection {
         }
     }
 
-    /// In the order of [`Connection::target`]. A profile's credentials go only to that profile's brokers.
+    /// The files of the CA and the client certificate, if both are given.
+    pub fn certificate(&self) -> Result<Option<(PathBuf, Identity)>, Failure> {
+        let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
+        Ok(self.merged_credentials(&target)?.certificate())
+    }
+
+    /// The caller, for messages.
+    pub fn principal(&self) -> Result<String, Failure> {
+        let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
+        Ok(self.merged_credentials(&target)?.principal())
+    }
+
     fn security(&self, target: &Target) -> Result<Security, Failure> {
+        self.merged_credentials(target)?.load()
+    }
+
+    /// In the order of [`Connection::target`]. A profile's credentials go only to that profile's brokers.
+    fn merged_credentials(&self, target: &Target) -> Result<Credentials, Failure> {
         let mut credentials = self.credentials.clone();
         if let Some(file) = &self.command_config {
             credentials = credentials.or(file.credentials.clone());
@@ -98,7 +115,7 @@ impl Connection {
         }
         let (_, mut protocols) = split_listener_names(&target.brokers)?;
         protocols.extend(self.command_config.as_ref().map(|file| file.protocol.clone()));
-        credentials.for_protocols(&protocols)?.or_password_from_environment()?.load()
+        credentials.for_protocols(&protocols)?.or_password_from_environment()
     }
 
     /// Takes a setting from the file of --command-config. [`Connection::open`] lists those that are left.

@@ -4,16 +4,20 @@ use std::collections::VecDeque;
 use std::error::Error;
 use std::future::Future;
 use std::iter::successors;
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
 use thalweg_client::ClientError;
+use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::KafkaError;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 
 use super::connect::Connection;
 use super::failure::Failure;
+use crate::identity;
 
 /// Options of every verb that talks to the coordinators.
 #[derive(Debug, Args)]
@@ -21,6 +25,10 @@ pub struct Connect {
     /// Coordinators to ask, host:port with commas between. Left out: those that the brokers name
     #[arg(long, env = "THALWEG_COORDINATORS", value_delimiter = ',', value_name = "ADDRESSES")]
     coordinators: Vec<String>,
+    /// For a cluster with node identity: a directory with ca.pem, and with ca.key or admin.pem and admin.key [default:
+    /// --tls-ca and --tls-cert, if that is an admin's certificate]
+    #[arg(long, env = "THALWEG_IDENTITY_DIR", value_name = "DIR")]
+    identity_dir: Option<PathBuf>,
     #[command(flatten)]
     connection: Connection,
 }
@@ -30,6 +38,7 @@ pub struct Connect {
 pub struct Coordinators {
     addresses: Vec<String>,
     source: Source,
+    tls: Option<Arc<NodeTls>>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -47,15 +56,16 @@ impl Connect {
     /// # Errors
     /// No broker answers, or it knows of no coordinators.
     pub async fn find(&self) -> Result<Coordinators, Failure> {
+        let tls = self.admin_tls()?;
         if !self.coordinators.is_empty() {
-            return Ok(Coordinators { addresses: self.coordinators.clone(), source: Source::Named });
+            return Ok(Coordinators { addresses: self.coordinators.clone(), source: Source::Named, tls });
         }
         let client = match self.connection.open().await {
             Ok(client) => client,
             // A node that is no broker serves here.
             Err(failure) if self.connection.is_default() => {
                 let source = Source::Default(failure.message().to_owned());
-                return Ok(Coordinators { addresses: vec![DEFAULT.to_owned()], source });
+                return Ok(Coordinators { addresses: vec![DEFAULT.to_owned()], source, tls });
             }
             Err(failure) => return Err(failure),
         };
@@ -67,7 +77,7 @@ impl Connect {
             Ok(members) if members.is_empty() => "it tells no addresses".to_owned(),
             Ok(members) => {
                 let addresses = members.into_iter().map(|member| member.address).collect();
-                return Ok(Coordinators { addresses, source: Source::Brokers(brokers) });
+                return Ok(Coordinators { addresses, source: Source::Brokers(brokers), tls });
             }
             Err(ClientError::UnsupportedApi { .. }) => "it is of a version that cannot be asked".to_owned(),
             Err(error) => error.to_string(),
@@ -77,9 +87,21 @@ impl Connect {
              --coordinators HOST:PORT"
         )))
     }
+
+    fn admin_tls(&self) -> Result<Option<Arc<NodeTls>>, Failure> {
+        let tls = match &self.identity_dir {
+            Some(dir) => identity::admin_tls(dir).map(Some),
+            None => self.connection.certificate()?.map_or(Ok(None), |(ca, files)| identity::tls_if_admin(&ca, &files)),
+        };
+        tls.map_err(|cause| Failure::usage(format!("{cause:#}")))
+    }
 }
 
 impl Coordinators {
+    pub fn tls(&self) -> Option<&Arc<NodeTls>> {
+        self.tls.as_ref()
+    }
+
     pub fn addresses(&self) -> &[String] {
         &self.addresses
     }
@@ -109,13 +131,20 @@ impl Coordinators {
             asked.push(address.clone());
             let endpoint = Endpoint::from_shared(format!("http://{address}"))
                 .map_err(|_| Failure::usage(format!("'{address}' is not host:port")))?;
-            let channel = endpoint.connect_timeout(CONNECT_TIMEOUT).connect_lazy();
+            let channel = thalweg_node_tls::channel(endpoint.connect_timeout(CONNECT_TIMEOUT), self.tls());
             let status = match call(channel).await {
                 Ok(answer) => return Ok(answer.into_inner()),
                 // It may not lead: only whoever knows the call says who does.
                 Err(status) if status.code() == Code::Unimplemented => {
                     older = Some(address);
                     continue;
+                }
+                Err(status) if matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied) => {
+                    return Err(Failure::failed(format!(
+                        "the coordinator at {address} denies the request: {}. Use a profile with an admin's certificate, or \
+                         --identity-dir DIR",
+                        status.message()
+                    )));
                 }
                 Err(status) => status,
             };

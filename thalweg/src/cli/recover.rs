@@ -20,7 +20,7 @@ use super::output::{list, note};
 use super::time;
 use crate::config::{NodeConfig, Overrides, Role};
 use crate::coordinator_dir::CoordinatorDir;
-use crate::{node, rebuild};
+use crate::{identity, node, rebuild};
 
 #[derive(Debug, Args)]
 pub struct Recover {
@@ -50,6 +50,10 @@ struct Target {
     /// The coordinators, id@host:port with commas between, if the node is started with this option
     #[arg(long, env = "THALWEG_COORDINATOR_PEERS", value_delimiter = ',')]
     coordinator_peers: Vec<CoordinatorPeer>,
+    /// With node identity, to query the other coordinators: a directory with ca.pem, and with ca.key or admin.pem and
+    /// admin.key [default: the node's node.tls.dir]
+    #[arg(long, env = "THALWEG_IDENTITY_DIR", value_name = "DIR")]
+    identity_dir: Option<PathBuf>,
     /// Do not wait for these brokers. Records that only they have may be lost
     #[arg(long, value_name = "IDS", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     without_brokers: Vec<i32>,
@@ -118,7 +122,15 @@ impl Target {
     }
 
     async fn replace_store(&self, node: &StoppedNode, registries: &Registries) -> Result<(), Failure> {
-        for peer in rebuild::survey(&rebuild::other_coordinators(&node.config).map_err(failed)?).await {
+        let tls = match &self.identity_dir {
+            Some(dir) => Some(identity::admin_tls(dir).map_err(failed)?),
+            // None is needed if the other coordinators are down.
+            None => identity::Files::of(&node.config).and_then(|files| identity::admin_tls(&files.provided)).ok(),
+        };
+        for peer in rebuild::survey(&rebuild::other_coordinators(&node.config).map_err(failed)?, tls.as_ref()).await {
+            let peer = peer.map_err(|cause| {
+                Failure::failed(format!("{cause}; it may have a majority. Give --identity-dir DIR, or stop it first"))
+            })?;
             let id = peer.node.id;
             if peer.has_quorum {
                 return Err(Failure::failed(format!(

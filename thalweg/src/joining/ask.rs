@@ -8,30 +8,48 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use thalweg_coordinator::{CoordinatorPeer, JoinToken};
 use thalweg_model::ErrorCode;
+use thalweg_proto::v1::certificates_client::CertificatesClient;
 use thalweg_proto::v1::nodes_client::NodesClient;
-use thalweg_proto::v1::{JoinClusterRequest, JoinClusterResponse, Levels};
+use thalweg_proto::v1::{
+    CertificateRequest, EnrollRequest, EnrollResponse, JoinClusterRequest, JoinClusterResponse, Levels,
+};
+use thalweg_security::authority::NewKey;
 use tokio::time::{Instant, sleep};
 use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 use tracing::warn;
 
 use crate::config::{NodeConfig, Role};
+use crate::identity;
 
-/// Asks until somebody who leads has an answer.
+/// Asks until somebody who leads has an answer. Stores the certificate that a token with a pin buys.
 pub async fn ask(config: &NodeConfig, address: &str, token: &JoinToken) -> Result<JoinClusterResponse> {
-    let request = JoinClusterRequest {
+    let join = JoinClusterRequest {
         token: token.to_string(),
         broker: config.has_role(Role::Broker),
         coordinator: config.has_role(Role::Coordinator),
         levels: Some(Levels::ours()),
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
+    let key = NewKey::generate()?;
+    let certificate = CertificateRequest { public_key: key.public_key.clone().into(), hosts: identity::hosts(config)? };
+    let request = EnrollRequest { join: Some(join), certificate: Some(certificate) };
+    let response = ask_patiently(address, &request, token.pin()).await?;
+    let joined = judged(response.joined.unwrap_or_default())?;
+    if token.pin().is_some() {
+        let certified = key.with_certificate(response.certificate_pem).certified()?;
+        identity::Files::of(config)?.save_enrollment(&response.ca_pem, &certified)?;
+    }
+    Ok(joined)
+}
+
+async fn ask_patiently(address: &str, request: &EnrollRequest, pin: Option<[u8; 32]>) -> Result<EnrollResponse> {
     let deadline = Instant::now() + PATIENCE;
     let mut backoff = BACKOFF_FIRST;
     let mut is_told = false;
     loop {
-        let cause = match ask_once(address, &request).await? {
-            Ok(answer) => return judged(answer),
+        let cause = match ask_once(address, request, pin).await? {
+            Ok(answer) => return Ok(answer),
             Err(cause) => cause,
         };
         if Instant::now() + backoff >= deadline {
@@ -61,7 +79,11 @@ fn judged(answer: JoinClusterResponse) -> Result<JoinClusterResponse> {
 }
 
 /// The address and whom it names as the leader, each once. The inner error is worth another round.
-async fn ask_once(address: &str, request: &JoinClusterRequest) -> Result<Result<JoinClusterResponse, String>> {
+async fn ask_once(
+    address: &str,
+    request: &EnrollRequest,
+    pin: Option<[u8; 32]>,
+) -> Result<Result<EnrollResponse, String>> {
     let mut left = VecDeque::from([address.to_owned()]);
     let mut asked = Vec::new();
     let mut cause = String::new();
@@ -72,13 +94,23 @@ async fn ask_once(address: &str, request: &JoinClusterRequest) -> Result<Result<
         asked.push(address.clone());
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|_| anyhow!("--join: '{address}' is not HOST[:PORT]"))?;
-        let channel = endpoint.connect_timeout(CONNECT_TIMEOUT).connect_lazy();
-        let mut call = tonic::Request::new(request.clone());
-        call.set_timeout(CALL_TIMEOUT);
-        let status = match NodesClient::new(channel).join(call).await {
-            Ok(answer) => return Ok(Ok(answer.into_inner())),
+        let status = match call(endpoint, request.clone(), pin).await {
+            Ok(answer) => return Ok(Ok(answer)),
             Err(status) => status,
         };
+        if status.code() == Code::Unauthenticated {
+            bail!(
+                "the cluster at {address} requires node identity, and this token pins no CA; create another with `thalweg \
+                 cluster token create`"
+            );
+        }
+        if thalweg_node_tls::is_refusal(&status) {
+            bail!(
+                "{address} is not a coordinator with the CA that the token pins ({}); check the address, or create another \
+                 token there",
+                told(&status)
+            );
+        }
         if status.code() == Code::Unimplemented {
             bail!(
                 "the coordinator at {address} is of a version before there were tokens; start the newer version there, and \
@@ -92,6 +124,16 @@ async fn ask_once(address: &str, request: &JoinClusterRequest) -> Result<Result<
         cause = format!("{address}: {}", told(&status));
     }
     Ok(Err(cause))
+}
+
+async fn call(endpoint: Endpoint, request: EnrollRequest, pin: Option<[u8; 32]>) -> Result<EnrollResponse, Status> {
+    let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(CALL_TIMEOUT);
+    let Some(pin) = pin else {
+        let joined = NodesClient::new(endpoint.connect_lazy()).join(request.join.unwrap_or_default()).await?;
+        return Ok(EnrollResponse { joined: Some(joined.into_inner()), ..EnrollResponse::default() });
+    };
+    let mut client = CertificatesClient::new(thalweg_node_tls::pinned_channel(endpoint, pin));
+    Ok(client.enroll(request).await?.into_inner())
 }
 
 /// The innermost cause, which is what the machine said.

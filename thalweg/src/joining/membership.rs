@@ -3,11 +3,13 @@
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
 use thalweg_coordinator::CoordinatorPeer;
+use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::DescribeCoordinatorsRequest;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_world::disk::create_dir_durable;
@@ -119,10 +121,11 @@ impl Membership {
     }
 
     /// With the coordinators as one of them knows them now; `None` if none answers.
-    async fn look(&self) -> Option<Membership> {
+    async fn look(&self, tls: Option<&Arc<NodeTls>>) -> Option<Membership> {
         for peer in self.peers() {
             let Ok(endpoint) = Endpoint::from_shared(format!("http://{}", peer.address)) else { continue };
-            let mut client = AdminClient::new(endpoint.connect_timeout(CONNECT_TIMEOUT).connect_lazy());
+            let mut client =
+                AdminClient::new(thalweg_node_tls::channel(endpoint.connect_timeout(CONNECT_TIMEOUT), tls));
             let mut call = tonic::Request::new(DescribeCoordinatorsRequest {});
             call.set_timeout(CALL_TIMEOUT);
             let Ok(answer) = client.describe_coordinators(call).await else { continue };
@@ -144,11 +147,11 @@ impl Membership {
 
 /// Keeps up with who coordinates, so that a node finds them when all that it was told of are gone: those that run now hear
 /// it through `learn`, later starts from `node.toml`. Never returns.
-pub async fn follow_coordinators(data_dir: PathBuf, learn: impl Fn(Vec<String>)) {
+pub async fn follow_coordinators(data_dir: PathBuf, tls: Option<Arc<NodeTls>>, learn: impl Fn(Vec<String>)) {
     loop {
         match Membership::load(&data_dir) {
             Ok(Some(known)) => {
-                if let Some(now) = known.look().await {
+                if let Some(now) = known.look(tls.as_ref()).await {
                     learn(now.peers().map(|peer| peer.address).collect());
                     if now != known
                         && let Err(error) = now.store(&data_dir)
