@@ -2,6 +2,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
+use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -13,6 +14,7 @@ use thalweg_proto::v1::{
     CreateTokenRequest, DescribeCoordinatorsRequest, ListTokensRequest, RevokeTokenRequest, TokenInfo,
 };
 
+use crate::cli::connect::shell_word;
 use crate::cli::coordinators::{Connect, Coordinators, in_time, told};
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, note, print_line, print_value};
@@ -88,9 +90,8 @@ impl Create {
         // Alone on standard output, for scripts.
         print_line(&answer.token)?;
         let place = place(&coordinators).await?;
-        note(&format!(
-            "lets machines in for {lasting}; on each: thalweg start --data-dir DIR --join {place} --token TOKEN"
-        ));
+        let line = join_line(&place, &answer.token, coordinators.tls().is_some());
+        note(&format!("the token is valid for {lasting}; to add a node, run: {line}"));
         Ok(())
     }
 }
@@ -132,6 +133,27 @@ impl Revoke {
         note(&format!("token {} lets nobody in any more", self.id));
         Ok(())
     }
+}
+
+/// Only this machine can join a coordinator on loopback. Its usual ports are taken, so the line names free ones.
+fn join_line(address: &str, token: &str, is_secured: bool) -> String {
+    let is_local =
+        address.starts_with("localhost:") || address.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_loopback());
+    let sockets: Vec<TcpListener> =
+        (0..3).filter(|_| is_local).flat_map(|_| TcpListener::bind("127.0.0.1:0")).collect();
+    let free: Vec<SocketAddr> = sockets.iter().flat_map(TcpListener::local_addr).collect();
+    let (dir, listen) = match free[..] {
+        [kafka, grpc, http] => {
+            (format!("thalweg-{}", kafka.port()), format!("{kafka} --coordinator-listen {grpc} --http {http}"))
+        }
+        _ => ("thalweg-data".to_owned(), "0.0.0.0:9092 --coordinator-listen 0.0.0.0:9093".to_owned()),
+    };
+    // One open broker would open the whole cluster.
+    let listen = match is_secured {
+        true => format!("SASL_SSL://{listen} --set authorizer.enable=true --set super.users=User:admin"),
+        false => listen,
+    };
+    format!("thalweg start --data-dir {dir} --listen {listen} --join {} --token {token}", shell_word(address))
 }
 
 /// Whoever waits for the file finds the whole token or none.
