@@ -12,7 +12,10 @@ use thalweg_model::NodeId;
 use self::network::narrowest;
 
 pub(crate) mod authorizer;
+pub mod exposure;
+mod http;
 pub mod network;
+pub(crate) mod oauth;
 pub mod properties;
 pub mod security;
 

@@ -1,5 +1,6 @@
 //! `/metrics` and readiness: the broker's registry and tiers, the coordinator's counters and the process, in one page.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,12 +12,13 @@ use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::{Registry, Unit};
 use thalweg_broker::Services;
+use thalweg_broker::config::exposure::Exposure;
 use thalweg_broker::{Metrics, Readiness, topic_metrics, topic_metrics::MetricsDetail};
 use thalweg_coordinator::metrics::TransactionMetrics;
 use thalweg_coordinator::{Coordinator, CoordinatorMetrics, MetricsSource};
 use tokio::sync::watch;
 
-use crate::config::CoordinatorSection;
+use crate::config::NodeConfig;
 use crate::http::Status;
 use crate::readiness::CatchUpGate;
 
@@ -46,12 +48,20 @@ impl Exposition {
     }
 
     /// Includes this process's coordinator, if it has one, in readiness and in the broker's health report.
-    pub fn with_coordinator(mut self, coordinator: Option<&Coordinator>, config: &CoordinatorSection) -> Exposition {
+    pub fn with_coordinator(mut self, coordinator: Option<&Coordinator>, config: &NodeConfig) -> Exposition {
         let Some(coordinator) = coordinator else { return self };
         if let Some(services) = &self.services {
-            services.local_coordinator.get_or_init(|| config.number());
+            services.local_coordinator.get_or_init(|| config.coordinator.number());
         }
         self.catch_up = CatchUpGate::with_coordinator(coordinator, config);
+        self
+    }
+
+    pub fn with_exposure(mut self, exposure: Arc<Exposure>) -> Exposition {
+        if let Some(services) = &self.services {
+            services.exposure.get_or_init(|| Arc::clone(&exposure));
+        }
+        self.own.register_collector(Box::new(ExposureCollector(exposure)));
         self
     }
 
@@ -94,6 +104,20 @@ impl Status for Exposition {
             Readiness::Registering => Err("waiting for the coordinator".to_owned()),
             Readiness::Failed(reason) => Err(format!("failed: {reason}")),
         }
+    }
+}
+
+#[derive(Debug)]
+struct ExposureCollector(Arc<Exposure>);
+
+impl Collector for ExposureCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
+        let report = self.0.report(thalweg_world::Clock::real().wall());
+        let ports = BTreeSet::from_iter(report.open_ports.iter().map(|port| &port.address));
+        gauge(&mut encoder, "thalweg_open_ports", "unsecured ports beyond loopback", None, ports.len() as f64)?;
+        let Some(ms) = report.certificates.iter().map(|one| one.remaining_ms.unwrap_or(0)).min() else { return Ok(()) };
+        let help = "time until the first of this node's certificates expires";
+        gauge(&mut encoder, "thalweg_certificate_remaining", help, Some(&Unit::Seconds), ms as f64 / 1e3)
     }
 }
 

@@ -11,6 +11,7 @@ pub mod batch;
 pub mod compaction;
 pub mod compression;
 pub mod error;
+pub mod exposure;
 pub mod fetch_response;
 pub mod frame;
 pub mod header;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use thalweg_model::{ErrorCode, NodeId};
+use thalweg_wire::exposure::{self, ExposureReport};
 use thalweg_wire::health::{BrokerHealth, KIND_BROKER, KIND_DELETE_STRAY, KIND_QUORUM, QuorumReport};
 use thalweg_wire::messages::InspectRequest;
 
@@ -25,6 +26,14 @@ impl Admin {
     /// The broker does not respond.
     pub async fn broker_health(&self, node: NodeId) -> Result<Option<BrokerHealth>> {
         self.health_report(node, KIND_BROKER, Duration::ZERO).await
+    }
+
+    /// The open ports and the certificates of a broker's node.
+    ///
+    /// # Errors
+    /// The broker does not respond.
+    pub async fn exposure(&self, node: NodeId) -> Result<Option<ExposureReport>> {
+        self.health_report(node, exposure::INSPECT_KIND, Duration::ZERO).await
     }
 
     /// Permanently deletes one of [`BrokerHealth::strays`].

@@ -63,6 +63,7 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, ResourceType, Str
         (None, health::KIND_BROKER) => on_cluster("health"),
         (None, health::KIND_DELETE_STRAY) => on_cluster("delete-stray"),
         (None, thalweg_wire::access::INSPECT_KIND) => on_cluster("access"),
+        (None, thalweg_wire::exposure::INSPECT_KIND) => on_cluster("exposure"),
         (None, replicas::INSPECT_KIND) => match serde_json::from_str(subject).ok()? {
             ReplicaRequest::Problems => on_cluster("problems"),
             ReplicaRequest::Extent { .. } => on_cluster("extent"),

@@ -52,6 +52,10 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
         None if request.kind == thalweg_wire::access::INSPECT_KIND => {
             super::inspect_access::explain(services, cx, &request.subject).ok_or((ErrorCode::InvalidRequest, None))
         }
+        None if request.kind == thalweg_wire::exposure::INSPECT_KIND => {
+            let report = services.exposure.get().map(|exposure| json!(exposure.report(services.clock.wall())));
+            report.ok_or((ErrorCode::InvalidRequest, None))
+        }
         Some(InspectKind::Traffic) => Ok(json!(traffic(services))),
         None if matches!(request.kind, KIND_THROUGHPUT | KIND_LAG_HISTORY | KIND_LAGS) => {
             super::inspect_history::handle(services, cx, &request).await.map_err(|code| (code, None))

@@ -3,6 +3,7 @@
 mod clients;
 mod findings;
 mod listeners;
+mod security;
 mod transactions;
 
 use std::time::Instant;
@@ -98,7 +99,9 @@ async fn examine_broker(admin: &Admin, broker: &BrokerInfo, commands: &Commands)
     match admin.explain_broker(broker.node).await {
         Ok(report) => {
             let round_trip_ms = i64::try_from(asked.elapsed().as_millis()).unwrap_or(i64::MAX);
-            Ok(findings::of_node(&about, &broker.address(), &report, sent_at, round_trip_ms, commands))
+            let mut found = findings::of_node(&about, &broker.address(), &report, sent_at, round_trip_ms, commands);
+            found.extend(security::examine(admin, broker.node, &about).await);
+            Ok(found)
         }
         Err(ClientError::UnsupportedApi { .. }) => Ok(vec![Finding::good(
             &about,

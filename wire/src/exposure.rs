@@ -1,0 +1,32 @@
+//! The Inspect document about a node's open ports and certificates. Fields are only ever added.
+
+use serde::{Deserialize, Serialize};
+
+/// The kind of an Inspect request without a subject that returns an [`ExposureReport`].
+pub const INSPECT_KIND: i8 = 107;
+
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct ExposureReport {
+    pub open_ports: Vec<OpenPort>,
+    pub certificates: Vec<CertificateReport>,
+}
+
+/// A port beyond loopback that lacks authentication, authorization or encryption.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct OpenPort {
+    pub address: String,
+    pub problem: String,
+    pub remedy: String,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct CertificateReport {
+    pub file: String,
+    /// Negative after the expiry. `None` if the file has no readable certificate.
+    pub remaining_ms: Option<i64>,
+    /// The full lifetime, if the node renews this certificate itself.
+    pub renewed_lifetime_ms: Option<i64>,
+}
