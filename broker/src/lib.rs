@@ -24,6 +24,7 @@ pub use compat::{services, shell, tiers, tiers::Tier};
 pub use config::{Advertised, BrokerConfig, ListenerConfig};
 pub use error::BrokerError;
 pub use metrics::Metrics;
+pub use network::http_gate;
 pub use node::broker::Broker;
 pub use node::topic_metrics;
 pub use partition::log_dirs::{Identity, stored_identity};

@@ -12,9 +12,11 @@ use axum::routing::get;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use thalweg_broker::topic_metrics::MetricsDetail;
-use thalweg_world::descriptors::{BudgetedListener, BudgetedStream, Purpose};
+use thalweg_world::descriptors::{BudgetedListener, Purpose};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
+
+use crate::http_security::{self, HttpSecurity};
 
 /// What the pages show; the node implements it over its parts.
 pub trait Status: Send + Sync + 'static {
@@ -34,12 +36,13 @@ pub async fn start(
     status: Arc<dyn Status>,
     console: Router,
     stop: CancellationToken,
+    security: Option<HttpSecurity>,
 ) -> Result<SocketAddr> {
     let listener = TcpListener::bind(listen).await.with_context(|| {
         format!("cannot listen on {listen} for HTTP; choose another address with --http or http.listen")
     })?;
     let address = listener.local_addr()?;
-    let listener = HttpListener(BudgetedListener::new(listener, Purpose::Http));
+    let listener = BudgetedListener::new(listener, Purpose::Http);
     let pages = Router::new()
         .route("/metrics", get(metrics))
         .route("/metrics/{tier}", get(metrics_of_tier))
@@ -47,33 +50,8 @@ pub async fn start(
         .route("/health/ready", get(ready))
         .with_state(status)
         .merge(console);
-    tokio::spawn(async move {
-        let served = axum::serve(
-            axum::serve::ListenerExt::tap_io(listener, |_| {}),
-            pages.into_make_service_with_connect_info::<SocketAddr>(),
-        )
-        .with_graceful_shutdown(stop.cancelled_owned())
-        .await;
-        if let Err(error) = served {
-            tracing::error!(%error, "the HTTP service ended");
-        }
-    });
+    tokio::spawn(http_security::serve(listener, pages, security, stop));
     Ok(address)
-}
-
-struct HttpListener(BudgetedListener);
-
-impl axum::serve::Listener for HttpListener {
-    type Io = BudgetedStream;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (BudgetedStream, SocketAddr) {
-        self.0.accept().await
-    }
-
-    fn local_addr(&self) -> std::io::Result<SocketAddr> {
-        self.0.local_addr()
-    }
 }
 
 #[derive(Deserialize)]
@@ -143,7 +121,7 @@ mod tests {
         let status = Arc::new(Fake::default());
         let stop = CancellationToken::new();
         let address =
-            start(SocketAddr::from(([127, 0, 0, 1], 0)), status.clone(), Router::new(), stop.clone()).await.unwrap();
+            start(SocketAddr::from(([127, 0, 0, 1], 0)), status.clone(), Router::new(), stop.clone(), None).await.unwrap();
         let answer = get(address, "/health/ready").await;
         assert!(answer.starts_with("HTTP/1.1 503") && answer.ends_with("recovering 3 of 7 partitions\n"), "{answer}");
         status.ready.store(true, Ordering::SeqCst);

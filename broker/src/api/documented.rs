@@ -64,6 +64,7 @@ fn every_served_api_has_documented_permissions() {
         let name = match row.action {
             Action::Api(key) => key.to_string(),
             Action::Inspect(question) => format!("Inspect {question}"),
+            Action::Http(path) => format!("HTTP {path}"),
             other => format!("{other:?}"),
         };
         let needs: Vec<String> =

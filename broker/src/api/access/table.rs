@@ -6,7 +6,7 @@ use thalweg_model::acl::Operation::{
 use thalweg_model::acl::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
 use thalweg_wire::ApiKey;
 
-use self::Action::{AlterSuperUser, Api, AutoCreateTopic, FollowerFetch, IdempotentProducer, Inspect};
+use self::Action::{AlterSuperUser, Api, AutoCreateTopic, FollowerFetch, Http, IdempotentProducer, Inspect};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -19,6 +19,8 @@ pub enum Action {
     /// InitProducerId without a transactional id. The permission on any one topic is enough.
     IdempotentProducer,
     Inspect(&'static str),
+    /// A path of the HTTP port. A final `*` makes it a prefix.
+    Http(&'static str),
 }
 
 #[derive(Debug)]
@@ -93,6 +95,8 @@ pub static TABLE: &[Row] = &[
     row(Api(ApiKey::AlterConfigs), &[(Topic, AlterConfigs), (Cluster, AlterConfigs)]),
     row(Api(ApiKey::IncrementalAlterConfigs), &[(Topic, AlterConfigs), (Cluster, AlterConfigs)]),
     row(Api(ApiKey::ListConfigResources), &[(Cluster, DescribeConfigs)]),
+    row(Api(ApiKey::DescribeClientQuotas), &[(Cluster, DescribeConfigs)]),
+    row(Api(ApiKey::AlterClientQuotas), &[(Cluster, AlterConfigs)]),
     row(Api(ApiKey::DescribeAcls), &[(Cluster, Describe)]),
     row(Api(ApiKey::DescribeUserScramCredentials), &[(Cluster, Describe)]),
     row(Api(ApiKey::DescribeLogDirs), &[(Cluster, Describe)]),
@@ -118,10 +122,19 @@ pub static TABLE: &[Row] = &[
     row(Inspect("problems"), &[(Cluster, Describe)]),
     row(Inspect("extent"), &[(Cluster, Describe)]),
     row(Inspect("access"), &[(Cluster, Describe)]),
+    row(Inspect("exposure"), &[(Cluster, Describe)]),
     row(AlterSuperUser, &[(Cluster, Alter)]).explicit(),
     row(Inspect("order"), &[(Cluster, Alter)]).explicit(),
     row(Inspect("elect"), &[(Cluster, Alter)]).explicit(),
     row(Inspect("rebuild"), &[(Cluster, Alter)]).explicit(),
     row(Inspect("compact"), &[(Cluster, Alter)]).explicit(),
     row(Inspect("delete-stray"), &[(Cluster, Alter)]).explicit(),
+    row(Http("/metrics"), &[(Cluster, Describe)]),
+    row(Http("/metrics/*"), &[(Cluster, Describe)]),
+    row(Http("/health/live"), &[]),
+    row(Http("/health/ready"), &[]),
+    // The web console has its own login, and its Kafka requests are authorized by the rows above.
+    row(Http("/"), &[]),
+    row(Http("/assets/*"), &[]),
+    row(Http("/api/v1/*"), &[]),
 ];

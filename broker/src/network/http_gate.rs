@@ -1,0 +1,161 @@
+//! Authenticates and authorizes the requests of a node's HTTP listener, with the users and ACLs of its Kafka listeners.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
+use thalweg_security::principal_rules::PrincipalRules;
+use thalweg_security::sasl::{SaslMechanism, ServerExchange, ServerStep};
+use thalweg_security::tls::{ServerFiles, TlsError};
+use thalweg_security::{Secret, distinguished_name};
+use thalweg_world::Clock;
+use tokio::time::{Instant, sleep_until};
+use tracing::{info, warn};
+
+use super::authenticator::Users;
+use super::certificates::Certificates;
+use crate::api::caller::Caller;
+use crate::api::services::Services;
+use crate::api::{DenialLimit, HttpRoute};
+use crate::config::{Properties, authorizer};
+use crate::transport::crypto_pool::CryptoPool;
+
+/// One per secured HTTP listener.
+pub struct HttpGate {
+    /// `None` on a node that is only a coordinator. It checks neither passwords nor ACLs.
+    services: Option<Arc<Services>>,
+    certificates: Arc<Certificates>,
+    principal_rules: PrincipalRules,
+    /// `http.metrics.principals` and `super.users`.
+    metrics_principals: BTreeSet<String>,
+    failure_delay: Duration,
+    pool: CryptoPool,
+    log_limit: DenialLimit,
+    clock: Clock,
+}
+
+/// What a request offers as its identity.
+pub enum HttpLogin {
+    Password {
+        user: String,
+        password: Secret,
+    },
+    /// Verified by the TLS handshake.
+    Certificate(CertificateDer<'static>),
+}
+
+#[derive(Debug)]
+pub enum HttpRefusal {
+    Unauthenticated,
+    Denied(String),
+}
+
+impl HttpGate {
+    /// # Errors
+    /// The TLS files cannot be used; the operator's fault.
+    pub fn new(
+        properties: &Properties,
+        files: ServerFiles,
+        services: Option<Arc<Services>>,
+    ) -> Result<HttpGate, TlsError> {
+        let text = |key| properties.text(key).unwrap_or_default().0;
+        let lists = [text("http.metrics.principals"), text("super.users")];
+        Ok(HttpGate {
+            services,
+            certificates: Certificates::load(files)?,
+            principal_rules: text("ssl.principal.mapping.rules").parse().expect("values are checked when they are set"),
+            metrics_principals: lists.into_iter().flat_map(authorizer::super_users).map(str::to_owned).collect(),
+            failure_delay: properties.millis("connection.failed.authentication.delay.ms"),
+            pool: CryptoPool::new(1),
+            log_limit: DenialLimit::default(),
+            clock: Clock::real(),
+        })
+    }
+
+    pub fn tls(&self) -> Arc<ServerConfig> {
+        self.certificates.current()
+    }
+
+    /// Reloads the TLS files when they change, until it is cancelled.
+    pub async fn watch_files(&self) {
+        Arc::clone(&self.certificates).watch(LISTENER.to_owned()).await;
+    }
+
+    /// # Errors
+    /// The request must not be served.
+    pub async fn admit(&self, path: &str, peer: SocketAddr, login: Option<HttpLogin>) -> Result<(), HttpRefusal> {
+        let Some(route) = HttpRoute::of(path) else {
+            return Err(self.deny(path, peer, None, "no permission covers this path".to_owned()));
+        };
+        if route.is_public() {
+            return Ok(());
+        }
+        let refuse_at = Instant::now() + self.failure_delay;
+        let Some(principal) = self.authenticate(peer, login.ok_or(HttpRefusal::Unauthenticated)?).await else {
+            sleep_until(refuse_at).await;
+            return Err(HttpRefusal::Unauthenticated);
+        };
+        let outcome = match &self.services {
+            _ if path.starts_with("/metrics") && self.metrics_principals.contains(&principal) => Ok(()),
+            Some(services) => route.authorize(services, &principal, peer.ip().to_canonical()),
+            None => Err(format!("on a node without a broker, {principal} must be in http.metrics.principals")),
+        };
+        outcome.map_err(|reason| self.deny(path, peer, Some(&principal), reason))
+    }
+
+    /// Audits a failed TLS handshake or login. `principal` is the client's claim.
+    pub fn login_failed(&self, peer: SocketAddr, principal: Option<&str>, cause: &str) {
+        if let Some(services) = &self.services {
+            services.metrics.logins_failed.inc();
+        }
+        if let Some(skipped_count) = self.log_limit.admit(self.clock.mono()) {
+            let principal = principal.map(shortened);
+            warn!(target: "audit", event = "login_failed", principal, %peer, listener = %LISTENER, skipped_count, cause);
+        }
+    }
+
+    async fn authenticate(&self, peer: SocketAddr, login: HttpLogin) -> Option<String> {
+        let (outcome, user) = match login {
+            HttpLogin::Password { user, password } => (self.check_password(&user, &password).await, Some(user)),
+            HttpLogin::Certificate(certificate) => {
+                (Ok(()), distinguished_name::subject(&certificate).and_then(|name| self.principal_rules.user(&name)))
+            }
+        };
+        let principal = user.filter(|user| user != Caller::ANONYMOUS).map(|user| format!("User:{user}"));
+        let cause = match outcome {
+            Ok(()) if principal.is_some() => return principal,
+            Ok(()) => "the name is ANONYMOUS, or ssl.principal.mapping.rules gives none".to_owned(),
+            Err(cause) => cause,
+        };
+        self.login_failed(peer, principal.as_deref(), &cause);
+        None
+    }
+
+    async fn check_password(&self, user: &str, password: &Secret) -> Result<(), String> {
+        let services = self.services.as_ref().ok_or("a node without a broker accepts only client certificates")?;
+        let token = format!("\0{user}\0{}", password.expose());
+        let mut exchange = ServerExchange::new(SaslMechanism::Plain, String::new());
+        let step = exchange.step(token.as_bytes(), &Users(&services.next_image()));
+        let Ok(ServerStep::Check(check)) = step else { return Err("malformed credentials".to_owned()) };
+        let checked = self.pool.run(move || check.run()).await.map_err(|error| error.to_string())?;
+        checked.map_err(|error| error.to_string())
+    }
+
+    fn deny(&self, path: &str, peer: SocketAddr, principal: Option<&str>, reason: String) -> HttpRefusal {
+        if let Some(skipped_count) = self.log_limit.admit(self.clock.mono()) {
+            let path = shortened(path);
+            info!(target: "audit", event = "denied", principal, %peer, listener = %LISTENER, path, reason, skipped_count);
+        }
+        HttpRefusal::Denied(reason)
+    }
+}
+
+fn shortened(text: &str) -> &str {
+    text.char_indices().nth(LOGGED_CHARS_MAX).map_or(text, |(end, _)| &text[..end])
+}
+
+const LISTENER: &str = "HTTP";
+const LOGGED_CHARS_MAX: usize = 512;
