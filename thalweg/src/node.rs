@@ -8,9 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use futures_util::FutureExt;
+use futures_util::{FutureExt, TryFutureExt};
 use thalweg_broker::config::Properties;
-use thalweg_broker::config::security::{self, Protocol};
 use thalweg_broker::{Broker, BrokerConfig, Readiness};
 use thalweg_coordinator::store::ReopeningStore;
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined, RaftTiming};
@@ -25,9 +24,10 @@ use tracing::{info, warn};
 
 use crate::config::{CoordinatorSection, NodeConfig, Role};
 use crate::coordinator_dir::CoordinatorDir;
+use crate::http_security::HttpSettings;
 use crate::metrics::Exposition;
 use crate::shutdown::{Shutdown, Stage};
-use crate::{http, joining, memory, rebuild, reserve, shortage};
+use crate::{exposure, first_user, http, joining, memory, rebuild, reserve, shortage};
 
 /// A node that serves.
 pub struct Node {
@@ -84,13 +84,14 @@ pub fn run(mut config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(
     Budget::raise();
     let _lock = lock_data_dir(&config.data_dir)?;
     let properties = config.parsed_properties()?;
-    warn_if_open(&config, &properties)?;
 
     let shutdown = Shutdown::new(properties.millis("node.shutdown.timeout.ms"))?;
     // Two runtimes: produce load must not starve Raft.
     let net = runtime("net", None)?;
     shutdown.listen(&net)?;
     let ControlFlow::Continue(store) = net.block_on(prepare(&mut config, stop_with, &shutdown))? else { return Ok(()) };
+    // The node's identity implies some.
+    let properties = config.parsed_properties()?;
     let coordination = config.has_role(Role::Coordinator).then(|| runtime("coordinator", Some(1))).transpose()?;
     let clock = Clock::real();
 
@@ -124,6 +125,7 @@ async fn prepare(
     let arguments = config.join.clone();
     let prepared = async {
         joining::join(config, &arguments).await?;
+        shortage::load_identity(config).await?;
         if config.has_role(Role::Coordinator) {
             shortage::open_store(config, shutdown.token()).await.map(Some)
         } else {
@@ -148,11 +150,14 @@ async fn serve(
     when_ready: impl FnOnce(&Node),
 ) -> Result<()> {
     let mut parent_gone = std::pin::pin!(stop_with.happened());
+    let http_settings = HttpSettings::of(config, &properties)?;
+    let exposure = Arc::new(exposure::survey(config, &properties, http_settings.as_ref())?);
     let broker = if config.has_role(Role::Broker) {
-        let config = broker_config(config, properties, coordinator)?;
+        let tls = config.tls.clone();
+        let config = broker_config(config, properties.clone(), coordinator)?;
         tokio::select! {
             biased;
-            broker = shortage::start_broker(config, clock) => Some(broker?),
+            broker = shortage::start_broker(config, clock, tls) => Some(broker?),
             () = shutdown.signalled() => return Ok(()),
             () = &mut parent_gone => return Ok(()),
         }
@@ -172,7 +177,7 @@ async fn serve(
             }
         };
         // Ends with the runtime; what it writes is whole at any time.
-        tokio::spawn(joining::follow_coordinators(config.data_dir.clone(), learn));
+        tokio::spawn(joining::follow_coordinators(config.data_dir.clone(), config.tls.clone(), learn));
     }
     let stop = CancellationToken::new();
     let exposition = Exposition::new(
@@ -181,11 +186,14 @@ async fn serve(
         coordinator.map(Coordinator::metrics),
         readiness.clone(),
     )
-    .with_coordinator(coordinator, &config.coordinator);
+    .with_exposure(exposure)
+    .with_coordinator(coordinator, config);
     // Ends with the runtime.
     tokio::spawn(memory::give_back_when_quiet());
     let console = crate::console::router(config, broker.as_ref(), coordinator, stop.clone())?;
-    let http_address = http::start(config.http.listen, Arc::new(exposition), console, stop.clone()).await?;
+    let services = broker.as_ref().map(|broker| Arc::clone(broker.services()));
+    let security = http_settings.map(|settings| settings.load(&properties, services)).transpose()?;
+    let http_address = http::start(config.http.listen, Arc::new(exposition), console, stop.clone(), security).await?;
     let node = Node { broker, http_address, coordinator_address: coordinator.map(Coordinator::local_addr) };
 
     let outcome = tokio::select! {
@@ -193,7 +201,7 @@ async fn serve(
         () = shutdown.signalled() => Ok(()),
         () = &mut parent_gone => Ok(()),
         failed = coordinator_failed(config, coordinator) => Err(failed),
-        ready = until_ready(readiness.clone()) => match ready {
+        ready = until_ready(readiness.clone()).and_then(|()| first_user::create(node.broker.as_ref())) => match ready {
             Err(error) => Err(error),
             Ok(()) => {
                 let log_dirs = log_dirs(config).into_iter().filter(|_| node.broker.is_some());
@@ -256,7 +264,7 @@ async fn start_coordinator(
         properties.millis("coordinator.heartbeat.interval.ms"),
         properties.millis("coordinator.election.timeout.ms"),
     )?;
-    let section = &config.coordinator;
+    let (section, tls) = (&config.coordinator, config.tls.clone());
     let peers = section.parsed_peers()?;
     let config = CoordinatorConfig {
         node_id: section.number(),
@@ -267,7 +275,7 @@ async fn start_coordinator(
         settings: coordinator_settings(properties),
         ..CoordinatorConfig::default()
     };
-    Ok(Coordinator::start_with_timing(config, timing, Arc::new(store), clock).await?)
+    Ok(Coordinator::start_with_tls(config, timing, Arc::new(store), clock, tls).await?)
 }
 
 /// Of a coordinator that listens on every address and is not told which one leads to it: the one that leads to the others, or,
@@ -368,32 +376,6 @@ fn runtime(name: &'static str, threads: Option<usize>) -> Result<Runtime> {
     // Each keeps a stack and freed memory of its own.
     builder.thread_keep_alive(Duration::from_secs(1));
     builder.enable_all().thread_name(name).build().context("threads cannot be started; raise the limit on processes")
-}
-
-fn warn_if_open(config: &NodeConfig, properties: &Properties) -> Result<()> {
-    let listeners = if config.has_role(Role::Broker) { config.listeners()? } else { Vec::new() };
-    if listeners.iter().any(|listener| Protocol::of(properties, &listener.name) != Protocol::Plaintext) {
-        warn!(
-            "TLS and SASL protect client listeners only: the inter-broker listener and the gRPC and HTTP ports are \
-             unencrypted and WITHOUT AUTHENTICATION; keep them on a private network (docs/SECURITY.md)"
-        );
-    }
-    let open = listeners.iter().filter(|listener| !security::authenticates(properties, &listener.name));
-    let kafka = open.map(|listener| ("Kafka clients", listener.address));
-    for (what, address) in kafka.chain([("HTTP", config.http.listen)]) {
-        if !address.ip().is_loopback() {
-            warn!(
-                %address,
-                "listening for {what} beyond this machine WITHOUT AUTHENTICATION: whoever reaches this address can read, \
-                 write and delete everything; listen on 127.0.0.1 or put a firewall in front"
-            );
-        }
-    }
-    let grpc = config.coordinator.listen;
-    if config.has_role(Role::Coordinator) && !grpc.ip().is_loopback() {
-        warn!(address = %grpc, "the coordinator listens beyond this machine WITHOUT AUTHENTICATION");
-    }
-    Ok(())
 }
 
 #[cfg(test)]

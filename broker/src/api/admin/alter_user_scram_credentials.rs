@@ -24,6 +24,13 @@ pub async fn handle(
     _: &RequestContext,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
+    apply(services, request).await
+}
+
+pub(super) async fn apply(
+    services: &Services,
+    request: AlterUserScramCredentialsRequest,
+) -> AlterUserScramCredentialsResponse {
     let result = |user, code: ErrorCode, error_message| AlterUserScramCredentialsResult {
         user,
         error_code: code.code(),

@@ -1,5 +1,6 @@
 //! Admin requests.
 
+pub mod alter_client_quotas;
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
 pub mod alter_replica_log_dirs;
@@ -11,6 +12,7 @@ pub mod create_topics;
 pub mod delete_acls;
 pub mod delete_topics;
 pub mod describe_acls;
+pub mod describe_client_quotas;
 pub mod describe_cluster;
 pub mod describe_configs;
 pub mod describe_log_dirs;
@@ -18,6 +20,7 @@ pub mod describe_quorum;
 pub mod describe_topic_partitions;
 pub mod describe_user_scram_credentials;
 pub mod elect_leaders;
+mod first_user;
 pub mod incremental_alter_configs;
 pub mod inspect;
 mod inspect_access;
