@@ -102,6 +102,7 @@ fn read_password(source: impl Read) -> Result<String, Failure> {
             "a password is one line of UTF-8 text with 1 to {PASSWORD_BYTES_MAX} bytes"
         )));
     }
+    super::credentials::note_outer_spaces(password);
     Ok(password.to_owned())
 }
 

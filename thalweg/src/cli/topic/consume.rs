@@ -63,7 +63,7 @@ pub struct Consume {
     #[arg(short, long)]
     verbose: bool,
     #[command(flatten)]
-    connection: Connection,
+    pub(super) connection: Connection,
 }
 
 /// Every name that the client knows.

@@ -16,10 +16,12 @@ mod trim;
 mod why_kept;
 
 use clap::Subcommand;
+use thalweg_model::acl::Operation;
 
 pub use print::{as_base64, as_text};
 pub use produce::{AcksName, CodecName};
 
+use super::denial::explained;
 use super::failure::Failure;
 
 #[derive(Debug, Subcommand)]
@@ -62,8 +64,8 @@ pub async fn run(command: TopicCommand) -> Result<(), Failure> {
         TopicCommand::Compact(verb) => verb.run().await,
         TopicCommand::WhyKept(verb) => verb.run().await,
         TopicCommand::Delete(verb) => verb.run().await,
-        TopicCommand::Produce(verb) => verb.run().await,
-        TopicCommand::Consume(verb) => verb.run().await,
+        TopicCommand::Produce(verb) => explained(verb.connection.clone(), Operation::Write, verb.run()).await,
+        TopicCommand::Consume(verb) => explained(verb.connection.clone(), Operation::Read, verb.run()).await,
     }
 }
 

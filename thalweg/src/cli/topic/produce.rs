@@ -67,7 +67,7 @@ pub struct Produce {
     #[arg(short, long)]
     verbose: bool,
     #[command(flatten)]
-    connection: Connection,
+    pub(super) connection: Connection,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
