@@ -2,6 +2,7 @@
 
 mod cluster;
 pub mod control;
+mod secure;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -14,7 +15,7 @@ use crate::joining::JoinArguments;
 use crate::node::{self, Node, StopWith};
 use crate::telemetry;
 
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 pub struct DevArguments {
     /// Nodes to run, each a process of its own with data under DATA_DIR/N; from 2 on replicated topics
     #[arg(short = 'n', long, env = "THALWEG_NODES", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
@@ -32,6 +33,9 @@ pub struct DevArguments {
     /// Metrics and health; with several nodes the first one's address
     #[arg(long, env = "THALWEG_HTTP", default_value = "127.0.0.1:9644")]
     http: SocketAddr,
+    /// Use TLS, logins and ACLs, with a new CA and the user admin in DATA_DIR/security
+    #[arg(long)]
+    secure: bool,
     #[command(flatten)]
     console: crate::console::ConsoleSection,
     /// Set one property under Kafka's name
@@ -48,6 +52,7 @@ pub struct DevArguments {
 /// What keeps the node from starting, with the way out.
 pub fn run(arguments: &DevArguments) -> Result<()> {
     let started = Instant::now();
+    let arguments = &secure::prepare(arguments)?;
     if arguments.nodes > 1 {
         return cluster::run(arguments, started);
     }
@@ -70,8 +75,13 @@ pub fn run(arguments: &DevArguments) -> Result<()> {
         properties: DEV_PROPERTIES.iter().map(|(key, value)| ((*key).to_owned(), (*value).into())).collect(),
         console: arguments.console.clone(),
         joined: None,
+        tls: None,
         join: JoinArguments::default(),
     };
+    if let Some(first) = config.broker.listen.first_mut().filter(|_| arguments.secure) {
+        first.name = Some(secure::LISTENER.to_owned());
+        config.broker.inter_broker_listener.clone_from(&first.name);
+    }
     config.set_properties(&arguments.set)?;
     telemetry::start(config.log.format, &config.log.level)?;
     config.check_settings(&[])?;
@@ -83,6 +93,10 @@ const DEV_PROPERTIES: &[(&str, &str)] = &[("group.initial.rebalance.delay.ms", "
 
 fn banner(node: &Node, arguments: &DevArguments, started: Instant) -> String {
     let kafka = node.addresses();
+    if arguments.secure {
+        let headline = format!("thalweg {} ready in {} ms", env!("CARGO_PKG_VERSION"), started.elapsed().as_millis());
+        return secure::announce(arguments, &headline, &kafka[..1], node.http_address());
+    }
     let first = kafka.first().map(ToString::to_string).unwrap_or_default();
     let all: Vec<String> = kafka.iter().map(ToString::to_string).collect();
     // The verbs look at 127.0.0.1:9092 by themselves; elsewhere they must be told.

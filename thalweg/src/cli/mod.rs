@@ -13,6 +13,7 @@ mod connect;
 mod coordinator;
 mod coordinators;
 mod credentials;
+mod denial;
 mod doctor;
 mod drain;
 pub mod embedded;
@@ -28,9 +29,12 @@ mod partition;
 mod perf;
 pub mod place;
 mod profile;
+mod quota;
 pub mod rebalance;
 mod recover;
+mod revoke;
 mod safe_to_restart;
+pub mod security;
 mod select;
 mod stop;
 mod strays;
@@ -60,12 +64,18 @@ pub enum Command {
     /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(txn::TxnCommand),
+    /// Set up TLS and logins, and issue, rotate and revoke certificates
+    #[command(subcommand)]
+    Security(security::SecurityCommand),
     /// Create, list and delete users, and change passwords
     #[command(subcommand)]
     User(user::UserCommand),
     /// Add, list, delete and explain access rules
     #[command(subcommand)]
     Acl(acl::AclCommand),
+    /// Limit the throughput and request time of users and client ids
+    #[command(subcommand)]
+    Quota(quota::QuotaCommand),
     /// Look at the cluster as a whole: what it is, whether it is well, how it is configured
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -123,7 +133,9 @@ fn carry_out(command: Command, whole: impl FnOnce() -> clap::Command) -> Result<
         Command::Topic(command) => in_runtime(topic::run(command)),
         Command::Group(command) => in_runtime(group::run(command)),
         Command::Txn(command) => in_runtime(txn::run(command)),
+        Command::Security(command) => in_runtime(security::run(command)),
         Command::User(command) => in_runtime(user::run(command)),
+        Command::Quota(command) => in_runtime(quota::run(command)),
         Command::Acl(command) => in_runtime(acl::run(command)),
         Command::Cluster(command) => in_runtime(cluster::run(command)),
         Command::Broker(command) => in_runtime(broker::run(command)),

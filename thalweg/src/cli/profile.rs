@@ -120,14 +120,7 @@ pub fn run(command: ProfileCommand) -> Result<(), Failure> {
 
 impl Create {
     fn run(self) -> Result<(), Failure> {
-        let is_name = (1..=64).contains(&self.name.len())
-            && self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'));
-        if !is_name {
-            return Err(Failure::usage(format!(
-                "'{}' is not a valid profile name; use 1 to 64 of a-z, A-Z, 0-9, _, -",
-                self.name
-            )));
-        }
+        check_name(&self.name)?;
         let mut profiles = Profiles::read()?;
         if profiles.profiles.contains_key(&self.name) && !self.replace {
             let name = &self.name;
@@ -145,6 +138,14 @@ impl Create {
         note(&format!("profile {} is in use now; saved in {}", self.name, path.display()));
         Ok(())
     }
+}
+
+pub(super) fn check_name(name: &str) -> Result<(), Failure> {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'));
+    if !is_plain || !(1..=64).contains(&name.len()) {
+        return Err(Failure::usage(format!("'{name}' is no profile name; use 1 to 64 of a-z, A-Z, 0-9, _, -")));
+    }
+    Ok(())
 }
 
 impl List {
@@ -220,6 +221,17 @@ impl Profiles {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Profiles::default()),
             Err(error) => Err(Failure::failed(format!("cannot read {}: {error}", path.display()))),
         }
+    }
+
+    /// Creates or replaces a profile in the user's file.
+    pub fn save(name: &str, brokers: &str, security: Credentials, is_current: bool) -> Result<(), Failure> {
+        let mut profiles = Profiles::read()?;
+        let profile = Profile { brokers: brokers.to_owned(), timeout: None, security: Some(security) };
+        profiles.profiles.insert(name.to_owned(), profile);
+        if is_current {
+            profiles.current = Some(name.to_owned());
+        }
+        profiles.write(&profile_path()?)
     }
 
     pub fn parse(text: &str) -> Result<Profiles, Failure> {

@@ -18,7 +18,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::control::{self, Asked};
-use super::{DEV_PROPERTIES, DevArguments};
+use super::{DEV_PROPERTIES, DevArguments, secure};
 use crate::config::Listen;
 use crate::telemetry;
 
@@ -247,7 +247,8 @@ fn config(place: &Place, places: &[Place], arguments: &DevArguments) -> String {
         count = places.len(),
         data = place.data_dir.display().to_string(),
         number = place.number,
-        kafka = place.kafka,
+        kafka =
+            if arguments.secure { format!("{}://{}", secure::LISTENER, place.kafka) } else { place.kafka.to_string() },
         coordinator = place.coordinator,
         http = place.http,
         console = toml::to_string(&arguments.console).unwrap_or_default(),
@@ -359,6 +360,12 @@ fn watch_signals(news: Sender<News>) -> Result<()> {
 }
 
 fn banner(places: &[Place], arguments: &DevArguments, started: Instant) -> String {
+    if arguments.secure {
+        let (version, ms) = (env!("CARGO_PKG_VERSION"), started.elapsed().as_millis());
+        let headline = format!("thalweg {version}: {} nodes ready in {ms} ms", places.len());
+        let kafka: Vec<SocketAddr> = places.iter().map(|place| place.kafka).collect();
+        return secure::announce(arguments, &headline, &kafka, arguments.http);
+    }
     let kafka: Vec<String> = places.iter().map(|place| place.kafka.to_string()).collect();
     let first = &kafka[0];
     let brokers = if first == "127.0.0.1:9092" { String::new() } else { format!(" -b {first}") };
@@ -402,6 +409,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let arguments = DevArguments {
             nodes: 3,
+            secure: false,
             data_dir: dir.path().to_owned(),
             listen: vec!["127.0.0.1:21900".parse().unwrap()],
             advertised: Vec::new(),

@@ -1,0 +1,62 @@
+//! `thalweg security`: a cluster's CA, its certificates and its first administrator.
+
+mod directory;
+mod init;
+mod issue;
+mod rotate;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::anyhow;
+use clap::{Args, Subcommand};
+use thalweg_security::Secret;
+
+pub use directory::SecurityDir;
+
+use super::failure::Failure;
+
+#[derive(Debug, Subcommand)]
+pub enum SecurityCommand {
+    /// Create a CA, an administrator, node configurations, client settings and a profile
+    ///
+    /// Existing files are kept. To use your own CA, first put ca.pem and ca.key into the directory. To secure a running cluster,
+    /// follow SECURITY.md in the manual.
+    Init(init::Init),
+    /// Issue a certificate for a client, an administrator or a node
+    Issue(issue::Issue),
+    /// Replace the CA in three steps, without a restart
+    RotateCa(rotate::RotateCa),
+    /// Lock out a broker or an administrator
+    Revoke(Box<super::revoke::Revoke>),
+}
+
+#[derive(Debug, Args)]
+struct Location {
+    /// The directory with the CA
+    #[arg(long, default_value = "./thalweg-security")]
+    dir: PathBuf,
+}
+
+pub async fn run(command: SecurityCommand) -> Result<(), Failure> {
+    let report = match command {
+        SecurityCommand::Init(verb) => verb.run(),
+        SecurityCommand::Issue(verb) => verb.run(),
+        SecurityCommand::RotateCa(verb) => verb.run(),
+        SecurityCommand::Revoke(verb) => return verb.run().await,
+    };
+    report.map_err(|error| Failure::failed(format!("{error:#}")))?.lines().try_for_each(super::output::print_line)
+}
+
+/// # Errors
+/// The file does not hold one line of text.
+pub fn read_password(path: &Path) -> anyhow::Result<Secret> {
+    super::credentials::password_in(path).map(Secret::new).map_err(|failure| anyhow!("{}", failure.message()))
+}
+
+fn parse_host(text: &str) -> Result<String, String> {
+    let parsed = tokio_rustls::rustls::pki_types::ServerName::try_from(text);
+    parsed.map(|_| text.to_owned()).map_err(|_| "expected a host name or an IP address, without a port".to_owned())
+}
+
+/// The first user, and the name in the first administrator certificate.
+pub const ADMIN: &str = "admin";
