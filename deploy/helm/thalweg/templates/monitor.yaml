@@ -12,5 +12,14 @@ spec:
   selector:
     matchLabels: {app.kubernetes.io/name: thalweg, app.kubernetes.io/instance: {{ .Release.Name }}}
   podMetricsEndpoints:
-    - {port: http, path: /metrics/topic}
+    - port: http
+      path: /metrics/topic
+      {{- with (.Values.security).secretName }}
+      scheme: https
+      tlsConfig:
+        serverName: {{ $.Release.Name }}-bootstrap
+        ca: {secret: {name: {{ quote . }}, key: ca.pem}}
+        cert: {secret: {name: {{ quote . }}, key: metrics.pem}}
+        keySecret: {name: {{ quote . }}, key: metrics.pem}
+      {{- end }}
 {{- end }}

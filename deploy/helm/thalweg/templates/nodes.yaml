@@ -4,6 +4,15 @@
 {{- $peers = append $peers (printf "%d@%s-%d.%s:9093" $id $name $id $name) }}
 {{- end }}
 {{- $properties := list }}
+{{- $secret := (.Values.security).secretName }}
+{{- $dir := "/etc/thalweg/security" }}
+{{- if $secret }}
+{{- $service := printf "%s-bootstrap.%s" $name .Release.Namespace }}
+{{- $properties = list
+  "authorizer.enable=true" "super.users=User:admin" "http.metrics.principals=User:CN=metrics"
+  (printf "node.tls.dir=%s" $dir) (printf "security.bootstrap.password.file=%s/admin.password" $dir)
+  (printf "node.tls.hosts=%s-bootstrap,%s,%s.svc,%s.svc.cluster.local" $name $service $service $service) }}
+{{- end }}
 {{- range $key, $value := .Values.properties }}
 {{- $properties = append $properties (printf "%s=%s" $key $value) }}
 {{- end }}
@@ -24,8 +33,10 @@ spec:
     metadata:
       # The usual scrape configuration copies pod labels to the series; alerts and dashboard select job="thalweg".
       labels: {app.kubernetes.io/name: thalweg, app.kubernetes.io/instance: {{ $name }}, job: thalweg}
+      {{- if not $secret }}
       # The lag alerts and the topic panels read the `topic` tier.
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9644", prometheus.io/path: /metrics/topic}
+      {{- end }}
     spec:
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
       automountServiceAccountToken: false
@@ -58,6 +69,14 @@ spec:
             - {name: THALWEG_PROPERTIES, value: "{{ join " " $properties }}"}
             - {name: THALWEG_LOG, value: "{{ .Values.logLevel }}"}
             - {name: THALWEG_LOG_FORMAT, value: json}
+            {{- if $secret }}
+            - {name: THALWEG_LISTEN, value: "SASL_SSL://0.0.0.0:9092"}
+            # For `kubectl exec POD -- thalweg ...`.
+            - {name: THALWEG_TLS_CA, value: {{ $dir }}/ca.pem}
+            - {name: THALWEG_SASL_USER, value: admin}
+            - {name: THALWEG_SASL_PASSWORD_FILE, value: {{ $dir }}/admin.password}
+            - {name: THALWEG_IDENTITY_DIR, value: {{ $dir }}}
+            {{- end }}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: coordinator, containerPort: 9093}
@@ -66,7 +85,14 @@ spec:
           readinessProbe: {httpGet: {path: /health/ready, port: http}, periodSeconds: 3}
           livenessProbe: {httpGet: {path: /health/live, port: http}, periodSeconds: 10, failureThreshold: 6}
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          volumeMounts: [{name: data, mountPath: /var/lib/thalweg}]
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/thalweg}
+      {{- if $secret }}
+            - {name: security, mountPath: {{ $dir }}, readOnly: true}
+      volumes:
+        # Mode 0440: root owns the files, and the node reads them through fsGroup.
+        - {name: security, secret: {secretName: {{ quote $secret }}, defaultMode: 288}}
+      {{- end }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
