@@ -97,7 +97,10 @@ compat: test-packages quick
 # Also the clients that are built from source, the test suites of other projects, and Apache Kafka beside us (77: no JDK).
 compat-full: test-packages quick
 	tests/clients/run -j2
+	tests/clients/run -j3 --secure=scram
+	tests/clients/run -j3 --secure=certificate
 	tests/clients/secured || [ $$? = 77 ]
+	tests/clients/oauth-quotas || [ $$? = 77 ]
 	tests/suites/run
 	tests/oracle/run || [ $$? = 77 ]
 	tests/oracle/run --authorizer || [ $$? = 77 ]

@@ -6,12 +6,13 @@ import os
 import signal
 import sys
 
+import security
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import KafkaError, UnknownTopicOrPartitionError, for_code
 
-COMMON = {"bootstrap_servers": os.environ["BROKERS"]}
+COMMON = {"bootstrap_servers": os.environ["BROKERS"], **security.python()}
 TOPIC_CONFIG = 1  # source of a value that was set for the topic
 
 

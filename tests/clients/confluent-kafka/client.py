@@ -5,10 +5,11 @@ import os
 import signal
 import sys
 
+import security
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
 
-COMMON = {"bootstrap.servers": os.environ["BROKERS"]}
+COMMON = {"bootstrap.servers": os.environ["BROKERS"], **security.librdkafka()}
 
 
 def main(command, *args):

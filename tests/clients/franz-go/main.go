@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
 type franz struct{}
@@ -21,6 +22,12 @@ type franz struct{}
 func main() { record.Main(franz{}) }
 
 func client(opts ...kgo.Opt) (*kgo.Client, error) {
+	if config := record.TLS(); config != nil {
+		opts = append(opts, kgo.DialTLSConfig(config))
+	}
+	if record.User != "" {
+		opts = append(opts, kgo.SASL(scram.Auth{User: record.User, Pass: record.Password}.AsSha256Mechanism()))
+	}
 	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(record.Brokers()...)}, opts...)...)
 }
 

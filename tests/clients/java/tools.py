@@ -7,10 +7,11 @@ CACHE = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
 JAVA = ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
         "-cp", f"{CACHE}/thalweg/clients/java-4.4.0/*"]
 BROKERS = os.environ["BROKERS"]
+SECURITY = ["--command-config", os.environ["JAVA_CLIENT_CONFIG"]] if "JAVA_CLIENT_CONFIG" in os.environ else []
 
 
 def command(name, *args):
-    return [*JAVA, f"org.apache.kafka.tools.{name}", "--bootstrap-server", BROKERS, *args]
+    return [*JAVA, f"org.apache.kafka.tools.{name}", "--bootstrap-server", BROKERS, *SECURITY, *args]
 
 
 def run(name, *args, stdin=""):

@@ -5,11 +5,12 @@ import os
 import signal
 import sys
 
+import security
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, NewTopic
 from kafka.errors import KafkaError, UnknownTopicOrPartitionError
 
-COMMON = {"bootstrap_servers": os.environ["BROKERS"].split(",")}
+COMMON = {"bootstrap_servers": os.environ["BROKERS"].split(","), **security.python()}
 
 
 def main(command, *args):

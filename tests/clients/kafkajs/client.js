@@ -1,6 +1,7 @@
 // kafkajs behind the runner's commands. It brings gzip; the other codecs are plugged in as its manual says.
 'use strict'
 const crypto = require('crypto')
+const fs = require('fs')
 const { CompressionCodecs, CompressionTypes, ConfigResourceTypes, ConfigSource, Kafka, logLevel } = require('kafkajs')
 const { brokers, entries, main, messages, show, terminated } = require('../javascript.js')
 
@@ -20,7 +21,11 @@ CompressionCodecs[CompressionTypes.ZSTD] = () => {
   }
 }
 
-const kafka = new Kafka({ brokers, logLevel: logLevel.ERROR })
+const { TLS_CA, TLS_CERT, SASL_USER, SASL_PASSWORD } = process.env
+const identity = TLS_CERT && fs.readFileSync(TLS_CERT)
+const ssl = TLS_CA && { ca: fs.readFileSync(TLS_CA), cert: identity, key: identity }
+const sasl = SASL_USER && { mechanism: 'scram-sha-256', username: SASL_USER, password: SASL_PASSWORD }
+const kafka = new Kafka({ brokers, ssl, sasl, logLevel: logLevel.ERROR })
 const OF_THE_TOPIC = ConfigSource.TOPIC_CONFIG
 
 async function produce(topic, codec) {

@@ -19,6 +19,7 @@ func main() { record.Main(library{}) }
 
 func config() *sarama.Config {
 	c := sarama.NewConfig()
+	secure(c)
 	c.Version = sarama.MaxVersion
 	c.Metadata.AllowAutoTopicCreation = false
 	c.Consumer.IsolationLevel = sarama.ReadCommitted

@@ -1,13 +1,14 @@
 //! Our own client behind the runner's commands.
 
 use std::collections::BTreeMap;
+use std::env;
 use std::time::Duration;
 
 use thalweg_client::admin::{ConfigChange, ConfigResource};
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{
-    Client, ClientConfig, Compression, Consumer, ConsumerConfig, Header, Isolation, NewTopic, OffsetReset, OffsetSpec,
-    Producer, ProducerConfig, ProducerRecord, RecordSet, StartAt,
+    Client, ClientConfig, Compression, Consumer, ConsumerConfig, Header, Identity, Isolation, NewTopic, OffsetReset,
+    OffsetSpec, Producer, ProducerConfig, ProducerRecord, RecordSet, SaslMechanism, ScramMechanism, Security, StartAt,
 };
 use thalweg_compat_clients::{Command, Failure, Line, Start, brokers, command, show, show_described, terminated, text};
 use thalweg_model::{Offset, Timestamp};
@@ -20,9 +21,19 @@ async fn main() {
     }
 }
 
+fn security() -> Result<Security, Failure> {
+    let Ok(ca) = env::var("TLS_CA") else { return Ok(Security::default()) };
+    let identity = env::var("TLS_CERT").ok().map(|path| Identity { certificate: (&path).into(), key: path.into() });
+    let security = Security::default().tls(Some(ca.as_ref()), identity.as_ref())?;
+    Ok(match env::var("SASL_USER") {
+        Ok(user) => security.sasl(SaslMechanism::Scram(ScramMechanism::Sha256), user, env::var("SASL_PASSWORD")?),
+        Err(_) => security,
+    })
+}
+
 async fn run() -> Result<(), Failure> {
     let command = command()?;
-    let client = Client::connect(ClientConfig::new(&brokers()?)).await?;
+    let client = Client::connect_secure(ClientConfig::new(&brokers()?), security()?).await?;
     match command {
         Command::Produce { topic, codec, lines } => produce(&client, &topic, &codec, lines).await,
         Command::Consume { topic, start, count } => consume(&client, &topic, start, count).await,
