@@ -66,7 +66,8 @@ impl Certificates for Services {
     async fn fetch_ca_key(&self, request: Request<FetchCaKeyRequest>) -> Result<Response<FetchCaKeyResponse>, Status> {
         let caller = caller(&request)?;
         if !self.members.membership().voter_ids().any(|id| caller.roles().contains(&Role::Coordinator(id))) {
-            return Err(caller.deny("only voting coordinators get the CA key".to_owned()));
+            // Not audited: a new coordinator asks while it is still a learner.
+            return Err(Status::permission_denied("only voting coordinators get the CA key"));
         }
         let key_pem = authority(&caller)?.key_pem().expose().to_owned();
         caller.audit("ca_key_shared", "with a voting coordinator");
