@@ -1,0 +1,10 @@
+//! Node identity on the real binary: see docs/NODE-IDENTITY.md.
+
+#![allow(clippy::print_stderr, reason = "a failed test shows the logs of its nodes")]
+
+mod files;
+mod fixture;
+mod grpc;
+mod lifecycle;
+mod permissions;
+mod replication;
