@@ -120,8 +120,9 @@ mod tests {
     async fn readiness_tells_why_not() {
         let status = Arc::new(Fake::default());
         let stop = CancellationToken::new();
-        let address =
-            start(SocketAddr::from(([127, 0, 0, 1], 0)), status.clone(), Router::new(), stop.clone(), None).await.unwrap();
+        let address = start(SocketAddr::from(([127, 0, 0, 1], 0)), status.clone(), Router::new(), stop.clone(), None)
+            .await
+            .unwrap();
         let answer = get(address, "/health/ready").await;
         assert!(answer.starts_with("HTTP/1.1 503") && answer.ends_with("recovering 3 of 7 partitions\n"), "{answer}");
         status.ready.store(true, Ordering::SeqCst);

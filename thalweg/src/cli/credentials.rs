@@ -257,7 +257,7 @@ impl Credentials {
         let find = |names: [&str; 2]| protocols.iter().find(|protocol| names.contains(&protocol.as_str()));
         self.tls |= find(["SSL", "SASL_SSL"]).is_some();
         match find(["SASL_PLAINTEXT", "SASL_SSL"]) {
-            Some(protocol) if self.sasl_user.is_none() => Err(Failure::usage(format!(
+            Some(protocol) if self.sasl_user.is_none() && !self.uses_oauth() => Err(Failure::usage(format!(
                 "{protocol} needs a login; add --sasl-user, or a username in sasl.jaas.config"
             ))),
             _ => Ok(self),

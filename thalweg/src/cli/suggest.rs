@@ -71,6 +71,8 @@ const OFFLINE: &[&str] = &[
     "completion",
     "man",
     "security init",
+    "security issue",
+    "security rotate-ca",
     "coordinator recover",
     "cluster restore",
 ];
