@@ -34,6 +34,11 @@ impl OAuthSettings {
                 .to_owned(),
             clock_skew: Duration::from_secs(properties.number("sasl.oauthbearer.clock.skew.seconds").unsigned_abs()),
         };
+        for (claim, is_missing) in [("issuer", rules.issuer.is_none()), ("audience", rules.audiences.is_empty())] {
+            if is_missing && !properties.boolean(&format!("{PREFIX}allow.unverified.{claim}")) {
+                return Err(format!("OAUTHBEARER would accept tokens of any {claim}; set {PREFIX}expected.{claim}"));
+            }
+        }
         Ok(OAuthSettings {
             jwks,
             rules,

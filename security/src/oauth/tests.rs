@@ -68,7 +68,7 @@ fn each_claim_is_required_and_checked() {
     ] {
         assert_eq!(check(claims.clone(), rules()), expected, "{claims}");
     }
-    assert_eq!(check(json!({}), TokenRules { audiences: Vec::new(), ..rules() }), Err(WrongAudience));
+    assert_eq!(check(json!({}), TokenRules { audiences: Vec::new(), ..rules() }), Ok(130));
     assert_eq!(check(json!({}), TokenRules { user_claim: "azp".to_owned(), ..rules() }), Err(NoUser));
 }
 

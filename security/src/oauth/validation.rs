@@ -24,7 +24,7 @@ struct Key {
 pub struct TokenRules {
     /// `None`: any.
     pub issuer: Option<String>,
-    /// The token must name one of these. If there are none, it must name no audience.
+    /// The token must name one of these. If there are none, the claim is not checked.
     pub audiences: Vec<String>,
     /// The claim with the user's name.
     pub user_claim: String,
@@ -151,7 +151,8 @@ impl TokenRules {
             validation.set_issuer(&[issuer]);
             validation.required_spec_claims.insert("iss".to_owned());
         }
-        if !self.audiences.is_empty() {
+        validation.validate_aud = !self.audiences.is_empty();
+        if validation.validate_aud {
             validation.set_audience(&self.audiences);
             validation.required_spec_claims.insert("aud".to_owned());
         }

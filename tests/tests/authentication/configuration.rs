@@ -16,6 +16,8 @@ fn a_listener_that_cannot_speak_its_protocol_stops_the_start() {
     };
     let map = |entries| format!("listener.security.protocol.map={entries}");
     let jwks = |url: &str| format!("sasl.enabled.mechanisms=OAUTHBEARER sasl.oauthbearer.jwks.endpoint.url={url}");
+    let (issuer, audience) =
+        (" sasl.oauthbearer.expected.issuer=i", " sasl.oauthbearer.allow.unverified.audience=true");
     let cases = [
         ("SASL_SSL", String::new(), "TLS needs a certificate"),
         ("ssl", identity("server.pem", "ca.key"), "the key does not match"),
@@ -30,8 +32,10 @@ fn a_listener_that_cannot_speak_its_protocol_stops_the_start() {
         ("SASL_PLAINTEXT", map("PLAINTEXT:SASL_PLAINTEXT"), "cannot replicate"),
         ("SASL_PLAINTEXT", "sasl.enabled.mechanisms=GSSAPI".to_owned(), "SCRAM-SHA-256"),
         ("SASL_PLAINTEXT", jwks(""), "set sasl.oauthbearer.jwks.endpoint.url"),
-        ("SASL_PLAINTEXT", jwks(&format!("file:{}", files.path("password"))), "not JSON"),
-        ("SASL_PLAINTEXT", jwks(&format!("file:{}", files.path("missing"))), "No such file"),
+        ("SASL_PLAINTEXT", jwks(&format!("file:{}", files.path("password"))) + issuer + audience, "not JSON"),
+        ("SASL_PLAINTEXT", jwks(&format!("file:{}", files.path("missing"))) + issuer + audience, "No such file"),
+        ("SASL_PLAINTEXT", jwks("file:keys") + issuer, "set sasl.oauthbearer.expected.audience"),
+        ("SASL_PLAINTEXT", jwks("file:keys") + audience, "set sasl.oauthbearer.expected.issuer"),
     ];
     for (number, (name, settings, expected)) in cases.into_iter().enumerate() {
         let (data_dir, listener) = (files.path(&format!("data{number}")), format!("{name}://127.0.0.1:0"));

@@ -97,7 +97,7 @@ const NOT_NEEDED: &str = "
     producer.id.expiration.check.interval.ms *.purgatory.purge.interval.requests *quota.window.num
     *quota.window.size.seconds remote.* replica.fetch.min.bytes replica.selector.class
     replica.socket.receive.buffer.bytes request.timeout.ms reserved.broker.max.id sasl.kerberos.* sasl.login.*
-    sasl.mechanism.*.protocol sasl.oauthbearer.allow.* sasl.oauthbearer.assertion.* sasl.oauthbearer.client.*
+    sasl.mechanism.*.protocol sasl.oauthbearer.assertion.* sasl.oauthbearer.client.*
     sasl.oauthbearer.jwks.endpoint.retry.* sasl.oauthbearer.scope* sasl.oauthbearer.token.endpoint.url
     server.max.startup.time.ms share.coordinator.* socket.connection.setup.* socket.listen.backlog.size
     socket.*.buffer.bytes ssl.allow.* ssl.*.algorithm ssl.protocol ssl.secure.random.implementation telemetry.max.bytes
