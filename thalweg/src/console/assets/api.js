@@ -46,7 +46,7 @@ async function send(path, request) {
 }
 
 /** As JSON.parse, but keeps 64-bit integers exact. @param {string} text */
-export function parse(text) {
+function parse(text) {
   if (!/[:,[]-?\d{16}/.test(text)) return JSON.parse(text);
   const marked = text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, (token) =>
     /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `{"$int64":"${token}"}` : token,

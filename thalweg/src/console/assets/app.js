@@ -1,7 +1,7 @@
 // The frame: login, navigation, theme and keyboard shortcuts.
 
 import { TOKEN, get, post } from "./api.js";
-import { address, button, dialog, empty, failure, field, fill, h, heading, input, muted, svg, toast, toasts } from "./dom.js";
+import { address, button, dialog, empty, failure, field, fill, h, heading, input, muted, svg, toasts } from "./dom.js";
 import { access } from "./pages/access.js";
 import { groups } from "./pages/groups.js";
 import { overview } from "./pages/overview.js";
@@ -42,6 +42,7 @@ async function start() {
 function showLogin() {
   leavePage();
   fill(main);
+  fill(toasts);
   document.title = "Log in · Thalweg";
   const user = input("user", { required: true, autocomplete: "username" });
   const password = input("password", { required: true, type: "password", autocomplete: "current-password" });
@@ -62,7 +63,8 @@ function showLogin() {
 }
 
 async function logOut() {
-  await post("logout", {}).catch(() => toast("The node did not confirm the last logout."));
+  // If the node is not reachable, the session expires by itself.
+  await post("logout", {}).catch(() => {});
   localStorage.removeItem(TOKEN);
   showLogin();
 }

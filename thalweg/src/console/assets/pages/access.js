@@ -5,8 +5,8 @@ import { Feed, panel } from "../panel.js";
 import { Table, text } from "../table.js";
 
 export function access() {
-  const users = new Table({ filter: "Filter users", pageSize: 10, none: empty("No users", prose("Add one with `thalweg user create`.")) });
-  const acls = new Table({ filter: "Filter ACLs", none: empty("No ACLs", prose("Add one with `thalweg acl add`.")) });
+  const users = new Table({ filter: "Filter users", pageSize: 10, none: empty("No users", prose("Add one with `thalweg user create NAME`.")) });
+  const acls = new Table({ filter: "Filter ACLs", none: empty("No ACLs", prose("To add one, see `thalweg acl add --help`.")) });
   return [
     heading("Users and ACLs"),
     panel("Users", new Feed("user/list"), (rows) =>

@@ -138,6 +138,6 @@ async function drain(broker) {
 
 /** @param {number} broker */
 function undrain(broker) {
-  const content = h("p", "", "The broker accepts replicas again. A running plan that moves replicas away from it is canceled.");
+  const content = h("p", "", "The broker accepts replicas again. A running plan that moves replicas away from it is cancelled.");
   act("broker/undrain", { title: `Undrain broker ${broker}?`, verb: "Undrain", content, parameters: () => ({ broker }) });
 }

@@ -45,7 +45,7 @@ function partitions(topic) {
   const length = (/** @type {Partition} */ { log_start_offset: start, log_end_offset: end }) =>
     start === null || end === null ? null : BigInt(end) - BigInt(start);
   const replicas = (/** @type {Partition} */ row) =>
-    row.replicas.map((id) => (row.isr.includes(id) ? h("span", "chip plain", id) : h("span", "chip bad", `${id} out of sync`)));
+    row.replicas.map((id) => (row.isr.includes(id) ? h("span", "chip plain", id) : h("span", "chip bad", `${id} (out of sync)`)));
   return panel("", new Feed("topic/describe", { topic }), ([data]) => [
     stats({
       Partitions: count(data.partitions.length),
