@@ -65,7 +65,7 @@ def print_size():
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    for name, default in {"partitions": 10_000, "topics": 100, "replicas": 3, "groups": 1_000, "runs": 3, "idle-seconds": 80}.items():
+    for name, default in {"partitions": 10_000, "topics": 100, "replicas": 1, "groups": 1_000, "runs": 3, "idle-seconds": 80}.items():
         parser.add_argument(f"--{name}", type=int, default=default, help=f"default: {default}")
     options = parser.parse_args()
     shared_browser().driver.execute_cdp_cmd("Page.addScriptToEvaluateOnNewDocument", {"source": TIMER})
