@@ -73,11 +73,11 @@ apis! {
     /// Listed from 0 because old librdkafka compresses only then (KAFKA-18659); 0-2 are refused all the same.
     0 Produce known 3..=13, flexible 9, served 0..=13;
     1 Fetch known 4..=18, flexible 12, served 4..=18;
-    2 ListOffsets known 1..=11, flexible 6, served 1..=10;
+    2 ListOffsets known 1..=11, flexible 6, served 1..=11;
     3 Metadata known 0..=13, flexible 9, served 0..=13;
     /// 10 commits by topic id.
-    8 OffsetCommit known 2..=10, flexible 8, served 2..=9;
-    9 OffsetFetch known 1..=10, flexible 6, served 1..=9;
+    8 OffsetCommit known 2..=10, flexible 8, served 2..=10;
+    9 OffsetFetch known 1..=10, flexible 6, served 1..=10;
     /// Old librdkafka looks here before it uses lz4.
     10 FindCoordinator known 0..=6, flexible 3, served 0..=6;
     11 JoinGroup known 0..=9, flexible 6, served 0..=9;
@@ -88,7 +88,7 @@ apis! {
     16 ListGroups known 0..=5, flexible 3, served 0..=5;
     17 SaslHandshake known 0..=1, flexible i16::MAX, served 0..=1;
     /// The response's header is version 0 always.
-    18 ApiVersions known 0..=5, flexible 3, served 0..=4;
+    18 ApiVersions known 0..=5, flexible 3, served 0..=5;
     19 CreateTopics known 2..=7, flexible 5, served 2..=7;
     20 DeleteTopics known 1..=6, flexible 4, served 1..=6;
     21 DeleteRecords known 0..=2, flexible 2, served 0..=2;
@@ -99,17 +99,17 @@ apis! {
     25 AddOffsetsToTxn known 0..=4, flexible 3, served 0..=4;
     26 EndTxn known 0..=5, flexible 3, served 0..=5;
     27 WriteTxnMarkers known 1..=2, flexible 1, served 1..=2;
-    28 TxnOffsetCommit known 0..=6, flexible 3, served 0..=5;
+    28 TxnOffsetCommit known 0..=6, flexible 3, served 0..=6;
     29 DescribeAcls known 1..=3, flexible 2, served 1..=3;
     30 CreateAcls known 1..=3, flexible 2, served 1..=3;
     31 DeleteAcls known 1..=3, flexible 2, served 1..=3;
     32 DescribeConfigs known 1..=4, flexible 4, served 1..=4;
     33 AlterConfigs known 0..=2, flexible 2, served 0..=2;
     34 AlterReplicaLogDirs known 1..=2, flexible 2, served 1..=2;
-    35 DescribeLogDirs known 1..=5, flexible 2, served 1..=4;
+    35 DescribeLogDirs known 1..=5, flexible 2, served 1..=5;
     36 SaslAuthenticate known 0..=2, flexible 2, served 0..=2;
     37 CreatePartitions known 0..=3, flexible 2, served 0..=3;
-    42 DeleteGroups known 0..=3, flexible 2, served 0..=2;
+    42 DeleteGroups known 0..=3, flexible 2, served 0..=3;
     43 ElectLeaders known 0..=2, flexible 2, served 0..=2;
     44 IncrementalAlterConfigs known 0..=1, flexible 1, served 0..=1;
     45 AlterPartitionReassignments known 0..=1, flexible 0, served 0..=1;
@@ -126,10 +126,17 @@ apis! {
     64 UnregisterBroker known 0..=0, flexible 0, served 0..=0;
     65 DescribeTransactions known 0..=0, flexible 0, served 0..=0;
     66 ListTransactions known 0..=2, flexible 0, served 0..=2;
-    68 ConsumerGroupHeartbeat known 0..=1, flexible 0;
-    69 ConsumerGroupDescribe known 0..=1, flexible 0;
+    68 ConsumerGroupHeartbeat known 0..=1, flexible 0, served 0..=1;
+    69 ConsumerGroupDescribe known 0..=1, flexible 0, served 0..=1;
     74 ListConfigResources known 0..=1, flexible 0, served 0..=1;
     75 DescribeTopicPartitions known 0..=0, flexible 0, served 0..=0;
+    76 ShareGroupHeartbeat known 1..=1, flexible 0, served 1..=1;
+    77 ShareGroupDescribe known 1..=1, flexible 0, served 1..=1;
+    78 ShareFetch known 1..=2, flexible 0, served 1..=2;
+    79 ShareAcknowledge known 1..=2, flexible 0, served 1..=2;
+    90 DescribeShareGroupOffsets known 0..=1, flexible 0, served 0..=1;
+    91 AlterShareGroupOffsets known 0..=0, flexible 0, served 0..=0;
+    92 DeleteShareGroupOffsets known 0..=0, flexible 0, served 0..=0;
     /// Ours, far above Kafka's keys; listed to our own client only.
     1000 Inspect known 0..=0, flexible 0, served 0..=0;
 }

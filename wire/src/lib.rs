@@ -14,12 +14,14 @@ pub mod error;
 pub mod exposure;
 pub mod fetch_response;
 pub mod frame;
+pub mod group_rebalance;
 pub mod header;
 pub mod health;
 pub mod history;
 pub mod inspect;
 pub mod messages;
 pub mod placement;
+pub mod queues;
 pub mod records;
 pub mod replicas;
 

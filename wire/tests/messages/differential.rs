@@ -98,6 +98,13 @@ fn oracles() -> Vec<Oracle> {
         ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse,
         ListConfigResourcesRequest ListConfigResourcesResponse,
         DescribeTopicPartitionsRequest DescribeTopicPartitionsResponse,
+        ShareGroupHeartbeatRequest ShareGroupHeartbeatResponse,
+        ShareGroupDescribeRequest ShareGroupDescribeResponse,
+        ShareFetchRequest ShareFetchResponse,
+        ShareAcknowledgeRequest ShareAcknowledgeResponse,
+        DescribeShareGroupOffsetsRequest DescribeShareGroupOffsetsResponse,
+        AlterShareGroupOffsetsRequest AlterShareGroupOffsetsResponse,
+        DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsResponse,
     }
 }
 

@@ -1,0 +1,30 @@
+//! The Inspect documents about share groups. Fields are only ever added.
+
+use serde::{Deserialize, Serialize};
+
+/// The subject is a share group's id, and the response is a list of [`QueueReport`]. Any broker serves it.
+pub const INSPECT_KIND: i8 = 119;
+
+/// One partition of a share group. The counts are of offsets, so transaction markers and compaction gaps that the group has not
+/// reached yet count as waiting.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct QueueReport {
+    pub topic: String,
+    pub partition: i32,
+    /// Every record below it is finished. `None` before the group's first fetch.
+    pub start_offset: Option<i64>,
+    /// Available for delivery. `None` before the first fetch, or if the leader did not respond.
+    pub waiting_count: Option<u64>,
+    /// Locked by a member.
+    pub in_flight_count: u64,
+    /// Rejected or out of attempts, and not yet in the dead-letter topic.
+    pub dead_letter_pending_count: u64,
+    /// Written to the dead-letter topic.
+    pub dead_lettered_count: u64,
+    /// Rejected or out of attempts while the group had no dead-letter topic.
+    pub discarded_count: u64,
+    /// Why the leader did not respond, or why dead letters cannot be written.
+    pub error: Option<String>,
+}
