@@ -1,6 +1,7 @@
 //! Positions in a partition's log.
 
 use std::fmt;
+use std::ops::Range;
 
 /// A logical record position. Whether a bound is inclusive stands in its name's rule (CONVENTIONS.md).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -21,6 +22,12 @@ impl Offset {
     /// How many records lie from `earlier` up to here; negative if `earlier` is later.
     pub fn since(self, earlier: Offset) -> i64 {
         self.0.saturating_sub(earlier.0)
+    }
+
+    /// The lag of a group that has committed this offset. `log` runs from the log start offset to the high watermark:
+    /// deleted records cannot be read, so they do not count.
+    pub fn lag_in(self, log: Range<Offset>) -> i64 {
+        log.end.since(self.max(log.start)).max(0)
     }
 }
 
