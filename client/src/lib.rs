@@ -59,16 +59,20 @@
 //!
 //! [`TransactionalProducer`] writes records and a group's offsets atomically. Read them with [`Isolation::ReadCommitted`].
 //!
+//! [`Consumer::with_protocol`] lets the coordinator assign partitions. [`ShareConsumer`] reads a topic as a queue.
+//!
 //! Whole programs are in `examples/`: `write_lines`, `work_in_group`, `copy_exactly_once` and `look_after_topic`.
 
 mod backoff;
 mod client;
 mod config;
 mod error;
+mod member;
 mod metadata;
 mod net;
 mod offsets;
 mod security;
+mod share;
 
 pub mod admin;
 pub mod consumer;
@@ -77,7 +81,7 @@ pub mod producer;
 pub use admin::{Admin, NewTopic};
 pub use client::Client;
 pub use config::{ClientConfig, Compression};
-pub use consumer::{Consumer, ConsumerConfig, GroupMetadata, OffsetReset, RecordSet, StartAt};
+pub use consumer::{Consumer, ConsumerConfig, GroupMetadata, GroupProtocol, OffsetReset, RecordSet, StartAt};
 pub use error::{ClientError, Result};
 pub use metadata::{BrokerInfo, Metadata, PartitionInfo, TopicInfo};
 pub use offsets::{Isolation, ListedOffset, OffsetSpec};
@@ -86,6 +90,7 @@ pub use producer::{
     TransactionalProducer,
 };
 pub use security::Security;
+pub use share::{Acknowledge, ShareConfig, ShareConsumer, ShareRecord};
 pub use thalweg_model::{ErrorCode, Offset, Timestamp, TopicPartition};
 pub use thalweg_security::oauth::{Endpoint as OAuthEndpoint, TokenSource};
 pub use thalweg_security::sasl::SaslMechanism;

@@ -26,7 +26,7 @@ pub struct GroupListing {
     pub protocol_type: String,
     /// Empty from brokers before Kafka 2.6.
     pub state: String,
-    /// `classic` or `consumer`; empty from brokers before Kafka 3.8.
+    /// `classic`, `consumer` or `share`; empty from brokers before Kafka 3.8.
     pub kind: String,
     /// The broker that coordinates it.
     pub coordinator: NodeId,
@@ -84,9 +84,15 @@ impl Admin {
         Ok(groups.into_values().collect())
     }
 
+    /// A group of any kind. [`Admin::group_details`] also tells the kind.
+    ///
     /// # Errors
     /// [`ErrorCode::GroupIdNotFound`] if there is no such group.
     pub async fn describe_group(&self, group_id: &str) -> Result<GroupDescription> {
+        Ok(self.group_details(group_id).await?.description)
+    }
+
+    pub(super) async fn describe_classic_group(&self, group_id: &str) -> Result<GroupDescription> {
         let request = DescribeGroupsRequest { groups: vec![group_id.to_owned()], include_authorized_operations: false };
         let (coordinator, answer) = self.call_coordinator(group_id, &request, i16::MAX).await?;
         let group = answer.groups.into_iter().next().ok_or_else(|| missing("DescribeGroups", group_id))?;

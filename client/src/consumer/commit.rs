@@ -13,6 +13,7 @@ use tokio::task::JoinHandle;
 use tracing::{debug, warn};
 
 use super::group::{Group, Shared};
+use super::membership::Generation;
 use super::{Consumer, topic_partition};
 use crate::client::Lane;
 use crate::error::{ClientError, Result};
@@ -52,7 +53,8 @@ impl Consumer {
     pub fn commit_in_background(&mut self) -> Result<JoinHandle<Result<()>>> {
         let positions = self.positions.positions();
         let shared = std::sync::Arc::clone(&self.need_group()?.shared);
-        Ok(tokio::spawn(async move { shared.commit(&positions).await }))
+        let revocation_count = shared.revocation_count();
+        Ok(tokio::spawn(async move { shared.commit(&positions, revocation_count).await }))
     }
 
     /// The group's stored offsets of these partitions; one without is left out. Waits, up to the request timeout, for
@@ -74,12 +76,14 @@ impl Consumer {
         }
         self.next_auto_commit = Some(Instant::now() + every);
         let positions = self.positions.positions();
-        if positions.is_empty() || (group.is_subscribed() && !group.shared.membership().is_stable()) {
+        let is_classic_member = group.is_subscribed() && group.shared.member.is_none();
+        if positions.is_empty() || (is_classic_member && !group.shared.membership().is_stable()) {
             return;
         }
         let shared = std::sync::Arc::clone(&group.shared);
+        let revocation_count = shared.revocation_count();
         tokio::spawn(async move {
-            if let Err(error) = shared.commit(&positions).await {
+            if let Err(error) = shared.commit(&positions, revocation_count).await {
                 warn!(group = shared.group_id, %error, "positions not committed");
             }
         });
@@ -95,7 +99,7 @@ impl Consumer {
 
 impl Group {
     pub(super) async fn commit(&self, offsets: &BTreeMap<TopicPartition, Offset>) -> Result<()> {
-        self.shared.commit(offsets).await
+        self.shared.commit(offsets, self.shared.revocation_count()).await
     }
 
     /// `None` for every partition that the group has an offset of.
@@ -108,13 +112,43 @@ impl Group {
 }
 
 impl Shared {
-    /// Commits; tries again when the coordinator moves, until the request timeout.
-    async fn commit(&self, offsets: &BTreeMap<TopicPartition, Offset>) -> Result<()> {
+    fn revocation_count(&self) -> u64 {
+        self.member.as_ref().map_or(0, |member| member.lock().state.revocation_count)
+    }
+
+    /// `revocation_count` is that of the moment when `offsets` were taken.
+    async fn commit(&self, offsets: &BTreeMap<TopicPartition, Offset>, revocation_count: u64) -> Result<()> {
         if offsets.is_empty() {
             return Ok(());
         }
-        let generation = self.membership().generation();
-        let request = OffsetCommitRequest {
+        let Some(member) = self.member.as_ref().filter(|member| member.lock().state.subscription().is_some()) else {
+            let generation = self.membership().generation();
+            return self.commit_as(generation, offsets).await;
+        };
+        let mut backoff = self.client.backoff();
+        let deadline = Instant::now() + self.client.config().request_timeout;
+        loop {
+            let generation_id = {
+                let state = &member.lock().state;
+                if state.is_lost || state.revocation_count != revocation_count {
+                    return Err(self.error(ErrorCode::FencedMemberEpoch));
+                }
+                state.epoch
+            };
+            let result = self.commit_as(Generation { member_id: member.id.clone(), generation_id }, offsets).await;
+            let Err(error) = result else { return Ok(()) };
+            // A heartbeat brings the new epoch, or shows that the member was removed.
+            member.due.notify_one();
+            if error.code() != Some(ErrorCode::StaleMemberEpoch) || Instant::now() >= deadline {
+                return Err(error);
+            }
+            tokio::time::sleep(backoff.next(rand::random())).await;
+        }
+    }
+
+    /// Commits; tries again when the coordinator moves, until the request timeout.
+    async fn commit_as(&self, generation: Generation, offsets: &BTreeMap<TopicPartition, Offset>) -> Result<()> {
+        let mut request = OffsetCommitRequest {
             group_id: self.group_id.clone(),
             generation_id_or_member_epoch: generation.generation_id,
             member_id: generation.member_id.clone(),
@@ -122,12 +156,21 @@ impl Shared {
             topics: commit_topics(offsets.iter().map(|(tp, offset)| (tp, *offset, ""))),
             ..OffsetCommitRequest::default()
         };
+        if let Some(member) = &self.member {
+            // The ids keep a position in a deleted topic from being stored for a new topic of the same name.
+            let ids = member.lock().owned_topic_ids();
+            for topic in &mut request.topics {
+                topic.topic_id = ids.get(&topic.name).copied().unwrap_or_default();
+            }
+        }
+        let lacks_id = request.topics.iter().any(|topic| topic.topic_id.is_zero());
+        let version_max = if lacks_id { COMMIT_VERSION_WITH_NAMES } else { i16::MAX };
         self.retrying(|| async {
-            let answer =
-                self.call(Lane::Group(self.owner), &request, COMMIT_VERSION_WITH_NAMES, Duration::ZERO).await?;
+            let answer = self.call(Lane::Group(self.owner), &request, version_max, Duration::ZERO).await?;
             let failed = answer.topics.iter().find_map(|topic| {
                 let partition = topic.partitions.iter().find(|partition| partition.error_code != 0)?;
-                Some((topic.name.as_str(), partition.partition_index, partition.error_code))
+                let by_id = request.topics.iter().find(|sent| topic.name.is_empty() && sent.topic_id == topic.topic_id);
+                Some((by_id.map_or(&topic.name, |sent| &sent.name), partition.partition_index, partition.error_code))
             });
             let Some((topic, partition, error_code)) = failed else { return Ok(()) };
             let code = ErrorCode::from_code(error_code).unwrap_or(ErrorCode::UnknownServerError);

@@ -48,6 +48,22 @@ pub struct ConsumerConfig {
     pub on_rebalance: Option<RebalanceListener>,
 }
 
+/// How a group assigns partitions; see [`super::Consumer::with_protocol`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum GroupProtocol {
+    /// One member computes the assignment after all members have joined again.
+    #[default]
+    Classic,
+    /// The coordinator computes it, and only the partitions that move are paused (KIP-848). The group's configuration
+    /// replaces `assignors`, `session_timeout` and `heartbeat_interval`.
+    Consumer {
+        /// `uniform`, `range`, or on Thalweg `load`. `None` leaves the choice to the coordinator.
+        assignor: Option<String>,
+        /// The member prefers partitions with a replica in this rack.
+        rack: Option<String>,
+    },
+}
+
 /// Called within [`super::Consumer::poll`].
 #[derive(Clone)]
 pub struct RebalanceListener(pub Arc<dyn Fn(&Rebalance) + Send + Sync>);

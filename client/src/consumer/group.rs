@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tracing::{debug, info, warn};
 
-use super::config::Rebalance;
+use super::config::{GroupProtocol, Rebalance};
 use super::membership::{Generation, Membership, Next, State};
 use super::pattern::TopicPattern;
 use super::positions::Start;
@@ -20,6 +20,7 @@ use super::protocol::{Held, TopicPartitions};
 use super::{Assignor, Consumer, ConsumerConfig, topic_partition};
 use crate::client::{Client, Lane, OwnerId};
 use crate::error::{ClientError, Result};
+use crate::member::{Member, MemberConfig, MemberKind, Subscription};
 
 /// What a consumer holds of its group.
 #[derive(Debug)]
@@ -45,6 +46,8 @@ pub(super) struct Shared {
     pub(super) owner: OwnerId,
     pub(super) group_id: String,
     pub(super) instance_id: Option<String>,
+    /// Replaces `membership` if the coordinator assigns partitions.
+    pub(super) member: Option<Arc<Member>>,
     membership: Mutex<Membership>,
     coordinator: Mutex<Option<NodeId>>,
     /// The last assignment that was taken up.
@@ -66,7 +69,21 @@ pub(super) struct Joined {
 }
 
 impl Group {
-    pub(super) fn new(client: &Client, owner: OwnerId, config: &ConsumerConfig, group_id: String) -> Group {
+    pub(super) fn new(
+        client: &Client,
+        owner: OwnerId,
+        config: &ConsumerConfig,
+        group_id: String,
+        protocol: GroupProtocol,
+    ) -> Group {
+        let member = match protocol {
+            GroupProtocol::Classic => None,
+            GroupProtocol::Consumer { assignor, rack } => {
+                let kind = MemberKind::Consumer { instance_id: config.group_instance_id.clone(), assignor, rack };
+                let (group_id, max_poll_interval) = (group_id.clone(), config.max_poll_interval);
+                Some(Member::new(client, owner, MemberConfig { group_id, kind, max_poll_interval }))
+            }
+        };
         let now = client.clock().mono();
         let membership =
             Membership::new(config.session_timeout, config.heartbeat_interval, config.max_poll_interval, now);
@@ -75,6 +92,7 @@ impl Group {
             owner,
             group_id,
             instance_id: config.group_instance_id.clone(),
+            member: member.clone(),
             membership: Mutex::new(membership),
             coordinator: Mutex::new(None),
             held: Mutex::default(),
@@ -83,7 +101,10 @@ impl Group {
             fatal: Mutex::new(None),
         });
         Group {
-            heartbeats: tokio::spawn(beat(Arc::clone(&shared))),
+            heartbeats: match member {
+                Some(member) => tokio::spawn(member.keep_alive()),
+                None => tokio::spawn(beat(Arc::clone(&shared))),
+            },
             shared,
             topics: None,
             pattern: None,
@@ -97,6 +118,10 @@ impl Group {
 
     /// The generation that the assignment is of; `None` while there is none or another is being joined.
     pub(super) fn generation_id(&self) -> Option<i32> {
+        if let Some(member) = &self.shared.member {
+            let state = &member.lock().state;
+            return (state.epoch > 0 && !state.is_lost && state.owned == state.target).then_some(state.epoch);
+        }
         let membership = self.shared.membership();
         (self.joining.is_none() && membership.is_stable()).then(|| membership.generation().generation_id)
     }
@@ -105,7 +130,14 @@ impl Group {
         self.topics.is_some()
     }
 
-    pub(super) fn subscribe(&mut self, topics: BTreeSet<String>) {
+    /// `server_pattern` is for the coordinator to match; empty for none.
+    pub(super) fn subscribe(&mut self, topics: BTreeSet<String>, server_pattern: &str) {
+        if let Some(member) = &self.shared.member {
+            member.subscribe(Subscription {
+                topics: topics.iter().cloned().collect(),
+                pattern: server_pattern.to_owned(),
+            });
+        }
         self.pattern = None;
         if self.topics.as_ref() != Some(&topics) {
             self.topics = Some(topics);
@@ -119,7 +151,9 @@ impl Group {
             joining.abort();
         }
         self.heartbeats.abort();
-        if self.shared.instance_id.is_none() {
+        if let Some(member) = &self.shared.member {
+            member.leave().await;
+        } else if self.shared.instance_id.is_none() {
             self.shared.leave("the consumer is being closed").await;
         }
     }
@@ -282,7 +316,9 @@ impl Shared {
 /// Resolves when the membership needs the consumer; never without a group.
 pub(super) async fn changed(group: Option<&Group>) {
     match group {
-        Some(group) => group.shared.changed.notified().await,
+        Some(group) => {
+            group.shared.member.as_ref().map_or(&group.shared.changed, |member| &member.changed).notified().await
+        }
         None => std::future::pending().await,
     }
 }
@@ -326,6 +362,9 @@ impl Consumer {
             let Some(group) = &mut self.group else { return Ok(()) };
             if !group.is_subscribed() {
                 return Ok(());
+            }
+            if let Some(member) = group.shared.member.clone() {
+                return self.reconcile(&member).await;
             }
             group.shared.membership().note_poll(self.client.clock().mono());
             let fatal = group.shared.fatal().take();
@@ -414,7 +453,7 @@ impl Consumer {
     }
 
     /// Commits and gives up partitions, in this order.
-    async fn revoke(&mut self, gone: BTreeSet<TopicPartition>) {
+    pub(super) async fn revoke(&mut self, gone: BTreeSet<TopicPartition>) {
         if gone.is_empty() {
             return;
         }
@@ -429,7 +468,7 @@ impl Consumer {
         self.tell(Rebalance::Revoked(gone));
     }
 
-    fn lose_all(&mut self) {
+    pub(super) fn lose_all(&mut self) {
         let all = self.positions.assigned();
         if !all.is_empty() {
             self.drop_partitions(&all);
@@ -437,12 +476,12 @@ impl Consumer {
         }
     }
 
-    fn drop_partitions(&mut self, gone: &BTreeSet<TopicPartition>) {
+    pub(super) fn drop_partitions(&mut self, gone: &BTreeSet<TopicPartition>) {
         self.positions.unassign(gone);
         self.ready.retain(|fetched| !gone.contains(&fetched.tp));
     }
 
-    fn tell(&self, rebalance: Rebalance) {
+    pub(super) fn tell(&self, rebalance: Rebalance) {
         if let Some(listener) = &self.config.on_rebalance {
             (listener.0)(&rebalance);
         }

@@ -11,7 +11,8 @@ mod membership;
 mod pattern;
 mod positions;
 pub mod protocol;
-mod records;
+mod reconcile;
+pub(crate) mod records;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -24,7 +25,7 @@ use tracing::{debug, warn};
 pub use assignor::Assignor;
 pub use commit::CommittedOffset;
 pub(crate) use commit::committed_of;
-pub use config::{ConsumerConfig, OffsetReset, Rebalance, RebalanceListener};
+pub use config::{ConsumerConfig, GroupProtocol, OffsetReset, Rebalance, RebalanceListener};
 pub use group_metadata::GroupMetadata;
 pub use records::{RecordSet, collect};
 
@@ -74,9 +75,24 @@ impl Consumer {
     /// # Errors
     /// The settings contradict each other.
     pub fn new(client: &Client, config: ConsumerConfig) -> Result<Consumer> {
+        Consumer::with_protocol(client, config, GroupProtocol::Classic)
+    }
+
+    /// As [`Consumer::new`], with a choice of the group protocol. Members of both protocols can share a group.
+    ///
+    /// # Errors
+    /// Also if a setting of the classic protocol is given for the other one.
+    pub fn with_protocol(client: &Client, config: ConsumerConfig, protocol: GroupProtocol) -> Result<Consumer> {
         let invalid = |what: &str, remedy: &str| {
             Err(ClientError::InvalidUse { what: what.to_owned(), remedy: remedy.to_owned() })
         };
+        let classic = |of: &ConsumerConfig| (of.assignors.clone(), of.session_timeout, of.heartbeat_interval);
+        if protocol != GroupProtocol::Classic && classic(&config) != classic(&ConsumerConfig::default()) {
+            return invalid(
+                "assignors, session_timeout and heartbeat_interval apply only to the classic protocol",
+                "leave them at their defaults and change the group's configuration",
+            );
+        }
         if config.heartbeat_interval * 2 > config.session_timeout {
             return invalid("a lost heartbeat would end the session", "set heartbeat_interval to a third of it");
         }
@@ -85,7 +101,7 @@ impl Consumer {
         }
         let (fetched_sender, fetched) = mpsc::unbounded_channel();
         let owner = client.new_owner();
-        let group = config.group_id.clone().map(|group_id| Group::new(client, owner, &config, group_id));
+        let group = config.group_id.clone().map(|group_id| Group::new(client, owner, &config, group_id, protocol));
         Ok(Consumer {
             client: client.clone(),
             owner,
@@ -133,7 +149,7 @@ impl Consumer {
                 remedy: "set group_id, or assign partitions".to_owned(),
             });
         };
-        group.subscribe(topics);
+        group.subscribe(topics, "");
         Ok(())
     }
 
@@ -143,7 +159,7 @@ impl Consumer {
     }
 
     /// The group's generation that [`Consumer::assignment`] is of; `None` for one that is no member, and while the
-    /// group rebalances.
+    /// group rebalances. With [`GroupProtocol::Consumer`] it is the member's epoch.
     pub fn generation_id(&self) -> Option<i32> {
         self.group.as_ref().and_then(Group::generation_id)
     }
@@ -464,7 +480,7 @@ pub fn topic_partition(topic: &str, partition: i32) -> Result<TopicPartition> {
     Ok(TopicPartition::new(topic_name(topic)?, PartitionIndex(partition)))
 }
 
-fn topic_name(topic: &str) -> Result<TopicName> {
+pub(crate) fn topic_name(topic: &str) -> Result<TopicName> {
     TopicName::new(topic).map_err(|error| ClientError::Broker {
         code: ErrorCode::InvalidTopicException,
         subject: format!("topic {topic:?}"),

@@ -21,6 +21,7 @@ pub(super) struct TopicPattern {
 impl Consumer {
     /// Reads every topic whose whole name matches, as a member of the group. Topics that appear later are taken up
     /// within [`crate::ClientConfig::metadata_max_age`], and those that go are given up. Internal topics never match.
+    /// With [`super::GroupProtocol::Consumer`] the coordinator does the matching.
     ///
     /// # Errors
     /// The pattern cannot be read, there is no group, or no broker answers.
@@ -29,6 +30,10 @@ impl Consumer {
             what: format!("'{pattern}' is no pattern of topic names: {error}"),
             remedy: "correct it".to_owned(),
         })?;
+        if let Some(group) = self.group.as_mut().filter(|group| group.shared.member.is_some()) {
+            group.subscribe(BTreeSet::new(), pattern);
+            return Ok(());
+        }
         let topics = matching(&self.client, &regex).await?;
         let Some(group) = &mut self.group else {
             return Err(ClientError::InvalidUse {
@@ -36,7 +41,7 @@ impl Consumer {
                 remedy: "set group_id, or assign partitions".to_owned(),
             });
         };
-        group.subscribe(topics);
+        group.subscribe(topics, "");
         group.pattern = Some(TopicPattern { regex, checked: Instant::now() });
         Ok(())
     }
