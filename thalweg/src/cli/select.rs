@@ -13,9 +13,9 @@ use crate::cli::failure::Failure;
 /// `topic`, or `topic:0,3`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selection {
-    topic: String,
+    pub topic: String,
     /// Empty for all.
-    partitions: BTreeSet<i32>,
+    pub partitions: BTreeSet<i32>,
 }
 
 impl FromStr for Selection {

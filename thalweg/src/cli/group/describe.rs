@@ -1,15 +1,17 @@
 //! `thalweg group describe`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use clap::Args;
 use serde_json::{Value, json};
-use thalweg_client::admin::{Admin, GroupDescription, GroupMember};
+use thalweg_client::admin::{Admin, GroupDescription, GroupDetails, GroupKind, GroupMember, MemberDetails};
 use thalweg_client::consumer::{CommittedOffset, topic_partition};
 use thalweg_client::{Client, ClientError};
 use thalweg_model::TopicPartition;
 
 use super::lag::{self, Lag};
+use super::progress::Progress;
+use super::queues::{self, Queues};
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, grouped, list, print_line, print_value};
@@ -30,6 +32,10 @@ pub struct Describe {
 /// Everything that is shown of a group.
 struct Described {
     group: GroupDescription,
+    kind: GroupKind,
+    group_epoch: Option<i32>,
+    details: BTreeMap<String, MemberDetails>,
+    queues: Queues,
     committed: BTreeMap<TopicPartition, CommittedOffset>,
     /// Partitions with a stored offset or a reader.
     lags: BTreeMap<TopicPartition, Lag>,
@@ -61,21 +67,20 @@ impl Describe {
 impl Described {
     async fn ask(client: &Client, group_id: &str) -> Result<Described, Failure> {
         let admin = client.admin();
-        let group = admin.describe_group(group_id).await?;
-        let committed = admin.group_offsets(group_id).await?;
+        let GroupDetails { description: group, kind, group_epoch, members: details, .. } =
+            admin.group_details(group_id).await?;
         let mut readers = BTreeMap::new();
-        for (i, member) in group.members.iter().enumerate() {
+        for (i, member) in group.members.iter().enumerate().filter(|_| kind != GroupKind::Share) {
             for (topic, partitions) in member.assignment.iter().flatten() {
                 for partition in partitions {
                     readers.insert(topic_partition(topic, *partition)?, i);
                 }
             }
         }
-        let partitions: BTreeSet<TopicPartition> = committed.keys().chain(readers.keys()).cloned().collect();
-        let offsets = committed.iter().map(|(tp, committed)| (tp.clone(), committed.offset)).collect();
-        let lags = lag::measure(client, &partitions, &offsets).await?;
-        let read_rate = read_rate(&admin, group_id).await?;
-        Ok(Described { group, committed, lags, readers, read_rate })
+        let Progress { committed, lags, queues } =
+            Progress::measure(client, group_id, kind, readers.keys().cloned().collect()).await?;
+        let read_rate = if kind == GroupKind::Share { None } else { read_rate(&admin, group_id).await? };
+        Ok(Described { group, kind, group_epoch, details, queues, committed, lags, readers, read_rate })
     }
 
     /// Records per second that come in over all partitions, of the last minute.
@@ -112,15 +117,23 @@ impl Described {
     fn print(&self, is_wide: bool) -> Result<(), Failure> {
         let group = &self.group;
         let mut summary = Table::new(&["GROUP", &group.group_id]);
+        summary.row(vec!["type".into(), self.kind.name().into()]);
         summary.row(vec!["state".into(), group.state.clone()]);
         summary.row(vec!["assignor".into(), list(Some(&group.protocol).filter(|name| !name.is_empty()))]);
         summary.row(vec!["coordinator".into(), format!("broker {}", group.coordinator)]);
         summary.row(vec!["members".into(), group.members.len().to_string()]);
         summary.row(vec!["total lag".into(), format!("{} record(s)", grouped(self.total_lag().unsigned_abs()))]);
         summary.row(vec!["time lag".into(), self.time_lag_ms().map_or("-".to_owned(), time::span)]);
-        summary.row(vec!["drained".into(), self.drain_text()]);
+        if self.kind != GroupKind::Share {
+            summary.row(vec!["drained".into(), self.drain_text()]);
+        } else if !self.queues.is_empty() {
+            queues::add_totals(&mut summary, &self.queues);
+        }
         summary.print()?;
-        if !self.lags.is_empty() {
+        if !self.queues.is_empty() {
+            print_line("")?;
+            queues::print(&self.queues, &self.lags)?;
+        } else if !self.lags.is_empty() {
             print_line("")?;
             self.print_partitions(is_wide)?;
         }
@@ -162,6 +175,9 @@ impl Described {
 
     fn print_members(&self, is_wide: bool) -> Result<(), Failure> {
         let mut headings = vec!["MEMBER", "CLIENT", "HOST", "PARTITIONS"];
+        if self.kind == GroupKind::Consumer {
+            headings.extend(["TARGET", "EPOCH", "PROTOCOL"]);
+        }
         if is_wide {
             headings.extend(["INSTANCE", "ASSIGNMENT", "SUBSCRIPTION"]);
         }
@@ -170,22 +186,37 @@ impl Described {
             let count: usize = member.assignment.iter().flatten().map(|(_, partitions)| partitions.len()).sum();
             let mut row =
                 vec![member.member_id.clone(), member.client_id.clone(), member.client_host.clone(), count.to_string()];
+            let details = self.details.get(&member.member_id);
+            if let Some(details) = details {
+                let target_count: usize = details.target_assignment.values().map(Vec::len).sum();
+                row.extend([
+                    target_count.to_string(),
+                    details.member_epoch.to_string(),
+                    self.protocol(member).to_owned(),
+                ]);
+            }
             if is_wide {
                 let assigned = member.assignment.iter().flatten();
                 let assigned = assigned.map(|(topic, partitions)| format!("{topic}:{}", list(partitions)));
                 row.push(list(&member.group_instance_id));
                 row.push(assigned.collect::<Vec<_>>().join(" "));
-                row.push(list(member.subscription.iter().flatten()));
+                let pattern = details.and_then(|details| details.pattern.as_ref());
+                row.push(list(member.subscription.iter().flatten().chain(pattern)));
             }
             table.row(row);
         }
         table.print()
     }
 
+    fn protocol(&self, member: &GroupMember) -> &'static str {
+        let is_classic = self.details.get(&member.member_id).is_some_and(|details| details.is_classic);
+        if is_classic { GroupKind::Classic } else { self.kind }.name()
+    }
+
     fn json(&self) -> Value {
         let partition = |(tp, lag): (&TopicPartition, &Lag)| {
             let committed = self.committed.get(tp);
-            json!({
+            let partition = json!({
                 "topic": tp.topic.as_str(),
                 "partition": tp.partition.0,
                 "committed_offset": committed.map(|committed| committed.offset.0),
@@ -194,9 +225,11 @@ impl Described {
                 "lag": lag.records,
                 "time_lag_ms": lag.ms,
                 "member": self.readers.get(tp).and_then(|i| self.group.members.get(*i)).map(|m| m.member_id.as_str()),
-            })
+            });
+            queues::with_counts(partition, self.queues.get(tp))
         };
         let member = |member: &GroupMember| {
+            let details = self.details.get(&member.member_id);
             json!({
                 "member": member.member_id,
                 "instance": member.group_instance_id,
@@ -204,10 +237,17 @@ impl Described {
                 "host": member.client_host,
                 "subscription": member.subscription,
                 "assignment": member.assignment,
+                "protocol": self.protocol(member),
+                "member_epoch": details.map(|details| details.member_epoch),
+                "target_assignment": details.map(|details| &details.target_assignment),
+                "pattern": details.map(|details| &details.pattern),
+                "rack": details.map(|details| &details.rack),
             })
         };
-        json!({
+        let group = json!({
             "group": self.group.group_id,
+            "type": self.kind.name(),
+            "group_epoch": self.group_epoch,
             "state": self.group.state,
             "protocol_type": self.group.protocol_type,
             "assignor": self.group.protocol,
@@ -219,7 +259,8 @@ impl Described {
             "drained_in_ms": self.drain_ms(),
             "partitions": self.lags.iter().map(partition).collect::<Vec<_>>(),
             "members": self.group.members.iter().map(member).collect::<Vec<_>>(),
-        })
+        });
+        queues::with_totals(group, &self.queues)
     }
 }
 

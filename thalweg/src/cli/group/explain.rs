@@ -2,6 +2,7 @@
 
 use clap::Args;
 use serde_json::json;
+use thalweg_client::admin::GroupKind;
 use thalweg_client::admin::report::{CauseReport, GroupReport, MemberReport, RebalanceReport};
 
 use crate::cli::connect::Connection;
@@ -24,12 +25,19 @@ pub struct Explain {
 
 impl Explain {
     pub async fn run(self) -> Result<(), Failure> {
-        let mut report = self.connection.open().await?.admin().explain_group(&self.group).await?;
+        let admin = self.connection.open().await?.admin();
+        let is_share = admin.group_details(&self.group).await.is_ok_and(|group| group.kind == GroupKind::Share);
+        let mut report = if is_share { GroupReport::default() } else { admin.explain_group(&self.group).await? };
         report.rebalances.truncate(self.count);
         if self.output.format.is_data() {
             return print_value(self.output.format, &json!(report));
         }
-        if report.rebalances.is_empty() {
+        if is_share {
+            note(&format!(
+                "group {} is a share group: its members do not own partitions, so it has no rebalances",
+                self.group
+            ));
+        } else if report.rebalances.is_empty() {
             let since = time::span(report.journal_age_ms);
             note(&format!("group {} had no rebalance since the coordinator took over, {since} ago", self.group));
         }
@@ -59,19 +67,24 @@ fn print(report: &GroupReport, is_wide: bool) -> Result<(), Failure> {
 
 fn summary(rebalance: &RebalanceReport) -> Table {
     let span = |ms: Option<i64>| ms.map_or("not over".to_owned(), time::span);
+    let (version, phases, assignor) = match rebalance.protocol.strip_prefix("consumer/") {
+        Some(assignor) => ("epoch", ["assigning", "reconciling"], assignor),
+        None => ("generation", ["joining", "assigning"], rebalance.protocol.as_str()),
+    };
     let generation = match rebalance.generation_id {
         ..0 => "under way".to_owned(),
-        generation => format!("generation {generation}"),
+        generation => format!("{version} {generation}"),
     };
     let mut table = Table::new(&["REBALANCE", &generation]);
     table.row(vec!["began".into(), format!("{} ago", time::span(rebalance.age_ms))]);
     let total = rebalance.barrier_ms.zip(rebalance.assignment_ms).map(|(barrier, assignment)| barrier + assignment);
-    let parts = format!("joining {}, assigning {}", span(rebalance.barrier_ms), span(rebalance.assignment_ms));
+    let parts =
+        format!("{} {}, {} {}", phases[0], span(rebalance.barrier_ms), phases[1], span(rebalance.assignment_ms));
     table.row(vec!["took".into(), format!("{} ({parts})", span(total))]);
     if rebalance.restart_count > 0 {
         table.row(vec!["began anew".into(), format!("{} time(s)", rebalance.restart_count)]);
     }
-    table.row(vec!["assignor".into(), list(Some(&rebalance.protocol).filter(|name| !name.is_empty()))]);
+    table.row(vec!["assignor".into(), list(Some(assignor).filter(|name| !name.is_empty()))]);
     table.row(vec!["members".into(), rebalance.members.len().to_string()]);
     table.row(vec!["moved".into(), format!("{} partition(s)", rebalance.moved_count)]);
     table
@@ -79,6 +92,10 @@ fn summary(rebalance: &RebalanceReport) -> Table {
 
 /// `session expired: worker-3 from 10.0.0.7 (member-id), 12.0 s ago`.
 fn caused(cause: &CauseReport) -> String {
+    if cause.member == MemberReport::default() {
+        let separator = if cause.reason.is_empty() { "" } else { ": " };
+        return format!("{}{separator}{}, {} ago", cause.kind, printable(&cause.reason), time::span(cause.age_ms));
+    }
     let reason =
         if cause.reason.is_empty() { String::new() } else { format!(", saying \"{}\"", printable(&cause.reason)) };
     format!("{}: {}{reason}, {} ago", cause.kind, named(&cause.member), time::span(cause.age_ms))

@@ -38,6 +38,7 @@ pub async fn measure(
     let now = time::now();
     let present = existing(&client.admin(), partitions).await?;
     let ask = |spec| present.iter().map(|tp| (tp.clone(), spec)).collect::<BTreeMap<_, _>>();
+    let starts = client.list_offsets(&ask(OffsetSpec::Earliest), Isolation::ReadUncommitted).await?;
     let ends = client.list_offsets(&ask(OffsetSpec::Latest), Isolation::ReadUncommitted).await?;
     let since = ask(OffsetSpec::AtTime(Timestamp(now.0 - RATE_WINDOW_MS)));
     let recent = client.list_offsets(&since, Isolation::ReadUncommitted).await?;
@@ -45,13 +46,13 @@ pub async fn measure(
     let mut unread = BTreeMap::new();
     for tp in partitions {
         let mut lag = Lag { end: ends.get(tp).map(|listed| listed.offset), ..Lag::default() };
-        if let (Some(end), Some(offset)) = (lag.end, committed.get(tp)) {
-            let records = end.since(*offset).max(0);
+        if let (Some(start), Some(end), Some(offset)) = (starts.get(tp), lag.end, committed.get(tp)) {
+            let records = offset.lag_in(start.offset..end);
             lag.records = Some(records);
             if records == 0 {
                 lag.ms = Some(0);
             } else {
-                unread.insert(tp.clone(), *offset);
+                unread.insert(tp.clone(), start.offset.max(*offset));
             }
         }
         if let (Some(end), Some(first)) = (lag.end, recent.get(tp).filter(|first| first.offset >= Offset::ZERO)) {
@@ -62,6 +63,9 @@ pub async fn measure(
     for (tp, written) in record_times(client, unread).await? {
         if let Some(lag) = lags.get_mut(&tp) {
             lag.ms = Some(written.map_or(0, |written| now.ms_since(written).max(0)));
+            if written.is_none() {
+                lag.records = Some(0);
+            }
         }
     }
     Ok(lags)

@@ -1,16 +1,20 @@
-//! `thalweg group`: consumer groups.
+//! `thalweg group`: classic, consumer and share groups.
 
+mod config;
 mod delete;
 mod describe;
 mod explain;
 mod lag;
 mod list;
 mod offset_delete;
+mod progress;
+mod queues;
+mod rebalance;
 mod seek;
 
 use clap::Subcommand;
 
-pub use lag::measure;
+pub use progress::Progress;
 
 use super::failure::Failure;
 
@@ -25,6 +29,12 @@ pub enum GroupCommand {
     Explain(explain::Explain),
     /// Move a group's stored offsets
     Seek(seek::Seek),
+    /// Move partitions between a group's members to even out their load
+    Rebalance(rebalance::Rebalance),
+    /// Show a group's configuration
+    Config(config::Config),
+    /// Change a group's configuration
+    Alter(config::Alter),
     /// Delete groups without members, with their offsets
     Delete(delete::Delete),
     /// Delete a group's stored offsets of some topics or partitions
@@ -37,6 +47,9 @@ pub async fn run(command: GroupCommand) -> Result<(), Failure> {
         GroupCommand::Describe(verb) => verb.run().await,
         GroupCommand::Explain(verb) => verb.run().await,
         GroupCommand::Seek(verb) => verb.run().await,
+        GroupCommand::Rebalance(verb) => verb.run().await,
+        GroupCommand::Config(verb) => verb.run().await,
+        GroupCommand::Alter(verb) => verb.run().await,
         GroupCommand::Delete(verb) => verb.run().await,
         GroupCommand::OffsetDelete(verb) => verb.run().await,
     }

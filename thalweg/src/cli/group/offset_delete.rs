@@ -2,6 +2,7 @@
 
 use clap::Args;
 use thalweg_client::ClientError;
+use thalweg_client::admin::GroupKind;
 use thalweg_model::{ErrorCode, TopicPartition};
 
 use crate::cli::connect::Connection;
@@ -26,7 +27,15 @@ impl OffsetDelete {
         let admin = self.connection.open().await?.admin();
         let (group, name) = (&self.group, shell_word(&self.group));
         // Says so if there is no such group.
-        admin.describe_group(group).await?;
+        if admin.group_details(group).await?.kind == GroupKind::Share {
+            if self.topics.iter().any(|selection| !selection.partitions.is_empty()) {
+                return Err(Failure::usage("a share group's offsets are deleted by topic; leave out the partitions"));
+            }
+            let topics: Vec<&str> = self.topics.iter().map(|selection| selection.topic.as_str()).collect();
+            admin.delete_share_offsets(group, &topics).await?;
+            note(&format!("deleted the offsets of group {group} in {}", topics.join(", ")));
+            return Ok(());
+        }
         let committed = admin.group_offsets(group).await?;
         let chosen = among(&committed, &self.topics)
             .map_err(|topic| Failure::not_found(format!("group {name} has no stored offset there: {topic}")))?;

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use serde_json::json;
-use thalweg_client::admin::{Admin, GroupDescription};
+use thalweg_client::admin::{Admin, GroupDescription, GroupKind};
 use thalweg_client::consumer::CommittedOffset;
 use thalweg_client::{Client, ClientError, Isolation};
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
 
+use super::progress::Progress;
 use crate::cli::connect::Connection;
 use crate::cli::export::GroupHistory;
 use crate::cli::failure::Failure;
@@ -53,22 +54,32 @@ impl Seek {
     pub async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
         let admin = client.admin();
-        let group = match admin.describe_group(&self.group).await {
+        let group = match admin.group_details(&self.group).await {
             Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) if !self.topics.is_empty() => {
                 note(&format!("group {} is new", shell_word(&self.group)));
                 None
             }
             result => Some(result?),
         };
+        let kind = group.as_ref().map_or(GroupKind::Classic, |group| group.kind);
+        let group = group.map(|group| group.description);
         let member_count = group.as_ref().map_or(0, |group| group.members.len());
+        if kind == GroupKind::Share && member_count > 0 && !self.dry_run {
+            return Err(Failure::failed(format!(
+                "share group {} has {member_count} member(s); stop them first (--live does not apply to share groups)",
+                self.group
+            )));
+        }
         if let Some(group) = group.as_ref().filter(|_| member_count > 0 && !self.live && !self.dry_run) {
             return Err(refuse(group));
         }
-        let committed = admin.group_offsets(&self.group).await?;
+        let committed = Progress::stored(&admin, &self.group, kind).await?.committed;
         let moves = self.plan(&client, &admin, &committed).await?;
         if !self.dry_run {
-            if member_count > 0 {
-                let offsets = moves.iter().map(|(tp, step)| (tp.clone(), step.to)).collect();
+            let offsets = moves.iter().map(|(tp, step)| (tp.clone(), step.to)).collect();
+            if kind == GroupKind::Share {
+                admin.set_share_offsets(&self.group, &offsets).await?;
+            } else if member_count > 0 {
                 let fenced = admin.commit_group_offsets_live(&self.group, &offsets).await?;
                 note(&format!("fenced {fenced} member(s); they join again and go on from the new offsets"));
             } else {

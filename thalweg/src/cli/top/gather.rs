@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use thalweg_client::admin::GroupKind;
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Client, ClientError, Isolation, Metadata, OffsetSpec};
 use thalweg_model::{Offset, TopicPartition};
@@ -11,7 +12,7 @@ use super::state::{GroupRow, Picture, TopicRow};
 use crate::cli::cluster::examine;
 use crate::cli::connect::Commands;
 use crate::cli::failure::Failure;
-use crate::cli::group::measure;
+use crate::cli::group::Progress;
 
 /// Holds the last look's counts.
 pub struct Gatherer {
@@ -122,14 +123,14 @@ impl Gatherer {
             let id = listed.group_id;
             let member_count = match admin.describe_group(&id).await {
                 Ok(group) => group.members.len(),
-                // Gone meanwhile, or of a kind that this API does not describe.
+                // Gone meanwhile, or of a kind that this client does not describe.
                 Err(ClientError::Broker { .. }) => 0,
                 Err(error) => return Err(error.into()),
             };
-            let committed: BTreeMap<TopicPartition, Offset> =
-                admin.group_offsets(&id).await?.into_iter().map(|(tp, stored)| (tp, stored.offset)).collect();
-            let lags = measure(&self.client, &committed.keys().cloned().collect(), &committed).await?;
-            let sum: i64 = committed.values().map(|offset| offset.0).sum();
+            let is_share = listed.kind.eq_ignore_ascii_case(GroupKind::Share.name());
+            let kind = if is_share { GroupKind::Share } else { GroupKind::Classic };
+            let Progress { committed, lags, .. } = Progress::measure(&self.client, &id, kind, [].into()).await?;
+            let sum: i64 = committed.values().map(|stored| stored.offset.0).sum();
             let before = self.before.as_ref().and_then(|before| Some((before.at, *before.groups.get(&id)?)));
             rows.push(GroupRow {
                 state: listed.state,

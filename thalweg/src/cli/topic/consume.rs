@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::time::Duration;
 
-use clap::Args;
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::PossibleValuesParser;
+use clap::{Args, ValueEnum};
 use thalweg_client::consumer::Assignor;
-use thalweg_client::{Client, Consumer, ConsumerConfig, Isolation, OffsetReset, RecordSet, StartAt, TopicInfo};
-use thalweg_model::{Offset, TopicPartition};
+use thalweg_client::{
+    Client, ClientError, Consumer, ConsumerConfig, GroupProtocol, Isolation, OffsetReset, RecordSet, StartAt, TopicInfo,
+};
+use thalweg_model::{ErrorCode, Offset, TopicPartition};
 
+use super::consume_share::Worker;
 use super::print::{Printed, Printer};
 use super::start::StartPoint;
 use crate::cli::connect::Connection;
@@ -53,9 +56,15 @@ pub struct Consume {
     #[arg(short = 'G', visible_short_alias = 'g', long)]
     group: Option<String>,
     /// How the group shares partitions: what its other members name, in order of preference; may be repeated
-    /// [default: range, cooperative-sticky]
+    /// [default: range, cooperative-sticky]. With --protocol consumer: one of uniform, range and load
     #[arg(long = "assignor", value_name = "NAME", value_parser = assignors(), requires = "group")]
-    assignors: Vec<Assignor>,
+    assignors: Vec<String>,
+    /// The group protocol [default: classic]
+    #[arg(long, visible_alias = "group-protocol", requires = "group")]
+    protocol: Option<Protocol>,
+    /// Read the topics as a queue: -G names a share group, and each record is accepted after it is printed
+    #[arg(long, requires = "group", conflicts_with_all = ["protocol", "assignors", "partitions"])]
+    share: bool,
     /// Only records of committed transactions
     #[arg(long, alias = "read-committed")]
     committed: bool,
@@ -66,23 +75,37 @@ pub struct Consume {
     pub(super) connection: Connection,
 }
 
-/// Every name that the client knows.
-fn assignors() -> impl TypedValueParser<Value = Assignor> {
-    PossibleValuesParser::new(Assignor::ALL.map(Assignor::name))
-        .try_map(|name| Assignor::from_name(&name).ok_or("no such assignor"))
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Protocol {
+    /// One of the members assigns the partitions
+    Classic,
+    /// The coordinator assigns them (KIP-848)
+    Consumer,
+}
+
+/// The names of both protocols.
+fn assignors() -> PossibleValuesParser {
+    PossibleValuesParser::new(Assignor::ALL.map(Assignor::name).into_iter().chain(["uniform", "load"]))
 }
 
 impl Consume {
     pub async fn run(mut self) -> Result<(), Failure> {
         self.take_properties()?;
         let printer = self.printer()?;
+        let (protocol, config) = (self.group_protocol()?, self.config()?);
         let client = self.connection.open().await?;
         let mut topics = Vec::new();
         for topic in &self.topics {
             topics.push(client.topic(topic, false).await?);
         }
+        if let Some(group) = self.group.as_deref().filter(|_| self.share) {
+            let (count_max, exits_when_drained) = (self.count.unwrap_or(u64::MAX), self.exit);
+            let worker = Worker { client: &client, group, topics: &topics, printer, count_max, exits_when_drained };
+            worker.configure(self.offset, self.committed, &self.connection.commands()).await?;
+            return worker.run().await.map(|count| self.note_count(count));
+        }
         let ends = self.log_ends(&client, &topics).await?;
-        let mut consumer = Consumer::new(&client, self.config()?)?;
+        let mut consumer = Consumer::with_protocol(&client, config, protocol)?;
         if self.group.is_some() {
             consumer.subscribe(&self.topics)?;
         } else {
@@ -103,9 +126,7 @@ impl Consume {
         let result = reading.run(&mut consumer).await;
         // In a group what is printed is stored now.
         let closed = consumer.close().await;
-        if self.verbose {
-            note(&format!("{} record(s)", grouped(reading.printed_count)));
-        }
+        self.note_count(reading.printed_count);
         result?;
         Ok(closed?)
     }
@@ -132,6 +153,30 @@ impl Consume {
         Ok(())
     }
 
+    fn note_count(&self, printed_count: u64) {
+        if self.verbose {
+            note(&format!("{} record(s)", grouped(printed_count)));
+        }
+    }
+
+    fn group_protocol(&self) -> Result<GroupProtocol, Failure> {
+        match (self.protocol.unwrap_or(Protocol::Classic), self.assignors.as_slice()) {
+            (Protocol::Classic, _) => Ok(GroupProtocol::Classic),
+            (Protocol::Consumer, [] | [_]) => {
+                Ok(GroupProtocol::Consumer { assignor: self.assignors.first().cloned(), rack: None })
+            }
+            (Protocol::Consumer, _) => Err(Failure::usage("--protocol consumer takes one --assignor")),
+        }
+    }
+
+    fn classic_assignors(&self) -> Result<Vec<Assignor>, Failure> {
+        if self.assignors.is_empty() || self.protocol == Some(Protocol::Consumer) {
+            return Ok(ConsumerConfig::default().assignors);
+        }
+        let unknown = |name| Failure::usage(format!("--assignor {name} needs --protocol consumer"));
+        self.assignors.iter().map(|name| Assignor::from_name(name).ok_or_else(|| unknown(name))).collect()
+    }
+
     fn printer(&self) -> Result<Printer, Failure> {
         let format = match (&self.format, &self.key_delimiter) {
             (Some(format), _) => format.clone(),
@@ -150,13 +195,12 @@ impl Consume {
                 return Err(Failure::usage("with -G a group's stored offsets count; -o can only be beginning or end"));
             }
         };
-        let defaults = ConsumerConfig::default();
         Ok(ConsumerConfig {
             group_id: self.group.clone(),
             offset_reset,
             isolation: self.isolation(),
-            assignors: if self.assignors.is_empty() { defaults.assignors } else { self.assignors.clone() },
-            ..defaults
+            assignors: self.classic_assignors()?,
+            ..ConsumerConfig::default()
         })
     }
 
@@ -209,7 +253,17 @@ impl<W: Write> Reading<W> {
             let polled = tokio::select! {
                 biased;
                 () = stop.asked() => return Ok(()),
-                polled = consumer.poll(timeout) => polled?,
+                polled = consumer.poll(timeout) => polled,
+            };
+            let polled = match polled {
+                // The group is of another kind. The usual text for this code says that it does not exist.
+                Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, subject, detail }) => {
+                    let reason = detail.unwrap_or_else(|| "it is another kind of group".to_owned());
+                    return Err(Failure::failed(format!(
+                        "cannot join {subject}: {reason}; a share group needs --share"
+                    )));
+                }
+                polled => polled?,
             };
             timeout = POLL_TIMEOUT;
             if let Some(set) = polled {

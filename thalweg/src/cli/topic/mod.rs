@@ -4,6 +4,7 @@ mod add_partitions;
 mod alter;
 mod compact;
 mod consume;
+mod consume_share;
 mod create;
 mod delete;
 mod describe;

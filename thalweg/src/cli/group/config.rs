@@ -1,0 +1,58 @@
+//! `thalweg group config` and `thalweg group alter`.
+
+use clap::Args;
+use thalweg_client::admin::ConfigResource;
+
+use crate::cli::configs::{Changes, config_value, print_configs};
+use crate::cli::connect::Connection;
+use crate::cli::failure::Failure;
+use crate::cli::output::{Output, note, print_value};
+
+#[derive(Debug, Args)]
+pub struct Config {
+    /// The group id
+    group: String,
+    /// Also show the keys that have their default value
+    #[arg(short = 'a', long)]
+    all: bool,
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    output: Output,
+}
+
+/// The group need not exist yet. `thalweg group config GROUP --all` lists the keys.
+#[derive(Debug, Args)]
+#[command(mut_arg("set", |arg| arg.help("Set a value, such as share.auto.offset.reset=earliest; may be repeated")))]
+#[command(mut_arg("append", |arg| arg.hide(true)), mut_arg("subtract", |arg| arg.hide(true)))]
+pub struct Alter {
+    /// The group id
+    group: String,
+    #[command(flatten)]
+    changes: Changes,
+    /// Check the values and change nothing
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Config {
+    pub async fn run(self) -> Result<(), Failure> {
+        let configs =
+            self.connection.open().await?.admin().describe_configs(&ConfigResource::Group(self.group)).await?;
+        if self.output.format.is_data() {
+            return print_value(self.output.format, &configs.iter().map(config_value).collect());
+        }
+        print_configs(&configs, self.all || self.output.format.is_wide())
+    }
+}
+
+impl Alter {
+    pub async fn run(self) -> Result<(), Failure> {
+        let admin = self.connection.open().await?.admin();
+        admin.alter_configs(&ConfigResource::Group(self.group.clone()), &self.changes.list(), self.dry_run).await?;
+        note(&format!("{} group {}", if self.dry_run { "could alter" } else { "altered" }, self.group));
+        Ok(())
+    }
+}
