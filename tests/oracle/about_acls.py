@@ -85,6 +85,13 @@ def requests(name, topic_id):
     yield "Metadata", 12, {"topics": [{"name": f"{name}-automatic"}], "allowAutoTopicCreation": True}
     yield "DescribeGroups", 5, {"groups": [name], "includeAuthorizedOperations": True}
     yield "OffsetFetch", 8, {"groups": [common]}
+    by_id = common | {"topics": [topic | {"topicId": topic_id, "topicName": name}], "groupIds": [name], "memberId": "m",
+                      "memberEpoch": 5, "subscribedTopicNames": [name], "resources": [{"resourceType": 32, "resourceName": name}]}
+    for api, version in (("OffsetCommit", 10), ("ConsumerGroupHeartbeat", 1), ("ConsumerGroupDescribe", 1), ("ShareGroupHeartbeat", 1),
+                         ("ShareGroupDescribe", 1), ("DescribeConfigs", 4), ("IncrementalAlterConfigs", 1)):
+        yield api, version, by_id
+    yield "OffsetFetch", 10, {"groups": [by_id]}
+    yield "DescribeShareGroupOffsets", 1, {"groups": [{"groupId": name, "topics": None}]}
     yield "Fetch", 13, fetch_body(name, 0, identity=topic_id, maxWaitMs=0)
     for records in (batch([b"a"]), batch([b"a"], attributes=0x10, producer_id=1 << 40, producer_epoch=0, sequence=0)):
         yield "Produce", 9, common | {"acks": -1, "topicData": [{"name": name, "partitionData": [{"records": records}]}]}

@@ -11,6 +11,13 @@ def api_versions(s, v):
         s.ask("ApiVersions", v, {"clientSoftwareName": "x", "clientSoftwareVersion": name}, f"version {name}")
 
 
+@conversation("ApiVersions", versions=[5])
+def expected_node(s, v):
+    own = s.ask("DescribeCluster", 0, {}, quiet=True)["clusterId"]
+    for label, cluster, node in (("this node", own, 1), ("another node", own, 2), ("another cluster", "other", 1)):
+        s.ask("ApiVersions", v, {"clientSoftwareName": "a", "clientSoftwareVersion": "1", "clusterId": cluster, "nodeId": node}, label)
+
+
 @conversation("ApiVersions", versions=[0])
 def unknown_versions(s, v):
     for key, message in sorted((m.key, n.removesuffix("Request")) for n, m in s.definitions.items() if n.endswith("Request")):
@@ -70,4 +77,4 @@ def describe_topic_partitions(s, v):
 
 
 SERVED = {0, 1, 2, 3, 8, 9, 10, 11, 12, 13, 14, 15, 16, 19, 20, 21, 22, 23, 32, 33, 35, 37, 42, 43, 44, 45, 46, 47, 55, 57, 60, 61, 64,
-          74, 75}
+          68, 69, 74, 75, 76, 77, 78, 79, 90, 91, 92}

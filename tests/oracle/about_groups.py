@@ -165,7 +165,7 @@ def commit_body(group, topic, offset=5, *, partition=0, generation=-1, member=""
                 {"partitionIndex": partition, "committedOffset": offset, "committedLeaderEpoch": -1, "committedMetadata": metadata}]}]}
 
 
-@conversation("OffsetCommit")
+@conversation("OffsetCommit", versions=[2, 6, 9])
 def offset_commit(s, v):
     topic, group = s.topic("commit", 2), f"{s.prefix}-commit"
     s.find_coordinator(group)
@@ -190,7 +190,7 @@ def offset_commit(s, v):
     s.ask("OffsetFetch", 5, {"groupId": used, "topics": None}, "what was committed, in use")
 
 
-@conversation("OffsetFetch")
+@conversation("OffsetFetch", versions=[1, 5, 9])
 def offset_fetch(s, v):
     topic, group = s.topic("fetched", 3), f"{s.prefix}-fetched"
     s.find_coordinator(group)
@@ -218,6 +218,16 @@ def offset_fetch(s, v):
         s.ask("OffsetFetch", v, {"groups": []}, "no groups")
         two = body(group, one)
         s.ask("OffsetFetch", v, {**two, "groups": two["groups"] + body("nowhere", None)["groups"]}, "two groups")
+
+
+@conversation("OffsetCommit", versions=[10])
+def offsets_by_topic_id(s, v):
+    topic, group = s.topic("ids", 2), f"{s.prefix}-ids"
+    s.find_coordinator(group)
+    body = commit_body(group, topic)
+    body["topics"][0] |= {"topicId": s.topic_id(topic), "partitionIndexes": [0, 1]}
+    ask_variants(s, "OffsetCommit", v, body)
+    ask_variants(s, "OffsetFetch", v, {"groups": [{"groupId": group, "topics": body["topics"]}]})
 
 
 @conversation("OffsetDelete")

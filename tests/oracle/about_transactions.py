@@ -74,8 +74,8 @@ class Producer:
 
     def commit_offset(self, label, version, offset, partition=0, metadata="", **fields):
         partitions = [{"partitionIndex": partition, "committedOffset": offset, "committedMetadata": metadata}]
-        self.ask("TxnOffsetCommit", version, label,
-                 {"groupId": self.name, "topics": [{"name": self.name, "partitions": partitions}], **fields})
+        topic = {"name": self.name, "topicId": self.s.topic_id(self.name), "partitions": partitions}
+        self.ask("TxnOffsetCommit", version, label, {"groupId": self.name, "topics": [topic], **fields})
 
     def end(self, label, committed, version=None, **fields):
         self.ask("EndTxn", (5 if self.is_v2 else 3) if version is None else version, label, {"committed": committed, **fields})
@@ -195,7 +195,7 @@ def add_offsets(s, v):
     p.add_offsets("first", v), p.add_offsets("again", v), p.end("without offsets", True)
 
 
-@conversation("TxnOffsetCommit", versions=[0, 3, 4, 5])
+@conversation("TxnOffsetCommit", versions=[0, 3, 4, 5, 6])
 def transactional_offsets(s, v):
     p = Producer(s, "offsets", v >= 5)
     for label, fields in p.wrong_identities():

@@ -9,7 +9,7 @@ OWN = {"topicId", "memberId", "leader", "producerId", "sessionId", "clusterId", 
 ASIDE = {"throttleTimeMs", "host", "port", "logAppendTimeMs", "logDir", "clientHost", "size", "totalBytes", "usableBytes",
          "lastTimestamp", "isCordoned", "finalizedFeaturesEpoch"}
 # Texts for people: only whether there is one.
-TEXTS = {"errorMessage", "errorString", "documentation"}
+TEXTS = {"errorMessage", "acknowledgeErrorMessage", "errorString", "documentation"}
 
 
 class View:
@@ -23,6 +23,10 @@ class View:
             return "aside"
         if name == "transactionStartTimeMs" and value > 0:
             return "a time"
+        if name in ("memberEpoch", "groupEpoch", "assignmentEpoch") and value > 0:
+            return "an epoch"
+        if name == "partitions" and isinstance(value, list) and all(isinstance(index, int) for index in value):
+            return sorted(value)
         if name in TEXTS:
             return "text" if value else None
         if name in OWN and value not in (None, "", -1, 0, UUID(int=0)):

@@ -68,6 +68,8 @@ class Kafka(Process):
             "log.dirs": f"{directory}/kafka", "offsets.topic.replication.factor": "1", "offsets.topic.num.partitions": "4",
             "transaction.state.log.replication.factor": "1", "transaction.state.log.min.isr": "1",
             "transaction.state.log.num.partitions": "1", "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
+            "share.coordinator.state.topic.replication.factor": "1", "share.coordinator.state.topic.min.isr": "1",
+            "share.coordinator.state.topic.num.partitions": "1",
             **PROPERTIES,
         }
         config.write_text("".join(f"{key}={value}\n" for key, value in lines.items()))
