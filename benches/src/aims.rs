@@ -51,6 +51,24 @@ impl Aim {
         Aim { statement: "a byte rate stays within 10 % of its quota", bound: Bound::AtMost(10.0, "%") };
     pub const TRANSACTIONS: Aim =
         Aim { statement: "transactions a second: at least 2x Kafka's", bound: Bound::TimesAtLeast(2.0) };
+    pub const SETTLING: Aim = Aim {
+        statement: "a consumer group settles after a join: no slower than Kafka",
+        bound: Bound::TimesAtMost(1.0),
+    };
+    pub const SETTLING_CPU: Aim =
+        Aim { statement: "a join into a consumer group: at most half of Kafka's CPU", bound: Bound::TimesAtMost(0.5) };
+    pub const MEMBER_MEMORY: Aim =
+        Aim { statement: "memory of a consumer group: at most 16 KiB a member", bound: Bound::AtMost(16.0, "KiB") };
+    pub const PAUSED: Aim =
+        Aim { statement: "a join pauses only the partitions that move", bound: Bound::AtMost(0.0, "others") };
+    pub const SKEW: Aim = Aim {
+        statement: "`load` assignor: the busiest member within 15 % of the best possible",
+        bound: Bound::TimesAtMost(1.15),
+    };
+    pub const QUEUE_KAFKA: Aim =
+        Aim { statement: "acknowledged jobs a second: at least 2x Kafka's", bound: Bound::TimesAtLeast(2.0) };
+    pub const QUEUE_RABBITMQ: Aim =
+        Aim { statement: "acknowledged jobs a second: at least 5x RabbitMQ's", bound: Bound::TimesAtLeast(5.0) };
     pub const COMMIT_LATENCY: Aim =
         Aim { statement: "p99 of a transaction's commit: at most Kafka's", bound: Bound::TimesAtMost(1.0) };
     pub const CLEANING: Aim =

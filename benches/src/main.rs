@@ -84,7 +84,7 @@ fn main() -> Result<()> {
     let mut bench =
         Bench::start(options.binary.as_deref(), &options.beside, software, dir.path(), runs, options.quick)?;
     bench.load = options.load;
-    if !wanted.iter().all(|experiment| experiment.uses_franz_go() || *experiment == Experiment::Security) {
+    if !wanted.iter().all(|experiment| experiment.has_own_servers() || *experiment == Experiment::Security) {
         bench.prepare_targets()?;
     }
     progress("touching memory");

@@ -1,4 +1,4 @@
-// Loads for thalweg-bench from the franz-go client. Each command prints its figures on one line, or fails.
+// Loads for thalweg-bench from the franz-go client and RabbitMQ's Go client. Each command prints its figures on one line, or fails.
 package main
 
 import (
@@ -18,18 +18,21 @@ var (
 	replicaCount  = flag.Int("replicas", 1, "replicas of a new topic")
 	producerCount = flag.Int("producers", 1, "transactions: concurrent producers")
 	duration      = flag.Duration("duration", time.Second, "stock, transactions: how long to measure")
-	recordCount   = flag.Int64("records", 2000, "fill, clean, verify: records in the log")
+	recordCount   = flag.Int64("records", 2000, "records in the log or queue")
 	keyCount      = flag.Int64("keys", 1000, "fill, clean, verify: distinct keys among them")
 	valueBytes    = flag.Int("value-bytes", 100, "the size of a value")
 )
 
 func main() {
 	flag.Parse()
-	commands := map[string]func(context.Context){"transactions": transactions, "fill": fill, "clean": clean, "verify": verify}
-	commands["create"], commands["stock"], commands["remove"] = create, stock, remove
+	commands := map[string]func(context.Context){
+		"transactions": transactions, "fill": fill, "clean": clean, "verify": verify,
+		"create": create, "stock": stock, "remove": remove,
+		"share-queue": shareQueue, "amqp-queue": amqpQueue,
+	}
 	command := commands[flag.Arg(0)]
 	if command == nil || *broker == "" || *topic == "" {
-		log.Fatal("usage: -broker HOST:PORT -topic NAME [flags] create|stock|remove|transactions|fill|clean|verify")
+		log.Fatal("usage: -broker HOST:PORT -topic NAME [flags] create|stock|remove|transactions|fill|clean|verify|share-queue|amqp-queue")
 	}
 	time.AfterFunc(15*time.Minute, func() { log.Fatal("not finished within 15 minutes") })
 	command(context.Background())

@@ -1,6 +1,7 @@
 //! One file per experiment. Each alternates its sides within a run, so that a change of the machine's mood in the
 //! middle hits all of them alike.
 
+mod assignment;
 mod compaction;
 mod consume;
 mod control;
@@ -12,6 +13,7 @@ mod matrix;
 mod memory;
 mod paper;
 mod produce;
+mod queue;
 mod security;
 mod sendfile;
 mod start;
@@ -51,6 +53,9 @@ pub enum Experiment {
     Tail,
     Growth,
     Matrix,
+    Members,
+    Skew,
+    Queue,
     Transactions,
     Cleaning,
     Keys,
@@ -75,15 +80,25 @@ impl Experiment {
             | Experiment::Tail
             | Experiment::Growth
             | Experiment::Matrix
+            | Experiment::Members
+            | Experiment::Skew
+            | Experiment::Queue
             | Experiment::Transactions
             | Experiment::Cleaning
             | Experiment::Keys => false,
         }
     }
 
-    /// These experiments also start and warm servers of their own.
+    /// These experiments start and warm servers of their own.
+    pub fn has_own_servers(self) -> bool {
+        self.uses_franz_go() || matches!(self, Experiment::Members | Experiment::Skew)
+    }
+
     pub fn uses_franz_go(self) -> bool {
-        matches!(self, Experiment::Stock | Experiment::Transactions | Experiment::Cleaning | Experiment::Keys)
+        matches!(
+            self,
+            Experiment::Stock | Experiment::Transactions | Experiment::Cleaning | Experiment::Keys | Experiment::Queue
+        )
     }
 
     /// What the peers' folder is asked for.
@@ -94,6 +109,8 @@ impl Experiment {
         }
         if wanted.contains(&Experiment::Paper) {
             names.extend(["rabbitmq", "activemq", "nats", "load"]);
+        } else if wanted.contains(&Experiment::Queue) {
+            names.push("rabbitmq");
         }
         if wanted.iter().any(|experiment| experiment.uses_franz_go()) {
             names.push("franz-go");
@@ -119,6 +136,9 @@ impl Experiment {
             (Experiment::Tail, Some(node)) => tail::run(bench, node, report),
             (Experiment::Growth, Some(node)) => growth::run(bench, node, report),
             (Experiment::Matrix, Some(node)) => matrix::run(bench, node, report),
+            (Experiment::Members, Some(node)) => assignment::members(bench, node, report),
+            (Experiment::Skew, Some(node)) => assignment::skew(bench, node, report),
+            (Experiment::Queue, Some(node)) => queue::run(bench, node, report),
             (Experiment::Transactions, Some(node)) => transactions::run(bench, node, report),
             (Experiment::Cleaning, Some(node)) => compaction::speed(bench, node, report),
             (Experiment::Keys, Some(node)) => compaction::memory(bench, node, report),
@@ -132,6 +152,9 @@ impl Experiment {
                 | Experiment::Tail
                 | Experiment::Growth
                 | Experiment::Matrix
+                | Experiment::Members
+                | Experiment::Skew
+                | Experiment::Queue
                 | Experiment::Transactions
                 | Experiment::Cleaning
                 | Experiment::Keys,

@@ -11,6 +11,7 @@ pub mod group;
 mod input;
 mod latency;
 mod login;
+pub mod members;
 mod produce;
 mod topic;
 
