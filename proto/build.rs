@@ -3,6 +3,7 @@
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
         "common",
+        "consumer",
         "record",
         "registry",
         "admin",
@@ -15,6 +16,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "recovery",
         "replicas",
         "security",
+        "share",
         "transaction",
     ]
     .map(|name| format!("proto/thalweg/v1/{name}.proto"));
@@ -22,6 +24,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let descriptors = protox::compile(&files, ["proto"])?;
     let with_secrets =
         [".thalweg.v1.ScramCredentialRecord", ".thalweg.v1.DecoyKeyRecord", ".thalweg.v1.FetchCaKeyResponse"];
-    tonic_prost_build::configure().skip_debug(with_secrets).bytes(".").btree_map(".").compile_fds(descriptors)?;
+    tonic_prost_build::configure()
+        .skip_debug(with_secrets)
+        .boxed(".thalweg.v1.ConsumerMemberRecord.member")
+        .boxed(".thalweg.v1.ChangeConsumerGroup.classic")
+        .bytes(".")
+        .btree_map(".")
+        .compile_fds(descriptors)?;
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! gRPC contracts between brokers and coordinators, and the stored form of what coordinators keep.
 
+mod consumer;
 mod quota;
 mod security;
 
