@@ -2,6 +2,7 @@
 //!
 //! `registry` is the replicated, pure state; `planner` says, as pure, what should lie elsewhere; `session` the leader's pure, short-lived state; `shell` does the I/O.
 
+mod assignor;
 mod compat;
 pub mod error;
 pub mod metrics;

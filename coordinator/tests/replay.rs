@@ -150,6 +150,31 @@ fn groups() -> impl Strategy<Value = Kind> {
 }
 
 /// Of whichever partition of the state `topic` falls on; see [`with_current_epochs`].
+fn consumer_groups() -> impl Strategy<Value = Kind> {
+    let id = || prop::sample::select(vec!["g", "h"]).prop_map(str::to_owned);
+    prop_oneof![
+        4 => (id(), 0..6u64, 1..4i32, any::<bool>(), 0..8u8).prop_map(|(group_id, version, epoch, stays, downgrade)| {
+            let member = stays.then(|| Box::new(ConsumerMember { epoch, ..Default::default() }));
+            let subscription = stays.then(ConsumerSubscription::default);
+            Kind::ChangeConsumerGroup(ChangeConsumerGroup {
+                group: Some(ConsumerGroupRecord { group_id, version, assignment_epoch: epoch, ..Default::default() }),
+                previous_epoch: 0,
+                epoch,
+                members: vec![ConsumerMemberRecord { member_id: "m".into(), member, ..Default::default() }],
+                subscriptions: vec![ConsumerSubscriptionRecord { subscription, ..Default::default() }],
+                classic: (downgrade == 0).then(Box::default),
+            })
+        }),
+        1 => (id(), 0..4i32, name()).prop_map(|(group_id, generation_id, topic)| {
+            Kind::ExpireUnsubscribed(ExpireUnsubscribed { group_id, generation_id, topics: vec![topic], retention_ms: 5 })
+        }),
+        1 => (id(), 0..2i32).prop_map(|(name, op)| {
+            let changes = vec![ConfigChange { key: "consumer.assignor".into(), op, value: Some("load".into()) }];
+            Kind::AlterConfigs(AlterConfigs { resources: vec![ConfigResource { kind: 32, name, changes, replace_all: false }] })
+        }),
+    ]
+}
+
 fn isr() -> impl Strategy<Value = Kind> {
     let isr = prop::collection::vec(1..4i32, 1..4);
     (1..4i32, any::<u8>(), isr, any::<bool>(), 0..8i64).prop_map(|(broker_id, pick, isr, recovered, broker_epoch)| {
@@ -287,6 +312,53 @@ fn revocations() -> impl Strategy<Value = Kind> {
     holder.prop_map(|holder| Kind::RevokeCertificates(thalweg_proto::v1::RevokeCertificates { holder: Some(holder) }))
 }
 
+/// Topics, keys, claims and epochs are filled in by [`aim_share`].
+fn shares() -> impl Strategy<Value = Kind> {
+    use share_command::Action;
+    ("[gs]", 0..8u8, 0..3u32).prop_map(|(group_id, choice, number)| {
+        let update = ShareGroupUpdate { group_id: group_id.clone(), member_count_max: 2, ..Default::default() };
+        let member = Some(ShareMemberRecord { member_id: number.to_string(), ..Default::default() });
+        let offsets = vec![ShareOffset { start_offset: i64::from(number) - 1, ..Default::default() }];
+        let state = Some(ShareState { end_offset: number.into(), ..Default::default() });
+        let partitions = vec![SharePartitionRecord { version: number.into(), state, ..Default::default() }];
+        let action = match choice {
+            0 => Action::Update(ShareGroupUpdate { member, ..update }),
+            1 => Action::Update(ShareGroupUpdate {
+                removed_member_ids: ["0", "1", "2"].map(String::from).into(),
+                ..update
+            }),
+            2 => Action::Reset(ShareReset { group_id, offsets, deleted_topics: Vec::new() }),
+            3 => Action::Reset(ShareReset { group_id, ..Default::default() }),
+            4 => Action::Claim(ShareClaims { claims: vec![ShareClaim { key: None, leader_epoch: number as i32 / 2 }] }),
+            5 => return Kind::DeleteGroup(DeleteGroup { group_id }),
+            _ => Action::Write(ShareWrites { partitions }),
+        };
+        Kind::Share(ShareCommand { action: Some(action) })
+    })
+}
+
+fn aim_share(state: &State, action: &mut share_command::Action) {
+    use share_command::Action;
+    let topic = state.topics().next().map_or("", |(name, _)| name).to_owned();
+    let stored = state.records().find_map(|record| match record.kind? {
+        record::Kind::SharePartition(stored) => Some(stored),
+        _ => None,
+    });
+    let SharePartitionRecord { key, claim, .. } = stored.unwrap_or_default();
+    match action {
+        Action::Update(update) => update.member.iter_mut().for_each(|member| member.topics.push(topic.clone())),
+        Action::Reset(reset) if reset.offsets.is_empty() => reset.deleted_topics.push(topic),
+        Action::Reset(reset) => reset.offsets[0].topic = topic,
+        Action::Write(writes) => (writes.partitions[0].key, writes.partitions[0].claim) = (key, claim),
+        Action::Claim(claims) => {
+            let is_stored = |id: &[u8]| key.as_ref().is_some_and(|key| key.topic_id == id);
+            let partition = state.partitions().find(|(id, ..)| is_stored(&id.0));
+            claims.claims[0].leader_epoch += partition.map_or(0, |(.., partition)| partition.leader_epoch.0);
+            claims.claims[0].key = key;
+        }
+    }
+}
+
 /// The producer's epoch is relative to the current one; see [`aim_transaction`].
 fn transactions() -> impl Strategy<Value = Kind> {
     let producer = || {
@@ -382,9 +454,11 @@ fn kind() -> impl Strategy<Value = Kind> {
         }),
         4 => topics(),
         4 => groups(),
+        3 => consumer_groups(),
         3 => isr(),
         3 => moves(),
         3 => nodes(),
+        8 => shares(),
         16 => transactions(),
     ]
 }
@@ -396,6 +470,17 @@ fn with_current_epochs(state: &State, kind: Kind) -> Kind {
         known.filter(|_| given % 4 != 0).unwrap_or(given)
     };
     match kind {
+        Kind::ChangeConsumerGroup(mut command) => {
+            if let Some(group) = command.group.as_mut().filter(|group| group.version > 0) {
+                let stored = state.records().find_map(|record| match record.kind? {
+                    record::Kind::ConsumerGroup(stored) if stored.group_id == group.group_id => Some(stored.version),
+                    _ => None,
+                });
+                group.version = stored.unwrap_or(0) + 1;
+                command.previous_epoch = state.group(&group.group_id).map_or(0, |stored| stored.generation_id);
+            }
+            Kind::ChangeConsumerGroup(command)
+        }
         Kind::RegisterBroker(mut command) => {
             if let Some(request) = &mut command.request {
                 let given = i64::try_from(request.incarnation).unwrap_or(0);
@@ -460,6 +545,10 @@ fn with_current_epochs(state: &State, kind: Kind) -> Kind {
             }
             command.broker_epoch = current(command.broker_id, command.broker_epoch);
             Kind::AlterIsr(command)
+        }
+        Kind::Share(mut command) => {
+            command.action.iter_mut().for_each(|action| aim_share(state, action));
+            Kind::Share(command)
         }
         Kind::Transaction(mut command) => {
             command.action.iter_mut().for_each(|action| aim_transaction(state, action));

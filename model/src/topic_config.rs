@@ -327,7 +327,7 @@ pub const KEYS: &[ConfigKey] = &[
         "flushed",
         "flushed: acknowledged means on disk; replicated: in the page cache of the in-sync replicas",
     ),
-    entry("errors.deadletterqueue.group.enable", ConfigType::Boolean, "false", "fixed: there are no share groups"),
+    entry("errors.deadletterqueue.group.enable", ConfigType::Boolean, "false", "share groups may write dead letters"),
     entry("file.delete.delay.ms", ConfigType::Long, "60000", "how long a deleted segment's file stays"),
     entry("flush.messages", ConfigType::Long, "9223372036854775807", "flush after this many records"),
     entry("flush.ms", ConfigType::Long, "5", "flush at the latest this long after the first unflushed record"),

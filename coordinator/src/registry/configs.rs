@@ -1,4 +1,4 @@
-//! What is set on topics and brokers.
+//! What is set on topics, brokers and groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,7 +61,7 @@ impl<'a> Changed<'a> {
 
 /// Changes configurations, each resource on its own: all changes of one are made, or none.
 ///
-/// Values of topics are checked here; those of brokers by the broker that took the request, which knows its keys.
+/// Values of topics are checked here; those of brokers and groups by the broker that took the request, which knows its keys.
 pub fn alter(state: &State, context: &Context, resources: &[ConfigResource]) -> (Vec<AlteredConfig>, Vec<Record>) {
     let mut results = Vec::with_capacity(resources.len());
     let mut records = Vec::new();
@@ -210,6 +210,9 @@ fn resource(state: &State, request: &ConfigResource) -> Result<Resource, KafkaEr
                 format!("a broker is named by its number, or not at all for every broker; not '{}'", request.name);
             Err(error(ErrorCode::InvalidRequest, message))
         }
+        KIND_GROUP if state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_ASSIGNMENT => {
+            Ok(Resource::Group)
+        }
         kind => {
             let message =
                 format!("configuration of resource type {kind} cannot be changed; topics (2) and brokers (4) can");
@@ -309,4 +312,5 @@ pub const GROW_REPLICAS: &str = "auto.grow.replicas.enable";
 const KIND_TOPIC: i32 = 2;
 /// Kafka's number of the resource type.
 pub const KIND_BROKER: i32 = 4;
+const KIND_GROUP: i32 = 32;
 const KEY_LENGTH_MAX: usize = 249;

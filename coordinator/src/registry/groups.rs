@@ -1,4 +1,4 @@
-//! Consumer groups as far as they survive: generation, members, assignment (REPLICATION Q3).
+//! Classic groups as far as they survive: generation, members, assignment (REPLICATION Q3).
 
 use std::collections::BTreeMap;
 
@@ -16,6 +16,12 @@ use super::{Outcome, error, offsets};
 /// never given out twice.
 pub fn save_generation(state: &State, context: &Context, command: &SaveGeneration) -> (Outcome, Vec<Record>) {
     let Some(wanted) = &command.group else { return refused(ErrorCode::InvalidRequest, "no group") };
+    if state.consumers.has_members(&wanted.group_id) || state.has_share_group(&wanted.group_id) {
+        return refused(
+            ErrorCode::InconsistentGroupProtocol,
+            format!("group '{}' is of another type", wanted.group_id),
+        );
+    }
     let stored = state.group(&wanted.group_id);
     let generation_id = state.last_generation(&wanted.group_id);
     if generation_id.checked_add(1) != Some(wanted.generation_id) && !mutant!("generation-follows") {
@@ -33,7 +39,7 @@ pub fn save_generation(state: &State, context: &Context, command: &SaveGeneratio
         Some(stored) if was_empty == group.members.is_empty() => stored.changed_at_ms,
         Some(_) | None => context.time.0,
     };
-    (Outcome::Done, vec![group_record(group)])
+    (Outcome::Done, state.consumers.removals(&wanted.group_id).chain([group_record(group)]).collect())
 }
 
 /// The leader's assignment of the generation that is stored. Members that it left out get an empty one.
@@ -78,12 +84,14 @@ pub fn delete(state: &State, group_id: &str) -> (Outcome, Vec<Record>) {
     let Some(group) = state.group(group_id) else {
         return refused(ErrorCode::GroupIdNotFound, format!("there is no group '{group_id}'"));
     };
-    if !group.members.is_empty() {
-        let message = format!("group '{group_id}' has {} members; stop them first", group.members.len());
+    let member_count = state.consumers.get(group_id).map_or(group.members.len(), |group| group.members.len());
+    if member_count > 0 {
+        let message = format!("group '{group_id}' has {member_count} members; stop them first");
         return refused(ErrorCode::NonEmptyGroup, message);
     }
     let mut records = offsets::removals(state, group_id);
     records.extend(state.transactions().staged().group_removals(group_id));
+    records.extend(state.consumers.removals(group_id));
     records.push(removed(group_id));
     (Outcome::Done, records)
 }

@@ -62,6 +62,18 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
         Kind::ProducerIds(_) => vec![put(vec![PRODUCER_IDS])],
         Kind::Group(group) => vec![put(Key::new(GROUP).rest(&group.group_id))],
         Kind::GroupRemoved(removed) => vec![Op::Delete { key: Key::new(GROUP).rest(&removed.group_id) }],
+        Kind::ConsumerGroup(record) => {
+            let key = Key::new(CONSUMER_GROUP).rest(&record.group_id);
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
+        Kind::ConsumerMember(record) => {
+            let key = Key::new(CONSUMER_MEMBER).text(&record.group_id).rest(&record.member_id);
+            vec![if record.member.is_some() { put(key) } else { Op::Delete { key } }]
+        }
+        Kind::ConsumerSubscription(record) => {
+            let key = Key::new(CONSUMER_SUBSCRIPTION).text(&record.group_id).raw(&record.id.to_be_bytes()).end();
+            vec![if record.subscription.is_some() { put(key) } else { Op::Delete { key } }]
+        }
         Kind::Coordinator(node) => vec![put(Key::new(COORDINATOR).raw(&node.id.to_be_bytes()).end())],
         Kind::Plan(_) => vec![put(vec![PLAN])],
         Kind::PlanRemoved(_) => vec![Op::Delete { key: vec![PLAN] }],
@@ -74,6 +86,19 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
         Kind::TransactionPartition(record) => {
             let key = Key::new(TRANSACTION_PARTITION).raw(&record.producer_id.to_be_bytes());
             let key = key.raw(&record.topic_id).int(record.partition).end();
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
+        Kind::ShareGroup(record) => {
+            let key = Key::new(SHARE_GROUP).rest(&record.group_id);
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
+        Kind::ShareMember(record) => {
+            let key = Key::new(SHARE_MEMBER).text(&record.group_id).rest(&record.member_id);
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
+        Kind::SharePartition(record) => {
+            let id = record.key.as_ref().ok_or(ReplayError::UnknownKind)?;
+            let key = Key::new(SHARE_PARTITION).text(&id.group_id).raw(&id.topic_id).int(id.partition).end();
             vec![if record.removed { Op::Delete { key } } else { put(key) }]
         }
         Kind::StagedOffset(record) => {
@@ -162,6 +187,12 @@ const RECOVERY: u8 = 55;
 const TRANSACTIONAL_ID: u8 = 75;
 const TRANSACTION_PARTITION: u8 = 77;
 const STAGED_OFFSET: u8 = 78;
+const CONSUMER_GROUP: u8 = 111;
+const CONSUMER_MEMBER: u8 = 112;
+const CONSUMER_SUBSCRIPTION: u8 = 113;
+const SHARE_GROUP: u8 = 119;
+const SHARE_MEMBER: u8 = 120;
+const SHARE_PARTITION: u8 = 121;
 const ACL: u8 = 100;
 const SCRAM_CREDENTIAL: u8 = 101;
 const DECOY_KEY: u8 = 102;

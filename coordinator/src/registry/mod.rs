@@ -6,6 +6,7 @@
 pub(crate) mod adoption;
 pub mod brokers;
 pub mod configs;
+pub(crate) mod consumers;
 pub mod context;
 pub mod coordinators;
 pub mod durability;
@@ -30,6 +31,7 @@ mod replicas;
 pub(crate) mod resources;
 pub(crate) mod revocations;
 mod security;
+pub(crate) mod shares;
 pub mod state;
 pub mod tokens;
 mod topic_values;
@@ -91,6 +93,7 @@ pub enum Outcome {
     AlteredSecurity(Vec<SecurityResult>),
     Admitted(tokens::Admitted),
     Producer(ProducerResponse),
+    Shares(Vec<thalweg_proto::v1::ShareResult>),
     AddedToTransaction(AddToTransactionResponse),
     /// Transactional ids were checked for expiry at this time.
     CheckedExpiry(Timestamp),
@@ -260,6 +263,8 @@ pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Re
         Kind::MarkSynced(command) => durability::mark_synced(state, command),
         Kind::AlterIsr(request) => isr::alter(state, context, request),
         Kind::AllocateProducerIds(command) => producer_ids::allocate(state, command),
+        Kind::ChangeConsumerGroup(command) => consumers::change(state, context, command),
+        Kind::ExpireUnsubscribed(command) => offsets::expire_unsubscribed(state, context, command),
         Kind::SaveGeneration(command) => groups::save_generation(state, context, command),
         Kind::SaveAssignment(command) => groups::save_assignment(state, command),
         Kind::ReplaceMember(command) => groups::replace_member(state, command),
@@ -268,6 +273,10 @@ pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Re
             Some(action) => transactions::decide(state, context, action),
             None => (Outcome::Refused(error(ErrorCode::InvalidRequest, "no request")), Vec::new()),
         },
+        Kind::Share(command) => shares::decide(state, context, command),
+        Kind::DeleteGroup(command) if state.has_share_group(&command.group_id) => {
+            shares::delete_group(state, &command.group_id)
+        }
         Kind::DeleteGroup(command) => groups::delete(state, &command.group_id),
         Kind::DeleteOffsets(command) => offsets::delete(state, command),
         Kind::ExpireOffsets(command) => offsets::expire(state, context, command),

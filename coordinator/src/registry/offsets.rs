@@ -5,19 +5,19 @@ use std::collections::BTreeSet;
 use thalweg_model::{ErrorCode, mutant};
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    DeleteOffsets, DeleteOffsetsResponse, DeletedOffset, ExpireOffsets, GroupCommit, GroupCommitResult, GroupRecord,
-    KafkaError, OffsetRecord, OffsetRemoved, Record,
+    DeleteOffsets, DeleteOffsetsResponse, DeletedOffset, ExpireOffsets, ExpireUnsubscribed, GroupCommit,
+    GroupCommitResult, GroupRecord, KafkaError, OffsetRecord, OffsetRemoved, Record,
 };
 
 use super::context::Context;
 use super::groups::{find_member, group_record, removed};
 use super::state::{CommittedOffset, State, id_bytes};
-use super::{Outcome, error, ok};
+use super::{Outcome, consumers, error, ok};
 
 /// Commits offsets of one group. The member and its generation must be the stored ones; without a member, the group must
 /// be empty or new.
 pub fn commit(state: &State, context: &Context, commit: &GroupCommit) -> (Outcome, Vec<Record>) {
-    if let Err(refused) = check_member(state.group(&commit.group_id), commit) {
+    if let Err(refused) = check_committer(state, commit) {
         let errors = commit.offsets.iter().map(|_| refused.clone()).collect();
         return (Outcome::Committed(GroupCommitResult { errors }), Vec::new());
     }
@@ -104,7 +104,7 @@ pub fn delete(state: &State, command: &DeleteOffsets) -> (Outcome, Vec<Record>) 
 pub fn expire(state: &State, context: &Context, command: &ExpireOffsets) -> (Outcome, Vec<Record>) {
     let mut records = Vec::new();
     let staged = state.transactions().staged();
-    for group_id in &command.group_ids {
+    for group_id in command.group_ids.iter().filter(|id| !state.consumers.has_members(id)) {
         let Some(group) = state.group(group_id).filter(|group| group.members.is_empty()) else { continue };
         let since = |committed: &CommittedOffset| match group.protocol_type.is_empty() {
             true => committed.committed_at_ms,
@@ -122,7 +122,29 @@ pub fn expire(state: &State, context: &Context, command: &ExpireOffsets) -> (Out
             }
         }
         if kept == 0 && is_old(group.changed_at_ms) && !staged.has_group(group_id) {
+            records.extend(state.consumers.removals(group_id));
             records.push(removed(group_id));
+        }
+    }
+    (Outcome::Done, records)
+}
+
+/// Removes a live group's old offsets of topics that it no longer subscribes to (KIP-496).
+pub(super) fn expire_unsubscribed(
+    state: &State,
+    context: &Context,
+    command: &ExpireUnsubscribed,
+) -> (Outcome, Vec<Record>) {
+    let id = &command.group_id;
+    // A later generation may subscribe to the topics again.
+    let offsets = state.offsets_of(id).filter(|_| state.last_generation(id) == command.generation_id);
+    let mut records = Vec::new();
+    for topic in &command.topics {
+        for (partition, committed) in offsets.and_then(|offsets| offsets.get(topic)).into_iter().flatten() {
+            let age_ms = context.time.0.saturating_sub(committed.committed_at_ms);
+            if age_ms >= command.retention_ms && !is_unstable(state, id, topic, *partition) {
+                records.push(removal(id, topic, *partition));
+            }
         }
     }
     (Outcome::Done, records)
@@ -144,6 +166,15 @@ pub fn removals(state: &State, group_id: &str) -> Vec<Record> {
     topics
         .flat_map(|(topic, partitions)| partitions.keys().map(|partition| removal(group_id, topic, *partition)))
         .collect()
+}
+
+/// [`check_member`] for a group of any type.
+pub(crate) fn check_committer(state: &State, commit: &GroupCommit) -> Result<(), KafkaError> {
+    consumers::check_not_share(state, &commit.group_id)?;
+    match state.consumers.get(&commit.group_id) {
+        Some(group) => group.check_commit(state, commit),
+        None => check_member(state.group(&commit.group_id), commit),
+    }
 }
 
 /// Whether the registries know this member at this generation, or no member is needed.

@@ -7,8 +7,8 @@
 use thalweg_model::{NodeId, Timestamp};
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    BrokerRecord, FeatureRecord, GroupRecord, NodeIdsRecord, OffsetRecord, PartitionRecord, ProducerIdsRecord, Record,
-    RecoveryRecord, RegisterBrokerRequest,
+    BrokerRecord, ConsumerGroupRecord, FeatureRecord, GroupRecord, NodeIdsRecord, OffsetRecord, PartitionRecord,
+    ProducerIdsRecord, Record, RecoveryRecord, RegisterBrokerRequest, SharePartitionRecord,
 };
 
 use super::state::State;
@@ -106,9 +106,16 @@ fn reset(kind: Kind, epoch_floor: i32, now: Timestamp) -> Option<Kind> {
             changed_at_ms: now.0,
             ..group
         })),
+        Kind::ConsumerGroup(group) => {
+            Some(Kind::ConsumerGroup(ConsumerGroupRecord { assignment_epoch: epoch_floor, ..group }))
+        }
+        Kind::ConsumerMember(_) | Kind::ConsumerSubscription(_) => None,
         Kind::Offset(offset) => Some(Kind::Offset(OffsetRecord { committed_at_ms: now.0, ..offset })),
         Kind::TransactionalId(record) => Some(Kind::TransactionalId(transactions::retired(record, now))),
         Kind::StagedOffset(_) => None,
+        Kind::ShareGroup(_) => Some(kind),
+        Kind::ShareMember(_) => None,
+        Kind::SharePartition(record) => Some(Kind::SharePartition(SharePartitionRecord { claim: 0, ..record })),
         // A token may have been revoked since, and a plan cancelled.
         Kind::Token(_) | Kind::Plan(_) => None,
         Kind::Cluster(_)

@@ -12,8 +12,10 @@ use thalweg_proto::v1::{
     RevocationRecord, TokenRecord, TopicRecord,
 };
 
+use super::consumers::ConsumerGroups;
 use super::election::Partition;
 use super::security::Security;
+use super::shares::table::ShareTable;
 use super::transactions::Transactions;
 
 /// The registries. Only [`State::replay`] changes them, so records are all that a copy needs.
@@ -28,6 +30,7 @@ pub struct State {
     accepted_losses: BTreeMap<(TopicId, i32), AcceptedLossRecord>,
     configs: BTreeMap<(i32, String), BTreeMap<String, String>>,
     groups: BTreeMap<String, GroupRecord>,
+    pub(crate) consumers: ConsumerGroups,
     offsets: BTreeMap<String, GroupOffsets>,
     next_producer_id: i64,
     coordinators: BTreeMap<u64, CoordinatorRecord>,
@@ -36,6 +39,7 @@ pub struct State {
     revocations: BTreeMap<String, i64>,
     node_ids: NodeIdsRecord,
     recovery: Option<RecoveryRecord>,
+    pub(crate) shares: ShareTable,
     transactions: Transactions,
     pub(super) security: Security,
 }
@@ -147,6 +151,10 @@ impl State {
         self.groups.iter().map(|(id, group)| (id.as_str(), group))
     }
 
+    pub(crate) fn has_share_group(&self, id: &str) -> bool {
+        self.shares.group(id).is_some()
+    }
+
     pub fn offsets_of(&self, group: &str) -> Option<&GroupOffsets> {
         self.offsets.get(group)
     }
@@ -254,6 +262,9 @@ impl State {
             Kind::GroupRemoved(removed) => {
                 self.groups.remove(&removed.group_id);
             }
+            Kind::ConsumerGroup(record) => self.consumers.replay_group(record),
+            Kind::ConsumerMember(record) => self.consumers.replay_member(record),
+            Kind::ConsumerSubscription(record) => self.consumers.replay_subscription(record),
             Kind::Offset(offset) => self.replay_offset(offset),
             Kind::Coordinator(node) => {
                 self.coordinators.insert(node.id, node.clone());
@@ -269,6 +280,9 @@ impl State {
                 self.tokens.remove(&removed.id);
             }
             Kind::Recovery(recovery) => self.recovery = Some(recovery.clone()),
+            Kind::ShareGroup(record) => self.shares.replay_group(record),
+            Kind::ShareMember(record) => self.shares.replay_member(record),
+            Kind::SharePartition(record) => self.shares.replay_partition(record)?,
             Kind::TransactionalId(record) => self.transactions.replay_id(record),
             Kind::TransactionalIdRemoved(removed) => self.transactions.remove_id(&removed.transactional_id),
             Kind::TransactionPartition(record) => self.transactions.replay_partition(record)?,
@@ -363,12 +377,14 @@ impl State {
             .chain(self.config_records())
             .chain(ids)
             .chain(groups)
+            .chain(self.consumers.records())
             .chain(self.offset_records())
             .chain(self.coordinators.values().map(|node| Kind::Coordinator(node.clone())))
             .chain(self.plan.iter().cloned().map(Kind::Plan))
             .chain(self.tokens.values().cloned().map(Kind::Token))
             .chain((self.node_ids != NodeIdsRecord::default()).then_some(Kind::NodeIds(self.node_ids)))
             .chain(self.recovery.iter().cloned().map(Kind::Recovery))
+            .chain(self.shares.records())
             .chain(self.transactions.records())
             .chain(self.security.records())
             .chain(self.revocations.iter().map(|(role, until_ms)| {
@@ -448,6 +464,9 @@ pub fn is_fed(record: &Record) -> bool {
             Kind::ProducerIds(_)
             | Kind::Group(_)
             | Kind::GroupRemoved(_)
+            | Kind::ConsumerGroup(_)
+            | Kind::ConsumerMember(_)
+            | Kind::ConsumerSubscription(_)
             | Kind::Offset(_)
             | Kind::OffsetRemoved(_)
             | Kind::Coordinator(_)
@@ -456,6 +475,9 @@ pub fn is_fed(record: &Record) -> bool {
             | Kind::TransactionalId(_)
             | Kind::TransactionalIdRemoved(_)
             | Kind::TransactionPartition(_)
+            | Kind::ShareGroup(_)
+            | Kind::ShareMember(_)
+            | Kind::SharePartition(_)
             | Kind::StagedOffset(_)
             | Kind::Recovery(_)
             | Kind::NodeIds(_),

@@ -16,10 +16,14 @@ pub(super) fn check(
 ) -> Result<TopicConfig, KafkaError> {
     let config =
         TopicConfig::from_overrides(after).map_err(|cause| error(ErrorCode::InvalidConfig, cause.to_string()))?;
+    let takes_dead_letters = after.get(DEAD_LETTERS).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+    if takes_dead_letters && state.feature_level(features::VERSION) < thalweg_proto::LEVEL_OF_ASSIGNMENT {
+        return Err(not_finalized(DEAD_LETTERS, thalweg_proto::LEVEL_OF_ASSIGNMENT));
+    }
     if state.feature_level(features::VERSION) < LEVEL {
         after.keys().try_for_each(|key| check_key(state, key))?;
         if !config.cleanup_policy.delete && !config.cleanup_policy.compact {
-            return Err(not_finalized("an empty cleanup.policy"));
+            return Err(not_finalized("an empty cleanup.policy", LEVEL));
         }
         return Ok(config);
     }
@@ -35,19 +39,20 @@ pub(super) fn check(
 /// Refuses a key that older coordinators do not know, while they may still apply the same entry.
 pub(super) fn check_key(state: &State, key: &str) -> Result<(), KafkaError> {
     if topic_config::is_fixed(key) && state.feature_level(features::VERSION) < LEVEL {
-        return Err(not_finalized(key));
+        return Err(not_finalized(key, LEVEL));
     }
     Ok(())
 }
 
-fn not_finalized(subject: &str) -> KafkaError {
+fn not_finalized(subject: &str, level: u32) -> KafkaError {
     let message = format!(
-        "{subject} needs level {LEVEL} of thalweg.version: upgrade every node, then run `thalweg cluster upgrade finalize`"
+        "{subject} needs level {level} of thalweg.version: upgrade every node, then run `thalweg cluster upgrade finalize`"
     );
     error(ErrorCode::InvalidConfig, message)
 }
 
 /// From this level on, topics know every key of Kafka 4.4.
 const LEVEL: u32 = thalweg_proto::LEVEL_OF_COMPACTION;
+const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 const MIN_LAG: &str = "min.compaction.lag.ms";
 const MAX_LAG: &str = "max.compaction.lag.ms";

@@ -297,6 +297,7 @@ fn removal(state: &State, name: &str, id: TopicId) -> Vec<Record> {
     for key in state.config(Resource::Topic, name).into_iter().flat_map(BTreeMap::keys) {
         records.push(config_record(name, key, None));
     }
+    records.extend(super::shares::topic_removals(state, id));
     let removed = TopicRemoved { name: name.to_owned(), topic_id: id_bytes(id) };
     records.push(Record { kind: Some(Kind::TopicRemoved(removed)) });
     records

@@ -1,4 +1,4 @@
-//! Calls on many groups at once: commits, deletions; and the expiry of what empty groups keep.
+//! Calls on many groups at once: commits, deletions; and the expiry of offsets.
 
 use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::v1;
@@ -11,8 +11,9 @@ use thalweg_proto::v1::{
 
 use super::brokers::refusal;
 use super::{Effect, Purpose, Reply, Session, Ticket};
+use crate::registry::consumers::PROTOCOL_TYPE;
 use crate::registry::state::State;
-use crate::registry::{Outcome, error, ok};
+use crate::registry::{Outcome, error, features, ok};
 
 /// An answer whose parts come one by one.
 pub(super) struct Gathered {
@@ -66,9 +67,11 @@ impl Session {
         let mut parts = Vec::with_capacity(request.group_ids.len());
         let mut proposed = Vec::new();
         for (position, group_id) in request.group_ids.into_iter().enumerate() {
-            let refused = if self.groups.get(&group_id).is_some_and(|group| group.has_members()) {
+            let refused = if self.groups.get(&group_id).is_some_and(|group| group.has_members())
+                || self.consumers.epoch_with_members(&group_id).is_some()
+            {
                 Some(error(ErrorCode::NonEmptyGroup, format!("group '{group_id}' has members; stop them first")))
-            } else if state.group(&group_id).is_none() {
+            } else if state.group(&group_id).is_none() && !state.has_share_group(&group_id) {
                 Some(error(ErrorCode::GroupIdNotFound, format!("there is no group '{group_id}'")))
             } else {
                 proposed.push((position, DeleteGroup { group_id: group_id.clone() }));
@@ -98,8 +101,10 @@ impl Session {
         }
         let mut refused = Vec::new();
         let mut allowed = topics;
-        if let Some(group) = self.groups.get(&group_id).filter(|group| group.has_members()) {
-            if group.protocol_type() != Some(CONSUMER) {
+        let classic = self.groups.get(&group_id).filter(|group| group.has_members());
+        let assigned = self.consumers.subscribed_topics(&group_id);
+        if classic.is_some() || assigned.is_some() {
+            if classic.is_some_and(|group| group.protocol_type() != Some(PROTOCOL_TYPE)) {
                 let message = format!("group '{group_id}' has members that are no consumers; stop them first");
                 let answer = DeleteOffsetsResponse {
                     error: Some(error(ErrorCode::NonEmptyGroup, message)),
@@ -108,7 +113,7 @@ impl Session {
                 out.push(Effect::Reply(ticket, Reply::DeleteOffsets(answer)));
                 return;
             }
-            let topics = group.subscribed_topics();
+            let topics = assigned.or_else(|| classic?.subscribed_topics());
             let (subscribed, others): (Vec<_>, Vec<_>) = allowed
                 .into_iter()
                 .partition(|topic| topics.as_ref().is_none_or(|names| names.contains(topic.topic.as_str())));
@@ -199,7 +204,7 @@ impl Session {
             return Err(error(ErrorCode::InvalidGroupId, "a group id cannot be empty; set group.id"));
         }
         check_size(&commit.group_id, commit.offsets.len())?;
-        self.groups.check_commit(now, state, commit)
+        self.consumers.check_commit(state, commit).unwrap_or_else(|| self.groups.check_commit(now, state, commit))
     }
 
     /// Removes the offsets whose metadata is too large. Returns, for each offset given, its error if it was removed.
@@ -221,9 +226,37 @@ impl Session {
         })
     }
 
-    /// Looks for groups without members whose time may be over (REPLICATION Q4).
-    pub(super) fn expire_offsets(&mut self, state: &State, out: &mut Vec<Effect>) {
+    /// The topics with offsets that no member of a live group subscribes to, if there are any and the subscriptions are settled.
+    fn unsubscribed(&self, state: &State, id: &str) -> Option<v1::ExpireUnsubscribed> {
+        let classic =
+            self.groups.get(id).filter(|group| group.is_stable() && group.protocol_type() == Some(PROTOCOL_TYPE));
+        let (generation_id, subscribed) = match classic {
+            Some(group) => (group.generation(), group.subscribed_topics()?),
+            None => (self.consumers.epoch_with_members(id)?, self.consumers.subscribed_topics(id)?),
+        };
+        let topics: Vec<_> =
+            state.offsets_of(id)?.keys().filter(|topic| !subscribed.contains(topic.as_str())).cloned().collect();
+        let retention_ms = self.settings.offsets_retention_ms;
+        (!topics.is_empty()).then(|| v1::ExpireUnsubscribed {
+            group_id: id.to_owned(),
+            generation_id,
+            topics,
+            retention_ms,
+        })
+    }
+
+    /// Proposes the expiry of empty groups' offsets, and of live groups' offsets of other topics (REPLICATION Q4).
+    pub(super) fn expire_offsets(&mut self, now: MonoTime, state: &State, out: &mut Vec<Effect>) {
+        if state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_ASSIGNMENT {
+            for (id, _) in state.groups() {
+                self.refresh_consumers(now, state, id);
+                if let Some(command) = self.unsubscribed(state, id) {
+                    self.propose(Purpose::Unwatched, Kind::ExpireUnsubscribed(command), out);
+                }
+            }
+        }
         let empty = state.groups().filter(|(id, stored)| stored.members.is_empty() && self.groups.get(id).is_none());
+        let empty = empty.filter(|(id, _)| self.consumers.state_name(id).is_none());
         let ids: Vec<String> = empty.map(|(id, _)| id.to_owned()).collect();
         for chunk in ids.chunks(EXPIRE_AT_ONCE) {
             let command = ExpireOffsets { group_ids: chunk.to_vec(), retention_ms: self.settings.offsets_retention_ms };
@@ -244,5 +277,4 @@ fn check_size(group_id: &str, offset_count: usize) -> Result<(), KafkaError> {
 }
 
 const GROUP_ID_COPIES_BYTES_MAX: usize = 128 << 20;
-const CONSUMER: &str = "consumer";
 const EXPIRE_AT_ONCE: usize = 1_000;

@@ -12,6 +12,7 @@
 //! outcome, timers stand still. Heartbeats and commits are answered from the phase before.
 
 mod barrier;
+mod conversion;
 mod join;
 mod leave;
 mod member;
@@ -29,7 +30,8 @@ use thalweg_proto::v1::{
 };
 
 use member::{Member, Waiter};
-use roster::{PendingIds, Roster};
+pub(super) use roster::PendingIds;
+use roster::Roster;
 
 use super::journal::Note;
 use super::{Reply, Ticket, subscription};
@@ -160,8 +162,14 @@ impl Group {
         let first = group.members.keys().next().cloned();
         group.leader = stored.leader_id.clone().filter(|id| group.members.contains_key(id)).or(first);
         let sync_deadline = now.plus_ms(group.rebalance_timeout_ms());
-        group.phase =
-            if stored.assigned { Phase::Stable { sync_deadline } } else { Phase::Completing { sync_deadline } };
+        group.phase = if stored.leader_id.is_none() {
+            // It was a consumer group. A rebalance makes one member the leader, which then watches the topics.
+            Phase::Preparing { deadline: sync_deadline, initial: None }
+        } else if stored.assigned {
+            Phase::Stable { sync_deadline }
+        } else {
+            Phase::Completing { sync_deadline }
+        };
         group
     }
 
@@ -441,7 +449,7 @@ pub(super) fn refused_sync(refused: KafkaError) -> Reply {
 }
 
 /// JoinGroup version from which a member joins in two steps (KIP-394).
-const MEMBER_ID_REQUIRED_SINCE: i32 = 4;
+pub(super) const MEMBER_ID_REQUIRED_SINCE: i32 = 4;
 /// JoinGroup version from which a leader can be told not to assign (KIP-814).
 const SKIP_ASSIGNMENT_SINCE: i32 = 9;
 /// How long a new member may wait at the barrier; Kafka's value.

@@ -1,4 +1,4 @@
-//! All groups that have members, and when each of them is to be looked at.
+//! All classic groups that have members, and when each of them is to be looked at.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +9,9 @@ use thalweg_proto::v1::{
 };
 
 use super::group::{Cx, Group, GroupCall, GroupEffect, refused_join, refused_sync};
-use super::journal::Journals;
+use super::journal::{Journals, Note};
 use super::{Effect, Purpose, Reply, Session, Ticket};
+use crate::registry::consumers::{PROTOCOL_TYPE, check_not_share, unknown_member};
 use crate::registry::state::State;
 use crate::registry::{Machine, Outcome, error, offsets, ok};
 use crate::settings::CoordinatorSettings;
@@ -38,11 +39,33 @@ impl Groups {
             rebalances: 0,
             journals: Journals::new(now),
         };
-        for (id, stored) in state.groups().filter(|(_, stored)| !stored.members.is_empty()) {
-            groups.groups.insert(id.to_owned(), Group::restore(stored, now));
-            groups.schedule(id);
+        for (id, _) in state.groups() {
+            groups.load(now, state, id);
         }
         groups
+    }
+
+    /// Restores a stored classic group with members, unless it is here.
+    pub fn load(&mut self, now: MonoTime, state: &State, id: &str) {
+        if let Some(stored) = state.group(id).filter(|stored| !stored.members.is_empty() && self.get(id).is_none()) {
+            self.groups.insert(id.to_owned(), Group::restore(stored, now));
+            self.schedule(id);
+        }
+    }
+
+    /// Drops a group that becomes a consumer group. Its waiting members are told to join again.
+    pub fn dissolve(&mut self, id: &str, out: &mut Vec<Effect>) {
+        for (ticket, reply) in self.groups.remove(id).map(Group::dissolve).unwrap_or_default() {
+            self.waiting.remove(&ticket);
+            out.push(Effect::Reply(ticket, reply));
+        }
+        self.schedule(id);
+    }
+
+    /// Adds a consumer group's notes to the journal.
+    pub fn record(&mut self, now: MonoTime, id: &str, notes: Vec<Note>) {
+        self.rebalances += notes.iter().filter(|note| matches!(note, Note::Targeted { .. })).count() as u64;
+        self.journals.take(now, id, notes);
     }
 
     pub fn count(&self) -> usize {
@@ -84,7 +107,7 @@ impl Groups {
         match self.groups.get_mut(&commit.group_id) {
             // It knows more than the registries: who has left since the last generation, also if nobody is left.
             Some(group) => group.check_commit(now, commit),
-            None => offsets::check_member(state.group(&commit.group_id), commit),
+            None => offsets::check_committer(state, commit),
         }
     }
 
@@ -147,15 +170,20 @@ impl Session {
         out: &mut Vec<Effect>,
     ) {
         let state = machine.state();
-        if let Some(refused) = self.enter(state, &call) {
-            out.push(Effect::Reply(ticket, refused));
-            return;
+        if let GroupCall::Join { request, .. } = &call
+            && let Err(refused) = self.check_join(state, request)
+        {
+            return out.push(Effect::Reply(ticket, refused_join(&request.member_id, refused)));
         }
         let id = match &call {
             GroupCall::Join { request, .. } => request.group_id.clone(),
             GroupCall::Sync(request) => request.group_id.clone(),
             GroupCall::Leave(request) => request.group_id.clone(),
         };
+        let Some(call) = self.offer_to_consumers(now, machine, &id, ticket, call, out) else { return };
+        if let Some(refused) = self.enter(state, &call) {
+            return out.push(Effect::Reply(ticket, refused));
+        }
         self.groups.waiting.insert(ticket, id.clone());
         let step = |group: &mut Group, cx: &mut Cx<'_>| group.call(cx, ticket, call);
         let effects = self.groups.step(now, &self.settings, state, &id, step);
@@ -166,9 +194,6 @@ impl Session {
     fn enter(&mut self, state: &State, call: &GroupCall) -> Option<Reply> {
         match call {
             GroupCall::Join { request, .. } => {
-                if let Err(refused) = self.check_join(request) {
-                    return Some(refused_join(&request.member_id, refused));
-                }
                 if self.groups.groups.contains_key(&request.group_id) {
                     return None;
                 }
@@ -196,10 +221,12 @@ impl Session {
         }
     }
 
-    fn check_join(&self, request: &JoinRequest) -> Result<(), KafkaError> {
+    fn check_join(&self, state: &State, request: &JoinRequest) -> Result<(), KafkaError> {
         if request.group_id.is_empty() {
             return Err(no_group_id());
         }
+        check_not_share(state, &request.group_id)
+            .map_err(|refused| error(ErrorCode::InconsistentGroupProtocol, refused.message))?;
         let (min, max) = (self.settings.group_min_session_timeout_ms, self.settings.group_max_session_timeout_ms);
         if !(min..=max).contains(&request.session_timeout_ms) {
             let message = format!(
@@ -254,14 +281,12 @@ impl Session {
     pub(super) fn describe(&self, state: &State, request: &DescribeRequest) -> DescribeResponse {
         let groups = request.group_ids.iter();
         let described = groups.map(|id| match (self.groups.get(id), state.group(id)) {
+            _ if self.is_consumer_group(state, id) || state.has_share_group(id) => {
+                described_dead(id, format!("group '{id}' is not a classic group"))
+            }
             (Some(group), stored) if group.has_members() || stored.is_none() => described(id, group),
             (_, Some(stored)) => described_empty(id, stored),
-            (_, None) => DescribedGroup {
-                group_id: id.clone(),
-                error: Some(error(ErrorCode::GroupIdNotFound, format!("there is no group '{id}'"))),
-                state: "Dead".to_owned(),
-                ..DescribedGroup::default()
-            },
+            (_, None) => described_dead(id, format!("there is no group '{id}'")),
         });
         DescribeResponse { groups: described.collect() }
     }
@@ -273,21 +298,23 @@ impl Session {
             self.groups.groups.keys().map(|id| (id.as_str(), None)).filter(|(id, _)| state.group(id).is_none());
         for (id, stored) in stored.chain(only_here) {
             let here = self.groups.get(id);
-            let name = here.map_or("Empty", Group::state_name);
+            let name = self.consumers.state_name(id).or(here.map(Group::state_name)).unwrap_or("Empty");
+            let group_type = if self.is_consumer_group(state, id) { PROTOCOL_TYPE } else { CLASSIC };
             let protocol = stored.map(|stored| stored.protocol_type.as_str());
             let protocol = here.and_then(Group::protocol_type).or(protocol).unwrap_or_default();
             let matches = |wanted: &[String], own: &str| {
                 wanted.is_empty() || wanted.iter().any(|one| one.eq_ignore_ascii_case(own))
             };
-            if matches(&request.states, name) && matches(&request.types, CLASSIC) {
+            if matches(&request.states, name) && matches(&request.types, group_type) {
                 groups.push(ListedGroup {
                     group_id: id.to_owned(),
                     protocol_type: protocol.to_owned(),
                     state: name.to_owned(),
-                    group_type: CLASSIC.to_owned(),
+                    group_type: group_type.to_owned(),
                 });
             }
         }
+        groups.extend(super::shares::list(state, request));
         groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
         ListResponse { error: Some(ok()), groups }
     }
@@ -320,6 +347,15 @@ fn no_group_id() -> KafkaError {
     error(ErrorCode::InvalidGroupId, "a group id cannot be empty; set group.id")
 }
 
+fn described_dead(id: &str, message: String) -> DescribedGroup {
+    DescribedGroup {
+        group_id: id.to_owned(),
+        error: Some(error(ErrorCode::GroupIdNotFound, message)),
+        state: "Dead".to_owned(),
+        ..DescribedGroup::default()
+    }
+}
+
 fn described_empty(id: &str, stored: &GroupRecord) -> DescribedGroup {
     DescribedGroup {
         group_id: id.to_owned(),
@@ -329,10 +365,6 @@ fn described_empty(id: &str, stored: &GroupRecord) -> DescribedGroup {
         generation_id: stored.generation_id,
         ..DescribedGroup::default()
     }
-}
-
-fn unknown_member(group_id: &str, member_id: &str) -> KafkaError {
-    error(ErrorCode::UnknownMemberId, format!("group '{group_id}' has no member '{member_id}'; join it again"))
 }
 
 const CLASSIC: &str = "classic";

@@ -36,6 +36,17 @@ pub(super) enum Note {
     },
     /// Everybody may know their partitions.
     Assigned(Vec<(Who, Bytes)>),
+    /// A consumer group needs a new target. The member is empty if no member is the cause.
+    Changed(&'static str, Who),
+    /// A consumer group has a new target. `moved` has the first moves.
+    Targeted {
+        epoch: i32,
+        assignor: &'static str,
+        moved: Vec<MovedPartition>,
+        moved_count: u32,
+    },
+    /// All members of a consumer group have their targets, of these sizes.
+    Reconciled(Vec<(Who, u32)>),
 }
 
 /// A member, as people know it.
@@ -57,6 +68,8 @@ pub(super) enum Departure {
     MissedBarrier,
     /// It was told its generation and never asked for its partitions.
     NeverSynced,
+    /// A consumer group's member exceeded its rebalance timeout.
+    RebalanceTimedOut,
 }
 
 /// The journals of all groups.
@@ -149,6 +162,7 @@ impl Journal {
                     Departure::Left(reason) => ("left", reason),
                     Departure::SessionExpired => ("session expired", String::new()),
                     Departure::MissedBarrier => ("did not join again in time", String::new()),
+                    Departure::RebalanceTimedOut => ("did not give up partitions in time", String::new()),
                     Departure::NeverSynced => ("never asked for its partitions", String::new()),
                 };
                 self.cause(now, Cause { kind, member, reason: shortened(reason) });
@@ -169,6 +183,18 @@ impl Journal {
                     self.assigned(now, Vec::new());
                 }
             }
+            Note::Changed(kind, member) => self.cause(now, Cause { kind, member, reason: String::new() }),
+            Note::Targeted { epoch, assignor, moved, moved_count } => {
+                self.owners = None;
+                let entry = self.entry(now);
+                entry.closed_at = Some(now);
+                entry.generation_id = epoch;
+                entry.protocol = format!("consumer/{assignor}");
+                entry.moved.extend(moved);
+                entry.moved.truncate(MOVED_MAX);
+                entry.moved_count = entry.moved_count.saturating_add(moved_count);
+            }
+            Note::Reconciled(members) => self.finish(now, members),
             Note::Assigned(assignments) => self.assigned(now, assignments),
         }
     }
@@ -227,11 +253,16 @@ impl Journal {
             }
         }
         self.owners = owners;
-        let Some(mut entry) = self.open.take() else { return };
-        entry.assigned_at = Some(now);
+        let Some(entry) = &mut self.open else { return };
         entry.moved_count = u32::try_from(moved.len()).unwrap_or(u32::MAX);
         moved.truncate(MOVED_MAX);
         entry.moved = moved;
+        self.finish(now, members);
+    }
+
+    fn finish(&mut self, now: MonoTime, mut members: Vec<(Who, u32)>) {
+        let Some(mut entry) = self.open.take() else { return };
+        entry.assigned_at = Some(now);
         members.truncate(MEMBERS_MAX);
         entry.members = members;
         if self.done.len() == ENTRIES_MAX {
@@ -328,8 +359,8 @@ const GROUPS_MAX: usize = 1_000;
 const ENTRIES_MAX: usize = 20;
 /// Members named as causes of one rebalance, and as its outcome.
 const CAUSES_MAX: usize = 50;
-const MEMBERS_MAX: usize = 100;
-const MOVED_MAX: usize = 100;
+pub(super) const MEMBERS_MAX: usize = 100;
+pub(super) const MOVED_MAX: usize = 100;
 const OWNERS_MAX: usize = 10_000;
 const REASON_CHARACTERS_MAX: usize = 200;
 

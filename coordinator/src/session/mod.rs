@@ -5,6 +5,7 @@
 
 mod brokers;
 mod commits;
+mod consumer;
 mod group;
 mod groups;
 mod growth;
@@ -13,6 +14,7 @@ mod levels;
 mod markers;
 mod plans;
 mod progress;
+mod shares;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -82,6 +84,12 @@ pub enum Call {
     Describe(v1::DescribeRequest),
     List(v1::ListRequest),
     Explain(v1::ExplainRequest),
+    ShareHeartbeat(v1::ShareHeartbeatRequest),
+    DescribeShareGroup(String),
+    ConsumerHeartbeats(v1::ConsumerHeartbeats),
+    DescribeConsumers(v1::DescribeConsumersRequest),
+    RebalanceConsumers(v1::RebalanceConsumersRequest),
+    ReportLoad(v1::LoadReport),
     /// Of brokers only.
     DescribeLevels,
     /// Every coordinator can do the level.
@@ -115,10 +123,15 @@ impl Call {
             | Call::List(_)
             | Call::Explain(_)
             | Call::DescribeLevels
+            | Call::ShareHeartbeat(_)
+            | Call::DescribeShareGroup(_)
             | Call::PollMarkers { .. }
             | Call::ReportMarkers(_)
             | Call::Transaction(Action::Add(_))
             | Call::RaiseLevel { .. } => true,
+            Call::DescribeConsumers(_) | Call::ReportLoad(_) => true,
+            // A repeated partial heartbeat could be fenced. After an error, the client sends a full one.
+            Call::ConsumerHeartbeats(_) | Call::RebalanceConsumers(_) => false,
             Call::Leave(_) | Call::Commit(_) | Call::Delete(_) | Call::DeleteOffsets(_) | Call::Transaction(_) => false,
         }
     }
@@ -130,6 +143,11 @@ impl Call {
     pub fn needs_lease_only(&self) -> bool {
         match self {
             Call::Heartbeat(_) | Call::Commit(_) => true,
+            Call::ShareHeartbeat(_) => true,
+            Call::DescribeShareGroup(_) => false,
+            // Partitions are granted only through the log (Q6).
+            Call::ConsumerHeartbeats(_) | Call::ReportLoad(_) => true,
+            Call::DescribeConsumers(_) | Call::RebalanceConsumers(_) => false,
             // Decisions go through the log, and partitions ignore an outdated transaction number or marker (T1, T3).
             Call::Transaction(_) | Call::PollMarkers { .. } | Call::ReportMarkers(_) => true,
             Call::ReportUnreachable(_)
@@ -173,6 +191,12 @@ pub enum Reply {
     Describe(v1::DescribeResponse),
     List(v1::ListResponse),
     Explain(v1::ExplainResponse),
+    ShareHeartbeat(v1::ShareHeartbeatResponse),
+    DescribeShareGroup(v1::DescribedShareGroup),
+    ConsumerHeartbeats(v1::ConsumerHeartbeatResults),
+    DescribeConsumers(v1::DescribeConsumersResponse),
+    RebalanceConsumers(v1::RebalanceConsumersResponse),
+    ReportLoad,
     DescribeLevels(Vec<v1::NodeLevels>),
     RaiseLevel(v1::RaiseLevelResponse),
     Transaction(Outcome),
@@ -198,6 +222,7 @@ enum Purpose {
     },
     /// A group waits for it: its barrier closes, or its assignment is stored.
     Group(String),
+    ConsumerGroup(String),
     /// Part `position` of a call on many groups.
     Part {
         call: Ticket,
@@ -220,6 +245,7 @@ enum Purpose {
     },
     /// Reads the clock of the log, by which transactional ids expire.
     TransactionClock,
+    ShareHeartbeat(shares::Heartbeat),
     Unwatched,
 }
 
@@ -228,6 +254,8 @@ pub struct Session {
     settings: CoordinatorSettings,
     brokers: brokers::BrokerSessions,
     groups: groups::Groups,
+    shares: shares::ShareSessions,
+    consumers: consumer::Consumers,
     plan: plans::PlanRun,
     growth: growth::Growth,
     transactions: transactions::TransactionSessions,
@@ -245,6 +273,8 @@ impl Session {
         Session {
             brokers: brokers::BrokerSessions::restore(machine, &settings, now),
             groups: groups::Groups::restore(machine.state(), now),
+            shares: shares::ShareSessions::restore(machine.state(), now),
+            consumers: consumer::Consumers::restore(machine.state(), now),
             plan: plans::PlanRun::restore(machine, now),
             growth: growth::Growth::restore(&settings, now),
             transactions: transactions::TransactionSessions::restore(machine.state(), now),
@@ -297,12 +327,14 @@ impl Session {
         [brokers, groups, plan, growth, self.transactions.next_deadline(), Some(self.next_preferred)]
             .into_iter()
             .flatten()
+            .chain(self.shares.next_deadline())
+            .chain(self.consumers.next_deadline())
             .fold(self.next_expiry, MonoTime::min)
     }
 
     /// Groups with members.
     pub fn group_count(&self) -> usize {
-        self.groups.count()
+        self.consumers.count() + self.groups.count()
     }
 
     /// Rebalances completed under this leadership.
@@ -316,9 +348,16 @@ impl Session {
             Call::RegisterBroker(request) => self.register_broker(now, machine, ticket, request, out),
             Call::BrokerHeartbeat(request) => self.broker_heartbeat(now, machine, ticket, &request, out),
             Call::Heartbeat(request) => {
-                let errors = request.members.iter().map(|member| self.groups.heartbeat(now, member)).collect();
+                let errors =
+                    request.members.iter().map(|member| self.classic_heartbeat(now, machine, member)).collect();
                 out.push(Effect::Reply(ticket, Reply::Heartbeat(v1::HeartbeatResponse { errors })));
             }
+            Call::ConsumerHeartbeats(request) => self.consumer_heartbeats(now, machine, ticket, request, out),
+            Call::DescribeConsumers(request) => {
+                out.push(Effect::Reply(ticket, self.describe_consumers(now, machine.state(), request)))
+            }
+            Call::RebalanceConsumers(request) => self.rebalance_consumers(now, machine, ticket, &request, out),
+            Call::ReportLoad(report) => out.push(Effect::Reply(ticket, self.report_load(now, &report))),
             Call::Commit(request) => self.commit(now, machine.state(), ticket, request, out),
             Call::Delete(request) => self.delete_groups(machine.state(), ticket, request, out),
             Call::DeleteOffsets(request) => self.delete_offsets(machine.state(), ticket, request, out),
@@ -333,6 +372,10 @@ impl Session {
             Call::Explain(request) => {
                 let answer = self.explain(now, machine.state(), &request);
                 out.push(Effect::Reply(ticket, Reply::Explain(answer)));
+            }
+            Call::ShareHeartbeat(request) => self.share_heartbeat(now, machine, ticket, request, out),
+            Call::DescribeShareGroup(id) => {
+                out.push(Effect::Reply(ticket, Reply::DescribeShareGroup(self.shares.describe(machine, &id))));
             }
             Call::DescribeLevels => {
                 let answer = self.broker_levels(machine);
@@ -378,6 +421,7 @@ impl Session {
                 self.answer_report(machine, suspect, report, out);
             }
             Purpose::Group(id) => self.group_settled(now, machine, &id, &outcome, out),
+            Purpose::ConsumerGroup(id) => self.consumers_settled(now, machine, &id, &outcome, out),
             Purpose::Part { call, position } => self.part_settled(call, position, outcome, out),
             Purpose::DeleteOffsets { call, refused } => self.offsets_deleted(call, refused, outcome, out),
             Purpose::PlanMoves => self.plan_moves_settled(outcome),
@@ -390,6 +434,7 @@ impl Session {
                 self.transaction_settled(now, machine, &transactional_id, call, outcome, out);
             }
             Purpose::TransactionClock => self.transaction_clock_read(now, machine.state(), &outcome, out),
+            Purpose::ShareHeartbeat(heartbeat) => out.push(self.shares.respond(now, machine, heartbeat, outcome)),
             Purpose::Unwatched => {}
         }
     }
@@ -398,12 +443,14 @@ impl Session {
         self.fence_expired(now, machine, out);
         self.probe_silent(machine, out);
         self.tick_groups(now, machine, out);
+        self.expire_share_members(now, machine.state(), out);
+        self.tick_consumers(now, machine, out);
         self.tick_plan(now, machine, out);
         self.tick_growth(now, machine, out);
         self.tick_transactions(now, machine, out);
         if now >= self.next_expiry {
             self.next_expiry = now.plus_ms(u64::from(self.settings.offsets_retention_check_interval_ms));
-            self.expire_offsets(machine.state(), out);
+            self.expire_offsets(now, machine.state(), out);
         }
         if now >= self.next_preferred {
             self.next_preferred = now.plus_ms(u64::from(self.settings.preferred_leader_interval_ms));

@@ -1,48 +1,96 @@
-//! What a consumer subscribes to (KIP-496) and what it was assigned: as far as a coordinator ever looks into either.
+//! The subscriptions and assignments that classic consumers exchange. Each parser returns `None` for other bytes.
+//!
+//! No count sizes an allocation: every item takes some bytes of the input.
 
-/// The topics of a `ConsumerProtocolSubscription`: version i16, then an array of strings; what follows is not looked at.
-///
-/// `None` if the bytes are something else.
-pub(super) fn topics(metadata: &[u8]) -> Option<Vec<&str>> {
-    let mut rest = metadata;
-    let version = i16::from_be_bytes(take(&mut rest)?);
-    if version < 0 {
-        return None;
-    }
-    let count = i32::from_be_bytes(take(&mut rest)?);
-    // No capacity from a count that nobody has checked: each topic takes at least two bytes of what is there.
-    let mut topics = Vec::new();
-    for _ in 0..count.max(0) {
-        let length = usize::try_from(i16::from_be_bytes(take(&mut rest)?)).ok()?;
-        let (name, after) = rest.split_at_checked(length)?;
-        topics.push(std::str::from_utf8(name).ok()?);
-        rest = after;
-    }
-    Some(topics)
+use std::collections::BTreeSet;
+
+use bytes::{BufMut, Bytes};
+
+/// A `ConsumerProtocolSubscription`.
+pub(super) struct Subscription<'a> {
+    pub topics: BTreeSet<&'a str>,
+    pub owned: Vec<(&'a str, i32)>,
+    pub rack: Option<&'a str>,
 }
 
-/// The partitions of a `ConsumerProtocolAssignment`: version i16, then an array of topic and array of i32.
-///
-/// `None` if the bytes are something else.
-pub(super) fn partitions(assignment: &[u8]) -> Option<Vec<(&str, i32)>> {
-    let mut rest = assignment;
-    let version = i16::from_be_bytes(take(&mut rest)?);
-    if version < 0 {
-        return None;
+/// The topics of a subscription, whatever follows them.
+pub(super) fn topics(mut metadata: &[u8]) -> Option<Vec<&str>> {
+    version(&mut metadata)?;
+    names(&mut metadata)
+}
+
+/// Some clients leave out fields that their version has, so those after the topics are optional.
+pub(super) fn parse(mut metadata: &[u8]) -> Option<Subscription<'_>> {
+    let rest = &mut metadata;
+    let version = version(rest)?;
+    let topics = names(rest)?.into_iter().collect();
+    let owned = user_data(rest).filter(|_| version >= 1).and_then(|_| partition_list(rest));
+    let generation = take::<4>(rest).filter(|_| version >= 3 && owned.is_some());
+    let rack = generation.and_then(|_| text(rest)).filter(|rack| !rack.is_empty());
+    Some(Subscription { topics, owned: owned.unwrap_or_default(), rack })
+}
+
+/// The partitions of a `ConsumerProtocolAssignment`.
+pub(super) fn partitions(mut assignment: &[u8]) -> Option<Vec<(&str, i32)>> {
+    version(&mut assignment)?;
+    partition_list(&mut assignment)
+}
+
+/// Like [`partitions`], but `None` if the assignor added data that a coordinator could not produce.
+pub(super) fn plain_assignment(mut assignment: &[u8]) -> Option<Vec<(&str, i32)>> {
+    if assignment.is_empty() {
+        return Some(Vec::new());
     }
-    let topic_count = i32::from_be_bytes(take(&mut rest)?);
-    // As above: each topic takes at least six bytes, each partition four.
+    version(&mut assignment)?;
+    partition_list(&mut assignment).filter(|_| user_data(&mut assignment).is_none_or(<[u8]>::is_empty))
+}
+
+/// In version 0, which has the layout of all later versions.
+pub(super) fn encode_assignment(topics: &[(&str, Vec<i32>)]) -> Bytes {
+    let mut out = Vec::new();
+    out.put_i16(0);
+    out.put_i32(topics.len() as i32);
+    for (name, partitions) in topics {
+        out.put_i16(name.len() as i16);
+        out.put_slice(name.as_bytes());
+        out.put_i32(partitions.len() as i32);
+        partitions.iter().for_each(|index| out.put_i32(*index));
+    }
+    out.put_i32(-1);
+    out.into()
+}
+
+fn version(rest: &mut &[u8]) -> Option<i16> {
+    Some(i16::from_be_bytes(take(rest)?)).filter(|version| *version >= 0)
+}
+
+fn names<'a>(rest: &mut &'a [u8]) -> Option<Vec<&'a str>> {
+    let mut names = Vec::new();
+    for _ in 0..i32::from_be_bytes(take(rest)?) {
+        names.push(text(rest)?);
+    }
+    Some(names)
+}
+
+fn partition_list<'a>(rest: &mut &'a [u8]) -> Option<Vec<(&'a str, i32)>> {
     let mut partitions = Vec::new();
-    for _ in 0..topic_count.max(0) {
-        let length = usize::try_from(i16::from_be_bytes(take(&mut rest)?)).ok()?;
-        let (name, after) = rest.split_at_checked(length)?;
-        let topic = std::str::from_utf8(name).ok()?;
-        rest = after;
-        for _ in 0..i32::from_be_bytes(take(&mut rest)?).max(0) {
-            partitions.push((topic, i32::from_be_bytes(take(&mut rest)?)));
+    for _ in 0..i32::from_be_bytes(take(rest)?) {
+        let topic = text(rest)?;
+        for _ in 0..i32::from_be_bytes(take(rest)?) {
+            partitions.push((topic, i32::from_be_bytes(take(rest)?)));
         }
     }
     Some(partitions)
+}
+
+fn text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
+    let length = usize::try_from(i16::from_be_bytes(take(rest)?)).ok()?;
+    std::str::from_utf8(rest.split_off(..length)?).ok()
+}
+
+fn user_data<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = usize::try_from(i32::from_be_bytes(take(rest)?)).unwrap_or(0);
+    rest.split_off(..length)
 }
 
 fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {

@@ -121,7 +121,7 @@ impl Session {
             Action::Stage(StageOffsetsRequest { producer: Some(producer), commit: Some(commit), .. }) => {
                 // The registry reports a fenced producer before a fenced member.
                 if transactions::current(state, producer).is_ok() {
-                    self.check_staging_member(commit)?;
+                    self.check_staging_member(state, commit)?;
                 }
                 Ok(self.remove_oversized(commit))
             }
@@ -295,7 +295,12 @@ impl Session {
     }
 
     /// The session knows of members that left since the stored generation. A rebalance in progress is no error (KIP-447).
-    fn check_staging_member(&self, commit: &GroupCommit) -> Result<(), KafkaError> {
+    fn check_staging_member(&self, state: &State, commit: &GroupCommit) -> Result<(), KafkaError> {
+        if transactions::names_member(commit)
+            && let Some(checked) = self.consumers.check_commit(state, commit)
+        {
+            return checked;
+        }
         match self.groups.get(&commit.group_id) {
             Some(group) if transactions::names_member(commit) && (commit.generation_id >= 0 || group.has_members()) => {
                 group.check(&commit.member_id, commit.instance_id.as_deref(), Some(commit.generation_id))

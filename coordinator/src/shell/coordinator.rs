@@ -11,6 +11,7 @@ use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::Levels;
 use thalweg_proto::v1::admin_server::AdminServer;
 use thalweg_proto::v1::certificates_server::CertificatesServer;
+use thalweg_proto::v1::consumer_groups_server::ConsumerGroupsServer;
 use thalweg_proto::v1::group_server::GroupServer;
 use thalweg_proto::v1::nodes_server::NodesServer;
 use thalweg_proto::v1::raft_server::RaftServer;
@@ -18,6 +19,7 @@ use thalweg_proto::v1::recovery_server::RecoveryServer;
 use thalweg_proto::v1::registry_server::RegistryServer;
 use thalweg_proto::v1::replicas_server::ReplicasServer;
 use thalweg_proto::v1::security_server::SecurityServer;
+use thalweg_proto::v1::shares_server::SharesServer;
 use thalweg_proto::v1::transactions_server::TransactionsServer;
 use thalweg_world::Clock;
 use tokio::net::TcpListener;
@@ -446,7 +448,9 @@ async fn serve(
         .add_service(RegistryServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(ReplicasServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(SecurityServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(SharesServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(TransactionsServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(ConsumerGroupsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(GroupServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(CertificatesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(NodesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))

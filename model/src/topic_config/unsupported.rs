@@ -55,7 +55,8 @@ const FIXED: &[(&str, &[&str], &str)] = &[
     // At this level Kafka uses LZ4's fast compressor, as Thalweg does.
     ("compression.lz4.level", &["9"], DEFAULT_LEVEL),
     ("compression.zstd.level", &["3"], DEFAULT_LEVEL),
-    ("errors.deadletterqueue.group.enable", &["false"], "Thalweg has no share groups"),
+    // Supported. Listed because it has no broker property and levels below 9 do not know it.
+    ("errors.deadletterqueue.group.enable", &["false", "true"], "it is a boolean"),
     ("local.retention.bytes", &["-2"], NO_TIERS),
     ("local.retention.ms", &["-2"], NO_TIERS),
     (

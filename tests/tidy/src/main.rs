@@ -75,6 +75,7 @@ const PURE: &[&str] = &[
     "security/src/sasl/",
     "broker/src/machine/",
     "coordinator/src/registry/",
+    "coordinator/src/assignor/",
     "coordinator/src/session/",
     "coordinator/src/assignor/",
 ];

@@ -174,8 +174,8 @@ fn stage(
     };
     let mut change = Change::new(state, context.time, stored.clone());
     change.open()?.accepts_offsets = true;
-    if names_member(commit) {
-        offsets::check_member(state.group(&commit.group_id), commit)?;
+    if names_member(commit) || state.has_share_group(&commit.group_id) {
+        offsets::check_committer(state, commit)?;
     }
     let texts = commit.offsets.iter().map(|offset| commit.group_id.len() + offset.topic.len() + offset.metadata.len());
     check_room_for_items(state.transactions(), commit.offsets.len(), texts.sum())?;

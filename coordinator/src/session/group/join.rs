@@ -1,5 +1,7 @@
 //! Joining: who may, and as whom.
 
+use std::collections::BTreeSet;
+
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{JoinRequest, JoinResponse, JoinedMember, KafkaError, ReplaceMember};
@@ -9,9 +11,10 @@ use super::{
     Cx, Group, GroupEffect, InFlight, MEMBER_ID_REQUIRED_SINCE, MEMBERS_BYTES_MAX, Phase, SKIP_ASSIGNMENT_SINCE,
     refused_join, refused_sync,
 };
+use crate::registry::consumers::PROTOCOL_TYPE;
 use crate::registry::{error, ok};
 use crate::session::journal::{Note, Who};
-use crate::session::{Reply, Ticket};
+use crate::session::{Reply, Ticket, subscription};
 
 impl Group {
     pub(super) fn join(&mut self, cx: &mut Cx<'_>, ticket: Ticket, request: JoinRequest, fresh_id: &str) {
@@ -160,7 +163,7 @@ impl Group {
         if let Some(waiting) = member.syncing.take() {
             cx.reply(waiting, refused_sync(fenced(old)));
         }
-        let is_unchanged = member.offers(&request);
+        let old_metadata = member.metadata(self.protocol_name.as_deref());
         let api_version = request.api_version;
         if let Some(instance) = &request.instance_id {
             self.instances.insert(instance.clone(), id.clone());
@@ -171,19 +174,36 @@ impl Group {
         }
         let reason = request.reason.clone();
         member.update(request);
-        if is_unchanged && self.is_stable() {
-            member.renew(cx.now);
-            self.members.insert(id.clone(), member);
+        member.renew(cx.now);
+        let who = Who::of(&member.to_record(&id));
+        self.members.insert(id.clone(), member);
+        if self.is_stable() && self.assignment_still_fits(&old_metadata, &self.metadata_of(&id)) {
             self.store_replacement(cx, ticket, old, &id, old_leader, api_version);
             return;
         }
-        member.wait_to_join(cx.now, ticket);
-        self.notes.push(Note::Joined { member: Who::of(&member.to_record(&id)), again: true, reason });
-        self.members.insert(id, member);
+        self.members.edit(&id, |member| member.wait_to_join(cx.now, ticket));
+        self.notes.push(Note::Joined { member: who, again: true, reason });
         self.rebalance(cx);
     }
 
-    /// Nothing but the id has changed: no rebalance, but the id must outlive this leader.
+    /// A restarted member's metadata usually differs, because it lists owned partitions and the last generation.
+    fn assignment_still_fits(&self, old_metadata: &[u8], new_metadata: &[u8]) -> bool {
+        if self.elected_protocol() != self.protocol_name {
+            return false;
+        }
+        let parsed = subscription::parse(old_metadata).zip(subscription::parse(new_metadata));
+        let Some((old, new)) = parsed.filter(|_| self.protocol_type() == Some(PROTOCOL_TYPE)) else { return true };
+        // A cooperative rebalance leaves a moving partition unassigned until its owner joins again. A restarted owner never would.
+        let mut moving: BTreeSet<_> = old.owned.into_iter().filter(|(topic, _)| old.topics.contains(topic)).collect();
+        for member in self.members.values() {
+            for tp in subscription::partitions(&member.assignment).unwrap_or_default() {
+                moving.remove(&tp);
+            }
+        }
+        old.topics == new.topics && moving.is_empty()
+    }
+
+    /// The assignment stays, so there is no rebalance, but the new id must survive a failover.
     pub(super) fn store_replacement(
         &mut self,
         cx: &mut Cx<'_>,

@@ -3,11 +3,13 @@
 mod brokers;
 mod classic;
 mod commits;
+mod consumers;
 mod growth;
 mod large;
 mod levels;
 mod plans;
 mod rebalance;
+mod shares;
 mod statics;
 mod transactions;
 

@@ -83,16 +83,24 @@ fn a_leader_that_comes_back_is_kept_from_assigning_again() {
 }
 
 #[test]
-fn coming_back_with_other_metadata_moves_the_group() {
-    let mut leader = Leader::new();
-    let (a, _) = stable_statics(&mut leader);
-    let changed = JoinRequest {
-        protocols: vec![JoinProtocol { name: "range".into(), metadata: "other".into() }],
-        ..static_join("", "b", 5)
+fn a_restart_causes_a_rebalance_only_if_the_assignment_no_longer_fits() {
+    let join = |topic: &str, owned: &str| {
+        let metadata = format!("\0\x01\0\0\0\x01\0\x01{topic}\0\0\0\0{owned}").into();
+        JoinRequest {
+            protocols: vec![JoinProtocol { name: "cooperative-sticky".into(), metadata }],
+            ..static_join("", "a", 9)
+        }
     };
-    let back = leader.join(changed);
-    assert!(leader.is_waiting(back));
-    assert_eq!(leader.heartbeat_as(&a.member_id, Some("a"), 2), 27);
+    let (partition_0, nothing) = ("\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\0", "\0\0\0\0\0\0");
+    // In the last case, the member restarts while its partition waits for the second round of a cooperative rebalance.
+    for (assignment, topic, generation) in [(partition_0, "t", 1), (partition_0, "u", 2), (nothing, "t", 2)] {
+        let mut leader = Leader::new();
+        let first = leader.join(join("t", &partition_0[2..]));
+        let first = leader.joined(first);
+        leader.sync(&first, &[(&first.member_id, assignment)]);
+        let back = leader.join(join(topic, &nothing[2..]));
+        assert_eq!(leader.joined(back).generation_id, generation);
+    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Committed offsets and transaction records that were applied and are not in the store yet.
+//! Committed offsets, transaction records and share states that were applied and are not in the store yet.
 //!
 //! Of many commits only the last counts, and the log has them all: after a crash they are applied again. So the store gets
 //! them together, each partition's newest one, with the index up to which they are complete (REPLICATION R2).

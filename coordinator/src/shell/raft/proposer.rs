@@ -208,7 +208,9 @@ async fn run(
         metrics.commands.fetch_add(commands.len() as u64, Ordering::Relaxed);
         metrics.entries.fetch_add(1, Ordering::Relaxed);
         // A transactional producer writes to partitions between two commands, so the next entry does not wait for it.
-        let answered_count = commands.iter().filter(|one| !matches!(one.kind, Some(Kind::Transaction(_)))).count();
+        // Brokers batch share states themselves.
+        let answered_count =
+            commands.iter().filter(|one| !matches!(one.kind, Some(Kind::Transaction(_) | Kind::Share(_)))).count();
         let stamped = stamp(commands, &clock, default_min_isr);
         let start = Instant::now();
         let entry = blocking_if(bytes > BYTES_MAX, || Commands::new(stamped));

@@ -152,7 +152,10 @@ impl StateMachine {
         if let Some(Kind::TransactionalId(record)) = &record.kind {
             self.shared.transaction_metrics.count(record);
         }
-        if let Some(Kind::TransactionalId(_) | Kind::TransactionPartition(_) | Kind::StagedOffset(_)) = &record.kind {
+        if let Some(
+            Kind::TransactionalId(_) | Kind::TransactionPartition(_) | Kind::StagedOffset(_) | Kind::SharePartition(_),
+        ) = &record.kind
+        {
             match &keys::ops_of(record, bytes)?[..] {
                 [keys::Op::Put { key, value }] => self.unwritten.put(key, value),
                 [keys::Op::Delete { key }] => self.unwritten.delete(key),

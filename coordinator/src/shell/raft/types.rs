@@ -68,7 +68,12 @@ impl Commands {
 
     /// Whether applying may take long. Except for an offset commit, a small command can rewrite a large part of the state.
     pub(super) fn may_take_long(&self) -> bool {
-        let is_quick = |command: &Command| matches!(command.kind, Some(Kind::CommitOffsets(_) | Kind::Transaction(_)));
+        let is_quick = |command: &Command| match &command.kind {
+            Some(Kind::Share(share)) => {
+                matches!(share.action, Some(thalweg_proto::v1::share_command::Action::Write(_)))
+            }
+            kind => matches!(kind, Some(Kind::CommitOffsets(_) | Kind::Transaction(_))),
+        };
         self.bytes.len() > QUICK_BYTES_MAX || !self.batch.commands.iter().all(is_quick)
     }
 

@@ -12,7 +12,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch};
 use crate::registry::state::{CommittedOffset, State};
-use crate::registry::{error, offsets, ok};
+use crate::registry::{consumers, error, offsets, ok};
 use crate::session::{Call, Reply};
 
 #[tonic::async_trait]
@@ -108,6 +108,9 @@ impl Group for Services {
 }
 
 fn fetch(state: &State, wanted: &FetchGroupOffsets) -> FetchedGroup {
+    if let Err(refused) = consumers::check_fetch(state, wanted) {
+        return FetchedGroup { group_id: wanted.group_id.clone(), error: Some(refused), offsets: Vec::new() };
+    }
     let offsets = if wanted.all {
         let topics = state.offsets_of(&wanted.group_id).into_iter().flatten();
         topics

@@ -2,6 +2,7 @@
 
 mod admin;
 mod certificates;
+mod consumers;
 mod group;
 mod nodes;
 pub mod raft;
@@ -9,6 +10,7 @@ pub(crate) mod recovery;
 mod registry;
 mod replicas;
 mod security;
+mod shares;
 mod transactions;
 
 use std::sync::Arc;

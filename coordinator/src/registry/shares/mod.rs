@@ -1,0 +1,231 @@
+//! Share groups (KIP-932): members, and the delivery state that partition leaders store here. See docs/QUEUES.md.
+
+pub(crate) mod table;
+
+use std::collections::BTreeSet;
+
+use thalweg_model::{ErrorCode, NodeId, TopicId, mutant};
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::share_command::Action;
+use thalweg_proto::v1::share_range::Status;
+use thalweg_proto::v1::{
+    KafkaError, Record, ShareClaim, ShareCommand, ShareGroupRecord, ShareGroupUpdate, ShareKey, ShareMemberRecord,
+    ShareOffset, SharePartitionRecord, ShareReset, ShareResult, ShareState,
+};
+
+use self::table::ShareGroup;
+use super::context::Context;
+use super::state::{State, id_bytes, topic_id};
+use super::{Outcome, error};
+
+pub(super) fn decide(state: &State, context: &Context, command: &ShareCommand) -> (Outcome, Vec<Record>) {
+    let mut out = Vec::new();
+    let outcome = match &command.action {
+        Some(Action::Update(command)) => update(state, command, &mut out).map(|()| Outcome::Done),
+        Some(Action::Claim(command)) => {
+            let mut seed = context.seed;
+            let results = command.claims.iter().map(|one| {
+                let claimed = claim(state, one, seed.next_u64() | 1);
+                let partition = claimed.as_ref().ok().cloned();
+                ShareResult { partition, ..store(claimed, &mut out) }
+            });
+            Ok(Outcome::Shares(results.collect()))
+        }
+        Some(Action::Write(command)) => {
+            Ok(Outcome::Shares(command.partitions.iter().map(|one| store(write(state, one), &mut out)).collect()))
+        }
+        Some(Action::Reset(command)) => reset(state, command, &mut out).map(Outcome::Shares),
+        None => Err(error(ErrorCode::InvalidRequest, "no request")),
+    };
+    match outcome {
+        Ok(outcome) => (outcome, out.into_iter().map(record).collect()),
+        Err(refused) => (Outcome::Refused(refused), Vec::new()),
+    }
+}
+
+pub(super) fn delete_group(state: &State, id: &str) -> (Outcome, Vec<Record>) {
+    match find(state, id).and_then(|group| check_empty(id, group).map(|()| group)) {
+        Ok(group) => {
+            let last = Kind::ShareGroup(ShareGroupRecord { group_id: id.to_owned(), epoch: 0, removed: true });
+            (Outcome::Done, group.partitions.values().map(removal).chain([last]).map(record).collect())
+        }
+        Err(refused) => (Outcome::Refused(refused), Vec::new()),
+    }
+}
+
+pub(super) fn topic_removals(state: &State, topic: TopicId) -> impl Iterator<Item = Record> {
+    state.shares.groups().flat_map(move |(_, group)| group.partitions_of(topic)).map(removal).map(record)
+}
+
+pub(crate) fn pending_dead_letters(state: &State, leader: NodeId) -> Vec<ShareKey> {
+    let partitions = state.shares.groups().flat_map(|(_, group)| &group.partitions);
+    let pending = partitions.filter(|((topic, index), record)| {
+        record.state.iter().flat_map(|state| &state.ranges).any(|range| range.status() != Status::Available)
+            && state.partition(*topic, *index).is_some_and(|partition| partition.leader == Some(leader))
+    });
+    pending.filter_map(|(_, record)| record.key.clone()).collect()
+}
+
+pub(crate) fn find<'a>(state: &'a State, id: &str) -> Result<&'a ShareGroup, KafkaError> {
+    check_id(state, id)?;
+    state.shares.group(id).ok_or_else(|| error(ErrorCode::GroupIdNotFound, format!("there is no share group '{id}'")))
+}
+
+/// Whether a share group may have this id.
+pub(crate) fn check_id(state: &State, id: &str) -> Result<(), KafkaError> {
+    if state.group(id).is_some() {
+        return Err(other_kind(id));
+    }
+    // Each partition's record repeats the id.
+    if id.is_empty() || id.len() > GROUP_ID_BYTES_MAX {
+        return Err(error(
+            ErrorCode::InvalidGroupId,
+            format!("a share group's id has 1 to {GROUP_ID_BYTES_MAX} bytes"),
+        ));
+    }
+    Ok(())
+}
+
+pub(crate) fn other_kind(id: &str) -> KafkaError {
+    error(ErrorCode::GroupIdNotFound, format!("group '{id:.1024}' is not a share group; use another group.id"))
+}
+
+fn update(state: &State, command: &ShareGroupUpdate, out: &mut Vec<Kind>) -> Result<(), KafkaError> {
+    let (id, empty) = (&command.group_id, ShareGroup::default());
+    check_id(state, id)?;
+    let group = state.shares.group(id).unwrap_or(&empty);
+    for member_id in command.removed_member_ids.iter().filter(|member_id| group.members.contains_key(*member_id)) {
+        let (group_id, member_id) = (id.clone(), member_id.clone());
+        out.push(Kind::ShareMember(ShareMemberRecord { group_id, member_id, removed: true, ..Default::default() }));
+    }
+    if let Some(member) = &command.member {
+        let (stored, max) = (group.members.get(&member.member_id), command.member_count_max as usize);
+        if stored.is_none() && group.members.len() >= max {
+            let message = format!("share group '{id}' already has {max} members (group.share.max.size)");
+            return Err(error(ErrorCode::GroupMaxSizeReached, message));
+        }
+        if stored != Some(member) {
+            out.push(Kind::ShareMember(ShareMemberRecord { group_id: id.clone(), removed: false, ..member.clone() }));
+        }
+        for topic in member.topics.iter().filter_map(|name| state.topic(name)) {
+            add_partitions(state, id, group, topic.id, out);
+        }
+    }
+    if !out.is_empty() {
+        let epoch = group.epoch.max(FIRST_EPOCH).checked_add(1).unwrap_or(FIRST_EPOCH);
+        out.push(Kind::ShareGroup(ShareGroupRecord { group_id: id.clone(), epoch, removed: false }));
+    }
+    Ok(())
+}
+
+/// A partition that was added to a topic of the group starts at 0. With `latest`, its first records would be skipped.
+fn add_partitions(state: &State, id: &str, group: &ShareGroup, topic: TopicId, out: &mut Vec<Kind>) {
+    let start = group.partitions_of(topic).next().and_then(|_| starting_at(0));
+    for (partition, _) in state.partitions_of(topic) {
+        if !group.partitions.contains_key(&(topic, partition)) {
+            let key = Some(ShareKey { group_id: id.to_owned(), topic_id: id_bytes(topic), partition });
+            out.push(Kind::SharePartition(SharePartitionRecord { key, state: start.clone(), ..Default::default() }));
+        }
+    }
+}
+
+fn claim(state: &State, request: &ShareClaim, claim: u64) -> Result<SharePartitionRecord, KafkaError> {
+    let unknown = || error(ErrorCode::UnknownTopicOrPartition, "no member of the group has subscribed to it");
+    let key = request.key.as_ref().ok_or_else(unknown)?;
+    let stored = state.shares.partition(key).ok_or_else(unknown)?;
+    let partition = topic_id(&key.topic_id).ok().and_then(|topic| state.partition(topic, key.partition));
+    if partition.is_none_or(|partition| partition.leader_epoch.0 != request.leader_epoch) {
+        return Err(error(ErrorCode::NotLeaderOrFollower, "the partition has another leader epoch"));
+    }
+    Ok(SharePartitionRecord { claim, version: 0, ..stored.clone() })
+}
+
+fn write(state: &State, new: &SharePartitionRecord) -> Result<SharePartitionRecord, KafkaError> {
+    let stored = new.key.as_ref().and_then(|key| state.shares.partition(key));
+    // A write that timed out can arrive after a later one.
+    let stored = stored
+        .filter(|stored| (stored.claim == new.claim && new.claim != 0) || mutant!("share-write-fenced"))
+        .filter(|stored| stored.version <= new.version || mutant!("share-write-order"))
+        .ok_or_else(|| error(ErrorCode::FencedStateEpoch, ""))?;
+    // The stored key, because the request's topic id would keep its whole Raft entry in memory.
+    Ok(SharePartitionRecord { key: stored.key.clone(), state: new.state.clone(), removed: false, ..*new })
+}
+
+fn reset(state: &State, command: &ShareReset, out: &mut Vec<Kind>) -> Result<Vec<ShareResult>, KafkaError> {
+    let (id, empty) = (&command.group_id, ShareGroup::default());
+    check_id(state, id)?;
+    let group = state.shares.group(id).unwrap_or(&empty);
+    check_empty(id, group)?;
+    let mut seen = BTreeSet::new();
+    if command.offsets.is_empty() {
+        find(state, id)?;
+        let delete = |name: &String| {
+            let topic = state.topic(name).filter(|topic| group.partitions_of(topic.id).next().is_some());
+            let Some(topic) = topic else {
+                return failed(error(ErrorCode::UnknownTopicOrPartition, "the group has no offsets for this topic"));
+            };
+            if seen.insert(topic.id) {
+                out.extend(group.partitions_of(topic.id).map(removal));
+            }
+            ShareResult::default()
+        };
+        return Ok(command.deleted_topics.iter().map(delete).collect());
+    }
+    let mut results = Vec::new();
+    for ShareOffset { topic, partition, start_offset } in &command.offsets {
+        let topic = state.topic(topic).map(|topic| topic.id).filter(|id| state.partition(*id, *partition).is_some());
+        let changed = match topic {
+            None => Err(error(ErrorCode::UnknownTopicOrPartition, "")),
+            Some(_) if *start_offset < -1 => Err(error(ErrorCode::InvalidRequest, "the start offset is below -1")),
+            Some(topic) => {
+                if seen.insert(topic) {
+                    add_partitions(state, id, group, topic, out);
+                }
+                Ok(SharePartitionRecord {
+                    key: Some(ShareKey { group_id: id.clone(), topic_id: id_bytes(topic), partition: *partition }),
+                    writer: group.partitions.get(&(topic, *partition)).and_then(|stored| stored.writer),
+                    state: starting_at(*start_offset),
+                    ..Default::default()
+                })
+            }
+        };
+        results.push(store(changed, out));
+    }
+    if !out.is_empty() && !state.has_share_group(id) {
+        out.push(Kind::ShareGroup(ShareGroupRecord { group_id: id.clone(), epoch: FIRST_EPOCH, removed: false }));
+    }
+    Ok(results)
+}
+
+fn check_empty(id: &str, group: &ShareGroup) -> Result<(), KafkaError> {
+    if group.members.is_empty() {
+        return Ok(());
+    }
+    Err(error(ErrorCode::NonEmptyGroup, format!("share group '{id}' has members; stop them first")))
+}
+
+fn starting_at(offset: i64) -> Option<ShareState> {
+    (offset >= 0).then(|| ShareState { end_offset: offset, leader_epoch: -1, ..Default::default() })
+}
+
+fn store(changed: Result<SharePartitionRecord, KafkaError>, out: &mut Vec<Kind>) -> ShareResult {
+    changed.map_or_else(failed, |partition| {
+        out.push(Kind::SharePartition(partition));
+        ShareResult::default()
+    })
+}
+
+fn failed(error: KafkaError) -> ShareResult {
+    ShareResult { error: Some(error), partition: None }
+}
+
+fn removal(stored: &SharePartitionRecord) -> Kind {
+    Kind::SharePartition(SharePartitionRecord { key: stored.key.clone(), removed: true, ..Default::default() })
+}
+
+fn record(kind: Kind) -> Record {
+    Record { kind: Some(kind) }
+}
+
+const FIRST_EPOCH: i32 = 1;
+const GROUP_ID_BYTES_MAX: usize = 1_024;

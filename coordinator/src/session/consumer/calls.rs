@@ -1,0 +1,184 @@
+//! Routes requests to consumer groups, and creates a group for its first member.
+
+use thalweg_model::{ErrorCode, MonoTime};
+use thalweg_proto::LEVEL_OF_ASSIGNMENT;
+use thalweg_proto::v1::{
+    ConsumerHeartbeat, ConsumerHeartbeatResult, ConsumerHeartbeatResults, ConsumerHeartbeats, DescribeConsumersRequest,
+    DescribeConsumersResponse, DescribedConsumerGroup, KafkaError, LoadReport, MemberHeartbeat,
+    RebalanceConsumersRequest, RebalanceConsumersResponse,
+};
+
+use super::Held;
+use super::group::{Cx, Group};
+use crate::registry::consumers::{PROTOCOL_TYPE, check_not_share, unknown_member};
+use crate::registry::state::State;
+use crate::registry::{Machine, error, features};
+use crate::session::group::GroupCall;
+use crate::session::{Effect, Reply, Session, Ticket};
+
+impl Session {
+    pub(in crate::session) fn consumer_heartbeats(
+        &mut self,
+        now: MonoTime,
+        machine: &Machine,
+        batch: Ticket,
+        request: ConsumerHeartbeats,
+        out: &mut Vec<Effect>,
+    ) {
+        if request.members.is_empty() {
+            return out.push(Effect::Reply(batch, Reply::ConsumerHeartbeats(ConsumerHeartbeatResults::default())));
+        }
+        let (mut ids, mut results) = (Vec::new(), Vec::new());
+        for mut heartbeat in request.members {
+            let id = std::mem::take(&mut heartbeat.group_id);
+            self.refresh_consumers(now, machine.state(), &id);
+            let result = match self.consumers.open(now, machine, &id) {
+                Some((live, _)) if live.is_downgrading => Err(busy(&id)),
+                Some((live, cx)) => live.group.heartbeat(&cx, heartbeat),
+                None => self.first_heartbeat(now, machine, &id, heartbeat, out),
+            };
+            results.push(
+                result.unwrap_or_else(|refused| ConsumerHeartbeatResult { error: Some(refused), ..Default::default() }),
+            );
+            ids.push(id);
+        }
+        self.consumers.batches.insert(batch, (results, ids.len()));
+        for (position, id) in ids.iter().enumerate() {
+            self.consumers.respond(id, Held::Heartbeat { batch, position }, out);
+        }
+    }
+
+    /// For a group that is new, empty or classic. A classic group is converted only if the join succeeds.
+    fn first_heartbeat(
+        &mut self,
+        now: MonoTime,
+        machine: &Machine,
+        id: &str,
+        request: ConsumerHeartbeat,
+        out: &mut Vec<Effect>,
+    ) -> Result<ConsumerHeartbeatResult, KafkaError> {
+        let state = machine.state();
+        if state.feature_level(features::VERSION) < LEVEL_OF_ASSIGNMENT {
+            let message = "consumer groups need a newer thalweg.version; run: thalweg cluster upgrade finalize";
+            return Err(error(ErrorCode::UnsupportedVersion, message));
+        }
+        check_not_share(state, id)?;
+        if request.member_epoch != 0 {
+            // Restored registries may predate the group. Clients join again after error 25, and stop after 69.
+            let may_have_joined = state.consumers.get(id).is_some() || state.recovery().is_some();
+            return Err(if may_have_joined { unknown_member(id, &request.member_id) } else { not_found(state, id) });
+        }
+        let cx = Cx::new(now, machine, &self.consumers.loads);
+        let mut group = Group::restore(state, id, now);
+        self.groups.load(now, state, id);
+        if let Some(classic) = self.groups.get(id) {
+            let members = classic.settled_members().ok_or_else(|| busy(id))?;
+            let refuse = |why: &str| {
+                error(
+                    ErrorCode::GroupIdNotFound,
+                    format!("classic group '{id}' cannot be converted while it has members: {why}"),
+                )
+            };
+            if classic.has_members() && classic.protocol_type() != Some(PROTOCOL_TYPE) {
+                return Err(refuse("they are not consumers"));
+            }
+            if classic.has_members() && !request.settings.is_some_and(|settings| settings.allows_upgrade) {
+                return Err(refuse("group.consumer.migration.policy forbids it"));
+            }
+            group.adopt(&cx, members).ok_or_else(|| refuse("their assignor uses a custom format"))?;
+        }
+        let result = group.heartbeat(&cx, request)?;
+        self.groups.dissolve(id, out);
+        self.consumers.insert(group);
+        self.consumers.touched.insert(id.to_owned());
+        Ok(result)
+    }
+
+    /// Returns the call unless it is for a live consumer group.
+    pub(in crate::session) fn offer_to_consumers(
+        &mut self,
+        now: MonoTime,
+        machine: &Machine,
+        id: &str,
+        ticket: Ticket,
+        call: GroupCall,
+        out: &mut Vec<Effect>,
+    ) -> Option<GroupCall> {
+        self.refresh_consumers(now, machine.state(), id);
+        let Some((live, cx)) = self.consumers.open(now, machine, id) else { return Some(call) };
+        if live.is_downgrading || live.group.members.is_empty() {
+            live.deferred.push((ticket, call));
+        } else {
+            let reply = live.group.classic_call(&cx, call);
+            self.consumers.respond(id, Held::Reply(ticket, Box::new(reply)), out);
+        }
+        None
+    }
+
+    /// A classic member's heartbeat, in a group of either type.
+    pub(in crate::session) fn classic_heartbeat(
+        &mut self,
+        now: MonoTime,
+        machine: &Machine,
+        request: &MemberHeartbeat,
+    ) -> KafkaError {
+        self.refresh_consumers(now, machine.state(), &request.group_id);
+        match self.consumers.open(now, machine, &request.group_id) {
+            Some((live, _)) => live.group.classic_heartbeat(now, request).err().unwrap_or_default(),
+            None => self.groups.heartbeat(now, request),
+        }
+    }
+
+    pub(in crate::session) fn describe_consumers(
+        &self,
+        now: MonoTime,
+        state: &State,
+        request: DescribeConsumersRequest,
+    ) -> Reply {
+        let groups = request.group_ids.into_iter().map(|id| match self.consumers.live.get(&id) {
+            Some(live) => live.group.describe(),
+            None if self.is_consumer_group(state, &id) => Group::restore(state, &id, now).describe(),
+            None => DescribedConsumerGroup { error: Some(not_found(state, &id)), group_id: id, ..Default::default() },
+        });
+        Reply::DescribeConsumers(DescribeConsumersResponse { groups: groups.collect() })
+    }
+
+    pub(in crate::session) fn rebalance_consumers(
+        &mut self,
+        now: MonoTime,
+        machine: &Machine,
+        ticket: Ticket,
+        request: &RebalanceConsumersRequest,
+        out: &mut Vec<Effect>,
+    ) {
+        let (id, state) = (&request.group_id, machine.state());
+        let exists = self.is_consumer_group(state, id);
+        let result = match self.consumers.open(now, machine, id) {
+            Some((live, _)) if live.is_downgrading => Err(busy(id)),
+            Some((live, cx)) => live.group.rebalance(&cx, request.dry_run),
+            None if exists => Err(error(ErrorCode::InvalidRequest, format!("group '{id}' has no members"))),
+            None => Err(not_found(state, id)),
+        };
+        let response =
+            result.unwrap_or_else(|refused| RebalanceConsumersResponse { error: Some(refused), ..Default::default() });
+        self.consumers.respond(id, Held::Reply(ticket, Box::new(Reply::RebalanceConsumers(response))), out);
+    }
+
+    pub(in crate::session) fn report_load(&mut self, now: MonoTime, report: &LoadReport) -> Reply {
+        self.consumers.loads.report(now, report);
+        Reply::ReportLoad
+    }
+}
+
+fn not_found(state: &State, id: &str) -> KafkaError {
+    let message = if state.group(id).is_some() || state.has_share_group(id) {
+        format!("group '{id}' is not a consumer group: its members do not use group.protocol=consumer")
+    } else {
+        format!("there is no group '{id}'")
+    };
+    error(ErrorCode::GroupIdNotFound, message)
+}
+
+fn busy(id: &str) -> KafkaError {
+    error(ErrorCode::CoordinatorLoadInProgress, format!("a change of group '{id}' is being stored; retry"))
+}

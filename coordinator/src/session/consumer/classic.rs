@@ -1,0 +1,290 @@
+//! Classic members of a consumer group, and the conversion of a live group in both directions.
+//!
+//! A classic member reconciles by joining again: JoinGroup reports what it owns, and SyncGroup returns its assignment. Its
+//! generation is its member epoch. There is no barrier and no leader.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use thalweg_model::{ErrorCode, MonoTime, mutant};
+use thalweg_proto::v1::{
+    ClassicProfile, ClassicProtocol, ConsumerProfile, ConsumerSubscription, GroupMember, GroupProtocol, GroupRecord,
+    JoinRequest, JoinResponse, KafkaError, LeaveRequest, LeaveResponse, LeftMember, MemberHeartbeat, SyncRequest,
+    SyncResponse,
+};
+
+use super::group::{Cx, Group};
+use super::member::{Member, Tp, to_sets};
+use crate::registry::consumers::{PROTOCOL_TYPE, unknown_member};
+use crate::registry::state::State;
+use crate::registry::{error, ok};
+use crate::session::group::{GroupCall, MEMBER_ID_REQUIRED_SINCE, refused_join, refused_sync};
+use crate::session::journal::Departure;
+use crate::session::{Reply, subscription};
+
+impl Group {
+    /// Takes over a classic group's members with all partitions that they may be consuming.
+    ///
+    /// `None` if a subscription or an assignment is not a plain consumer's.
+    pub fn adopt(&mut self, cx: &Cx<'_>, members: Vec<GroupMember>) -> Option<()> {
+        let mut adopted = Vec::new();
+        for mut record in members {
+            let mut owned = resolve(cx.state, convertible_assignment(&record)?);
+            owned.retain(|tp| self.taken.insert(*tp));
+            adopted.push((std::mem::take(&mut record.member_id), owned, Joiner::parse(cx.state, record, true)?));
+        }
+        for (id, mut owned, joiner) in adopted {
+            // During a rebalance, a cooperative member consumes partitions that no stored assignment shows.
+            let claims = joiner.owned.into_iter().filter(|_| !mutant!("assign-adopts-claims"));
+            owned.extend(claims.filter(|tp| self.taken.insert(*tp)));
+            let member = Member {
+                profile: joiner.profile,
+                subscription: self.subscriptions.acquire(joiner.subscription),
+                epoch: self.epoch,
+                assigned: owned.iter().map(|tp| (*tp, self.epoch)).collect(),
+                target: owned,
+                ..Member::default()
+            };
+            self.attach(&id, Box::new(member));
+            self.renew(cx.now, &id);
+        }
+        Some(())
+    }
+
+    /// The classic group to become, once only classic members are left and all have synced the same generation.
+    pub fn to_classic(&self, state: &State) -> Option<GroupRecord> {
+        let is_ready = |member: &Member| !self.must_rejoin(member) && member.rebalance_deadline.is_none();
+        if !self.wants_downgrade() || !self.is_stable() || !self.members.values().all(|member| is_ready(member)) {
+            return None;
+        }
+        let first = self.members.values().next()?.profile.classic.as_ref()?;
+        let protocol = first.protocols.iter().find(|protocol| self.all_offer(&protocol.name))?;
+        let members = self.members.iter().map(|(id, member)| {
+            let profile = member.profile.clone();
+            let classic = profile.classic.unwrap_or_default();
+            let protocols = classic.protocols.into_iter();
+            GroupMember {
+                member_id: id.clone(),
+                instance_id: profile.instance_id,
+                client_id: profile.client_id,
+                client_host: profile.client_host,
+                session_timeout_ms: i32::try_from(classic.session_timeout_ms).unwrap_or(i32::MAX),
+                rebalance_timeout_ms: i32::try_from(profile.rebalance_timeout_ms).unwrap_or(i32::MAX),
+                protocols: protocols.map(|one| GroupProtocol { name: one.name, metadata: one.metadata }).collect(),
+                assignment: encoded_assignment(state, member),
+            }
+        });
+        Some(GroupRecord {
+            protocol_name: Some(protocol.name.clone()),
+            members: members.collect(),
+            ..Default::default()
+        })
+    }
+
+    pub fn classic_call(&mut self, cx: &Cx<'_>, call: GroupCall) -> Reply {
+        match call {
+            GroupCall::Join { request, fresh_id } => {
+                let id = request.member_id.clone();
+                self.join(cx, request, &fresh_id).unwrap_or_else(|refused| refused_join(&id, refused))
+            }
+            GroupCall::Sync(request) => self.sync(cx, request).map_or_else(refused_sync, Reply::Sync),
+            GroupCall::Leave(request) => Reply::Leave(self.remove_members(request)),
+        }
+    }
+
+    pub fn classic_heartbeat(&mut self, now: MonoTime, request: &MemberHeartbeat) -> Result<(), KafkaError> {
+        let id = &request.member_id;
+        let must_rejoin =
+            self.must_rejoin(self.classic_member(id, request.instance_id.as_deref(), request.generation_id)?);
+        if let Some(member) = self.members.get_mut(id).filter(|_| must_rejoin) {
+            member.start_rebalance_timer(now);
+        }
+        self.renew(now, id);
+        if must_rejoin { Err(self.rebalancing()) } else { Ok(()) }
+    }
+
+    fn join(&mut self, cx: &Cx<'_>, request: JoinRequest, fresh_id: &str) -> Result<Reply, KafkaError> {
+        let common = request.protocols.iter().find(|protocol| self.all_offer(&protocol.name));
+        let common = common.filter(|_| request.protocol_type == PROTOCOL_TYPE).ok_or_else(|| self.inconsistent())?;
+        let protocol_name = common.name.clone();
+        let protocols =
+            request.protocols.into_iter().map(|one| GroupProtocol { name: one.name, metadata: one.metadata });
+        let record = GroupMember {
+            instance_id: request.instance_id,
+            client_id: request.client_id,
+            client_host: request.client_host,
+            session_timeout_ms: request.session_timeout_ms,
+            rebalance_timeout_ms: request.rebalance_timeout_ms,
+            protocols: protocols.collect(),
+            ..GroupMember::default()
+        };
+        let mut joiner = Joiner::parse(cx.state, record, false).ok_or_else(|| self.inconsistent())?;
+        let instance = joiner.profile.instance_id.as_deref();
+        let mut id = request.member_id;
+        if id.is_empty() {
+            id = format!("{}-{fresh_id}", instance.unwrap_or(&joiner.profile.client_id));
+            if instance.is_none() && request.api_version >= MEMBER_ID_REQUIRED_SINCE {
+                self.pending.insert(id.clone(), cx.now.plus_ms(request.session_timeout_ms.unsigned_abs().into()));
+                return Ok(refused_join(&id, error(ErrorCode::MemberIdRequired, "join again with this member id")));
+            }
+            joiner.owned.clear();
+        } else if (instance.is_some() || !self.pending.remove(&id)) && !self.member(&id, instance)?.is_classic() {
+            return Err(unknown_member(self.id(), &id));
+        }
+        self.upsert(cx.state, &id, joiner.profile, Some(joiner.subscription))?;
+        self.assign_if_due(cx);
+        let member = self.members.get_mut(&id).ok_or_else(|| unknown_member(&self.header.group_id, &id))?;
+        member.reconcile(self.header.assignment_epoch, Some(&joiner.owned), &mut self.taken);
+        if member.revoking.is_empty() {
+            member.rebalance_deadline = None;
+        }
+        member.start_rebalance_timer(cx.now);
+        let generation_id = member.epoch;
+        self.mark_changed(&id);
+        self.renew(cx.now, &id);
+        Ok(Reply::Join(JoinResponse {
+            error: Some(ok()),
+            generation_id,
+            protocol_type: Some(request.protocol_type),
+            protocol_name: Some(protocol_name),
+            member_id: id,
+            ..JoinResponse::default()
+        }))
+    }
+
+    fn sync(&mut self, cx: &Cx<'_>, request: SyncRequest) -> Result<SyncResponse, KafkaError> {
+        let SyncRequest { member_id, instance_id, generation_id, protocol_type, protocol_name, .. } = request;
+        let member = self.classic_member(&member_id, instance_id.as_deref(), generation_id)?;
+        if protocol_type.as_ref().is_some_and(|name| name != PROTOCOL_TYPE)
+            || protocol_name.as_ref().is_some_and(|name| !offers(member, name))
+        {
+            return Err(self.inconsistent());
+        }
+        if is_converted(member) {
+            return Err(self.rebalancing());
+        }
+        let assignment = encoded_assignment(cx.state, member);
+        if let Some(member) = self.members.get_mut(&member_id) {
+            member.rebalance_deadline = None;
+        }
+        self.renew(cx.now, &member_id);
+        Ok(SyncResponse { error: Some(ok()), protocol_type, protocol_name, assignment })
+    }
+
+    /// Administrators remove members of both protocols with LeaveGroup.
+    fn remove_members(&mut self, request: LeaveRequest) -> LeaveResponse {
+        let left = request.members.into_iter().map(|leaving| {
+            let instance = leaving.instance_id.as_deref();
+            let holder = instance.filter(|_| leaving.member_id.is_empty()).and_then(|name| self.instances.get(name));
+            let id = holder.unwrap_or(&leaving.member_id).clone();
+            let refused = self.member(&id, instance).err().filter(|_| !self.pending.remove(&id));
+            if refused.is_none() {
+                self.remove(&id, Departure::Left(leaving.reason));
+            }
+            LeftMember { member_id: leaving.member_id, instance_id: leaving.instance_id, error: refused.or(Some(ok())) }
+        });
+        LeaveResponse { error: Some(ok()), members: left.collect() }
+    }
+
+    /// A member whose partitions stay is not asked to join again, except for a conversion.
+    fn must_rejoin(&self, member: &Member) -> bool {
+        is_converted(member)
+            || !member.revoking.is_empty()
+            || member.assigned.keys().any(|tp| !member.target.contains(tp))
+            || member.target.iter().any(|tp| !self.taken.contains(tp))
+            || (self.wants_downgrade() && member.epoch < self.header.assignment_epoch)
+    }
+
+    fn wants_downgrade(&self) -> bool {
+        self.classic_count == self.members.len() && self.settings().allows_downgrade
+    }
+
+    fn classic_member(&self, id: &str, instance: Option<&str>, generation: i32) -> Result<&Member, KafkaError> {
+        let member = self.member(id, instance)?;
+        if !member.is_classic() {
+            return Err(unknown_member(self.id(), id));
+        }
+        if member.epoch != generation {
+            let message = format!("the member is at generation {}, not {generation}", member.epoch);
+            return Err(error(ErrorCode::IllegalGeneration, message));
+        }
+        Ok(member)
+    }
+
+    fn all_offer(&self, protocol: &str) -> bool {
+        self.members.values().all(|member| offers(member, protocol))
+    }
+
+    fn inconsistent(&self) -> KafkaError {
+        let message =
+            format!("group '{}' takes only consumers that share a protocol with its classic members", self.id());
+        error(ErrorCode::InconsistentGroupProtocol, message)
+    }
+
+    fn rebalancing(&self) -> KafkaError {
+        error(ErrorCode::RebalanceInProgress, format!("group '{}' is rebalancing", self.id()))
+    }
+}
+
+/// A classic member's JoinGroup in the terms of a consumer group.
+struct Joiner {
+    profile: ConsumerProfile,
+    subscription: ConsumerSubscription,
+    owned: BTreeSet<Tp>,
+}
+
+impl Joiner {
+    fn parse(state: &State, member: GroupMember, must_rejoin: bool) -> Option<Joiner> {
+        let metadata = member.protocols.first()?.metadata.clone();
+        let parsed = subscription::parse(&metadata)?;
+        let protocols =
+            member.protocols.into_iter().map(|one| ClassicProtocol { name: one.name, metadata: one.metadata });
+        let session_timeout_ms = u32::try_from(member.session_timeout_ms).unwrap_or(0);
+        let profile = ConsumerProfile {
+            instance_id: member.instance_id,
+            rack: parsed.rack.map(str::to_owned),
+            client_id: member.client_id,
+            client_host: member.client_host,
+            rebalance_timeout_ms: u32::try_from(member.rebalance_timeout_ms).unwrap_or(session_timeout_ms),
+            classic: Some(ClassicProfile { session_timeout_ms, protocols: protocols.collect(), must_rejoin }),
+            ..ConsumerProfile::default()
+        };
+        let topics = parsed.topics.into_iter().map(str::to_owned).collect();
+        let subscription = ConsumerSubscription { topics, ..ConsumerSubscription::default() };
+        Some(Joiner { profile, subscription, owned: resolve(state, parsed.owned) })
+    }
+}
+
+/// `None` if the member may depend on data that its assignor adds to the assignment.
+fn convertible_assignment(member: &GroupMember) -> Option<Vec<(&str, i32)>> {
+    match member.protocols.first()?.name.as_str() {
+        // librdkafka copies a sticky subscription's user data into the assignment, and does not need it there.
+        "range" | "roundrobin" | "sticky" | "cooperative-sticky" if !member.assignment.is_empty() => {
+            subscription::partitions(&member.assignment)
+        }
+        // Kafka Streams needs its data, but has no stored assignment during a rebalance.
+        "stream" => None,
+        _ => subscription::plain_assignment(&member.assignment),
+    }
+}
+
+fn is_converted(member: &Member) -> bool {
+    member.profile.classic.as_ref().is_some_and(|classic| classic.must_rejoin)
+}
+
+/// True for a member of the consumer protocol.
+fn offers(member: &Member, protocol: &str) -> bool {
+    member.profile.classic.as_ref().is_none_or(|classic| classic.protocols.iter().any(|own| own.name == protocol))
+}
+
+/// Leaves out partitions that do not exist.
+fn resolve(state: &State, named: Vec<(&str, i32)>) -> BTreeSet<Tp> {
+    let resolved = named.into_iter().filter_map(|(name, index)| Some((state.topic(name)?.id, index)));
+    resolved.filter(|(topic, index)| state.partition(*topic, *index).is_some()).collect()
+}
+
+fn encoded_assignment(state: &State, member: &Member) -> Bytes {
+    let sets = to_sets(member.assigned.keys()).into_iter();
+    let named: Vec<_> = sets.filter_map(|set| Some((state.topic_name(set.topic_id())?, set.partitions))).collect();
+    subscription::encode_assignment(&named)
+}

@@ -1,0 +1,354 @@
+//! One consumer group: its members, its timers, and the changes that are not stored yet.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::Message;
+use thalweg_model::{ErrorCode, MonoTime, mutant};
+use thalweg_proto::v1::{
+    ChangeConsumerGroup, ConsumerGroupRecord, ConsumerMemberRecord, ConsumerProfile, ConsumerSettings,
+    ConsumerSubscription, DescribedConsumerGroup, GroupCommit, KafkaError,
+};
+
+use super::loads::Loads;
+use super::member::{Member, Tp};
+use super::subscriptions::{Subscriptions, topics_of};
+use crate::registry::consumers::{check_other_epoch, unknown_member};
+use crate::registry::state::State;
+use crate::registry::{error, offsets, ok};
+use crate::session::group::PendingIds;
+use crate::session::journal::{Departure, MEMBERS_MAX, Note};
+
+/// The inputs of every step.
+pub(super) struct Cx<'a> {
+    pub now: MonoTime,
+    pub state: &'a State,
+    /// Changes whenever topics or brokers do.
+    pub feed_index: u64,
+    pub loads: &'a Loads,
+}
+
+/// The leader's working copy, which may be ahead of the registries.
+///
+/// A change of members, subscriptions or topics raises `epoch` (Assigning). The assignor then sets each member's target
+/// (Reconciling). Heartbeats move each member to its target (Stable).
+#[derive(Default)]
+pub(super) struct Group {
+    pub header: ConsumerGroupRecord,
+    pub epoch: i32,
+    pub members: BTreeMap<String, Box<Member>>,
+    /// Member ids by instance id.
+    pub instances: BTreeMap<String, String>,
+    pub subscriptions: Subscriptions,
+    /// Invariant: each is assigned to or being revoked from exactly one member.
+    pub taken: BTreeSet<Tp>,
+    pub unreconciled: BTreeSet<String>,
+    pub pending: PendingIds,
+    /// The targets of members that left since the last assignment.
+    pub departed: Vec<(String, BTreeSet<Tp>)>,
+    pub assigned_at: Option<MonoTime>,
+    /// Members whose pattern has new matches for another member. The next assignment waits for their heartbeats.
+    pub unresolved: BTreeSet<String>,
+    pub unresolved_deadline: MonoTime,
+    pub load_checked_at: MonoTime,
+    pub checked_feed_index: Option<u64>,
+    pub notes: Vec<Note>,
+    pub is_rebalancing: bool,
+    pub is_dirty: bool,
+    pub classic_count: usize,
+    changed_members: BTreeSet<String>,
+    /// As of the last proposed change.
+    stored_epoch: i32,
+    profile_bytes: usize,
+    /// When the members' deadlines are checked next.
+    next_expiry: Option<MonoTime>,
+}
+
+impl Group {
+    /// The stored group with every timer in full, or a new one.
+    pub fn restore(state: &State, id: &str, now: MonoTime) -> Group {
+        let stored_epoch = state.last_generation(id);
+        // A member epoch of 0 means "joining".
+        let epoch = stored_epoch.max(1);
+        let header = ConsumerGroupRecord { group_id: id.to_owned(), assignment_epoch: epoch, ..Default::default() };
+        let mut group = Group { header, epoch, stored_epoch, load_checked_at: now, ..Group::default() };
+        let Some(stored) = state.consumers.get(id) else { return group };
+        group.header = stored.header.clone();
+        group.subscriptions = Subscriptions::restore(stored);
+        for (id, member) in &stored.members {
+            let member = Member::restore(member);
+            group.taken.extend(member.owned());
+            group.attach(id, Box::new(member));
+            group.renew(now, id);
+        }
+        group.changed_members.clear();
+        group.is_dirty = false;
+        group
+    }
+
+    pub fn id(&self) -> &str {
+        &self.header.group_id
+    }
+
+    pub fn settings(&self) -> ConsumerSettings {
+        self.header.settings.unwrap_or_default()
+    }
+
+    pub fn is_assigning(&self) -> bool {
+        self.epoch > self.header.assignment_epoch
+    }
+
+    pub fn is_stable(&self) -> bool {
+        !self.is_assigning() && self.unreconciled.is_empty()
+    }
+
+    pub fn state_name(&self) -> &'static str {
+        if self.members.is_empty() {
+            "Empty"
+        } else if self.is_assigning() {
+            "Assigning"
+        } else if self.is_stable() {
+            "Stable"
+        } else {
+            "Reconciling"
+        }
+    }
+
+    pub fn describe(&self) -> DescribedConsumerGroup {
+        DescribedConsumerGroup {
+            group_id: self.id().to_owned(),
+            error: Some(ok()),
+            state: self.state_name().to_owned(),
+            epoch: self.epoch,
+            assignment_epoch: self.header.assignment_epoch,
+            assignor: self.elected_assignor().into(),
+            members: self.members.iter().map(|(id, member)| (id.clone(), member.to_record())).collect(),
+            subscriptions: self.subscriptions.iter().map(|(id, subscription)| (id, subscription.clone())).collect(),
+        }
+    }
+
+    /// # Errors
+    /// UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if another member has the instance id.
+    pub fn member(&self, id: &str, instance: Option<&str>) -> Result<&Member, KafkaError> {
+        let unknown = || unknown_member(self.id(), id);
+        if let Some(instance) = instance
+            && self.instances.get(instance).ok_or_else(unknown)? != id
+        {
+            let message = format!("instance '{instance}' of group '{}' belongs to another member", self.id());
+            return Err(error(ErrorCode::FencedInstanceId, message));
+        }
+        self.members.get(id).map(Box::as_ref).ok_or_else(unknown)
+    }
+
+    pub fn check_commit(&self, state: &State, commit: &GroupCommit) -> Result<(), KafkaError> {
+        if commit.generation_id < 0 && self.members.is_empty() {
+            return Ok(());
+        }
+        let member = self.member(&commit.member_id, None)?;
+        if member.epoch > 0 && member.epoch == commit.generation_id {
+            Ok(())
+        } else if member.settings.is_none() && !member.is_classic() {
+            offsets::check_committer(state, commit)
+        } else {
+            check_other_epoch(state, &member.to_record(), commit)
+        }
+    }
+
+    /// Adds or updates a member, which takes the place of any other with its instance id. No `subscription`: unchanged.
+    ///
+    /// # Errors
+    /// GROUP_MAX_SIZE_REACHED. Nothing has changed then.
+    pub fn upsert(
+        &mut self,
+        state: &State,
+        id: &str,
+        profile: ConsumerProfile,
+        subscription: Option<ConsumerSubscription>,
+    ) -> Result<(), KafkaError> {
+        let holder = profile.instance_id.as_ref().and_then(|instance| self.instances.get(instance));
+        let old_id = holder.map_or(id, String::as_str).to_owned();
+        let old = self.members.get(&old_id);
+        let old_subscription = old.and_then(|old| self.subscriptions.get(old.subscription));
+        let subscription = subscription.filter(|new| Some(new) != old_subscription);
+        if old_id == id && subscription.is_none() && old.is_some_and(|old| old.profile == profile) {
+            return Ok(());
+        }
+        self.check_room(&old_id, profile_bytes(id, &profile), subscription.as_ref())?;
+        if old_id != id {
+            self.remove(id, Departure::Left("it joined again with another instance id".to_owned()));
+        }
+        let old = self.detach(&old_id);
+        if old.is_none() {
+            self.unresolved.clear();
+        }
+        // A removed member that returns needs a new assignment epoch now. With its old one, its late commits would be accepted.
+        if old.is_none() && self.departed.iter().any(|(departed, _)| departed == id) {
+            self.assigned_at = None;
+        }
+        let cause = match &old {
+            None => Some("joined"),
+            Some(_) if subscription.is_some() => Some("changed its subscription"),
+            Some(old) if old.profile.rack != profile.rack => Some("changed its rack"),
+            Some(_) => None,
+        };
+        let mut member = old.unwrap_or_default();
+        if member.profile.assignor != profile.assignor {
+            self.checked_feed_index = None;
+        }
+        member.profile = profile;
+        if let Some(subscription) = subscription {
+            self.subscribe(state, &mut member, subscription);
+        }
+        if let Some(cause) = cause {
+            self.raise_epoch(Note::Changed(cause, member.who(id)));
+        }
+        self.attach(id, member);
+        Ok(())
+    }
+
+    fn check_room(&self, old_id: &str, bytes: usize, added: Option<&ConsumerSubscription>) -> Result<(), KafkaError> {
+        let old = self.members.get(old_id);
+        let (id, max) = (self.id(), self.settings().member_count_max as usize);
+        let freed = old.map_or(0, |old| profile_bytes(old_id, &old.profile));
+        let bytes = self.profile_bytes - freed + bytes + self.subscriptions.bytes_with(added);
+        let message = if old.is_none() && self.members.len() >= max {
+            format!("group '{id}' is full with {max} members (group.consumer.max.size)")
+        } else if bytes > BYTES_MAX {
+            format!(
+                "the members of group '{id}' would take {bytes} bytes, and the limit is {BYTES_MAX}; split the group"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(error(ErrorCode::GroupMaxSizeReached, message))
+    }
+
+    /// Dropped topics leave the member's target at once, without waiting for the assignor.
+    fn subscribe(&mut self, state: &State, member: &mut Member, subscription: ConsumerSubscription) {
+        if !member.target.is_empty() {
+            let topics: BTreeSet<_> = topics_of(&subscription).filter_map(|name| Some(state.topic(name)?.id)).collect();
+            let count = member.target.len();
+            member.target.retain(|(topic, _)| topics.contains(topic));
+            if member.target.len() < count {
+                self.epoch = self.epoch.saturating_add(1);
+                self.header.assignment_epoch = self.epoch;
+            }
+        }
+        self.subscriptions.release(member.subscription);
+        member.subscription = self.subscriptions.acquire(subscription);
+    }
+
+    pub fn remove(&mut self, id: &str, why: Departure) {
+        let Some(member) = self.detach(id) else { return };
+        for tp in member.owned().filter(|_| !mutant!("assign-frees-on-leave")) {
+            self.taken.remove(tp);
+        }
+        self.subscriptions.release(member.subscription);
+        self.raise_epoch(Note::Left(member.who(id), why));
+        self.unresolved.clear();
+        self.departed.push((id.to_owned(), member.target));
+    }
+
+    pub fn attach(&mut self, id: &str, member: Box<Member>) {
+        self.instances.extend(member.profile.instance_id.clone().map(|instance| (instance, id.to_owned())));
+        self.profile_bytes += profile_bytes(id, &member.profile);
+        self.classic_count += usize::from(member.is_classic());
+        self.members.insert(id.to_owned(), member);
+        self.mark_changed(id);
+    }
+
+    fn detach(&mut self, id: &str) -> Option<Box<Member>> {
+        let member = self.members.remove(id)?;
+        if let Some(instance) = &member.profile.instance_id {
+            self.instances.remove(instance);
+        }
+        self.profile_bytes -= profile_bytes(id, &member.profile);
+        self.classic_count -= usize::from(member.is_classic());
+        self.mark_changed(id);
+        Some(member)
+    }
+
+    pub fn mark_changed(&mut self, id: &str) {
+        self.is_dirty = true;
+        self.changed_members.insert(id.to_owned());
+        if self.members.get(id).is_some_and(|member| !member.is_reconciled()) {
+            self.unreconciled.insert(id.to_owned());
+        } else {
+            self.unreconciled.remove(id);
+        }
+    }
+
+    pub fn raise_epoch(&mut self, cause: Note) {
+        self.epoch = self.epoch.saturating_add(1);
+        self.is_dirty = true;
+        self.notes.extend([cause, Note::Opened]);
+    }
+
+    /// Restarts the member's session, and starts its rebalance timeout if it has partitions to give up.
+    pub fn renew(&mut self, now: MonoTime, id: &str) {
+        let default_ms = self.settings().session_timeout_ms;
+        let Some(member) = self.members.get_mut(id) else { return };
+        let classic_ms = member.profile.classic.as_ref().map(|classic| classic.session_timeout_ms);
+        let timeout_ms = classic_ms.or(member.settings.map(|own| own.session_timeout_ms)).unwrap_or(default_ms);
+        member.session_deadline = now.plus_ms(timeout_ms.into());
+        if !member.revoking.is_empty() {
+            member.start_rebalance_timer(now);
+        }
+        self.next_expiry = self.next_expiry.into_iter().chain([member.deadline()]).min();
+    }
+
+    pub fn next_deadline(&self) -> Option<MonoTime> {
+        [self.next_expiry, self.pending.next_deadline(), self.next_assignment()].into_iter().flatten().min()
+    }
+
+    /// Runs the timers that are due. Afterwards [`Group::next_deadline`] is in the future.
+    pub fn tick(&mut self, cx: &Cx<'_>) {
+        self.pending.expire(cx.now);
+        if self.next_expiry.is_some_and(|due| due <= cx.now) {
+            self.expire_members(cx.now);
+        }
+        self.assign_if_due(cx);
+        if self.is_rebalancing && self.is_stable() {
+            self.is_rebalancing = false;
+            let members = self.members.iter().take(MEMBERS_MAX);
+            self.notes
+                .push(Note::Reconciled(members.map(|(id, one)| (one.who(id), one.target.len() as u32)).collect()));
+        }
+    }
+
+    fn expire_members(&mut self, now: MonoTime) {
+        let late = self.members.iter().filter(|(_, member)| member.deadline() <= now);
+        let late: Vec<_> = late.map(|(id, member)| (id.clone(), member.session_deadline <= now)).collect();
+        for (id, is_silent) in late {
+            self.remove(&id, if is_silent { Departure::SessionExpired } else { Departure::RebalanceTimedOut });
+        }
+        let earliest = self.members.values().map(|member| member.deadline()).min();
+        self.next_expiry = earliest.map(|due| due.max(now.plus_ms(EXPIRY_INTERVAL_MS_MIN)));
+    }
+
+    /// The command that stores everything changed since the last one.
+    pub fn take_change(&mut self) -> ChangeConsumerGroup {
+        self.is_dirty = false;
+        self.header.version += 1;
+        let members = std::mem::take(&mut self.changed_members).into_iter().map(|member_id| {
+            let member = self.members.get(&member_id).map(|member| Box::new(member.to_record()));
+            ConsumerMemberRecord { group_id: String::new(), member_id, member }
+        });
+        ChangeConsumerGroup {
+            members: members.collect(),
+            group: Some(self.header.clone()),
+            previous_epoch: std::mem::replace(&mut self.stored_epoch, self.epoch),
+            epoch: self.epoch,
+            subscriptions: self.subscriptions.take_changes(),
+            classic: None,
+        }
+    }
+}
+
+fn profile_bytes(id: &str, profile: &ConsumerProfile) -> usize {
+    id.len() + profile.encoded_len()
+}
+
+/// Of all members' names and distinct subscriptions, so that the whole group fits into one Raft entry.
+const BYTES_MAX: usize = 48 << 20;
+/// Each check visits every member.
+const EXPIRY_INTERVAL_MS_MIN: u64 = 50;

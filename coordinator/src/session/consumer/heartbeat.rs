@@ -1,0 +1,180 @@
+//! ConsumerGroupHeartbeat: joining, reconciling and leaving.
+
+use std::collections::BTreeSet;
+
+use thalweg_model::{ErrorCode, mutant};
+use thalweg_proto::v1::{
+    Assignor, ConsumerHeartbeat, ConsumerHeartbeatResult, ConsumerProfile, KafkaError, PartitionSets,
+};
+
+use super::group::{Cx, Group};
+use super::member::{EPOCH_AWAY, Member, Tp, partitions, to_sets};
+use crate::registry::consumers::unknown_member;
+use crate::registry::error;
+use crate::session::journal::Departure;
+
+impl Group {
+    /// # Errors
+    /// The member is unknown, fenced or does not fit. The group is unchanged then.
+    pub fn heartbeat(
+        &mut self,
+        cx: &Cx<'_>,
+        mut request: ConsumerHeartbeat,
+    ) -> Result<ConsumerHeartbeatResult, KafkaError> {
+        let id = &std::mem::take(&mut request.member_id);
+        let (epoch, settings) = (request.member_epoch, request.settings);
+        let reported: Option<BTreeSet<Tp>> = request.owned.as_ref().map(|owned| partitions(&owned.topics).collect());
+        if epoch == 0 {
+            self.check_instance_is_free(id, request.instance_id.as_deref())?;
+        } else {
+            let member = self.member(id, request.instance_id.as_deref())?;
+            if member.is_classic() {
+                return Err(unknown_member(self.id(), id));
+            }
+            if epoch < 0 {
+                self.leave(cx, id, epoch);
+                return Ok(ConsumerHeartbeatResult { member_epoch: epoch, ..Default::default() });
+            }
+            self.check_epoch(member, epoch, reported.as_ref())?;
+            if request.pattern.is_none()
+                && member.catalog_version != Some(request.catalog_version)
+                && let Some(own) = self.subscriptions.get(member.subscription).filter(|own| !own.pattern.is_empty())
+            {
+                return Ok(ConsumerHeartbeatResult {
+                    unresolved_pattern: Some(own.pattern.clone()),
+                    ..Default::default()
+                });
+            }
+        }
+        // Clients send every field after an error, when they may have missed an assignment.
+        let is_full = request.rebalance_timeout_ms.is_some()
+            && (request.topics.is_some() || request.pattern.is_some())
+            && reported.is_some();
+        let catalog_version = request.catalog_version;
+        let (is_resolved, outdated) = (request.pattern.is_some(), self.outdated_subscription(id, &request));
+        self.update(cx, id, request)?;
+        if let Some(outdated) = outdated {
+            // Otherwise this member would get all partitions of a new topic, and give most of them up a moment later.
+            let peers = self.members.iter().filter(|(_, peer)| {
+                peer.subscription == outdated && peer.epoch > 0 && peer.catalog_version != Some(catalog_version)
+            });
+            self.unresolved = peers.map(|(id, _)| id.clone()).collect();
+            self.unresolved_deadline = cx.now.plus_ms((self.settings().session_timeout_ms / 3).into());
+        } else if is_resolved {
+            self.unresolved.remove(id);
+        }
+        self.assign_if_due(cx);
+
+        let is_assigning = self.is_assigning();
+        let member = self.members.get_mut(id).ok_or_else(|| unknown_member(&self.header.group_id, id))?;
+        let needs_assignment = is_full || member.settings.is_none() || member.epoch != epoch;
+        member.settings = settings;
+        member.catalog_version = Some(catalog_version);
+        member.epoch = member.epoch.max(epoch);
+        let step = member.reconcile(self.header.assignment_epoch, reported.as_ref(), &mut self.taken);
+        if member.epoch != epoch {
+            member.previous_epoch = epoch;
+        }
+        let result = ConsumerHeartbeatResult {
+            member_epoch: member.epoch,
+            assignment: (needs_assignment || step.has_new_assignment)
+                .then(|| PartitionSets { topics: to_sets(member.assigned.keys()) }),
+            is_waiting: is_assigning || (member.revoking.is_empty() && member.assigned.len() < member.target.len()),
+            ..Default::default()
+        };
+        if epoch == 0 || step.has_released || step.has_new_assignment {
+            self.mark_changed(id);
+        }
+        self.renew(cx.now, id);
+        Ok(result)
+    }
+
+    /// The member's subscription, if the request has other matches for its pattern and no assignment is pending.
+    fn outdated_subscription(&self, id: &str, request: &ConsumerHeartbeat) -> Option<u32> {
+        let (new, member) = (request.pattern.as_ref()?, self.members.get(id)?);
+        let old = self.subscriptions.get(member.subscription)?;
+        (old.pattern == new.pattern && old.matches != new.matches && !self.is_assigning())
+            .then_some(member.subscription)
+    }
+
+    /// A classic static member never announces that it leaves, so it can always be replaced.
+    fn check_instance_is_free(&self, id: &str, instance: Option<&str>) -> Result<(), KafkaError> {
+        let Some(instance) = instance else { return Ok(()) };
+        let holder = self.instances.get(instance).filter(|holder| *holder != id).and_then(|id| self.members.get(id));
+        if holder.is_none_or(|holder| holder.epoch == EPOCH_AWAY || holder.is_classic()) || mutant!("assign-instance") {
+            return Ok(());
+        }
+        let message = format!(
+            "another member of group '{}' has instance id '{instance}'; close it, or wait for its session to expire",
+            self.id()
+        );
+        Err(error(ErrorCode::UnreleasedInstanceId, message))
+    }
+
+    fn check_epoch(&self, member: &Member, epoch: i32, reported: Option<&BTreeSet<Tp>>) -> Result<(), KafkaError> {
+        let highest = if member.settings.is_some() { member.epoch } else { self.header.assignment_epoch };
+        let owns = |tp: &Tp| member.assigned.contains_key(tp) || member.revoking.contains_key(tp);
+        let missed_response =
+            epoch == member.previous_epoch && reported.is_some_and(|reported| reported.iter().all(owns));
+        if member.epoch > 0 && ((member.epoch..=highest).contains(&epoch) || missed_response) {
+            return Ok(());
+        }
+        let message =
+            format!("the member's epoch is {}, not {epoch}; give up all partitions and join again", member.epoch);
+        Err(error(ErrorCode::FencedMemberEpoch, message))
+    }
+
+    /// Takes over the fields that the request sets.
+    fn update(&mut self, cx: &Cx<'_>, id: &str, request: ConsumerHeartbeat) -> Result<(), KafkaError> {
+        let old = self.members.get(id).filter(|_| request.member_epoch != 0);
+        let kept = old.map(|old| &old.profile);
+        let profile = ConsumerProfile {
+            assignor: kept
+                .filter(|_| request.assignor() == Assignor::Unset)
+                .map_or(request.assignor, |kept| kept.assignor),
+            instance_id: request.instance_id.or_else(|| kept?.instance_id.clone()),
+            rack: request.rack.or_else(|| kept?.rack.clone()),
+            client_id: request.client_id,
+            client_host: request.client_host,
+            rebalance_timeout_ms: request
+                .rebalance_timeout_ms
+                .or(kept.map(|kept| kept.rebalance_timeout_ms))
+                .unwrap_or(0),
+            classic: None,
+        };
+        let subscription = (old.is_none() || request.topics.is_some() || request.pattern.is_some()).then(|| {
+            let mut new = old.and_then(|old| self.subscriptions.get(old.subscription)).cloned().unwrap_or_default();
+            if let Some(topics) = request.topics {
+                new.topics = topics.names;
+            }
+            if let Some(resolved) = request.pattern {
+                (new.pattern, new.matches) = (resolved.pattern, resolved.matches);
+            }
+            new
+        });
+        // Only a change counts, so that brokers with different files do not overwrite each other at every heartbeat.
+        let before = self.header.settings;
+        if old.is_none_or(|old| old.settings != request.settings) {
+            self.header.settings = request.settings;
+        }
+        self.upsert(cx.state, id, profile, subscription).inspect_err(|_| self.header.settings = before)?;
+        if self.header.settings != before {
+            self.is_dirty = true;
+            self.checked_feed_index = None;
+        }
+        if let Some(member) = self.members.get_mut(id).filter(|_| request.member_epoch == 0) {
+            member.rebalance_deadline = None;
+        }
+        Ok(())
+    }
+
+    fn leave(&mut self, cx: &Cx<'_>, id: &str, epoch: i32) {
+        let Some(member) = self.members.get_mut(id).filter(|_| epoch == EPOCH_AWAY) else {
+            return self.remove(id, Departure::Left(String::new()));
+        };
+        member.epoch = EPOCH_AWAY;
+        member.release_if_away(&mut self.taken);
+        self.mark_changed(id);
+        self.renew(cx.now, id);
+    }
+}

@@ -1,0 +1,26 @@
+//! Hands a classic group over to a consumer group (KIP-848).
+
+use thalweg_proto::v1::GroupMember;
+
+use super::member::Waiter;
+use super::{Group, refused_join, refused_sync};
+use crate::session::{Reply, Ticket};
+
+impl Group {
+    /// The members that have been in a generation. `None` while a change is in flight.
+    pub fn settled_members(&self) -> Option<Vec<GroupMember>> {
+        let members = self.members.iter().filter(|(_, member)| !member.is_new);
+        self.in_flight.is_none().then(|| members.map(|(id, member)| member.to_record(id)).collect())
+    }
+
+    /// The responses to all waiting requests.
+    pub fn dissolve(self) -> Vec<(Ticket, Reply)> {
+        let mut replies = Vec::new();
+        for (id, member) in self.members.iter() {
+            let refused = || if member.is_new { self.unknown(id) } else { self.rebalancing() };
+            replies.extend(member.joining.map(|Waiter(ticket)| (ticket, refused_join(id, refused()))));
+            replies.extend(member.syncing.map(|ticket| (ticket, refused_sync(refused()))));
+        }
+        replies
+    }
+}

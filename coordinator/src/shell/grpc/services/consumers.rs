@@ -1,0 +1,49 @@
+//! The service for consumer groups (KIP-848).
+
+use thalweg_proto::v1::consumer_groups_server::ConsumerGroups;
+use thalweg_proto::v1::{
+    ConsumerHeartbeatResults, ConsumerHeartbeats, DescribeConsumersRequest, DescribeConsumersResponse, LoadReport,
+    LoadReportResponse, RebalanceConsumersRequest, RebalanceConsumersResponse,
+};
+use tonic::{Request, Response, Status};
+
+use super::{Services, mismatch};
+use crate::session::{Call, Reply};
+
+#[tonic::async_trait]
+impl ConsumerGroups for Services {
+    async fn heartbeat(
+        &self,
+        request: Request<ConsumerHeartbeats>,
+    ) -> Result<Response<ConsumerHeartbeatResults>, Status> {
+        match self.ask(Call::ConsumerHeartbeats(request.into_inner())).await? {
+            Reply::ConsumerHeartbeats(response) => Ok(Response::new(response)),
+            _ => Err(mismatch("Heartbeat")),
+        }
+    }
+
+    async fn describe(
+        &self,
+        request: Request<DescribeConsumersRequest>,
+    ) -> Result<Response<DescribeConsumersResponse>, Status> {
+        match self.ask(Call::DescribeConsumers(request.into_inner())).await? {
+            Reply::DescribeConsumers(response) => Ok(Response::new(response)),
+            _ => Err(mismatch("Describe")),
+        }
+    }
+
+    async fn rebalance(
+        &self,
+        request: Request<RebalanceConsumersRequest>,
+    ) -> Result<Response<RebalanceConsumersResponse>, Status> {
+        match self.ask(Call::RebalanceConsumers(request.into_inner())).await? {
+            Reply::RebalanceConsumers(response) => Ok(Response::new(response)),
+            _ => Err(mismatch("Rebalance")),
+        }
+    }
+
+    async fn report_load(&self, request: Request<LoadReport>) -> Result<Response<LoadReportResponse>, Status> {
+        self.ask(Call::ReportLoad(request.into_inner())).await?;
+        Ok(Response::new(LoadReportResponse {}))
+    }
+}

@@ -1,0 +1,76 @@
+//! The gRPC service for share groups.
+
+use thalweg_model::NodeId;
+use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::share_command::Action;
+use thalweg_proto::v1::shares_server::Shares;
+use thalweg_proto::v1::{
+    DescribedShareGroup, PendingDeadLetters, PendingDeadLettersRequest, ShareClaims, ShareCommand, ShareGroupRequest,
+    ShareHeartbeatRequest, ShareHeartbeatResponse, ShareReset, ShareResult, ShareResults, ShareWrites,
+};
+use tonic::{Request, Response, Status};
+
+use super::{Services, mismatch, refusal};
+use crate::registry::{Outcome, shares};
+use crate::session::{Call, Reply};
+
+type Answer<T> = Result<Response<T>, Status>;
+
+#[tonic::async_trait]
+impl Shares for Services {
+    async fn heartbeat(&self, request: Request<ShareHeartbeatRequest>) -> Answer<ShareHeartbeatResponse> {
+        match self.ask(Call::ShareHeartbeat(request.into_inner())).await? {
+            Reply::ShareHeartbeat(response) => Ok(Response::new(response)),
+            _ => Err(mismatch("a share group heartbeat")),
+        }
+    }
+
+    async fn describe(&self, request: Request<ShareGroupRequest>) -> Answer<DescribedShareGroup> {
+        match self.ask(Call::DescribeShareGroup(request.into_inner().group_id)).await? {
+            Reply::DescribeShareGroup(response) => Ok(Response::new(response)),
+            _ => Err(mismatch("a share group description")),
+        }
+    }
+
+    async fn read(&self, request: Request<ShareGroupRequest>) -> Answer<ShareResults> {
+        self.barrier().await?;
+        let machine = self.shared.machine();
+        Ok(Response::new(match shares::find(machine.state(), &request.get_ref().group_id) {
+            Ok(group) => {
+                let results =
+                    group.partitions.values().map(|one| ShareResult { error: None, partition: Some(one.clone()) });
+                ShareResults { error: None, results: results.collect() }
+            }
+            Err(refused) => ShareResults { error: Some(refused), results: Vec::new() },
+        }))
+    }
+
+    async fn claim(&self, request: Request<ShareClaims>) -> Answer<ShareResults> {
+        run(self, Action::Claim(request.into_inner())).await
+    }
+
+    async fn write(&self, request: Request<ShareWrites>) -> Answer<ShareResults> {
+        run(self, Action::Write(request.into_inner())).await
+    }
+
+    async fn list_pending_dead_letters(
+        &self,
+        request: Request<PendingDeadLettersRequest>,
+    ) -> Answer<PendingDeadLetters> {
+        self.barrier().await?;
+        let keys = shares::pending_dead_letters(self.shared.machine().state(), NodeId(request.get_ref().leader_id));
+        Ok(Response::new(PendingDeadLetters { error: None, keys }))
+    }
+
+    async fn reset(&self, request: Request<ShareReset>) -> Answer<ShareResults> {
+        run(self, Action::Reset(request.into_inner())).await
+    }
+}
+
+async fn run(services: &Services, action: Action) -> Answer<ShareResults> {
+    let settled = services.propose(Kind::Share(ShareCommand { action: Some(action) })).await?;
+    Ok(Response::new(match settled.outcome {
+        Outcome::Shares(results) => ShareResults { error: None, results },
+        other => ShareResults { error: Some(refusal(other)), results: Vec::new() },
+    }))
+}
