@@ -13,6 +13,7 @@ use self::network::narrowest;
 
 pub(crate) mod authorizer;
 pub mod exposure;
+pub(crate) mod groups;
 mod http;
 pub mod network;
 pub(crate) mod oauth;

@@ -1,6 +1,6 @@
 //! A Kafka broker: listens, appends, serves; holds log data and a copy of the cluster's image.
 //!
-//! Each folder uses only those after it: `node`, `network`, `api`, `replication`, `partition`, `cluster`, `transport`, `machine`.
+//! Each folder uses only those after it: `node`, `network`, `api`, `share`, `replication`, `partition`, `cluster`, `transport`, `machine`.
 
 pub mod api;
 mod cluster;
@@ -14,6 +14,7 @@ mod node;
 mod partition;
 mod readiness;
 mod replication;
+mod share;
 mod transport;
 
 pub use api::services::Services;

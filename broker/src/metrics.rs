@@ -1,6 +1,7 @@
 //! What the broker counts. Names start with `thalweg_`; the registry belongs to whoever serves `/metrics`.
 
 mod cleaner;
+mod shares;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64};
@@ -31,6 +32,7 @@ pub struct Metrics {
     pub replicated_bytes: Counter,
     pub moved_bytes: Counter,
     pub(crate) cleaner: cleaner::CleanerMetrics,
+    pub(crate) shares: shares::ShareMetrics,
     pub(crate) scrubbed_bytes: Counter,
     pub(crate) scrub_passes: Counter,
     pub(crate) replicas_damaged: Gauge,
@@ -114,6 +116,7 @@ impl Metrics {
             replicated_bytes: counter(r, "replicated_bytes", "record bytes copied from leaders"),
             moved_bytes: counter(r, "moved_bytes", "record bytes copied for replicas on their way to this broker"),
             cleaner: cleaner::CleanerMetrics::new(r),
+            shares: shares::ShareMetrics::new(r),
             scrubbed_bytes: counter(r, "scrubbed_bytes", "record bytes that the scrub has verified"),
             scrub_passes: counter(r, "scrub_passes", "completed passes of the scrub over all logs"),
             replicas_damaged: gauge(r, "replicas_damaged", "replicas here that are damaged or refuse to truncate"),

@@ -1,8 +1,10 @@
-//! ApiVersions (key 18, versions 0-4): what this broker speaks.
+//! ApiVersions (key 18, versions 0-5): what this broker speaks.
 //!
 //! - A version above ours is answered in version 0 with error 35 and the one entry of key 18, so that the client can come
 //!   down (KIP-511); see [`unsupported`].
 //! - From version 3 on the client names itself; a name or version that breaks Kafka's pattern is error 42.
+//! - In version 5 the client may name the cluster and the node that it expects; a mismatch is error 129 (KIP-1242).
+//! - The APIs of consumer groups and share groups are listed once thalweg.version allows them.
 //! - Inspect, which is our own, is listed to our own client only: no other need cope with a key that it does not know.
 //! - Features are listed from version 3 on. transaction.version follows from thalweg.version, and switches clients to KIP-890.
 //!   The three tags stand together or not at all: librdkafka before 2.2
@@ -10,7 +12,7 @@
 
 use bytes::{Bytes, BytesMut};
 use thalweg_model::ErrorCode;
-use thalweg_proto::{LEVEL_OF_TRANSACTIONS, LEVELS};
+use thalweg_proto::{LEVEL_OF_ASSIGNMENT, LEVEL_OF_TRANSACTIONS, LEVELS};
 use thalweg_wire::ApiKey;
 use thalweg_wire::header::{self, EncodeFrameError};
 use thalweg_wire::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
@@ -22,12 +24,26 @@ use crate::machine::image::VERSION_FEATURE;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: ApiVersionsRequest) -> ApiVersionsResponse {
     let named = is_software_name(&request.client_software_name) && is_software_name(&request.client_software_version);
-    if cx.version() >= 3 && !named {
+    if (cx.version() >= 3 && !named) || request.cluster_id.is_some() != (request.node_id != -1) {
         return ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..Default::default() };
     }
+    let image = services.image();
+    if let Some(expected) = request.cluster_id.as_deref()
+        && (request.node_id != services.node_id().0 || (!image.cluster_id.is_empty() && expected != &*image.cluster_id))
+    {
+        return ApiVersionsResponse { error_code: ErrorCode::RebootstrapRequired.code(), ..Default::default() };
+    }
     services.clients.note(&request.client_software_name, &request.client_software_version);
-    let response = ApiVersionsResponse { api_keys: served(&request.client_software_name), ..Default::default() };
-    if cx.version() >= 3 { with_features(response, services.image().level()) } else { response }
+    let api_keys = at_level(served(&request.client_software_name), image.level());
+    let response = ApiVersionsResponse { api_keys, ..Default::default() };
+    if cx.version() >= 3 { with_features(response, image.level()) } else { response }
+}
+
+fn at_level(mut apis: Vec<ApiVersion>, level: u32) -> Vec<ApiVersion> {
+    if level < LEVEL_OF_ASSIGNMENT {
+        apis.retain(|api| !ASSIGNMENT_APIS.iter().any(|key| key.code() == api.api_key));
+    }
+    apis
 }
 
 /// Without, as long as this broker does not know the cluster's level.
@@ -48,10 +64,14 @@ fn with_features(response: ApiVersionsResponse, level: u32) -> ApiVersionsRespon
         finalized_features: vec![finalized_key],
         ..response
     };
-    if level >= LEVEL_OF_TRANSACTIONS {
-        let name = "transaction.version".to_owned();
-        response.supported_features.push(SupportedFeatureKey { name: name.clone(), min_version: 2, max_version: 2 });
-        response.finalized_features.push(FinalizedFeatureKey { name, max_version_level: 2, min_version_level: 2 });
+    for (name, _, own) in FEATURES.into_iter().filter(|(_, from, _)| level >= *from) {
+        let name = name.to_owned();
+        response.supported_features.push(SupportedFeatureKey {
+            name: name.clone(),
+            min_version: own,
+            max_version: own,
+        });
+        response.finalized_features.push(FinalizedFeatureKey { name, max_version_level: own, min_version_level: own });
     }
     response
 }
@@ -88,6 +108,23 @@ fn served(software: &str) -> Vec<ApiVersion> {
         .collect()
 }
 
+/// Kafka's features: the name, the level of thalweg.version that enables it, and its own level.
+const FEATURES: [(&str, u32, i16); 3] = [
+    ("transaction.version", LEVEL_OF_TRANSACTIONS, 2),
+    ("group.version", LEVEL_OF_ASSIGNMENT, 1),
+    ("share.version", LEVEL_OF_ASSIGNMENT, 2),
+];
+const ASSIGNMENT_APIS: [ApiKey; 9] = [
+    ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::ConsumerGroupDescribe,
+    ApiKey::ShareGroupHeartbeat,
+    ApiKey::ShareGroupDescribe,
+    ApiKey::ShareFetch,
+    ApiKey::ShareAcknowledge,
+    ApiKey::DescribeShareGroupOffsets,
+    ApiKey::AlterShareGroupOffsets,
+    ApiKey::DeleteShareGroupOffsets,
+];
 /// As our client names itself.
 const OUR_CLIENT: &str = "thalweg";
 
@@ -117,8 +154,8 @@ mod tests {
     #[test]
     fn an_unknown_version_is_answered_with_our_range_of_this_api_alone() {
         let frame = unsupported(7).unwrap();
-        // Size, correlation id, error 35, one entry: key 18, versions 0 to 4.
-        assert_eq!(&frame[..], [0, 0, 0, 16, 0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 4]);
+        // Size, correlation id, error 35, one entry: key 18, versions 0 to 5.
+        assert_eq!(&frame[..], [0, 0, 0, 16, 0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5]);
     }
 
     #[test]
@@ -131,6 +168,15 @@ mod tests {
         let finalized = &known.finalized_features[0];
         assert_eq!((finalized.max_version_level, known.finalized_features_epoch), (3, 3));
         assert_eq!((supported.name.as_str(), finalized.name.as_str()), ("thalweg.version", "thalweg.version"));
+    }
+
+    #[test]
+    fn new_kinds_of_groups_are_advertised_only_at_their_level() {
+        for (level, expected) in [(LEVEL_OF_ASSIGNMENT - 1, (0, 2)), (LEVEL_OF_ASSIGNMENT, (9, 4))] {
+            let apis = at_level(served(""), level).into_iter().filter(|api| matches!(api.api_key, 68 | 69 | 76..=92));
+            let features = with_features(ApiVersionsResponse::default(), level).finalized_features;
+            assert_eq!((apis.count(), features.len()), expected);
+        }
     }
 
     #[test]

@@ -19,8 +19,10 @@ pub(crate) mod groups;
 pub(crate) mod quotas;
 mod sasl;
 pub(crate) mod services;
+pub(crate) mod shares;
 #[cfg(test)]
 pub(crate) mod testing;
+mod topic_ids;
 mod transactions;
 
 use std::ops::ControlFlow;
@@ -59,6 +61,9 @@ macro_rules! handlers {
             body: &Bytes,
             muted_until: Option<Instant>,
         ) -> Result<Reply, CloseReason> {
+            if topic_ids::applies(cx) {
+                return Box::pin(topic_ids::answer(services, cx, body)).await;
+            }
             match cx.header.api_key {
                 $(ApiKey::$key => {
                     let mut request = cx.decode::<messages::$request>(body)?;
@@ -100,6 +105,8 @@ handlers! {
     Heartbeat => groups::heartbeat(HeartbeatRequest);
     LeaveGroup => groups::leave_group(LeaveGroupRequest);
     SyncGroup => groups::sync_group(SyncGroupRequest);
+    ConsumerGroupHeartbeat => groups::consumer_group_heartbeat(ConsumerGroupHeartbeatRequest);
+    ConsumerGroupDescribe => groups::consumer_group_describe(ConsumerGroupDescribeRequest);
     DescribeGroups => groups::describe_groups(DescribeGroupsRequest);
     ListGroups => groups::list_groups(ListGroupsRequest);
     AddPartitionsToTxn => transactions::add_partitions_to_txn(AddPartitionsToTxnRequest);
@@ -109,6 +116,13 @@ handlers! {
     TxnOffsetCommit => transactions::txn_offset_commit(TxnOffsetCommitRequest);
     DescribeTransactions => transactions::describe_transactions(DescribeTransactionsRequest);
     ListTransactions => transactions::list_transactions(ListTransactionsRequest);
+    ShareGroupHeartbeat => shares::share_group_heartbeat(ShareGroupHeartbeatRequest);
+    ShareGroupDescribe => shares::share_group_describe(ShareGroupDescribeRequest);
+    ShareFetch => shares::share_fetch(ShareFetchRequest);
+    ShareAcknowledge => shares::share_acknowledge(ShareAcknowledgeRequest);
+    DescribeShareGroupOffsets => shares::describe_share_group_offsets(DescribeShareGroupOffsetsRequest);
+    AlterShareGroupOffsets => shares::alter_share_group_offsets(AlterShareGroupOffsetsRequest);
+    DeleteShareGroupOffsets => shares::delete_share_group_offsets(DeleteShareGroupOffsetsRequest);
     DescribeConfigs => admin::describe_configs(DescribeConfigsRequest);
     AlterConfigs => admin::alter_configs(AlterConfigsRequest);
     CreatePartitions => admin::create_partitions(CreatePartitionsRequest);
@@ -165,7 +179,7 @@ pub(crate) fn patience(timeout_ms: i32) -> Duration {
 
 /// Whether a request waits for others for so long that it must not outlive its client: end of input cancels it.
 pub fn ends_with_input(key: ApiKey) -> bool {
-    matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup)
+    matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ShareFetch)
 }
 
 const PATIENCE_MIN: Duration = Duration::from_secs(1);

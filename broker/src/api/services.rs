@@ -11,7 +11,9 @@ use super::access::audit::DenialLimit;
 use super::admin::inspect_history::SharedHistory;
 use super::connection_registry::ConnectionRegistry;
 use super::data::fetch_sessions::SharedSessions;
+use super::groups::patterns::Patterns;
 use super::quotas::SharedBuckets;
+use crate::cluster::consumer_client::ConsumerCalls;
 use crate::cluster::context::ClusterContext;
 use crate::cluster::group_client::GroupCalls;
 use crate::cluster::producer_ids::ProducerIds;
@@ -21,6 +23,7 @@ use crate::machine::authorizer::Authorizer;
 use crate::machine::clients::ClientKinds;
 use crate::metrics::Metrics;
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
+use crate::share::queues::Queues;
 
 /// One per broker, shared by every connection. Dereferences to the [`ReplicaManager`] that it builds on.
 pub struct Services {
@@ -29,6 +32,9 @@ pub struct Services {
     pub(super) authorizer: Authorizer,
     pub(super) denial_limit: DenialLimit,
     pub groups: GroupCalls,
+    pub(crate) queues: Queues,
+    pub(crate) consumers: ConsumerCalls,
+    pub(super) patterns: Patterns,
     pub fetch_sessions: SharedSessions,
     pub producer_ids: ProducerIds,
     pub(crate) history: SharedHistory,
@@ -49,7 +55,10 @@ impl Services {
             authorizer: Authorizer::new(&manager.config.properties),
             quota_buckets: SharedBuckets::new(&manager.config.properties),
             denial_limit: DenialLimit::default(),
+            consumers: ConsumerCalls::new(Arc::clone(&manager.coordinators)),
+            patterns: Patterns::default(),
             fetch_sessions,
+            queues: Queues::new(manager.config.properties.size("group.share.max.share.sessions")),
             producer_ids: ProducerIds::default(),
             history: SharedHistory::default(),
             clients: SeenClients::default(),

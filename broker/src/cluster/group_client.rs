@@ -191,7 +191,7 @@ where
     coordinators.call_on(lane, patience, attempt).await
 }
 
-fn to_client(error: &CoordinatorError) -> ErrorCode {
+pub(super) fn to_client(error: &CoordinatorError) -> ErrorCode {
     match error {
         CoordinatorError::Refused { .. } | CoordinatorError::Foreign { .. } => warn!(%error, "group call failed"),
         // Clients try again; whoever watches the coordinators says it once.
@@ -213,16 +213,16 @@ fn commit_bytes(commit: &v1::GroupCommit) -> usize {
 }
 
 /// Longer than an election, shorter than a session.
-const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 /// A call that nobody has to wait for others in.
-const SHORT_CALL_MAX: Duration = Duration::from_secs(10);
-const HEARTBEATS_MAX: usize = 10_000;
+pub(super) const SHORT_CALL_MAX: Duration = Duration::from_secs(10);
+pub(super) const HEARTBEATS_MAX: usize = 10_000;
 /// Nobody waits for the answer to a heartbeat: clients send one every few seconds.
-const HEARTBEAT_PACE: Pace = Pace { interval: Duration::from_millis(50), items_enough: 32 };
+pub(super) const HEARTBEAT_PACE: Pace = Pace { interval: Duration::from_millis(50), items_enough: 32 };
 const COMMITS_MAX: usize = 1_000;
 /// Well below the 4 MiB that gRPC servers accept by default.
-const BATCH_BYTES_MAX: usize = 2 << 20;
-const ANSWER_BYTES_MAX: usize = 256 << 20;
+pub(super) const BATCH_BYTES_MAX: usize = 2 << 20;
+pub(super) const ANSWER_BYTES_MAX: usize = 256 << 20;
 /// About what numbers and tags take.
 const FIXED_BYTES: usize = 32;
 

@@ -1,6 +1,7 @@
 //! The broker's view of the cluster: coordinator clients, the metadata image and the lease.
 
 pub mod call_batcher;
+pub(crate) mod consumer_client;
 pub mod context;
 pub mod coordinator_client;
 pub mod endpoints;
@@ -9,5 +10,6 @@ pub mod lease;
 pub mod producer_ids;
 pub mod quorum_probe;
 pub mod rpc;
+pub(crate) mod share_client;
 pub(crate) mod txn_client;
 pub mod unreachable;

@@ -228,6 +228,7 @@ pub fn check(property: &'static Property, value: &str) -> Result<(), PropertyErr
     security::check(property.name, value).map_err(invalid)?;
     super::http::check(property.name, value).map_err(invalid)?;
     super::authorizer::check(property.name, value).map_err(invalid)?;
+    super::groups::check(property.name, value).map_err(invalid)?;
     if let Scope::TopicDefault(key) = property.scope {
         let overrides = BTreeMap::from([(key.to_owned(), value.to_owned())]);
         thalweg_model::TopicConfig::from_overrides(&overrides).map_err(|error| match error {
@@ -280,7 +281,7 @@ pub fn nearest_property(name: &str) -> &'static str {
 }
 
 /// Twice the shared letter pairs per pair of both, in thousandths (the Sørensen–Dice measure).
-fn likeness(a: &str, b: &str) -> usize {
+pub(crate) fn likeness(a: &str, b: &str) -> usize {
     let pairs = |text: &str| -> Vec<(u8, u8)> { text.as_bytes().windows(2).map(|two| (two[0], two[1])).collect() };
     let (a, mut b) = (pairs(a), pairs(b));
     let total = a.len() + b.len();
@@ -341,12 +342,45 @@ pub const PROPERTIES: &[Property] = &[
     number("coordinator.replacement.delay.ms", Long, "600000", 1, Coordinator, "a coordinator that is silent for this long is replaced by a spare one, if there is any"),
     number("coordinators", Int, "3", 1, Cluster, "how many coordinators there should be: 1, 3 or 5; unless set, 3 and whatever more were put there by hand"),
     number("default.replication.factor", Int, "3", 1, Coordinator, "replicas of a topic whose creator does not say; unless set, as many as there are brokers if those are fewer"),
+    other("errors.deadletterqueue.auto.create.topics.enable", Boolean, "false", Broker, "create a share group's dead-letter topic if it is missing"),
+    other("errors.deadletterqueue.topic.name.prefix", Text, "dlq.", Running, "the required start of dead-letter topic names"),
     number("fetch.max.bytes", Int, "57671680", 1_024, Broker, "the most one fetch answers, whatever the client asks"),
     number("follower.replication.throttled.rate", Long, "9223372036854775807", 1, Running, "bytes per second for all replicas moved to this broker; by default the rate adapts to the latency of producers; in-sync replicas are never throttled"),
+    number("group.consumer.assignment.interval.ms", Int, "1000", 0, Running, "the least time between two assignments of a consumer group"),
+    other("group.consumer.assignors", List, "uniform,range,load", Running, "the assignors that members may ask for; the first is the default"),
+    number("group.consumer.heartbeat.interval.ms", Int, "5000", 1, Running, "how often members of a consumer group send heartbeats"),
+    number("group.consumer.load.interval.ms", Int, "30000", 1_000, Running, "how often the load assignor checks a group's balance"),
+    number("group.consumer.load.threshold.percent", Int, "10", 1, Running, "the load assignor moves partitions when the busiest member has this much more traffic than necessary"),
+    number("group.consumer.max.assignment.interval.ms", Int, "15000", 0, Running, "the highest consumer.assignment.interval.ms that a group may set"),
+    number("group.consumer.max.heartbeat.interval.ms", Int, "15000", 1, Running, "the highest consumer.heartbeat.interval.ms that a group may set"),
+    number("group.consumer.max.session.timeout.ms", Int, "60000", 1, Running, "the highest consumer.session.timeout.ms that a group may set"),
+    number("group.consumer.max.size", Int, "2147483647", 1, Running, "the most members of a consumer group"),
+    other("group.consumer.migration.policy", Text, "bidirectional", Running, "how a live group may change between classic and consumer: bidirectional, upgrade, downgrade or disabled"),
+    number("group.consumer.min.assignment.interval.ms", Int, "0", 0, Running, "the lowest consumer.assignment.interval.ms that a group may set"),
+    number("group.consumer.min.heartbeat.interval.ms", Int, "5000", 1, Running, "the lowest consumer.heartbeat.interval.ms that a group may set"),
+    number("group.consumer.min.session.timeout.ms", Int, "45000", 1, Running, "the lowest consumer.session.timeout.ms that a group may set"),
+    number("group.consumer.session.timeout.ms", Int, "45000", 1, Running, "a member of a consumer group is removed after this long without a heartbeat"),
     number("group.initial.rebalance.delay.ms", Int, "3000", 0, Coordinator, "how long an empty group waits for more members before its first rebalance"),
     number("group.max.session.timeout.ms", Int, "1800000", 1, Coordinator, "the longest session timeout a member may ask for"),
     number("group.max.size", Int, "2147483647", 1, Coordinator, "the most members of a group"),
     number("group.min.session.timeout.ms", Int, "6000", 1, Coordinator, "the shortest session timeout a member may ask for"),
+    number("group.share.delivery.count.limit", Int, "5", 2, Running, "the most deliveries of a record to a share group"),
+    number("group.share.heartbeat.interval.ms", Int, "5000", 1, Running, "how often members of a share group send heartbeats"),
+    number("group.share.max.delivery.count.limit", Int, "10", 2, Running, "the highest share.delivery.count.limit that a group may set"),
+    number("group.share.max.heartbeat.interval.ms", Int, "15000", 1, Running, "the highest share.heartbeat.interval.ms that a group may set"),
+    number("group.share.max.partition.max.record.locks", Int, "4000", 100, Running, "the highest share.partition.max.record.locks that a group may set"),
+    number("group.share.max.record.lock.duration.ms", Int, "60000", 1_000, Running, "the highest share.record.lock.duration.ms that a group may set"),
+    number("group.share.max.session.timeout.ms", Int, "60000", 1, Running, "the highest share.session.timeout.ms that a group may set"),
+    number("group.share.max.share.sessions", Int, "2000", 1, Broker, "the most share consumers that fetch from this broker"),
+    number("group.share.max.size", Int, "200", 1, Running, "the most members of a share group"),
+    number("group.share.min.delivery.count.limit", Int, "2", 2, Running, "the lowest share.delivery.count.limit that a group may set"),
+    number("group.share.min.heartbeat.interval.ms", Int, "5000", 1, Running, "the lowest share.heartbeat.interval.ms that a group may set"),
+    number("group.share.min.partition.max.record.locks", Int, "100", 100, Running, "the lowest share.partition.max.record.locks that a group may set"),
+    number("group.share.min.record.lock.duration.ms", Int, "15000", 1_000, Running, "the lowest share.record.lock.duration.ms that a group may set"),
+    number("group.share.min.session.timeout.ms", Int, "45000", 1, Running, "the lowest share.session.timeout.ms that a group may set"),
+    number("group.share.partition.max.record.locks", Int, "2000", 100, Running, "the most records of a partition that a share group has in flight"),
+    number("group.share.record.lock.duration.ms", Int, "30000", 1_000, Running, "an unacknowledged record is delivered again after this long"),
+    number("group.share.session.timeout.ms", Int, "45000", 1, Running, "a member of a share group is removed after this long without a heartbeat"),
     other("http.metrics.principals", Text, "", Broker, "principals that may read metrics without an ACL, separated by semicolons"),
     other("http.security", Text, "auto", Broker, "off; optional offers TLS; required demands TLS and a login; auto is required with http.ssl.keystore.location and otherwise follows node.authentication"),
     other("http.ssl.key.location", Text, "", Broker, "PEM file with the HTTP port's private key; if empty, the key is in http.ssl.keystore.location"),

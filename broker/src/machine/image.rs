@@ -30,6 +30,7 @@ pub struct Image {
     pub(crate) topics: Arc<BTreeMap<TopicName, Arc<TopicImage>>>,
     pub(crate) names: Arc<BTreeMap<TopicId, TopicName>>,
     pub(crate) configs: Arc<BTreeMap<ConfigScope, BTreeMap<String, String>>>,
+    pub(crate) group_configs: Arc<BTreeMap<String, Arc<BTreeMap<String, String>>>>,
     /// The leader epoch of each partition's last unclean election.
     pub(crate) accepted_losses: Arc<BTreeMap<(TopicId, PartitionIndex), LeaderEpoch>>,
     pub(crate) acls: Arc<AclIndex>,
@@ -211,6 +212,11 @@ impl Image {
         })
     }
 
+    /// Whether any group sets `key`.
+    pub(crate) fn has_group_config(&self, key: &str) -> bool {
+        self.group_configs.values().any(|overrides| overrides.contains_key(key))
+    }
+
     /// Brokers that may be told to clients, in the order of ids.
     pub fn live_brokers(&self) -> impl Iterator<Item = (NodeId, &BrokerImage)> {
         self.brokers.iter().filter(|(_, broker)| !broker.fenced).map(|(id, broker)| (*id, broker))
@@ -299,6 +305,9 @@ impl ImageBuilder {
             Kind::ProducerIds(_)
             | Kind::Group(_)
             | Kind::GroupRemoved(_)
+            | Kind::ConsumerGroup(_)
+            | Kind::ConsumerMember(_)
+            | Kind::ConsumerSubscription(_)
             | Kind::Offset(_)
             | Kind::OffsetRemoved(_)
             | Kind::Coordinator(_)
@@ -307,6 +316,9 @@ impl ImageBuilder {
             | Kind::TransactionalId(_)
             | Kind::TransactionalIdRemoved(_)
             | Kind::TransactionPartition(_)
+            | Kind::ShareGroup(_)
+            | Kind::ShareMember(_)
+            | Kind::SharePartition(_)
             | Kind::StagedOffset(_)
             | Kind::Recovery(_)
             | Kind::NodeIds(_) => {}
@@ -354,6 +366,7 @@ impl ImageBuilder {
     fn config(&mut self, config: &v1::ConfigRecord, changes: &mut Changes) {
         let scope = match config.resource() {
             v1::config_record::Resource::Topic => ConfigScope::Topic(config.name.clone()),
+            v1::config_record::Resource::Group => return self.image.apply_group_config(config),
             v1::config_record::Resource::Broker if config.name.is_empty() => ConfigScope::BrokerDefault,
             v1::config_record::Resource::Broker => match config.name.parse() {
                 Ok(id) => ConfigScope::Broker(NodeId(id)),

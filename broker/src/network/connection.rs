@@ -285,6 +285,7 @@ impl Connection {
             return self.begin(frame, appends);
         }
         if self.pending.are_heartbeats() {
+            self.services.consumers.hurry_heartbeats();
             self.services.groups.hurry_heartbeats();
         }
         self.held = Some(frame);

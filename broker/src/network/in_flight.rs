@@ -58,15 +58,21 @@ impl Pending {
     /// Whether a request of this kind need not run alone and need not wait until what is under way is answered.
     pub fn takes(&self, key: Option<ApiKey>) -> bool {
         match self.requests.front().map(|request| &request.work) {
-            None => matches!(key, Some(ApiKey::Produce | ApiKey::OffsetCommit | ApiKey::Heartbeat)),
+            None => matches!(
+                key,
+                Some(ApiKey::Produce | ApiKey::OffsetCommit | ApiKey::Heartbeat | ApiKey::ConsumerGroupHeartbeat)
+            ),
             Some(Work::Produce(_)) => key == Some(ApiKey::Produce),
+            // Resolving a pattern could let the next one overtake it.
+            Some(Work::Call(call)) if call.key == ApiKey::ConsumerGroupHeartbeat => false,
             Some(Work::Call(call)) => key == Some(call.key),
         }
     }
 
     /// Whether what follows waits for answers to heartbeats.
     pub fn are_heartbeats(&self) -> bool {
-        matches!(self.requests.front(), Some(Request { work: Work::Call(call), .. }) if call.key == ApiKey::Heartbeat)
+        let is_heartbeat = |key| matches!(key, ApiKey::Heartbeat | ApiKey::ConsumerGroupHeartbeat);
+        matches!(self.requests.front(), Some(Request { work: Work::Call(call), .. }) if is_heartbeat(call.key))
     }
 
     pub fn push_produce(&mut self, produce: PendingProduce, started: Instant) {

@@ -185,6 +185,7 @@ async fn run(
     for dir in dirs.all() {
         life.tasks.spawn(super::journals::run(Arc::clone(services), Arc::clone(dir), life.stop.clone()));
     }
+    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(super::load_report::run(Arc::clone(services))));
     let properties = &services.config.properties;
     let limits = ConnectionLimits::with_overrides(
         properties.size("max.connections").min(crate::transport::open_files::for_connections()),
@@ -199,6 +200,7 @@ async fn run(
         _ = ready.wait_for(Readiness::is_ready) => {}
     }
     life.tasks.spawn(txn_markers::run(services.replica_manager(), life.stop.clone()));
+    life.tasks.spawn(crate::api::shares::tasks::run(Arc::clone(services), life.stop.clone()));
     life.tasks.spawn(LogCleaner::new(services.replica_manager()).run(life.stop.clone()));
     for listener in listeners {
         let protocol = Protocol::of(properties, &listener.config.name).name();

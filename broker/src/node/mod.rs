@@ -4,6 +4,7 @@ pub mod broker;
 pub mod catalog;
 mod journals;
 pub mod lifecycle;
+mod load_report;
 pub mod log_report;
 pub mod maintenance;
 mod sampler;

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -18,6 +19,7 @@ use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchHeader};
 use tracing::debug;
 
 use crate::api::services::Services;
+use crate::api::shares::reports::local_reports;
 use crate::partition::partitions::Partition;
 
 /// How much is told. Each holds what the ones before it do.
@@ -179,17 +181,16 @@ fn register_partitions(registry: &mut Registry, led: &[Led], lags: &[Lag]) {
 /// Of every group with committed offsets, in partitions led here. `None` if no coordinator answers in time.
 pub(super) async fn lags(services: &Services) -> Option<Vec<Lag>> {
     let asked = tokio::time::timeout(OFFSETS_TIMEOUT, committed(services)).await;
-    let Some(groups) = asked.ok().flatten() else {
+    let Some((groups, mut read)) = asked.ok().flatten() else {
         debug!("lags are left out: no coordinator tells what is committed");
         return None;
     };
-    let mut read = Vec::new();
     for group in groups {
         for offset in group.offsets.into_iter().filter(|offset| offset.offset >= 0) {
             let index = PartitionIndex(offset.partition);
             let here = services.partitions.partition(&offset.topic, index);
             if let Some(partition) = here.filter(|partition| partition.leader_epoch().is_some()) {
-                read.push((group.group_id.clone(), partition, Offset(offset.offset)));
+                read.push((group.group_id.clone(), partition, Offset(offset.offset), None));
             }
         }
     }
@@ -197,20 +198,40 @@ pub(super) async fn lags(services: &Services) -> Option<Vec<Lag>> {
     // Reads records, perhaps of old segments: not on a network thread.
     let measured = tokio::task::spawn_blocking(move || {
         let mut times = BTreeMap::new();
-        read.into_iter().map(|(group, partition, at)| lag(group, &partition, at, now, &mut times)).collect()
+        let lags = read.into_iter().map(|(group, partition, at, unfinished_count)| {
+            let lag = lag(group, &partition, at, now, &mut times);
+            Lag { records: unfinished_count.map_or(lag.records, |count| signed(count).min(lag.records)), ..lag }
+        });
+        lags.collect()
     });
     measured.await.ok()
 }
 
-async fn committed(services: &Services) -> Option<Vec<v1::FetchedGroup>> {
+/// A group, a partition, the group's first unread offset and, for a share group, its waiting and locked records.
+type Position = (String, Arc<Partition>, Offset, Option<u64>);
+
+async fn share_positions(services: &Services, group: v1::ListedGroup) -> Vec<Position> {
+    let reports = local_reports(services, &group.group_id).await.unwrap_or_default();
+    let positions = reports.into_iter().filter_map(|(report, _)| {
+        let partition = services.partitions.partition(&report.topic, PartitionIndex(report.partition))?;
+        let count = report.waiting_count? + report.in_flight_count;
+        Some((group.group_id.clone(), partition, Offset(report.start_offset?), Some(count)))
+    });
+    positions.collect()
+}
+
+/// The committed offsets, and the positions of share groups.
+async fn committed(services: &Services) -> Option<(Vec<v1::FetchedGroup>, Vec<Position>)> {
     let groups = services.groups.list(v1::ListRequest::default()).await.ok()?.groups;
+    let (shares, groups): (Vec<_>, Vec<_>) = groups.into_iter().partition(|group| group.group_type == "share");
+    let positions = join_all(shares.into_iter().map(|group| share_positions(services, group))).await.concat();
     let all = |group: v1::ListedGroup| v1::FetchGroupOffsets {
         group_id: group.group_id,
         all: true,
         ..v1::FetchGroupOffsets::default()
     };
     let request = v1::FetchOffsetsRequest { groups: groups.into_iter().map(all).collect(), require_stable: false };
-    Some(services.groups.fetch_offsets(request).await.ok()?.groups)
+    Some((services.groups.fetch_offsets(request).await.ok()?.groups, positions))
 }
 
 /// `times` remembers what was read: groups that stand at one place share it.
@@ -219,22 +240,35 @@ fn lag(
     partition: &Partition,
     committed: Offset,
     now: Timestamp,
-    times: &mut BTreeMap<(u64, Offset), Option<Timestamp>>,
+    times: &mut BTreeMap<(u64, Offset), Option<FirstUnread>>,
 ) -> Lag {
     let watermark = partition.high_watermark();
-    // What retention has deleted nobody can read any more.
-    let next = committed.max(partition.view().log_start_offset());
-    let records = watermark.since(next).max(0);
-    let mut time = || *times.entry((partition.number, next)).or_insert_with(|| written_at(partition, next, watermark));
-    let written = if records > 0 { time() } else { None };
-    let seconds = written.map_or(0, |written| now.0.saturating_sub(written.0).max(0) / 1000);
+    let offset_count = committed.lag_in(partition.view().log_start_offset()..watermark);
+    let next = watermark.plus(-offset_count);
+    let first = *times.entry((partition.number, next)).or_insert_with(|| first_unread(partition, next, watermark));
+    let (records, seconds) = match first {
+        Some(FirstUnread::NoRecord) => (0, 0),
+        Some(FirstUnread::WrittenAt(written)) => (offset_count, now.0.saturating_sub(written.0).max(0) / 1000),
+        None => (offset_count, 0),
+    };
     Lag { group, topic: partition.topic.to_string(), partition: partition.index.0, records, seconds }
 }
 
-/// The time of the first batch with records from `offset` on, as its producer stamped it. `None` if there is none.
-fn written_at(partition: &Partition, mut offset: Offset, bound: Offset) -> Option<Timestamp> {
+#[derive(Clone, Copy)]
+enum FirstUnread {
+    /// At most transaction markers and batches emptied by compaction are left.
+    NoRecord,
+    /// By its producer's clock.
+    WrittenAt(Timestamp),
+}
+
+/// The first batch with records from `offset` on. `None` if the log cannot be read.
+fn first_unread(partition: &Partition, mut offset: Offset, bound: Offset) -> Option<FirstUnread> {
     let mut time = None;
     for _ in 0..SKIPPED_BATCHES_MAX {
+        if offset >= bound {
+            return Some(FirstUnread::NoRecord);
+        }
         let slice = partition.view().read(offset, bound, 1, true).ok().filter(|slice| !slice.is_empty())?;
         let mut head = [0; BATCH_HEADER_BYTES];
         (slice.file.read_at(&mut head, slice.position).ok()? == head.len()).then_some(())?;
@@ -247,7 +281,7 @@ fn written_at(partition: &Partition, mut offset: Offset, bound: Offset) -> Optio
         }
         offset = header.next_offset();
     }
-    time
+    time.map(FirstUnread::WrittenAt)
 }
 
 fn new_family<L>(registry: &mut Registry, name: &str, help: &str) -> Family<L, Gauge>

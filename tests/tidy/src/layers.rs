@@ -45,6 +45,7 @@ const LAYERS: [(&str, &str, &[&str]); 2] = [
             "node Broker topic_metrics",
             "network",
             "api Services",
+            "share",
             "replication",
             "partition",
             "cluster",

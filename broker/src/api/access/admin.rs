@@ -32,7 +32,7 @@ use thalweg_wire::messages::{
 use super::Access;
 use super::guard::{Admission, Guarded, each, guard_whole, whole};
 use super::table::Action;
-use crate::api::admin::config_resource::KIND_TOPIC;
+use crate::api::admin::config_resource::{KIND_GROUP, KIND_TOPIC};
 
 guard_whole! {
     AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse + error_message:
@@ -202,9 +202,13 @@ impl Guarded for IncrementalAlterConfigsRequest {
     }
 }
 
-/// Every configuration but a topic's belongs to the cluster.
+/// Every configuration but a topic's or a group's belongs to the cluster.
 pub(super) fn config_resource(kind: i8, name: &str) -> (ResourceType, &str) {
-    if kind == KIND_TOPIC { (Topic, name) } else { (Cluster, CLUSTER_NAME) }
+    match kind {
+        KIND_TOPIC => (Topic, name),
+        KIND_GROUP => (ResourceType::Group, name),
+        _ => (Cluster, CLUSTER_NAME),
+    }
 }
 
 impl Guarded for ElectLeadersRequest {

@@ -147,6 +147,13 @@ audited! {
         |request, _| [debug(request)],
         |response| response.topics.iter().flat_map(|topic| &topic.partitions)
             .map(|result| result.error_code).chain([response.error_code]);
+    AlterShareGroupOffsetsRequest:
+        |request, _| [debug(request)],
+        |response| response.responses.iter().flat_map(|topic| &topic.partitions)
+            .map(|result| result.error_code).chain([response.error_code]);
+    DeleteShareGroupOffsetsRequest:
+        |request, _| [debug(request)],
+        |response| response.responses.iter().map(|result| result.error_code).chain([response.error_code]);
     ElectLeadersRequest:
         |request, _| [debug(request)],
         |response| response.replica_election_results.iter().flat_map(|topic| &topic.partition_result)
@@ -183,6 +190,9 @@ audited! {
     not: ApiVersionsRequest SaslHandshakeRequest SaslAuthenticateRequest MetadataRequest ListOffsetsRequest
     InitProducerIdRequest OffsetForLeaderEpochRequest OffsetCommitRequest OffsetFetchRequest FindCoordinatorRequest
     JoinGroupRequest HeartbeatRequest LeaveGroupRequest SyncGroupRequest DescribeGroupsRequest ListGroupsRequest
+    ShareGroupHeartbeatRequest ShareGroupDescribeRequest ShareFetchRequest ShareAcknowledgeRequest
+    DescribeShareGroupOffsetsRequest
+    ConsumerGroupHeartbeatRequest ConsumerGroupDescribeRequest
     AddPartitionsToTxnRequest AddOffsetsToTxnRequest EndTxnRequest TxnOffsetCommitRequest DescribeTransactionsRequest
     ListTransactionsRequest DescribeConfigsRequest ListPartitionReassignmentsRequest DescribeLogDirsRequest
     DescribeProducersRequest DescribeClusterRequest DescribeQuorumRequest ListConfigResourcesRequest

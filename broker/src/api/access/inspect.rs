@@ -8,7 +8,7 @@ use thalweg_wire::compaction::{self, CompactionRequest};
 use thalweg_wire::inspect::{GroupReport, InspectKind};
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
 use thalweg_wire::replicas::{self, ReplicaRequest};
-use thalweg_wire::{ApiKey, health, history};
+use thalweg_wire::{ApiKey, group_rebalance, health, history};
 
 use super::Access;
 use super::guard::{Admission, Guarded, whole};
@@ -17,6 +17,9 @@ use super::table::{Action, Row};
 impl Guarded for InspectRequest {
     fn admit(&mut self, access: &Access<'_>) -> Admission<InspectResponse> {
         let refuse = |error_code, error_message| InspectResponse { error_code, error_message, ..Default::default() };
+        if self.kind == crate::api::shares::reports::KIND_OF_LEADER {
+            return whole(access.follower_denial(), |code| refuse(code, None));
+        }
         let Some((question, resource_type, name)) = classify(self) else {
             let message = format!("this request of kind {} is unknown or malformed", self.kind);
             return Break(refuse(ErrorCode::InvalidRequest.code(), Some(message)));
@@ -43,7 +46,8 @@ impl Access<'_> {
 /// The request as the audit log shows it, if it changes something.
 pub(super) fn change(request: &InspectRequest) -> Option<String> {
     let (question, ..) = classify(request)?;
-    Row::of(Action::Inspect(question))?.is_explicit.then(|| format!("{question} {}", request.subject))
+    let is_change = Row::of(Action::Inspect(question))?.is_explicit || request.kind == group_rebalance::KIND_APPLY;
+    is_change.then(|| format!("{question} {}", request.subject))
 }
 
 /// The request's name in the permission table, and its resource.
@@ -59,6 +63,9 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, ResourceType, Str
         (Some(InspectKind::Traffic), _) => on_cluster("traffic"),
         (None, history::KIND_THROUGHPUT | history::KIND_LAGS) => on_cluster("traffic"),
         (None, history::KIND_LAG_HISTORY) => ("group", ResourceType::Group, subject.clone()),
+        (None, thalweg_wire::queues::INSPECT_KIND) => ("queues", ResourceType::Group, subject.clone()),
+        (None, group_rebalance::KIND_PLAN) => ("group-plan", ResourceType::Group, subject.clone()),
+        (None, group_rebalance::KIND_APPLY) => ("group-rebalance", ResourceType::Group, subject.clone()),
         (None, health::KIND_QUORUM) => on_cluster("quorum"),
         (None, health::KIND_BROKER) => on_cluster("health"),
         (None, health::KIND_DELETE_STRAY) => on_cluster("delete-stray"),

@@ -5,6 +5,7 @@
 
 mod admin;
 pub mod audit;
+mod consumers;
 mod data;
 mod groups;
 pub mod guard;
@@ -12,6 +13,7 @@ pub mod http;
 mod inspect;
 mod proxy;
 mod quotas;
+mod shares;
 pub mod table;
 mod transactions;
 

@@ -10,7 +10,7 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::alter_configs::{AlterConfigsResource, AlterConfigsResourceResponse};
 use thalweg_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use super::config_resource::{KIND_BROKER, broker_scope, check_broker_value};
+use super::config_resource::{KIND_BROKER, KIND_GROUP, broker_scope, check_broker_value};
 use crate::api::admin_calls::{self, Refusal};
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
@@ -71,6 +71,13 @@ pub(super) async fn alter(
     }
     for (id, resource) in checked.iter_mut().filter(|(id, _)| mentions.get(id) != Some(&1)) {
         *resource = Err((ErrorCode::InvalidRequest, format!("'{}' is named more than once", id.1)));
+    }
+    for (_, result) in checked.iter_mut().filter(|((kind, _), _)| *kind == KIND_GROUP) {
+        if let Ok(resource) = result
+            && let Err(refusal) = super::group_configs::check(services, resource)
+        {
+            *result = Err(refusal);
+        }
     }
     let resources: Vec<_> = checked.iter().filter_map(|(_, resource)| resource.as_ref().ok().cloned()).collect();
     let count = resources.len();

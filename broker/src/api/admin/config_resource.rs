@@ -10,6 +10,8 @@ use crate::machine::image::{ConfigScope, Image};
 pub const KIND_TOPIC: i8 = 2;
 /// Kafka's number of brokers.
 pub const KIND_BROKER: i8 = 4;
+/// Kafka's number of groups.
+pub(crate) const KIND_GROUP: i8 = 32;
 
 /// Whose dynamic values a broker resource's name stands for: this broker's, or those of all brokers if it is empty.
 ///

@@ -1,4 +1,4 @@
-//! DescribeConfigs (key 32, versions 1-4): the configuration of topics and of this broker.
+//! DescribeConfigs (key 32, versions 1-4): the configuration of topics, groups and this broker.
 //!
 //! - Every known key is shown, with where its value comes from: topic 1, this broker's dynamic value 2, that of all brokers
 //!   3, the configuration file 4, the built-in default 5. Synonyms list all of these that have a value, the effective first.
@@ -15,10 +15,11 @@ use thalweg_wire::messages::describe_configs::{
 };
 use thalweg_wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
-use super::config_resource::{KIND_BROKER, KIND_TOPIC, broker_scope};
+use super::config_resource::{KIND_BROKER, KIND_GROUP, KIND_TOPIC, broker_scope};
 use crate::api::admin_calls::Refusal;
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
+use crate::config::groups;
 use crate::config::properties::{self, PROPERTIES, Properties, Property, Scope};
 use crate::machine::image::{ConfigScope, Image};
 
@@ -85,6 +86,7 @@ enum Source {
     DynamicDefaultBroker = 3,
     StaticBroker = 4,
     Default = 5,
+    Group = 8,
 }
 
 impl View<'_> {
@@ -92,9 +94,11 @@ impl View<'_> {
         let configs = match asked.resource_type {
             KIND_TOPIC => self.topic(&asked.resource_name),
             KIND_BROKER => self.broker(&asked.resource_name),
+            KIND_GROUP => self.group(&asked.resource_name),
             kind => {
-                let message =
-                    format!("resource type {kind} has no configuration here; topics (2) and brokers (4) have");
+                let message = format!(
+                    "resource type {kind} has no configuration here; topics (2), brokers (4) and groups (32) have"
+                );
                 Err((ErrorCode::InvalidRequest, message))
             }
         };
@@ -141,6 +145,20 @@ impl View<'_> {
             self.entry(key.name, key.kind, key.doc, read_only, &levels)
         };
         topic_config::KEYS.iter().map(entry).collect()
+    }
+
+    fn group(&self, id: &str) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
+        super::group_configs::check_name(id)?;
+        let entry = |name: &'static str| {
+            let property = groups::definition(name)?;
+            let own = self.image.group_configs.get(id).and_then(|own| own.get(name));
+            let mut levels = Vec::from_iter(own.map(|value| Level { name, value, source: Source::Group }));
+            levels.extend(self.dynamic_levels(property));
+            levels.extend(self.static_level(property));
+            levels.push(Level { name: property.name, value: property.default, source: Source::Default });
+            Some(self.entry(name, property.kind, property.doc, false, &levels))
+        };
+        Ok(groups::keys().filter_map(entry).collect())
     }
 
     fn broker(&self, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
@@ -221,8 +239,10 @@ impl View<'_> {
 
 /// A broker's default that is empty stands for none at all; a topic's list may be empty.
 fn shown(level: &Level<'_>) -> Option<String> {
-    let is_absent =
-        level.value.is_empty() && level.source == Source::Default && topic_config::key(level.name).is_none();
+    let is_absent = level.value.is_empty()
+        && level.source == Source::Default
+        && topic_config::key(level.name).is_none()
+        && groups::definition(level.name).is_none();
     (!is_absent).then(|| level.value.to_owned())
 }
 

@@ -1,7 +1,7 @@
-//! DescribeLogDirs (key 35, versions 1-4): sizes of partitions per log directory.
+//! DescribeLogDirs (key 35, versions 1-5): sizes of partitions per log directory.
 //!
 //! Topics null asks for all. A directory whose disk failed is error 56. Version 4 tells how large the volume is and how
-//! much it still takes (KIP-827).
+//! much it still takes (KIP-827). In version 5 all directories of a cordoned broker are cordoned (KIP-1066).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -51,6 +51,7 @@ async fn directory(services: &Services, path: &Path, partitions: &[Arc<Partition
         topics: topics(here.map(Arc::as_ref)),
         total_bytes,
         usable_bytes,
+        is_cordoned: services.image().brokers.get(&services.node_id()).is_some_and(|broker| broker.cordoned),
         ..Default::default()
     }
 }

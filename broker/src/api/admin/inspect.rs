@@ -9,6 +9,7 @@ use thalweg_model::{ErrorCode, Timestamp};
 use thalweg_proto::v1;
 use thalweg_storage::retention::{DeleteReason, KeepReason, SegmentAge, Verdict};
 use thalweg_storage::{LogConfig, LogError};
+use thalweg_wire::group_rebalance::{KIND_APPLY, KIND_PLAN};
 use thalweg_wire::health;
 use thalweg_wire::history::{KIND_LAG_HISTORY, KIND_LAGS, KIND_THROUGHPUT};
 use thalweg_wire::inspect::{
@@ -22,6 +23,7 @@ use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
+use crate::api::shares::reports;
 use crate::partition::partitions::Partition;
 use crate::partition::writer::PartitionWriter;
 
@@ -55,6 +57,13 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
         None if request.kind == thalweg_wire::exposure::INSPECT_KIND => {
             let report = services.exposure.get().map(|exposure| json!(exposure.report(services.clock.wall())));
             report.ok_or((ErrorCode::InvalidRequest, None))
+        }
+        None if matches!(request.kind, thalweg_wire::queues::INSPECT_KIND | reports::KIND_OF_LEADER) => {
+            let reports = reports::inspect(services, cx, &request).await;
+            reports.map(|reports| json!(reports)).map_err(|(code, message)| (code, Some(message)))
+        }
+        None if matches!(request.kind, KIND_PLAN | KIND_APPLY) => {
+            super::inspect_group_rebalance::handle(services, cx, request).await.map(|plan| json!(plan))
         }
         Some(InspectKind::Traffic) => Ok(json!(traffic(services))),
         None if matches!(request.kind, KIND_THROUGHPUT | KIND_LAG_HISTORY | KIND_LAGS) => {

@@ -39,7 +39,11 @@ pub async fn alter(services: &Services, change: Change) -> Vec<v1::SecurityResul
     })
 }
 
-pub(super) async fn call(services: &Services, change: Change, count: usize) -> Result<Vec<v1::SecurityResult>, Refusal> {
+pub(super) async fn call(
+    services: &Services,
+    change: Change,
+    count: usize,
+) -> Result<Vec<v1::SecurityResult>, Refusal> {
     if matches!(change, Change::CreateAcls(_) | Change::DeleteAcls(_)) {
         require_authorizer(services)?;
     }

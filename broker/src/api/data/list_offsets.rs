@@ -1,8 +1,8 @@
-//! ListOffsets (key 2, versions 1-10): an offset by timestamp, or by a negative special value.
+//! ListOffsets (key 2, versions 1-11): an offset by timestamp, or by a negative special value.
 //!
 //! - -1 latest (the last stable offset when only committed records are read), -2 earliest, -3 of the largest timestamp (7+),
-//!   -4 earliest local (8+; all of the log is local), -5 latest tiered (9+; nothing is tiered: -1). A special value that the
-//!   version does not know is error 35.
+//!   -4 earliest local (8+; all of the log is local), -5 latest tiered (9+) and -6 earliest pending upload (11+; nothing is tiered:
+//!   both are -1). A special value that the version does not know is error 35.
 //! - A timestamp gives the first record that is not older, with its own timestamp and leader epoch; none: offset -1, no error.
 //! - Nothing above the high watermark is named. A partition named twice is error 42.
 
@@ -71,7 +71,7 @@ async fn find(
         What::Latest if !partition.knows_latest() => Err(ErrorCode::OffsetNotAvailable),
         What::Latest => Ok(Some(at(bound))),
         What::Earliest => Ok(Some(at(visible.log_start_offset))),
-        What::LatestTiered => Ok(None),
+        What::LatestTiered | What::EarliestPendingUpload => Ok(None),
         What::MaxTimestamp | What::At(_) => {
             // Reads indexes and records, perhaps of old segments: not on a network thread.
             let view = std::sync::Arc::clone(&partition);
@@ -92,6 +92,7 @@ enum What {
     Earliest,
     MaxTimestamp,
     LatestTiered,
+    EarliestPendingUpload,
     At(Timestamp),
 }
 
@@ -103,6 +104,7 @@ impl What {
             -3 if version >= 7 => Ok(What::MaxTimestamp),
             -4 if version >= 8 => Ok(What::Earliest),
             -5 if version >= 9 => Ok(What::LatestTiered),
+            -6 if version >= 11 => Ok(What::EarliestPendingUpload),
             ..0 => Err(ErrorCode::UnsupportedVersion),
             0.. => Ok(What::At(Timestamp(timestamp))),
         }

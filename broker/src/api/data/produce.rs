@@ -17,7 +17,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use thalweg_model::acl::ResourceType;
 use thalweg_model::topic_config::TimestampType;
 use thalweg_model::{
     ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicConfig, TopicId,
@@ -102,7 +101,7 @@ pub fn start(
         let is_unknown_id = cx.version() >= TOPIC_ID_VERSION_MIN && topic.name.is_empty();
         let refusal = transaction_denial
             .or(is_unknown_id.then_some(ErrorCode::UnknownTopicId))
-            .or_else(|| access.as_ref()?.denial(ResourceType::Topic, &topic.name));
+            .or_else(|| access.as_ref()?.produce_denial(&topic.name));
         let partitions = topic.partition_data.iter().map(|data| data.index).collect();
         for data in topic.partition_data {
             let Some(mut ack) = duties.next() else { break };
@@ -235,7 +234,7 @@ impl PendingProduce {
 }
 
 /// Validates one batch by its topic's rules; returns it with the header that the producer sent.
-fn check(
+pub(crate) fn check(
     services: &Services,
     version: i16,
     partition: &Partition,

@@ -1,4 +1,4 @@
-//! DeleteGroups (key 42, versions 0-2): removes empty groups with their offsets. Not empty: 68; unknown: 69.
+//! DeleteGroups (key 42, versions 0-3): removes empty groups with their offsets. Not empty: 68; unknown: 69.
 
 use thalweg_proto::v1;
 use thalweg_wire::messages::delete_groups::DeletableGroupResult;

@@ -4,7 +4,7 @@
 //! - An error's node is -1, its host empty, its port -1.
 //! - Before transactions are enabled, the code is one that makes the client fail at once and show the message: 35 for the Java
 //!   client, and 53 up to version 2, which librdkafka sends.
-//! - Share groups and unknown kinds: 42.
+//! - Share state keys, which only Kafka's brokers use, and unknown kinds: 42.
 //! - Version 4 asks for several keys at once (KIP-699).
 
 use thalweg_model::{ErrorCode, NodeId};
@@ -51,7 +51,9 @@ fn find(
         KEY_TRANSACTION if txn_client::is_enabled(services) => {}
         KEY_TRANSACTION if cx.version() >= 3 => return Err((ErrorCode::UnsupportedVersion, txn_client::NOT_ENABLED)),
         KEY_TRANSACTION => return Err((ErrorCode::TransactionalIdAuthorizationFailed, txn_client::NOT_ENABLED)),
-        KEY_SHARE => return Err((ErrorCode::InvalidRequest, "share groups are not served")),
+        KEY_SHARE => {
+            return Err((ErrorCode::InvalidRequest, "share state has no coordinator of its own; use the group's"));
+        }
         _ => return Err((ErrorCode::InvalidRequest, "unknown kind of coordinator")),
     }
     let is_reachable = |id, broker: &_| !services.is_cut_off(id) && cx.address_of(services, id, broker).is_some();

@@ -1,4 +1,4 @@
-//! OffsetCommit (key 8, versions 2-9): stores a group's positions.
+//! OffsetCommit (key 8, versions 2-10): stores a group's positions.
 //!
 //! - A partition that does not exist is error 3; the others of the request are committed all the same.
 //! - The member's errors (22, 25, 27, 82) stand at every partition. For a group that is gone the code is 69 only from

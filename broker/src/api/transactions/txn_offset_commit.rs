@@ -1,4 +1,4 @@
-//! TxnOffsetCommit (key 28, versions 0-5): stores offsets that take effect when the transaction commits.
+//! TxnOffsetCommit (key 28, versions 0-6): stores offsets that take effect when the transaction commits.
 //!
 //! - A partition that does not exist is error 3; the others are stored.
 //! - Version 3 adds the group member (KIP-447). Version 5 needs no AddOffsetsToTxn (KIP-890).
@@ -46,7 +46,9 @@ pub async fn handle(
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for (partition, code) in partitions.filter(|partition| partition.error_code == 0).zip(codes) {
         let code = match code {
-            ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch => ErrorCode::IllegalGeneration,
+            ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch if cx.version() < 6 => {
+                ErrorCode::IllegalGeneration
+            }
             // Older clients do not retry 51 in this API.
             ErrorCode::ConcurrentTransactions if cx.version() < 5 => ErrorCode::CoordinatorNotAvailable,
             code => for_version(cx.header.api_key, cx.version(), code),

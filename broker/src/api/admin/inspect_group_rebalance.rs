@@ -1,0 +1,46 @@
+//! The Inspect requests of `thalweg group rebalance`.
+
+use thalweg_model::ErrorCode;
+use thalweg_proto::v1;
+use thalweg_wire::group_rebalance::{GroupPlan, KIND_PLAN, MemberLoad, PlannedMove};
+use thalweg_wire::messages::InspectRequest;
+
+use crate::api::access::Access;
+use crate::api::context::RequestContext;
+use crate::api::group_gateway::code_and_message;
+use crate::api::groups::consumer_group_heartbeat::check_level;
+use crate::api::services::Services;
+
+pub(super) async fn handle(
+    services: &Services,
+    cx: &RequestContext,
+    request: InspectRequest,
+) -> Result<GroupPlan, (ErrorCode, Option<String>)> {
+    check_level(services).map_err(|(code, message)| (code, Some(message)))?;
+    let forwarded = v1::RebalanceConsumersRequest { group_id: request.subject, dry_run: request.kind == KIND_PLAN };
+    let response = services.consumers.rebalance(forwarded).await.map_err(|code| (code, None))?;
+    if let (code, Some(message)) = code_and_message(response.error.as_ref()) {
+        return Err((code, Some(message)));
+    }
+    let assignor = response.assignor().name().to_owned();
+    let members = response.members.into_iter().map(|member| MemberLoad {
+        member_id: member.member_id,
+        client_id: member.client_id,
+        partition_count_before: member.partition_count_before,
+        partition_count_after: member.partition_count_after,
+        load_before: member.load_before,
+        load_after: member.load_after,
+    });
+    let moves = response.moves.into_iter().map(|v1::ConsumerMove { topic, partition, from, to, load }| PlannedMove {
+        topic,
+        partition,
+        from,
+        to,
+        load,
+    });
+    let mut plan = GroupPlan { assignor, members: members.collect(), moves: moves.collect() };
+    if let Some(access) = Access::of(services, cx) {
+        access.filter_group_plan(&mut plan);
+    }
+    Ok(plan)
+}

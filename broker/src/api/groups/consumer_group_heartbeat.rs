@@ -1,0 +1,182 @@
+//! ConsumerGroupHeartbeat (key 68, versions 0-1): joins, stays in or leaves a consumer group (KIP-848).
+//!
+//! The broker validates the request, adds the group's configuration, and resolves the member's pattern with its permissions.
+//! In version 0 the broker chooses a new member's id.
+
+use prost::Message;
+use thalweg_model::ErrorCode;
+use thalweg_model::acl::ResourceType;
+use thalweg_proto::{LEVEL_OF_ASSIGNMENT, v1};
+use thalweg_wire::messages::consumer_group_heartbeat::{Assignment, TopicPartitions};
+use thalweg_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+
+use super::patterns::Catalog;
+use crate::api::access::Access;
+use crate::api::admin_calls::Refusal;
+use crate::api::context::RequestContext;
+use crate::api::group_gateway::code_and_message;
+use crate::api::services::Services;
+use crate::machine::group_config::GroupConfig;
+
+pub async fn handle(
+    services: &Services,
+    cx: &RequestContext,
+    request: ConsumerGroupHeartbeatRequest,
+) -> ConsumerGroupHeartbeatResponse {
+    heartbeat(services, cx, request).await.unwrap_or_else(|(code, message)| ConsumerGroupHeartbeatResponse {
+        error_code: code.code(),
+        // It may quote the request, and must fit into a string field.
+        error_message: Some(format!("{message:.1000}")),
+        ..Default::default()
+    })
+}
+
+async fn heartbeat(
+    services: &Services,
+    cx: &RequestContext,
+    mut request: ConsumerGroupHeartbeatRequest,
+) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    check_level(services)?;
+    if cx.version() == 0 && request.member_epoch == 0 && request.member_id.is_empty() {
+        request.member_id = uuid::Uuid::new_v4().to_string();
+    }
+    validate(&request).map_err(|message| (ErrorCode::InvalidRequest, message.to_owned()))?;
+    let mut pattern = request.subscribed_topic_regex.take().filter(|_| request.member_epoch >= 0);
+    let (mut forwarded, interval_ms) = forwarded(services, cx, request)?;
+    let catalog = services.patterns.catalog(&services.next_image());
+    forwarded.catalog_version = catalog.version;
+    // A client sends its pattern once. The coordinator returns it when topics or ACLs have changed.
+    let result = loop {
+        if let Some(pattern) = pattern {
+            forwarded.pattern = Some(resolve(services, cx, &catalog, pattern).await?);
+        }
+        if forwarded.encoded_len() > FORWARDED_BYTES_MAX {
+            let message =
+                format!("the subscribed topics' names take over {FORWARDED_BYTES_MAX} bytes; split the group");
+            return Err((ErrorCode::InvalidRequest, message));
+        }
+        let result = services.consumers.heartbeat(forwarded.clone()).await;
+        let mut result = result.map_err(|code| (code, code.message().to_owned()))?;
+        pattern = result.unresolved_pattern.take();
+        if pattern.is_none() {
+            break result;
+        }
+    };
+    if let (code, Some(message)) = code_and_message(result.error.as_ref()) {
+        return Err((code, message));
+    }
+    let topic = |set: v1::PartitionSet| TopicPartitions { topic_id: set.topic_id(), partitions: set.partitions };
+    Ok(ConsumerGroupHeartbeatResponse {
+        member_id: Some(forwarded.member_id),
+        member_epoch: result.member_epoch,
+        heartbeat_interval_ms: match result.member_epoch {
+            ..0 => 0,
+            _ if result.is_waiting => interval_ms.min(WAITING_INTERVAL_MS),
+            _ => interval_ms,
+        },
+        assignment: result
+            .assignment
+            .map(|sets| Assignment { topic_partitions: sets.topics.into_iter().map(topic).collect() }),
+        ..Default::default()
+    })
+}
+
+pub(in crate::api) fn check_level(services: &Services) -> Result<(), Refusal> {
+    if services.image().level() >= LEVEL_OF_ASSIGNMENT {
+        return Ok(());
+    }
+    let message = "consumer groups need a newer thalweg.version; run: thalweg cluster upgrade finalize";
+    Err((ErrorCode::UnsupportedVersion, message.to_owned()))
+}
+
+fn validate(request: &ConsumerGroupHeartbeatRequest) -> Result<(), &'static str> {
+    let is_blank = |text: &str| text.trim().is_empty();
+    let joins = request.member_epoch == 0;
+    let has_subscription = request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
+    let owned_count: usize = request.topic_partitions.iter().flatten().map(|topic| topic.partitions.len()).sum();
+    let faults = [
+        (is_blank(&request.member_id), "the member id cannot be empty"),
+        (is_blank(&request.group_id), "the group id cannot be empty"),
+        (request.instance_id.as_deref().is_some_and(is_blank), "the instance id cannot be empty"),
+        (request.rack_id.as_deref().is_some_and(is_blank), "the rack id cannot be empty"),
+        (joins && request.rebalance_timeout_ms < 0, "a joining member must send its rebalance timeout"),
+        (
+            joins && !request.topic_partitions.as_ref().is_some_and(Vec::is_empty),
+            "a joining member must send an empty list of partitions",
+        ),
+        (joins && !has_subscription, "a joining member must send topic names or a regular expression"),
+        (request.member_epoch == -2 && request.instance_id.is_none(), "member epoch -2 needs an instance id"),
+        (request.member_epoch < -2, "the member epoch cannot be below -2"),
+        (owned_count > OWNED_MAX, "a member can own at most 1,000,000 partitions"),
+    ];
+    faults.into_iter().find(|(is_faulty, _)| *is_faulty).map_or(Ok(()), |(_, message)| Err(message))
+}
+
+/// The request for the coordinator, without a pattern, and the group's heartbeat interval.
+fn forwarded(
+    services: &Services,
+    cx: &RequestContext,
+    request: ConsumerGroupHeartbeatRequest,
+) -> Result<(v1::ConsumerHeartbeat, i32), Refusal> {
+    let image = services.image();
+    let config = GroupConfig::new(&image, &services.config.properties, services.node_id(), &request.group_id);
+    let assignor = match &request.server_assignor {
+        None => v1::Assignor::Unset,
+        Some(name) => config.assignors().find(|known| known.name() == name).ok_or_else(|| {
+            let known = config.text("group.consumer.assignors");
+            (ErrorCode::UnsupportedAssignor, format!("assignor '{name:.100}' is not supported; choose from {known}"))
+        })?,
+    };
+    let settings = config.consumer_settings();
+    let (interval_ms, timeout_ms) =
+        (config.number("consumer.heartbeat.interval.ms"), i64::from(settings.session_timeout_ms));
+    // Node properties are set one by one, so they can contradict each other.
+    let interval_ms = if interval_ms < timeout_ms { interval_ms } else { timeout_ms / 3 };
+    let topics = request.subscribed_topic_names.map(|mut names| {
+        names.sort_unstable();
+        names.dedup();
+        v1::TopicNames { names }
+    });
+    let owned = request.topic_partitions.map(|topics| v1::PartitionSets {
+        topics: topics.into_iter().map(|topic| v1::PartitionSet::new(topic.topic_id, topic.partitions)).collect(),
+    });
+    let heartbeat = v1::ConsumerHeartbeat {
+        group_id: request.group_id,
+        member_id: request.member_id,
+        member_epoch: request.member_epoch,
+        instance_id: request.instance_id,
+        rack: request.rack_id,
+        rebalance_timeout_ms: u32::try_from(request.rebalance_timeout_ms).ok(),
+        topics,
+        assignor: assignor.into(),
+        owned,
+        client_id: cx.client_id().to_owned(),
+        client_host: cx.client_host(),
+        settings: Some(settings),
+        ..Default::default()
+    };
+    Ok((heartbeat, i32::try_from(interval_ms).unwrap_or(i32::MAX)))
+}
+
+async fn resolve(
+    services: &Services,
+    cx: &RequestContext,
+    catalog: &Catalog,
+    pattern: String,
+) -> Result<v1::ResolvedPattern, Refusal> {
+    if pattern.is_empty() {
+        return Ok(v1::ResolvedPattern::default());
+    }
+    let matches = services.patterns.matches(catalog, &pattern).await.map_err(|reason| {
+        (ErrorCode::InvalidRegularExpression, format!("'{pattern:.100}' is not a valid regular expression: {reason}"))
+    })?;
+    let access = Access::of(services, cx);
+    let is_visible = |name: &&str| access.as_ref().is_none_or(|access| access.allows(ResourceType::Topic, name));
+    let matches = matches.iter().map(|name| name.as_str()).filter(is_visible).map(str::to_owned).collect();
+    Ok(v1::ResolvedPattern { pattern, matches })
+}
+
+/// A moving partition has no consumer until its next owner's heartbeat, so that member is told to return sooner.
+const WAITING_INTERVAL_MS: i32 = 500;
+const FORWARDED_BYTES_MAX: usize = 8 << 20;
+const OWNED_MAX: usize = 1_000_000;

@@ -1,0 +1,121 @@
+//! Matches subscription patterns against topic names, off the network threads and once per pattern and set of topics.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use regex::bytes::{Regex, RegexBuilder};
+use thalweg_model::{TopicId, TopicName};
+use tokio::sync::{OnceCell, Semaphore};
+
+use crate::machine::authorizer::AclIndex;
+use crate::machine::image::Image;
+
+pub(crate) struct Patterns {
+    catalog: Mutex<Arc<Catalog>>,
+    threads: Arc<Semaphore>,
+}
+
+/// The topic names and ACLs that a pattern's matches depend on.
+#[derive(Default)]
+pub(super) struct Catalog {
+    pub version: u64,
+    names: Arc<BTreeMap<TopicId, TopicName>>,
+    acls: Arc<AclIndex>,
+    matches: Mutex<HashMap<String, Arc<OnceCell<Matches>>>>,
+}
+
+/// Sorted names, or why the pattern is refused.
+type Matches = Result<Arc<[TopicName]>, String>;
+
+impl Default for Patterns {
+    fn default() -> Patterns {
+        Patterns { catalog: Mutex::default(), threads: Arc::new(Semaphore::new(THREADS_MAX)) }
+    }
+}
+
+impl Patterns {
+    pub(super) fn catalog(&self, image: &Image) -> Arc<Catalog> {
+        let mut catalog = lock(&self.catalog);
+        if !Arc::ptr_eq(&catalog.names, &image.names) || !Arc::ptr_eq(&catalog.acls, &image.acls) {
+            let (names, acls) = (Arc::clone(&image.names), Arc::clone(&image.acls));
+            *catalog = Arc::new(Catalog { version: image.index, names, acls, matches: Mutex::default() });
+        }
+        Arc::clone(&catalog)
+    }
+
+    pub(super) async fn matches(&self, catalog: &Catalog, pattern: &str) -> Matches {
+        if pattern.len() > PATTERN_BYTES_MAX {
+            return Err(format!("it has {} bytes, and the limit is {PATTERN_BYTES_MAX}", pattern.len()));
+        }
+        let cell = {
+            let mut cache = lock(&catalog.matches);
+            if cache.len() > CACHED_MAX {
+                cache.clear();
+            }
+            Arc::clone(cache.entry(pattern.to_owned()).or_default())
+        };
+        let compute = || async {
+            let permit = Arc::clone(&self.threads).acquire_owned().await;
+            let (pattern, names) = (pattern.to_owned(), Arc::clone(&catalog.names));
+            let search = tokio::task::spawn_blocking(move || {
+                let _permit = permit;
+                search(&pattern, names.values())
+            });
+            search.await.map_err(|error| error.to_string())?
+        };
+        cell.get_or_init(compute).await.clone()
+    }
+}
+
+fn search<'a>(pattern: &str, names: impl Iterator<Item = &'a TopicName>) -> Matches {
+    let (regex, start) = (compile(pattern).map_err(|error| format!("{:.500}", error.to_string()))?, Instant::now());
+    let mut matches = Vec::new();
+    for name in names {
+        if start.elapsed() > SEARCH_TIME_MAX {
+            return Err(format!("matching it against all topics takes over {SEARCH_TIME_MAX:?}; simplify it"));
+        }
+        if regex.is_match(name.as_str().as_bytes()) {
+            matches.push(name.clone());
+        }
+    }
+    matches.sort();
+    Ok(matches.into())
+}
+
+/// RE2 syntax, matched against the whole name. Topic names are ASCII.
+fn compile(pattern: &str) -> Result<Regex, regex::Error> {
+    let build = |pattern: &str| RegexBuilder::new(pattern).unicode(false).size_limit(COMPILED_BYTES_MAX).build();
+    let pattern = expand_quotes(pattern);
+    // Checked alone first, because the anchors' parentheses would balance `a)(b`.
+    build(&pattern)?;
+    build(&format!("^(?:{pattern})$"))
+}
+
+/// The regex crate lacks `\Q...\E`, which Java's `Pattern.quote` writes.
+fn expand_quotes(pattern: &str) -> String {
+    let (mut expanded, mut rest) = (String::new(), pattern.chars());
+    while let Some(next) = rest.next() {
+        if let Some(quoted) = rest.as_str().strip_prefix('Q').filter(|_| next == '\\') {
+            let (literal, after) = quoted.split_once("\\E").unwrap_or((quoted, ""));
+            expanded.push_str(&regex::escape(literal));
+            rest = after.chars();
+        } else {
+            expanded.push(next);
+            if next == '\\' {
+                expanded.extend(rest.next());
+            }
+        }
+    }
+    expanded
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+const PATTERN_BYTES_MAX: usize = 16 << 10;
+const COMPILED_BYTES_MAX: usize = 1 << 20;
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(5);
+const THREADS_MAX: usize = 2;
+const CACHED_MAX: usize = 256;

@@ -1,0 +1,104 @@
+//! Reads and acquires one queue's records for a ShareFetch.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use thalweg_model::{ErrorCode, Offset};
+use thalweg_wire::messages::share_fetch::AcquiredRecords;
+use thalweg_world::disk;
+
+use crate::machine::share_partition::{Demand, Version};
+use crate::machine::share_sessions::PartitionId;
+use crate::partition::manager::ReplicaManager;
+use crate::partition::reader;
+use crate::share::log_reader::{self, ReadRequest, readable_end};
+use crate::share::queue::Queue;
+
+/// How much the response still takes.
+pub struct Budget {
+    pub demand: Demand,
+    pub bytes: usize,
+    /// A queue was left after [`READS_MAX`] reads, and may have more records.
+    pub is_interrupted: bool,
+}
+
+pub struct Delivery {
+    pub records: Bytes,
+    pub acquired: Vec<AcquiredRecords>,
+    /// Must be durable before the records are sent.
+    pub barrier: Version,
+}
+
+pub async fn acquire(
+    manager: &ReplicaManager,
+    queue: &Arc<Queue>,
+    member: &Arc<str>,
+    budget: &mut Budget,
+) -> Result<Option<Delivery>, ErrorCode> {
+    if budget.demand.record_count <= 0 {
+        return Ok(None);
+    }
+    let _turn = queue.read_turn.acquire().await;
+    let (mut batches, mut acquired, mut from) = (Vec::new(), Vec::new(), Offset::ZERO);
+    for read_count in 1..=READS_MAX {
+        let Some((offsets, committed_only)) = wanted(queue, from, budget.demand.record_count) else { break };
+        let request =
+            ReadRequest { offsets, bytes_max: budget.bytes, at_least_one: budget.demand.is_first, committed_only };
+        let read = match log_reader::read(manager, &queue.partition, request).await {
+            Err(code) if acquired.is_empty() => return Err(code),
+            Ok(read) if !read.scan.offsets.is_empty() => read,
+            Ok(_) | Err(_) => break,
+        };
+        let now = manager.clock.mono();
+        let ranges =
+            queue.update(|machine| machine.acquire(now, member, &read.scan, &mut budget.demand)).unwrap_or_default();
+        for (header, batch) in read.batches {
+            let next = ranges.partition_point(|range| range.offsets.end <= header.base_offset);
+            if ranges.get(next).is_some_and(|range| range.offsets.start < header.next_offset()) {
+                budget.bytes = budget.bytes.saturating_sub(batch.len());
+                batches.push(batch);
+            }
+        }
+        acquired.extend(ranges.iter().map(|range| AcquiredRecords {
+            first_offset: range.offsets.start.0,
+            last_offset: range.offsets.end.0 - 1,
+            delivery_count: i16::try_from(range.delivery_count).unwrap_or(i16::MAX),
+        }));
+        from = read.scan.offsets.end;
+        budget.is_interrupted |= read_count == READS_MAX;
+    }
+    let records = match &batches[..] {
+        [] => return Ok(None),
+        [batch] => batch.clone(),
+        _ => batches.concat().into(),
+    };
+    let barrier = queue.update(|machine| machine.delivery_barrier(manager.clock.mono()));
+    Ok(barrier.map(|barrier| Delivery { records, acquired, barrier }))
+}
+
+/// Whether the logs have `bytes_min` bytes from the queues' next records on. An error counts as enough: the read reports it.
+pub fn has_bytes(queues: &[(PartitionId, Arc<Queue>)], bytes_min: usize) -> bool {
+    let available = queues.iter().filter_map(|(_, queue)| {
+        let (offsets, committed_only) = wanted(queue, Offset::ZERO, 1)?;
+        let end = readable_end(&queue.partition, committed_only);
+        Some(match disk::without_waiting(|| reader::slices(&queue.partition, offsets.start, end, bytes_min, true)) {
+            Ok(slices) if slices.last().is_none_or(|last| last.next_offset >= end) => {
+                slices.iter().map(|one| one.len).sum()
+            }
+            Ok(_) | Err(_) => bytes_min,
+        })
+    });
+    bytes_min <= 1 || available.sum::<usize>() >= bytes_min
+}
+
+/// The offsets to read if the log has any of them, and whether only committed records count.
+fn wanted(queue: &Arc<Queue>, from: Offset, record_count: i64) -> Option<(Range<Offset>, bool)> {
+    queue.update(|machine| {
+        machine.skip_deleted(queue.partition.view().log_start_offset());
+        let (offsets, committed_only) = (machine.wanted(from, record_count)?, machine.rules.committed_only);
+        (offsets.start < readable_end(&queue.partition, committed_only)).then_some((offsets, committed_only))
+    })?
+}
+
+const READS_MAX: usize = 64;

@@ -1,0 +1,73 @@
+//! DescribeShareGroupOffsets (key 90, versions 0-1): start offsets and lag (KIP-1226).
+//!
+//! An unknown group, topic or partition has the start offset -1 and no error. A group that is named twice is described once.
+
+use std::collections::HashSet;
+
+use thalweg_model::{ErrorCode, PartitionIndex, TopicId};
+use thalweg_wire::messages::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequestTopic as RequestTopic, DescribeShareGroupOffsetsResponseGroup as Group,
+    DescribeShareGroupOffsetsResponsePartition as Partition, DescribeShareGroupOffsetsResponseTopic as Topic,
+};
+use thalweg_wire::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
+use thalweg_wire::queues::QueueReport;
+
+use super::reports;
+use crate::api::context::RequestContext;
+use crate::api::services::Services;
+use crate::cluster::share_client::Failure;
+use crate::machine::image::Image;
+
+pub async fn handle(
+    services: &Services,
+    _: &RequestContext,
+    mut request: DescribeShareGroupOffsetsRequest,
+) -> DescribeShareGroupOffsetsResponse {
+    let mut seen = HashSet::new();
+    request.groups.retain(|group| seen.insert(group.group_id.clone()));
+    let (mut groups, mut outage) = (Vec::new(), None::<Failure>);
+    for asked in request.groups {
+        let result = match outage {
+            Some(failure) => Err(failure),
+            None => reports::gather(services, &asked.group_id).await,
+        };
+        outage = result.as_ref().err().filter(|(code, _)| code.is_retriable()).cloned();
+        let group = Group { group_id: asked.group_id, ..Default::default() };
+        groups.push(match result {
+            Err((code, message)) if code != ErrorCode::GroupIdNotFound => {
+                Group { error_code: code.code(), error_message: Some(message), ..group }
+            }
+            result => {
+                Group { topics: topics(&services.next_image(), asked.topics, &result.unwrap_or_default()), ..group }
+            }
+        });
+    }
+    DescribeShareGroupOffsetsResponse { groups, ..Default::default() }
+}
+
+fn topics(image: &Image, asked: Option<Vec<RequestTopic>>, reports: &[QueueReport]) -> Vec<Topic> {
+    let all = reports.chunk_by(|a, b| a.topic == b.topic).map(|run| RequestTopic {
+        topic_name: run[0].topic.clone(),
+        partitions: run.iter().map(|report| report.partition).collect(),
+    });
+    let describe = |RequestTopic { topic_name, partitions }| {
+        let partitions = partitions.into_iter().map(|index| partition(image, reports, &topic_name, index)).collect();
+        Topic { topic_id: image.topic(&topic_name).map_or(TopicId::ZERO, |topic| topic.id), topic_name, partitions }
+    };
+    asked.unwrap_or_else(|| all.collect()).into_iter().map(describe).collect()
+}
+
+fn partition(image: &Image, reports: &[QueueReport], topic: &str, partition_index: i32) -> Partition {
+    let found = reports.binary_search_by_key(&(topic, partition_index), |report| (&report.topic, report.partition));
+    let report = found.ok().map(|position| &reports[position]);
+    let lag = report.and_then(|one| Some(one.waiting_count? + one.in_flight_count));
+    let leader_epoch =
+        report.and(image.partition(topic, PartitionIndex(partition_index))).map(|one| one.leader_epoch.0);
+    Partition {
+        partition_index,
+        start_offset: report.and_then(|report| report.start_offset).unwrap_or(-1),
+        leader_epoch: leader_epoch.unwrap_or(0),
+        lag: lag.map_or(-1, |lag| lag as i64),
+        ..Default::default()
+    }
+}

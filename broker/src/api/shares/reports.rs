@@ -1,0 +1,105 @@
+//! Counts a share group's records. The coordinators know its partitions; their leaders know the locks and the log ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use thalweg_model::acl::ResourceType;
+use thalweg_model::{LeaderEpoch, NodeId, Offset, PartitionIndex};
+use thalweg_proto::v1;
+use thalweg_wire::ApiKey;
+use thalweg_wire::messages::InspectRequest;
+use thalweg_wire::queues::QueueReport;
+
+use super::topic_id;
+use crate::api::access::Access;
+use crate::api::access::table::Action;
+use crate::api::context::RequestContext;
+use crate::api::services::Services;
+use crate::cluster::share_client::{self, Failure};
+use crate::machine::share_partition::SharePartition;
+use crate::share::log_reader::readable_end;
+use crate::share::queues::led_partition;
+use crate::share::{queue, store};
+
+/// Serves both Inspect kinds.
+pub async fn inspect(
+    services: &Services,
+    cx: &RequestContext,
+    request: &InspectRequest,
+) -> Result<Vec<QueueReport>, Failure> {
+    if request.kind == KIND_OF_LEADER {
+        let reports = local_reports(services, &request.subject).await?.into_iter();
+        return Ok(reports.filter_map(|(report, is_complete)| is_complete.then_some(report)).collect());
+    }
+    let mut reports = gather(services, &request.subject).await?;
+    if let Some(access) = Access::of(services, cx) {
+        let access = access.to(Action::Api(ApiKey::DescribeShareGroupOffsets));
+        reports.retain(|report| access.allows(ResourceType::Topic, &report.topic));
+    }
+    Ok(reports)
+}
+
+/// All partitions of the group, ordered by topic name and index.
+pub async fn gather(services: &Services, group: &str) -> Result<Vec<QueueReport>, Failure> {
+    let (mut reports, mut leaders) = (BTreeMap::new(), BTreeSet::new());
+    for (mut report, is_complete) in local_reports(services, group).await? {
+        if !is_complete {
+            let leader =
+                services.image().partition(&report.topic, PartitionIndex(report.partition)).and_then(|one| one.leader);
+            leaders.extend(leader.filter(|leader| *leader != services.node_id()));
+            report.error = Some(match leader {
+                Some(leader) => format!("the leader, broker {leader}, did not report on the partition"),
+                None => "the partition has no leader".to_owned(),
+            });
+        }
+        reports.insert((report.topic.clone(), report.partition), report);
+    }
+    let remote = join_all(leaders.into_iter().map(|leader| ask(services, leader, group))).await;
+    reports.extend(
+        remote.into_iter().flatten().flatten().map(|report| ((report.topic.clone(), report.partition), report)),
+    );
+    Ok(reports.into_values().collect())
+}
+
+async fn ask(services: &Services, leader: NodeId, group: &str) -> Option<Vec<QueueReport>> {
+    let request = InspectRequest { kind: KIND_OF_LEADER, subject: group.to_owned() };
+    let response = services.queues.peers.call(services, leader, 0, &request).await.ok()?;
+    serde_json::from_str(&response.document).ok()
+}
+
+/// The flag is `false` for a report that lacks what only another broker knows.
+pub async fn local_reports(services: &Services, group: &str) -> Result<Vec<(QueueReport, bool)>, Failure> {
+    let stored = share_client::read(services, v1::ShareGroupRequest { group_id: group.to_owned() }).await?;
+    let (rules, group) = (queue::rules(services, group), group.into());
+    let report = |result: v1::ShareResult| {
+        let record = result.partition?;
+        let id = record.key.as_ref().map(|key| (topic_id(&key.topic_id), PartitionIndex(key.partition)))?;
+        let mut report = QueueReport::default();
+        (report.topic, report.partition) = (services.next_image().topic_by_id(id.0)?.name.to_string(), id.1.0);
+        let Some(state) = &record.state else { return Some((report, true)) };
+        let partition = led_partition(services, id).ok().map(|(partition, _)| partition);
+        let valid_end = partition.as_ref().map_or(Offset(i64::MAX), |partition| store::valid_end(partition, state));
+        let queue =
+            services.queues.find(&group, id).filter(|queue| queue.read(SharePartition::claim) == Some(record.claim));
+        report.error = queue.as_ref().and_then(|queue| queue.dead_letter_error());
+        let live = queue.and_then(|queue| queue.read(SharePartition::clone));
+        let mut machine =
+            live.unwrap_or_else(|| SharePartition::new(record, NodeId::NONE, LeaderEpoch::NONE, valid_end, rules));
+        let end = partition.map(|partition| {
+            machine.skip_deleted(partition.view().log_start_offset());
+            readable_end(&partition, rules.committed_only)
+        });
+        let counts = machine.counts(end.unwrap_or(Offset::ZERO));
+        report.start_offset = Some(machine.start_offset().0);
+        report.waiting_count = end.map(|_| counts.waiting);
+        report.in_flight_count = counts.in_flight;
+        report.dead_letter_pending_count = counts.dead_letter_pending;
+        report.dead_lettered_count = counts.dead_lettered;
+        report.discarded_count = counts.discarded;
+        Some((report, end.is_some()))
+    };
+    Ok(stored.results.into_iter().filter_map(report).collect())
+}
+
+/// The Inspect kind with which a broker asks another for the partitions that it leads.
+pub const KIND_OF_LEADER: i8 = 120;

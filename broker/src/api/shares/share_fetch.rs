@@ -1,0 +1,186 @@
+//! ShareFetch (key 78, versions 1-2): applies acknowledgements, then acquires records from the session's partitions.
+//!
+//! - The log is read while the acknowledgements are being stored, and the response waits for both.
+//! - A request that closes the session or renews locks acquires nothing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_model::{ErrorCode, PartitionIndex};
+use thalweg_wire::messages::{ShareFetchRequest, ShareFetchResponse};
+use tokio::time::Instant;
+
+use super::acknowledgements::{Exchange, WRITE_TIMEOUT};
+use super::acquisition::{self, Budget, Delivery};
+use crate::api::context::RequestContext;
+use crate::api::services::Services;
+use crate::cluster::share_client::Failure;
+use crate::machine::share_partition::{Demand, SharePartition};
+use crate::machine::share_sessions::{FINAL_EPOCH, INITIAL_EPOCH, PartitionId};
+use crate::partition::delayed_fetch::DelayedFetch;
+use crate::share::queue::Queue;
+
+pub async fn handle(services: &Services, cx: &RequestContext, request: ShareFetchRequest) -> ShareFetchResponse {
+    fetch(services, cx, &request).await.unwrap_or_else(|(code, message)| ShareFetchResponse {
+        error_code: code.code(),
+        error_message: Some(message),
+        ..Default::default()
+    })
+}
+
+async fn fetch(
+    services: &Services,
+    cx: &RequestContext,
+    request: &ShareFetchRequest,
+) -> Result<ShareFetchResponse, Failure> {
+    let mut exchange = Exchange::new(services, cx, request.group_id.as_deref(), request.member_id.as_deref())?;
+    check(request).map_err(|message| (ErrorCode::InvalidRequest, message.to_owned()))?;
+    let deadline = Instant::now() + Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
+    let order = match begin(&mut exchange, request) {
+        Ok(order) => order,
+        Err(failure) => {
+            // Clients retry at once.
+            if failure.0 == ErrorCode::ShareSessionLimitReached {
+                tokio::time::sleep_until(deadline).await;
+            }
+            return Err(failure);
+        }
+    };
+    if request.share_session_epoch == FINAL_EPOCH {
+        services.queues.end_session(&exchange.member);
+    } else if request.max_records > 0 && !order.is_empty() {
+        poll(&mut exchange, request, order, deadline).await;
+    }
+    Ok(exchange.respond().await)
+}
+
+fn check(request: &ShareFetchRequest) -> Result<(), &'static str> {
+    let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+    if request.share_session_epoch == INITIAL_EPOCH && partitions.any(|one| !one.acknowledgement_batches.is_empty()) {
+        return Err("the request that opens a share session cannot acknowledge records");
+    }
+    if request.is_renew_ack
+        && [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records] != [0; 4]
+    {
+        return Err("with IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0");
+    }
+    if !(0..=RECORD_LIMIT).contains(&request.share_acquire_mode) {
+        return Err("ShareAcquireMode must be 0 or 1");
+    }
+    Ok(())
+}
+
+/// Updates the session and applies the acknowledgements. Returns the session's partitions.
+fn begin(exchange: &mut Exchange<'_>, request: &ShareFetchRequest) -> Result<Vec<PartitionId>, Failure> {
+    let queues = &exchange.services.queues;
+    let named = request.topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|partition| ((topic.topic_id, PartitionIndex(partition.partition_index)), partition))
+    });
+    let (added, order) = exchange.advance_session(request.share_session_epoch, |session| {
+        let added = named.clone().map(|(id, _)| id).filter(|id| session.partitions.insert(*id));
+        let added: Vec<PartitionId> = added.take(SESSION_PARTITIONS_MAX + 1).collect();
+        for topic in &request.forgotten_topics_data {
+            for index in &topic.partitions {
+                session.partitions.remove(&(topic.topic_id, PartitionIndex(*index)));
+            }
+        }
+        (added, session.fetch_order())
+    })?;
+    if order.len().max(added.len()) > SESSION_PARTITIONS_MAX {
+        queues.end_session(&exchange.member);
+        let message = format!("a share session has at most {SESSION_PARTITIONS_MAX} partitions; add consumers");
+        return Err((ErrorCode::InvalidRequest, message));
+    }
+    // An operator may have reset the offsets while the group was empty.
+    for queue in added.into_iter().filter_map(|id| queues.find(&exchange.member.group, id)) {
+        queue.update(SharePartition::verify_claim);
+    }
+    for (id, partition) in named {
+        exchange.acknowledge(id, &partition.acknowledgement_batches, request.is_renew_ack);
+    }
+    Ok(order)
+}
+
+/// Returns when the response has records, or at the deadline.
+async fn poll(
+    exchange: &mut Exchange<'_>,
+    request: &ShareFetchRequest,
+    mut order: Vec<PartitionId>,
+    mut deadline: Instant,
+) {
+    let services = exchange.services;
+    let bytes_max = services.config.properties.size("fetch.max.bytes").min(RESPONSE_BYTES_MAX);
+    let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(bytes_max);
+    let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max);
+    let is_strict = request.share_acquire_mode == RECORD_LIMIT;
+    let demand = Demand { record_count: request.max_records.into(), is_strict, is_first: true };
+    loop {
+        let is_last = Instant::now() >= deadline;
+        let (parked, mut queues, mut failed) = (DelayedFetch::new(), Vec::new(), Vec::new());
+        for id in order {
+            match exchange.open(id) {
+                Ok(queue) => {
+                    queue.waiters.park(0, parked.wait());
+                    queue.partition.waiters.park(0, parked.wait());
+                    queues.push((id, queue));
+                }
+                Err(code) => failed.push((id, code)),
+            }
+        }
+        let (mut budget, mut deliveries) = (Budget { demand, bytes: bytes_max, is_interrupted: false }, Vec::new());
+        if is_last || acquisition::has_bytes(&queues, bytes_min) {
+            for (id, queue) in &queues {
+                match acquisition::acquire(services, queue, &exchange.member.id, &mut budget).await {
+                    Ok(delivery) => deliveries.extend(delivery.map(|delivery| (*id, Arc::clone(queue), delivery))),
+                    Err(code) => failed.push((*id, code)),
+                }
+            }
+        }
+        for (id, code) in &failed {
+            exchange.partition(*id).error_code = code.code();
+            deadline = deadline.min(Instant::now() + ERROR_DELAY);
+        }
+        if deliver(exchange, deliveries).await || is_last {
+            return;
+        }
+        failed.sort_unstable_by_key(|(id, _)| *id);
+        order = queues
+            .iter()
+            .map(|(id, _)| *id)
+            .filter(|id| failed.binary_search_by_key(id, |(id, _)| *id).is_err())
+            .collect();
+        if budget.is_interrupted || queues.iter().any(|(_, queue)| queue.closed().is_some()) {
+            tokio::task::yield_now().await;
+        } else {
+            drop(tokio::time::timeout_at(deadline, parked.told()).await);
+        }
+    }
+}
+
+/// Adds the records of the queues that this broker still owns to the response. Returns whether there are any.
+async fn deliver(exchange: &mut Exchange<'_>, deliveries: Vec<(PartitionId, Arc<Queue>, Delivery)>) -> bool {
+    let (metrics, deadline) = (&exchange.services.metrics, Instant::now() + WRITE_TIMEOUT);
+    let mut has_records = false;
+    for (id, queue, delivery) in deliveries {
+        if queue.wait_durable(delivery.barrier, deadline).await {
+            let count: i64 = delivery.acquired.iter().map(|range| range.last_offset - range.first_offset + 1).sum();
+            metrics.shares.delivered.inc_by(count.unsigned_abs());
+            metrics.fetched_bytes.inc_by(delivery.records.len() as u64);
+            queue.partition.count_out(delivery.records.len() as u64);
+            let partition = exchange.partition(id);
+            (partition.records, partition.acquired_records) = (delivery.records, delivery.acquired);
+            has_records = true;
+        }
+    }
+    has_records
+}
+
+const RECORD_LIMIT: i8 = 1;
+const SESSION_PARTITIONS_MAX: usize = 10_000;
+/// A response is built in memory.
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
+/// A response with errors and no records waits this long, because clients fetch again at once.
+const ERROR_DELAY: Duration = Duration::from_millis(20);

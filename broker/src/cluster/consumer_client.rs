@@ -1,0 +1,87 @@
+//! The client of the coordinators' service for consumer groups (KIP-848).
+
+use std::sync::Arc;
+
+use prost::Message;
+use thalweg_model::ErrorCode;
+use thalweg_proto::v1;
+use thalweg_proto::v1::consumer_groups_client::ConsumerGroupsClient;
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
+
+use super::call_batcher::{BatchCall, Batcher};
+use super::coordinator_client::{CoordinatorClient, CoordinatorError, Lane};
+use super::group_client::{
+    ANSWER_BYTES_MAX, BATCH_BYTES_MAX, HEARTBEAT_PACE, HEARTBEATS_MAX, PATIENCE, SHORT_CALL_MAX, to_client,
+};
+
+/// One per broker. An error is the code for the Kafka client.
+pub(crate) struct ConsumerCalls {
+    coordinators: Arc<CoordinatorClient>,
+    heartbeats: Batcher<v1::ConsumerHeartbeat, v1::ConsumerHeartbeatResult>,
+}
+
+impl ConsumerCalls {
+    pub fn new(coordinators: Arc<CoordinatorClient>) -> ConsumerCalls {
+        let shared = Arc::clone(&coordinators);
+        let send = move |members| -> BatchCall<v1::ConsumerHeartbeatResult> {
+            let coordinators = Arc::clone(&shared);
+            Box::pin(async move {
+                let send = |mut client: Client, request| async move { client.heartbeat(request).await };
+                Ok(call(&coordinators, Lane::Batches, v1::ConsumerHeartbeats { members }, send).await?.members)
+            })
+        };
+        let size = v1::ConsumerHeartbeat::encoded_len;
+        ConsumerCalls {
+            coordinators,
+            heartbeats: Batcher::paced(Some(HEARTBEAT_PACE), HEARTBEATS_MAX, BATCH_BYTES_MAX, size, send),
+        }
+    }
+
+    pub async fn heartbeat(&self, member: v1::ConsumerHeartbeat) -> Result<v1::ConsumerHeartbeatResult, ErrorCode> {
+        self.heartbeats.submit(member).await.map_err(|error| to_client(&error))
+    }
+
+    /// Sends the waiting heartbeats now, because another request is queued behind one.
+    pub fn hurry_heartbeats(&self) {
+        self.heartbeats.hurry();
+    }
+
+    pub async fn describe(&self, group_ids: Vec<String>) -> Result<v1::DescribeConsumersResponse, ErrorCode> {
+        let send = |mut client: Client, request| async move { client.describe(request).await };
+        let request = v1::DescribeConsumersRequest { group_ids };
+        call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))
+    }
+
+    pub async fn rebalance(
+        &self,
+        request: v1::RebalanceConsumersRequest,
+    ) -> Result<v1::RebalanceConsumersResponse, ErrorCode> {
+        let send = |mut client: Client, request| async move { client.rebalance(request).await };
+        call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))
+    }
+
+    pub async fn report_load(&self, report: v1::LoadReport) -> Result<v1::LoadReportResponse, ErrorCode> {
+        let send = |mut client: Client, request| async move { client.report_load(request).await };
+        call(&self.coordinators, Lane::Groups, report, send).await.map_err(|error| to_client(&error))
+    }
+}
+
+type Client = ConsumerGroupsClient<Channel>;
+
+async fn call<Q: Clone, A, Fut>(
+    coordinators: &CoordinatorClient,
+    lane: Lane,
+    request: Q,
+    send: impl Fn(Client, Request<Q>) -> Fut,
+) -> Result<A, CoordinatorError>
+where
+    Fut: Future<Output = Result<Response<A>, Status>>,
+{
+    let attempt = |channel| {
+        let mut request = Request::new(request.clone());
+        request.set_timeout(SHORT_CALL_MAX);
+        send(Client::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX), request)
+    };
+    coordinators.call_on(lane, PATIENCE, attempt).await
+}

@@ -1,0 +1,60 @@
+//! Calls to the coordinators' share group service.
+
+use std::time::Duration;
+
+use thalweg_model::ErrorCode;
+use thalweg_proto::v1::shares_client::SharesClient;
+use thalweg_proto::{LEVEL_OF_ASSIGNMENT, v1};
+use tracing::debug;
+
+use super::context::ClusterContext;
+use super::coordinator_client::Lane;
+use super::rpc::{in_time, kafka_code};
+
+/// The error code and message for the client. After `COORDINATOR_NOT_AVAILABLE` the outcome is unknown.
+pub(crate) type Failure = (ErrorCode, String);
+
+macro_rules! calls {
+    ($($lane:ident $name:ident($request:ident) -> $response:ident;)+) => {$(
+        pub(crate) async fn $name(cluster: &ClusterContext, request: v1::$request) -> Result<v1::$response, Failure> {
+            check_level(cluster)?;
+            let attempt = |channel| {
+                let mut client = SharesClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+                let request = request.clone();
+                in_time(CALL_TIMEOUT, async move { client.$name(request).await })
+            };
+            let mut response = cluster.coordinators.call_on(Lane::$lane, ELECTION_WAIT, attempt).await.map_err(|error| {
+                debug!(%error, "share group call failed");
+                failure(error.group_code())
+            })?;
+            response.error.take().map_or(Ok(response), |error| Err((kafka_code(Some(&error)), error.message)))
+        }
+    )+};
+}
+
+calls! {
+    Groups heartbeat(ShareHeartbeatRequest) -> ShareHeartbeatResponse;
+    Groups describe(ShareGroupRequest) -> DescribedShareGroup;
+    Groups read(ShareGroupRequest) -> ShareResults;
+    Groups reset(ShareReset) -> ShareResults;
+    Groups claim(ShareClaims) -> ShareResults;
+    Groups list_pending_dead_letters(PendingDeadLettersRequest) -> PendingDeadLetters;
+    Batches write(ShareWrites) -> ShareResults;
+}
+
+pub(crate) fn check_level(cluster: &ClusterContext) -> Result<(), Failure> {
+    if cluster.image().level() >= LEVEL_OF_ASSIGNMENT {
+        return Ok(());
+    }
+    let message =
+        "share groups need thalweg.version 11: upgrade every node, then run `thalweg cluster upgrade finalize`";
+    Err((ErrorCode::UnsupportedVersion, message.to_owned()))
+}
+
+pub(crate) fn failure(code: ErrorCode) -> Failure {
+    (code, code.message().to_owned())
+}
+
+const ELECTION_WAIT: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_BYTES_MAX: usize = 256 << 20;

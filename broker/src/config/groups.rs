@@ -1,0 +1,79 @@
+//! The keys of group configurations, and the checks of their values.
+
+use thalweg_model::TopicName;
+use thalweg_model::topic_config::ConfigType;
+use thalweg_proto::v1::Assignor;
+
+use super::properties::{self, Property, Scope};
+
+/// The definition of a group key: the node property `group.KEY`, which is its default, or a row of [`OWN_KEYS`].
+pub(crate) fn definition(key: &str) -> Option<&'static Property> {
+    let inherited = || properties::PROPERTIES.iter().find(|property| property.name.strip_prefix("group.") == Some(key));
+    if INHERITED_KEYS.contains(&key) { inherited() } else { OWN_KEYS.iter().find(|property| property.name == key) }
+}
+
+pub(crate) fn keys() -> impl Iterator<Item = &'static str> {
+    INHERITED_KEYS.iter().copied().chain(OWN_KEYS.iter().map(|property| property.name))
+}
+
+/// Checks a text value of a group key or node property. The error says what is expected.
+pub(super) fn check(key: &str, value: &str) -> Result<(), String> {
+    let is_assignor = |name: &str| Assignor::from_name(name.trim()).is_some();
+    let (is_valid, expected) = match key {
+        "consumer.assignor" => (value.is_empty() || is_assignor(value), "uniform, range or load"),
+        "group.consumer.assignors" => (value.split(',').all(is_assignor), "a list of uniform, range and load"),
+        "group.consumer.migration.policy" => (
+            ["bidirectional", "upgrade", "downgrade", "disabled"]
+                .iter()
+                .any(|policy| policy.eq_ignore_ascii_case(value)),
+            "bidirectional, upgrade, downgrade or disabled",
+        ),
+        "share.auto.offset.reset" => (
+            matches!(value, "earliest" | "latest") || reset_duration_ms(value).is_some(),
+            "earliest, latest or by_duration: with an ISO 8601 duration such as PT2H",
+        ),
+        "share.isolation.level" => {
+            (matches!(value, "read_committed" | "read_uncommitted"), "read_committed or read_uncommitted")
+        }
+        "errors.deadletterqueue.topic.name" => (
+            value.is_empty() || (TopicName::new(value).is_ok() && !value.starts_with("__")),
+            "a topic name that does not start with __",
+        ),
+        _ => return Ok(()),
+    };
+    if is_valid { Ok(()) } else { Err(expected.to_owned()) }
+}
+
+/// The length of `by_duration:PnDTnHnMnS`.
+pub(crate) fn reset_duration_ms(value: &str) -> Option<i64> {
+    let span = jiff::fmt::temporal::SpanParser::new().parse_span(value.strip_prefix("by_duration:")?).ok()?;
+    let duration = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?;
+    i64::try_from(duration.as_millis()).ok().filter(|ms| *ms >= 0)
+}
+
+const fn own(name: &'static str, kind: ConfigType, default: &'static str, doc: &'static str) -> Property {
+    Property { name, kind, default, least: 0, scope: Scope::Running, doc }
+}
+
+const INHERITED_KEYS: &[&str] = &[
+    "consumer.assignment.interval.ms",
+    "consumer.heartbeat.interval.ms",
+    "consumer.load.interval.ms",
+    "consumer.load.threshold.percent",
+    "consumer.session.timeout.ms",
+    "share.delivery.count.limit",
+    "share.heartbeat.interval.ms",
+    "share.partition.max.record.locks",
+    "share.record.lock.duration.ms",
+    "share.session.timeout.ms",
+];
+
+#[rustfmt::skip]
+const OWN_KEYS: &[Property] = &[
+    own("consumer.assignor", ConfigType::String, "", "uniform, range or load, whatever the members ask for"),
+    own("errors.deadletterqueue.copy.record.enable", ConfigType::Boolean, "false", "dead letters include the record's key and value"),
+    own("errors.deadletterqueue.topic.name", ConfigType::String, "", "the topic for records that were rejected or ran out of deliveries"),
+    own("share.auto.offset.reset", ConfigType::String, "latest", "where a share group starts: earliest, latest or by_duration:PT2H"),
+    own("share.isolation.level", ConfigType::String, "read_uncommitted", "read_committed skips aborted transactions and waits for open ones"),
+    own("share.renew.acknowledge.enable", ConfigType::Boolean, "true", "members may renew their locks"),
+];

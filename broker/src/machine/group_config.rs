@@ -1,0 +1,120 @@
+//! A group's configuration: its own values over this broker's.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use thalweg_model::NodeId;
+use thalweg_proto::v1::{Assignor, ConfigRecord, ConsumerSettings};
+
+use super::image::{ConfigScope, Image};
+pub(crate) use crate::config::groups::reset_duration_ms;
+use crate::config::{Properties, groups, properties};
+
+#[derive(Clone, Copy)]
+pub(crate) struct GroupConfig<'a> {
+    image: &'a Image,
+    properties: &'a Properties,
+    node: NodeId,
+    own: Option<&'a BTreeMap<String, String>>,
+}
+
+impl<'a> GroupConfig<'a> {
+    pub fn new(image: &'a Image, properties: &'a Properties, node: NodeId, group_id: &str) -> GroupConfig<'a> {
+        GroupConfig { image, properties, node, own: image.group_configs.get(group_id).map(Arc::as_ref) }
+    }
+
+    /// The value of a group key or a node property.
+    ///
+    /// # Panics
+    /// If it is neither: an error of the program.
+    pub fn text(&self, key: &str) -> &'a str {
+        if let Some(value) = self.own.and_then(|own| own.get(key)) {
+            return value;
+        }
+        let property = groups::definition(key).or_else(|| properties::property(key)).expect("the key is in a table");
+        let scopes = [ConfigScope::Broker(self.node), ConfigScope::BrokerDefault];
+        let dynamic = scopes.iter().find_map(|scope| self.image.overrides(scope).get(property.name));
+        dynamic.map(String::as_str).or_else(|| Some(self.properties.text(property.name)?.0)).unwrap_or(property.default)
+    }
+
+    /// Values are checked when they are set.
+    pub fn number(&self, key: &str) -> i64 {
+        self.text(key).parse().unwrap_or_default()
+    }
+
+    pub fn boolean(&self, key: &str) -> bool {
+        self.text(key).eq_ignore_ascii_case("true")
+    }
+
+    /// The assignors that members may ask for. The first is the default.
+    pub fn assignors(&self) -> impl Iterator<Item = Assignor> {
+        self.text("group.consumer.assignors").split(',').filter_map(|name| Assignor::from_name(name.trim()))
+    }
+
+    pub fn consumer_settings(&self) -> ConsumerSettings {
+        let number = |key| u32::try_from(self.number(key)).unwrap_or(u32::MAX);
+        let policy = self.text("group.consumer.migration.policy");
+        let allows = |direction| policy.eq_ignore_ascii_case("bidirectional") || policy.eq_ignore_ascii_case(direction);
+        ConsumerSettings {
+            session_timeout_ms: number("consumer.session.timeout.ms"),
+            assignment_interval_ms: number("consumer.assignment.interval.ms"),
+            member_count_max: number("group.consumer.max.size"),
+            default_assignor: self.assignors().next().unwrap_or(Assignor::Uniform).into(),
+            required_assignor: Assignor::from_name(self.text("consumer.assignor")).unwrap_or_default().into(),
+            load_threshold_percent: number("consumer.load.threshold.percent"),
+            load_interval_ms: number("consumer.load.interval.ms"),
+            allows_upgrade: allows("upgrade"),
+            allows_downgrade: allows("downgrade"),
+        }
+    }
+
+    /// Checks a new value of a group key. `None` is a deletion.
+    pub fn check_value(&self, key: &str, value: Option<&str>) -> Result<(), String> {
+        let Some(definition) = groups::definition(key) else {
+            let nearest = groups::keys().max_by_key(|known| properties::likeness(key, known)).unwrap_or_default();
+            return Err(format!("unknown group configuration '{key}'; did you mean '{nearest}'?"));
+        };
+        let Some(value) = value else { return Ok(()) };
+        properties::check(definition, value).map_err(|error| error.to_string().replace(definition.name, key))?;
+        let prefix = self.text("errors.deadletterqueue.topic.name.prefix");
+        if key == "errors.deadletterqueue.topic.name" && !value.is_empty() && !value.starts_with(prefix) {
+            return Err(format!("{key} must start with '{prefix}' (errors.deadletterqueue.topic.name.prefix)"));
+        }
+        let (kind, rest) = key.split_once('.').unwrap_or_default();
+        let [min_key, max_key] = ["min", "max"].map(|bound| format!("group.{kind}.{bound}.{rest}"));
+        if properties::property(&min_key).is_some() {
+            let (min, max) = (self.number(&min_key), self.number(&max_key));
+            if !value.parse::<i64>().is_ok_and(|number| (min..=max).contains(&number)) {
+                return Err(format!("{key} must be from {min} to {max} ({min_key}, {max_key}), not {value}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a group's own values fit together.
+    pub fn check_combination(&self, own: &BTreeMap<String, String>) -> Result<(), String> {
+        let config = GroupConfig { own: Some(own), ..*self };
+        for kind in ["consumer", "share"] {
+            let (interval, timeout) = (format!("{kind}.heartbeat.interval.ms"), format!("{kind}.session.timeout.ms"));
+            let is_set = own.contains_key(&interval) || own.contains_key(&timeout);
+            if is_set && config.number(&interval) >= config.number(&timeout) {
+                return Err(format!("{timeout} must be greater than {interval}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Image {
+    pub(super) fn apply_group_config(&mut self, record: &ConfigRecord) {
+        let groups = Arc::make_mut(&mut self.group_configs);
+        let own = Arc::make_mut(groups.entry(record.name.clone()).or_default());
+        match &record.value {
+            Some(value) => own.insert(record.key.clone(), value.clone()),
+            None => own.remove(&record.key),
+        };
+        if own.is_empty() {
+            groups.remove(&record.name);
+        }
+    }
+}

@@ -1,0 +1,501 @@
+//! The delivery state of one partition for one share group, on the partition's leader (KIP-932).
+//!
+//! ```text
+//! available ── acquire ──► acquired ── accept ─────────────────────────────► finished
+//!     ▲                      │ └────── reject ──► dead ── dead letter written ──┘
+//!     └── release, timeout ──┴─ on the last attempt ─┘
+//! ```
+//!
+//! Only unfinished records take memory. Each change that must survive raises the [`Version`]. The driver stores
+//! [`SharePartition::snapshot`] in the coordinators, and holds a response back until the version that it was given is durable.
+
+mod acknowledgement;
+#[cfg(test)]
+mod tests;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, NodeId, Offset, mutant};
+use thalweg_proto::v1::share_range::Status as StoredStatus;
+use thalweg_proto::v1::{SharePartitionRecord, ShareRange, ShareState};
+
+pub use self::acknowledgement::{Acknowledgement, Acknowledgements};
+
+/// Lives as long as one claim.
+#[derive(Clone, Debug)]
+pub struct SharePartition {
+    pub rules: Rules,
+    /// The claimed record, without its state.
+    header: SharePartitionRecord,
+    leader_epoch: LeaderEpoch,
+    /// No record from here on has been delivered.
+    end_offset: Offset,
+    /// Invariant: ascending, disjoint, and below `end_offset`.
+    entries: Vec<Entry>,
+    dead_lettered_count: u64,
+    discarded_count: u64,
+    version: Version,
+    durable: Version,
+    /// Until then no other broker delivers.
+    lease_end: MonoTime,
+}
+
+/// The group's configuration.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Rules {
+    pub lock_duration_ms: u64,
+    pub delivery_count_max: u32,
+    pub unfinished_count_max: i64,
+    pub may_renew: bool,
+    pub has_dead_letter_topic: bool,
+    pub committed_only: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Version(pub u64);
+
+/// A stretch of the log that the driver has read.
+#[derive(Clone, Debug)]
+pub struct Scan {
+    pub offsets: Range<Offset>,
+    /// Ascending. Other offsets hold markers, aborted records, or nothing.
+    pub records: Vec<Range<Offset>>,
+}
+
+/// How much a fetch still takes.
+#[derive(Clone, Copy, Debug)]
+pub struct Demand {
+    pub record_count: i64,
+    /// The count may not be exceeded to complete a batch (KIP-1206).
+    pub is_strict: bool,
+    /// The response has no records yet.
+    pub is_first: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Acquired {
+    pub offsets: Range<Offset>,
+    /// Includes this delivery.
+    pub delivery_count: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeadLetter {
+    pub offset: Offset,
+    pub delivery_count: u32,
+    /// Otherwise it is out of attempts.
+    pub is_rejected: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub waiting: u64,
+    pub in_flight: u64,
+    pub dead_letter_pending: u64,
+    pub dead_lettered: u64,
+    pub discarded: u64,
+}
+
+pub type Refusal = (ErrorCode, &'static str);
+
+#[derive(Clone, Debug)]
+struct Entry {
+    offsets: Range<Offset>,
+    /// Attempts that have ended. One that a failover interrupts does not count.
+    attempt_count: u32,
+    status: Status,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum Status {
+    Available,
+    Acquired { member: Arc<str>, deadline: MonoTime },
+    Dead { is_rejected: bool, since: Version },
+}
+
+impl SharePartition {
+    /// How long `broker` must wait after its claim before it calls [`SharePartition::new`]: the last writer may have a lease.
+    pub fn takeover_delay_ms(claimed: &SharePartitionRecord, broker: NodeId) -> u64 {
+        let has_moved = claimed.writer.is_some_and(|writer| writer != broker.0);
+        if has_moved && !mutant!("share-takeover-delay") { LEASE_MS + LEASE_MS / 4 } else { 0 }
+    }
+
+    /// `valid_end`: the stored state is dropped from here on, because an unclean election may have replaced those records.
+    /// Without a stored state, delivery starts here.
+    pub fn new(
+        mut claimed: SharePartitionRecord,
+        broker: NodeId,
+        leader_epoch: LeaderEpoch,
+        valid_end: Offset,
+        rules: Rules,
+    ) -> SharePartition {
+        let state = claimed.state.take().unwrap_or(ShareState { end_offset: valid_end.0, ..Default::default() });
+        let end_offset = Offset(state.end_offset).min(valid_end);
+        let entries = state.ranges.iter().map(|range| Entry {
+            offsets: Offset(range.first_offset)..Offset(range.first_offset).plus(range.count.into()).min(end_offset),
+            attempt_count: range.delivery_count,
+            status: match range.status() {
+                StoredStatus::Available => Status::Available,
+                StoredStatus::Rejected => Status::Dead { is_rejected: true, since: Version(0) },
+                StoredStatus::Exhausted => Status::Dead { is_rejected: false, since: Version(0) },
+            },
+        });
+        SharePartition {
+            rules,
+            header: SharePartitionRecord { writer: Some(broker.0), ..claimed },
+            leader_epoch,
+            end_offset,
+            entries: entries.filter(|entry| !entry.offsets.is_empty()).collect(),
+            dead_lettered_count: state.dead_lettered_count,
+            discarded_count: state.discarded_count,
+            version: Version(1),
+            durable: Version(0),
+            lease_end: MonoTime::ZERO,
+        }
+    }
+
+    pub(crate) fn claim(&self) -> u64 {
+        self.header.claim
+    }
+
+    /// Every record below it is finished.
+    pub fn start_offset(&self) -> Offset {
+        self.entries.first().map_or(self.end_offset, |entry| entry.offsets.start)
+    }
+
+    /// `readable_end`: the high watermark or the last stable offset.
+    pub fn counts(&self, readable_end: Offset) -> Counts {
+        let mut counts = Counts {
+            waiting: length(&(self.end_offset..readable_end)).unsigned_abs(),
+            dead_lettered: self.dead_lettered_count,
+            discarded: self.discarded_count,
+            ..Counts::default()
+        };
+        for entry in &self.entries {
+            *match entry.status {
+                Status::Available => &mut counts.waiting,
+                Status::Acquired { .. } => &mut counts.in_flight,
+                Status::Dead { .. } => &mut counts.dead_letter_pending,
+            } += length(&entry.offsets).unsigned_abs();
+        }
+        counts
+    }
+
+    /// The offsets to read next, at or above `from`. They may lie beyond the log's end.
+    pub fn wanted(&self, from: Offset, record_count: i64) -> Option<Range<Offset>> {
+        let released =
+            self.entries.iter().find(|entry| entry.status == Status::Available && entry.offsets.start >= from);
+        let (start, count) = match released {
+            Some(entry) => (entry.offsets.start, length(&entry.offsets)),
+            None => (self.end_offset, self.room()),
+        };
+        Some(start..start.plus(count.min(record_count))).filter(|offsets| start >= from && !offsets.is_empty())
+    }
+
+    /// Locks available records of `scan` for `member`, and lowers `demand`. See [`SharePartition::delivery_barrier`].
+    ///
+    /// A record's last attempt gets a response of its own, so that a record that crashes its consumer exhausts no other.
+    pub fn acquire(&mut self, now: MonoTime, member: &Arc<str>, scan: &Scan, demand: &mut Demand) -> Vec<Acquired> {
+        let excess = if demand.is_strict { 0 } else { BATCH_EXCESS_MAX };
+        let (known_end, room) = (self.end_offset, self.room());
+        let mut room = if room > 0 { room + excess } else { 0 };
+        let mut left = demand.record_count + excess;
+        if scan.offsets.contains(&known_end) {
+            self.entries.push(Entry {
+                offsets: known_end..scan.offsets.end,
+                attempt_count: 0,
+                status: Status::Available,
+            });
+            self.end_offset = scan.offsets.end;
+        }
+        let mut acquired = Vec::new();
+        let pieces = self.split(&scan.spans());
+        self.entries.clear();
+        for (mut entry, has_records) in pieces {
+            let is_new = entry.offsets.start >= known_end;
+            if entry.status != Status::Available || has_records.is_none() {
+                self.push(entry);
+                continue;
+            }
+            if has_records == Some(false) {
+                self.version.0 += 1;
+                continue;
+            }
+            let delivery_count = entry.attempt_count + 1;
+            let mut count = length(&entry.offsets).min(left).min(if is_new { room } else { left });
+            if delivery_count >= self.rules.delivery_count_max.max(ALONE_FROM_ATTEMPT) {
+                (count, left, demand.record_count) = (count.min(demand.is_first.into()), 0, 0);
+            }
+            if count > 0 {
+                let offsets = entry.offsets.start..entry.offsets.start.plus(count);
+                entry.offsets.start = offsets.end;
+                (left, demand.record_count, demand.is_first) = (left - count, demand.record_count - count, false);
+                room -= if is_new { count } else { 0 };
+                acquired.push(Acquired { offsets: offsets.clone(), delivery_count });
+                self.push(Entry { offsets, attempt_count: entry.attempt_count, status: self.lock(now, member) });
+            }
+            if is_new && !entry.offsets.is_empty() {
+                self.end_offset = entry.offsets.start;
+                break;
+            }
+            self.push(entry);
+        }
+        acquired
+    }
+
+    /// The version that must be durable before acquired records are sent.
+    ///
+    /// Without it: 1. the leader changes, and this broker has not heard; 2. the new leader confirms a record's acceptance;
+    /// 3. this broker delivers that record. A recent write is a lease, so a busy partition does not wait.
+    pub fn delivery_barrier(&mut self, now: MonoTime) -> Version {
+        if now < self.lease_end || mutant!("share-lease") { self.durable } else { self.verify_claim() }
+    }
+
+    /// Causes a write, which fails if another broker or an operator has changed the stored state.
+    pub fn verify_claim(&mut self) -> Version {
+        self.version.0 += 1;
+        self.lease_end = MonoTime::ZERO;
+        self.version
+    }
+
+    /// Applies all acknowledgements or none. Returns the version that must be durable before they are confirmed.
+    ///
+    /// # Errors
+    /// The member does not hold a record (121), or names one that was never delivered (42). As in Kafka, offsets below the
+    /// start offset are ignored, so that a retry succeeds.
+    pub fn acknowledge(
+        &mut self,
+        now: MonoTime,
+        member: &Arc<str>,
+        acks: &Acknowledgements,
+    ) -> Result<Version, Refusal> {
+        let pieces = self.split(&acks.0);
+        self.check(member, acks, &pieces)?;
+        self.entries.clear();
+        self.version.0 += u64::from(acks.0.iter().any(|(_, ack)| *ack != Acknowledgement::Renew));
+        for (entry, ack) in pieces {
+            match ack {
+                None => self.push(entry),
+                Some(Acknowledgement::Accept | Acknowledgement::Gap) => {}
+                Some(Acknowledgement::Release) => self.end_attempt(entry, false),
+                Some(Acknowledgement::Reject) => self.end_attempt(entry, true),
+                Some(Acknowledgement::Renew) => self.push(Entry { status: self.lock(now, member), ..entry }),
+            }
+        }
+        Ok(if mutant!("share-confirm-durable") { self.durable } else { self.version })
+    }
+
+    fn check(
+        &self,
+        member: &str,
+        acks: &Acknowledgements,
+        pieces: &[(Entry, Option<Acknowledgement>)],
+    ) -> Result<(), Refusal> {
+        if !self.entries.is_empty() && acks.0.last().is_some_and(|(offsets, _)| offsets.end > self.end_offset) {
+            return Err((ErrorCode::InvalidRequest, "an acknowledged offset lies beyond the acquired records"));
+        }
+        let mut held_count = 0;
+        for (entry, ack) in pieces.iter().filter(|(_, ack)| ack.is_some()) {
+            if !entry.is_held_by(member) && !mutant!("share-holder") {
+                return Err(NOT_HELD);
+            }
+            if *ack == Some(Acknowledgement::Renew) && !self.rules.may_renew {
+                return Err((ErrorCode::InvalidRecordState, "share.renew.acknowledge.enable is false for the group"));
+            }
+            held_count += if *ack == Some(Acknowledgement::Gap) { 0 } else { length(&entry.offsets) };
+        }
+        let named = acks.0.iter().filter(|(_, ack)| *ack != Acknowledgement::Gap);
+        let named_count: i64 =
+            named.map(|(offsets, _)| length(&(offsets.start.max(self.start_offset())..offsets.end))).sum();
+        if named_count == held_count { Ok(()) } else { Err(NOT_HELD) }
+    }
+
+    /// Releases the records of a member whose session has ended.
+    pub fn release_member(&mut self, member: &str) {
+        self.release(|entry| entry.is_held_by(member));
+    }
+
+    /// Releases the records whose locks have expired. Returns their number.
+    pub fn expire_locks(&mut self, now: MonoTime) -> u64 {
+        let is_expired = |entry: &Entry| matches!(entry.status, Status::Acquired { deadline, .. } if deadline <= now);
+        self.release(|entry| is_expired(entry) && !mutant!("share-lock-timeout"))
+    }
+
+    /// Drops the available records that retention has deleted. Acquired ones can still be acknowledged.
+    pub fn skip_deleted(&mut self, log_start_offset: Offset) {
+        if log_start_offset <= self.start_offset() {
+            return;
+        }
+        let mut is_changed = log_start_offset > self.end_offset;
+        self.end_offset = self.end_offset.max(log_start_offset);
+        self.entries.retain_mut(|entry| {
+            if entry.status == Status::Available && entry.offsets.start < log_start_offset {
+                (entry.offsets.start, is_changed) = (log_start_offset, true);
+            }
+            !entry.offsets.is_empty()
+        });
+        self.version.0 += u64::from(is_changed);
+    }
+
+    /// The dead letters to write, ascending. Each one's rejection is durable, so no later leader delivers its record.
+    pub fn dead_letters(&self) -> impl Iterator<Item = DeadLetter> {
+        let dead = self.entries.iter().filter_map(|entry| match entry.status {
+            Status::Dead { is_rejected, since } => {
+                (since <= self.durable || mutant!("share-dead-letter-durable")).then_some((entry, is_rejected))
+            }
+            Status::Available | Status::Acquired { .. } => None,
+        });
+        dead.flat_map(|(entry, is_rejected)| {
+            let offsets = (entry.offsets.start.0..entry.offsets.end.0).map(Offset);
+            offsets.map(move |offset| DeadLetter { offset, delivery_count: entry.attempt_count, is_rejected })
+        })
+    }
+
+    /// Finishes the records of `letters`. Unless `is_written`, the group no longer has a dead-letter topic.
+    pub fn finish_dead_letters(&mut self, letters: &[DeadLetter], is_written: bool) {
+        let pieces =
+            self.split(&Vec::from_iter(letters.iter().map(|letter| (letter.offset..letter.offset.plus(1), ()))));
+        self.entries.clear();
+        self.version.0 += 1;
+        for (entry, finished) in pieces {
+            match finished {
+                None => self.push(entry),
+                Some(()) if is_written => self.dead_lettered_count += 1,
+                Some(()) => self.discarded_count += 1,
+            }
+        }
+    }
+
+    pub fn is_dirty(&self) -> bool {
+        self.version > self.durable
+    }
+
+    pub fn durable_version(&self) -> Version {
+        self.durable
+    }
+
+    /// The whole state, so a write can be repeated and needs no earlier one.
+    pub fn snapshot(&self) -> SharePartitionRecord {
+        let ranges = self.entries.iter().filter_map(|entry| {
+            let status = match entry.status {
+                Status::Acquired { .. } if mutant!("share-store-acquired") => return None,
+                Status::Dead { .. } if mutant!("share-store-dead") => return None,
+                Status::Available | Status::Acquired { .. } => StoredStatus::Available,
+                Status::Dead { is_rejected: true, .. } => StoredStatus::Rejected,
+                Status::Dead { is_rejected: false, .. } => StoredStatus::Exhausted,
+            };
+            let (first_offset, count) = (entry.offsets.start.0, length(&entry.offsets) as u32);
+            Some(ShareRange { first_offset, count, delivery_count: entry.attempt_count, status: status.into() })
+        });
+        let state = ShareState {
+            end_offset: self.end_offset.0,
+            leader_epoch: self.leader_epoch.0,
+            ranges: ranges.collect(),
+            dead_lettered_count: self.dead_lettered_count,
+            discarded_count: self.discarded_count,
+        };
+        SharePartitionRecord { version: self.version.0, state: Some(state), ..self.header.clone() }
+    }
+
+    /// The coordinators have stored the snapshot of `version`, which was taken at `taken_at`.
+    pub fn written(&mut self, version: Version, taken_at: MonoTime) {
+        self.durable = self.durable.max(version);
+        self.lease_end = self.lease_end.max(taken_at.plus_ms(LEASE_MS));
+    }
+
+    /// How many more records may be unfinished.
+    fn room(&self) -> i64 {
+        self.rules.unfinished_count_max - self.entries.iter().map(|entry| length(&entry.offsets)).sum::<i64>()
+    }
+
+    fn lock(&self, now: MonoTime, member: &Arc<str>) -> Status {
+        Status::Acquired { member: Arc::clone(member), deadline: now.plus_ms(self.rules.lock_duration_ms) }
+    }
+
+    fn release(&mut self, is_released: impl Fn(&Entry) -> bool) -> u64 {
+        let count: i64 =
+            self.entries.iter().filter(|entry| is_released(entry)).map(|entry| length(&entry.offsets)).sum();
+        if count > 0 {
+            self.version.0 += 1;
+            for entry in std::mem::take(&mut self.entries) {
+                if is_released(&entry) { self.end_attempt(entry, false) } else { self.push(entry) }
+            }
+        }
+        count.unsigned_abs()
+    }
+
+    fn end_attempt(&mut self, mut entry: Entry, is_rejected: bool) {
+        entry.attempt_count += 1;
+        if !is_rejected && (entry.attempt_count < self.rules.delivery_count_max || mutant!("share-delivery-limit")) {
+            self.push(Entry { status: Status::Available, ..entry });
+        } else if self.rules.has_dead_letter_topic {
+            self.push(Entry { status: Status::Dead { is_rejected, since: self.version }, ..entry });
+        } else {
+            self.discarded_count += length(&entry.offsets).unsigned_abs();
+        }
+    }
+
+    /// Appends an entry, or extends the last one.
+    fn push(&mut self, entry: Entry) {
+        let is_same = |last: &Entry| (last.attempt_count, &last.status) == (entry.attempt_count, &entry.status);
+        match self.entries.last_mut() {
+            _ if entry.offsets.is_empty() => {}
+            Some(last) if last.offsets.end == entry.offsets.start && is_same(last) => {
+                last.offsets.end = entry.offsets.end
+            }
+            _ => self.entries.push(entry),
+        }
+    }
+
+    /// The entries, cut at the bounds of the ascending `spans`. Each piece has the value of the span that covers it.
+    fn split<T: Copy>(&self, spans: &[(Range<Offset>, T)]) -> Vec<(Entry, Option<T>)> {
+        let mut pieces = Vec::with_capacity(self.entries.len() + 2);
+        let mut spans = spans.iter().filter(|(span, _)| !span.is_empty()).peekable();
+        for entry in &self.entries {
+            let mut start = entry.offsets.start;
+            while start < entry.offsets.end {
+                while spans.next_if(|(span, _)| span.end <= start).is_some() {}
+                let (end, value) = match spans.peek() {
+                    Some((span, value)) if span.start <= start => (span.end, Some(*value)),
+                    Some((span, _)) => (span.start, None),
+                    None => (entry.offsets.end, None),
+                };
+                pieces.push((Entry { offsets: start..end.min(entry.offsets.end), ..entry.clone() }, value));
+                start = end;
+            }
+        }
+        pieces
+    }
+}
+
+impl Scan {
+    /// Covers `offsets`; `true` for records.
+    fn spans(&self) -> Vec<(Range<Offset>, bool)> {
+        let (mut spans, mut next) = (Vec::new(), self.offsets.start);
+        for records in self.records.iter().filter(|records| records.end > self.offsets.start) {
+            spans.extend([(next..records.start, false), (records.start.max(next)..records.end, true)]);
+            next = records.end;
+        }
+        spans.push((next..self.offsets.end, false));
+        spans
+    }
+}
+
+impl Entry {
+    fn is_held_by(&self, holder: &str) -> bool {
+        matches!(&self.status, Status::Acquired { member, .. } if **member == *holder)
+    }
+}
+
+fn length(offsets: &Range<Offset>) -> i64 {
+    offsets.end.since(offsets.start).max(0)
+}
+
+pub(crate) const NOT_HELD: Refusal =
+    (ErrorCode::InvalidRecordState, "the member does not hold the record; its lock may have expired");
+const LEASE_MS: u64 = 200;
+/// How far the rest of a batch may exceed the fetch's and the group's limits.
+const BATCH_EXCESS_MAX: i64 = 10_000;
+/// As in Kafka. With a limit of 2, one lost consumer would cause a fetch for each of its records.
+const ALONE_FROM_ATTEMPT: u32 = 3;

@@ -1,0 +1,109 @@
+use proptest::prelude::*;
+use thalweg_wire::messages::share_fetch::AcknowledgementBatch;
+
+use super::*;
+
+const RULES: Rules = Rules {
+    lock_duration_ms: 1_000,
+    delivery_count_max: 3,
+    unfinished_count_max: 20,
+    may_renew: true,
+    has_dead_letter_topic: false,
+    committed_only: false,
+};
+
+fn load(record: SharePartitionRecord, valid_end: i64) -> SharePartition {
+    SharePartition::new(record, NodeId(1), LeaderEpoch(0), Offset(valid_end), RULES)
+}
+
+/// Fetches from an endless log with batches of 10. Returns the start, end and delivery count of each range.
+fn fetch(machine: &mut SharePartition, record_count: i64, is_strict: bool) -> Vec<(i64, i64, u32)> {
+    let Some(wanted) = machine.wanted(Offset::ZERO, record_count) else { return Vec::new() };
+    let offsets = wanted.start..Offset((wanted.end.0 + 9) / 10 * 10);
+    let scan = Scan { records: vec![offsets.clone()], offsets };
+    let acquired =
+        machine.acquire(MonoTime::ZERO, &"a".into(), &scan, &mut Demand { record_count, is_strict, is_first: true });
+    acquired.iter().map(|one| (one.offsets.start.0, one.offsets.end.0, one.delivery_count)).collect()
+}
+
+fn ack(machine: &mut SharePartition, first_offset: i64, last_offset: i64, types: &[i8]) -> Option<ErrorCode> {
+    let batch = AcknowledgementBatch { first_offset, last_offset, acknowledge_types: types.to_vec() };
+    let now = MonoTime::ZERO.plus_ms(500);
+    let result = Acknowledgements::parse(&[batch], true).and_then(|acks| machine.acknowledge(now, &"a".into(), &acks));
+    result.err().map(|(code, _)| code)
+}
+
+#[test]
+fn only_a_strict_fetch_ends_within_a_batch() {
+    let machine = &mut load(Default::default(), 0);
+    assert_eq!(fetch(machine, 3, true), [(0, 3, 1)]);
+    assert_eq!(fetch(machine, 3, false), [(3, 10, 1)]);
+}
+
+#[test]
+fn the_lock_limit_counts_unfinished_records_so_a_slow_one_blocks_nothing() {
+    let machine = &mut load(Default::default(), 0);
+    assert_eq!(fetch(machine, 99, true), [(0, 20, 1)]);
+    assert_eq!(fetch(machine, 99, false), []);
+    assert_eq!(ack(machine, 1, 19, &[1]), None);
+    assert_eq!(fetch(machine, 99, true), [(20, 39, 1)]);
+    assert_eq!(machine.start_offset(), Offset(0));
+}
+
+#[test]
+fn a_renewal_extends_only_its_own_lock() {
+    let machine = &mut load(Default::default(), 0);
+    fetch(machine, 10, true);
+    assert_eq!(ack(machine, 4, 4, &[4]), None);
+    machine.rules.may_renew = false;
+    assert_eq!(ack(machine, 5, 5, &[4]), Some(ErrorCode::InvalidRecordState));
+    assert_eq!([999, 1_000, 1_499, 1_500].map(|ms| machine.expire_locks(MonoTime::ZERO.plus_ms(ms))), [0, 9, 0, 1]);
+}
+
+#[test]
+fn a_record_that_crashes_its_consumer_exhausts_no_other() {
+    let machine = &mut load(Default::default(), 0);
+    for expected in [(0, 10, 1), (0, 10, 2), (0, 1, 3)] {
+        assert_eq!(fetch(machine, 10, false), [expected]);
+        machine.release_member("a");
+    }
+    assert_eq!(machine.counts(Offset(10)), Counts { waiting: 9, discarded: 1, ..Counts::default() });
+}
+
+#[test]
+fn retention_spares_acquired_records() {
+    let machine = &mut load(Default::default(), 0);
+    fetch(machine, 10, true);
+    ack(machine, 0, 4, &[2]);
+    machine.skip_deleted(Offset(15));
+    assert_eq!(machine.counts(Offset(17)), Counts { waiting: 2, in_flight: 5, ..Counts::default() });
+    assert_eq!(fetch(machine, 2, true), [(15, 17, 1)]);
+}
+
+#[test]
+fn offsets_that_an_unclean_election_reused_are_delivered() {
+    let machine = &mut load(Default::default(), 0);
+    fetch(machine, 10, true);
+    ack(machine, 0, 7, &[1]);
+    assert_eq!(fetch(&mut load(machine.snapshot(), 5), 5, true), [(5, 10, 1)]);
+}
+
+fn any_offset() -> impl Strategy<Value = i64> {
+    prop_oneof![8 => -1..12i64, 1 => Just(i64::MAX), 1 => Just(i64::MAX - 1), 1 => Just(i64::MIN)]
+}
+
+proptest! {
+    #[test]
+    fn a_refused_acknowledgement_changes_nothing(
+        batches in prop::collection::vec((any_offset(), any_offset(), prop::collection::vec(-1..6i8, 0..3)), 20),
+    ) {
+        let machine = &mut load(Default::default(), 0);
+        fetch(machine, 10, true);
+        for (first, last, types) in batches {
+            let before = format!("{machine:?}");
+            if ack(machine, first, last, &types).is_some() {
+                prop_assert_eq!(format!("{machine:?}"), before);
+            }
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Share sessions (KIP-932): the partitions that each member fetches from this broker.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use thalweg_model::{ErrorCode, PartitionIndex, TopicId};
+
+/// `C` identifies a connection.
+pub struct ShareSessions<C> {
+    sessions: BTreeMap<Member, Session<C>>,
+    count_max: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Member {
+    pub group: Arc<str>,
+    pub id: Arc<str>,
+}
+
+pub type PartitionId = (TopicId, PartitionIndex);
+
+pub struct Session<C> {
+    pub partitions: BTreeSet<PartitionId>,
+    next_epoch: i32,
+    fetch_count: usize,
+    connection: C,
+}
+
+impl<C> ShareSessions<C> {
+    pub fn new(count_max: usize) -> ShareSessions<C> {
+        ShareSessions { sessions: BTreeMap::new(), count_max }
+    }
+
+    pub fn count(&self) -> usize {
+        self.sessions.len()
+    }
+
+    pub fn connection(&self, member: &Member) -> Option<&C> {
+        self.sessions.get(member).map(|session| &session.connection)
+    }
+
+    /// Checks a request's epoch. After [`FINAL_EPOCH`], the caller applies the acknowledgements and removes the session.
+    pub fn advance(&mut self, member: &Member, epoch: i32, connection: C) -> Result<&mut Session<C>, ErrorCode> {
+        if epoch == INITIAL_EPOCH {
+            if self.sessions.remove(member).is_none() && self.sessions.len() >= self.count_max {
+                return Err(ErrorCode::ShareSessionLimitReached);
+            }
+            let session = Session { partitions: BTreeSet::new(), next_epoch: 1, fetch_count: 0, connection };
+            return Ok(self.sessions.entry(member.clone()).or_insert(session));
+        }
+        let session = self.sessions.get_mut(member).ok_or(ErrorCode::ShareSessionNotFound)?;
+        if epoch != session.next_epoch && epoch != FINAL_EPOCH {
+            return Err(ErrorCode::InvalidShareSessionEpoch);
+        }
+        (session.next_epoch, session.connection) = (session.next_epoch.checked_add(1).unwrap_or(1), connection);
+        Ok(session)
+    }
+
+    pub fn remove(&mut self, member: &Member) {
+        self.sessions.remove(member);
+    }
+
+    pub fn members_with(&self, matches: impl Fn(&C) -> bool) -> Vec<Member> {
+        let found = self.sessions.iter().filter(|(_, session)| matches(&session.connection));
+        found.map(|(member, _)| member.clone()).collect()
+    }
+}
+
+impl<C> Session<C> {
+    /// Each call starts with the next partition, so that a long backlog starves no other partition.
+    pub fn fetch_order(&mut self) -> Vec<PartitionId> {
+        let mut order = Vec::from_iter(self.partitions.iter().copied());
+        order.rotate_left(self.fetch_count % self.partitions.len().max(1));
+        self.fetch_count = self.fetch_count.wrapping_add(1);
+        order
+    }
+}
+
+pub const INITIAL_EPOCH: i32 = 0;
+pub const FINAL_EPOCH: i32 = -1;

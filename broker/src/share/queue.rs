@@ -1,0 +1,180 @@
+//! One share partition, with the requests that wait for it.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use thalweg_model::{ErrorCode, LeaderEpoch, Offset};
+use tokio::sync::{Notify, Semaphore, watch};
+use tokio::time::Instant;
+
+use super::lock;
+use crate::cluster::context::ClusterContext;
+use crate::machine::group_config::GroupConfig;
+use crate::machine::share_partition::{Rules, SharePartition, Version};
+use crate::partition::delayed_fetch::FetchWaiters;
+use crate::partition::partitions::Partition;
+
+/// Loading, then active, then closed. A closed queue is replaced, never reopened.
+pub struct Queue {
+    pub group: Arc<str>,
+    pub partition: Arc<Partition>,
+    pub leader_epoch: LeaderEpoch,
+    /// Told when records become available other than by an append, and when the queue closes.
+    pub waiters: FetchWaiters,
+    /// Held from the read to the acquisition, so that two fetches do not read the same records.
+    pub read_turn: Semaphore,
+    pub is_writing_dead_letters: AtomicBool,
+    /// A request has used it since the last check for idle queues.
+    pub(super) is_used: AtomicBool,
+    pub(super) is_write_scheduled: AtomicBool,
+    /// `None` unless active.
+    machine: Mutex<Option<SharePartition>>,
+    /// `Err` once closed.
+    durable: watch::Sender<Result<Version, ErrorCode>>,
+    dead_letter_error: Mutex<Option<String>>,
+    /// Of the image that the rules were read from.
+    rules_index: AtomicU64,
+    writes: Arc<WorkList>,
+}
+
+/// The queues that wait for one task. A queue is listed at most once.
+#[derive(Default)]
+pub struct WorkList {
+    queues: Mutex<Vec<Arc<Queue>>>,
+    added: Notify,
+}
+
+impl Queue {
+    pub(super) fn new(
+        group: Arc<str>,
+        partition: Arc<Partition>,
+        leader_epoch: LeaderEpoch,
+        writes: Arc<WorkList>,
+    ) -> Queue {
+        Queue {
+            group,
+            partition,
+            leader_epoch,
+            waiters: FetchWaiters::default(),
+            read_turn: Semaphore::new(1),
+            is_writing_dead_letters: AtomicBool::new(false),
+            is_used: AtomicBool::new(true),
+            is_write_scheduled: AtomicBool::new(false),
+            machine: Mutex::new(None),
+            durable: watch::Sender::new(Ok(Version(0))),
+            dead_letter_error: Mutex::new(None),
+            rules_index: AtomicU64::new(0),
+            writes,
+        }
+    }
+
+    /// `None` unless the queue is active.
+    pub fn read<T>(&self, read: impl FnOnce(&SharePartition) -> T) -> Option<T> {
+        lock(&self.machine).as_ref().map(read)
+    }
+
+    /// Changes the machine, schedules its write and wakes the requests that can proceed. `None` unless the queue is active.
+    pub fn update<T>(self: &Arc<Self>, update: impl FnOnce(&mut SharePartition) -> T) -> Option<T> {
+        let mut guard = lock(&self.machine);
+        let machine = guard.as_mut()?;
+        let next = |machine: &SharePartition| machine.wanted(Offset::ZERO, 1).map_or(i64::MAX, |next| next.start.0);
+        let (next_before, durable_before) = (next(machine), machine.durable_version());
+        let result = update(machine);
+        if machine.durable_version() > durable_before {
+            self.durable.send_modify(|durable| *durable = Ok(machine.durable_version()));
+        }
+        if machine.is_dirty() && !self.is_write_scheduled.swap(true, Ordering::SeqCst) {
+            self.writes.push(Arc::clone(self));
+        }
+        if next(machine) < next_before {
+            self.waiters.tell();
+        }
+        Some(result)
+    }
+
+    pub(super) fn activate(self: &Arc<Self>, machine: SharePartition) {
+        let mut guard = lock(&self.machine);
+        *guard = self.closed().is_none().then_some(machine);
+        drop(guard);
+        self.update(|_| ());
+        self.waiters.tell();
+    }
+
+    /// Drops the locks and all changes that are not durable. `FENCED_STATE_EPOCH` makes the next request load the queue again.
+    pub(super) fn close(&self, code: ErrorCode) {
+        let mut guard = lock(&self.machine);
+        *guard = None;
+        self.durable.send_modify(|durable| *durable = durable.and(Err(code)));
+        self.waiters.tell();
+    }
+
+    pub fn closed(&self) -> Option<ErrorCode> {
+        self.durable.borrow().err()
+    }
+
+    /// Returns whether `version` became durable. If not, the queue is closed, and the version may or may not be stored.
+    pub async fn wait_durable(&self, version: Version, deadline: Instant) -> bool {
+        let mut durable = self.durable.subscribe();
+        let reached = durable.wait_for(|durable| !durable.is_ok_and(|durable| durable < version));
+        let is_durable = matches!(tokio::time::timeout_at(deadline, reached).await, Ok(Ok(durable)) if durable.is_ok());
+        if !is_durable {
+            self.close(ErrorCode::NotLeaderOrFollower);
+        }
+        is_durable
+    }
+
+    pub(super) fn refresh_rules(self: &Arc<Self>, cluster: &ClusterContext) {
+        let index = cluster.image().index;
+        if self.rules_index.load(Ordering::Relaxed) != index {
+            self.update(|machine| {
+                machine.rules = rules(cluster, &self.group);
+                self.rules_index.store(index, Ordering::Relaxed);
+            });
+        }
+    }
+
+    pub fn dead_letter_error(&self) -> Option<String> {
+        lock(&self.dead_letter_error).clone()
+    }
+
+    pub fn set_dead_letter_error(&self, error: Option<String>) {
+        *lock(&self.dead_letter_error) = error;
+    }
+}
+
+impl WorkList {
+    pub(super) fn push(&self, queue: Arc<Queue>) {
+        lock(&self.queues).push(queue);
+        self.added.notify_one();
+    }
+
+    /// Waits until there is a queue.
+    pub(super) async fn take(&self) -> Vec<Arc<Queue>> {
+        loop {
+            let queues = self.drain();
+            if !queues.is_empty() {
+                return queues;
+            }
+            self.added.notified().await;
+        }
+    }
+
+    pub(super) fn drain(&self) -> Vec<Arc<Queue>> {
+        std::mem::take(&mut lock(&self.queues))
+    }
+}
+
+pub fn with_config<T>(cluster: &ClusterContext, group: &str, read: impl FnOnce(&GroupConfig<'_>) -> T) -> T {
+    read(&GroupConfig::new(&cluster.image(), &cluster.config.properties, cluster.node_id(), group))
+}
+
+pub fn rules(cluster: &ClusterContext, group: &str) -> Rules {
+    with_config(cluster, group, |config| Rules {
+        lock_duration_ms: config.number("share.record.lock.duration.ms").unsigned_abs(),
+        delivery_count_max: config.number("share.delivery.count.limit") as u32,
+        unfinished_count_max: config.number("share.partition.max.record.locks"),
+        may_renew: config.boolean("share.renew.acknowledge.enable"),
+        has_dead_letter_topic: !config.text("errors.deadletterqueue.topic.name").is_empty(),
+        committed_only: config.text("share.isolation.level") == "read_committed",
+    })
+}

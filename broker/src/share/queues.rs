@@ -1,0 +1,191 @@
+//! The broker's queues and share sessions, and their periodic upkeep.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, Weak};
+
+use thalweg_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
+use tokio::sync::Notify;
+
+use super::lock;
+use super::peers::PeerPool;
+use super::queue::{Queue, WorkList};
+use crate::machine::share_partition::SharePartition;
+use crate::machine::share_sessions::{INITIAL_EPOCH, Member, PartitionId, Session, ShareSessions};
+use crate::partition::manager::ReplicaManager;
+use crate::partition::partitions::Partition;
+
+/// Lock order: `sessions`, `queues`, a queue's machine.
+pub struct Queues {
+    sessions: Mutex<ShareSessions<Connection>>,
+    queues: Mutex<BTreeMap<(Arc<str>, PartitionId), Arc<Queue>>>,
+    opened: Notify,
+    pub(super) claims: WorkList,
+    pub(super) writes: Arc<WorkList>,
+    pub peers: PeerPool,
+}
+
+/// Refers to a value that is dropped with the connection.
+pub type Connection = Weak<dyn Any + Send + Sync>;
+
+impl Queues {
+    pub fn new(session_count_max: usize) -> Queues {
+        Queues {
+            sessions: Mutex::new(ShareSessions::new(session_count_max)),
+            queues: Mutex::default(),
+            opened: Notify::new(),
+            claims: WorkList::default(),
+            writes: Arc::default(),
+            peers: PeerPool::default(),
+        }
+    }
+
+    /// Checks a request's session epoch, and lets it update the session.
+    pub fn advance_session<T>(
+        &self,
+        member: &Member,
+        epoch: i32,
+        connection: Connection,
+        update: impl FnOnce(&mut Session<Connection>) -> T,
+    ) -> Result<T, ErrorCode> {
+        let mut sessions = lock(&self.sessions);
+        if sessions.connection(member).is_some_and(is_closed) {
+            self.remove_session(&mut sessions, member);
+        }
+        if epoch == INITIAL_EPOCH {
+            self.opened.notify_one();
+        }
+        sessions.advance(member, epoch, connection).map(update)
+    }
+
+    /// Also releases the member's records.
+    pub fn end_session(&self, member: &Member) {
+        self.remove_session(&mut lock(&self.sessions), member);
+    }
+
+    fn remove_session(&self, sessions: &mut ShareSessions<Connection>, member: &Member) {
+        sessions.remove(member);
+        let first = (Arc::clone(&member.group), (TopicId::ZERO, PartitionIndex(0)));
+        for (_, queue) in lock(&self.queues).range(first..).take_while(|((group, _), _)| *group == member.group) {
+            queue.update(|machine| machine.release_member(&member.id));
+        }
+    }
+
+    pub fn find(&self, group: &Arc<str>, id: PartitionId) -> Option<Arc<Queue>> {
+        lock(&self.queues).get(&(Arc::clone(group), id)).cloned()
+    }
+
+    /// The queue of a partition that this broker leads. It may still be loading.
+    pub fn open(&self, manager: &ReplicaManager, group: &Arc<str>, id: PartitionId) -> Result<Arc<Queue>, ErrorCode> {
+        let (partition, epoch) = led_partition(manager, id)?;
+        let key = (Arc::clone(group), id);
+        let mut queues = lock(&self.queues);
+        if let Some(queue) = queues.get(&key).cloned() {
+            match queue.closed() {
+                _ if !is_of(&queue, &partition, epoch) => queue.close(ErrorCode::FencedStateEpoch),
+                Some(ErrorCode::FencedStateEpoch) => {}
+                // It stays until the next sweep, which limits the rate of claims.
+                Some(code) => return Err(code),
+                None => {
+                    drop(queues);
+                    queue.is_used.store(true, Ordering::Relaxed);
+                    queue.refresh_rules(manager);
+                    return Ok(queue);
+                }
+            }
+        }
+        let queue = Arc::new(Queue::new(Arc::clone(group), partition, epoch, Arc::clone(&self.writes)));
+        queues.insert(key, Arc::clone(&queue));
+        self.claims.push(Arc::clone(&queue));
+        self.opened.notify_one();
+        Ok(queue)
+    }
+
+    /// Returns once there is a session or a queue.
+    pub async fn wait_for_use(&self) {
+        while lock(&self.sessions).count() == 0 && lock(&self.queues).is_empty() {
+            self.opened.notified().await;
+        }
+    }
+
+    /// Ends disconnected sessions, expires locks and drops closed queues. Returns the queues that have dead letters to write.
+    pub fn sweep(&self, manager: &ReplicaManager) -> Vec<Arc<Queue>> {
+        let (metrics, now) = (&manager.metrics.shares, manager.clock.mono());
+        let mut sessions = lock(&self.sessions);
+        for member in sessions.members_with(is_closed) {
+            self.remove_session(&mut sessions, &member);
+        }
+        metrics.sessions.set(sessions.count() as i64);
+        drop(sessions);
+        lock(&self.queues).retain(|_, queue| queue.closed().is_none());
+        let (mut in_flight, mut pending, mut queues) = (0, 0, self.all());
+        queues.retain(|queue| {
+            let led = led_partition(manager, (queue.partition.topic_id, queue.partition.index));
+            if !led.is_ok_and(|(partition, epoch)| is_of(queue, &partition, epoch)) {
+                queue.close(ErrorCode::FencedStateEpoch);
+            }
+            queue.refresh_rules(manager);
+            let counts = queue.update(|machine| {
+                metrics.expired_locks.inc_by(machine.expire_locks(now));
+                machine.counts(Offset::ZERO)
+            });
+            let counts = counts.unwrap_or_default();
+            in_flight += counts.in_flight;
+            pending += counts.dead_letter_pending;
+            counts.dead_letter_pending > 0
+        });
+        metrics.in_flight.set(in_flight as i64);
+        metrics.dead_letters_pending.set(pending as i64);
+        queues
+    }
+
+    /// Closes the queues that have been idle since the last call, and checks that the others were not reset or deleted.
+    pub fn close_idle(&self) {
+        for queue in self.all() {
+            let is_settled = queue.read(|machine| {
+                let counts = machine.counts(Offset::ZERO);
+                counts.in_flight + counts.dead_letter_pending == 0 && !machine.is_dirty()
+            });
+            if !queue.is_used.swap(false, Ordering::Relaxed) && is_settled == Some(true) {
+                queue.close(ErrorCode::FencedStateEpoch);
+            }
+            queue.update(SharePartition::verify_claim);
+        }
+    }
+
+    fn all(&self) -> Vec<Arc<Queue>> {
+        lock(&self.queues).values().cloned().collect()
+    }
+}
+
+impl Drop for Queues {
+    fn drop(&mut self) {
+        // A listed queue and the list refer to each other.
+        self.writes.drain();
+    }
+}
+
+pub fn led_partition(
+    manager: &ReplicaManager,
+    (topic, index): PartitionId,
+) -> Result<(Arc<Partition>, LeaderEpoch), ErrorCode> {
+    let local = manager.partitions.topic_by_id(topic).filter(|local| local.id == topic);
+    let Some(partition) = local.and_then(|local| local.partition(index).cloned()) else {
+        let image = manager.image();
+        let topic = image.topic_by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
+        return Err(manager.absent(topic.name.as_str(), index));
+    };
+    if !manager.may_lead() {
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
+    partition.check_leader(LeaderEpoch::NONE).map(|epoch| (partition, epoch))
+}
+
+fn is_of(queue: &Queue, partition: &Partition, epoch: LeaderEpoch) -> bool {
+    (queue.partition.number, queue.leader_epoch) == (partition.number, epoch)
+}
+
+fn is_closed(connection: &Connection) -> bool {
+    connection.strong_count() == 0
+}
