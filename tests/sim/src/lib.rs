@@ -6,6 +6,7 @@
 //! ([`nemesis`]). After every step the invariants of docs/INVARIANTS.md are checked on the state itself ([`checker`]).
 //! A seed gives the same world and the same history every time; docs/SIMULATION.md says how to use it.
 
+pub mod assignment;
 pub mod broker;
 pub mod checker;
 pub mod client;
@@ -29,6 +30,7 @@ pub mod registrations;
 pub mod rng;
 pub mod run;
 pub mod serving;
+pub mod shares;
 pub mod transactions;
 pub mod untimely;
 pub mod well;

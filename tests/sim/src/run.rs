@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::checker::Violation;
 use crate::world::{Counts, World};
-use crate::{compaction, transactions};
+use crate::{assignment, compaction, transactions};
 
 /// A seed that broke a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +74,9 @@ pub fn run_seeds(seeds: &[u64], jobs: usize, failures_max: usize, begin: impl Fn
 
 fn run_scenarios(seed: u64, world: &mut World) -> Result<(), Violation> {
     world.run()?;
+    assignment::run(seed, world.story.as_mut())?;
     compaction::run(seed, world.story.as_mut())?;
+    crate::shares::run(seed, world.story.as_mut())?;
     transactions::run(seed, world.story.as_mut()).map(drop)
 }
 

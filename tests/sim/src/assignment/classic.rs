@@ -1,0 +1,152 @@
+//! A cooperative classic consumer (KIP-429), which keeps consuming while it joins again.
+
+use std::collections::BTreeSet;
+
+use bytes::{Buf, BufMut, Bytes};
+use thalweg_coordinator::session::{Call, Reply};
+use thalweg_model::ErrorCode;
+use thalweg_proto::v1::{self, JoinedMember, SyncAssignment};
+
+use super::client::{Client, code, is_retriable};
+use super::coordinator::Coordinator;
+use super::{FAULTS_END_MS, GROUP, REBALANCE_TIMEOUT_MS, SESSION_MS, TOPICS, Tp, position};
+use crate::rng::Rng;
+
+#[derive(Default)]
+pub struct Classic {
+    pub next: Next,
+    /// The partitions in its last JoinGroup.
+    claimed: BTreeSet<Tp>,
+    /// As the leader, it assigned this many partitions.
+    partition_count: Option<usize>,
+}
+
+#[derive(Default)]
+pub enum Next {
+    #[default]
+    Join,
+    /// With all members if it is the leader.
+    Sync(Vec<JoinedMember>),
+    Heartbeat,
+}
+
+impl Classic {
+    pub fn is_joining(&self) -> bool {
+        matches!(self.next, Next::Join)
+    }
+}
+
+impl Client {
+    pub fn classic_request(&mut self, coordinator: &Coordinator, rng: &mut Rng) -> Call {
+        let classic = self.classic.as_mut().expect("it is a classic client");
+        let (group_id, member_id, generation_id) = (GROUP.to_owned(), self.id.clone(), self.epoch);
+        let partition_count = coordinator.partitions().count();
+        // After a lost JoinGroup or SyncGroup response it joins again.
+        match std::mem::take(&mut classic.next) {
+            Next::Heartbeat if classic.partition_count.is_none_or(|count| count == partition_count) => {
+                classic.next = Next::Heartbeat;
+                let members = vec![v1::MemberHeartbeat { group_id, member_id, generation_id, instance_id: None }];
+                Call::Heartbeat(v1::HeartbeatRequest { members })
+            }
+            Next::Sync(members) => {
+                classic.partition_count = (!members.is_empty()).then_some(partition_count);
+                let assignments = assign(&members, coordinator, rng);
+                Call::Sync(v1::SyncRequest { group_id, member_id, generation_id, assignments, ..Default::default() })
+            }
+            Next::Join | Next::Heartbeat => {
+                self.consuming.clone_from(&self.assigned);
+                classic.claimed.clone_from(&self.assigned);
+                let metadata = encode(SUBSCRIPTION_START, &self.consuming);
+                let request = v1::JoinRequest {
+                    group_id,
+                    member_id,
+                    protocol_type: "consumer".into(),
+                    protocols: vec![v1::JoinProtocol { name: "cooperative".into(), metadata }],
+                    session_timeout_ms: SESSION_MS as i32,
+                    rebalance_timeout_ms: REBALANCE_TIMEOUT_MS.into(),
+                    client_id: "classic".into(),
+                    api_version: 5,
+                    ..Default::default()
+                };
+                Call::Join { request, fresh_id: rng.below(1 << 40).to_string() }
+            }
+        }
+    }
+
+    pub fn classic_response(&mut self, reply: &Reply, lease_end_ms: u64) {
+        let error = match reply {
+            Reply::Join(joined) => joined.error.as_ref(),
+            Reply::Sync(synced) => synced.error.as_ref(),
+            Reply::Heartbeat(response) => response.errors.first(),
+            other => panic!("{other:?}"),
+        };
+        let next = match (reply, code(error)) {
+            (Reply::Join(joined), ErrorCode::MemberIdRequired) => return self.id.clone_from(&joined.member_id),
+            (Reply::Join(joined), ErrorCode::None) => {
+                self.epoch = joined.generation_id;
+                Next::Sync(joined.members.clone())
+            }
+            (Reply::Sync(synced), ErrorCode::None) => {
+                self.assigned = decode(&synced.assignment[ASSIGNMENT_START.len()..]);
+                let keeps_all = self.classic.as_ref().is_some_and(|classic| classic.claimed.is_subset(&self.assigned));
+                if keeps_all { Next::Heartbeat } else { Next::Join }
+            }
+            (_, ErrorCode::None) => Next::Heartbeat,
+            (_, code) if code == ErrorCode::RebalanceInProgress || is_retriable(code) => Next::Join,
+            (_, ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration) => {
+                self.id.clear();
+                return self.start_again();
+            }
+            (_, code) => panic!("{code:?}"),
+        };
+        if !code(error).is_error() && !matches!(reply, Reply::Join(_)) {
+            self.lease_end_ms = Some(lease_end_ms);
+        }
+        self.classic.as_mut().expect("it is a classic client").next = next;
+    }
+}
+
+/// An owned partition stays or is revoked. Any other goes to a random member.
+fn assign(members: &[JoinedMember], coordinator: &Coordinator, rng: &mut Rng) -> Vec<SyncAssignment> {
+    let mut shares: Vec<_> =
+        members.iter().map(|member| decode(&member.metadata[SUBSCRIPTION_START.len()..])).collect();
+    for tp in coordinator.partitions().filter(|_| !members.is_empty()) {
+        match shares.iter().position(|share| share.contains(&tp)) {
+            Some(owner) => coordinator.now_ms < FAULTS_END_MS && rng.chance(80) && shares[owner].remove(&tp),
+            None => shares[rng.index(members.len())].insert(tp),
+        };
+    }
+    let assignments = members.iter().zip(shares).map(|(member, share)| SyncAssignment {
+        member_id: member.member_id.clone(),
+        assignment: encode(ASSIGNMENT_START, &share),
+    });
+    assignments.collect()
+}
+
+fn encode(start: &[u8], partitions: &BTreeSet<Tp>) -> Bytes {
+    let mut out = start.to_vec();
+    out.put_u32(partitions.len() as u32);
+    for (topic, index) in partitions {
+        out.put_u16(TOPICS[*topic].len() as u16);
+        out.put_slice(TOPICS[*topic].as_bytes());
+        out.put_u32(1);
+        out.put_i32(*index);
+    }
+    out.into()
+}
+
+fn decode(mut bytes: &[u8]) -> BTreeSet<Tp> {
+    let mut partitions = BTreeSet::new();
+    for _ in 0..bytes.get_u32() {
+        let length = bytes.get_u16().into();
+        let topic = position(&String::from_utf8_lossy(&bytes.copy_to_bytes(length)));
+        for _ in 0..bytes.get_u32() {
+            partitions.insert((topic, bytes.get_i32()));
+        }
+    }
+    partitions
+}
+
+/// Version 1, both topics, no user data.
+const SUBSCRIPTION_START: &[u8] = b"\0\x01\0\0\0\x02\0\x01a\0\x01b\xff\xff\xff\xff";
+const ASSIGNMENT_START: &[u8] = b"\0\0";

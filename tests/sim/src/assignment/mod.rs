@@ -1,0 +1,214 @@
+//! Simulates one consumer group (KIP-848) on the production registry, session and assignors (invariants 24 and 25).
+//!
+//! The checks look at what the clients consume, not at the coordinator's tables.
+
+mod classic;
+mod client;
+mod coordinator;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_coordinator::session::{Call, Event, Reply};
+use thalweg_proto::v1::{self, CommitOffset, GroupCommit};
+
+use crate::checker::Violation;
+use crate::rng::Rng;
+use client::Client;
+use coordinator::Coordinator;
+
+/// A topic's position in [`TOPICS`], and a partition.
+type Tp = (usize, i32);
+
+/// Runs one seed and appends its events to `trace`. Returns how often a partition changed its consumer.
+///
+/// # Errors
+/// The first invariant that was violated.
+pub fn run(seed: u64, trace: Option<&mut Vec<String>>) -> Result<i64, Violation> {
+    let mut rng = Rng::new(seed).fork();
+    let mut scenario = Scenario {
+        coordinator: Coordinator::new(&mut rng),
+        classic_per_mille: [0, 0, 400, 750][rng.index(4)],
+        loss_per_mille: [10, 50, 200][rng.index(3)],
+        clients: Vec::new(),
+        owners: BTreeMap::new(),
+        old_commits: Vec::new(),
+        trace,
+        rng,
+    };
+    while scenario.coordinator.now_ms < END_MS && !scenario.is_quiet() {
+        scenario.step()?;
+    }
+    scenario.check_settled()?;
+    Ok(scenario.owners.values().map(|(_, count)| count).sum())
+}
+
+struct Scenario<'a> {
+    rng: Rng,
+    classic_per_mille: u32,
+    loss_per_mille: u32,
+    coordinator: Coordinator,
+    clients: Vec<Client>,
+    /// Each partition's latest consumer, and how many it has had.
+    owners: BTreeMap<Tp, (String, i64)>,
+    /// Commits that were valid once. The offset is the partition's number of consumers at that time.
+    old_commits: Vec<GroupCommit>,
+    trace: Option<&'a mut Vec<String>>,
+}
+
+impl Scenario<'_> {
+    fn step(&mut self) -> Result<(), Violation> {
+        self.coordinator.now_ms += STEP_MS;
+        self.coordinator.tell(Event::Tick);
+        let is_faulty = self.coordinator.now_ms < FAULTS_END_MS;
+        if is_faulty && self.rng.chance(120) {
+            self.fault();
+        }
+        if is_faulty && self.rng.chance(200) {
+            let groups = self.rng.pick(&self.old_commits).cloned().into_iter().collect();
+            self.coordinator.call(Call::Commit(v1::CommitRequest { groups }));
+        }
+        while self.rng.chance(if is_faulty { 450 } else { 700 }) {
+            for stored in self.coordinator.advance() {
+                let tp = (position(&stored.topic), stored.partition);
+                if stored.offset != self.owners[&tp].1 {
+                    return Err(violation(
+                        25,
+                        format!("a commit for {tp:?} was stored after another member consumed it"),
+                    ));
+                }
+            }
+        }
+        for client in &mut self.clients {
+            let loss_per_mille = if is_faulty { self.loss_per_mille } else { 0 };
+            let reply = client.step(&mut self.coordinator, &mut self.rng, loss_per_mille);
+            if let Some((trace, reply)) = self.trace.as_mut().zip(reply) {
+                trace.push(format!(
+                    "{} {} consumes {:?} after {reply:?}",
+                    self.coordinator.now_ms, client.id, client.consuming
+                ));
+            }
+        }
+        self.check_owners()
+    }
+
+    fn fault(&mut self) {
+        let (rng, coordinator) = (&mut self.rng, &mut self.coordinator);
+        let at = rng.index(self.clients.len());
+        let name = match rng.below(14) {
+            0..4 if self.clients.len() < CLIENTS_MAX => {
+                self.clients.push(Client::new(rng.chance(self.classic_per_mille), rng));
+                "start"
+            }
+            4..7 if at < self.clients.len() => {
+                self.clients.swap_remove(at).stop(coordinator, rng.chance(700));
+                "stop"
+            }
+            7 if at < self.clients.len() => {
+                self.clients[at].paused_until_ms = coordinator.now_ms + rng.below(2 * SESSION_MS);
+                "pause"
+            }
+            8 if at < self.clients.len() => {
+                self.clients[at].resubscribe(rng);
+                "subscription change"
+            }
+            9 if rng.chance(400) => {
+                coordinator.grow(rng.index(TOPICS.len()));
+                "new partition"
+            }
+            10 => {
+                coordinator.shift_load(rng);
+                "load change"
+            }
+            11.. => {
+                coordinator.fail_over(rng);
+                "failover"
+            }
+            _ => return,
+        };
+        if let Some(trace) = &mut self.trace {
+            trace.push(format!("{} {name}", coordinator.now_ms));
+        }
+    }
+
+    fn check_owners(&mut self) -> Result<(), Violation> {
+        let mut consumers = BTreeMap::new();
+        for client in &self.clients {
+            if let Some(code) = client.fenced_with {
+                return Err(violation(24, format!("{} got {code:?} within its session", client.id)));
+            }
+            for tp in &client.consuming {
+                if let Some(other) = consumers.insert(tp, &client.id) {
+                    return Err(violation(24, format!("{other} and {} both consume {tp:?}", client.id)));
+                }
+                let (owner, count) = self.owners.entry(*tp).or_default();
+                if *owner != client.id {
+                    (*owner, *count) = (client.id.clone(), *count + 1);
+                }
+                if client.classic.is_none() && self.rng.chance(10) {
+                    let offset = CommitOffset {
+                        topic: TOPICS[tp.0].to_owned(),
+                        partition: tp.1,
+                        offset: *count,
+                        ..Default::default()
+                    };
+                    self.old_commits.push(GroupCommit {
+                        group_id: GROUP.to_owned(),
+                        member_id: client.id.clone(),
+                        generation_id: client.epoch,
+                        instance_id: None,
+                        offsets: vec![offset],
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// All pauses are over, and nothing was proposed for two session timeouts.
+    fn is_quiet(&self) -> bool {
+        let pauses = self.clients.iter().map(|client| client.paused_until_ms);
+        let active_ms = pauses.fold(self.coordinator.proposed_at_ms.max(FAULTS_END_MS), u64::max);
+        self.coordinator.now_ms > active_ms + 2 * SESSION_MS
+    }
+
+    fn check_settled(&mut self) -> Result<(), Violation> {
+        let members = || self.clients.iter().filter(|client| !client.is_duplicate);
+        let subscribed =
+            self.coordinator.partitions().filter(|tp| members().any(|client| client.topics.contains(&tp.0)));
+        let consumed = members().flat_map(|client| client.consuming.iter().filter(|tp| client.topics.contains(&tp.0)));
+        let (subscribed, consumed): (BTreeSet<Tp>, BTreeSet<Tp>) = (subscribed.collect(), consumed.copied().collect());
+        if consumed != subscribed {
+            return Err(violation(21, format!("the group consumes {consumed:?} of {subscribed:?}")));
+        }
+        if !self.is_quiet() {
+            return Err(violation(21, "the group still writes Raft entries".to_owned()));
+        }
+        let group_type = if members().all(|client| client.classic.is_some()) { "classic" } else { "consumer" };
+        let filter = v1::ListRequest { states: vec!["Stable".to_owned()], types: vec![group_type.to_owned()] };
+        let ticket = self.coordinator.call(Call::List(filter));
+        let is_listed =
+            matches!(self.coordinator.replies.get(&ticket), Some(Reply::List(list)) if list.groups.len() == 1);
+        if members().count() > 0 && !is_listed {
+            return Err(violation(21, format!("the group is not a stable {group_type} group")));
+        }
+        Ok(())
+    }
+}
+
+fn position(topic: &str) -> usize {
+    TOPICS.iter().position(|name| *name == topic).expect("the scenario has no other topics")
+}
+
+fn violation(invariant: u8, message: String) -> Violation {
+    Violation { invariant, message: format!("assignment: {message}") }
+}
+
+const GROUP: &str = "g";
+const TOPICS: [&str; 2] = ["a", "b"];
+const CLIENTS_MAX: usize = 5;
+const STEP_MS: u64 = 10;
+const SESSION_MS: u64 = 800;
+/// Longer than a run, so that only its session can remove a member.
+const REBALANCE_TIMEOUT_MS: u16 = 60_000;
+const FAULTS_END_MS: u64 = 6_000;
+const END_MS: u64 = 20_000;
