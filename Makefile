@@ -12,7 +12,7 @@
 SHELL := /bin/bash
 .DELETE_ON_ERROR:
 .PHONY: help packages test-packages all-packages rocksdb build quick release run install dist test-install test-upgrade test-alerts accidents
-.PHONY: test test-fast test-kafka chaos chaos-full compat compat-full apps lint verify fix docs sim fuzz bench bench-full count
+.PHONY: test test-fast test-jobs test-kafka chaos chaos-full compat compat-full apps lint verify fix docs sim fuzz bench bench-full count
 
 PREFIX ?= /usr/local
 FUZZ_SECONDS ?= 60
@@ -101,6 +101,7 @@ compat-full: test-packages quick
 	tests/clients/run -j3 --secure=certificate
 	tests/clients/secured || [ $$? = 77 ]
 	tests/clients/oauth-quotas || [ $$? = 77 ]
+	tests/clients/groups || [ $$? = 77 ]
 	tests/suites/run
 	tests/oracle/run || [ $$? = 77 ]
 	tests/oracle/run --authorizer || [ $$? = 77 ]
@@ -140,12 +141,16 @@ chaos: all-packages quick
 	tests/rolling --rounds $(ROLLING_ROUNDS)
 
 # Too long for CI.
-chaos-full: chaos
+chaos-full: chaos test-jobs
 	tests/moves --megabytes $(MOVES_MEGABYTES)
 	tests/moves --megabytes $(MOVES_MEGABYTES) --kill
 
 accidents: all-packages quick
 	tests/chaos/accidents --count 200 --seed $(ACCIDENT_SEED)
+
+# Passes JOBS (1000000) jobs through a share group of 20 workers while workers and nodes are killed.
+test-jobs: quick
+	cargo test -p thalweg-tests --test share_groups jobs:: -- --ignored --nocapture
 
 # Builds the previous release from the git history, once.
 test-upgrade: test-packages quick

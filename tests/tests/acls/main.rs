@@ -20,6 +20,7 @@ macro_rules! request {
     }};
 }
 
+mod consumers;
 mod server;
 mod table;
 

@@ -11,6 +11,11 @@ use thalweg_tests::{Batch, Conn};
 
 use crate::server::Server;
 
+thread_local! {
+    /// Of topic `t`, for the requests that cannot name it.
+    static TOPIC_ID: std::cell::Cell<uuid::Uuid> = const { std::cell::Cell::new(uuid::Uuid::nil()) };
+}
+
 type Need = (Operation, ResourceType, &'static str);
 
 /// Goal: each row is necessary and sufficient. Method: send its request without a login, without ACLs, with every permission
@@ -19,6 +24,7 @@ type Need = (Operation, ResourceType, &'static str);
 fn every_request_needs_exactly_its_documented_permissions() {
     let server = Server::start(&[]);
     server.cli.ok("topic create t");
+    TOPIC_ID.set(calls::topic_id(&mut server.admin(), "t"));
     calls::append(&mut server.admin(), "t", Batch::values(&["a", "b"]).encode());
     server.admin().call(8, &request!(OffsetCommitRequest { group_id: "g", topics: [{ name: "t", partitions: [{}] }] }));
     Probe::new(&mut server.admin()).is_denied("InitProducerId");
@@ -35,6 +41,9 @@ fn every_request_needs_exactly_its_documented_permissions() {
             let others = Operation::VALUES.iter().map(|operation| (*operation, missing.1, missing.2));
             let others = others.filter(|other| !implies(other.0, missing.0) && Some(*other) != *alternative);
             server.grant(&Vec::from_iter(others.chain(needs.iter().copied().filter(|need| need != missing))));
+            if *name == "ShareGroupDescribe" {
+                Probe::new(&mut server.admin()).send("ShareGroupHeartbeat");
+            }
             assert!(Probe::new(&mut alice).is_denied(name), "{name} without {missing:?}");
         }
     }
@@ -48,6 +57,7 @@ fn every_request_needs_exactly_its_documented_permissions() {
             if name.contains("Topic") {
                 calls::delete_topic(&mut server.admin(), "new");
                 calls::create_topic(&mut server.admin(), "t", 1, &[]);
+                TOPIC_ID.set(calls::topic_id(&mut server.admin(), "t"));
             }
         }
     }
@@ -74,6 +84,7 @@ fn rows() -> Vec<(&'static str, Vec<Need>, Option<Need>)> {
                 let resource = match resource_type {
                     "Topic" if name.contains("CreateTopic") => "new",
                     "Topic" => "t",
+                    "Group" if name.contains("Share") => "s",
                     "Group" => "g",
                     "TransactionalId" => "x",
                     _ => CLUSTER_NAME,
@@ -159,8 +170,34 @@ impl Probe<'_> {
             ])) }] }),
             "OffsetDelete" => call!(0, OffsetDeleteRequest { group_id: "g", topics: [{ name: "t", partitions: [{}] }] }),
             "DescribeGroups" => call!(5, DescribeGroupsRequest { groups: ["g"] }),
+            "ConsumerGroupHeartbeat" => call!(1, ConsumerGroupHeartbeatRequest {
+                group_id: "g", member_id: "m", member_epoch: (1), subscribed_topic_names: (Some(vec![calls::topic_name("t")]))
+            }),
+            "ConsumerGroupDescribe" => call!(1, ConsumerGroupDescribeRequest { group_ids: ["g"] }),
             "ListGroups" => call!(4, ListGroupsRequest {}),
             "DeleteGroups" => call!(2, DeleteGroupsRequest { groups_names: ["g"] }),
+            "ShareGroupHeartbeat" => call!(1, ShareGroupHeartbeatRequest {
+                group_id: "s", member_id: "m", subscribed_topic_names: (Some(vec![calls::topic_name("t")]))
+            }),
+            "ShareAcknowledge" if self.is_stranger => call!(1, ShareAcknowledgeRequest {}),
+            "ShareFetch" | "ShareAcknowledge" => {
+                let (group, member, id) = (Some(calls::group_id("s")), Some(calls::text("m")), TOPIC_ID.get());
+                let fetched = call!(1, ShareFetchRequest {
+                    group_id: (group.clone()), member_id: (member.clone()), max_records: (1), topics: [{ topic_id: (id), partitions: [{}] }]
+                });
+                if name == "ShareFetch" { return fetched }
+                call!(1, ShareAcknowledgeRequest { group_id: (group), member_id: (member), share_session_epoch: (1), topics: [{
+                    topic_id: (id), partitions: [{ acknowledgement_batches: [{ acknowledge_types: [(1)] }] }]
+                }] })
+            }
+            "ShareGroupDescribe" => call!(1, ShareGroupDescribeRequest { group_ids: ["s"] }),
+            "DescribeShareGroupOffsets" => {
+                use describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as Topic;
+                let topics = Some(vec![request!(Topic { topic_name: "t", partitions: [(0)] })]);
+                call!(0, DescribeShareGroupOffsetsRequest { groups: [{ group_id: "s", topics: (topics) }] })
+            }
+            "AlterShareGroupOffsets" => call!(0, AlterShareGroupOffsetsRequest { group_id: "s", topics: [{ topic_name: "t", partitions: [{}] }] }),
+            "DeleteShareGroupOffsets" => call!(0, DeleteShareGroupOffsetsRequest { group_id: "s", topics: [{ topic_name: "t" }] }),
             "IdempotentProducer" => call!(4, InitProducerIdRequest { transactional_id: (None) }),
             "InitProducerId" => call!(4, InitProducerIdRequest {
                 transactional_id: (Some(calls::text("x").into())), transaction_timeout_ms: (600_000)
@@ -177,14 +214,17 @@ impl Probe<'_> {
             "ListTransactions" => call!(0, ListTransactionsRequest {}),
             "WriteTxnMarkers" => call!(1, WriteTxnMarkersRequest { markers: [{ topics: [{ name: "t", partition_indexes: [(0)] }] }] }),
             "DescribeConfigs" => call!(4, DescribeConfigsRequest {
-                resources: [{ resource_type: (2), resource_name: "t", configuration_keys: (None) }, { resource_type: (4) }]
+                resources: [{ resource_type: (2), resource_name: "t", configuration_keys: (None) }, { resource_type: (4) },
+                    { resource_type: (32), resource_name: "g" }]
             }),
             // These two change nothing, because the half with a permission is carried out.
             "AlterConfigs" => call!(2, AlterConfigsRequest {
-                resources: [{ resource_type: (2), resource_name: "t" }, { resource_type: (4) }], validate_only: (true)
+                resources: [{ resource_type: (2), resource_name: "t" }, { resource_type: (4) },
+                    { resource_type: (32), resource_name: "g" }], validate_only: (true)
             }),
             "IncrementalAlterConfigs" => call!(1, IncrementalAlterConfigsRequest {
-                resources: [{ resource_type: (2), resource_name: "t" }, { resource_type: (4) }]
+                resources: [{ resource_type: (2), resource_name: "t" }, { resource_type: (4) },
+                    { resource_type: (32), resource_name: "g" }]
             }),
             "ListConfigResources" => call!(1, ListConfigResourcesRequest {}),
             "DescribeAcls" => call!(3, DescribeAclsRequest {
@@ -224,6 +264,9 @@ impl Probe<'_> {
         let document = format!(r#"{{"request":"{}",{fields}}}"#, question.replace("cleaner", "status"));
         let (kind, subject) = match question {
             "group" => (1, "g"),
+            "queues" => (119, "g"),
+            "group-plan" => (111, "g"),
+            "group-rebalance" => (112, "g"),
             "retention" => (2, "t"),
             "node" => (3, ""),
             "placement" => (4, ""),
