@@ -62,7 +62,7 @@ macro_rules! handlers {
             muted_until: Option<Instant>,
         ) -> Result<Reply, CloseReason> {
             if topic_ids::applies(cx) {
-                return Box::pin(topic_ids::answer(services, cx, body)).await;
+                return Box::pin(topic_ids::answer(services, cx, body, muted_until)).await;
             }
             match cx.header.api_key {
                 $(ApiKey::$key => {

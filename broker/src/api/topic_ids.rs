@@ -10,12 +10,13 @@ use bytes::Bytes;
 use thalweg_model::{ErrorCode, TopicId};
 use thalweg_wire::ApiKey;
 use thalweg_wire::messages::{OffsetCommitRequest, OffsetFetchRequest, TxnOffsetCommitRequest};
+use tokio::time::Instant;
 
 use super::access::audit::Audited;
 use super::access::guard::{self, Guarded};
 use super::context::{CloseReason, Reply, RequestContext};
 use super::services::Services;
-use super::{groups, transactions};
+use super::{groups, quotas, transactions};
 use crate::machine::image::Image;
 
 pub(super) fn applies(cx: &RequestContext) -> bool {
@@ -25,7 +26,12 @@ pub(super) fn applies(cx: &RequestContext) -> bool {
     )
 }
 
-pub(super) async fn answer(services: &Services, cx: &RequestContext, body: &Bytes) -> Result<Reply, CloseReason> {
+pub(super) async fn answer(
+    services: &Services,
+    cx: &RequestContext,
+    body: &Bytes,
+    muted_until: Option<Instant>,
+) -> Result<Reply, CloseReason> {
     // One image serves both directions, so that the response has the request's ids even if a topic is deleted meanwhile.
     let image = Arc::clone(&services.image());
     macro_rules! restore {
@@ -44,7 +50,7 @@ pub(super) async fn answer(services: &Services, cx: &RequestContext, body: &Byte
             }
             let mut response = guarded(services, cx, request, |request| $handle(services, cx, request)).await;
             restore!(response.topics);
-            cx.encode(&response)
+            cx.encode(&quotas::throttled(response, muted_until))
         }};
     }
     match cx.header.api_key {
@@ -60,7 +66,7 @@ pub(super) async fn answer(services: &Services, cx: &RequestContext, body: &Byte
             for group in &mut response.groups {
                 restore!(group.topics);
             }
-            cx.encode(&response)
+            cx.encode(&quotas::throttled(response, muted_until))
         }
         api => Err(CloseReason::NotServed { api }),
     }

@@ -66,7 +66,7 @@ impl PeerPool {
 async fn connect(cluster: &ClusterContext, broker: NodeId) -> CallResult<Peer> {
     let address = cluster.image().brokers.get(&broker).and_then(|broker| endpoints::between(cluster, broker));
     let address = address.ok_or("it has no address")?;
-    Ok(Peer::connect(&address.host, address.port, CONNECT_TIMEOUT).await?)
+    Ok(Peer::connect_to(broker, &address.host, address.port, CONNECT_TIMEOUT, cluster.node_tls()).await?)
 }
 
 pub const CLIENT_ID: &str = "thalweg-share";

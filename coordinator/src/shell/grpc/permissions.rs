@@ -17,6 +17,8 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Raft", &["Append", "Vote", "TransferLeader", "InstallSnapshot"], COORDINATOR),
     ("Raft", &["Identify"], COORDINATOR | ADMIN),
     ("Group", &["Commit", "Heartbeat", "Join", "Sync", "Leave", "FetchOffsets", "Describe", "List", "Explain", "Delete", "DeleteOffsets"], BROKER),
+    ("ConsumerGroups", &["Heartbeat", "Describe", "Rebalance", "ReportLoad"], BROKER),
+    ("Shares", &["Heartbeat", "Describe", "Read", "Claim", "Write", "ListPendingDeadLetters", "Reset"], BROKER),
     ("Registry", &["RegisterBroker", "BrokerHeartbeat", "Feed", "AllocateProducerIds", "AlterIsr", "ReportUnreachable"], BROKER),
     ("Transactions", &["InitTransactions", "AddToTransaction", "StageOffsets", "EndTransaction", "AbortTransaction"], BROKER),
     ("Transactions", &["WatchMarkers", "ReportMarkers", "ResolveTransactions", "DescribeTransactions", "ListTransactions"], BROKER),

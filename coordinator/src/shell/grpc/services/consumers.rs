@@ -9,6 +9,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch};
 use crate::session::{Call, Reply};
+use crate::shell::grpc::access::require_broker;
 
 #[tonic::async_trait]
 impl ConsumerGroups for Services {
@@ -43,6 +44,7 @@ impl ConsumerGroups for Services {
     }
 
     async fn report_load(&self, request: Request<LoadReport>) -> Result<Response<LoadReportResponse>, Status> {
+        require_broker(&request, request.get_ref().broker_id)?;
         self.ask(Call::ReportLoad(request.into_inner())).await?;
         Ok(Response::new(LoadReportResponse {}))
     }
