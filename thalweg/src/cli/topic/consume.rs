@@ -101,7 +101,8 @@ impl Consume {
         if let Some(group) = self.group.as_deref().filter(|_| self.share) {
             let (count_max, exits_when_drained) = (self.count.unwrap_or(u64::MAX), self.exit);
             let worker = Worker { client: &client, group, topics: &topics, printer, count_max, exits_when_drained };
-            worker.configure(self.offset, self.committed, &self.connection.commands()).await?;
+            let start = self.offset.or(self.from_beginning.then_some(StartPoint::Beginning));
+            worker.configure(start, self.committed, &self.connection.commands()).await?;
             return worker.run().await.map(|count| self.note_count(count));
         }
         let ends = self.log_ends(&client, &topics).await?;
