@@ -179,6 +179,10 @@ fn body(method: &str) -> Vec<u8> {
             let start = Some(v1::RaftSnapshotStart { parties, ..Default::default() });
             v1::RaftSnapshotPart { start, bytes: None }.encode_to_vec()
         }
+        "Shares/Write" => {
+            let partitions = vec![v1::SharePartitionRecord { writer: Some(0), ..Default::default() }];
+            v1::ShareWrites { partitions }.encode_to_vec()
+        }
         "Nodes/Offer" => v1::OfferRequest { id: 1, address: String::new() }.encode_to_vec(),
         "Admin/AddCoordinator" => v1::AddCoordinatorRequest { id: 1, address: String::new() }.encode_to_vec(),
         "Nodes/CreateToken" => v1::CreateTokenRequest { ttl_ms: 60_000 }.encode_to_vec(),
@@ -193,4 +197,4 @@ fn body(method: &str) -> Vec<u8> {
 const BOUND_TO_THE_SENDER: &str = "Raft/Append Raft/Vote Raft/TransferLeader Raft/InstallSnapshot Nodes/Offer \
     Admin/AddCoordinator Certificates/FetchCaKey Recovery/ReportLogs Replicas/WithdrawReplicas Transactions/WatchMarkers \
     Registry/RegisterBroker Registry/BrokerHeartbeat Registry/Feed Registry/AllocateProducerIds Registry/AlterIsr \
-    Registry/ReportUnreachable";
+    Registry/ReportUnreachable Shares/Write Shares/ListPendingDeadLetters";

@@ -10,6 +10,7 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse, RequestHeader};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use prost::Message;
 use rustls::{ClientConnection, StreamOwned};
+use thalweg_client::{Acknowledge, Client, ClientConfig, ShareConfig, ShareConsumer};
 use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1;
 use thalweg_security::subject::Subject;
@@ -29,6 +30,31 @@ fn a_joined_broker_replicates_without_a_plaintext_listener() {
     let flags = format!("-b {} --tls-ca {}", first.kafka, site.path("ca/ca.pem"));
     expect_replication("t", &flags);
     assert!(!second.has_ca_key());
+}
+
+#[tokio::test]
+async fn a_broker_certificate_allows_dead_letters_and_share_group_counts() {
+    let site = Site::new();
+    let acls = "--set authorizer.enable=true --set super.users=User:ANONYMOUS";
+    let first = site.start("1", &format!("{WITH_CA} {acls}"));
+    let _second = site.start("2", &format!("--roles broker {} {acls}", site.join_flags(&first)));
+    expect_replication("t", &format!("-b {}", first.kafka));
+    let cli = Cli::at(&first.kafka);
+    cli.ok("topic create dlq.t -p 1 -c errors.deadletterqueue.group.enable=true");
+    cli.ok("group alter g --set errors.deadletterqueue.topic.name=dlq.t --set share.auto.offset.reset=earliest");
+    let client = Client::connect(ClientConfig::new(&first.kafka)).await.unwrap();
+    let (mut worker, mut count) = (ShareConsumer::new(&client, ShareConfig::new("g", ["t"])).unwrap(), 0);
+    while count < 2 {
+        let records = worker.poll(DEADLINE).await.unwrap();
+        assert!(!records.is_empty());
+        records.iter().for_each(|record| worker.acknowledge(record, Acknowledge::Reject));
+        count += records.len();
+    }
+    worker.close().await.unwrap();
+    until("both leaders report their letters", || {
+        let described = cli.json("group describe g").to_string();
+        described.contains(r#""dead_lettered":2"#) && !described.contains("did not report")
+    });
 }
 
 #[test]

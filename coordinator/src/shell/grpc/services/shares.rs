@@ -13,6 +13,7 @@ use tonic::{Request, Response, Status};
 use super::{Services, mismatch, refusal};
 use crate::registry::{Outcome, shares};
 use crate::session::{Call, Reply};
+use crate::shell::grpc::access::require_broker;
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -50,6 +51,9 @@ impl Shares for Services {
     }
 
     async fn write(&self, request: Request<ShareWrites>) -> Answer<ShareResults> {
+        for partition in &request.get_ref().partitions {
+            require_broker(&request, partition.writer.unwrap_or(NodeId::NONE.0))?;
+        }
         run(self, Action::Write(request.into_inner())).await
     }
 
@@ -57,6 +61,7 @@ impl Shares for Services {
         &self,
         request: Request<PendingDeadLettersRequest>,
     ) -> Answer<PendingDeadLetters> {
+        require_broker(&request, request.get_ref().leader_id)?;
         self.barrier().await?;
         let keys = shares::pending_dead_letters(self.shared.machine().state(), NodeId(request.get_ref().leader_id));
         Ok(Response::new(PendingDeadLetters { error: None, keys }))
