@@ -59,6 +59,15 @@ fn every_route_needs_exactly_its_documented_permission() {
 }
 
 #[test]
+fn the_console_logs_in_through_a_listener_with_the_node_certificate() {
+    let dev = Dev::start(Cli::nowhere(), "");
+    dev.create_user("alice", "right");
+    let log_in = |password| dev.get("/api/v1/login", &format!(r#"--json {{"user":"alice","password":"{password}"}}"#));
+    let responses = [log_in("right"), log_in("wrong"), dev.get("/api/v1/topic/list", "")];
+    assert_eq!(responses.each_ref().map(|(status, _)| *status), [200, 401, 401], "{responses:?}");
+}
+
+#[test]
 fn a_coordinator_admits_only_the_listed_certificates() {
     let (cli, http, grpc) = (Cli::nowhere(), free_addr(), free_addr());
     let dir = cli.home().display();

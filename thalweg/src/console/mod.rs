@@ -65,7 +65,7 @@ pub fn router(
         anyhow::bail!("console.hosts has {host:?}; give a host name without a scheme, port or wildcard");
     }
     let upstream = match (broker, coordinator) {
-        (Some(broker), _) => Upstream::of_broker(&settings, broker)?,
+        (Some(broker), _) => Upstream::of_broker(config, broker)?,
         (None, Some(coordinator)) => Upstream::of_coordinator(coordinator),
         (None, None) => return Ok(Router::new()),
     };

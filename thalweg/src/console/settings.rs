@@ -16,7 +16,7 @@ pub struct ConsoleSection {
     /// The Kafka listener that the console connects to [default: one with SASL, or else the inter-broker listener]
     #[arg(id = "console_listener", long = "console-listener", env = "THALWEG_CONSOLE_LISTENER", value_name = "NAME")]
     pub listener: Option<String>,
-    /// The CA of that listener's certificates [default: ssl.truststore.location, or else the system's]
+    /// The CA of that listener's certificates [default: the cluster's, ssl.truststore.location, or else the system's]
     #[arg(id = "console_ca", long = "console-ca", env = "THALWEG_CONSOLE_CA", value_name = "FILE")]
     pub ca: Option<PathBuf>,
 }

@@ -53,6 +53,7 @@ fn settings(arguments: &DevArguments, brokers: &str, http: SocketAddr) -> Result
     let python_path = |name| serde_json::Value::from(dir.file(name).to_string_lossy());
     Ok(format!(
         r#"  Kafka clients   {brokers} (SASL_SSL)
+  web console     {console}
   metrics, health https://{http}/metrics, /health/ready
   data            {data}
   user            {ADMIN}, with the password in {password}
@@ -82,6 +83,7 @@ producer.produce("demo", "hello from Python")
 producer.flush()
 
 Ctrl-C stops it; the data stays."#,
+        console = arguments.console.address(http, true),
         data = arguments.data_dir.display(),
         password = dir.word("admin.password"),
         ca = dir.word("ca.pem"),
