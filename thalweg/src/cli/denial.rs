@@ -23,7 +23,7 @@ pub async fn explained(
     let Some((_, resource)) = denied else { return Err(failure) };
     let principal = connection.principal()?;
     Err(Failure::failed(format!(
-        "{}; {principal} needs {operation} on the {resource}; an administrator can check with `thalweg acl explain` and grant it with `thalweg acl add`",
+        "{}; {principal} needs {operation} on the {resource}; ask an administrator for an ACL",
         failure.message()
     )))
 }
