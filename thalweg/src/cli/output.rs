@@ -100,7 +100,7 @@ pub fn print_value(format: Format, value: &Value) -> Result<(), Failure> {
     Ok(out.write_all(b"\n")?)
 }
 
-fn yaml(value: &Value) -> Result<String, Failure> {
+pub fn yaml(value: &Value) -> Result<String, Failure> {
     let options = serde_saphyr::ser_options! { compact_list_indent: false, prefer_block_scalars: false };
     serde_saphyr::to_string_with_options(value, options).map_err(|error| Failure::failed(error.to_string()))
 }

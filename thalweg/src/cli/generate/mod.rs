@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use self::list::{ALERTS, Alert, Kind, PANELS, Panel};
 use super::failure::Failure;
-use super::output::print_line;
+use super::output::{print_line, yaml};
 
 #[derive(Debug, Subcommand)]
 pub enum GenerateCommand {
@@ -21,7 +21,7 @@ pub fn run(command: &GenerateCommand) -> Result<(), Failure> {
     print_line(
         match command {
             GenerateCommand::GrafanaDashboard => dashboard(),
-            GenerateCommand::PrometheusAlerts => alerts(),
+            GenerateCommand::PrometheusAlerts => alerts()?,
         }
         .trim_end(),
     )
@@ -70,21 +70,18 @@ fn grafana_panel(id: usize, panel: &Panel, place: &Value) -> Value {
     })
 }
 
-fn alerts() -> String {
-    let mut text =
-        "# Written by `thalweg generate prometheus-alerts`.\ngroups:\n  - name: thalweg\n    rules:\n".to_owned();
-    for Alert { name, expression, lasting, severity, summary, remedy } in ALERTS {
-        // JSON strings are YAML strings.
-        let quoted = |text: &str| Value::from(text).to_string();
-        text += &format!(
-            "      - alert: {name}\n        expr: {}\n        for: {lasting}\n        labels: {{severity: {severity}}}\n        \
-             annotations:\n          summary: {}\n          remedy: {}\n",
-            quoted(expression),
-            quoted(summary),
-            quoted(remedy),
-        );
-    }
-    text
+fn alerts() -> Result<String, Failure> {
+    let rules = ALERTS.iter().map(|Alert { name, expression, lasting, severity, summary, remedy }| {
+        json!({
+            "alert": name,
+            "expr": expression,
+            "for": lasting,
+            "labels": {"severity": severity},
+            "annotations": {"summary": summary, "remedy": remedy},
+        })
+    });
+    let groups = yaml(&json!({"groups": [{"name": "thalweg", "rules": rules.collect::<Value>()}]}))?;
+    Ok(format!("# Written by `thalweg generate prometheus-alerts`.\n{groups}"))
 }
 
 /// How wide Grafana's grid is.
@@ -99,9 +96,10 @@ mod tests {
     #[test]
     fn the_files_of_deploy_are_what_this_version_generates() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/monitoring");
-        for (name, text, verb) in
-            [("dashboard.json", dashboard(), "grafana-dashboard"), ("alerts.yaml", alerts(), "prometheus-alerts")]
-        {
+        for (name, text, verb) in [
+            ("dashboard.json", dashboard(), "grafana-dashboard"),
+            ("alerts.yaml", alerts().unwrap(), "prometheus-alerts"),
+        ] {
             let path = folder.join(name);
             let stored = std::fs::read_to_string(&path).unwrap_or_default();
             assert!(stored == text, "write it anew: thalweg generate {verb} >deploy/monitoring/{name}");
