@@ -62,20 +62,21 @@ pub struct Credentials {
 impl Credentials {
     /// Each flag has a variable of its name, such as `THALWEG_TLS_CA`.
     pub fn from_environment() -> Result<Credentials, Failure> {
-        let path = |name| variable(name).map(PathBuf::from);
+        let path =
+            |name| variable(name).map(|text| crate::values::path(text.into())).transpose().map_err(Failure::usage);
         Ok(Credentials {
             tls: match variable("THALWEG_TLS").map(|value| value.to_ascii_lowercase()).as_deref() {
                 Some("true" | "1") => true,
                 Some("false" | "0") | None => false,
                 Some(other) => return Err(Failure::usage(format!("THALWEG_TLS is true or false, not '{other}'"))),
             },
-            tls_ca: path("THALWEG_TLS_CA"),
-            tls_cert: path("THALWEG_TLS_CERT"),
-            tls_key: path("THALWEG_TLS_KEY"),
+            tls_ca: path("THALWEG_TLS_CA")?,
+            tls_cert: path("THALWEG_TLS_CERT")?,
+            tls_key: path("THALWEG_TLS_KEY")?,
             sasl_user: variable("THALWEG_SASL_USER"),
-            sasl_password_file: path("THALWEG_SASL_PASSWORD_FILE"),
+            sasl_password_file: path("THALWEG_SASL_PASSWORD_FILE")?,
             sasl_mechanism: variable("THALWEG_SASL_MECHANISM"),
-            oauth_token_file: path("THALWEG_OAUTH_TOKEN_FILE"),
+            oauth_token_file: path("THALWEG_OAUTH_TOKEN_FILE")?,
             oauth_token_url: variable("THALWEG_OAUTH_TOKEN_URL"),
             oauth_scope: variable("THALWEG_OAUTH_SCOPE"),
             sasl_password: variable("THALWEG_SASL_PASSWORD").map(Secret::new),

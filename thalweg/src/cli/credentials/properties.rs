@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
+use thalweg_client::SaslMechanism;
 use thalweg_security::Secret;
 
 use super::Credentials;
@@ -95,12 +96,25 @@ impl ClientProperties {
             None => BTreeMap::new(),
         };
         self.credentials.sasl_mechanism = self.any(&["sasl.mechanism", "sasl.mechanisms"]);
-        if let Some(mechanism) = &self.credentials.sasl_mechanism {
-            mechanism.parse::<thalweg_client::SaslMechanism>()?;
+        let mechanism = self.credentials.sasl_mechanism.as_deref().map(str::parse::<SaslMechanism>).transpose()?;
+        let mut take = |option: &str, keys: &[&str]| self.any(keys).or(options.remove(option));
+        let (user, password);
+        if mechanism == Some(SaslMechanism::OAuthBearer) {
+            user = take("clientId", &["sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"]);
+            password = take(
+                "clientSecret",
+                &["sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"],
+            );
+            self.credentials.oauth_scope = take("scope", &["sasl.oauthbearer.scope"]);
+            let url = self.any(&["sasl.oauthbearer.token.endpoint.url"]);
+            match url.as_deref().and_then(|url| url.strip_prefix("file:")) {
+                Some(path) => self.credentials.oauth_token_file = Some(path.trim_start_matches("//").into()),
+                None => self.credentials.oauth_token_url = url,
+            }
+        } else {
+            (user, password) = (take("username", &["sasl.username"]), take("password", &["sasl.password"]));
         }
-        self.credentials.sasl_user = options.remove("username").or_else(|| self.any(&["sasl.username"]));
-        let password = options.remove("password").or_else(|| self.any(&["sasl.password"]));
-        self.credentials.sasl_password = password.map(Secret::new);
+        (self.credentials.sasl_user, self.credentials.sasl_password) = (user, password.map(Secret::new));
         self.rest.extend(options.into_iter().map(|(name, value)| (format!("the JAAS option {name}"), value)));
         Ok(())
     }
@@ -159,6 +173,19 @@ mod tests {
         let pairs =
             ["security.protocol=sasl_ssl"].into_iter().chain(lines.lines()).filter_map(|line| line.split_once('='));
         ClientProperties::parse(pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
+    }
+
+    #[test]
+    fn an_oauth_login_gets_its_token_source() {
+        let flags = |rest: &str| {
+            let lines = format!("sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url={rest}");
+            parse(&lines).unwrap().credentials.flags()
+        };
+        assert!(flags("file:///token").ends_with(" --oauth-token-file /token"));
+        assert_eq!(
+            flags("https://a/t\nsasl.jaas.config=a.Module required clientId=app clientSecret=x scope=s;"),
+            " --tls --sasl-user app --sasl-mechanism OAUTHBEARER --oauth-token-url https://a/t --oauth-scope s"
+        );
     }
 
     #[test]
