@@ -87,15 +87,17 @@ const NOT_NEEDED: &str = "
     add.partitions.to.txn.* auto.include.jmx.reporter auto.leader.rebalance.enable background.threads
     broker.id.generation.enable compression.*.level config.providers.* confluent.* controlled.shutdown.*
     controller.performance.* controller.quorum.*.ms controller.quorum.*.bytes controller.quorum.auto.join.enable
-    controller.socket.timeout.ms delegation.token.* early.start.listeners errors.deadletterqueue.*
-    follower.fetch.last.tiered.offset.enable group.consumer.* group.coordinator.* group.share.* group.streams.*
+    controller.socket.timeout.ms delegation.token.* early.start.listeners
+    follower.fetch.last.tiered.offset.enable group.*.offload.enable group.consumer.regex.* group.coordinator.*
+    group.share.*assignment.interval.ms group.share.*.class.name group.share.assignors group.share.enable
+    group.share.initialize.retry.interval.ms group.streams.*
     initial.broker.registration.timeout.ms inter.broker.protocol.version internal.metadata.* kafka.metrics.*
     leader.imbalance.* log.cleaner.io.buffer.* log.dir.failure.timeout.ms log.flush.scheduler.interval.ms
     log.initial.task.delay.ms log.local.retention.* log.message.downconversion.enable log.message.format.version
     log.remote.* log.roll.jitter.hours max.request.partition.size.limit metadata.log.* metadata.max.* metric.reporters
     metrics.* num.network.threads num.replica.* offsets.commit.* offsets.load.buffer.size offsets.topic.*
     producer.id.expiration.check.interval.ms *.purgatory.purge.interval.requests *quota.window.num
-    *quota.window.size.seconds remote.* replica.fetch.min.bytes replica.selector.class
+    *.quota.window.size.seconds remote.* replica.fetch.min.bytes replica.selector.class
     replica.socket.receive.buffer.bytes request.timeout.ms reserved.broker.max.id sasl.kerberos.* sasl.login.*
     sasl.mechanism.*.protocol sasl.oauthbearer.assertion.* sasl.oauthbearer.client.*
     sasl.oauthbearer.jwks.endpoint.retry.* sasl.oauthbearer.scope* sasl.oauthbearer.token.endpoint.url
