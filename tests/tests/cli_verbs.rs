@@ -297,7 +297,7 @@ fn describe_estimates_when_a_group_has_caught_up() {
         assert!((group["write_rate"].as_f64().unwrap() - 1_000.0 / 60.0).abs() < 0.01, "{group}");
         let is_faster = group["read_rate"].as_f64() > group["write_rate"].as_f64();
         assert_eq!(group["drained_in_ms"].as_i64().is_some_and(|ms| ms > 0), is_faster, "{group}");
-        assert!(text.contains("/s against "), "{text}");
+        assert!(text.contains("/s, producing "), "{text}");
         cli.ok("group seek g --to latest -t t:0");
         assert_eq!(cli.json("group describe g")[0]["drained_in_ms"], 0);
         return;

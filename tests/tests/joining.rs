@@ -160,7 +160,7 @@ fn a_machine_that_may_not_join_is_told_why_and_what_to_do() {
         (format!("{to_first} --token {}", &token[..token.len() - 2]), "garbled"),
         (format!("{to_first} --token {foreign}"), "name a node of that cluster with --join"),
         (format!("{to_first} --token {revoked}"), "was revoked"),
-        (format!("{to_first} --token {token} --broker-id 7"), "given its numbers"),
+        (format!("{to_first} --token {token} --broker-id 7"), "assigns the ids"),
         (format!("--token {token}"), "--join HOST"),
     ] {
         let said = newcomer.refused(&words);
@@ -169,7 +169,7 @@ fn a_machine_that_may_not_join_is_told_why_and_what_to_do() {
     // A node of another cluster is not made one of this.
     other.signal(Signal::TERM);
     let said = other.refused(&format!("{to_first} --token {token}"));
-    assert!(said.contains("data of a node already") && said.contains("an empty directory"), "{said}");
+    assert!(said.contains("already holds a node's data") && said.contains("an empty directory"), "{said}");
     other.start("");
 
     let refused = nowhere.run(&format!("cluster token create --expires 90d --coordinators {}", first.coordinator));

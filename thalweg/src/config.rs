@@ -163,9 +163,7 @@ impl NodeConfig {
     fn checked(self) -> Result<NodeConfig> {
         let config = self;
         if config.data_dir.as_os_str().is_empty() {
-            bail!(
-                "nothing says where the data is to be kept: give --data-dir DIR, or data_dir in a file with --config FILE"
-            );
+            bail!("no data directory is set; give --data-dir DIR, or data_dir in a file with --config FILE");
         }
         if config.roles.is_empty() {
             bail!("roles is empty; name broker, coordinator or both");
@@ -173,12 +171,11 @@ impl NodeConfig {
         let is_told = !config.broker.coordinators.is_empty() || config.join.join.is_some();
         if !config.has_role(Role::Coordinator) && !is_told {
             bail!(
-                "a broker without the role coordinator needs broker.coordinators = [\"host:9093\", ...], or --join HOST of a \
-                 cluster to be part of"
+                "a broker without the role coordinator needs broker.coordinators = [\"host:9093\", ...], or --join HOST"
             );
         }
         if config.broker.id.is_some_and(|id| id < 0) {
-            bail!("broker.id is 0 or more; leave it out to be given one");
+            bail!("broker.id must be 0 or more; omit it to have one assigned");
         }
         config.coordinator.check()?;
         config.listeners()?;
@@ -273,12 +270,12 @@ impl CoordinatorSection {
 
     fn check(&self) -> Result<()> {
         if self.id == Some(0) {
-            bail!("coordinator.id is 1 or more");
+            bail!("coordinator.id must be 1 or more");
         }
         if let Some(advertised) = &self.advertised
             && format!("1@{advertised}").parse::<CoordinatorPeer>().is_err()
         {
-            bail!("coordinator.advertised is host:port, such as a.example:9093, not '{advertised}'");
+            bail!("coordinator.advertised must be host:port, such as a.example:9093, not '{advertised}'");
         }
         let peers = self.parsed_peers()?;
         let ids: BTreeSet<u64> = peers.iter().map(|peer| peer.id).collect();
@@ -312,9 +309,9 @@ fn flatten<'a>(
             toml::Value::Boolean(truth) => truth.to_string(),
             toml::Value::Array(items) => {
                 let words: Option<Vec<&str>> = items.iter().map(toml::Value::as_str).collect();
-                words.with_context(|| format!("properties.{name}: a list holds words only"))?.join(",")
+                words.with_context(|| format!("properties.{name}: a list may contain only strings"))?.join(",")
             }
-            toml::Value::Datetime(_) => bail!("properties.{name}: a date is no property's value"),
+            toml::Value::Datetime(_) => bail!("properties.{name}: a date is not a valid value"),
         };
         texts.insert(name, text);
     }
@@ -366,22 +363,22 @@ pub fn commented_defaults() -> String {
     DEFAULTS.trim_end().to_owned()
 }
 
-const DEFAULTS: &str = r#"# Where everything is kept: logs under logs/, the coordinator's registries under coordinator/.
+const DEFAULTS: &str = r#"# The data directory: logs under logs/, the coordinator's registries under coordinator/.
 data_dir = "/var/lib/thalweg"
 
-# What this node is: a broker, a coordinator, or both.
+# broker, coordinator, or both.
 roles = ["broker", "coordinator"]
 
 [broker]
-# Its number in the cluster. Unset: the coordinators give it one, and its directories keep it.
+# The broker id. Unset: assigned by the coordinators and stored in the log directories.
 # id = 1
-# What Kafka clients connect to; several with a name each: ["internal://0.0.0.0:9092", "host://0.0.0.0:19092"].
+# Kafka listeners. Name them if there are several: ["internal://0.0.0.0:9092", "host://0.0.0.0:19092"].
 listen = ["127.0.0.1:9092"]
-# What clients of a listener are told to connect to, all of them or those of a network: ["host://localhost:19092",
-# "internal@10.0.0.0/8://broker-1.example:9092"]. Unset: the address that the client came in on, and of the other brokers
-# theirs in the same network.
+# Advertised addresses, for all clients of a listener or for one network: ["host://localhost:19092",
+# "internal@10.0.0.0/8://broker-1.example:9092"]. Unset: the address that the client connected to, and the other
+# brokers' addresses in the same network.
 advertised = []
-# The listener where brokers meet; without node identity it must be PLAINTEXT. Unset: the first suitable one.
+# The listener for replication; without node identity it must be PLAINTEXT. Unset: the first suitable one.
 # inter_broker_listener = "internal"
 # Folders for partition logs, one per disk. Empty: data_dir/logs.
 log_dirs = []
@@ -391,16 +388,16 @@ log_dirs = []
 coordinators = []
 
 [coordinator]
-# Its number among coordinators, from 1. Belongs to the data directory for ever: a node that lost its data gets another one.
-# Unset: 1, or what the node was given when it joined.
+# The coordinator id, from 1. It is bound to the data directory.
+# Unset: 1, or the id assigned on joining.
 # id = 1
 # gRPC, for brokers and other coordinators.
 listen = "127.0.0.1:9093"
-# How others reach that. Unset: as coordinator.peers names this node, or the address that it listens on; listening on all
+# The advertised gRPC address. Unset: as coordinator.peers names this node, or the address that it listens on; listening on all
 # addresses, the one that leads to the other coordinators, or this machine's first.
 # advertised = "a.example:9093"
-# Those who found the cluster, this node among them, the same list everywhere: it is founded once all of them run. A node
-# that is to join a running cluster names some who are part of it. Empty: a cluster of one.
+# The initial coordinators, including this node; use the same list everywhere. The cluster forms once all of them run.
+# To join a running cluster, list some of its members. Empty: a cluster of one.
 # Such as ["1@a.example:9093", "2@b.example:9093", "3@c.example:9093"].
 peers = []
 

@@ -17,17 +17,17 @@ use crate::telemetry;
 
 #[derive(Clone, clap::Args)]
 pub struct DevArguments {
-    /// Nodes to run, each a process of its own with data under DATA_DIR/N; from 2 on replicated topics
+    /// Number of nodes; each is a process with its data in DATA_DIR/N
     #[arg(short = 'n', long, env = "THALWEG_NODES", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
-    /// Where data is kept; created if missing, kept when the node stops
+    /// The data directory; created if missing and kept after shutdown
     #[arg(long, env = "THALWEG_DATA_DIR", default_value = "./thalweg-data")]
     data_dir: PathBuf,
-    /// What Kafka clients connect to, [NAME://]ADDRESS:PORT with commas between; with several nodes the first one's address,
-    /// the others take the ports that follow
+    /// Kafka listeners, comma-separated [NAME://]ADDRESS:PORT; further nodes use the following ports
     #[arg(long, env = "THALWEG_LISTEN", value_delimiter = ',', default_value = "127.0.0.1:9092")]
     listen: Vec<Listen>,
-    /// What they are told to connect to, [NAME[@NETWORK]://]HOST:PORT; left out: the address that they came in on
+    /// Advertised addresses, comma-separated [NAME[@NETWORK]://]HOST:PORT [default: the address the client connected
+    /// to]
     #[arg(long, env = "THALWEG_ADVERTISED", value_delimiter = ',')]
     advertised: Vec<Advertise>,
     /// Metrics and health; with several nodes the first one's address
@@ -38,7 +38,7 @@ pub struct DevArguments {
     secure: bool,
     #[command(flatten)]
     console: crate::console::ConsoleSection,
-    /// Set one property under Kafka's name
+    /// Set a broker property, such as log.retention.ms=7d; repeatable, or several pairs separated by spaces
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
     /// error, warn, info, debug, trace, or a filter

@@ -27,14 +27,14 @@ pub use membership::{Membership, follow_coordinators};
 /// Whom to ask, and what to show.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct JoinArguments {
-    /// Become a node of a running cluster: HOST[:PORT] of one of its coordinators, port 9093 unless it says otherwise. Needs
-    /// --token or --token-file the first time; nothing changes if the node is part of the cluster already
+    /// Join a running cluster through one of its coordinators (default port 9093). The first start needs --token or
+    /// --token-file
     #[arg(long, env = "THALWEG_JOIN", value_name = "HOST[:PORT]", value_parser = join_address)]
     pub join: Option<String>,
-    /// What `thalweg cluster token create` printed on a node of that cluster
+    /// A token from `thalweg cluster token create`
     #[arg(long, env = "THALWEG_JOIN_TOKEN", value_name = "TOKEN", hide_env_values = true)]
     pub token: Option<String>,
-    /// A file that has the token or will have it: it is waited for
+    /// A file with the token; the node waits for it to appear
     #[arg(long, env = "THALWEG_JOIN_TOKEN_FILE", value_name = "FILE", conflicts_with = "token")]
     pub token_file: Option<PathBuf>,
 }
@@ -111,7 +111,7 @@ async fn token_in(path: &Path) -> Result<JoinToken> {
     let deadline = Instant::now() + TOKEN_PATIENCE;
     let mut is_told = false;
     loop {
-        match fs::read_to_string(path) {
+        match crate::text_file::read(path) {
             Ok(text) if !text.trim().is_empty() => return text.trim().parse().with_context(named),
             Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -134,10 +134,10 @@ async fn token_in(path: &Path) -> Result<JoinToken> {
 /// A node that has data is somebody already.
 fn check_is_new(config: &NodeConfig) -> Result<()> {
     if config.broker.id.is_some() || config.coordinator.id.is_some() {
-        bail!("a node that joins is given its numbers: leave broker.id and coordinator.id out");
+        bail!("the cluster assigns the ids of a joining node: leave broker.id and coordinator.id out");
     }
     if !config.coordinator.peers.is_empty() {
-        bail!("coordinator.peers is for clusters that are put together by hand; leave it out together with --join");
+        bail!("coordinator.peers is for clusters with a static member list; leave it out together with --join");
     }
     let stores = [config.data_dir.join("coordinator")].into_iter();
     let metas = crate::node::log_dirs(config).into_iter().map(|dir| dir.join("meta.properties"));
@@ -145,7 +145,8 @@ fn check_is_new(config: &NodeConfig) -> Result<()> {
     let Some(found) = found.first() else { return Ok(()) };
     let cluster = cluster_of(found).map(|id| format!(", of cluster {id}")).unwrap_or_default();
     bail!(
-        "there is data of a node already ({}{cluster}); start it without --join where it belongs, or give --data-dir an empty \
+        "the directory already holds a node's data ({}{cluster}); start it without --join where it belongs, or give \
+         --data-dir an empty \
          directory",
         found.display()
     )
@@ -242,7 +243,7 @@ mod tests {
         assert!(refused(&mut config, Some("127.0.0.1:1"), Some("nonsense")).contains("no token"));
         assert!(refused(&mut config, Some("127.0.0.1:1"), Some(&token[..token.len() - 1])).contains("garbled"));
         config.broker.id = Some(1);
-        assert!(refused(&mut config, Some("127.0.0.1:1"), Some(&token)).contains("given its numbers"));
+        assert!(refused(&mut config, Some("127.0.0.1:1"), Some(&token)).contains("assigns the ids"));
         config.broker.id = None;
         config.coordinator.peers = vec!["1@a:1".to_owned()];
         assert!(refused(&mut config, Some("127.0.0.1:1"), Some(&token)).contains("coordinator.peers"));

@@ -15,14 +15,14 @@ use thalweg_proto::v1::KafkaError;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 
-use super::connect::Connection;
+use super::connect::{Connection, shell_word};
 use super::failure::Failure;
 use crate::identity;
 
 /// Options of every verb that talks to the coordinators.
 #[derive(Debug, Args)]
 pub struct Connect {
-    /// Coordinators to ask, host:port with commas between. Left out: those that the brokers name
+    /// Coordinator addresses, comma-separated host:port [default: discovered through a broker]
     #[arg(long, env = "THALWEG_COORDINATORS", value_delimiter = ',', value_name = "ADDRESSES")]
     coordinators: Vec<String>,
     /// For a cluster with node identity: a directory with ca.pem, and with ca.key or admin.pem and admin.key [default:
@@ -56,6 +56,7 @@ impl Connect {
     /// # Errors
     /// No broker answers, or it knows of no coordinators.
     pub async fn find(&self) -> Result<Coordinators, Failure> {
+        self.connection.commands().with_grpc_flags(self.flags()).install();
         let tls = self.admin_tls()?;
         if !self.coordinators.is_empty() {
             return Ok(Coordinators { addresses: self.coordinators.clone(), source: Source::Named, tls });
@@ -74,18 +75,25 @@ impl Connect {
             metadata.brokers.values().map(|broker| format!("{}:{}", broker.host, broker.port)).collect();
         let brokers = brokers.join(",");
         let cause = match client.admin().quorum().await {
-            Ok(members) if members.is_empty() => "it tells no addresses".to_owned(),
+            Ok(members) if members.is_empty() => "it reports no addresses".to_owned(),
             Ok(members) => {
                 let addresses = members.into_iter().map(|member| member.address).collect();
                 return Ok(Coordinators { addresses, source: Source::Brokers(brokers), tls });
             }
-            Err(ClientError::UnsupportedApi { .. }) => "it is of a version that cannot be asked".to_owned(),
+            Err(ClientError::UnsupportedApi { .. }) => "its version is too old".to_owned(),
             Err(error) => error.to_string(),
         };
         Err(Failure::no_cluster(format!(
             "a broker of {brokers} answers, but does not name the coordinators: {cause}; wait for an election, or name them with \
              --coordinators HOST:PORT"
         )))
+    }
+
+    fn flags(&self) -> String {
+        let dir = self.identity_dir.as_ref().map(|dir| dir.display().to_string()).unwrap_or_default();
+        let values = [("coordinators", self.coordinators.join(",")), ("identity-dir", dir)].into_iter();
+        let given = values.filter(|(_, value)| !value.is_empty());
+        given.map(|(name, value)| format!(" --{name} {}", shell_word(&value))).collect()
     }
 
     fn admin_tls(&self) -> Result<Option<Arc<NodeTls>>, Failure> {
@@ -156,9 +164,8 @@ impl Coordinators {
         }
         if let Some(older) = older {
             let message = format!(
-                "the coordinator at {older} is of an earlier version, which cannot be asked this, and nobody else who leads \
-                 answers; start the newer version there, or hand the lead to a coordinator that has it: thalweg coordinator \
-                 transfer"
+                "the coordinator at {older} runs an earlier version without this request; upgrade it, or change the \
+                 leader with `thalweg coordinator transfer`"
             );
             return Err(Failure::failed(message));
         }
@@ -168,15 +175,15 @@ impl Coordinators {
     fn nobody(&self, answers: &str) -> String {
         match &self.source {
             Source::Named => format!(
-                "no coordinator that leads answers ({answers}); name others with --coordinators, leave it out to be told by a \
-                 broker (-b), or wait for an election"
+                "no coordinator leader responds ({answers}); name others with --coordinators, omit it to discover \
+                 them through a broker (-b), or wait for an election"
             ),
             Source::Brokers(brokers) => format!(
-                "no coordinator that leads answers ({answers}); these are the addresses that the brokers at {brokers} name: \
+                "no coordinator leader responds ({answers}); these are the addresses that the brokers at {brokers} name: \
                  check that they can be reached from this machine, name others with --coordinators, or wait for an election"
             ),
             Source::Default(brokers) => format!(
-                "{brokers}; nor does a coordinator that leads ({answers}): name a broker with -b, or coordinators with \
+                "{brokers}; no coordinator leader responds either ({answers}): name a broker with -b, or coordinators with \
                  --coordinators"
             ),
         }

@@ -55,10 +55,10 @@ use failure::Failure;
 /// The first word.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Create, look at, delete, write and read topics
+    /// Manage topics, and produce and consume records
     #[command(subcommand)]
     Topic(topic::TopicCommand),
-    /// Look at, move and delete consumer groups
+    /// Inspect and delete consumer groups, and reset their offsets
     #[command(subcommand)]
     Group(group::GroupCommand),
     /// List, describe and abort transactions
@@ -76,42 +76,42 @@ pub enum Command {
     /// Limit the throughput and request time of users and client ids
     #[command(subcommand)]
     Quota(quota::QuotaCommand),
-    /// Look at the cluster as a whole: what it is, whether it is well, how it is configured
+    /// Show cluster health; manage configuration, join tokens, upgrades and backups
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Look at brokers, empty them, say which are given replicas
+    /// Inspect, drain, cordon and remove brokers
     #[command(subcommand)]
     Broker(broker::BrokerCommand),
-    /// See where partitions lie, move them, choose who leads
+    /// List, move and verify partitions, and change their leaders
     #[command(subcommand)]
     Partition(partition::PartitionCommand),
-    /// Spread replicas, bytes and leaders over the brokers: plan first, then carry out
+    /// Plan and apply an even distribution of replicas, bytes and leaders
     #[command(subcommand)]
     Rebalance(rebalance::RebalanceCommand),
-    /// Write a topic's range to JSON or Parquet files, each record exactly once over crashes and restarts
+    /// Export records to JSON or Parquet files, exactly once
     Export(export::Export),
-    /// Measure how fast the cluster is from here
+    /// Measure throughput and latency from this machine
     #[command(subcommand)]
     Perf(perf::PerfCommand),
-    /// Find what is wrong with listeners, disks, limits, clocks, topics, transactions and clients
+    /// Diagnose listeners, disks, limits, clocks, topics, transactions and clients
     Doctor(doctor::Doctor),
-    /// Say whether the node on this machine serves: exit code 0 if so (for containers and service managers)
+    /// Check that the local node is ready, for containers and service managers
     Health(health::Health),
     /// Watch topics, groups, lag, throughput and health on one screen
     Top(top::Top),
-    /// Look at coordinators, add and remove them
+    /// List, add, remove and recover coordinators
     #[command(subcommand)]
     Coordinator(coordinator::CoordinatorCommand),
-    /// Look at log files on disk, of Thalweg or Apache Kafka; no node needed
+    /// Dump and verify log files of Thalweg or Apache Kafka, without a running node
     #[command(subcommand)]
     Log(log::LogCommand),
     /// Print a dashboard and alerts for this version's metrics
     #[command(subcommand)]
     Generate(generate::GenerateCommand),
-    /// Name clusters, and choose the one that verbs talk to
+    /// Save connection settings under a name
     #[command(subcommand)]
     Profile(profile::ProfileCommand),
-    /// Print what a shell needs to complete command lines
+    /// Print a shell completion script
     Completion(completion::Completion),
     /// Write a man page for every command into a directory
     Man(man::Man),

@@ -100,7 +100,7 @@ impl Set {
 }
 
 fn byte_rate(text: &str) -> Result<f64, &'static str> {
-    let bytes = parse_size::parse_size(text.strip_suffix("/s").unwrap_or(text)).ok().map(|bytes| bytes as f64);
+    let bytes = crate::values::bytes::<u64>(text.strip_suffix("/s").unwrap_or(text)).ok().map(|bytes| bytes as f64);
     bytes
         .filter(|bytes| QuotaKey::ProducerByteRate.check(*bytes).is_ok())
         .ok_or("expected a size above 0, such as 10MiB")

@@ -39,7 +39,7 @@ impl Revoke {
             async move { CertificatesClient::new(channel).revoke(in_time(request)).await }
         };
         told(coordinators.call(revoke).await?.error)?;
-        note("Revoked. `thalweg security issue` creates a new certificate.");
+        note("Revoked. For a new certificate, see `thalweg security issue --help`.");
         Ok(())
     }
 }

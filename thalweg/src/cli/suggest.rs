@@ -7,18 +7,30 @@ use std::sync::OnceLock;
 pub struct Commands {
     /// Each flag follows a space.
     flags: String,
+    /// Further flags for the commands in [`USE_GRPC`].
+    grpc_flags: String,
 }
 
 impl Commands {
     pub fn new(flags: String) -> Commands {
-        Commands { flags }
+        Commands { flags, grpc_flags: String::new() }
+    }
+
+    #[must_use]
+    pub fn with_grpc_flags(self, grpc_flags: String) -> Commands {
+        Commands { grpc_flags, ..self }
+    }
+
+    fn flags_of(&self, words: &str) -> String {
+        let uses_grpc = USE_GRPC.iter().any(|command| words.starts_with(command));
+        format!("{}{}", self.flags, if uses_grpc { &self.grpc_flags } else { "" })
     }
 
     /// `thalweg`, `words` and the connection flags, in backticks.
     pub fn line(&self, words: &str) -> String {
         let separator = words.find(" -- ").filter(|at| !words[..*at].contains(['\'', '"']));
         let (head, tail) = words.split_at(separator.unwrap_or(words.len()));
-        format!("`thalweg {head}{}{tail}`", self.flags)
+        format!("`thalweg {head}{}{tail}`", self.flags_of(words))
     }
 
     /// Makes [`complete`] use these flags for the rest of the process.
@@ -47,7 +59,7 @@ impl Commands {
 
     fn is_missing_from(&self, words: &str) -> bool {
         let has_target =
-            [self.flags.as_str(), " -b ", " --profile ", " --help"].iter().any(|flag| words.contains(flag));
+            [self.flags_of(words).as_str(), " -b ", " --profile ", " --help"].iter().any(|flag| words.contains(flag));
         !has_target && !OFFLINE.iter().any(|command| words.starts_with(command))
     }
 }
@@ -59,6 +71,8 @@ pub fn complete(message: &str) -> String {
 }
 
 static CURRENT: OnceLock<Commands> = OnceLock::new();
+
+const USE_GRPC: &[&str] = &["coordinator", "cluster token", "cluster upgrade", "cluster backup", "security revoke"];
 
 /// Commands without connection flags.
 const OFFLINE: &[&str] = &[
@@ -104,6 +118,8 @@ mod tests {
         while let Some((words, command)) = left.pop() {
             left.extend(command.get_subcommands().map(|verb| (format!("{words} {}", verb.get_name()), verb)));
             let has = |id: &str| command.get_arguments().any(|arg| arg.get_id() == id);
+            let line = Commands::default().with_grpc_flags(" --grpc".to_owned()).line(&words);
+            assert!(!has("timeout") || line.contains("--grpc") == has("coordinators"), "{words}");
             let is_completed = Commands::new(" -b a:1".to_owned()).is_missing_from(&words);
             assert!(command.has_subcommands() || is_completed == (has("command_config") && has("profile")), "{words}");
         }

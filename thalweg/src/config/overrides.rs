@@ -15,40 +15,41 @@ use super::{LogFormat, NodeConfig, Role};
 /// Each is a key of the file; what is not given leaves the file's value.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Overrides {
-    /// Where everything is kept; created if missing
+    /// The data directory; created if missing
     #[arg(long, env = "THALWEG_DATA_DIR")]
     pub data_dir: Option<PathBuf>,
-    /// broker, coordinator, or both with a comma between
+    /// broker, coordinator, or broker,coordinator
     #[arg(long, env = "THALWEG_ROLES", value_delimiter = ',')]
     pub roles: Vec<Role>,
-    /// Its number among brokers
+    /// The broker id [default: assigned by the cluster]
     #[arg(long, env = "THALWEG_BROKER_ID", value_parser = clap::value_parser!(i32).range(0..))]
     pub broker_id: Option<i32>,
-    /// What Kafka clients connect to, [NAME://]ADDRESS:PORT with commas between
+    /// Kafka listeners, comma-separated [NAME://]ADDRESS:PORT
     #[arg(long, env = "THALWEG_LISTEN", value_delimiter = ',')]
     pub listen: Vec<Listen>,
-    /// What they are told to connect to, [NAME[@NETWORK]://]HOST:PORT with commas between
+    /// Advertised addresses, comma-separated [NAME[@NETWORK]://]HOST:PORT [default: the address the client connected
+    /// to]
     #[arg(long, env = "THALWEG_ADVERTISED", value_delimiter = ',')]
     pub advertised: Vec<Advertise>,
-    /// The listener where brokers meet
+    /// The listener for replication
     #[arg(long, env = "THALWEG_INTER_BROKER_LISTENER")]
     pub inter_broker_listener: Option<String>,
     /// The failure domain, such as a zone
     #[arg(long, env = "THALWEG_RACK")]
     pub rack: Option<String>,
-    /// The coordinators' gRPC addresses, for a broker that is none itself
+    /// The coordinators' gRPC addresses, for a node without the coordinator role
     #[arg(long, env = "THALWEG_COORDINATORS", value_delimiter = ',')]
     pub coordinators: Vec<String>,
-    /// Its number among coordinators, from 1
+    /// The coordinator id, from 1
     #[arg(long, env = "THALWEG_COORDINATOR_ID", value_parser = clap::value_parser!(u64).range(1..))]
     pub coordinator_id: Option<u64>,
-    /// gRPC, for brokers and other coordinators
+    /// The gRPC listener for brokers and other coordinators
     #[arg(long, env = "THALWEG_COORDINATOR_LISTEN")]
     pub coordinator_listen: Option<SocketAddr>,
-    /// How others reach that, host:port
+    /// The advertised gRPC address, host:port
     #[arg(long, env = "THALWEG_COORDINATOR_ADVERTISED")]
     pub coordinator_advertised: Option<String>,
-    /// The coordinators that found the cluster, id@host:port with commas between
+    /// The initial coordinators, comma-separated id@host:port
     #[arg(long, env = "THALWEG_COORDINATOR_PEERS", value_delimiter = ',')]
     pub coordinator_peers: Vec<CoordinatorPeer>,
     /// Metrics and health

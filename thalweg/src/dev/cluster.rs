@@ -111,7 +111,7 @@ fn attend(
                 Err(why) => drop(asked.answer.send(Err(why))),
             },
             News::Ended(number, how) if ready < nodes.len() => {
-                bail!("node {number} {how} before the cluster was ready; its last words are above");
+                bail!("node {number} {how} before the cluster was ready; see its log above");
             }
             News::Ended(number, how) => {
                 if let Some(restart) = restarting.as_mut().filter(|restart| restart.asked.node == number) {
@@ -119,7 +119,7 @@ fn attend(
                         start_again(nodes, number, sender, places)?;
                         continue;
                     }
-                    let why = format!("it {how} instead of coming back; its last words are with those of the cluster");
+                    let why = format!("it {how} during its restart; see the output of `thalweg dev`");
                     if let Some(restart) = restarting.take() {
                         restart.answer(Err(why));
                     }
@@ -184,7 +184,9 @@ fn places(arguments: &DevArguments) -> Result<Vec<Place>> {
         bail!("several nodes take one --listen, without a name: the first one's address");
     };
     if !arguments.advertised.is_empty() {
-        bail!("several nodes cannot share one --advertised; leave it out, and clients are told where they came in");
+        bail!(
+            "several nodes cannot share one --advertised; omit it to advertise the address that each client connected to"
+        );
     }
     let data_dir = &arguments.data_dir;
     if data_dir.join("coordinator").exists() {
@@ -381,7 +383,7 @@ fn banner(places: &[Place], arguments: &DevArguments, started: Instant) -> Strin
 Type next, in another terminal:
   echo hello | thalweg topic produce demo{brokers}
   thalweg topic consume demo -e{brokers}
-  kill -9 one of the nodes, or: thalweg cluster restart --rolling --data-dir {data}{brokers}
+  thalweg cluster restart --rolling --data-dir {data}{brokers}
 
 Ctrl-C stops all nodes; the data stays.",
         version = env!("CARGO_PKG_VERSION"),
@@ -391,7 +393,7 @@ Ctrl-C stops all nodes; the data stays.",
         console = arguments.console.address(arguments.http, false),
         host = arguments.http.ip(),
         http = http.join(", "),
-        data = arguments.data_dir.display(),
+        data = crate::text::shell_word(&arguments.data_dir.to_string_lossy()),
     )
 }
 

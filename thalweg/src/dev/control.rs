@@ -68,7 +68,7 @@ pub fn restart(data_dir: &Path, node: u16) -> Result<Duration> {
     let path = socket(data_dir);
     let mut stream = UnixStream::connect(&path).with_context(|| {
         format!(
-            "no `thalweg dev -n N` runs over {} (its socket {} does not answer); name its directory with --data-dir",
+            "no development cluster runs in {} (its socket {} does not answer); name its directory with --data-dir",
             data_dir.display(),
             path.display()
         )

@@ -54,7 +54,8 @@ async fn ask_patiently(address: &str, request: &EnrollRequest, pin: Option<[u8; 
         };
         if Instant::now() + backoff >= deadline {
             bail!(
-                "no coordinator that leads answers at {address}, for {} s: {cause}; --join takes a coordinator's address (port \
+                "no coordinator leader responds at {address}, for {} s: {cause}; --join takes a coordinator's \
+                 address (port \
                  9093 unless that says otherwise), which listens beyond its own machine only with --coordinator-listen",
                 PATIENCE.as_secs()
             );
@@ -70,7 +71,7 @@ async fn ask_patiently(address: &str, request: &EnrollRequest, pin: Option<[u8; 
 fn judged(answer: JoinClusterResponse) -> Result<JoinClusterResponse> {
     let error = answer.error.clone().unwrap_or_default();
     if error.code != i32::from(ErrorCode::None.code()) {
-        bail!("the cluster does not let this node in: {}", error.message);
+        bail!("the cluster refused this node: {}", error.message);
     }
     if let Some(wrong) = answer.coordinators.iter().find(|peer| peer.parse::<CoordinatorPeer>().is_err()) {
         bail!("the cluster names a coordinator '{wrong}', which is no id@host:port; are both of one version?");

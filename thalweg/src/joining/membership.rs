@@ -44,7 +44,7 @@ impl Membership {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
         };
-        let told = || format!("{} says which node this is, and is damaged; bring a copy of it back", path.display());
+        let told = || format!("{} holds this node's ids and is damaged; restore it from a copy", path.display());
         let membership: Membership = toml::from_str(&text).with_context(told)?;
         for peer in &membership.coordinators {
             peer.parse::<CoordinatorPeer>().map_err(|cause| anyhow!(cause)).with_context(told)?;
@@ -80,8 +80,9 @@ impl Membership {
         let place = place.display();
         let lacks = |role: &str| {
             anyhow!(
-                "this node joined without the role {role} ({place}), so it has no number as one; leave {role} out of roles, or \
-                 join anew with an empty data directory"
+                "this node joined without the role {role} ({place}), so it has no id for that role; leave {role} out \
+                 of roles, or \
+                 join again with an empty data directory"
             )
         };
         if config.has_role(Role::Broker) {

@@ -21,20 +21,20 @@ use crate::cli::output::{Output, Table, note, print_line, print_value};
 
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Make a token, with which machines can join until it expires; it is shown this once
+    /// Create a join token; it is shown only once
     Create(Create),
     /// List the tokens, without their secrets
     List(List),
-    /// Let nobody in with a token any more; nodes that joined with it stay
+    /// Revoke a token; nodes that joined with it stay in the cluster
     Revoke(Revoke),
 }
 
 #[derive(Debug, Args)]
 pub struct Create {
-    /// How long it lets nodes in, such as 30m, 12h or 7d; at most 30d
+    /// How long the token is valid, such as 30m, 12h or 7d; at most 30d
     #[arg(long, default_value = "1h", value_name = "DURATION", value_parser = duration_ms)]
     expires: i64,
-    /// Write it into this file, as a whole, for `thalweg start --token-file`; only this user can read it
+    /// Write the token to a private file, for the --token-file of a joining node
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     #[command(flatten)]
@@ -53,7 +53,7 @@ pub struct List {
 
 #[derive(Debug, Args)]
 pub struct Revoke {
-    /// As `token list` shows it: the third part of the token
+    /// The token id, as `thalweg cluster token list` shows it
     id: String,
     #[command(flatten)]
     connect: Connect,
@@ -84,7 +84,7 @@ impl Create {
         if let Some(path) = &self.out {
             write_whole(path, &answer.token)
                 .map_err(|cause| Failure::failed(format!("{}: {cause}", path.display())))?;
-            note(&format!("the token in {} lets machines in for {lasting}", path.display()));
+            note(&format!("the token in {} is valid for {lasting}", path.display()));
             return Ok(());
         }
         // Alone on standard output, for scripts.
@@ -130,7 +130,7 @@ impl Revoke {
             async move { NodesClient::new(channel).revoke_token(in_time(request)).await }
         };
         told(self.connect.find().await?.call(revoke).await?.error)?;
-        note(&format!("token {} lets nobody in any more", self.id));
+        note(&format!("token {} is revoked", self.id));
         Ok(())
     }
 }
@@ -182,18 +182,8 @@ async fn place(coordinators: &Coordinators) -> Result<String, Failure> {
 
 /// `30m`, `12h`, `7d`, `90s`.
 fn duration_ms(text: &str) -> Result<i64, String> {
-    let unit = |unit: char| match unit {
-        's' => Some(1_000),
-        'm' => Some(60_000),
-        'h' => Some(3_600_000),
-        'd' => Some(24 * 3_600_000_i64),
-        _ => None,
-    };
-    let parsed = text.char_indices().last().and_then(|(at, last)| {
-        let number: i64 = text.get(..at)?.parse().ok()?;
-        number.checked_mul(unit(last)?).filter(|ms| *ms > 0)
-    });
-    parsed.ok_or_else(|| "it is a number with s, m, h or d, such as 30m".to_owned())
+    let ms = crate::values::duration_ms(text).filter(|ms| *ms > 0);
+    ms.ok_or_else(|| "expected a duration above 0, such as 30m, 12h or 7d".to_owned())
 }
 
 /// For people: the largest unit that is at least two of it.
@@ -215,7 +205,7 @@ mod tests {
     fn a_span_is_a_number_and_a_unit() {
         assert_eq!(duration_ms("90s"), Ok(90_000));
         assert_eq!(duration_ms("7d"), Ok(7 * 86_400_000));
-        for wrong in ["", "h", "1", "-1h", "0h", "1w", "1.5h", "9223372036854775807d", "é"] {
+        for wrong in ["", "h", "1", "-1h", "0h", "1y", "9223372036854775807d", "é"] {
             assert!(duration_ms(wrong).unwrap_err().contains("30m"), "{wrong}");
         }
         assert_eq!(

@@ -7,6 +7,7 @@ use crate::cli::configs::{Changes, config_value, print_configs};
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, note, print_value};
+use crate::text::shell_word;
 
 #[derive(Debug, Args)]
 pub struct Config {
@@ -21,8 +22,8 @@ pub struct Config {
     output: Output,
 }
 
-/// The group need not exist yet. `thalweg group config GROUP --all` lists the keys.
 #[derive(Debug, Args)]
+#[command(after_help = "The group need not exist yet. `thalweg group config GROUP --all` lists the keys.")]
 #[command(mut_arg("set", |arg| arg.help("Set a value, such as share.auto.offset.reset=earliest; may be repeated")))]
 #[command(mut_arg("append", |arg| arg.hide(true)), mut_arg("subtract", |arg| arg.hide(true)))]
 pub struct Alter {
@@ -52,7 +53,7 @@ impl Alter {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         admin.alter_configs(&ConfigResource::Group(self.group.clone()), &self.changes.list(), self.dry_run).await?;
-        note(&format!("{} group {}", if self.dry_run { "could alter" } else { "altered" }, self.group));
+        note(&format!("{} group {}", if self.dry_run { "could alter" } else { "altered" }, shell_word(&self.group)));
         Ok(())
     }
 }

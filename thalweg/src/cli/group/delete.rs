@@ -13,7 +13,7 @@ use crate::text::{last_argument, shell_word};
 pub struct Delete {
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
-    /// It is fine if the group does not exist
+    /// Succeed if the group does not exist
     #[arg(long)]
     if_exists: bool,
     #[command(flatten)]

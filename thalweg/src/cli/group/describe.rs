@@ -17,9 +17,8 @@ use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, grouped, list, print_line, print_value};
 use crate::cli::time;
 
-/// TIME-LAG is how long ago the first record was written that the group has not read; "total lag" counts records. Both
-/// are 0 where everything is read.
 #[derive(Debug, Args)]
+#[command(after_help = "LAG counts unread records. TIME-LAG is the age of the first unread record.")]
 pub struct Describe {
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
@@ -98,10 +97,10 @@ impl Described {
         match (self.drain_ms(), self.read_rate) {
             (Some(0), _) => "now".to_owned(),
             (Some(ms), Some(rate)) => {
-                format!("in about {}, at {rate:.0}/s against {:.0}/s coming", time::span(ms), self.write_rate())
+                format!("in about {}, consuming {rate:.0}/s, producing {:.0}/s", time::span(ms), self.write_rate())
             }
-            (_, Some(rate)) => format!("never, at {rate:.0}/s against {:.0}/s coming", self.write_rate()),
-            (_, None) => "- (no commit was seen lately)".to_owned(),
+            (_, Some(rate)) => format!("never, consuming {rate:.0}/s, producing {:.0}/s", self.write_rate()),
+            (_, None) => "- (no recent commits)".to_owned(),
         }
     }
 

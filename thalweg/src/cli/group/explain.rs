@@ -9,12 +9,14 @@ use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, list, note, print_line, print_value};
 use crate::cli::time;
+use crate::text::{printable, shell_word};
 
-/// The coordinator keeps the last 20 rebalances of a group in memory; another coordinator that takes over begins anew.
 #[derive(Debug, Args)]
+#[command(after_help = "The leading coordinator keeps a group's last 20 rebalances in memory. A failover clears\n\
+                        them.")]
 pub struct Explain {
     group: String,
-    /// So many rebalances, newest first
+    /// Number of rebalances to show, newest first
     #[arg(short = 'n', long, default_value_t = 5, value_name = "N")]
     count: usize,
     #[command(flatten)]
@@ -35,11 +37,14 @@ impl Explain {
         if is_share {
             note(&format!(
                 "group {} is a share group: its members do not own partitions, so it has no rebalances",
-                self.group
+                shell_word(&self.group)
             ));
         } else if report.rebalances.is_empty() {
             let since = time::span(report.journal_age_ms);
-            note(&format!("group {} had no rebalance since the coordinator took over, {since} ago", self.group));
+            note(&format!(
+                "group {} had no rebalance since the coordinator took over, {since} ago",
+                shell_word(&self.group)
+            ));
         }
         print(&report, self.output.format.is_wide())
     }
@@ -66,7 +71,7 @@ fn print(report: &GroupReport, is_wide: bool) -> Result<(), Failure> {
 }
 
 fn summary(rebalance: &RebalanceReport) -> Table {
-    let span = |ms: Option<i64>| ms.map_or("not over".to_owned(), time::span);
+    let span = |ms: Option<i64>| ms.map_or("unfinished".to_owned(), time::span);
     let (version, phases, assignor) = match rebalance.protocol.strip_prefix("consumer/") {
         Some(assignor) => ("epoch", ["assigning", "reconciling"], assignor),
         None => ("generation", ["joining", "assigning"], rebalance.protocol.as_str()),
@@ -82,7 +87,7 @@ fn summary(rebalance: &RebalanceReport) -> Table {
         format!("{} {}, {} {}", phases[0], span(rebalance.barrier_ms), phases[1], span(rebalance.assignment_ms));
     table.row(vec!["took".into(), format!("{} ({parts})", span(total))]);
     if rebalance.restart_count > 0 {
-        table.row(vec!["began anew".into(), format!("{} time(s)", rebalance.restart_count)]);
+        table.row(vec!["restarted".into(), format!("{} time(s)", rebalance.restart_count)]);
     }
     table.row(vec!["assignor".into(), list(Some(assignor).filter(|name| !name.is_empty()))]);
     table.row(vec!["members".into(), rebalance.members.len().to_string()]);
@@ -105,11 +110,6 @@ fn named(member: &MemberReport) -> String {
     let instance = member.instance_id.as_ref().map(|id| format!(" as {id}")).unwrap_or_default();
     let host = member.client_host.trim_start_matches('/');
     printable(&format!("{}{instance} from {host} ({})", member.client_id, member.member_id))
-}
-
-/// What a client chose must not steer a terminal.
-fn printable(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
 }
 
 fn print_details(rebalance: &RebalanceReport) -> Result<(), Failure> {

@@ -25,9 +25,9 @@ pub enum GroupCommand {
     List(list::List),
     /// Show a group's members, stored offsets, and lag in records and seconds
     Describe(describe::Describe),
-    /// Show the group's last rebalances: who caused them, how long they took, what moved
+    /// Show a group's recent rebalances with their causes, durations and moved partitions
     Explain(explain::Explain),
-    /// Move a group's stored offsets
+    /// Reset a group's committed offsets
     Seek(seek::Seek),
     /// Move partitions between a group's members to even out their load
     Rebalance(rebalance::Rebalance),

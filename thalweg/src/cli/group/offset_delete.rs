@@ -11,8 +11,8 @@ use crate::cli::output::note;
 use crate::cli::select::{Selection, among};
 use crate::text::shell_word;
 
-/// The group begins anew there: at its reset policy's place.
 #[derive(Debug, Args)]
+#[command(after_help = "Consumers then start at the position that their auto.offset.reset selects.")]
 pub struct OffsetDelete {
     group: String,
     /// A topic, or topic:partition,partition; may be repeated
@@ -33,12 +33,12 @@ impl OffsetDelete {
             }
             let topics: Vec<&str> = self.topics.iter().map(|selection| selection.topic.as_str()).collect();
             admin.delete_share_offsets(group, &topics).await?;
-            note(&format!("deleted the offsets of group {group} in {}", topics.join(", ")));
+            note(&format!("deleted the offsets of group {name} in {}", topics.join(", ")));
             return Ok(());
         }
         let committed = admin.group_offsets(group).await?;
         let chosen = among(&committed, &self.topics)
-            .map_err(|topic| Failure::not_found(format!("group {name} has no stored offset there: {topic}")))?;
+            .map_err(|topic| Failure::not_found(format!("group {name} has no committed offset for {topic}")))?;
         let chosen: Vec<TopicPartition> = chosen.into_iter().collect();
         match admin.delete_group_offsets(group, &chosen).await {
             Err(ClientError::Broker { code: ErrorCode::GroupSubscribedToTopic, .. }) => Err(Failure::failed(format!(

@@ -8,10 +8,12 @@ use thalweg_client::admin::group_rebalance::GroupPlan;
 use crate::cli::connect::{Connection, shell_word};
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, bytes, list, note, print_line, print_value};
+use crate::text::last_argument;
 
-/// Load is the bytes per second that producers write to a member's partitions. Only the partitions that move are paused.
-/// The members must use the consumer protocol (group.protocol=consumer).
 #[derive(Debug, Args)]
+#[command(after_help = "Load is the bytes per second that producers write to a member's partitions. Only the\n\
+                        partitions that move are paused. The members must use the consumer protocol\n\
+                        (group.protocol=consumer).")]
 pub struct Rebalance {
     /// The group id
     group: String,
@@ -27,7 +29,7 @@ pub struct Rebalance {
 impl Rebalance {
     pub async fn run(self) -> Result<(), Failure> {
         let (admin, group) = (self.connection.open().await?.admin(), &self.group);
-        let refuse = |reason: &str| Err(Failure::failed(format!("group {group} is {reason}")));
+        let refuse = |reason: &str| Err(Failure::failed(format!("group {} is {reason}", shell_word(group))));
         let plan = match admin.group_details(group).await?.kind {
             GroupKind::Classic => {
                 return refuse(
@@ -61,7 +63,7 @@ impl Rebalance {
         }
         note(&format!("started {} move(s); the members make them with their next heartbeats", plan.moves.len()));
         if plan.assignor != "load" {
-            let alter = format!("group alter {} --set consumer.assignor=load", shell_word(&self.group));
+            let alter = format!("group alter --set consumer.assignor=load {}", last_argument(&self.group));
             let (assignor, alter) = (&plan.assignor, self.connection.commands().line(&alter));
             note(&format!(
                 "the {assignor} assignor may undo them when the group changes; to keep the load even, run {alter}"

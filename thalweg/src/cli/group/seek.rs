@@ -19,14 +19,14 @@ use crate::cli::select::{Selection, existing};
 use crate::cli::time;
 use crate::text::{printable, shell_word};
 
-/// Without --topic it moves every partition that the group has a stored offset of. Places outside the log become its
-/// nearest end; an offset beyond the end that reads as a date or a Unix time is refused.
 #[derive(Debug, Args)]
+#[command(after_help = "Without --topic, resets every partition with a committed offset. A position outside the log\n\
+                        is clamped. An offset beyond the end that looks like a date or a Unix time is refused.")]
 pub struct Seek {
     group: String,
-    /// earliest, latest, an offset such as 123, +10 or -10 from where it is, a time such as 2026-01-31T12:00 (UTC) or
-    /// @1767225600000 (ms), or that long ago: 90s, 15m, 6h, 2d
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
+    /// earliest, latest, an offset, +10 or -10 from the committed offset, a time (2026-01-31T12:00 in UTC, or
+    /// @1767225600000) or an age (90s, 1h30m, 7d)
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     to: Place,
     /// A topic, or topic:partition,partition; may be repeated
     #[arg(long = "topic", short = 't', value_name = "TOPIC")]
@@ -34,7 +34,7 @@ pub struct Seek {
     /// Show what would change, and change nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
-    /// Do it while members run: fence them, move the offsets, let them join again
+    /// Reset a group that has members; they are fenced and rejoin at the new offsets
     #[arg(long)]
     live: bool,
     #[command(flatten)]
@@ -67,7 +67,7 @@ impl Seek {
         if kind == GroupKind::Share && member_count > 0 && !self.dry_run {
             return Err(Failure::failed(format!(
                 "share group {} has {member_count} member(s); stop them first (--live does not apply to share groups)",
-                self.group
+                shell_word(&self.group)
             )));
         }
         if let Some(group) = group.as_ref().filter(|_| member_count > 0 && !self.live && !self.dry_run) {
@@ -81,7 +81,7 @@ impl Seek {
                 admin.set_share_offsets(&self.group, &offsets).await?;
             } else if member_count > 0 {
                 let fenced = admin.commit_group_offsets_live(&self.group, &offsets).await?;
-                note(&format!("fenced {fenced} member(s); they join again and go on from the new offsets"));
+                note(&format!("fenced {fenced} member(s); they rejoin and resume from the new offsets"));
             } else {
                 let had_members = group.is_some_and(|group| !group.protocol_type.is_empty());
                 let history = GroupHistory { had_members, offsets: &committed };
@@ -108,7 +108,7 @@ impl Seek {
         };
         if partitions.is_empty() {
             let message =
-                format!("group {} has no stored offsets; name what to set with --topic", shell_word(&self.group));
+                format!("group {} has no stored offsets; select a topic with --topic", shell_word(&self.group));
             return Err(Failure::not_found(message));
         }
         let logs = Logs::ask(client, &partitions, self.to, Isolation::ReadUncommitted).await?;
@@ -159,7 +159,7 @@ fn refuse(group: &GroupDescription) -> Failure {
     let clients: BTreeSet<&str> = group.members.iter().map(|member| member.client_id.as_str()).collect();
     let clients: Vec<&str> = clients.into_iter().take(5).collect();
     Failure::failed(format!(
-        "group {} has {} member(s) ({}) that would go on from where they are; stop them, or use --live",
+        "group {} has {} member(s) ({}) that would overwrite the new offsets; stop them, or use --live",
         shell_word(&group.group_id),
         group.members.len(),
         printable(&clients.join(", "))

@@ -20,14 +20,16 @@ use crate::cli::failure::Failure;
 use crate::cli::output::{grouped, note};
 use crate::cli::stop::Stop;
 
-/// Without -G every partition is read from the beginning, and nothing is stored. With -G this is a member of the
-/// group: it shares the partitions, goes on where the group left off, and stores what it has printed.
 #[derive(Debug, Args)]
+#[command(
+    after_help = "Without -G, reads every partition from the beginning and commits nothing. With -G, joins the\n\
+                        group, resumes from its offsets and commits the records that it has printed."
+)]
 pub struct Consume {
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Where to start: beginning, end, 123, -10 (before the end), @time (ms or 2026-01-31T12:00, UTC); with -G only
-    /// beginning or end, and only where the group has stored nothing [default: beginning]
+    /// The start: beginning, end, an offset, -10 (before the end), a time (2026-01-31T12:00 in UTC, or @1767225600000)
+    /// or an age (2h). With -G, beginning or end for partitions without a committed offset [default: beginning]
     #[arg(short, long, value_name = "START", allow_hyphen_values = true)]
     offset: Option<StartPoint>,
     /// The same as -o beginning
@@ -36,17 +38,17 @@ pub struct Consume {
     /// Only this partition; may be repeated
     #[arg(short, long = "partition", alias = "partitions", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "group")]
     partitions: Vec<i32>,
-    /// Stop at what is the end now
+    /// Stop at the current end of each partition
     #[arg(short, long)]
     exit: bool,
-    /// Stop after so many records
+    /// Stop after this many records
     #[arg(short = 'c', visible_short_alias = 'n', long, visible_aliases = ["num", "max-messages"], value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
     /// %s value, %k key, %h headers, %t topic, %p partition, %o offset, %T timestamp, %S %K lengths, %R length as 4
     /// bytes, \n \t \xFF; or json [default: '%s\n']
     #[arg(short, long, value_name = "FORMAT")]
     format: Option<String>,
-    /// Print the key and this before the value
+    /// Print the key and this delimiter before the value
     #[arg(short = 'K', long, value_name = "DELIMITER", conflicts_with_all = ["format", "json"])]
     key_delimiter: Option<String>,
     /// One JSON object a line, as --format json
@@ -55,8 +57,8 @@ pub struct Consume {
     /// Read as a member of this group
     #[arg(short = 'G', visible_short_alias = 'g', long)]
     group: Option<String>,
-    /// How the group shares partitions: what its other members name, in order of preference; may be repeated
-    /// [default: range, cooperative-sticky]. With --protocol consumer: one of uniform, range and load
+    /// Assignors in order of preference; may be repeated [default: range, cooperative-sticky]. With --protocol
+    /// consumer: one of uniform, range and load
     #[arg(long = "assignor", value_name = "NAME", value_parser = assignors(), requires = "group")]
     assignors: Vec<String>,
     /// The group protocol [default: classic]
@@ -68,7 +70,7 @@ pub struct Consume {
     /// Only records of committed transactions
     #[arg(long, alias = "read-committed")]
     committed: bool,
-    /// Say at the end how many records were printed
+    /// Print the number of records at the end
     #[arg(short, long)]
     verbose: bool,
     #[command(flatten)]
@@ -137,6 +139,11 @@ impl Consume {
         if self.group.is_none() && self.partitions.is_empty() {
             self.group = self.connection.take_property("group.id", |id| Ok(id.to_owned()))?;
         }
+        if self.group.is_some() && !self.share && self.protocol.is_none() {
+            self.protocol = self
+                .connection
+                .take_property("group.protocol", |name| <Protocol as clap::ValueEnum>::from_str(name, true))?;
+        }
         if self.offset.is_none() && !self.from_beginning {
             self.offset = self.connection.take_property("auto.offset.reset", str::parse)?;
         }
@@ -193,7 +200,9 @@ impl Consume {
             (None | Some(StartPoint::Beginning | StartPoint::Stored), _) | (Some(_), None) => OffsetReset::Earliest,
             (Some(StartPoint::End), Some(_)) => OffsetReset::Latest,
             (Some(_), Some(_)) => {
-                return Err(Failure::usage("with -G a group's stored offsets count; -o can only be beginning or end"));
+                return Err(Failure::usage(
+                    "with -G the group's offsets apply, and -o can only be beginning or end; see `thalweg group seek --help`",
+                ));
             }
         };
         Ok(ConsumerConfig {

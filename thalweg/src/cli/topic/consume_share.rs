@@ -14,6 +14,7 @@ use crate::cli::failure::Failure;
 use crate::cli::group::Progress;
 use crate::cli::output::note;
 use crate::cli::stop::Stop;
+use crate::text::last_argument;
 
 pub(super) struct Worker<'a> {
     pub(super) client: &'a Client,
@@ -33,10 +34,11 @@ impl Worker<'_> {
         commands: &Commands,
     ) -> Result<(), Failure> {
         let (admin, group) = (self.client.admin(), self.group);
+        let name = shell_word(group);
         let is_new = match admin.group_details(group).await.map(|details| details.kind) {
             Ok(GroupKind::Share) => false,
             Ok(kind @ (GroupKind::Classic | GroupKind::Consumer)) => {
-                let message = format!("group {group} is a {} group; leave out --share, or use another id", kind.name());
+                let message = format!("group {name} is a {} group; leave out --share, or use another id", kind.name());
                 return Err(Failure::failed(message));
             }
             // The hidden topic belongs to another member, so the group exists.
@@ -48,9 +50,9 @@ impl Worker<'_> {
         let reset = reset.map(|start| (RESET, if start == StartPoint::End { "latest" } else { "earliest" }));
         for (key, value) in reset.into_iter().chain(is_committed.then_some((ISOLATION, "read_committed"))) {
             if self.setting(key, value, is_new).await?.as_deref() != Some(value) {
-                let alter = commands.line(&format!("group alter {} --set {key}={value}", shell_word(group)));
+                let alter = commands.line(&format!("group alter --set {key}={value} {}", last_argument(group)));
                 return Err(Failure::failed(format!(
-                    "group {group} has another {key}; to change it for all members, run {alter}"
+                    "group {name} has another {key}; to change it for all members, run {alter}"
                 )));
             }
         }
@@ -74,7 +76,7 @@ impl Worker<'_> {
             return Ok(entry.value);
         }
         admin.alter_configs(&resource, &[ConfigChange::Set(key.to_owned(), wanted.to_owned())], false).await?;
-        note(&format!("group {} is new: set {key}={wanted}", self.group));
+        note(&format!("group {} is new: set {key}={wanted}", shell_word(self.group)));
         Ok(Some(wanted.to_owned()))
     }
 

@@ -37,14 +37,14 @@ pub enum TopicCommand {
     /// Change a topic's configuration
     #[command(alias = "alter-config")]
     Alter(alter::Alter),
-    /// Give a topic more partitions
+    /// Add partitions to a topic
     AddPartitions(add_partitions::AddPartitions),
     /// Delete a topic's oldest records
     #[command(alias = "trim-prefix")]
     Trim(trim::Trim),
     /// Compact a topic now
     Compact(compact::Compact),
-    /// Show each segment with the rule that holds it
+    /// Show why retention keeps each segment
     WhyKept(why_kept::WhyKept),
     /// Delete topics with their records
     Delete(delete::Delete),
