@@ -43,6 +43,13 @@ pub fn fetch_allowance(services: &Services, cx: &RequestContext) -> usize {
         .unwrap_or(usize::MAX)
 }
 
+/// How long the consumers that share this one's quota must still pause.
+pub fn fetch_debt(services: &Services, cx: &RequestContext) -> Duration {
+    let key = QuotaKey::ConsumerByteRate;
+    with_limit(services, cx, key, |buckets, limit| buckets.charge(services.clock.mono(), limit, 0.0))
+        .unwrap_or_default()
+}
+
 /// Tells the client of its pause, if the response has a field for it.
 pub fn throttled<M: Message>(mut response: M, muted_until: Option<Instant>) -> M {
     if let Some(field) = response.throttle_time_ms_mut() {

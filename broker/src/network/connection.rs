@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
-use thalweg_model::NodeId;
+use thalweg_model::{ErrorCode, NodeId};
 use thalweg_security::subject::Subject;
 use thalweg_wire::ApiKey;
 use thalweg_wire::header::{self, RequestError, RequestHeader};
@@ -334,7 +334,9 @@ impl Connection {
         self.services.metrics.count_request(key);
         let is_fetch = throttle::is_fetch(key);
         let muted_until = if is_fetch { None } else { self.throttle.charge_request(&self.services, &cx, bytes.len()) };
-        let mut reply = {
+        let mut reply = if key == ApiKey::Fetch && self.throttle.defers_fetch(&self.services, &cx, &body) {
+            api::data::fetch::encode(&cx, api::data::fetch::refused(ErrorCode::None))?
+        } else {
             let (services, follower, arrived) = (Arc::clone(&self.services), &mut self.follower, Notify::new());
             let answer = async {
                 match key {

@@ -7,13 +7,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use thalweg_model::quota::QuotaKey;
 use thalweg_wire::ApiKey;
 use thalweg_world::send::Part;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
+use crate::api::data::replica_fetch;
 use crate::api::services::Services;
 use crate::api::{Reply, RequestContext, quotas};
 use crate::machine::quota::QuotaTable;
@@ -26,6 +27,7 @@ pub(super) struct Throttle {
     muted_until: Option<Instant>,
     /// The quotas that caused the mute.
     table: Weak<QuotaTable>,
+    has_fetched: bool,
     pub busy: Arc<BusyTime>,
 }
 
@@ -47,6 +49,13 @@ impl Throttle {
     pub fn charge_request(&mut self, services: &Services, cx: &RequestContext, frame_bytes: usize) -> Option<Instant> {
         let is_produce = cx.header.api_key == ApiKey::Produce;
         self.charge(services, cx, is_produce.then_some((QuotaKey::ProducerByteRate, frame_bytes as u64)))
+    }
+
+    /// Whether a Fetch gets no records, so that a consumer gains nothing by reconnecting. Later ones have waited for their turn.
+    pub fn defers_fetch(&mut self, services: &Services, cx: &RequestContext, body: &Bytes) -> bool {
+        !std::mem::replace(&mut self.has_fetched, true)
+            && quotas::fetch_debt(services, cx) > FIRST_FETCH_DEBT_MAX
+            && cx.decode(body).is_ok_and(|request| replica_fetch::follower(&request).is_none())
     }
 
     /// Counts a consumer's fetch, and writes the pause into its response.
@@ -155,12 +164,12 @@ impl Stopwatch {
 
 /// Whether the API's responses count toward `consumer_byte_rate`.
 pub(super) fn is_fetch(key: ApiKey) -> bool {
-    key == ApiKey::Fetch || key.code() == SHARE_FETCH
+    matches!(key, ApiKey::Fetch | ApiKey::ShareFetch)
 }
 
 fn current_table(services: &Services) -> Weak<QuotaTable> {
     services.next_image().quotas.as_ref().map(Arc::downgrade).unwrap_or_default()
 }
 
-const SHARE_FETCH: i16 = 78;
+const FIRST_FETCH_DEBT_MAX: Duration = Duration::from_secs(1);
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -78,8 +78,9 @@ fn a_consumer_gets_one_batch_and_a_pause_while_followers_copy_everything() {
     for version in [4, 11, 12, 17] {
         let mut conn = Conn::open(&format!("{}:{}", leader.host, leader.port));
         let response = Fetch { version, ..Fetch::default() }.call(&mut conn, "t", &[(0, 0)]);
-        let records = response.responses[0].partitions[0].records.as_ref().unwrap();
-        assert_eq!(thalweg_tests::batch::read_values(records).len(), 1);
+        let records = response.responses.iter().flat_map(|topic| &topic.partitions[0].records);
+        let values = records.flat_map(|records| thalweg_tests::batch::read_values(records));
+        assert_eq!(values.count(), usize::from(version == 4), "a reconnect gets no more records");
         assert!(response.throttle_time_ms > 100_000, "{}", response.throttle_time_ms);
         // A muted connection is released when its client leaves.
         conn.shutdown_write();

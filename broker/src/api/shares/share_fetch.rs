@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::acknowledgements::{Exchange, WRITE_TIMEOUT};
 use super::acquisition::{self, Budget, Delivery};
 use crate::api::context::RequestContext;
+use crate::api::quotas;
 use crate::api::services::Services;
 use crate::cluster::share_client::Failure;
 use crate::machine::share_partition::{Demand, SharePartition};
@@ -20,7 +21,8 @@ use crate::machine::share_sessions::{FINAL_EPOCH, INITIAL_EPOCH, PartitionId};
 use crate::partition::delayed_fetch::DelayedFetch;
 use crate::share::queue::Queue;
 
-pub async fn handle(services: &Services, cx: &RequestContext, request: ShareFetchRequest) -> ShareFetchResponse {
+pub async fn handle(services: &Services, cx: &RequestContext, mut request: ShareFetchRequest) -> ShareFetchResponse {
+    request.max_bytes = request.max_bytes.min(quotas::fetch_allowance(services, cx).try_into().unwrap_or(i32::MAX));
     fetch(services, cx, &request).await.unwrap_or_else(|(code, message)| ShareFetchResponse {
         error_code: code.code(),
         error_message: Some(message),
