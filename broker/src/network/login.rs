@@ -223,6 +223,11 @@ impl<'a> Login<'a> {
         let validator = authenticator.tokens.as_ref().expect("a listener that offers OAUTHBEARER has a validator");
         let grant = match validator.validate(token, &self.services.clock, &authenticator.pool).await? {
             Ok(grant) => grant,
+            Err(TokenError::UnknownKey) if !validator.has_keys() => {
+                // Clients retry after a disconnect, but not after a refusal.
+                self.refusal = None;
+                return Err(LoginError::Refused("the broker has no keys from the JWKS"));
+            }
             Err(cause) => {
                 // The log gets this cause even if the client never acknowledges it.
                 let _ = timeout(ACKNOWLEDGEMENT_TIMEOUT, self.challenge_with_error(cx)).await;

@@ -51,6 +51,10 @@ impl TokenValidator {
         Ok(Arc::new(TokenValidator { settings, loaded, reload_wanted: Notify::new() }))
     }
 
+    pub fn has_keys(&self) -> bool {
+        !self.loaded.borrow().keys.is_empty()
+    }
+
     pub fn clock_skew(&self) -> Duration {
         self.settings.rules.clock_skew
     }

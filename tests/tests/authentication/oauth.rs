@@ -8,7 +8,7 @@ use std::{fs, thread};
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use kafka_protocol::messages::SaslAuthenticateResponse;
+use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use serde_json::json;
 use thalweg_client::{SaslMechanism, TokenSource};
 use thalweg_tests::batch::now_ms;
@@ -169,6 +169,13 @@ fn unknown_keys_share_a_reload_and_known_ones_outlast_an_outage() {
     let secured = node(&mock.url);
     secured.until_logged("the JWKS cannot be loaded");
     let (address, [known, unknown]) = (&secured.sasl, ["a", "b"].map(|id| issuer.token("RS256", id, "orders", 600)));
+    let mut early = Conn::open(address);
+    handshake(&mut early, 1, "OAUTHBEARER");
+    early.send(
+        2,
+        &SaslAuthenticateRequest::default().with_auth_bytes(format!("n,,\x01auth=Bearer {known}\x01\x01").into()),
+    );
+    assert!(early.receive_frame().is_none(), "a broker without keys sends no refusal");
     mock.serve(Some(issuer.jwks("a")));
     assert!(is_admitted(address, &known));
     thread::scope(|scope| {
