@@ -134,7 +134,7 @@ impl Group {
         self.upsert(cx.state, &id, joiner.profile, Some(joiner.subscription))?;
         self.assign_if_due(cx);
         let member = self.members.get_mut(&id).ok_or_else(|| unknown_member(&self.header.group_id, &id))?;
-        member.reconcile(self.header.assignment_epoch, Some(&joiner.owned), &mut self.taken);
+        member.reconcile(self.header.assignment_epoch, true, Some(&joiner.owned), &mut self.taken);
         if member.revoking.is_empty() {
             member.rebalance_deadline = None;
         }

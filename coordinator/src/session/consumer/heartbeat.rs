@@ -71,7 +71,7 @@ impl Group {
         member.settings = settings;
         member.catalog_version = Some(catalog_version);
         member.epoch = member.epoch.max(epoch);
-        let step = member.reconcile(self.header.assignment_epoch, reported.as_ref(), &mut self.taken);
+        let step = member.reconcile(self.header.assignment_epoch, epoch == 0, reported.as_ref(), &mut self.taken);
         if member.epoch != epoch {
             member.previous_epoch = epoch;
         }

@@ -98,7 +98,13 @@ impl Member {
     /// Takes one step towards the target: the member first gives up partitions, and then gets the free ones.
     ///
     /// `reported` is what the member says it owns, and `taken` what all members own.
-    pub fn reconcile(&mut self, target_epoch: i32, reported: Option<&BTreeSet<Tp>>, taken: &mut BTreeSet<Tp>) -> Step {
+    pub fn reconcile(
+        &mut self,
+        target_epoch: i32,
+        is_joining: bool,
+        reported: Option<&BTreeSet<Tp>>,
+        taken: &mut BTreeSet<Tp>,
+    ) -> Step {
         let mut step = Step::default();
         if !self.revoking.is_empty() {
             if !self.release(reported, taken) {
@@ -109,6 +115,10 @@ impl Member {
             self.epoch = target_epoch.min(self.epoch.saturating_add(1));
         }
         step.has_new_assignment = self.revoke_surplus();
+        // This report predates the revocation. If it lacks assigned partitions, the client may still be taking them and the revoked
+        // ones. It will report again, because its new assignment differs from the report.
+        let is_settled = |reported: &&BTreeSet<Tp>| is_joining || self.assigned.keys().all(|tp| reported.contains(tp));
+        let reported = reported.filter(is_settled);
         if step.has_new_assignment && !self.release(reported, taken) {
             return step;
         }

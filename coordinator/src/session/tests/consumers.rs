@@ -163,6 +163,19 @@ fn a_removed_member_returns_at_a_new_epoch_even_within_the_assignment_interval()
     assert!(leader.send_heartbeat(beat("a", 0)).member_epoch > a);
 }
 
+/// librdkafka sends such a report while it resolves the names of a new assignment.
+#[test]
+fn a_report_from_before_an_assignment_was_taken_releases_nothing() {
+    let mut leader = start(4);
+    let a = leader.send_heartbeat(beat("a", 0)).member_epoch;
+    leader.pass_ms(100);
+    let b = leader.send_heartbeat(beat("b", 0)).member_epoch;
+    let kept = leader.send_heartbeat(ConsumerHeartbeat { owned: Some(PartitionSets::default()), ..beat("a", a) });
+    assert_eq!((size(&kept), size(&leader.send_heartbeat(beat("b", b)))), (2, 0));
+    leader.send_heartbeat(ConsumerHeartbeat { owned: kept.assignment, ..beat("a", a) });
+    assert_eq!(size(&leader.send_heartbeat(beat("b", b))), 2);
+}
+
 #[test]
 fn a_deleted_topic_is_revoked() {
     let mut leader = start(4);
