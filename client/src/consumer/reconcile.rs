@@ -19,12 +19,18 @@ impl Consumer {
             let (owned, target) = (&inner.state.owned, &inner.state.target);
             (inner.state.epoch, (owned != target).then(|| (inner.named(owned), inner.named(target))))
         };
-        if let Some((owned, target)) = change.filter(|(owned, target)| owned != target) {
+        if let Some((owned, mut target)) = change.filter(|(owned, target)| owned != target) {
             self.give_up(owned.into_iter().filter(|(id, _)| !target.contains_key(id)).collect()).await;
+            {
+                // The coordinator may have withdrawn a new partition meanwhile, and given it to another member.
+                let mut inner = member.lock();
+                let state = &inner.state;
+                target.retain(|id, _| state.owned.contains(id) || (!state.is_lost && state.target.contains(id)));
+                inner.set_owned(target.clone());
+            }
             let added: BTreeSet<TopicPartition> =
                 target.values().filter(|tp| !self.positions.contains(tp)).cloned().collect();
             self.positions.assign(target.values().map(|tp| (tp.clone(), Start::Committed)));
-            member.lock().set_owned(target);
             member.due.notify_one();
             self.tell(Rebalance::Assigned(added));
         }

@@ -54,7 +54,8 @@ impl MemberState {
 
     pub(crate) fn next_heartbeat(&mut self) -> Option<Heartbeat> {
         let subscription = self.subscription.as_ref().filter(|_| !self.is_lost)?;
-        let full = (!self.is_in_sync).then(|| (subscription.clone(), self.owned.clone()));
+        // A poll may take up the target while this heartbeat is in flight.
+        let full = (!self.is_in_sync).then(|| (subscription.clone(), &self.owned | &self.target));
         self.is_in_sync = true;
         Some(Heartbeat { epoch: self.epoch, full })
     }
@@ -62,6 +63,8 @@ impl MemberState {
     pub(crate) fn on_response(&mut self, epoch: i32, assignment: Option<PartitionIds>) {
         self.epoch = epoch;
         if let Some(assignment) = assignment {
+            // The coordinator waits for a report even if the application never took the partition up.
+            self.is_in_sync &= self.target.difference(&assignment).all(|partition| self.owned.contains(partition));
             self.target = assignment;
         }
     }
@@ -137,6 +140,16 @@ mod tests {
         assert_eq!((member.next_heartbeat(), member.revocation_count), (full(3, &[0, 1]), 0));
         member.set_owned(ids(&[0]));
         assert_eq!((member.next_heartbeat(), member.revocation_count), (full(3, &[0]), 1));
+    }
+
+    #[test]
+    fn a_partition_that_comes_and_goes_between_two_polls_is_claimed_and_then_released() {
+        let mut member = owner_of_two();
+        member.on_response(4, Some(ids(&[0, 1, 2])));
+        member.on_error(None);
+        assert_eq!(member.next_heartbeat(), full(4, &[0, 1, 2]));
+        member.on_response(4, Some(ids(&[0, 1])));
+        assert_eq!(member.next_heartbeat(), full(4, &[0, 1]));
     }
 
     #[test]
