@@ -54,6 +54,8 @@ pub struct ShareConsumer {
     names: BTreeMap<TopicId, TopicName>,
     /// When a broker that reported an error is asked again.
     retry_at: BTreeMap<NodeId, Instant>,
+    /// Rotates the order in which brokers are asked.
+    turn: usize,
     metadata_refresh: JoinSet<()>,
     ready: Vec<ShareRecord>,
     lock_duration: Option<Duration>,
@@ -70,6 +72,7 @@ pub struct ShareConfig {
     /// The most records that one fetch acquires from one broker. They should be processed within the lock duration.
     pub record_count_max: i32,
     /// Whether a fetch may exceed `record_count_max` to end at a batch boundary, which saves sending a batch twice.
+    /// If not, the brokers are also asked one at a time, so that no record is acquired beyond those that a poll returns.
     pub acquires_whole_batches: bool,
     /// How long a broker waits for records.
     pub fetch_wait: Duration,
@@ -120,6 +123,7 @@ impl ShareConsumer {
             requests: JoinSet::new(),
             names: BTreeMap::new(),
             retry_at: BTreeMap::new(),
+            turn: rand::random::<u16>().into(),
             metadata_refresh: JoinSet::new(),
             ready: Vec::new(),
             lock_duration: None,
@@ -249,12 +253,25 @@ impl ShareConsumer {
 
     fn send_fetches(&mut self) {
         self.retry_at.retain(|_, at| *at > Instant::now());
-        for (node, wanted) in self.assignment_by_leader() {
+        let mut leaders: Vec<_> = self.assignment_by_leader().into_iter().collect();
+        let (leader_count, is_serial) = (leaders.len().max(1), !self.config.acquires_whole_batches);
+        leaders.rotate_left(self.turn % leader_count);
+        // A broker without records must not delay the others for long.
+        let wait = if is_serial && leader_count > 1 {
+            self.config.fetch_wait.min(SERIAL_WAIT)
+        } else {
+            self.config.fetch_wait
+        };
+        for (node, wanted) in leaders {
+            if is_serial && !self.requests.is_empty() {
+                break;
+            }
+            self.turn = self.turn.wrapping_add(1);
             let session = self.sessions.entry(node).or_default();
             if session.in_flight.is_some() || self.retry_at.contains_key(&node) || !session.can_fetch(&wanted) {
                 continue;
             }
-            let (client, lane, wait) = (self.client.clone(), Lane::Fetch(self.owner), self.config.fetch_wait);
+            let (client, lane) = (self.client.clone(), Lane::Fetch(self.owner));
             let request = ShareFetchRequest {
                 group_id: Some(self.config.group_id.clone()),
                 member_id: Some(self.member.id.clone()),
@@ -393,4 +410,5 @@ fn as_fetch_response(response: ShareAcknowledgeResponse) -> ShareFetchResponse {
 }
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const SERIAL_WAIT: Duration = Duration::from_millis(50);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,6 +1,7 @@
 //! Share groups.
 
 use thalweg_client::{Acknowledge, ErrorCode, ShareConfig, ShareConsumer, ShareRecord};
+use thalweg_tests::{Cli, Cluster};
 
 use crate::{Fixture, PATIENCE, eventually};
 
@@ -65,6 +66,21 @@ async fn after_a_crash_only_unconfirmed_records_are_delivered_again() {
     worker.acknowledge(&again[0], Acknowledge::Accept);
     worker.close().await.unwrap();
     fixture.assert_lag(0);
+}
+
+/// A job that is acquired from a second broker and not printed would be out of attempts after two runs.
+#[test]
+fn consume_with_a_count_acquires_only_what_it_prints() {
+    let cluster = Cluster::start(3, &[]);
+    let cli = Cli::at(&cluster.addrs());
+    cli.ok("topic create t -p 3 -r 1");
+    cli.ok("group alter g --set share.delivery.count.limit=2 --set share.auto.offset.reset=earliest");
+    for partition in 0..3 {
+        cli.ok_with(&format!("topic produce t -p {partition}"), format!("{partition}\n").as_bytes());
+    }
+    let mut printed = [(); 3].map(|()| cli.ok("topic consume t -G g --share -c 1 -e").out);
+    printed.sort();
+    assert_eq!(printed, ["0\n", "1\n", "2\n"]);
 }
 
 #[test]
