@@ -5,7 +5,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use axum::extract::{Query, Request};
-use axum::http::{Method, StatusCode};
+use axum::http::{Method, StatusCode, Uri};
+use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -92,11 +93,16 @@ impl CommandLine {
     }
 }
 
-impl Parameters {
-    pub async fn read(request: Request, bytes_max: usize) -> Result<Parameters> {
+/// Parameters that have arrived and are not parsed yet.
+pub enum Input {
+    Query(Uri),
+    Body(Bytes),
+}
+
+impl Input {
+    pub async fn read(request: Request, bytes_max: usize) -> Result<Input> {
         if request.method() == Method::GET {
-            let query = Query::try_from_uri(request.uri()).map_err(|error| ApiError::invalid(error.body_text()))?;
-            return Ok(Parameters(query.0));
+            return Ok(Input::Query(request.uri().clone()));
         }
         if !guard::is_json(request.headers()) {
             return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "send Content-Type: application/json"));
@@ -110,10 +116,45 @@ impl Parameters {
             .await
             .map_err(|_| ApiError::new(StatusCode::REQUEST_TIMEOUT, "the body did not arrive within 10 s"))?
             .map_err(|_| ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, too_large))?;
+        Ok(Input::Body(body))
+    }
+
+    /// `items_max` bounds the memory: a parsed item can be a hundred times as large as its text.
+    pub fn parse(self, items_max: usize) -> Result<Parameters> {
+        let body = match self {
+            Input::Body(body) => body,
+            Input::Query(uri) => {
+                let query = Query::try_from_uri(&uri).map_err(|error| ApiError::invalid(error.body_text()))?;
+                return Ok(Parameters(query.0));
+            }
+        };
+        if item_count(&body) > items_max {
+            return Err(ApiError::new(
+                StatusCode::PAYLOAD_TOO_LARGE,
+                format!("the body has more than {items_max} items"),
+            ));
+        }
         let invalid = |error| ApiError::invalid(format!("the body is not a JSON object: {error}"));
         serde_json::from_slice(&body).map(Parameters).map_err(invalid)
     }
+}
 
+/// Counts the brackets and commas that start an item.
+fn item_count(json: &[u8]) -> usize {
+    let (mut count, mut is_in_string, mut is_escaped) = (0, false, false);
+    for byte in json {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => is_in_string = !is_in_string,
+            b'{' | b'[' | b',' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
+}
+
+impl Parameters {
     pub fn value(&mut self, name: &str) -> Value {
         self.0.remove(name).unwrap_or_default()
     }
@@ -139,9 +180,6 @@ impl Parameters {
     pub fn list(&mut self, name: &str) -> Result<Vec<String>> {
         match self.value(name) {
             Value::Null => Ok(Vec::new()),
-            Value::Array(items) if items.len() > LIST_ITEMS_MAX => {
-                Err(ApiError::invalid(format!("{name} has more than {LIST_ITEMS_MAX} items")))
-            }
             Value::Array(items) => items.into_iter().map(|item| scalar(name, item)).collect(),
             single => Ok(vec![scalar(name, single)?]),
         }
@@ -163,4 +201,3 @@ fn scalar(name: &str, value: Value) -> Result<String> {
 }
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
-const LIST_ITEMS_MAX: usize = 1_000;

@@ -32,7 +32,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use self::call::{Call, Parameters};
+use self::call::{Call, Input};
 use self::error::{ApiError, Result};
 use self::sessions::{Link, Sessions};
 pub use self::settings::ConsoleSection;
@@ -132,8 +132,9 @@ impl Console {
             _ => {}
         }
         let route = api::find(request.method(), path)?;
+        let has_plan = path == "rebalance/apply";
         let permit = acquire(&self.calls).await?;
-        let parameters = Parameters::read(request, BODY_BYTES_MAX).await?;
+        let input = Input::read(request, BODY_BYTES_MAX).await?;
         let call = async move |console: &Console| {
             console.upstream.check_peer(login.as_ref(), peer.ip())?;
             let flags = console.upstream.flags(login.as_ref(), &host)?;
@@ -143,6 +144,11 @@ impl Console {
                     Some(link) => link,
                     None => Link::new(console.upstream.connect(login.as_ref()).await?),
                 };
+                if has_plan {
+                    // Only a user with rights on the cluster may make the node parse a large document.
+                    link.client.admin().explain_any_broker().await?;
+                }
+                let parameters = input.parse(if has_plan { PLAN_ITEMS_MAX } else { ITEMS_MAX })?;
                 let mut call = Call { link, parameters, flags };
                 let reply = route.run(&mut call).await;
                 console.sessions().return_link(token.clone(), call.link);
@@ -158,11 +164,15 @@ impl Console {
     }
 
     async fn log_in(self: Arc<Self>, peer: SocketAddr, request: Request) -> Result<Response> {
-        let mut parameters = Parameters::read(request, LOGIN_BYTES_MAX).await?;
+        let attempt = self.sessions().begin_login(peer.ip()).ok_or_else(|| {
+            ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too many logins from this address are in progress")
+        })?;
+        let mut parameters = Input::read(request, LOGIN_BYTES_MAX).await?.parse(ITEMS_MAX)?;
         let (user, password) = (parameters.required("user")?, parameters.required("password")?);
         parameters.finish()?;
         let permit = acquire(&self.logins).await?;
         let log_in = async move |console: &Console| {
+            let _attempt = attempt;
             let principal = format!("User:{user:.64}");
             let (login, client) = console.upstream.log_in(&user, &password).await.inspect_err(|error| {
                 if error.status == StatusCode::UNAUTHORIZED {
@@ -222,6 +232,8 @@ async fn acquire(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit> {
 const CALLS_MAX: usize = 16;
 const LOGINS_MAX: usize = 2;
 const BODY_BYTES_MAX: usize = 4 << 20;
+const ITEMS_MAX: usize = 1_000;
+const PLAN_ITEMS_MAX: usize = 300_000;
 const LOGIN_BYTES_MAX: usize = 8 << 10;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,6 +1,8 @@
 //! Logins and their idle Kafka connections. Both are bounded in number and age.
 
 use std::collections::{HashMap, VecDeque};
+use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use thalweg_client::{Client, Consumer};
@@ -16,6 +18,8 @@ pub struct Sessions {
     sessions: HashMap<Token, Session>,
     /// Least recently used first.
     idle: VecDeque<(Token, Link)>,
+    /// Each login in progress holds a clone.
+    attempts: HashMap<IpAddr, Arc<()>>,
 }
 
 struct Session {
@@ -39,6 +43,13 @@ impl Link {
 }
 
 impl Sessions {
+    /// The login counts until the result is dropped. `None` if `peer` has too many, which would fill the queue for others.
+    pub fn begin_login(&mut self, peer: IpAddr) -> Option<Arc<()>> {
+        self.attempts.retain(|_, attempt| Arc::strong_count(attempt) > 1);
+        let attempt = self.attempts.entry(peer).or_default();
+        (Arc::strong_count(attempt) <= LOGINS_PER_ADDRESS_MAX).then(|| Arc::clone(attempt))
+    }
+
     /// At a limit, ends the least recently used session: the user's own if the limit is the user's.
     pub fn start(&mut self, login: Login, now: Instant) -> Token {
         let is_own = |session: &Session| session.login.user == login.user;
@@ -84,6 +95,7 @@ impl Sessions {
     }
 }
 
+const LOGINS_PER_ADDRESS_MAX: usize = 4;
 const SESSIONS_MAX: usize = 256;
 const SESSIONS_PER_USER_MAX: usize = 16;
 const IDLE_MAX: Duration = Duration::from_secs(30 * 60);

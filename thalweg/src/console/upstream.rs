@@ -123,7 +123,16 @@ impl Upstream {
 
     pub async fn connect(&self, login: Option<&Login>) -> Result<Client> {
         let security = login.map_or_else(|| self.transport(), |login| Ok(login.security.clone()))?;
-        self.dial(&self.addresses()?, security).await.map_err(|error| self.explain(error))
+        let client = self.dial(&self.addresses()?, security).await.map_err(|error| self.explain(error))?;
+        // Without a broker, `check_peer` cannot read the ACLs.
+        if self.own().is_none() {
+            match client.admin().acls(&Default::default()).await {
+                Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {}
+                Err(error) if error.code() != Some(ErrorCode::ClusterAuthorizationFailed) => return Err(error.into()),
+                _ => return Err(ApiError::forbidden(format!("the cluster uses ACLs; {USE_BROKER}"))),
+            }
+        }
+        Ok(client)
     }
 
     /// # Errors
