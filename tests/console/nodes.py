@@ -44,13 +44,14 @@ class Node:
         self.url = f"http://127.0.0.1:{self.port}/"
         self.directory = tempfile.TemporaryDirectory(prefix="thalweg-")
         self.log = Path(self.directory.name, "log")
-        self.tls = None
 
     def start(self, *flags, verb="start", host="127.0.0.1"):
         words = [BINARY, verb, "--data-dir", "data", "--http", f"{host}:{self.port}", *flags]
         words += ["--stop-with-parent"] if verb == "start" else []
         with self.log.open("w") as log:
-            self.process = subprocess.Popen(words, cwd=self.directory.name, stdin=subprocess.PIPE, stdout=log, stderr=log)
+            # `dev --secure` saves a profile.
+            environment = {**os.environ, "XDG_CONFIG_HOME": self.directory.name}
+            self.process = subprocess.Popen(words, cwd=self.directory.name, env=environment, stdin=subprocess.PIPE, stdout=log, stderr=log)
         return self
 
     def wait(self):
@@ -78,8 +79,7 @@ class Node:
 
     def request(self, path, body=None, headers=None, source="127.0.0.1"):
         """Returns the response, with its body as `text`. A body makes it a POST."""
-        kind, tls = (http.client.HTTPSConnection, {"context": self.tls}) if self.tls else (http.client.HTTPConnection, {})
-        connection = kind("127.0.0.1", self.port, timeout=90, source_address=(source, 0), **tls)
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=90, source_address=(source, 0))
         method, content = ("GET", None) if body is None else ("POST", json.dumps(body))
         connection.request(method, path, content, {"Content-Type": "application/json", **(headers or {})})
         response = connection.getresponse()

@@ -59,6 +59,11 @@ class Api(unittest.TestCase):
         self.assertEqual(self.node.status("topic/produce", {"topic": "missing", "value": "x"}), 404)
         self.assertEqual(self.node.api("topic/consume", {"topic": "kept"})["data"]["records"], [])
 
+    def test_the_items_of_a_body_are_limited_but_not_those_in_a_string(self):
+        items = [{"": 0}] * 2_000
+        for value, status in [(items, 413), (json.dumps(items), 200)]:
+            self.assertEqual(self.node.status("topic/produce", {"topic": "kept", "value": value, "dry_run": True}), status)
+
     def test_shown_commands_do_the_same_when_pasted(self):
         node, text = self.node, "-it's $HOME\n`x`"
         node.paste(node.api("topic/create", {"topic": "--help", "dry_run": True})["command"])
@@ -102,12 +107,20 @@ class Api(unittest.TestCase):
         self.assertTrue(pages[0]["partial"])
         self.assertEqual(sum(page["scanned"] for page in pages), 801)
 
-    def test_a_coordinator_without_a_broker_serves_the_console(self):
+    def separate_roles(self, *flags):
         coordinator, broker = Node(), Node()
         self.addCleanup(coordinator.start("--roles", "coordinator", "--coordinator-listen", coordinator.grpc).kill)
         self.assertEqual(coordinator.wait().status("session"), 503)
-        self.addCleanup(broker.start("--roles", "broker", "--coordinators", coordinator.grpc, "--listen", broker.kafka).kill)
-        broker.wait().cli("topic", "produce", "t", stdin="a\nb\nc\n")
+        self.addCleanup(broker.start("--roles", "broker", "--coordinators", coordinator.grpc, "--listen", broker.kafka, *flags).kill)
+        return coordinator, broker.wait()
+
+    def test_a_coordinator_without_a_broker_refuses_a_cluster_with_acls(self):
+        coordinator, _ = self.separate_roles("--set", "authorizer.enable=true")
+        self.assertEqual(coordinator.status("topic/list"), 403)
+
+    def test_a_coordinator_without_a_broker_serves_the_console(self):
+        coordinator, broker = self.separate_roles()
+        broker.cli("topic", "produce", "t", stdin="a\nb\nc\n")
         commit(broker, "g", "t", [1])
         self.assertEqual([sample["records"] for sample in coordinator.api("group/lag-history", group="g")["data"]][:1], [2])
 

@@ -1,11 +1,12 @@
 """Secured nodes. Their private listener has a super user, so any request with the node's rights would succeed."""
 
 import re
+import socket
 import unittest
 from pathlib import Path
 
 from browser import Keys, shared_browser
-from nodes import commit, start_cluster, until
+from nodes import Node, commit, start_cluster, until
 
 PASSWORD = "correct horse"
 
@@ -37,6 +38,15 @@ class Login(unittest.TestCase):
             for headers in [{}, ended]:
                 self.assertEqual(self.node.status(route, {} if method == "POST" else None, headers), 401, route)
 
+    def test_one_address_cannot_block_the_logins_of_others(self):
+        head = b"POST /api/v1/login HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 9\r\n"
+        for _ in range(4):
+            stalled = self.enterContext(socket.create_connection(("127.0.0.1", self.node.port), 60, ("127.0.0.3", 0)))
+            stalled.sendall(head + b"Expect: 100-continue\r\n\r\n")
+            self.assertIn(b"100 Continue", stalled.recv(100))
+        self.assertEqual(self.node.status("login", {}, source="127.0.0.3"), 429)
+        self.log_in("alice")
+
     def test_the_acls_of_the_user_apply(self):
         node, admin, alice = self.node, self.log_in("admin"), self.log_in("alice")
         for user, lag in [(admin, 2), (alice, 1)]:
@@ -62,6 +72,18 @@ class Login(unittest.TestCase):
         local = self.log_in("local")
         for source, status in [("127.0.0.1", 200), ("127.0.0.2", 403)]:
             self.assertEqual(self.node.status("topic/consume", {"topic": "secret"}, local, source=source), status)
+
+    def test_a_node_with_only_tls_serves_the_console_beyond_loopback(self):
+        page, node = shared_browser(), Node()
+        self.addCleanup(node.start("--secure", "--listen", node.kafka, verb="dev", host="0.0.0.0").kill)
+        until(lambda: re.search("web console +https://", node.log.read_text()), node.log.read_text)
+        password = Path(node.directory.name, "data/security/admin.password")
+        node.url = node.url.replace("http:", "https:")
+        page.open(node)
+        page.type(user="admin", password=password.read_text().strip() + Keys.ENTER)
+        page.see("The cluster is healthy", "In sync")
+        page.check("secure-overview")
+        node.paste(f"{page.text('.command code').splitlines()[0]} --sasl-password-file {password}")
 
     def test_pages_show_what_the_user_may_see(self):
         page = shared_browser()

@@ -85,6 +85,10 @@ class Pages(unittest.TestCase):
         page.type(key="", start="Of", offset="68" + Keys.ENTER)
         page.driver.refresh()
         page.see("5 records, oldest first")
+        page.type(start="T")
+        page.run("document.querySelector('[name=time]').value = '2999-01-01T00:00'")
+        page.press("Search")
+        page.see("0 records, oldest first", "@3247")
         page.press("Live tail")
         page.see("73 records")
         page.press("Produce a record")
@@ -123,7 +127,20 @@ class Pages(unittest.TestCase):
         page.confirm("Reset")
         page.see("1,234", within=".stats")
 
-    def test_5_an_open_transaction_shows_its_partitions(self):
+    def test_5_consumer_and_share_groups_show_their_type_and_lag(self):
+        page, node = self.browser, self.node
+        node.cli("topic", "create", "tasks", "-p1", "-r3")
+        node.cli("topic", "produce", "tasks", stdin="x\n" * 50)
+        node.cli(*"topic consume tasks -G modern --protocol consumer -c 7".split())
+        node.cli(*"topic consume tasks -G workers --share -o beginning -c 9".split())
+        for group, texts in {"modern": ["Consumer", "Lag in records\n43", "Epoch"], "workers": ["Share", "Waiting\n41"]}.items():
+            page.open(node, "groups", group)
+            page.see(*texts)
+            page.check(f"group-{group}")
+        page.keys("gg")
+        page.see("Consumer\t43", "Share\t41")
+
+    def test_6_an_open_transaction_shows_its_partitions(self):
         page = self.browser
         self.node.cli("topic", "create", "ledger", "-p1", "-r3")
         producer = Producer({"bootstrap.servers": self.node.kafka, "transactional.id": MARKUP})
@@ -139,7 +156,7 @@ class Pages(unittest.TestCase):
         page.check("transaction")
         producer.abort_transaction()
 
-    def test_6_a_plan_is_applied_and_canceled_and_a_broker_is_drained(self):
+    def test_7_a_plan_is_applied_and_canceled_and_a_broker_is_drained(self):
         page, node = self.browser, self.node
 
         def brokers():
@@ -172,7 +189,7 @@ class Pages(unittest.TestCase):
         page.confirm("Undrain")
         self.assertFalse(node.api("cluster/brokers")["data"]["brokers"][1]["draining"])
 
-    def test_7_dead_nodes_are_reported_and_the_rest_stays_readable(self):
+    def test_8_dead_nodes_are_reported_and_the_rest_stays_readable(self):
         page = self.browser
         until(lambda: any(sample["bytes_in"] for sample in self.node.api("cluster/throughput")["data"]))
         commit(self.node, "stranded", "skewed", [0] * 6)
@@ -186,7 +203,7 @@ class Pages(unittest.TestCase):
             "topics/skewed/records": "have no leader and were not read",
             "topics/skewed/partitions": "No leader",
             "groups": "not counted in the lag",
-            "groups/stranded": "3 partition(s) have no leader",
+            "groups/stranded": "have no leader and are not counted",
             "rebalance": "Down",
         }.items():
             page.open(self.node, *path.split("/"))
