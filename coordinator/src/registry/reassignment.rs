@@ -132,8 +132,8 @@ fn check_target(
     let marked = |id: &&NodeId| !origin.contains(id) && state.broker(**id).is_some_and(|b| b.cordoned || b.draining);
     if let Some(marked) = target.iter().find(marked) {
         return invalid(format!(
-            "broker {marked} is cordoned or draining and is given no replicas; `thalweg broker uncordon {marked}` or `undrain` \
-             changes that"
+            "broker {marked} is cordoned or draining and is given no replicas; run `thalweg broker uncordon {marked}` \
+             or `thalweg broker undrain {marked}`"
         ));
     }
     let before = origin.len();

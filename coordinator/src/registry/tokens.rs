@@ -35,7 +35,7 @@ pub fn create(state: &State, context: &Context, command: &CreateToken) -> (Outco
     let forgotten = |token: &&TokenRecord| token.expires_at_ms.saturating_add(EXPIRED_KEPT_MS) <= now;
     let old: BTreeSet<&str> = state.tokens().filter(forgotten).map(|token| token.id.as_str()).collect();
     if state.tokens().count() - old.len() >= TOKENS_MAX {
-        return refuse(format!("there are {TOKENS_MAX} tokens already; revoke some: thalweg cluster token revoke ID"));
+        return refuse(format!("there are {TOKENS_MAX} tokens already; revoke some from `thalweg cluster token list`"));
     }
     let token = TokenRecord {
         id: command.id.clone(),
@@ -52,7 +52,7 @@ pub fn create(state: &State, context: &Context, command: &CreateToken) -> (Outco
 /// Lets nobody in with it any more; whoever is in stays.
 pub fn revoke(state: &State, command: &RevokeToken) -> (Outcome, Vec<Record>) {
     if state.token(&command.id).is_none() {
-        let message = format!("there is no token {}; thalweg cluster token list shows those there are", command.id);
+        let message = format!("there is no token {}; see `thalweg cluster token list`", command.id);
         return (Outcome::Refused(error(ErrorCode::GroupIdNotFound, message)), Vec::new());
     }
     (Outcome::Done, vec![Record { kind: Some(Kind::TokenRemoved(TokenRemoved { id: command.id.clone() })) }])

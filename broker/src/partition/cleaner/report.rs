@@ -56,7 +56,7 @@ fn next_pass(status: &CleanerStatus, config: &TopicConfig) -> (&'static str, Str
         }
         CleanLimit::ActiveSegment => (
             "active segment",
-            "is being written; segment.bytes, segment.ms, max.compaction.lag.ms or `thalweg topic compact` closes it",
+            "is being written; segment.bytes, segment.ms, max.compaction.lag.ms or a manual compaction closes it",
         ),
         CleanLimit::HighWatermark => ("high watermark", "has records that are not committed yet"),
         CleanLimit::OpenTransaction => ("open transaction", "has an open transaction; see `thalweg txn list`"),

@@ -238,7 +238,7 @@ fn abort(state: &State, time: Timestamp, wanted: &TransactionalProducer) -> Resu
     else {
         return Err(error(
             ErrorCode::TransactionalIdNotFound,
-            "there is no such transactional producer; see thalweg txn list",
+            "there is no such transactional producer; see `thalweg txn list`",
         ));
     };
     if ![-1, stored.producer_epoch].contains(&wanted.producer_epoch) {
