@@ -143,7 +143,9 @@ impl Create {
 pub(super) fn check_name(name: &str) -> Result<(), Failure> {
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'));
     if !is_plain || !(1..=64).contains(&name.len()) {
-        return Err(Failure::usage(format!("'{name}' is not a valid profile name; use 1 to 64 of a-z, A-Z, 0-9, _, -")));
+        return Err(Failure::usage(format!(
+            "'{name}' is not a valid profile name; use 1 to 64 of a-z, A-Z, 0-9, _, -"
+        )));
     }
     Ok(())
 }
