@@ -5,7 +5,7 @@ use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{FallocateFlags, FlockOperation, OFlags};
@@ -40,7 +40,7 @@ impl Disk for RealDisk {
         let file = options.open(path)?;
         // With relatime, each read after an append would update the inode. Only the file's owner may set this.
         let _ = rustix::fs::fcntl_setfl(&file, OFlags::NOATIME);
-        Ok(Arc::new(RealFile(file)))
+        Ok(Arc::new(RealFile { file, has_sync_failed: Mutex::new(false) }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -104,17 +104,21 @@ impl Disk for RealDisk {
 }
 
 #[derive(Debug)]
-struct RealFile(File);
+struct RealFile {
+    file: File,
+    /// Held during a sync. The kernel reports a failed writeback once per descriptor, and each thread that syncs must see it.
+    has_sync_failed: Mutex<bool>,
+}
 
 impl DiskFile for RealFile {
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
-        self.0.write_all_at(bytes, position)
+        self.file.write_all_at(bytes, position)
     }
 
     fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {
         let mut at = position;
         for chunk in parts.chunks(IOV_MAX) {
-            write_chunk(&self.0, chunk, at)?;
+            write_chunk(&self.file, chunk, at)?;
             at += chunk.iter().map(|part| part.len() as u64).sum::<u64>();
         }
         Ok(())
@@ -124,7 +128,7 @@ impl DiskFile for RealFile {
         let read: fn(&File, &mut [u8], u64) -> io::Result<usize> = if may_wait() { File::read_at } else { read_cached };
         let mut filled = 0;
         while filled < buffer.len() {
-            match read(&self.0, &mut buffer[filled..], position + filled as u64) {
+            match read(&self.file, &mut buffer[filled..], position + filled as u64) {
                 Ok(0) => break,
                 Ok(count) => filled += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -135,7 +139,11 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data().map_err(sync_failure)
+        let mut has_failed = self.has_sync_failed.lock().unwrap_or_else(PoisonError::into_inner);
+        if *has_failed {
+            return Err(io::Error::other("an earlier sync of this file failed"));
+        }
+        self.file.sync_data().inspect_err(|_| *has_failed = true).map_err(sync_failure)
     }
 
     #[expect(
@@ -145,28 +153,28 @@ impl DiskFile for RealFile {
     fn write_out(&self, position: u64, len: u64) {
         let (Ok(position), Ok(len)) = (i64::try_from(position), i64::try_from(len)) else { return };
         // An error comes again with the next sync.
-        let _ = unsafe { libc::sync_file_range(self.0.as_raw_fd(), position, len, libc::SYNC_FILE_RANGE_WRITE) };
+        let _ = unsafe { libc::sync_file_range(self.file.as_raw_fd(), position, len, libc::SYNC_FILE_RANGE_WRITE) };
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.file.set_len(len)
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn modified(&self) -> io::Result<Option<Timestamp>> {
-        let since = self.0.metadata()?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let since = self.file.metadata()?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(i64::try_from(since.as_millis()).ok().map(Timestamp))
     }
 
     fn set_modified(&self, time: Timestamp) -> io::Result<()> {
-        self.0.set_modified(UNIX_EPOCH + Duration::from_millis(u64::try_from(time.0).unwrap_or(0)))
+        self.file.set_modified(UNIX_EPOCH + Duration::from_millis(u64::try_from(time.0).unwrap_or(0)))
     }
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {
-        Some(self.0.as_fd())
+        Some(self.file.as_fd())
     }
 }
 
@@ -270,6 +278,14 @@ pub fn preallocate(path: &Path, bytes: u64) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failed_sync_is_not_tried_again() {
+        // A character device cannot be synced.
+        let file = RealDisk.open(Path::new("/dev/null"), OpenMode::Write).unwrap();
+        file.sync_data().unwrap_err();
+        assert_eq!(file.sync_data().unwrap_err().to_string(), "an earlier sync of this file failed");
+    }
 
     #[test]
     fn residency_is_known_without_reading() {
