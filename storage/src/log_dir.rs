@@ -82,7 +82,7 @@ impl LogDir {
             _ => io(source),
         })?;
         let meta = check_meta(&*disk, path, identity)?;
-        journal::replay::replay(&disk, path).map_err(io)?;
+        journal::replay::replay(&disk, path, &meta).map_err(io)?;
         let marks = failure_mark::read(&*disk, path).map_err(io)?;
         let registration = Registration::read(&*disk, path).map_err(io)?;
         // In this order, so that an attempt that finds no space leaves the mark of a clean stop.

@@ -387,3 +387,24 @@ fn files_removed_from_a_running_journal_are_replaced() {
     assert_eq!(broker.journaled_count, 7);
     broker.check(&broker.power_cut(), "replaced");
 }
+
+#[test]
+fn a_shortened_journal_is_damage() {
+    let mut broker = Broker::journaling(1);
+    let is_found = |broker: &Broker, number, len| {
+        let disk = broker.power_cut();
+        disk.corrupt(&journal_path(number), |bytes| bytes.truncate(len)).unwrap();
+        broker.is_all_damaged(&disk)
+    };
+    assert!(is_found(&broker, 0, 3 * 4096));
+    broker.maintain().and_then(|()| broker.maintain()).and_then(|()| broker.round()).unwrap();
+    assert!(is_found(&broker, 1, 0));
+}
+
+#[test]
+fn a_sync_that_fails_during_the_replay_is_remembered() {
+    let disk = Broker::journaling(1).disk.fork();
+    disk.inject(Fault { operation: Operation::SyncData, skip: 0, error: io::ErrorKind::Other, short: 0 });
+    open_dir(&disk).unwrap_err();
+    assert!(open_dir(&disk).unwrap().is_doubtful());
+}

@@ -1,7 +1,7 @@
 //! The journal's format. Numbers are big-endian.
 //!
 //! ```text
-//! frame: CRC-32C of the rest (4), length (4), journal id (8), sequence (8), oldest sequence needed (8), entries
+//! frame: CRC-32C of the rest (4), length (4), journal id (8), sequence (8), oldest sequence needed (8), file length (8), entries
 //! entry: token of a segment (8), position in the segment (4), length (4), bytes
 //! ```
 //!
@@ -17,7 +17,7 @@ use thalweg_world::disk::DiskFile;
 
 pub(super) const BLOCK_BYTES: usize = 4096;
 pub(super) const FRAME_BYTES_MAX: usize = 4 << 20;
-const HEADER_BYTES: usize = 32;
+const HEADER_BYTES: usize = 40;
 const ENTRY_HEADER_BYTES: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +26,8 @@ pub(super) struct Header {
     pub sequence: u64,
     /// The segments have everything from frames before this one on disk.
     pub oldest_needed: u64,
+    /// The synced length of the frame's file before the frame was written.
+    pub file_len: u64,
 }
 
 pub(super) struct Entry<'a> {
@@ -77,6 +79,7 @@ impl Frame {
         fields.put_u64(header.journal_id);
         fields.put_u64(header.sequence);
         fields.put_u64(header.oldest_needed);
+        fields.put_u64(header.file_len);
         let crc = checksum(&self.buffer[4..len]);
         self.buffer[..4].copy_from_slice(&crc.to_be_bytes());
         &self.buffer[..padded_len]
@@ -89,8 +92,12 @@ impl Frame {
         }
         let mut fields = &self.buffer[..HEADER_BYTES];
         let (crc, len) = (fields.get_u32(), fields.get_u32() as usize);
-        let header =
-            Header { journal_id: fields.get_u64(), sequence: fields.get_u64(), oldest_needed: fields.get_u64() };
+        let header = Header {
+            journal_id: fields.get_u64(),
+            sequence: fields.get_u64(),
+            oldest_needed: fields.get_u64(),
+            file_len: fields.get_u64(),
+        };
         if header.journal_id != journal_id || !(HEADER_BYTES..=FRAME_BYTES_MAX).contains(&len) {
             return Ok(None);
         }

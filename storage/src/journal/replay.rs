@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use thalweg_model::TopicPartition;
+use thalweg_world::Shortage;
 use thalweg_world::disk::{Disk, DiskFile, OpenMode};
 use tracing::{error, info};
 
@@ -15,7 +16,9 @@ use super::found;
 use super::frame::{BLOCK_BYTES, Entry, Frame, Header};
 use super::marker::Marker;
 use crate::dir_identity;
+use crate::failure_mark;
 use crate::log_dir::STRAY_DIR_SUFFIX;
+use crate::meta_properties::MetaProperties;
 use crate::place::{DAMAGE_MARKER, LOG, Place};
 
 /// A segment with a marker.
@@ -35,21 +38,37 @@ struct StoredFrame {
 
 /// Replays and removes the journal of a log dir, if it has one. Logs that a damaged journal may leave incomplete are marked as
 /// damaged.
-pub(crate) fn replay(disk: &Arc<dyn Disk>, dir: &Path) -> io::Result<()> {
+pub(crate) fn replay(disk: &Arc<dyn Disk>, dir: &Path, meta: &MetaProperties) -> io::Result<()> {
     if let Some(journal_id) = dir_identity::journal_id(&**disk, dir)? {
         let mut targets = targets(disk, dir)?;
         if !targets.is_empty() {
-            let frames = needed_frames(&**disk, dir, journal_id)?;
+            let (frames, is_intact) = needed_frames(&**disk, dir, journal_id)?;
             let bytes = apply(&frames, &mut targets)?;
-            if !is_complete(&frames) {
+            if !is_intact {
                 error!(dir = %dir.display(), logs = targets.len(), "the journal is damaged or missing; its logs need repair");
                 targets.iter_mut().for_each(|target| target.is_damaged = true);
             }
-            finish(&targets)?;
+            finish(&targets).inspect_err(|error| note_failure(&**disk, dir, error))?;
             info!(dir = %dir.display(), logs = targets.len(), bytes, "journal replayed");
+        }
+        // On a full disk the files are removed all the same: no marker refers to them any more.
+        if let Err(error) = dir_identity::write_meta(&**disk, dir, meta, None)
+            && Shortage::of(&error).is_none()
+        {
+            return Err(error);
         }
     }
     super::remove_files(&**disk, dir)
+}
+
+/// After a failed sync the next one succeeds without writing, so the next start must know of it (G2).
+fn note_failure(disk: &dyn Disk, dir: &Path, cause: &io::Error) {
+    if Shortage::of(cause).is_none()
+        && cause.kind() != io::ErrorKind::PermissionDenied
+        && let Err(error) = failure_mark::write(disk, dir, None, &format!("replaying the journal: {cause}"))
+    {
+        error!(dir = %dir.display(), %error, "the failure cannot be noted in the log dir");
+    }
 }
 
 fn targets(disk: &Arc<dyn Disk>, dir: &Path) -> io::Result<Vec<Target>> {
@@ -70,16 +89,21 @@ fn targets(disk: &Arc<dyn Disk>, dir: &Path) -> io::Result<Vec<Target>> {
     Ok(targets)
 }
 
-/// The valid frames since the last checkpoint, in order. Looks at every block, so that frames after a damaged one are found.
-fn needed_frames(disk: &dyn Disk, dir: &Path, journal_id: u64) -> io::Result<Vec<StoredFrame>> {
+/// The valid frames since the last checkpoint, in order, and whether none is lost. Looks at every block, to find frames after damage.
+fn needed_frames(disk: &dyn Disk, dir: &Path, journal_id: u64) -> io::Result<(Vec<StoredFrame>, bool)> {
     let mut frames = Vec::new();
     let mut frame = Frame::default();
+    // A missing, empty or unreadable file may have held the newest frames, which no gap would show.
+    let mut is_intact = true;
     for path in super::paths(dir) {
-        // The missing file may have held the newest frames, which no gap would show.
-        let Some(file) = found(disk.open(&path, OpenMode::Read))? else { return Ok(Vec::new()) };
+        let Some(file) = found(disk.open(&path, OpenMode::Read))? else {
+            is_intact = false;
+            continue;
+        };
         let (mut position, len) = (0, file.len()?);
+        is_intact &= len >= BLOCK_BYTES as u64;
         while position < len {
-            let header = frame.read(&*file, position, journal_id)?;
+            let header = frame.read(&*file, position, journal_id).inspect_err(|_| is_intact = false).unwrap_or(None);
             frames.extend(header.map(|header| StoredFrame { header, file: Arc::clone(&file), position }));
             position += header.map_or(BLOCK_BYTES, |_| frame.padded_len()) as u64;
         }
@@ -87,7 +111,11 @@ fn needed_frames(disk: &dyn Disk, dir: &Path, journal_id: u64) -> io::Result<Vec
     frames.sort_by_key(|frame| frame.header.sequence);
     let oldest_needed = frames.last().map_or(0, |newest| newest.header.oldest_needed);
     frames.retain(|frame| frame.header.sequence >= oldest_needed);
-    Ok(frames)
+    if let Some(newest) = frames.last() {
+        is_intact &= newest.file.len()? >= newest.header.file_len;
+    }
+    is_intact &= is_complete(&frames);
+    Ok((frames, is_intact))
 }
 
 /// Only the newest frame can be torn, so a gap is damage. A write that ran out of space may leave a sequence twice.

@@ -37,7 +37,7 @@ struct JournalFile {
 }
 
 impl Writer {
-    /// Starts with an empty frame, so that a journal without any frame is known to be damaged.
+    /// Writes an empty frame and a block, so that a journal without a frame, or with an empty file, is known to be damaged.
     pub fn create(dir: &DirState, journal_id: u64, bytes_max: u64) -> io::Result<Writer> {
         super::remove_files(&*dir.disk, &dir.path)?;
         let [active, other] = super::paths(&dir.path).map(|path| {
@@ -47,13 +47,15 @@ impl Writer {
             active: active?,
             other: other?,
             file_bytes_max: bytes_max / 2 / BLOCK * BLOCK,
-            next: Header { journal_id, sequence: 1, oldest_needed: 1 },
+            next: Header { journal_id, sequence: 1, oldest_needed: 1, file_len: 0 },
             first_active: 1,
             segments: Vec::new(),
             is_full: false,
             is_other_missing: false,
             frame: Frame::default(),
         };
+        writer.other.file.write_at(&[0; BLOCK_BYTES], 0)?;
+        writer.other.file.sync_data()?;
         writer.frame.clear();
         writer.write_frame(dir)?;
         dir.disk.sync_dir(&dir.path)?;
@@ -132,6 +134,7 @@ impl Writer {
         self.active.position += bytes.len() as u64;
         self.active.len = self.active.len.max(self.active.position);
         self.next.sequence += 1;
+        self.next.file_len = self.active.len;
         Ok(())
     }
 
@@ -151,6 +154,7 @@ impl Writer {
     /// Continues in the other file, which must have been released. Returns the segments to sync before the next release.
     pub fn switch(&mut self) -> Vec<Arc<JournaledSegment>> {
         std::mem::swap(&mut self.active, &mut self.other);
+        self.next.file_len = self.active.position.min(self.active.len);
         (self.active.position, self.first_active, self.is_full) = (0, self.next.sequence, false);
         // Frees the memory that a burst has left.
         self.frame = Frame::default();
