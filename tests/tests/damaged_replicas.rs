@@ -10,7 +10,9 @@ use thalweg_tests::{Cli, Cluster};
 
 const SEGMENT: &str = "t-0/00000000000000000000.log";
 /// No checkpoint tells a killed broker how far its log went.
-const NO_CHECKPOINTS: [&str; 3] = [
+const NO_CHECKPOINTS: [&str; 4] = [
+    // A replay would restore the records that these tests remove.
+    "log.journal.enable = false",
     "replica.high.watermark.checkpoint.interval.ms = 3600000",
     "log.flush.offset.checkpoint.interval.ms = 3600000",
     "log.flush.start.offset.checkpoint.interval.ms = 3600000",

@@ -111,7 +111,9 @@ struct HangingFile {
 impl Disk for Hanging {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.disk.open(path, mode)?;
-        match path.extension().is_some_and(|extension| extension == "log") {
+        match path.extension().is_some_and(|extension| extension == "log")
+            || path.file_stem() == Some("thalweg.journal".as_ref())
+        {
             true => Ok(Arc::new(HangingFile { file, gate: Arc::clone(&self.gate) })),
             false => Ok(file),
         }
