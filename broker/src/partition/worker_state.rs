@@ -1,6 +1,7 @@
 //! The logs of one worker. Only the thread that holds the state's lock touches them.
 
 use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::time::Duration;
 
@@ -36,7 +37,25 @@ pub(super) struct WorkerState {
 
 pub(crate) type Question = Box<dyn FnOnce(&mut PartitionWriter) + Send>;
 pub(super) type WithWriters = Box<dyn FnOnce(&mut Writers) + Send>;
-pub(super) type Writers = HashMap<u64, Box<PartitionWriter>>;
+pub(super) type Writers = HashMap<u64, Box<PartitionWriter>, BuildHasherDefault<NumberHasher>>;
+
+/// Partition numbers come from a counter, not from clients, so one multiplication spreads them well enough.
+#[derive(Default)]
+pub(super) struct NumberHasher(u64);
+
+impl Hasher for NumberHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
+    }
+
+    fn write_u64(&mut self, number: u64) {
+        self.0 = (self.0 ^ number).wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(26);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
 
 pub(super) enum Message {
     /// What one connection sent at a time.
@@ -53,7 +72,7 @@ pub(super) enum Message {
 
 impl WorkerHandle {
     pub fn new(mailbox_bound: usize, env: WorkerEnv) -> WorkerHandle {
-        let state = WorkerState { env, writers: HashMap::new(), touched: Vec::new(), due: BTreeSet::new() };
+        let state = WorkerState { env, writers: Writers::default(), touched: Vec::new(), due: BTreeSet::new() };
         WorkerHandle { mailbox: Mailbox::new(mailbox_bound), state: Mutex::new(state) }
     }
 

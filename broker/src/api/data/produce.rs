@@ -11,7 +11,7 @@
 //! - A transactional batch is verified first, and acks 1 counts as -1. From version 12 on it adds its partition to the transaction.
 //! - Version 13 names topics by id; an unknown id is error 100.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -92,7 +92,7 @@ pub fn start(
     let (acks, mut duties) = Acks::new(count);
     let memory = Arc::new(memory);
     let mut topics = Vec::with_capacity(request.topic_data.len());
-    let mut seen = HashSet::new();
+    let mut seen: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
     let access = Access::of(services, &cx);
     let transaction_denial = access.as_ref().and_then(|access| access.transaction_denial(&request));
     let mut transaction = Transaction { id: request.transactional_id.map(Arc::from), producer: None };
@@ -103,13 +103,14 @@ pub fn start(
             .or(is_unknown_id.then_some(ErrorCode::UnknownTopicId))
             .or_else(|| access.as_ref()?.produce_denial(&topic.name));
         let partitions = topic.partition_data.iter().map(|data| data.index).collect();
+        let mut seen = (count > 1).then(|| seen.entry(topic.name.clone()).or_default());
         for data in topic.partition_data {
             let Some(mut ack) = duties.next() else { break };
             if let Some(code) = refusal {
                 ack.answer(AppendOutcome::failed(code));
                 continue;
             }
-            let repeated = count > 1 && !seen.insert((topic.name.clone(), data.index));
+            let repeated = seen.as_mut().is_some_and(|seen| !seen.insert(data.index));
             let partition = local.as_ref().and_then(|local| local.partition(PartitionIndex(data.index)));
             let checked = match (required, partition) {
                 _ if repeated => Err(AppendOutcome::failed(ErrorCode::InvalidRequest)),
