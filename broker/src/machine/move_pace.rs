@@ -149,13 +149,13 @@ impl MovePace {
 impl Limit {
     /// No rate is configured.
     pub(crate) fn is_adaptive(self) -> bool {
-        self.rate_max >= NO_LIMIT
+        self.rate_max == NO_LIMIT
     }
 }
 
 /// The rate that a move can count on under this setting.
 pub(crate) fn planned_rate(rate_max: u64) -> u64 {
-    if rate_max >= NO_LIMIT { ADAPTIVE_RATE_MIN } else { rate_max }
+    if rate_max == NO_LIMIT { ADAPTIVE_RATE_MIN } else { rate_max }
 }
 
 impl Progress {
