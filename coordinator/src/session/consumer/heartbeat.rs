@@ -60,7 +60,8 @@ impl Group {
             });
             self.unresolved = peers.map(|(id, _)| id.clone()).collect();
             self.unresolved_deadline = cx.now.plus_ms((self.settings().session_timeout_ms / 3).into());
-        } else if is_resolved {
+        }
+        if is_resolved {
             self.unresolved.remove(id);
         }
         self.assign_if_due(cx);
