@@ -44,7 +44,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Run a development node on this machine, with no setup
-    Dev(dev::DevArguments),
+    Dev(Box<dev::DevArguments>),
     /// Run a node from a configuration file, flags and environment variables
     Start(Box<StartArguments>),
     #[command(flatten)]
