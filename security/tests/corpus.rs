@@ -30,3 +30,8 @@ fn no_token_of_the_corpus_logs_in() {
 fn names_of_the_corpus_are_parsed_or_refused() {
     replay("principal_names", security_targets::principal_names);
 }
+
+#[test]
+fn no_forged_access_token_of_the_corpus_is_accepted() {
+    replay("access_tokens", security_targets::access_tokens);
+}
