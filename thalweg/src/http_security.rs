@@ -2,9 +2,10 @@
 //!
 //! The first byte of a connection tells TLS from plain text. Health probes need neither, so that they work without a CA file.
 
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +28,7 @@ use thalweg_broker::http_gate::{HttpGate, HttpLogin, HttpRefusal};
 use thalweg_node_tls::Mode;
 use thalweg_security::Secret;
 use thalweg_security::tls::{Identity, ServerFiles};
-use thalweg_world::descriptors::BudgetedListener;
+use thalweg_world::descriptors::{Budget, BudgetedListener, Purpose};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -104,13 +105,32 @@ pub async fn serve(listener: BudgetedListener, pages: Router, security: Option<H
     if let Some(security) = security.clone() {
         tokio::spawn(stop.clone().run_until_cancelled_owned(async move { security.gate.watch_files().await }));
     }
+    let mut peers = Peers::default();
     while let Some((stream, peer)) = stop.run_until_cancelled(listener.accept()).await {
+        let Some(peer_slot) = peers.admit(peer.ip(), Budget::current().share(Purpose::Http)) else { continue };
         let connection =
             Connection { pages: pages.clone(), security: security.clone(), peer, is_tls: false, certificate: None };
         tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
             let (stream, _slot) = stream.into_parts();
             connection.run(stream).await;
+            drop(peer_slot);
         }));
+    }
+}
+
+/// Limits an address to half of the connections, which leaves room for health probes.
+#[derive(Default)]
+struct Peers(HashMap<IpAddr, Arc<()>>);
+
+impl Peers {
+    /// The connection counts until the result is dropped.
+    fn admit(&mut self, address: IpAddr, slot_count: u64) -> Option<Arc<()>> {
+        if self.0.len() == self.0.capacity() {
+            self.0.retain(|_, open| Arc::strong_count(open) > 1);
+        }
+        let open = self.0.entry(address).or_default();
+        let open_count = Arc::strong_count(open) as u64 - 1;
+        (open_count < slot_count / 2).then(|| Arc::clone(open))
     }
 }
 
@@ -126,8 +146,10 @@ impl Connection {
     async fn run(mut self, stream: TcpStream) {
         let Ok(Ok(stream)) = timeout(READ_TIMEOUT, self.handshake(stream)).await else { return };
         let mut server = http1::Builder::new();
+        // The timer starts again only after the previous response is flushed.
+        server.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);
         if self.security.as_ref().is_some_and(|security| security.is_required) {
-            server.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT).max_buf_size(HEADER_BYTES_MAX);
+            server.max_buf_size(HEADER_BYTES_MAX);
         }
         let connection = Arc::new(self);
         let service = service_fn(move |request| Arc::clone(&connection).respond(request));
@@ -199,3 +221,21 @@ const TRUSTSTORE: &str = "http.ssl.truststore.location";
 const TLS_HANDSHAKE: u8 = 22;
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const HEADER_BYTES_MAX: usize = 32 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_holds_at_most_half_of_the_slots() {
+        let mut peers = Peers::default();
+        let mut admit = |host: u8| peers.admit(IpAddr::from([127, 0, 0, host]), 8);
+        let mut held: Vec<_> = (0..8).filter_map(|_| admit(1)).collect();
+        assert_eq!(held.len(), 4);
+        assert!((2..=255).all(|host| admit(host).is_some()));
+        assert!(admit(1).is_none());
+        held.pop();
+        assert!(admit(1).is_some());
+        assert!(peers.0.len() < 32, "addresses without connections are removed");
+    }
+}
