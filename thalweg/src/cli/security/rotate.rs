@@ -58,7 +58,8 @@ impl RotateCa {
                 dir.write("ca.pem", &format!("{new}\n{}", trusted.replace(&new, "")))?;
                 dir.write("ca.key", &next.read("ca.key")?)?;
                 Ok(format!(
-                    "The new CA issues certificates. Copy ca.pem and ca.key over each node's copies, and reissue the clients' \
+                    "The new CA issues certificates. Copy ca.pem to every node. Replace ca.key only where you provided it; \
+                     brokers do not need it.\nReissue the clients' \
                      certificates.\nWhen every node has logged its renewal, run:\n  {}",
                     command("finish")
                 ))
