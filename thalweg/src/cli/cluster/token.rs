@@ -150,7 +150,10 @@ fn join_line(address: &str, token: &str, is_secured: bool) -> String {
     };
     // One open broker would open the whole cluster.
     let listen = match is_secured {
-        true => format!("SASL_SSL://{listen} --set authorizer.enable=true --set super.users=User:admin"),
+        true => format!(
+            "SASL_SSL://{listen} --set authorizer.enable=true --set super.users=User:admin \
+             --set http.metrics.principals=User:CN=metrics"
+        ),
         false => listen,
     };
     format!("thalweg start --data-dir {dir} --listen {listen} --join {} --token {token}", shell_word(address))
@@ -200,6 +203,14 @@ fn lasting(ms: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_secured_join_line_names_the_metrics_principal() {
+        for is_secured in [false, true] {
+            let line = join_line("a:9093", "t", is_secured);
+            assert_eq!(line.contains(" --set http.metrics.principals=User:CN=metrics "), is_secured, "{line}");
+        }
+    }
 
     #[test]
     fn a_span_is_a_number_and_a_unit() {
