@@ -99,8 +99,6 @@ fn banner(node: &Node, arguments: &DevArguments, started: Instant) -> String {
     }
     let first = kafka.first().map(ToString::to_string).unwrap_or_default();
     let all: Vec<String> = kafka.iter().map(ToString::to_string).collect();
-    // The verbs look at 127.0.0.1:9092 by themselves; elsewhere they must be told.
-    let brokers = if first == "127.0.0.1:9092" { String::new() } else { format!(" -b {first}") };
     format!(
         "thalweg {version} ready in {ms} ms
 
@@ -110,8 +108,8 @@ fn banner(node: &Node, arguments: &DevArguments, started: Instant) -> String {
   data            {data}
 
 Type next, in another terminal:
-  echo hello | thalweg topic produce demo{brokers}
-  thalweg topic consume demo -e{brokers}
+  echo hello | thalweg topic produce demo -b {first}
+  thalweg topic consume demo -e -b {first}
   kcat -b {first} -L
 
 Ctrl-C stops the node; the data stays.",

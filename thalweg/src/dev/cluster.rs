@@ -370,7 +370,6 @@ fn banner(places: &[Place], arguments: &DevArguments, started: Instant) -> Strin
     }
     let kafka: Vec<String> = places.iter().map(|place| place.kafka.to_string()).collect();
     let first = &kafka[0];
-    let brokers = if first == "127.0.0.1:9092" { String::new() } else { format!(" -b {first}") };
     let http: Vec<String> = places.iter().map(|place| place.http.port().to_string()).collect();
     format!(
         "thalweg {version}: {count} nodes ready in {ms} ms
@@ -381,9 +380,9 @@ fn banner(places: &[Place], arguments: &DevArguments, started: Instant) -> Strin
   data            {data}/1 to {count}, each with its configuration in {CONFIG_FILE}
 
 Type next, in another terminal:
-  echo hello | thalweg topic produce demo{brokers}
-  thalweg topic consume demo -e{brokers}
-  thalweg cluster restart --rolling --data-dir {data}{brokers}
+  echo hello | thalweg topic produce demo -b {first}
+  thalweg topic consume demo -e -b {first}
+  thalweg cluster restart --rolling --data-dir {data} -b {first}
 
 Ctrl-C stops all nodes; the data stays.",
         version = env!("CARGO_PKG_VERSION"),
