@@ -128,7 +128,9 @@ impl Console {
                 self.sessions().end(&token);
                 return Ok(Json(json!({ "data": null })).into_response());
             }
-            _ if needs_login && login.is_none() => return Err(ApiError::new(StatusCode::UNAUTHORIZED, "log in first")),
+            _ if needs_login && login.is_none() => {
+                return Err(ApiError::new(StatusCode::UNAUTHORIZED, "log in first: POST /api/v1/login"));
+            }
             _ => {}
         }
         let route = api::find(request.method(), path)?;
