@@ -285,8 +285,9 @@ pub(super) fn password_in(path: &Path) -> Result<String, Failure> {
     let mut text = String::new();
     let read = File::open(path).and_then(|file| file.take(PASSWORD_BYTES_MAX as u64 + 1).read_to_string(&mut text));
     read.map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
-    let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
-    if password.is_empty() || password.contains('\n') || text.len() > PASSWORD_BYTES_MAX {
+    let (line, rest) = text.split_once('\n').unwrap_or((text.as_str(), ""));
+    let password = line.trim_start_matches('\u{feff}').trim_end_matches('\r');
+    if password.is_empty() || !rest.trim().is_empty() || text.len() > PASSWORD_BYTES_MAX {
         return Err(Failure::usage(format!("{} must hold a password on one line of at most 8 KiB", path.display())));
     }
     note_outer_spaces(password);
@@ -303,3 +304,19 @@ fn read_password<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Secret>, D
 
 const HEADING: &str = "TLS and login";
 const PASSWORD_BYTES_MAX: usize = 8 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_blank_lines_may_follow_a_password() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (text, expected) in
+            [("a", Some("a")), ("a\r\n \t\r\n", Some("a")), ("a \n ", Some("a ")), ("a\nb", None), ("\n ", None)]
+        {
+            std::fs::write(file.path(), text).unwrap();
+            assert_eq!(password_in(file.path()).ok().as_deref(), expected, "{text:?}");
+        }
+    }
+}
