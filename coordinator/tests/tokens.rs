@@ -163,3 +163,13 @@ fn a_coordinator_that_offers_itself_keeps_its_number_and_its_data() {
     cluster.apply(Kind::RetireCoordinator(RetireCoordinator { id: 2 }));
     assert!(refusal(cluster.apply(offer(2, 2, "h:9093"))).contains("never used again"));
 }
+
+#[test]
+fn quotas_are_refused_below_level_11() {
+    let quota =
+        QuotaRecord { user: Some("a".into()), client_id: None, key: "producer_byte_rate".into(), value: Some(1.0) };
+    let change = alter_security_request::Change::AlterQuotas(AlterQuotas { quotas: vec![quota] });
+    let alter = Kind::AlterSecurity(AlterSecurityRequest { change: Some(change) });
+    assert!(refusal(Cluster::new(10).apply(alter.clone())).contains("needs level 11"));
+    assert_eq!(Cluster::new(11).apply(alter), Outcome::AlteredSecurity(Vec::new()));
+}
