@@ -355,6 +355,13 @@ impl Members {
     }
 
     async fn decide(&self, kind: Kind) -> Result<(), MembersError> {
+        // A node may ask to join before the first leader has set the level. Until then every command is refused.
+        let founded = async {
+            while self.level() == 0 {
+                tokio::time::sleep(FOUNDING_POLL_INTERVAL).await;
+            }
+        };
+        tokio::time::timeout(CHANGE_TIMEOUT, founded).await.map_err(|_| ProposeError::Unknown)?;
         match self.batcher.propose(command(kind)).await?.outcome {
             Outcome::Refused(refused) => Err(MembersError::Refused(refused)),
             _ => Ok(()),
@@ -395,3 +402,4 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// In election timeouts: the new leader is known here after four syncs and two round trips.
 const TRANSFER_TIMEOUTS: u32 = 3;
+const FOUNDING_POLL_INTERVAL: Duration = Duration::from_millis(10);
