@@ -19,12 +19,15 @@ use crate::partition::partitions::Partition;
 /// Lock order: `sessions`, `queues`, a queue's machine.
 pub struct Queues {
     sessions: Mutex<ShareSessions<Connection>>,
-    queues: Mutex<BTreeMap<(Arc<str>, PartitionId), Arc<Queue>>>,
+    queues: Mutex<BTreeMap<QueueKey, Arc<Queue>>>,
     opened: Notify,
     pub(super) claims: WorkList,
     pub(super) writes: Arc<WorkList>,
     pub peers: PeerPool,
 }
+
+/// A group id and a partition.
+type QueueKey = (Arc<str>, PartitionId);
 
 /// Refers to a value that is dropped with the connection.
 pub type Connection = Weak<dyn Any + Send + Sync>;
