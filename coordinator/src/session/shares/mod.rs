@@ -55,12 +55,23 @@ pub(super) struct Heartbeat {
 
 impl ShareSessions {
     pub fn restore(state: &State, now: MonoTime) -> ShareSessions {
-        let mut groups: BTreeMap<String, Group> = BTreeMap::new();
-        for stored in state.shares.groups().flat_map(|(_, group)| group.members.values()) {
-            let member = Member { deadline: now.plus_ms(stored.session_timeout_ms.into()), ..Member::default() };
-            groups.entry(stored.group_id.clone()).or_default().members.insert(stored.member_id.clone(), member);
+        let mut sessions = ShareSessions { groups: BTreeMap::new(), next_expiry: now };
+        sessions.start_missing_timers(state, now);
+        sessions
+    }
+
+    /// A join that an earlier session gave up on may be applied after this session has started.
+    fn start_missing_timers(&mut self, state: &State, now: MonoTime) {
+        for (id, stored) in state.shares.groups().filter(|(_, stored)| !stored.members.is_empty()) {
+            let group = self.groups.entry(id.clone()).or_default();
+            for (member_id, record) in &stored.members {
+                if !group.members.contains_key(member_id) {
+                    let deadline = now.plus_ms(record.session_timeout_ms.into());
+                    group.members.insert(member_id.clone(), Member { deadline, ..Member::default() });
+                    group.assigned_at = None;
+                }
+            }
         }
-        ShareSessions { groups, next_expiry: now }
     }
 
     pub fn next_deadline(&self) -> Option<MonoTime> {
@@ -105,11 +116,11 @@ impl ShareSessions {
         let stored = shares::find(machine.state(), &record.group_id)
             .map_err(|missing| if machine.state().recovery().is_some() { unknown_member() } else { missing })?;
         let known = stored.members.get(&record.member_id).ok_or_else(unknown_member)?;
-        let group = self.groups.get_mut(&record.group_id).ok_or_else(unknown_member)?;
-        let member = group.members.get_mut(&record.member_id).ok_or_else(unknown_member)?;
         if member_epoch == LEAVE_EPOCH {
             return Ok(Some(ShareGroupUpdate { removed_member_ids: vec![record.member_id], ..update }));
         }
+        let group = self.groups.get_mut(&record.group_id).ok_or_else(unknown_member)?;
+        let member = group.members.get_mut(&record.member_id).ok_or_else(unknown_member)?;
         // The last request's epoch is still valid, because its response may have been lost.
         let (oldest, newest) = member.epochs.unwrap_or((1, stored.epoch));
         if member_epoch != newest && !(oldest..newest).contains(&member_epoch) {
@@ -238,6 +249,7 @@ impl Session {
             return;
         }
         self.shares.next_expiry = now.plus_ms(EXPIRY_INTERVAL_MS);
+        self.shares.start_missing_timers(state, now);
         let mut updates = Vec::new();
         self.shares.groups.retain(|id, group| {
             let Some(stored) = state.shares.group(id) else { return false };

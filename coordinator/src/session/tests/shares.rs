@@ -2,7 +2,7 @@
 
 use thalweg_proto::v1::{ShareHeartbeatRequest, ShareHeartbeatResponse, ShareMemberRecord};
 
-use super::{Call, Leader, Reply, code};
+use super::{Call, Leader, Reply, Session, code};
 
 fn beat(leader: &mut Leader, member_id: &str, member_epoch: i32) -> ShareHeartbeatResponse {
     let topics = leader.machine.state().topics().map(|(name, _)| name.to_owned()).collect();
@@ -42,4 +42,18 @@ fn members_survive_a_failover_and_a_silent_one_expires() {
     leader.pass_ms(1_500);
     assert_eq!(beat(leader, "a", epoch).assignment, alone.assignment);
     assert_eq!(code(&beat(leader, "b", silent.member_epoch).error), 25);
+}
+
+#[test]
+fn a_member_that_is_stored_after_a_failover_can_leave_and_expires() {
+    let leader = &mut Leader::new();
+    leader.with_topic();
+    let unaware = Session::restore(leader.settings.clone(), &leader.machine, leader.now);
+    beat(leader, "a", 0);
+    beat(leader, "b", 0);
+    leader.session = unaware;
+    assert_eq!(beat(leader, "a", -1).error, None);
+    leader.pass_ms(500);
+    leader.pass_ms(3_000);
+    assert!(leader.machine.state().shares.group("queue").unwrap().members.is_empty());
 }
