@@ -56,6 +56,12 @@ impl Queues {
         if sessions.connection(member).is_some_and(is_closed) {
             self.remove_session(&mut sessions, member);
         }
+        let is_same = |other: &Connection| other.ptr_eq(&connection);
+        if !sessions.connection(member).is_some_and(is_same)
+            && sessions.members_with(is_same).len() >= SESSIONS_PER_CONNECTION_MAX
+        {
+            return Err(ErrorCode::ShareSessionLimitReached);
+        }
         if epoch == INITIAL_EPOCH {
             self.opened.notify_one();
         }
@@ -192,3 +198,6 @@ fn is_of(queue: &Queue, partition: &Partition, epoch: LeaderEpoch) -> bool {
 fn is_closed(connection: &Connection) -> bool {
     connection.strong_count() == 0
 }
+
+/// Keeps one connection from taking all of the broker's sessions.
+const SESSIONS_PER_CONNECTION_MAX: usize = 16;

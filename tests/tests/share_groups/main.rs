@@ -181,3 +181,16 @@ fn a_reset_and_a_deletion_need_an_empty_group_and_reach_the_leader() {
     configure(node.addr(), &["share.auto.offset.reset=earliest"]);
     assert_eq!(drain(conn).len(), 4);
 }
+
+#[test]
+fn one_connection_cannot_take_all_sessions() {
+    let node = start(&[], &[]);
+    let conn = &mut node.conn();
+    for index in 0..=16 {
+        let request = ShareFetchRequest::default()
+            .with_group_id(Some(group_id("g")))
+            .with_member_id(Some(text(&format!("m{index}"))));
+        assert_eq!(conn.call(1, &request).error_code, if index < 16 { 0 } else { 133 });
+    }
+    assert_eq!(Member::join(node.conn()).fetch().len(), 3);
+}
