@@ -73,6 +73,13 @@ fn bad_requests_get_kafkas_codes_and_disturb_no_other_member() {
     other.fetch_once(1);
     assert_eq!(other.ack(0, &[REJECT]), 121);
     assert_eq!([holder.ack(0, &[ACCEPT; 4]), holder.ack(0, &[9]), holder.ack(0, &[4]), holder.ack(1, &[])], [42; 4]);
+    let topic = share_acknowledge_request::AcknowledgeTopic::default().with_partitions(vec![Default::default(); 2]);
+    let repeated = ShareAcknowledgeRequest::default()
+        .with_group_id(Some(group_id("g")))
+        .with_member_id(Some(text(&other.id)))
+        .with_share_session_epoch(other.session_epoch)
+        .with_topics(vec![topic]);
+    assert_eq!(other.conn.call(1, &repeated).error_code, 42);
     other.session_epoch = 7;
     assert_eq!(other.fetch_once(1).error_code, 123);
     assert_eq!([third.fetch_once(1).error_code, third.fetch_once(1).error_code], [133, 122]);

@@ -1,6 +1,6 @@
 //! The part that ShareFetch and ShareAcknowledge have in common: the session, acknowledgements and the response's partitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -153,5 +153,16 @@ pub fn check_ids(group_id: &str, member_id: &str) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Bounds a request's work: each list of acknowledgements costs a pass over its partition's unfinished records.
+pub fn check_acknowledged(mut partitions: impl Iterator<Item = PartitionId>) -> Result<(), Failure> {
+    let mut seen = BTreeSet::new();
+    if partitions.all(|id| seen.insert(id) && seen.len() <= SESSION_PARTITIONS_MAX) {
+        return Ok(());
+    }
+    let message = format!("a request may acknowledge at most {SESSION_PARTITIONS_MAX} partitions, each once");
+    Err((ErrorCode::InvalidRequest, message))
+}
+
+pub const SESSION_PARTITIONS_MAX: usize = 10_000;
 /// Below the request timeout of clients.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(12);

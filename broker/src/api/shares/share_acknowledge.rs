@@ -4,7 +4,7 @@ use thalweg_model::{ErrorCode, PartitionIndex};
 use thalweg_wire::messages::share_acknowledge::{PartitionData, ShareAcknowledgeTopicResponse};
 use thalweg_wire::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
 
-use super::acknowledgements::Exchange;
+use super::acknowledgements::{Exchange, check_acknowledged};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::{Failure, failure};
@@ -31,6 +31,9 @@ async fn acknowledge(
     if request.share_session_epoch == INITIAL_EPOCH {
         return Err(failure(ErrorCode::InvalidShareSessionEpoch));
     }
+    check_acknowledged(request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|partition| (topic.topic_id, PartitionIndex(partition.partition_index)))
+    }))?;
     exchange.advance_session(request.share_session_epoch, |_| ())?;
     for topic in &request.topics {
         for partition in &topic.partitions {

@@ -10,7 +10,7 @@ use thalweg_model::{ErrorCode, PartitionIndex};
 use thalweg_wire::messages::{ShareFetchRequest, ShareFetchResponse};
 use tokio::time::Instant;
 
-use super::acknowledgements::{Exchange, WRITE_TIMEOUT};
+use super::acknowledgements::{Exchange, SESSION_PARTITIONS_MAX, WRITE_TIMEOUT, check_acknowledged};
 use super::acquisition::{self, Budget, Delivery};
 use crate::api::context::RequestContext;
 use crate::api::quotas;
@@ -81,6 +81,7 @@ fn begin(exchange: &mut Exchange<'_>, request: &ShareFetchRequest) -> Result<Vec
             .iter()
             .map(|partition| ((topic.topic_id, PartitionIndex(partition.partition_index)), partition))
     });
+    check_acknowledged(named.clone().filter(|(_, one)| !one.acknowledgement_batches.is_empty()).map(|(id, _)| id))?;
     let (added, order) = exchange.advance_session(request.share_session_epoch, |session| {
         let added = named.clone().map(|(id, _)| id).filter(|id| session.partitions.insert(*id));
         let added: Vec<PartitionId> = added.take(SESSION_PARTITIONS_MAX + 1).collect();
@@ -181,7 +182,6 @@ async fn deliver(exchange: &mut Exchange<'_>, deliveries: Vec<(PartitionId, Arc<
 }
 
 const RECORD_LIMIT: i8 = 1;
-const SESSION_PARTITIONS_MAX: usize = 10_000;
 /// A response is built in memory.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// A response with errors and no records waits this long, because clients fetch again at once.
