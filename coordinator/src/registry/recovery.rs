@@ -12,7 +12,7 @@ use thalweg_proto::v1::{
 };
 
 use super::state::State;
-use super::{features, tokens, transactions};
+use super::{features, shares, tokens, transactions};
 
 /// Where the old registries end.
 #[derive(Clone, Copy, Debug, Default)]
@@ -115,7 +115,11 @@ fn reset(kind: Kind, epoch_floor: i32, now: Timestamp) -> Option<Kind> {
         Kind::StagedOffset(_) => None,
         Kind::ShareGroup(_) => Some(kind),
         Kind::ShareMember(_) => None,
-        Kind::SharePartition(record) => Some(Kind::SharePartition(SharePartitionRecord { claim: 0, ..record })),
+        Kind::SharePartition(record) => {
+            // The first fetch may have happened since. Applying `latest` again would skip the waiting records.
+            let state = record.state.or_else(|| shares::starting_at(0));
+            Some(Kind::SharePartition(SharePartitionRecord { claim: 0, state, ..record }))
+        }
         // A token may have been revoked since, and a plan cancelled.
         Kind::Token(_) | Kind::Plan(_) => None,
         Kind::Cluster(_)

@@ -201,3 +201,31 @@ fn one_connection_cannot_take_all_sessions() {
     }
     assert_eq!(Member::join(node.conn()).fetch().len(), 3);
 }
+
+#[test]
+fn recover_and_restore_skip_no_job_and_keep_consumer_offsets() {
+    let mut node = start(&[], &["share.auto.offset.reset=latest"]);
+    let cli = Cli::at(node.addr());
+    let backup = cli.home().join("backup").display().to_string();
+    let consume = || cli.ok("topic consume t -G readers --protocol consumer -e").out;
+    assert_eq!(consume(), "a\nb\nc\n");
+    let mut member = Member::join(node.conn());
+    cli.ok(&format!("cluster backup {backup}"));
+    member.fetch_once(1);
+    until(|| counts(&mut node.conn()));
+    append(&mut node.conn(), "t", Batch::values(&["d", "e"]).encode());
+    assert_eq!(member.fetch(), [(3, 1), (4, 1)]);
+    assert_eq!(member.ack(3, &[RELEASE, ACCEPT]), 0);
+    let all = Vec::from_iter((0..5).map(|offset| (offset, 1)));
+    for (command, expected) in
+        [("coordinator recover".to_owned(), vec![(3, 2)]), (format!("cluster restore {backup}"), all)]
+    {
+        node.stop();
+        Cli::nowhere().ok(&format!("{command} --data-dir {} --yes", node.data_dir().display()));
+        node.restart();
+        assert_eq!(consume(), "d\ne\n", "{command}");
+        let mut member = Member::join(node.conn());
+        assert_eq!(member.fetch(), expected, "{command}");
+        assert_eq!(member.ack(3, &[ACCEPT]), 0, "{command}");
+    }
+}

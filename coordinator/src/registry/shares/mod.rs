@@ -204,7 +204,7 @@ fn check_empty(id: &str, group: &ShareGroup) -> Result<(), KafkaError> {
     Err(error(ErrorCode::NonEmptyGroup, format!("share group '{id}' has members; stop them first")))
 }
 
-fn starting_at(offset: i64) -> Option<ShareState> {
+pub(super) fn starting_at(offset: i64) -> Option<ShareState> {
     (offset >= 0).then(|| ShareState { end_offset: offset, leader_epoch: -1, ..Default::default() })
 }
 
