@@ -159,6 +159,10 @@ impl SharePartition {
         self.header.claim
     }
 
+    pub(crate) fn end_offset(&self) -> Offset {
+        self.end_offset
+    }
+
     /// Every record below it is finished.
     pub fn start_offset(&self) -> Offset {
         self.entries.first().map_or(self.end_offset, |entry| entry.offsets.start)

@@ -15,12 +15,12 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use thalweg_model::{Offset, PartitionIndex, Timestamp};
 use thalweg_proto::v1;
-use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchHeader};
 use tracing::debug;
 
 use crate::api::services::Services;
 use crate::api::shares::reports::local_reports;
 use crate::partition::partitions::Partition;
+use crate::partition::unread::{FirstUnread, first_unread};
 
 /// How much is told. Each holds what the ones before it do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -254,36 +254,6 @@ fn lag(
     Lag { group, topic: partition.topic.to_string(), partition: partition.index.0, records, seconds }
 }
 
-#[derive(Clone, Copy)]
-enum FirstUnread {
-    /// At most transaction markers and batches emptied by compaction are left.
-    NoRecord,
-    /// By its producer's clock.
-    WrittenAt(Timestamp),
-}
-
-/// The first batch with records from `offset` on. `None` if the log cannot be read.
-fn first_unread(partition: &Partition, mut offset: Offset, bound: Offset) -> Option<FirstUnread> {
-    let mut time = None;
-    for _ in 0..SKIPPED_BATCHES_MAX {
-        if offset >= bound {
-            return Some(FirstUnread::NoRecord);
-        }
-        let slice = partition.view().read(offset, bound, 1, true).ok().filter(|slice| !slice.is_empty())?;
-        let mut head = [0; BATCH_HEADER_BYTES];
-        (slice.file.read_at(&mut head, slice.position).ok()? == head.len()).then_some(())?;
-        let header = BatchHeader::read_partial(&head).ok()?;
-        // The cleaner stores a delete horizon in the place of the first record's time.
-        let has_first_time = header.record_count > 0 && !header.attributes.has_delete_horizon();
-        time = Some(if has_first_time { header.base_timestamp } else { header.max_timestamp });
-        if header.record_count > 0 && !header.is_control() {
-            break;
-        }
-        offset = header.next_offset();
-    }
-    time.map(FirstUnread::WrittenAt)
-}
-
 fn new_family<L>(registry: &mut Registry, name: &str, help: &str) -> Family<L, Gauge>
 where
     L: Clone + std::fmt::Debug + std::hash::Hash + Eq + EncodeLabelSet + Send + Sync + 'static,
@@ -298,5 +268,3 @@ fn signed(count: u64) -> i64 {
 }
 
 const OFFSETS_TIMEOUT: Duration = Duration::from_secs(3);
-/// After so many markers and empty batches, the last one gives the time.
-const SKIPPED_BATCHES_MAX: usize = 100;

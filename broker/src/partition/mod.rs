@@ -20,6 +20,7 @@ pub mod reader;
 pub mod resources;
 pub mod scrubber;
 pub(crate) mod txn_write;
+pub(crate) mod unread;
 pub mod worker;
 pub mod worker_state;
 pub mod writer;

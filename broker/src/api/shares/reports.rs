@@ -17,6 +17,7 @@ use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::{self, Failure};
 use crate::machine::share_partition::SharePartition;
+use crate::partition::unread::{FirstUnread, first_unread};
 use crate::share::log_reader::readable_end;
 use crate::share::queues::led_partition;
 use crate::share::{queue, store};
@@ -76,7 +77,7 @@ pub async fn local_reports(services: &Services, group: &str) -> Result<Vec<(Queu
         let id = record.key.as_ref().map(|key| (topic_id(&key.topic_id), PartitionIndex(key.partition)))?;
         let mut report = QueueReport::default();
         (report.topic, report.partition) = (services.next_image().topic_by_id(id.0)?.name.to_string(), id.1.0);
-        let Some(state) = &record.state else { return Some((report, true)) };
+        let Some(state) = &record.state else { return Some((report, true, None)) };
         let partition = led_partition(services, id).ok().map(|(partition, _)| partition);
         let valid_end = partition.as_ref().map_or(Offset(i64::MAX), |partition| store::valid_end(partition, state));
         let queue =
@@ -85,9 +86,9 @@ pub async fn local_reports(services: &Services, group: &str) -> Result<Vec<(Queu
         let live = queue.and_then(|queue| queue.read(SharePartition::clone));
         let mut machine =
             live.unwrap_or_else(|| SharePartition::new(record, NodeId::NONE, LeaderEpoch::NONE, valid_end, rules));
-        let end = partition.map(|partition| {
+        let end = partition.as_ref().map(|partition| {
             machine.skip_deleted(partition.view().log_start_offset());
-            readable_end(&partition, rules.committed_only)
+            readable_end(partition, rules.committed_only)
         });
         let counts = machine.counts(end.unwrap_or(Offset::ZERO));
         report.start_offset = Some(machine.start_offset().0);
@@ -96,9 +97,23 @@ pub async fn local_reports(services: &Services, group: &str) -> Result<Vec<(Queu
         report.dead_letter_pending_count = counts.dead_letter_pending;
         report.dead_lettered_count = counts.dead_lettered;
         report.discarded_count = counts.discarded;
-        Some((report, end.is_some()))
+        let undelivered = partition.zip(end.map(|end| machine.end_offset()..end));
+        Some((report, end.is_some(), undelivered.filter(|(_, offsets)| !offsets.is_empty())))
     };
-    Ok(stored.results.into_iter().filter_map(report).collect())
+    let counted: Vec<_> = stored.results.into_iter().filter_map(report).collect();
+    let mut reports = Vec::new();
+    for (mut report, is_complete, undelivered) in counted {
+        // As for other groups, the rest of the log is no lag if it holds only markers.
+        if let Some((partition, offsets)) = undelivered {
+            let count = offsets.end.since(offsets.start).unsigned_abs();
+            let first = services.warmer.run(move || first_unread(&partition, offsets.start, offsets.end)).await;
+            if matches!(first, Some(Some(FirstUnread::NoRecord))) {
+                report.waiting_count = report.waiting_count.map(|waiting| waiting.saturating_sub(count));
+            }
+        }
+        reports.push((report, is_complete));
+    }
+    Ok(reports)
 }
 
 /// The Inspect kind with which a broker asks another for the partitions that it leads.
