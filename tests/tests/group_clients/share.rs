@@ -95,6 +95,8 @@ fn the_group_verbs_work_on_a_share_group() {
     cli.ok("topic trim t:0 --to 2");
     fixture.assert_lag(2);
     assert_eq!(cli.ok("topic consume t -G g --share -e").out, "c\nd\n");
+    assert!(cli.ok("group alter g --set share.auto.offset.reset=earliest").err.contains("group seek"));
+    assert!(cli.ok("group alter g -n --set errors.deadletterqueue.topic.name=dlq.t").err.contains("topic create"));
     cli.ok("group seek g -t t:0 --to -1");
     assert_eq!(cli.ok("topic consume t -G g --share -c 1").out, "d\n");
     cli.ok("group offset-delete g -t t");

@@ -1,13 +1,14 @@
 //! `thalweg group config` and `thalweg group alter`.
 
 use clap::Args;
-use thalweg_client::admin::ConfigResource;
+use thalweg_client::ClientError;
+use thalweg_client::admin::{Admin, ConfigChange, ConfigResource};
 
 use crate::cli::configs::{Changes, config_value, print_configs};
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, note, print_value};
-use crate::text::shell_word;
+use crate::text::{last_argument, shell_word};
 
 #[derive(Debug, Args)]
 pub struct Config {
@@ -54,6 +55,37 @@ impl Alter {
         let admin = self.connection.open().await?.admin();
         admin.alter_configs(&ConfigResource::Group(self.group.clone()), &self.changes.list(), self.dry_run).await?;
         note(&format!("{} group {}", if self.dry_run { "could alter" } else { "altered" }, shell_word(&self.group)));
+        for change in self.changes.list() {
+            match change {
+                ConfigChange::Set(key, value) if key == "share.auto.offset.reset" => {
+                    self.suggest_seek(&admin, &value).await
+                }
+                ConfigChange::Set(key, topic) if key == "errors.deadletterqueue.topic.name" && !topic.is_empty() => {
+                    self.warn_if_missing(&admin, &topic).await
+                }
+                _ => {}
+            }
+        }
         Ok(())
+    }
+
+    async fn suggest_seek(&self, admin: &Admin, reset: &str) {
+        if admin.share_offsets(&self.group).await.is_ok_and(|offsets| !offsets.is_empty()) {
+            let position = if matches!(reset, "earliest" | "latest") { reset } else { "AGE" };
+            let seek =
+                self.connection.commands().line(&format!("group seek --to {position} {}", last_argument(&self.group)));
+            note(&format!("the group keeps its current offsets; to move them, stop the workers and run {seek}"));
+        }
+    }
+
+    async fn warn_if_missing(&self, admin: &Admin, topic: &str) {
+        if matches!(admin.topic(topic).await, Err(ClientError::UnknownTopic { .. })) {
+            let create = format!("topic create -c errors.deadletterqueue.group.enable=true {}", last_argument(topic));
+            note(&format!(
+                "warning: topic {} does not exist; unless the brokers create it, dead letters wait until you run {}",
+                shell_word(topic),
+                self.connection.commands().line(&create)
+            ));
+        }
     }
 }

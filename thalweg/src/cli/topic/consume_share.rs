@@ -61,6 +61,8 @@ impl Worker<'_> {
             && let Err(failure) = self.setting(RESET, "earliest", is_new).await
         {
             note(&format!("warning: the group starts at its {RESET}, by default at the end: {}", failure.message()));
+            let seek = commands.line(&format!("group seek --to earliest {}", last_argument(group)));
+            note(&format!("to read older records, stop the workers and run {seek}"));
         }
         Ok(())
     }
