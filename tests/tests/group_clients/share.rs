@@ -37,6 +37,7 @@ async fn describe_counts_each_kind_of_acknowledgement() {
     eventually("a dead letter", async || fixture.describe()["dead_lettered"] == 1).await;
     let described = fixture.describe();
     assert_eq!([&described["waiting"], &described["in_flight"]], [1, 2]);
+    assert!(fixture.cli.ok("group describe g").out.contains("DEAD-PENDING"));
     fixture.assert_lag(3);
     let offsets = fixture.client().await.admin().share_offsets("g").await.unwrap();
     assert_eq!(offsets.values().map(|offset| offset.lag).collect::<Vec<_>>(), [Some(3)]);

@@ -64,14 +64,19 @@ pub(super) fn with_counts(mut partition: Value, queue: Option<&QueueReport>) -> 
     for count in &COUNTS {
         partition[count.field] = json!((count.of)(queue));
     }
-    partition["dead_letters_pending"] = json!(queue.dead_letter_pending_count);
     partition["error"] = json!(queue.error);
     partition
 }
 
-const COUNTS: [Count; 4] = [
+const COUNTS: [Count; 5] = [
     Count { label: "waiting", heading: "WAITING", field: "waiting", of: |queue| queue.waiting_count },
     Count { label: "in flight", heading: "IN-FLIGHT", field: "in_flight", of: |queue| Some(queue.in_flight_count) },
+    Count {
+        label: "dead letters pending",
+        heading: "DEAD-PENDING",
+        field: "dead_letters_pending",
+        of: |queue| Some(queue.dead_letter_pending_count),
+    },
     Count {
         label: "dead-lettered",
         heading: "DEAD-LETTERED",
