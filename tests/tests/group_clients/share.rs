@@ -103,6 +103,7 @@ fn the_group_verbs_work_on_a_share_group() {
     cli.ok("group offset-delete g -t t");
     assert_eq!(cli.ok("topic consume t -G g --share -c 1").out, "c\n");
     fixture.assert_refused("topic consume t -G g --share --committed", 1, "--set share.isolation.level=read_committed");
+    fixture.assert_refused("topic consume t -G g", 1, "add --share");
     fixture.assert_refused("topic consume t -G g --protocol consumer", 1, "--share");
     fixture.assert_refused("group alter g --set share.delivery.count.limit=0", 1, "share.delivery.count.limit");
     fixture.assert_refused("group rebalance g", 1, "share group");

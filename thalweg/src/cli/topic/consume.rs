@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, ValueEnum};
+use thalweg_client::admin::GroupKind;
 use thalweg_client::consumer::Assignor;
 use thalweg_client::{
     Client, ClientError, Consumer, ConsumerConfig, GroupProtocol, Isolation, OffsetReset, RecordSet, StartAt, TopicInfo,
@@ -19,6 +20,7 @@ use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{grouped, note};
 use crate::cli::stop::Stop;
+use crate::text::shell_word;
 
 #[derive(Debug, Args)]
 #[command(
@@ -130,6 +132,12 @@ impl Consume {
         // In a group what is printed is stored now.
         let closed = consumer.close().await;
         self.note_count(reading.printed_count);
+        if let (Err(failure), Some(group)) = (&result, &self.group)
+            && failure.error_code() == Some(ErrorCode::InconsistentGroupProtocol)
+            && client.admin().group_details(group).await.is_ok_and(|details| details.kind == GroupKind::Share)
+        {
+            return Err(Failure::failed(format!("group {} is a share group; add --share", shell_word(group))));
+        }
         result?;
         Ok(closed?)
     }
