@@ -1,6 +1,6 @@
 //! `thalweg group describe`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -145,9 +145,10 @@ impl Described {
 
     fn print_partitions(&self, is_wide: bool) -> Result<(), Failure> {
         let mut headings = vec!["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "TIME-LAG", "CLIENT", "HOST"];
-        if is_wide {
-            headings.extend(["MEMBER", "METADATA"]);
-        }
+        let clients: BTreeSet<_> = self.group.members.iter().map(|one| (&one.client_id, &one.client_host)).collect();
+        let shows_member = is_wide || clients.len() < self.group.members.len();
+        headings.extend(shows_member.then_some("MEMBER"));
+        headings.extend(is_wide.then_some("METADATA"));
         let mut table = Table::new(&headings);
         for (tp, lag) in &self.lags {
             let text = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
@@ -163,8 +164,10 @@ impl Described {
                 text(reader.map(|member| member.client_id.clone())),
                 text(reader.map(|member| member.client_host.clone())),
             ];
-            if is_wide {
+            if shows_member {
                 row.push(text(reader.map(|member| member.member_id.clone())));
+            }
+            if is_wide {
                 row.push(text(committed.map(|c| c.metadata.clone()).filter(|metadata| !metadata.is_empty())));
             }
             table.row(row);
