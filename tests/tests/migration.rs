@@ -13,7 +13,7 @@ const FIXED: [(&str, &str, Option<&str>); 12] = [
     ("compression.gzip.level", "-1", Some("9")),
     ("compression.lz4.level", "9", Some("17")),
     ("compression.zstd.level", "3", Some("19")),
-    ("errors.deadletterqueue.group.enable", "false", Some("true")),
+    ("errors.deadletterqueue.group.enable", "false", None),
     ("local.retention.bytes", "-2", Some("1000")),
     ("local.retention.ms", "-2", Some("1000")),
     ("max.decompressed.message.bytes", "2147483639", Some("1000")),
