@@ -324,7 +324,7 @@ mod tests {
         let (bytes, sent) = received(parts(&file(&RealDisk, &dir.path().join("f"), &content))).await;
         assert!(bytes == expected(&content));
         let total = bytes.len() as u64;
-        assert_eq!(sent.unwrap(), Sent { sendfile_bytes: 2_000_001, copied_bytes: 0, total_bytes: total });
+        assert_eq!(sent.unwrap(), Sent { sendfile_bytes: 2_000_000, copied_bytes: 1, total_bytes: total });
     }
 
     #[tokio::test]
