@@ -131,10 +131,15 @@ fix: rocksdb
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
 # A `replicated` topic runs only the faults that can truncate records before they are on disk.
-chaos: all-packages quick
+.PHONY: chaos-faults chaos-operations
+chaos: chaos-faults chaos-operations
+
+chaos-faults: all-packages quick
 	tests/chaos/run --records $(CHAOS_RECORDS)
 	tests/chaos/run --replicated --records 50000 --only syncs --only fill --only 'kill the leader' --only 'kill all' \
 	    --only 'cut the leader from all nodes'
+
+chaos-operations: all-packages quick
 	tests/chaos/power-cut --cuts $(POWER_CUTS)
 	tests/chaos/transactions --cuts 2 --gap 1 --transactions 200
 	tests/chaos/accidents --count $(ACCIDENTS) --seed $(ACCIDENT_SEED) || [ $$? = 77 ]
