@@ -96,6 +96,7 @@ pub const ZOO: &[Mutant] = &[
     one(&["assign-topic-changes"], "new partitions are assigned"),
     one(&["assign-stored-first"], "a response waits until its state is stored (Q6)"),
     one(&["assign-version"], "a change applies only to the version that it was made from (Q6)"),
+    one(&["assign-new-version"], "a new leader stores a version before its first response (Q6)"),
     one(&["assign-commit-epoch"], "a commit needs a valid member epoch (Q7)"),
     one(&["assign-partition-epoch"], "an earlier epoch commits only partitions owned since then (Q7)"),
     one(&["acks-all-waits"], "acks=all waits for the watermark (L8)"),

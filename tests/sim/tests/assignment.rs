@@ -23,7 +23,7 @@ fn each_deleted_rule_of_consumer_groups_is_detected() {
     for mutant in thalweg_sim::zoo::ZOO.iter().filter(|mutant| mutant.name().starts_with("assign-")) {
         thalweg_model::mutant::choose(mutant.switches);
         // The seeds that detect the rarest mutants come first.
-        match [71, 313, 1_155]
+        match [71, 313, 1_155, 2_886]
             .into_iter()
             .chain(0..seed_count(2_000))
             .find_map(|seed| Some((seed, run(seed, None).err()?)))

@@ -54,6 +54,8 @@ pub(super) struct Group {
     pub notes: Vec<Note>,
     pub is_rebalancing: bool,
     pub is_dirty: bool,
+    /// A change was proposed since the group was restored.
+    pub has_proposed: bool,
     pub classic_count: usize,
     changed_members: BTreeSet<String>,
     /// As of the last proposed change.
@@ -327,7 +329,7 @@ impl Group {
 
     /// The command that stores everything changed since the last one.
     pub fn take_change(&mut self) -> ChangeConsumerGroup {
-        self.is_dirty = false;
+        (self.is_dirty, self.has_proposed) = (false, true);
         self.header.version += 1;
         let members = std::mem::take(&mut self.changed_members).into_iter().map(|member_id| {
             let member = self.members.get(&member_id).map(|member| Box::new(member.to_record()));

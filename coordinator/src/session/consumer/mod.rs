@@ -125,7 +125,11 @@ impl Consumers {
 
     /// Sends a response as soon as the group's present state is stored.
     fn respond(&mut self, id: &str, held: Held, out: &mut Vec<Effect>) {
-        let live = self.live.get_mut(id).filter(|_| !mutant!("assign-stored-first"));
+        let mut live = self.live.get_mut(id).filter(|_| !mutant!("assign-stored-first"));
+        // A change from an earlier session may still be applied, and contradict this response. A new version excludes it.
+        if let Some(live) = live.as_mut().filter(|live| !live.group.has_proposed && !mutant!("assign-new-version")) {
+            live.group.is_dirty = true;
+        }
         match live.and_then(|live| if live.group.is_dirty { Some(&mut live.queued) } else { live.in_flight.as_mut() }) {
             Some(waiting) => waiting.push(held),
             None => self.send(held, true, out),

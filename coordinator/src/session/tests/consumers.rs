@@ -112,8 +112,22 @@ fn a_join_of_a_large_group_stores_only_the_members_whose_partitions_move() {
     assert_eq!(leader.proposals - before, 19);
     leader.fail_over();
     leader.reconcile();
-    assert_eq!(leader.proposals - before, 19);
+    // The new leader stores only a new version.
+    assert_eq!(leader.proposals - before, 20);
     assert_eq!(leader.machine.state().consumers.get(GROUP).unwrap().subscriptions.len(), 1);
+}
+
+#[test]
+fn a_change_from_an_earlier_term_cannot_follow_a_response_of_the_new_leader() {
+    let mut leader = start(4);
+    let epoch = leader.send_heartbeat(beat("a", 0)).member_epoch;
+    leader.hold = true;
+    leader.call(Call::ConsumerHeartbeats(ConsumerHeartbeats { members: vec![beat("b", 0)] }));
+    let Some(Effect::Propose(_, late)) = leader.held.pop() else { panic!() };
+    leader.hold = false;
+    leader.fail_over();
+    assert_eq!(size(&leader.send_heartbeat(beat("a", epoch))), 4);
+    assert!(matches!(leader.apply(&late), Outcome::Refused(_)));
 }
 
 #[test]
