@@ -99,3 +99,32 @@ fn a_node_keeps_the_choice_of_its_first_start() {
     assert_eq!(choices(), [true, true]);
     assert!(!uses_variables(&ConfigFile::Toml, &variables, &Overrides::default(), &image));
 }
+
+/// The fuzzer cannot link this binary, so seeded mutations of valid settings stand in for it.
+#[test]
+fn mutated_settings_are_accepted_or_refused_without_a_panic() {
+    use rand::prelude::*;
+
+    let valid = "process.roles=broker,controller node.id=0 controller.quorum.voters=0@a:9093,1@b:9093 \
+         listeners=IN://[::1]:9092,CONTROLLER://:9093 controller.listener.names=CONTROLLER advertised.listeners=IN://a:9092 \
+         listener.security.protocol.map=IN:PLAINTEXT,CONTROLLER:PLAINTEXT log.retention.hours=2 log.segment.bytes=1.5GiB \
+         log.roll.ms=1h30m";
+    let pieces: Vec<&str> =
+        "|,|:|://|@|[|]|=|.|-|~|${|é|\0|e99|EiB|d|0|65536|2147483647|9223372036854775807|18446744073709551615"
+            .split('|')
+            .collect();
+    let mut rng = StdRng::seed_from_u64(1);
+    let mut accepted_count = 0;
+    for _ in 0..3000 {
+        let mut settings = pairs(valid);
+        let value = settings.values_mut().choose(&mut rng).unwrap();
+        let start = rng.random_range(0..=value.len());
+        let end = value.len().min(start + rng.random_range(0..4));
+        let insert: String = (0..rng.random_range(1..3)).map(|_| *pieces.choose(&mut rng).unwrap()).collect();
+        value.replace_range(start..end, &insert);
+        let text = settings.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ");
+        let is_accepted = std::panic::catch_unwind(|| of_file(&text).is_ok());
+        accepted_count += usize::from(is_accepted.unwrap_or_else(|_| panic!("{text}")));
+    }
+    assert!((100..2900).contains(&accepted_count), "{accepted_count} accepted");
+}
