@@ -2,14 +2,14 @@
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
 use super::{Bench, Node, in_turn};
 use crate::aims::Aim;
 use crate::load::FranzGo;
-use crate::machine::disk_flushes;
+use crate::machine::{disk_flushes, settle_disks};
 use crate::report::{Report, Table, progress};
 use crate::servers::{Cluster, Kafka, Thalweg};
 use crate::stats::{Series, number};
@@ -36,6 +36,7 @@ const HEADER: [&str; 8] = [
 ];
 const FIXED_RATE: u32 = 10_000;
 const WARM_UP_ROUNDS_MAX: usize = 16;
+const REST_AFTER_WARM_UP: Duration = Duration::from_secs(20);
 
 pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     let client = bench.franz_go()?;
@@ -45,7 +46,7 @@ pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
          consumer reads them. Latency runs from the time a record was due until the consumer \
          has it. Thalweg syncs every record before it acknowledges it, and Kafka does not. A run measures 3 s at 10,000 \
          records a second, after 1 s of the same load (Java: 4 s). For the top rate, producers send for 3 s (Java: 6 s), and \
-         the time ends when the consumer has every record. With three replicas, \
+         the time ends when the consumer has every record. Top rates are measured after the other columns. With three replicas, \
          all three nodes share the cores and the disk.",
     );
     let mut table = Table::new(&HEADER);
@@ -64,8 +65,11 @@ pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
             let settings = ["log.segment.delete.delay.ms=100"];
             clusters.push(Kafka::start_with(kafka, &folder.path().join("kafka"), node_count, &settings)?);
             warm_ups.push(warm(&client, &clusters[1])?);
+            settle_disks();
+            std::thread::sleep(REST_AFTER_WARM_UP);
         }
-        for row @ (producer, replicas, partitions) in rows {
+        let mut measured = Vec::new();
+        for row @ (producer, _, partitions) in rows {
             let external = match bench.software.get(producer) {
                 Ok(found) => (*producer != "franz-go").then_some(found.place.as_str()),
                 Err(reason) => {
@@ -75,7 +79,14 @@ pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
             };
             let lead_s = if *producer == "java" { 4 } else { 1 };
             let load = Load { client: &client, topic: format!("{producer}-{partitions}"), external, lead_s };
-            let all = load.compare(bench, &clusters, *partitions)?;
+            measured.push((row, load.compare(bench, &clusters, *partitions, FIXED_RATE)?, load));
+        }
+        // Top rates come last: a virtual disk can stall for half a minute after gigabytes were written to it.
+        for (row @ (producer, replicas, partitions), mut all, mut load) in measured {
+            load.topic.push_str("-top");
+            for (columns, [rate, ..]) in all.iter_mut().zip(load.compare(bench, &clusters, *partitions, 0)?) {
+                columns[0] = rate;
+            }
             for (cluster, columns) in clusters.iter().zip(&all) {
                 let labels =
                     [producer.to_string(), replicas.to_string(), partitions.to_string(), cluster.target().name];
@@ -104,7 +115,8 @@ fn warm(client: &FranzGo, cluster: &Cluster) -> Result<String> {
     while flat_count < 2 && rates.len() < WARM_UP_ROUNDS_MAX {
         let load = Load { client, topic: format!("warm-up-{}", rates.len()), external: None, lead_s: 1 };
         load.create(cluster, 48)?;
-        let [rate, _, cpu, _] = load.round(cluster)?;
+        let [_, _, cpu, _] = load.measure(cluster, FIXED_RATE)?;
+        let [rate, ..] = load.measure(cluster, 0)?;
         load.remove(cluster)?;
         flat_count = if rate > best_rate * 1.05 || cpu < least_cpu * 0.95 { 0 } else { flat_count + 1 };
         (best_rate, least_cpu) = (rate.max(best_rate), cpu.min(least_cpu));
@@ -122,12 +134,18 @@ struct Load<'a> {
 }
 
 impl Load<'_> {
-    fn compare(&self, bench: &Bench, clusters: &[Cluster], partition_count: u32) -> Result<Vec<[Series; 4]>> {
+    fn compare(
+        &self,
+        bench: &Bench,
+        clusters: &[Cluster],
+        partition_count: u32,
+        rate: u32,
+    ) -> Result<Vec<[Series; 4]>> {
         clusters.iter().try_for_each(|cluster| self.create(cluster, partition_count))?;
         let mut all = vec![<[Series; 4]>::default(); clusters.len()];
         for run in 0..bench.runs {
             in_turn(run, clusters.iter().zip(&mut all), |(cluster, columns)| {
-                columns.iter_mut().zip(self.round(cluster)?).for_each(|(series, figure)| series.push(figure));
+                columns.iter_mut().zip(self.measure(cluster, rate)?).for_each(|(series, figure)| series.push(figure));
                 Ok(())
             })?;
         }
@@ -145,18 +163,11 @@ impl Load<'_> {
         self.client.run::<0>(&cluster.target(), "remove", &format!("-topic={}", self.topic)).map(drop)
     }
 
-    /// The figures of [`HEADER`].
-    fn round(&self, cluster: &Cluster) -> Result<[f64; 4]> {
-        let [_, p99, cpu, flushes] = self.measure(cluster, FIXED_RATE, 3)?;
-        let figures = [self.measure(cluster, 0, 2)?[0], p99, cpu, flushes];
-        progress(&format!("{} on {}: {figures:.1?}", self.topic, cluster.target().name));
-        Ok(figures)
-    }
-
-    fn measure(&self, cluster: &Cluster, rate: u32, seconds: u32) -> Result<[f64; 4]> {
+    /// The figures of [`HEADER`]. A `rate` of 0 means no limit.
+    fn measure(&self, cluster: &Cluster, rate: u32) -> Result<[f64; 4]> {
         let topic = &self.topic;
         // At the top rate, a lead would leave a backlog that counts for the measurement.
-        let (lead_s, seconds) = if rate == 0 { (0, self.lead_s + seconds) } else { (self.lead_s, seconds) };
+        let (lead_s, seconds) = if rate == 0 { (0, self.lead_s + 2) } else { (self.lead_s, 3) };
         let flags = format!(
             "-broker={} -topic={topic} -rate={rate} -lead={lead_s}s -duration={seconds}s",
             cluster.target().address
@@ -176,6 +187,8 @@ impl Load<'_> {
         let [rate, _, p99] = line.split(' ').map(str::parse).collect::<Result<Vec<f64>, _>>()?[..] else {
             bail!("the load printed {line:?}");
         };
-        Ok([rate / 1000.0, p99, 100.0 * cpu.div_duration_f64(took), flushes as f64 / took.as_secs_f64()])
+        let figures = [rate / 1000.0, p99, 100.0 * cpu.div_duration_f64(took), flushes as f64 / took.as_secs_f64()];
+        progress(&format!("{topic} on {}: {figures:.1?}", cluster.target().name));
+        Ok(figures)
     }
 }
