@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_wire::messages::delete_records::{
-    DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsTopic, DeleteRecordsTopicResult,
+    DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use thalweg_wire::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use tokio::time::Instant;
@@ -24,23 +24,42 @@ use crate::partition::writer::PartitionWriter;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let topics = join_all(request.topics.iter().map(|topic| delete_in(services, topic, deadline))).await;
-    DeleteRecordsResponse { topics, ..Default::default() }
+    let mut asked = Vec::new();
+    for topic in &request.topics {
+        asked.extend(topic.partitions.iter().map(|partition| (&topic.name, partition)));
+    }
+    let mut results = Vec::with_capacity(asked.len());
+    for chunk in asked.chunks(IN_FLIGHT_MAX) {
+        results.extend(
+            join_all(chunk.iter().map(|(topic, partition)| result_of(services, topic, partition, deadline))).await,
+        );
+    }
+    let mut results = results.into_iter();
+    let topics = request.topics.into_iter().map(|topic| DeleteRecordsTopicResult {
+        name: topic.name,
+        partitions: results.by_ref().take(topic.partitions.len()).collect(),
+    });
+    DeleteRecordsResponse { topics: topics.collect(), ..Default::default() }
 }
 
-async fn delete_in(services: &Services, topic: &DeleteRecordsTopic, deadline: Instant) -> DeleteRecordsTopicResult {
-    let results = topic.partitions.iter().map(|partition| async {
-        let (low_watermark, error) = match delete(services, &topic.name, partition, deadline).await {
-            Ok(start) => (start, ErrorCode::None),
-            Err(error) => (Offset::NONE, error),
-        };
-        DeleteRecordsPartitionResult {
-            partition_index: partition.partition_index,
-            low_watermark: low_watermark.0,
-            error_code: error.code(),
-        }
-    });
-    DeleteRecordsTopicResult { name: topic.name.clone(), partitions: join_all(results).await }
+/// Each deletion in flight takes about 4 KiB.
+const IN_FLIGHT_MAX: usize = 10_000;
+
+async fn result_of(
+    services: &Services,
+    topic: &str,
+    partition: &DeleteRecordsPartition,
+    deadline: Instant,
+) -> DeleteRecordsPartitionResult {
+    let (low_watermark, error) = match delete(services, topic, partition, deadline).await {
+        Ok(start) => (start, ErrorCode::None),
+        Err(error) => (Offset::NONE, error),
+    };
+    DeleteRecordsPartitionResult {
+        partition_index: partition.partition_index,
+        low_watermark: low_watermark.0,
+        error_code: error.code(),
+    }
 }
 
 async fn delete(
