@@ -368,3 +368,35 @@ fn committed_offsets_survive_a_restart() {
         assert_eq!(committed(&mut node.conn(), 8, "g", "t"), (offset, 4, "meta".to_owned(), 0));
     }
 }
+
+#[test]
+fn repeated_items_get_the_same_result_at_most_twice() {
+    let node = Node::start(&[]);
+    let mut conn = node.conn();
+    create_topic(&mut conn, "t", 1, &[]);
+    assert_eq!(Commit::simple("g", "t", 7).call(&mut conn), 0);
+    let topic = OffsetFetchRequestTopics::default().with_name(topic_name("t")).with_partition_indexes(vec![0; 5]);
+    for topics in [Some(vec![topic; 5]), None] {
+        let group = OffsetFetchRequestGroup::default().with_group_id(group_id("g")).with_topics(topics);
+        let response = conn.call(8, &OffsetFetchRequest::default().with_groups(vec![group; 5]));
+        let partitions = response.groups.iter().flat_map(|group| &group.topics).flat_map(|topic| &topic.partitions);
+        assert_eq!(partitions.map(|partition| partition.committed_offset).collect::<Vec<_>>(), [7, 7]);
+    }
+    let describe = kafka_protocol::messages::DescribeGroupsRequest::default().with_groups(vec![group_id("g"); 5]);
+    assert_eq!(conn.call(5, &describe).groups.len(), 2);
+}
+
+#[test]
+fn a_huge_name_above_many_partitions_is_refused() {
+    let node = Node::start(&[]);
+    let mut conn = node.conn();
+    let request = |name_len| {
+        let topic = OffsetFetchRequestTopic::default()
+            .with_name(topic_name(&"t".repeat(name_len)))
+            .with_partition_indexes((0..4000).collect());
+        OffsetFetchRequest::default().with_group_id(group_id("g")).with_topics(Some(vec![topic]))
+    };
+    assert_eq!(conn.call(5, &request(249)).topics[0].partitions.len(), 4000);
+    conn.send(5, &request(30_000));
+    conn.expect_closed();
+}

@@ -92,7 +92,9 @@ impl RequestContext {
     }
 
     pub(crate) fn decode<M: Message>(&self, body: &Bytes) -> Result<M, CloseReason> {
-        let mut reader = Reader::with_memory_limit(body.clone(), decoded_bytes_max(body.len())).with_lossy_strings();
+        let mut reader = Reader::with_memory_limit(body.clone(), decoded_bytes_max(body.len()))
+            .with_flattened_limit(FLATTENED_BYTES_MAX)
+            .with_lossy_strings();
         M::decode(&mut reader, self.version()).map_err(|source| CloseReason::Malformed {
             api: self.header.api_key,
             version: self.version(),
@@ -111,6 +113,9 @@ impl RequestContext {
         Ok(Reply::Frame(out.freeze()))
     }
 }
+
+/// Handlers copy a topic or group name for each partition or member. This allows 269,000 partitions under the longest topic name.
+const FLATTENED_BYTES_MAX: usize = 64 << 20;
 
 /// How much memory a request of `body_bytes` may take once decoded (decisions/0001).
 ///

@@ -16,6 +16,10 @@ pub struct Reader {
     memory_left: usize,
     field: &'static str,
     is_lossy: bool,
+    /// See [`Reader::with_flattened_limit`].
+    flattened_left: usize,
+    /// The longest name so far in the structs that enclose the position.
+    name_len: usize,
 }
 
 impl Reader {
@@ -28,13 +32,28 @@ impl Reader {
     /// A reader with another limit, in bytes; for answers of a server that the caller trusts with its memory.
     pub fn with_memory_limit(frame: Bytes, memory_limit: usize) -> Reader {
         let end = frame.len();
-        Reader { frame, position: 0, end, memory_left: memory_limit, field: "start", is_lossy: false }
+        Reader {
+            frame,
+            position: 0,
+            end,
+            memory_left: memory_limit,
+            field: "start",
+            is_lossy: false,
+            flattened_left: usize::MAX,
+            name_len: NAME_LEN_MIN,
+        }
     }
 
     /// Reads invalid UTF-8 in strings as U+FFFD, as Kafka does, so that a handler can refuse the name with an error code.
     #[must_use]
     pub fn with_lossy_strings(self) -> Reader {
         Reader { is_lossy: true, ..self }
+    }
+
+    /// Limits the size of the message when each array element gets a copy of the name above it, such as a partition of its topic's.
+    #[must_use]
+    pub fn with_flattened_limit(self, bytes: usize) -> Reader {
+        Reader { flattened_left: bytes, ..self }
     }
 
     pub fn position(&self) -> usize {
@@ -138,6 +157,10 @@ impl Reader {
     pub fn string(&mut self, length: usize) -> Result<String, DecodeError> {
         self.need(length)?;
         self.charge(length)?;
+        // A pattern may be long, and is not copied for each partition.
+        if length > self.name_len && self.field != "subscribed_topic_regex" {
+            self.name_len = length;
+        }
         // A replaced byte takes three, and the result must still fit the 16-bit length of a response's string.
         let may_replace = self.is_lossy && length <= i16::MAX as usize / 3;
         let bytes = self.slice(length)?;
@@ -181,6 +204,12 @@ impl Reader {
         count: usize,
         mut read: impl FnMut(&mut Reader) -> Result<T, DecodeError>,
     ) -> Result<Vec<T>, DecodeError> {
+        let name_len = self.name_len;
+        let bytes = count.saturating_mul(name_len);
+        if bytes > self.flattened_left {
+            return Err(self.error(DecodeErrorKind::TooMuchMemory { bytes: bytes - self.flattened_left }));
+        }
+        self.flattened_left -= bytes;
         let mut elements = Vec::new();
         while elements.len() < count {
             if elements.len() == elements.capacity() {
@@ -189,6 +218,7 @@ impl Reader {
                 elements.reserve_exact(more);
             }
             elements.push(read(self)?);
+            self.name_len = name_len;
         }
         Ok(elements)
     }
@@ -259,6 +289,8 @@ const MEMORY_BASE: usize = 64 << 10;
 /// Kafka 4.4's own bounds.
 const ELEMENTS_MAX: usize = 1_000_000;
 const TAGS_MAX: u32 = 10_000;
+/// Shorter names count as this long, which bounds the elements of all arrays together.
+const NAME_LEN_MIN: usize = 32;
 const CAPACITY_FIRST: usize = 1_000;
 
 #[cfg(test)]
@@ -267,6 +299,23 @@ mod tests {
 
     fn reader(bytes: &'static [u8]) -> Reader {
         Reader::new(Bytes::from_static(bytes))
+    }
+
+    #[test]
+    fn a_name_counts_once_for_each_element_below_it() {
+        let fits = |field, limit| {
+            let mut topics = [(100, 3), (1, 5)].into_iter();
+            let read = reader(&[b'a'; 200]).with_flattened_limit(limit).elements(2, |reader| {
+                let (name_len, count) = topics.next().unwrap();
+                reader.enter(field);
+                reader.string(name_len)?;
+                reader.elements(count, Reader::i32)
+            });
+            read.is_ok()
+        };
+        let needed = 3 * 100 + (2 + 5) * NAME_LEN_MIN;
+        assert!(fits("name", needed) && !fits("name", needed - 1));
+        assert!(fits("subscribed_topic_regex", 10 * NAME_LEN_MIN));
     }
 
     #[test]

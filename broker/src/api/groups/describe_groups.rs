@@ -8,6 +8,7 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::describe_groups::{DescribedGroup, DescribedGroupMember};
 use thalweg_wire::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 
+use super::mentions::Mentions;
 use crate::api::authorized_operations::{GROUP_OPERATIONS, told};
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
@@ -16,8 +17,10 @@ use crate::api::services::Services;
 pub async fn handle(
     services: &Services,
     cx: &RequestContext,
-    request: DescribeGroupsRequest,
+    mut request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
+    let mut mentions = Mentions::default();
+    request.groups.retain(|id| mentions.admit(id.clone()));
     let operations = told(GROUP_OPERATIONS, request.include_authorized_operations);
     if request.groups.is_empty() {
         return DescribeGroupsResponse::default();

@@ -15,13 +15,15 @@ use thalweg_wire::messages::offset_fetch::{
 };
 use thalweg_wire::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
+use super::mentions::Mentions;
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::by_topic;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
-    let asked = groups(cx.version(), request.group_id, request.topics, request.groups);
+    let mut asked = groups(cx.version(), request.group_id, request.topics, request.groups);
+    drop_repeats(&mut asked);
     let forwarded = v1::FetchOffsetsRequest {
         groups: asked.iter().map(forwarded).collect(),
         require_stable: request.require_stable,
@@ -61,6 +63,17 @@ fn groups(
     vec![OffsetFetchRequestGroup { group_id, topics, ..Default::default() }]
 }
 
+fn drop_repeats(groups: &mut Vec<OffsetFetchRequestGroup>) {
+    let (mut whole_groups, mut partitions) = (Mentions::default(), HashMap::<_, Mentions<i32>>::new());
+    groups.retain(|group| group.topics.is_some() || whole_groups.admit(group.group_id.clone()));
+    for group in groups {
+        for topic in group.topics.iter_mut().flatten() {
+            let mentions = partitions.entry((&group.group_id, &topic.name)).or_default();
+            topic.partition_indexes.retain(|index| mentions.admit(*index));
+        }
+    }
+}
+
 fn forwarded(group: &OffsetFetchRequestGroup) -> v1::FetchGroupOffsets {
     let topics = group.topics.iter().flatten();
     v1::FetchGroupOffsets {
@@ -92,10 +105,10 @@ fn answer((asked, fetched): (OffsetFetchRequestGroup, v1::FetchedGroup)) -> Offs
         }
         Some(topics) => {
             let offsets = fetched.offsets.into_iter();
-            let mut known: HashMap<(String, i32), v1::FetchedOffset> =
+            let known: HashMap<(String, i32), v1::FetchedOffset> =
                 offsets.map(|offset| ((offset.topic.clone(), offset.partition), offset)).collect();
-            let mut find = |name: &str, index: i32| {
-                let offset = known.remove(&(name.to_owned(), index));
+            let find = |name: &str, index: i32| {
+                let offset = known.get(&(name.to_owned(), index)).cloned();
                 offset.map_or_else(|| no_offset(index, ErrorCode::None), partition)
             };
             topics
