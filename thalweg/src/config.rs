@@ -157,7 +157,17 @@ impl NodeConfig {
     }
 
     fn parse(text: &str) -> Result<NodeConfig> {
-        Ok(toml::from_str(text)?)
+        toml::from_str::<NodeConfig>(text).map_err(|error| {
+            let lower = text.to_ascii_lowercase();
+            // A file without any key may be a password or a token.
+            if text.contains('=') && !["password", "secret", "jaas"].into_iter().any(|word| lower.contains(word)) {
+                return anyhow::Error::from(error);
+            }
+            // The whole error quotes the line.
+            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+            let line = before.filter(|byte| *byte == b'\n').count() + 1;
+            anyhow!("TOML parse error at line {line}: {}", error.message())
+        })
     }
 
     fn checked(self) -> Result<NodeConfig> {
@@ -445,6 +455,18 @@ mod tests {
     fn an_unknown_key_is_named_with_the_known_ones() {
         let error = NodeConfig::parse("data_dir = '/d'\n[broker]\nlistne = []\n").unwrap_err().to_string();
         assert!(error.contains("listne") && error.contains("listen"), "{error}");
+    }
+
+    #[test]
+    fn a_syntax_error_does_not_quote_a_password() {
+        for (text, line) in [
+            ("[properties]\nssl.key.password = hunter2\n", "line 2"),
+            ("[properties]\nsasl.jaas.config = \"Module required user_a=\"hunter2\";\"\n", "line 2"),
+            ("hunter2\n", "line 1"),
+        ] {
+            let error = format!("{:#}", NodeConfig::parse(text).unwrap_err());
+            assert!(error.contains(line) && !error.contains("hunter2"), "{error}");
+        }
     }
 
     #[test]
