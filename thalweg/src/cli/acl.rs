@@ -294,7 +294,7 @@ fn check_operation(resource_type: ResourceType, operation: Operation) -> Result<
     };
     let known: &[Operation] = match resource_type {
         ResourceType::Topic => &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, All],
-        ResourceType::Group => &[Read, Delete, Describe, All],
+        ResourceType::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs, All],
         ResourceType::TransactionalId => &[Write, Describe, All],
         ResourceType::Cluster => {
             &[Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, ClusterAction, IdempotentWrite, All]
