@@ -42,11 +42,13 @@ fn directives(level: &str) -> (String, Vec<&str>) {
         })
         .collect();
     let is_level = |word: &str| level_name(word).parse::<LevelFilter>().is_ok();
-    let is_known =
-        |word: &str| is_level(word) || word.contains('=') || MODULES.iter().any(|name| word.starts_with(name));
+    let has_level = words.iter().any(|word| is_level(word));
+    let is_known = |word: &str| {
+        is_level(word) || (has_level && word.contains('=')) || MODULES.iter().any(|name| word.starts_with(name))
+    };
     let unknown: Vec<&str> =
         level.split(',').map(str::trim).filter(|word| !word.is_empty() && !is_known(word)).collect();
-    if words.is_empty() || (!unknown.is_empty() && !words.iter().any(|word| is_level(word))) {
+    if words.is_empty() || (!unknown.is_empty() && !has_level) {
         words.insert(0, crate::config::LogSection::default().level);
     }
     (words.join(","), unknown)
@@ -102,7 +104,7 @@ fn one_line(error: &anyhow::Error) -> String {
 }
 
 const LEVELS: &str = "use error, warn, info, debug, trace, or a filter such as info,thalweg_broker=debug";
-const MODULES: [&str; 3] = ["thalweg", "openraft", "audit"];
+const MODULES: [&str; 4] = ["thalweg", "openraft", "audit", "quota"];
 
 #[cfg(test)]
 mod tests {
@@ -113,6 +115,14 @@ mod tests {
         assert_eq!(directives("WARNING, audit=fatal"), ("warn,audit=error".to_owned(), vec![]));
         assert_eq!(directives("verbose"), ("info,openraft=error,verbose".to_owned(), vec!["verbose"]));
         assert_eq!(directives("thalweg_broker").0, "thalweg_broker");
+    }
+
+    #[test]
+    fn a_filter_for_an_unknown_module_does_not_turn_the_log_off() {
+        assert_eq!(directives("kafka=DEBUG"), ("info,openraft=error,kafka=DEBUG".to_owned(), vec!["kafka=DEBUG"]));
+        for filter in ["warn,h2=debug", "quota=debug"] {
+            assert_eq!(directives(filter), (filter.to_owned(), vec![]));
+        }
     }
 
     #[test]
