@@ -42,7 +42,7 @@ impl Commands {
         if !message.contains('`')
             && let Some((text, words)) = message.rsplit_once(": thalweg ")
             && words.chars().all(|c| c.is_ascii_alphanumeric() || " -_.=".contains(c))
-            && self.is_missing_from(words)
+            && (self.flags_of(words).is_empty() || self.is_missing_from(words))
         {
             return format!("{text}: {}", self.line(words));
         }
@@ -109,6 +109,11 @@ mod tests {
             assert_eq!(commands.complete(message), completed);
             assert_eq!(commands.complete(completed), completed);
         }
+    }
+
+    #[test]
+    fn a_command_at_the_end_gets_backticks_without_flags_too() {
+        assert_eq!(Commands::default().complete("run: thalweg txn list"), "run: `thalweg txn list`");
     }
 
     #[test]
