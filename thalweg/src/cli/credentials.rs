@@ -2,8 +2,6 @@
 
 mod properties;
 
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -282,12 +280,11 @@ pub(super) fn note_outer_spaces(password: &str) {
 }
 
 pub(super) fn password_in(path: &Path) -> Result<String, Failure> {
-    let mut text = String::new();
-    let read = File::open(path).and_then(|file| file.take(PASSWORD_BYTES_MAX as u64 + 1).read_to_string(&mut text));
-    read.map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
+    let read = crate::text_file::read_at_most(path, PASSWORD_BYTES_MAX);
+    let text = read.map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
     let (line, rest) = text.split_once('\n').unwrap_or((text.as_str(), ""));
-    let password = line.trim_start_matches('\u{feff}').trim_end_matches('\r');
-    if password.is_empty() || !rest.trim().is_empty() || text.len() > PASSWORD_BYTES_MAX {
+    let password = line.trim_end_matches('\r');
+    if password.is_empty() || !rest.trim().is_empty() {
         return Err(Failure::usage(format!("{} must hold a password on one line of at most 8 KiB", path.display())));
     }
     note_outer_spaces(password);
@@ -303,7 +300,7 @@ fn read_password<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Secret>, D
 }
 
 const HEADING: &str = "TLS and login";
-const PASSWORD_BYTES_MAX: usize = 8 << 10;
+const PASSWORD_BYTES_MAX: u64 = 8 << 10;
 
 #[cfg(test)]
 mod tests {
@@ -318,5 +315,12 @@ mod tests {
             std::fs::write(file.path(), text).unwrap();
             assert_eq!(password_in(file.path()).ok().as_deref(), expected, "{text:?}");
         }
+    }
+
+    #[test]
+    fn a_password_file_may_be_utf16() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), b"\xff\xfea\0\r\0\n\0").unwrap();
+        assert_eq!(password_in(file.path()).unwrap(), "a");
     }
 }

@@ -94,9 +94,9 @@ impl SetPassword {
 /// Ignores a byte order mark and the line ending.
 fn read_password(source: impl Read) -> Result<String, Failure> {
     let mut bytes = Vec::new();
-    source.take(2 * PASSWORD_BYTES_MAX as u64).read_to_end(&mut bytes)?;
-    let text = String::from_utf8(bytes).unwrap_or_default();
-    let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    source.take(4 * PASSWORD_BYTES_MAX as u64).read_to_end(&mut bytes)?;
+    let text = crate::text_file::decode(&bytes).unwrap_or_default();
+    let password = text.trim_end_matches(['\r', '\n']);
     if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) || password.contains(char::is_control) {
         return Err(Failure::usage(format!(
             "a password is one line of UTF-8 text with 1 to {PASSWORD_BYTES_MAX} bytes"
@@ -169,3 +169,20 @@ fn not_found(name: &str, connection: &Connection) -> Failure {
 }
 
 const PASSWORD_BYTES_MAX: usize = 1_024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_utf16_password_is_read_whole_or_refused() {
+        let read = |password: &str| {
+            let text = format!("\u{feff}{password}\r\n");
+            let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            read_password(bytes.as_slice()).ok()
+        };
+        let longest = "a".repeat(PASSWORD_BYTES_MAX);
+        assert_eq!(read(&longest.repeat(3)), None);
+        assert_eq!(read(&longest), Some(longest));
+    }
+}
