@@ -128,7 +128,7 @@ impl NodeConfig {
         let (mut config, file) = NodeConfig::read_file(path).with_context(|| format!("cannot read {}", named()))?;
         let import = kafka::import(file, &environment::variables(), &mut overrides, &mut config)?;
         overrides.apply(&mut config)?;
-        for dir in config.broker.log_dirs.iter_mut().chain([&mut config.data_dir]) {
+        for dir in config.broker.log_dirs.iter_mut().chain([&mut config.data_dir]).chain(&mut config.console.ca) {
             *dir = values::path(std::mem::take(dir)).map_err(|cause| anyhow!(cause))?;
         }
         if !config.data_dir.as_os_str().is_empty()
@@ -510,6 +510,14 @@ mod tests {
         assert!(error.contains("--data-dir"), "{error}");
         let given = Overrides { data_dir: Some("/d".into()), ..Overrides::default() };
         assert_eq!(NodeConfig::read(None, given).unwrap().data_dir, Path::new("/d"));
+    }
+
+    #[test]
+    fn the_ca_of_the_console_may_start_with_a_tilde() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "data_dir = '/d'\n[console]\nca = '~/ca.pem'\n").unwrap();
+        let config = NodeConfig::read(Some(file.path()), Overrides::default()).unwrap();
+        assert_eq!(config.console.ca, std::env::home_dir().map(|home| home.join("ca.pem")));
     }
 
     #[test]

@@ -111,7 +111,7 @@ impl Connection {
         }
         if let Source::Profile(name) = &target.source {
             let stored = Profiles::read()?.find(Some(name))?.and_then(|(_, profile)| profile.security.clone());
-            credentials = credentials.or(stored.unwrap_or_default());
+            credentials = credentials.or(stored.unwrap_or_default().with_expanded_paths()?);
         }
         let (_, mut protocols) = split_listener_names(&target.brokers)?;
         protocols.extend(self.command_config.as_ref().map(|file| file.protocol.clone()));

@@ -137,6 +137,15 @@ impl Credentials {
         Ok(if self.sasl_user.is_some() { self.or(password) } else { self })
     }
 
+    /// Expands `~` in the paths of a profile that was edited by hand.
+    pub fn with_expanded_paths(mut self) -> Result<Credentials, Failure> {
+        let paths = [&mut self.tls_ca, &mut self.tls_cert, &mut self.tls_key, &mut self.sasl_password_file];
+        for path in paths.into_iter().flatten().chain(&mut self.oauth_token_file) {
+            *path = crate::values::path(std::mem::take(path)).map_err(Failure::usage)?;
+        }
+        Ok(self)
+    }
+
     /// Checked and with absolute paths; `None` if nothing is set.
     pub fn for_profile(self) -> Result<Option<Credentials>, Failure> {
         let mut kept = self.or_password_from_environment()?;
@@ -315,6 +324,12 @@ mod tests {
             std::fs::write(file.path(), text).unwrap();
             assert_eq!(password_in(file.path()).ok().as_deref(), expected, "{text:?}");
         }
+    }
+
+    #[test]
+    fn a_path_in_a_profile_may_start_with_a_tilde() {
+        let stored: Credentials = toml::from_str("tls_ca = '~/ca.pem'").unwrap();
+        assert_eq!(stored.with_expanded_paths().unwrap().tls_ca, std::env::home_dir().map(|home| home.join("ca.pem")));
     }
 
     #[test]
