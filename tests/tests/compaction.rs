@@ -109,6 +109,7 @@ fn bad_input_is_refused_with_the_way_out() {
     ] {
         let ran = cli.run_with(line, b"value\n");
         assert!(ran.code != 0 && ran.err.contains(expected), "{line}: {ran:?}");
+        assert!(!ran.err.contains("a policy refuses"), "{line}: {ran:?}");
     }
 }
 

@@ -49,7 +49,7 @@ impl Compact {
         let runs = groups.iter_mut().filter(|((_, node), _)| live.contains_key(node));
         let runs = runs.map(|((topic, node), targets)| async move {
             if let Err(error) = compact(admin, *node, topic, targets).await {
-                let reason = explain(&error);
+                let reason = explain(error);
                 targets.iter_mut().for_each(|target| target.status = Err(reason.clone()));
             }
         });
@@ -153,10 +153,12 @@ async fn compact(admin: &Admin, node: NodeId, topic: &str, targets: &mut [Target
     }
 }
 
-fn explain(error: &ClientError) -> String {
+fn explain(error: ClientError) -> String {
     if error.code() == Some(ErrorCode::InvalidRequest) {
         "the broker's release does not compact; upgrade every node, then run: thalweg cluster upgrade finalize"
             .to_owned()
+    } else if error.code() == Some(ErrorCode::PolicyViolation) {
+        Failure::from(error).message().to_owned()
     } else {
         error.to_string()
     }
