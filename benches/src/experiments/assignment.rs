@@ -19,16 +19,17 @@ pub fn members(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     report.section("members", "A join into a large consumer group");
     report.paragraph(&format!(
         "{member_count} members of one KIP-848 group hold ten partitions each, with the `uniform` assignor and a heartbeat \
-         every second. Each has its own connection and fetches nothing. In each run one more member joins. The group has \
+         every second. Each has its own connection and fetches nothing. There are three nodes and one replica. In each run one more member joins. The group has \
          *settled* when every partition has an owner and the counts differ by at most one, so the heartbeat interval sets \
-         most of that time. *CPU* is the server's in the {WINDOW:?} after the join, including all heartbeats. *Paused* counts \
+         most of that time. *CPU* is that of all nodes in the {WINDOW:?} after the join, including all heartbeats. *Paused* counts \
          revoked partitions that did not go to the new member; a fenced member or a second owner fails the run. *Memory* is \
          the growth of anonymous memory while the group forms, including connections; a JVM's heap hides it. The systems \
          run one after the other, and Kafka first gets {KAFKA_WARM_UP_JOINS} joins that are not measured."
     ));
     let folder = tempfile::tempdir_in(&bench.dir)?;
     let mut table = Table::new(&["system", "settled, ms", "CPU, ms", "paused partitions", "memory a member, KiB"]);
-    let (cluster, _) = Thalweg::start_with(&node.binary, &folder.path().join("thalweg"), &SETTINGS)?;
+    // One node would need 35,000 file descriptors.
+    let cluster = Thalweg::start_three_with(&node.binary, &folder.path().join("thalweg"), &SETTINGS)?;
     let ours = Joins::measure(&cluster.target(), member_count, 0, bench.runs)?;
     table.row(ours.row(&cluster.target()));
     cluster.kill()?;
@@ -36,7 +37,7 @@ pub fn members(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     report.judge(&Aim::MEMBER_MEMORY, &what, ours.member_kib);
     report.judge(&Aim::PAUSED, &what, ours.paused_count as f64);
     if let Ok(software) = bench.software.get("kafka") {
-        let cluster = Kafka::start_with(software, &folder.path().join("kafka"), 1, &SETTINGS)?;
+        let cluster = Kafka::start_with(software, &folder.path().join("kafka"), 3, &SETTINGS)?;
         let kafka = Joins::measure(&cluster.target(), member_count, KAFKA_WARM_UP_JOINS, bench.runs)?;
         table.row(kafka.row(&cluster.target()));
         cluster.kill()?;
@@ -63,7 +64,7 @@ impl Joins {
             Wanted { partition_count: i32::try_from(partition_count)?, ..Wanted::single(Durability::Replicated) };
         let topic = Topic::create_unwritten(target, "members", wanted)?;
         // Brokers open logs in order, so this waits for the large topic too.
-        Topic::create(target, "ready", Wanted::single(Durability::Replicated), &Batch::of(1, 0)?)?;
+        Topic::create(target, "ready", Wanted { partition_count: 3, ..wanted }, &Batch::of(1, 0)?)?;
         let members = Members::new(target.address, &topic.name, partition_count, "uniform")?;
         std::thread::sleep(WINDOW);
         progress(&format!("members on {}: joining", target.name));

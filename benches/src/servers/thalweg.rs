@@ -36,6 +36,11 @@ impl Thalweg {
 
     /// Three nodes, each a broker and a coordinator, on a folder without data.
     pub fn start_three(binary: &Path, folder: &Path) -> Result<Cluster> {
+        Thalweg::start_three_with(binary, folder, &[])
+    }
+
+    /// With more properties, each `key=value`.
+    pub fn start_three_with(binary: &Path, folder: &Path, settings: &[&str]) -> Result<Cluster> {
         fs::create_dir_all(folder)?;
         let addresses = free_addresses(9)?;
         let (clients, rest) = addresses.split_at(3);
@@ -52,6 +57,7 @@ impl Thalweg {
             command.args(["--coordinator-listen", &coordinators[index].to_string()]);
             command.args(["--coordinator-peers", &peers.join(",")]);
             command.args(["--set", "group.initial.rebalance.delay.ms=0"]);
+            command.args(settings.iter().flat_map(|setting| ["--set", setting]));
             nodes.push(Spawned::start(command, &folder.join(format!("log-{id}")))?);
         }
         let mut cluster = Cluster::new("Thalweg", nodes, clients.to_vec(), true);
