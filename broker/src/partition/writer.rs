@@ -154,11 +154,14 @@ impl PartitionWriter {
 
     /// Lets everybody know how far things have come.
     fn advance(&mut self) {
-        // First what readers see, then the answers: a producer that reads its own record must not find it missing.
-        let moved = self.replica.advance_high_watermark();
-        if let Some(high_watermark) = moved {
+        // Acknowledgements come last: a producer that reads its own record must find it, also through a fetch session, which
+        // skips the partition until it is signalled.
+        if let Some(high_watermark) = self.replica.advance_high_watermark() {
             self.log.advance_high_watermark(high_watermark);
             self.partition.publish_high_watermark(high_watermark);
+            self.publish_leader();
+            self.partition.waiters.tell();
+            self.partition.followers.tell();
         }
         for (ack, outcome) in self.by_counted.pass(self.replica.counted()) {
             ack.answer(outcome);
@@ -166,11 +169,6 @@ impl PartitionWriter {
         // Also without a move: a repeated batch may wait for what was passed long ago.
         for (ack, outcome) in self.by_high_watermark.pass(self.replica.high_watermark()) {
             ack.answer(outcome);
-        }
-        if moved.is_some() {
-            self.publish_leader();
-            self.partition.waiters.tell();
-            self.partition.followers.tell();
         }
     }
 

@@ -110,3 +110,43 @@ impl PartitionWriter {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, OnceLock};
+    use std::task::{Context, Wake, Waker};
+
+    use thalweg_model::{MonoTime, NodeId, Timestamp};
+
+    use super::*;
+    use crate::partition::delayed_fetch::DelayedFetch;
+    use crate::partition::writer::testing::{enqueue_one, led_by_us, writer};
+
+    /// Stands for a client that fetches as soon as its produce request completes.
+    struct FetchAfterAck {
+        session: DelayedFetch,
+        signalled: OnceLock<Vec<usize>>,
+    }
+
+    impl Wake for FetchAfterAck {
+        fn wake(self: Arc<Self>) {
+            self.signalled.set(self.session.take_told()).unwrap();
+        }
+    }
+
+    /// A fetch session skips an idle partition until it signals a change.
+    #[tokio::test]
+    async fn fetch_sessions_are_signalled_before_a_record_is_acknowledged() {
+        for required in [RequiredAcks::Leader, RequiredAcks::All] {
+            let (_dir, mut writer) = writer();
+            writer.registered(&led_by_us(&[NodeId(2)]), None);
+            let client = Arc::new(FetchAfterAck { session: DelayedFetch::new(), signalled: OnceLock::new() });
+            writer.partition().waiters.park(7, client.session.wait());
+            let acks = enqueue_one(&mut writer, required).await;
+            assert!(acks.poll_done(&Context::from_waker(&Waker::from(Arc::clone(&client)))).is_pending());
+            writer.write(Moment { mono: MonoTime(1), wall: Timestamp(1), may_lead: true });
+            assert_eq!(acks.take(ErrorCode::RequestTimedOut)[0].error, ErrorCode::None);
+            assert_eq!(client.signalled.get(), Some(&vec![7]), "{required:?}");
+        }
+    }
+}

@@ -67,17 +67,10 @@ impl PartitionWriter {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use thalweg_model::{NodeId, Timestamp};
 
-    use thalweg_model::{LeaderEpoch, NodeId, Offset, PartitionEpoch, Timestamp};
-    use thalweg_wire::compression::Compression;
-    use thalweg_wire::records::RecordBatchBuilder;
-
-    use crate::machine::image::PartitionImage;
-    use crate::partition::ack::Acks;
-    use crate::partition::writer::testing::writer;
-    use crate::partition::writer::{Append, Moment, RequiredAcks};
-    use crate::transport::request_budget::ByteBudget;
+    use crate::partition::writer::testing::{enqueue_one, led_by_us, writer};
+    use crate::partition::writer::{Moment, RequiredAcks};
 
     use super::*;
 
@@ -85,31 +78,8 @@ mod tests {
     #[tokio::test]
     async fn who_waits_for_followers_is_sent_away_when_the_lease_has_run_out() {
         let (_dir, mut writer) = writer();
-        let two = vec![NodeId(2), NodeId(3)];
-        let registration = PartitionImage {
-            replicas: two.clone(),
-            isr: two,
-            leader: Some(NodeId(2)),
-            leader_epoch: LeaderEpoch(1),
-            partition_epoch: PartitionEpoch(0),
-            elr: vec![],
-            lost: vec![],
-            adding: vec![],
-            removing: vec![],
-            recovering: false,
-        };
-        writer.registered(&registration, None);
-        let mut builder = RecordBatchBuilder::new(Compression::None);
-        builder.append(Timestamp(1), None, Some(b"v"), &[]);
-        let (acks, mut duties) = Acks::new(1);
-        writer.enqueue(Append {
-            partition: Arc::clone(writer.partition()),
-            batch: builder.at(Offset::ZERO, LeaderEpoch(0)).build().unwrap(),
-            record_count: 1,
-            required: RequiredAcks::All,
-            ack: duties.next().unwrap(),
-            memory: Arc::new(ByteBudget::new(1).take(1).await),
-        });
+        writer.registered(&led_by_us(&[NodeId(2), NodeId(3)]), None);
+        let acks = enqueue_one(&mut writer, RequiredAcks::All).await;
         let until = MonoTime(100);
         writer.env.lease.set(until);
         writer.write(Moment { mono: MonoTime(1), wall: Timestamp(1), may_lead: true });

@@ -5,19 +5,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_model::{
-    Durability, NodeId, Offset, PartitionIndex, Timestamp, TopicConfig, TopicId, TopicName, TopicPartition,
+    Durability, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionIndex, Timestamp, TopicConfig, TopicId,
+    TopicName, TopicPartition,
 };
 use thalweg_storage::{DirIdentity, LogConfig, LogDir, LogDirConfig};
+use thalweg_wire::compression::Compression;
+use thalweg_wire::records::RecordBatchBuilder;
 use thalweg_world::Clock;
 use thalweg_world::disk::SimDisk;
 use tokio::sync::mpsc;
 
-use super::{PartitionWriter, replica_of};
+use super::{Append, PartitionWriter, RequiredAcks, replica_of};
+use crate::machine::image::PartitionImage;
 use crate::machine::replica::ReplicaSettings;
 use crate::metrics::Metrics;
+use crate::partition::ack::Acks;
 use crate::partition::flusher::Flushers;
 use crate::partition::partitions::{NewPartition, Partition};
 use crate::partition::worker::WorkerEnv;
+use crate::transport::request_budget::ByteBudget;
 
 /// On broker 2, of a topic whose records may wait for their flush, with an empty log.
 pub fn writer() -> (LogDir, PartitionWriter) {
@@ -49,4 +55,36 @@ pub fn writer() -> (LogDir, PartitionWriter) {
         proposals: mpsc::unbounded_channel().0,
     };
     (dir, PartitionWriter::new(partition, log, replica, env))
+}
+
+/// Broker 2 leads, and all `replicas` are in sync.
+pub fn led_by_us(replicas: &[NodeId]) -> PartitionImage {
+    PartitionImage {
+        replicas: replicas.to_vec(),
+        isr: replicas.to_vec(),
+        leader: Some(NodeId(2)),
+        leader_epoch: LeaderEpoch(1),
+        partition_epoch: PartitionEpoch(0),
+        elr: vec![],
+        lost: vec![],
+        adding: vec![],
+        removing: vec![],
+        recovering: false,
+    }
+}
+
+/// Queues a batch of one record for the next write.
+pub async fn enqueue_one(writer: &mut PartitionWriter, required: RequiredAcks) -> Arc<Acks> {
+    let mut builder = RecordBatchBuilder::new(Compression::None);
+    builder.append(Timestamp(1), None, Some(b"v"), &[]);
+    let (acks, mut duties) = Acks::new(1);
+    writer.enqueue(Append {
+        partition: Arc::clone(writer.partition()),
+        batch: builder.at(Offset::ZERO, LeaderEpoch(0)).build().unwrap(),
+        record_count: 1,
+        required,
+        ack: duties.next().unwrap(),
+        memory: Arc::new(ByteBudget::new(1).take(1).await),
+    });
+    acks
 }
