@@ -3,6 +3,7 @@
 //! - Topics null asks for all, empty for none; in version 0 empty asks for all.
 //! - A missing topic is created if both the request and `auto.create.topics.enable` allow it; the answer comes when it serves.
 //!   Kafka's internal topics are never created this way.
+//! - A new topic whose logs this broker is still creating has error 5, which clients retry.
 //! - From version 12 on topics can be asked for by id; 10 and 11 have the fields but must not use them (error 42).
 //! - The controller is a live broker of the list: any broker forwards what a controller does.
 
@@ -47,14 +48,14 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataR
             let may_create =
                 request.allow_auto_topic_creation && services.config.properties.boolean("auto.create.topics.enable");
             let failed = if may_create { create_missing(services, access, &topics).await } else { BTreeMap::new() };
-            let image = services.image();
+            let (image, next_image) = (services.image(), services.next_image());
             // Each topic once, as Kafka does: else a small request could ask for a response of any size.
             let mut seen = HashSet::new();
             let distinct = topics.iter().filter(|topic| {
                 seen.insert((topic.topic_id, topic.name.as_deref().filter(|_| topic.topic_id.is_zero())))
             });
             let denial = |topic| access?.metadata_denial(topic);
-            distinct.map(|topic| denial(topic).unwrap_or_else(|| answer(&image, topic, &failed))).collect()
+            distinct.map(|topic| denial(topic).unwrap_or_else(|| answer(&image, &next_image, topic, &failed))).collect()
         }
     };
     // Nor does a broker name itself when its lease has run out: it would send clients back to itself until it hears who leads now.
@@ -138,7 +139,12 @@ async fn create(services: &Services, missing: BTreeSet<&str>) -> BTreeMap<String
     }
 }
 
-fn answer(image: &Image, topic: &MetadataRequestTopic, failed: &BTreeMap<String, ErrorCode>) -> MetadataResponseTopic {
+fn answer(
+    image: &Image,
+    next_image: &Image,
+    topic: &MetadataRequestTopic,
+    failed: &BTreeMap<String, ErrorCode>,
+) -> MetadataResponseTopic {
     let missing = |error: ErrorCode, name: Option<String>, topic_id: TopicId| MetadataResponseTopic {
         error_code: error.code(),
         name,
@@ -157,6 +163,8 @@ fn answer(image: &Image, topic: &MetadataRequestTopic, failed: &BTreeMap<String,
             let error = match (TopicName::new(name), failed.get(name)) {
                 (Err(_), _) => ErrorCode::InvalidTopicException,
                 (Ok(_), Some(error)) => *error,
+                // Another broker may have confirmed the creation already, while this one waits for its disk.
+                (Ok(_), None) if next_image.topic(name).is_some() => ErrorCode::LeaderNotAvailable,
                 (Ok(_), None) => ErrorCode::UnknownTopicOrPartition,
             };
             missing(error, Some(name.clone()), TopicId::ZERO)
