@@ -74,6 +74,9 @@ struct Inner {
     /// Address of a broker that did not know who leads or coordinates when it was asked last. If it is cut off from the others it
     /// never will: they are asked first.
     at_a_loss: Mutex<Option<String>>,
+    /// Address of the broker that gave the last metadata. Brokers learn of a change at different times, so calls to any broker
+    /// stay with this one until the metadata is refreshed.
+    last_asked: Mutex<Option<String>>,
     slots: Mutex<Slots>,
     /// Used in place of the advertised addresses.
     broker_addresses: Mutex<BTreeMap<NodeId, String>>,
@@ -125,6 +128,7 @@ impl Client {
                 tracked: Mutex::default(),
                 refreshing: tokio::sync::Mutex::default(),
                 at_a_loss: Mutex::default(),
+                last_asked: Mutex::default(),
                 slots: Mutex::default(),
                 broker_addresses: Mutex::default(),
                 next_owner: AtomicU64::new(0),
@@ -258,6 +262,8 @@ impl Client {
             return Ok(());
         }
         drop(last);
+        // The snapshot may be stale because its broker is cut off from the coordinators.
+        *self.last_asked() = None;
         let names: Vec<String> = self.tracked().iter().cloned().collect();
         self.ask_metadata(Some(names), false).await.map(|_| ())
     }
@@ -375,6 +381,10 @@ impl Client {
         self.inner.tracked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn last_asked(&self) -> std::sync::MutexGuard<'_, Option<String>> {
+        self.inner.last_asked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// `topics`: `None` for all. Returns what the broker said; the snapshot takes it up unless all were asked for.
     async fn ask_metadata(&self, topics: Option<Vec<String>>, create: bool) -> Result<Metadata> {
         let mut last = self.inner.refreshing.lock().await;
@@ -390,6 +400,7 @@ impl Client {
         };
         let answer = connection.call(&request, Duration::ZERO).await?;
         ClientError::check(answer.error_code, || "cluster metadata".to_owned(), None)?;
+        *self.last_asked() = Some(connection.address().to_owned());
         let found = Metadata::from_answer(&answer);
         let mut partitions = found.topics.values().flat_map(|topic| &topic.partitions);
         self.note(&connection, partitions.all(|partition| partition.leader.is_some()));
@@ -428,10 +439,8 @@ impl Client {
                 }
             }
         }
-        for (target, _) in &targets {
-            if let Some(connection) = self.open_connection(target) {
-                return Ok(connection);
-            }
+        if let Some(connection) = self.preferred_open_connection(&targets) {
+            return Ok(connection);
         }
         let mut causes: BTreeMap<String, ClientError> = BTreeMap::new();
         for (target, address) in targets {
@@ -445,6 +454,13 @@ impl Client {
         }
         // A refused login is not retriable, and must not look like an outage.
         Err(causes.values().find(|error| error.is_refused_login()).cloned().unwrap_or_else(|| unreachable(&causes)))
+    }
+
+    /// To the broker that was asked last, else to the first of `targets` that has one.
+    fn preferred_open_connection(&self, targets: &[(Target, String)]) -> Option<Connection> {
+        let last_asked = self.last_asked().clone();
+        let same = targets.iter().filter(|(_, address)| last_asked.as_ref() == Some(address));
+        same.chain(targets).find_map(|(target, _)| self.open_connection(target))
     }
 
     fn open_connection(&self, target: &Target) -> Option<Connection> {

@@ -21,8 +21,8 @@ use thalweg_wire::messages::fetch::{FetchableTopicResponse, PartitionData};
 use thalweg_wire::messages::metadata::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
 use thalweg_wire::messages::produce::{PartitionProduceResponse, TopicProduceResponse};
 use thalweg_wire::messages::{
-    ApiVersionsResponse, FetchRequest, FetchResponse, InitProducerIdResponse, MetadataRequest, MetadataResponse,
-    ProduceRequest, ProduceResponse,
+    ApiVersionsResponse, FetchRequest, FetchResponse, InitProducerIdResponse, ListGroupsResponse, MetadataRequest,
+    MetadataResponse, ProduceRequest, ProduceResponse,
 };
 use thalweg_wire::records::RecordBatchBuilder;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -378,6 +378,33 @@ async fn who_does_not_know_the_leader_is_not_asked_again_while_another_does() {
     let producer = Producer::new(&client, ProducerConfig::default()).unwrap();
     let sent = producer.send(ProducerRecord::new("t").value("v")).await.unwrap().wait().await.unwrap();
     assert_eq!(sent.offset, Offset(5));
+}
+
+/// Goal: a client's view of the cluster does not go back in time. Method: listing groups connects it to both brokers.
+#[tokio::test]
+async fn metadata_comes_from_one_broker_although_others_are_connected() {
+    let second = Fake::start(|fake, header, body| match header.api_key {
+        ApiKey::ListGroups => reply(header, &ListGroupsResponse::default()),
+        _ => fake.default_reply(header, body),
+    })
+    .await;
+    let port = second.port;
+    let first = Fake::start(move |fake, header, body| match header.api_key {
+        ApiKey::ListGroups => reply(header, &ListGroupsResponse::default()),
+        ApiKey::Metadata => {
+            let mut metadata = fake.metadata(header, body);
+            metadata.brokers.push(MetadataResponseBroker { node_id: 2, port, ..metadata.brokers[0].clone() });
+            reply(header, &metadata)
+        }
+        _ => fake.default_reply(header, body),
+    })
+    .await;
+    let client = Client::connect(first.config()).await.unwrap();
+    client.admin().groups().await.unwrap();
+    for _ in 0..30 {
+        client.fetch_brokers().await.unwrap();
+    }
+    assert_eq!((second.count(ApiKey::ListGroups), second.count(ApiKey::Metadata)), (1, 0));
 }
 
 #[tokio::test]
