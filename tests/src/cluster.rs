@@ -85,17 +85,25 @@ impl Cluster {
 
     /// Who leads partition 0 of `topic`.
     pub fn leader(&self, topic: &str) -> Option<usize> {
-        let answer = self.metadata(topic);
+        self.leader_by(&mut self.conn(), topic)
+    }
+
+    fn leader_by(&self, conn: &mut Conn, topic: &str) -> Option<usize> {
+        let answer = metadata(conn, 9, Some(&[topic]), false);
         let leader = answer.topics.first()?.partitions.first()?.leader_id;
         let broker = answer.brokers.iter().find(|broker| broker.node_id == leader)?;
         self.position(&format!("{}:{}", broker.host, broker.port))
     }
 
-    /// Who leads partition 0 of `topic`, as soon as somebody does.
+    /// Who leads partition 0 of `topic`, as soon as that broker says so itself. Others may name it before it has opened the log.
     pub fn until_led(&self, topic: &str) -> usize {
+        let agrees = |leader: &usize| {
+            let addr = &self.brokers[*leader].addr;
+            std::net::TcpStream::connect(addr).is_ok() && self.leader_by(&mut Conn::open(addr), topic) == Some(*leader)
+        };
         let deadline = Instant::now() + DEADLINE;
         loop {
-            if let Some(leader) = self.leader(topic) {
+            if let Some(leader) = self.leader(topic).filter(agrees) {
                 return leader;
             }
             assert!(Instant::now() < deadline, "nobody leads {topic}");
