@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::MetadataResponse;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tempfile::TempDir;
 
 use crate::calls::metadata;
@@ -137,6 +137,8 @@ impl Cluster {
     pub fn pause(&self, broker: usize) {
         let pid = Pid::from_raw(self.brokers[broker].child.id() as i32).expect("a process id is not zero");
         kill_process(pid, Signal::STOP).expect("the node is ours to pause");
+        // Its other threads run on until the one that takes the signal gets a processor.
+        waitpid(Some(pid), WaitOptions::UNTRACED).expect("the node was started here");
     }
 
     /// SIGTERM; the exit code.
