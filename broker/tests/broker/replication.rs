@@ -94,8 +94,13 @@ impl Three {
     }
 
     pub async fn client_of_leader(&self, topic: &str) -> Client {
-        self.until("a leader", || self.leader(topic).is_some()).await;
-        Client::connect(&self.brokers[&self.leader(topic).unwrap()]).await
+        loop {
+            self.until("a leader", || self.leader(topic).is_some()).await;
+            // It may have stepped down since.
+            if let Some(leader) = self.leader(topic) {
+                return Client::connect(&self.brokers[&leader]).await;
+            }
+        }
     }
 
     /// Produces with acks=all; follows the leader as long as it moves.
@@ -116,12 +121,17 @@ impl Three {
 
     /// The in-sync replicas, as the leader knows them.
     pub fn isr(&self, topic: &str) -> Vec<NodeId> {
-        let leader = &self.brokers[&self.leader(topic).expect("a leader")];
+        self.isr_at(self.leader(topic).expect("a leader"), topic)
+    }
+
+    fn isr_at(&self, leader: NodeId, topic: &str) -> Vec<NodeId> {
+        let leader = &self.brokers[&leader];
         leader.services().image().partition(topic, PartitionIndex(0)).map(|found| found.isr.clone()).unwrap_or_default()
     }
 
     pub async fn until_in_sync(&self, topic: &str, count: usize) {
-        self.until("in-sync replicas", || self.leader(topic).is_some() && self.isr(topic).len() == count).await;
+        let holds = || self.leader(topic).is_some_and(|leader| self.isr_at(leader, topic).len() == count);
+        self.until("in-sync replicas", holds).await;
     }
 
     pub async fn until(&self, what: &str, holds: impl Fn() -> bool) {
