@@ -50,7 +50,9 @@ class Login(unittest.TestCase):
     def test_the_acls_of_the_user_apply(self):
         node, admin, alice = self.node, self.log_in("admin"), self.log_in("alice")
         for user, lag in [(admin, 2), (alice, 1)]:
-            self.assertEqual(node.api("group/lag-history", headers=user, group="readers")["data"][-1]["records"], lag)
+            # The history is empty while the brokers' first samples lie in different minutes.
+            samples = until(lambda user=user: node.api("group/lag-history", headers=user, group="readers")["data"])
+            self.assertEqual(samples[-1]["records"], lag)
         reads = "cluster/health cluster/brokers cluster/coordinators cluster/throughput topic/usage group/lags rebalance/plan user/list acl/list"
         for route in [*reads.split(), "group/lag-history?group=other", "topic/why-kept?topic=secret"]:
             self.assertEqual(node.status(route, headers=alice), 403, route)
