@@ -118,9 +118,9 @@ impl Cluster {
     }
 
     fn secure_load(&self) -> Load {
-        let password = self.admin("user create app");
         self.admin("acl add --principal app --producer --consumer --topic app --group app");
-        // The other brokers learn of the user a moment later.
+        let password = self.admin("user create app");
+        // The other brokers learn of both a moment later, and in this order.
         for Ports { http, .. } in &self.ports {
             until(|| {
                 curl(&format!("--cacert {}/ca.pem -u app:{} https://{http}/metrics", self.dir(), password.trim())).0
