@@ -45,10 +45,13 @@ impl Fixture {
 
     fn assert_lag(&self, expected: i64) {
         assert_eq!(self.describe()["total_lag"], expected);
-        let page = self.node.http_get("/metrics?tier=topic");
-        let metric =
-            page.lines().find_map(|line| line.strip_prefix("thalweg_group_lag_records{group=\"g\",topic=\"t\"} "));
-        assert_eq!(metric, Some(expected.to_string().as_str()));
+        // A page has no lags if the coordinator takes more than 3 s.
+        let metric = (0..10).find_map(|_| {
+            let page = self.node.http_get("/metrics?tier=topic");
+            let name = "thalweg_group_lag_records{group=\"g\",topic=\"t\"} ";
+            page.lines().find_map(|line| line.strip_prefix(name)).map(str::to_owned)
+        });
+        assert_eq!(metric, Some(expected.to_string()));
     }
 
     fn assert_refused(&self, line: &str, code: i32, text: &str) {

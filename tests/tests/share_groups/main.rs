@@ -47,7 +47,10 @@ fn acknowledgements_and_delivery_counts_survive_a_crash() {
     assert_eq!(member.fetch(), [(0, 1), (1, 1), (2, 1)]);
     assert_eq!(member.ack(1, &[ACCEPT, RELEASE]), 0);
     assert_eq!(counts(&mut node.conn()), Some([1, 1, 0, 0, 0]));
-    assert!(node.http_get("/metrics?tier=topic").contains("thalweg_group_lag_records{group=\"g\",topic=\"t\"} 2"));
+    // A page has no lags if the coordinator takes more than 3 s.
+    let lag = "thalweg_group_lag_records{group=\"g\",topic=\"t\"}";
+    let page = until(|| Some(node.http_get("/metrics?tier=topic")).filter(|page| page.contains(lag)));
+    assert!(page.contains(&format!("{lag} 2")), "{page}");
     node.kill();
     node.restart();
     assert_eq!(Member::join(node.conn()).fetch(), [(0, 1), (2, 2)]);
