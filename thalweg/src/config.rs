@@ -19,6 +19,7 @@ use thalweg_coordinator::CoordinatorPeer;
 use thalweg_node_tls::{Mode, NodeTls};
 
 use crate::joining::{JoinArguments, Membership};
+use crate::text::may_hold_secret;
 use crate::{environment, text_file, values};
 use kafka::keys::{Support, support};
 use kafka::{ConfigFile, Import, Settings};
@@ -158,9 +159,8 @@ impl NodeConfig {
 
     fn parse(text: &str) -> Result<NodeConfig> {
         toml::from_str::<NodeConfig>(text).map_err(|error| {
-            let lower = text.to_ascii_lowercase();
             // A file without any key may be a password or a token.
-            if text.contains('=') && !["password", "secret", "jaas"].into_iter().any(|word| lower.contains(word)) {
+            if text.contains('=') && !may_hold_secret(text) {
                 return anyhow::Error::from(error);
             }
             // The whole error quotes the line.

@@ -23,8 +23,10 @@ mod shutdown;
 mod telemetry;
 mod text;
 mod text_file;
+mod usage;
 mod values;
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -67,8 +69,11 @@ struct StartArguments {
 }
 
 fn main() -> ExitCode {
-    let arguments = Arguments::from_arg_matches(&environment::prepare(Arguments::command()).get_matches());
-    let arguments = arguments.unwrap_or_else(|error| error.exit());
+    let words: Vec<OsString> = std::env::args_os().collect();
+    let arguments = environment::prepare(Arguments::command())
+        .try_get_matches_from(&words)
+        .and_then(|matches| Arguments::from_arg_matches(&matches))
+        .unwrap_or_else(|error| usage::without_secrets(error, &words).exit());
     let outcome = match arguments.command {
         Command::Dev(dev) => {
             if let Some(warning) = environment::unread_variables(&Arguments::command(), "dev") {

@@ -42,6 +42,20 @@ pub fn last_argument(text: &str) -> String {
     format!("{}{}", if text.starts_with('-') { "-- " } else { "" }, shell_word(text))
 }
 
+/// Whether `text` mentions a password, a secret or a JAAS login. Errors do not quote such text.
+pub fn may_hold_secret(text: &str) -> bool {
+    let lower = text.to_ascii_lowercase();
+    ["password", "secret", "jaas"].into_iter().any(|word| lower.contains(word))
+}
+
+/// Removes the quoted `value` from `message` if it may hold a secret, as when two settings have run together.
+pub fn without_secret(message: String, value: &str) -> String {
+    if !may_hold_secret(value) {
+        return message;
+    }
+    [value, value.trim()].iter().fold(message, |message, value| message.replace(&format!("'{value}'"), "'(hidden)'"))
+}
+
 /// Includes Unicode's line separators and direction overrides.
 fn is_control(character: char) -> bool {
     character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')

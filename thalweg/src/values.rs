@@ -55,6 +55,14 @@ pub fn positive(number: u64) -> Result<u64, String> {
     if number > 0 { Ok(number) } else { Err("expected a value above 0".to_owned()) }
 }
 
+/// Splits the setting `key=value` and trims the key. The error does not quote `text`, which may hold a password.
+pub fn split_setting(text: &str) -> Result<(&str, &str), String> {
+    let pair = text.split_once('=').map(|(key, value)| (key.trim(), value));
+    // In `key:c2VjcmV0==` the value would become part of the key, and errors quote keys.
+    let pair = pair.filter(|(key, _)| !key.is_empty() && !key.contains([':', ' ', '\t']));
+    pair.ok_or_else(|| "a setting must have the form KEY=VALUE, with = directly after the key".to_owned())
+}
+
 /// Converts a duration or size to the number that Kafka's `key` takes. Other values are unchanged.
 pub fn config_value(key: &str, value: &str) -> Result<String, String> {
     let text = value.trim();

@@ -1,6 +1,7 @@
 //! Values, names and configuration files as users write them.
 
 mod names;
+mod secrets;
 mod settings;
 mod values;
 

@@ -7,7 +7,7 @@ use thalweg_model::topic_config;
 
 use super::failure::Failure;
 use super::output::{Table, note};
-use super::topic::key_value;
+use crate::text::without_secret;
 use crate::values;
 
 /// At least one change of a configuration.
@@ -21,10 +21,10 @@ pub struct Changes {
     #[arg(long, aliases = ["delete", "delete-config"], value_name = "KEY")]
     unset: Vec<String>,
     /// Add to a list, such as cleanup.policy=compact; may be repeated
-    #[arg(long, value_parser = key_value, value_name = "KEY=VALUE")]
+    #[arg(long, value_parser = list_item, value_name = "KEY=VALUE")]
     append: Vec<(String, String)>,
     /// Remove from a list; may be repeated
-    #[arg(long, value_parser = key_value, value_name = "KEY=VALUE")]
+    #[arg(long, value_parser = list_item, value_name = "KEY=VALUE")]
     subtract: Vec<(String, String)>,
 }
 
@@ -43,8 +43,12 @@ impl Changes {
 
 /// Splits `key=value` and converts a duration or a size to the key's unit.
 pub fn setting(text: &str) -> Result<(String, String), String> {
-    let (key, value) = key_value(text)?;
-    Ok((key.trim().to_owned(), values::config_value(key.trim(), &value)?))
+    let (key, value) = values::split_setting(text)?;
+    Ok((key.to_owned(), values::config_value(key, value).map_err(|cause| without_secret(cause, value))?))
+}
+
+fn list_item(text: &str) -> Result<(String, String), String> {
+    values::split_setting(text).map(|(key, value)| (key.to_owned(), value.to_owned()))
 }
 
 /// Prints a warning if the cluster accepts this value without effect.

@@ -64,7 +64,7 @@ pub struct Overrides {
     #[arg(long, env = "THALWEG_LOG_FORMAT")]
     pub log_format: Option<LogFormat>,
     /// Set a broker property, such as log.retention.ms=7d; repeatable, or several pairs separated by spaces
-    #[arg(long = "set", env = "THALWEG_PROPERTIES", value_name = "KEY=VALUE")]
+    #[arg(long = "set", env = "THALWEG_PROPERTIES", value_name = "KEY=VALUE", hide_env_values = true)]
     pub set: Vec<String>,
     /// Apply KAFKA_* variables [default: only if they alone configured the node at its first start]
     #[arg(long, env = "THALWEG_KAFKA_ENV", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]

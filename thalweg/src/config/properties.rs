@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use thalweg_broker::config::Properties;
 
 use super::kafka::keys::{Support, matches_any, support};
+use crate::text::without_secret;
 use crate::values;
 
 /// Splits `a.b=1 c.d=2`. White space separates two pairs only before a dotted name with `=`, so values may have spaces.
@@ -18,10 +19,9 @@ pub fn pairs(texts: &[String]) -> Result<Vec<(String, String)>> {
     for text in texts {
         let words: Vec<&str> = text.trim().split_inclusive(char::is_whitespace).collect();
         for pair in words.chunk_by(|_, next| !starts_pair(next)).map(<[&str]>::concat) {
-            let Some((key, value)) = pair.split_once('=') else {
-                bail!("--set takes key=value, such as --set num.partitions=4, not '{pair}'");
-            };
-            pairs.push((key.trim().to_owned(), value.trim().to_owned()));
+            let (key, value) =
+                values::split_setting(&pair).map_err(|cause| anyhow!("{cause}, as in --set num.partitions=4"))?;
+            pairs.push((key.to_owned(), value.trim().to_owned()));
         }
     }
     Ok(pairs)
@@ -33,8 +33,10 @@ pub fn pairs(texts: &[String]) -> Result<Vec<(String, String)>> {
 /// Lists every property that is unknown, invalid or refused.
 pub fn parse(texts: &BTreeMap<String, String>) -> Result<Properties> {
     let mut properties = Properties::default();
-    let problems: Vec<String> =
-        texts.iter().filter_map(|(key, value)| set(&mut properties, key, value).err()).collect();
+    let problems: Vec<String> = texts
+        .iter()
+        .filter_map(|(key, value)| set(&mut properties, key, value).err().map(|cause| without_secret(cause, value)))
+        .collect();
     match problems.as_slice() {
         [] => Ok(properties),
         [problem] => bail!("{problem}"),

@@ -70,10 +70,10 @@ pub async fn run(command: TopicCommand) -> Result<(), Failure> {
     }
 }
 
-/// Splits `key=value`.
-pub(super) fn key_value(text: &str) -> Result<(String, String), String> {
+/// Splits `key=value`. The error does not quote `text`, which may hold a token.
+fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err(format!("'{text}' is not of the form key=value")),
+        _ => Err("expected KEY=VALUE".to_owned()),
     }
 }

@@ -1,0 +1,31 @@
+//! Amends the errors of the argument parser.
+
+use std::ffi::OsString;
+
+use clap::Error;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+
+use crate::text::may_hold_secret;
+
+/// Hides the argument that `error` quotes if it may be a secret. `words` is the command line, with the program's name.
+pub fn without_secrets(mut error: Error, words: &[OsString]) -> Error {
+    let argument = context(&error, ContextKind::InvalidArg);
+    let is_near_secret = words.get(1).is_some_and(|noun| noun == "user")
+        || words.iter().skip(1).any(|word| may_hold_secret(&word.to_string_lossy()));
+    let quoted = match error.kind() {
+        ErrorKind::ValueValidation if argument.contains("KEY=VALUE") => ContextKind::InvalidValue,
+        // As in `--set ssl.key.password VALUE` or `user create NAME PASSWORD`.
+        ErrorKind::UnknownArgument if is_near_secret && !argument.starts_with('-') => ContextKind::InvalidArg,
+        _ => return error,
+    };
+    error.insert(quoted, ContextValue::String("(hidden)".to_owned()));
+    error
+}
+
+/// One text of `error`, such as the flag that it is about; empty if it has none.
+pub fn context(error: &Error, kind: ContextKind) -> &str {
+    match error.get(kind) {
+        Some(ContextValue::String(text)) => text.as_str(),
+        _ => "",
+    }
+}
