@@ -19,19 +19,30 @@ pub fn read_at_most(path: &Path, bytes_max: u64) -> io::Result<String> {
 pub fn read_properties(path: &Path) -> io::Result<BTreeMap<String, String>> {
     let bytes = read_bytes(path, BYTES_MAX)?;
     let text = decode(&bytes).unwrap_or_else(|| bytes.iter().copied().map(char::from).collect());
+    let lines: Vec<&str> = text.lines().collect();
     // The mark selects UTF-8 in the parser.
-    let text = format!("\u{feff}{text}");
+    let marked = format!("\u{feff}{text}");
     let mut pairs = BTreeMap::new();
-    for line in java_properties::PropertiesIter::new(text.as_bytes()) {
+    for line in java_properties::PropertiesIter::new(marked.as_bytes()) {
         let line = line.map_err(|error| invalid(&error.to_string()))?;
         let java_properties::LineContent::KVPair(key, value) = line.content() else { continue };
-        if key.is_empty() || !key.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)) {
+        let written = lines.get(line.line_number().saturating_sub(1)).copied().unwrap_or_default();
+        if key.is_empty()
+            || is_stray_word(written, key)
+            || !key.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+        {
             // The line may hold a password, so it is not shown.
             return Err(invalid(&format!("line {} is not of the form key=value", line.line_number())));
         }
         pairs.insert(key.clone(), value.trim().to_owned());
     }
     Ok(pairs)
+}
+
+/// Java reads a lone word as a key without a value. Unless it looks like a property name, it may be a password.
+fn is_stray_word(line: &str, key: &str) -> bool {
+    let is_name = key.contains('.') && key.chars().all(|c| c.is_ascii_lowercase() || c == '.');
+    !is_name && line.trim().trim_end_matches("==") == key
 }
 
 fn read_bytes(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
@@ -79,6 +90,15 @@ mod tests {
         ] {
             std::fs::write(&file, bytes).unwrap();
             assert_eq!(read_properties(file.path()).unwrap(), [("a.b".into(), "caf\u{e9}, x".into())].into());
+        }
+    }
+
+    #[test]
+    fn a_lone_word_is_refused_without_being_shown() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for word in ["hunter", "hunter2==", "a.Hunter2"] {
+            std::fs::write(&file, format!("# c\r\nacks=\r\nclient.id\r\n{word}\r\n")).unwrap();
+            assert_eq!(read_properties(file.path()).unwrap_err().to_string(), "line 4 is not of the form key=value");
         }
     }
 
