@@ -27,7 +27,7 @@ use kafka::{ConfigFile, Import, Settings};
 pub use kafka::Variables;
 pub use listeners::{Advertise, Listen};
 pub use overrides::Overrides;
-pub use properties::pairs as property_pairs;
+pub use properties::{pairs as property_pairs, why_not_a_property};
 
 /// A node's configuration; each field's meaning and default stand in [`commented_defaults`].
 #[derive(Clone, Debug, Deserialize)]

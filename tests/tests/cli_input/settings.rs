@@ -3,8 +3,8 @@ use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
 
-use thalweg_tests::Cli;
 use thalweg_tests::node::free_addr;
+use thalweg_tests::{Cli, Node};
 
 use crate::bash;
 
@@ -101,4 +101,19 @@ fn existing_data_under_a_literal_tilde_stays_in_use() {
     let node = Started::new(&cli, "thalweg dev --data-dir '~/d' --listen 127.0.0.1:0");
     assert!(cli.home().join("~/d/logs").exists());
     node.assert_logs_line(&["WARN", "./~/d"]);
+}
+
+#[test]
+fn a_kafka_setting_is_explained_and_only_a_typo_gets_a_suggestion() {
+    let Some(node) = Node::own(&[]) else { return };
+    let cli = Cli::at(node.addr());
+    for (change, reason) in [
+        ("log.retention.ms=1d num.network.threads=3", "num.network.threads is a Kafka setting that is not needed"),
+        ("--unset num.network.threads", "not needed"),
+        ("delete.topic.enable=false", "ACL"),
+    ] {
+        let ran = cli.run(&format!("cluster config set {change}"));
+        assert!(ran.code == 1 && ran.err.contains(reason) && !ran.err.contains("did you mean"), "{change}: {ran:?}");
+    }
+    assert!(cli.run("cluster config set log.retention.m=1").err.contains("did you mean 'log.retention.ms'"));
 }

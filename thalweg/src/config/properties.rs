@@ -44,13 +44,22 @@ pub fn parse(texts: &BTreeMap<String, String>) -> Result<Properties> {
     }
 }
 
+/// Explains a Kafka setting that Thalweg does not have. `None` for its own properties and for unknown keys.
+pub fn why_not_a_property(key: &str, value: &str) -> Option<String> {
+    match support(key, value) {
+        Support::NotNeeded => {
+            Some(format!("{key} is a Kafka setting that is not needed here and would have no effect; leave it out"))
+        }
+        Support::Layout(flag) => Some(format!("{key} cannot be set as a property; use {flag} of `thalweg start`")),
+        Support::Refused(reason) => Some(format!("{key} is not supported: {reason}")),
+        Support::Supported | Support::Unknown => None,
+    }
+}
+
 fn set(properties: &mut Properties, key: &str, value: &str) -> Result<(), String> {
     let value = match support(key, value) {
         Support::NotNeeded => return Ok(()),
-        Support::Layout(flag) => {
-            return Err(format!("{key} cannot be set as a property; use {flag} of `thalweg start`"));
-        }
-        Support::Refused(reason) => return Err(format!("{key} is not supported: {reason}")),
+        Support::Layout(_) | Support::Refused(_) => return Err(why_not_a_property(key, value).unwrap_or_default()),
         Support::Unknown => value.to_owned(),
         Support::Supported if matches_any("*.location *.file *.dir", key) => {
             values::path(value.into())?.display().to_string()

@@ -1,14 +1,15 @@
 //! `thalweg cluster config`: the defaults of all brokers, or of one.
 
 use clap::{Args, Subcommand};
-use thalweg_client::Client;
 use thalweg_client::admin::{ConfigChange, ConfigEntry, ConfigResource};
+use thalweg_client::{Client, ClientError};
 use thalweg_model::NodeId;
 
 use crate::cli::configs::{Changes, config_value, print_configs, setting, warn_of_ignored_changes};
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, note, print_line, print_value};
+use crate::config::why_not_a_property;
 
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
@@ -105,12 +106,33 @@ impl Set {
             Some(id) => ConfigResource::Broker(known(&client, NodeId(id))?),
             None => ConfigResource::AllBrokers,
         };
-        client.admin().alter_configs(&resource, &changes, self.dry_run).await?;
+        let altered = client.admin().alter_configs(&resource, &changes, self.dry_run).await;
+        altered.map_err(|error| explain_kafka_setting(error, &changes))?;
         warn_of_ignored_changes(&changes);
         let whose = self.broker.map_or("all brokers".to_owned(), |id| format!("broker {id}"));
         note(&format!("{} the configuration of {whose}", if self.dry_run { "could change" } else { "changed" }));
         Ok(())
     }
+}
+
+/// Replaces the broker's spelling suggestion if the unknown key is one of Kafka's. The broker is asked first, because
+/// it may be Kafka or a newer release.
+fn explain_kafka_setting(mut error: ClientError, changes: &[ConfigChange]) -> ClientError {
+    let ClientError::Broker { detail: Some(detail), .. } = &mut error else { return error };
+    for change in changes {
+        let (key, value) = match change {
+            ConfigChange::Set(key, value) | ConfigChange::Append(key, value) | ConfigChange::Subtract(key, value) => {
+                (key, value.as_str())
+            }
+            ConfigChange::Delete(key) => (key, ""),
+        };
+        if detail.starts_with(&format!("unknown property '{key}'"))
+            && let Some(reason) = why_not_a_property(key, value)
+        {
+            *detail = reason;
+        }
+    }
+    error
 }
 
 async fn configs(client: &Client, broker: Option<i32>) -> Result<Vec<ConfigEntry>, Failure> {
