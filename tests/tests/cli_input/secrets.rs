@@ -31,3 +31,11 @@ fn the_help_does_not_show_the_properties_of_the_environment() {
     let help = shell(&Cli::nowhere(), "THALWEG_PROPERTIES=ssl.key.password=hunter2 thalweg start --help").out;
     assert!(help.contains("THALWEG_PROPERTIES") && !help.contains("hunter2"), "{help}");
 }
+
+#[test]
+fn security_init_suggests_a_token_file() {
+    let ran = shell(&Cli::nowhere(), "thalweg security init --host 127.0.0.1");
+    let text = format!("{}{}", ran.out, ran.err);
+    assert!(text.contains("token create --out token ") && text.contains(" --token-file token"), "{text}");
+    assert!(!text.contains("--token "), "{text}");
+}

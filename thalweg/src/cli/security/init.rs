@@ -63,9 +63,9 @@ impl Init {
         ));
         if self.host.is_some() {
             lines.push(format!(
-                "\nFor more nodes, create a token, copy join.toml to their machines, and start them:\n  \
-                 thalweg cluster token create{flags}\n  \
-                 thalweg start --config join.toml --data-dir thalweg-data --join {}:{} --token TOKEN",
+                "\nFor more nodes, create a token, copy it and join.toml to their machines, and start them:\n  \
+                 thalweg cluster token create --out token{flags}\n  \
+                 thalweg start --config join.toml --data-dir thalweg-data --join {}:{} --token-file token",
                 self.host(),
                 self.port + 1
             ));
