@@ -20,6 +20,7 @@ mod rebuild;
 mod reserve;
 mod shortage;
 mod shutdown;
+mod spellings;
 mod telemetry;
 mod text;
 mod text_file;
@@ -70,8 +71,7 @@ struct StartArguments {
 
 fn main() -> ExitCode {
     let words: Vec<OsString> = std::env::args_os().collect();
-    let arguments = environment::prepare(Arguments::command())
-        .try_get_matches_from(&words)
+    let arguments = spellings::parse(environment::prepare(Arguments::command()), &words)
         .and_then(|matches| Arguments::from_arg_matches(&matches))
         .unwrap_or_else(|error| usage::without_secrets(error, &words).exit());
     let outcome = match arguments.command {

@@ -3,6 +3,7 @@
 mod names;
 mod secrets;
 mod settings;
+mod spellings;
 mod values;
 
 use std::process::{Command, Stdio};

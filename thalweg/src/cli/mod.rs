@@ -193,6 +193,7 @@ mod tests {
             "topic consume t -o @2026-01-31T12:00",
             "topic consume -G group a b",
             "topic create t -p 6 -r 1 -c retention.ms=1 --bootstrap-server a:1",
+            "topic create t --add-config retention.ms=1",
             "topic list --format json",
             "topic describe t --format wide",
             "group describe g -b a:1",

@@ -23,7 +23,7 @@ pub struct Create {
     #[arg(short, long, visible_alias = "replication-factor", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
     /// A setting such as retention.ms=7d; may be repeated
-    #[arg(short = 'c', long = "config", visible_alias = "topic-config", value_parser = setting, value_name = "KEY=VALUE")]
+    #[arg(short = 'c', long = "config", visible_alias = "topic-config", alias = "add-config", value_parser = setting, value_name = "KEY=VALUE")]
     configs: Vec<(String, String)>,
     /// Succeed if the topic already exists
     #[arg(long)]

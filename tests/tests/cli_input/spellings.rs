@@ -1,0 +1,34 @@
+use thalweg_tests::{Cli, Node};
+
+#[test]
+fn spellings_of_rpk_and_kafka_are_accepted() {
+    let Some(node) = Node::own(&[]) else { return };
+    let (cli, address) = (Cli::at(node.addr()), node.addr());
+    cli.ok("topic create --topic t --topic-config segment.ms=1d --add-config retention.ms=1234567");
+    assert!(cli.ok("topic describe --topic=t").out.contains("1234567"));
+    cli.ok_with("topic produce --topic t", b"a\nb\n");
+    for flags in ["-o :end", "-o:end", "--offset=:end -e"] {
+        assert_eq!(cli.ok(&format!("topic consume t {flags}")).out, "a\nb\n", "{flags}");
+    }
+    for line in [
+        format!("topic consume t -X brokers={address} -o :end"),
+        format!("topic consume -Xbootstrap.servers={address} -e -- t"),
+        format!("-X brokers={address} topic consume --topic t -e"),
+    ] {
+        assert_eq!(Cli::nowhere().ok(&line).out, "a\nb\n", "{line}");
+    }
+}
+
+#[test]
+fn a_spelling_without_an_equivalent_names_what_to_type() {
+    for (line, hint) in [
+        ("topic list -X brokers=127.0.0.1:1 -X pass=hunter2", "--command-config"),
+        ("topic consume t -o :10", "-n N"),
+        ("topic consume t -o 5:end", "-e stops"),
+        ("topic alter t --add-config retention.ms=1,segment.ms=2", "repeat the flag"),
+        ("quota set --user a --add-config producer_byte_rate=1", "use --produce"),
+    ] {
+        let ran = Cli::nowhere().run(line);
+        assert!(ran.code == 2 && ran.err.contains(hint) && !ran.err.contains("hunter2"), "{line}: {ran:?}");
+    }
+}
