@@ -5,19 +5,30 @@ use std::path::Path;
 
 #[path = "../../fuzz/src/group_targets.rs"]
 mod group_targets;
+#[path = "../../fuzz/src/text_targets.rs"]
+mod text_targets;
 
-#[test]
-fn subscriptions_and_assignments_of_the_corpus_are_parsed_or_refused() {
-    let dir = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../fuzz/corpus/consumer_protocol");
+fn replay(target: &str, run: fn(&[u8])) {
+    let dir = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("../fuzz/corpus").join(target);
     for entry in fs::read_dir(dir).unwrap() {
         let bytes = fs::read(entry.unwrap().path()).unwrap();
+        (0..=bytes.len()).for_each(|length| run(&bytes[..length]));
         for at in 0..bytes.len() {
-            group_targets::consumer_protocol(&bytes[..at]);
             for byte in [0, 1, 0x7f, 0xff] {
                 let mut changed = bytes.clone();
                 changed[at] = byte;
-                group_targets::consumer_protocol(&changed);
+                run(&changed);
             }
         }
     }
+}
+
+#[test]
+fn subscriptions_and_assignments_of_the_corpus_are_parsed_or_refused() {
+    replay("consumer_protocol", group_targets::consumer_protocol);
+}
+
+#[test]
+fn tokens_and_hosts_of_the_corpus_are_parsed_or_refused() {
+    replay("tokens_and_hosts", text_targets::tokens_and_hosts);
 }

@@ -4,5 +4,6 @@ pub mod counting_allocator;
 pub mod group_targets;
 pub mod security_targets;
 pub mod storage_targets;
+pub mod text_targets;
 pub mod uncounted_disk;
 pub mod wire_targets;
