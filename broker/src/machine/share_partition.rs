@@ -39,6 +39,8 @@ pub struct SharePartition {
     durable: Version,
     /// Until then no other broker delivers.
     lease_end: MonoTime,
+    /// Writes of earlier versions give no lease: the stored state may have been changed after them.
+    lease_from: Version,
 }
 
 /// The group's configuration.
@@ -152,6 +154,7 @@ impl SharePartition {
             version: Version(1),
             durable: Version(0),
             lease_end: MonoTime::ZERO,
+            lease_from: Version(0),
         }
     }
 
@@ -253,13 +256,17 @@ impl SharePartition {
     /// Without it: 1. the leader changes, and this broker has not heard; 2. the new leader confirms a record's acceptance;
     /// 3. this broker delivers that record. A recent write is a lease, so a busy partition does not wait.
     pub fn delivery_barrier(&mut self, now: MonoTime) -> Version {
-        if now < self.lease_end || mutant!("share-lease") { self.durable } else { self.verify_claim() }
+        if now < self.lease_end || mutant!("share-lease") {
+            return self.durable;
+        }
+        self.version.0 += 1;
+        self.version
     }
 
     /// Causes a write, which fails if another broker or an operator has changed the stored state.
     pub fn verify_claim(&mut self) -> Version {
         self.version.0 += 1;
-        self.lease_end = MonoTime::ZERO;
+        (self.lease_end, self.lease_from) = (MonoTime::ZERO, self.version);
         self.version
     }
 
@@ -405,7 +412,9 @@ impl SharePartition {
     /// The coordinators have stored the snapshot of `version`, which was taken at `taken_at`.
     pub fn written(&mut self, version: Version, taken_at: MonoTime) {
         self.durable = self.durable.max(version);
-        self.lease_end = self.lease_end.max(taken_at.plus_ms(LEASE_MS));
+        if version >= self.lease_from {
+            self.lease_end = self.lease_end.max(taken_at.plus_ms(LEASE_MS));
+        }
     }
 
     /// How many more records may be unfinished.

@@ -50,6 +50,19 @@ fn the_lock_limit_counts_unfinished_records_so_a_slow_one_blocks_nothing() {
     assert_eq!(machine.start_offset(), Offset(0));
 }
 
+/// The earlier write may have been stored before an operator reset the offsets.
+#[test]
+fn a_write_from_before_a_claim_check_gives_no_lease() {
+    let (machine, now) = (&mut load(Default::default(), 0), MonoTime::ZERO);
+    let earlier = machine.delivery_barrier(now);
+    let check = machine.verify_claim();
+    machine.written(earlier, now);
+    assert!(machine.delivery_barrier(now) > check);
+    // Fetches that wait for their own writes do not delay the lease.
+    machine.written(check, now);
+    assert_eq!(machine.delivery_barrier(now), check);
+}
+
 #[test]
 fn a_renewal_extends_only_its_own_lock() {
     let machine = &mut load(Default::default(), 0);
