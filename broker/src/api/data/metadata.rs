@@ -275,6 +275,20 @@ mod tests {
     }
 
     #[test]
+    fn a_topic_whose_logs_are_being_created_is_not_unknown() {
+        let topic = v1::TopicRecord { name: "new".into(), topic_id: vec![1; 16].into(), ..Default::default() };
+        let records = vec![v1::Record { kind: Some(v1::record::Kind::Topic(topic)) }];
+        let mut builder = crate::machine::image::ImageBuilder::default();
+        builder.apply(&v1::FeedItem { records, ..Default::default() });
+        let error_of = |name: &str| {
+            let asked = MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
+            answer(&Image::default(), &builder.image(), &asked, &BTreeMap::new()).error_code
+        };
+        assert_eq!(error_of("new"), ErrorCode::LeaderNotAvailable.code());
+        assert_eq!(error_of("other"), ErrorCode::UnknownTopicOrPartition.code());
+    }
+
+    #[test]
     fn a_leader_that_has_just_gone_is_not_named_and_the_others_are() {
         let partition = |partition_index, leader_id| MetadataResponsePartition {
             partition_index,
