@@ -274,6 +274,27 @@ fn records_of_a_compacted_topic_are_not_deleted_by_offset() {
 
 /// A start inside a batch: its earlier records are below the log start, and a fetch from the start gives the batch.
 #[test]
+fn delete_records_reports_each_of_25000_partitions() {
+    let target = target();
+    let mut conn = target.conn();
+    let topic = target.topic_with(&mut conn, 1, &KEEP);
+    append(&mut conn, &topic, Batch::values(&["a", "b"]).encode());
+    // The one that exists comes last.
+    let asked =
+        (0..25_000).rev().map(|index| DeleteRecordsPartition::default().with_partition_index(index).with_offset(1));
+    let topics = vec![DeleteRecordsTopic::default().with_name(topic_name(&topic)).with_partitions(asked.collect())];
+    let response = conn.call(2, &DeleteRecordsRequest::default().with_topics(topics).with_timeout_ms(30_000));
+    let mut results: Vec<_> = response.topics[0]
+        .partitions
+        .iter()
+        .map(|one| (one.partition_index, one.low_watermark, one.error_code))
+        .collect();
+    results.sort_unstable();
+    let unknown = (1..25_000).map(|index| (index, -1, ErrorCode::UnknownTopicOrPartition.code()));
+    assert!(results.into_iter().eq([(0, 1, 0)].into_iter().chain(unknown)));
+}
+
+#[test]
 fn delete_records_may_cut_inside_a_batch() {
     let target = target();
     let mut conn = target.conn();
