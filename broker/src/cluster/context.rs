@@ -98,6 +98,12 @@ impl ClusterContext {
         self.next_image.load()
     }
 
+    /// The image in effect here, or the next one if only that has one of `topics`: their logs are still being created.
+    pub(crate) fn image_with<'a>(&self, mut topics: impl Iterator<Item = &'a str>) -> Guard<Arc<Image>> {
+        let (image, next) = (self.image(), self.next_image());
+        if topics.any(|name| image.topic(name).is_none() && next.topic(name).is_some()) { next } else { image }
+    }
+
     pub(crate) fn set_next_image(&self, image: Arc<Image>) {
         if let Some(tls) = self.node_tls() {
             tls.add_revocations(&image.revocations);

@@ -7,13 +7,22 @@ use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 
 use thalweg_coordinator::CoordinatorSettings;
-use thalweg_model::{NodeId, Timestamp};
-use thalweg_wire::messages::IncrementalAlterConfigsRequest;
+use thalweg_model::{ErrorCode, NodeId, Timestamp};
+use thalweg_wire::messages::create_partitions::CreatePartitionsTopic;
+use thalweg_wire::messages::create_topics::CreatableTopic;
+use thalweg_wire::messages::describe_configs::DescribeConfigsResource;
+use thalweg_wire::messages::describe_topic_partitions::TopicRequest;
 use thalweg_wire::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use thalweg_wire::messages::metadata::MetadataRequestTopic;
+use thalweg_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use thalweg_wire::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest, DescribeTopicPartitionsRequest,
+    IncrementalAlterConfigsRequest, MetadataRequest, OffsetCommitRequest,
+};
 use thalweg_world::disk::{DirEntry, Disk, DiskFile, DiskLock, OpenMode, SimDisk};
 
 use crate::replication::Three;
-use crate::support::Cluster;
+use crate::support::{Client, Cluster};
 
 /// Goal: a leader whose disk hangs hands over, and comes back when the disk does. Method: hold the flushes of whichever leads; a
 /// record is acknowledged all the same, by its successor.
@@ -77,6 +86,41 @@ async fn a_broker_says_that_it_has_synced_a_topic_that_became_flushed_when_it_ha
     three.until("the word of the last", || has_synced(&follower)).await;
 }
 
+/// Other brokers serve the topic by then, and this one confirms the creation after 10 s at the latest.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_exists_while_its_logs_are_being_created() {
+    let (cluster, gate) = (Cluster::start().await, Arc::new(Gate::default()));
+    let broker = cluster.broker(Arc::new(Hanging { disk: SimDisk::new(), gate: Arc::clone(&gate) }), &[]).await;
+    let (mut creator, mut client) = (Client::connect(&broker).await, Client::connect(&broker).await);
+    let name = || "t".to_owned();
+    gate.close(true);
+    let topics = vec![CreatableTopic { name: name(), num_partitions: 1, replication_factor: 1, ..Default::default() }];
+    creator.send(7, &CreateTopicsRequest { topics, timeout_ms: 30_000, ..Default::default() }).await;
+    while broker.services().next_image().topic("t").is_none() {
+        tokio::task::yield_now().await;
+    }
+
+    let topics = Some(vec![MetadataRequestTopic { name: Some(name()), ..Default::default() }]);
+    let metadata = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+    let topics = vec![CreatePartitionsTopic { name: name(), count: 1, assignments: None }];
+    let grow = CreatePartitionsRequest { topics, ..Default::default() };
+    let resources = vec![DescribeConfigsResource { resource_type: 2, resource_name: name(), ..Default::default() }];
+    let configs = DescribeConfigsRequest { resources, ..Default::default() };
+    let describe = DescribeTopicPartitionsRequest { topics: vec![TopicRequest { name: name() }], ..Default::default() };
+    let partitions = vec![OffsetCommitRequestPartition::default()];
+    let topics = vec![OffsetCommitRequestTopic { name: name(), partitions, ..Default::default() }];
+    let commit = OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() };
+    let codes = [
+        client.call(12, &metadata).await.topics[0].error_code,
+        client.call(3, &grow).await.results[0].error_code,
+        client.call(4, &configs).await.results[0].error_code,
+        client.call(0, &describe).await.topics[0].error_code,
+        client.call(8, &commit).await.topics[0].partitions[0].error_code,
+    ];
+    gate.close(false);
+    assert_eq!(codes, [ErrorCode::LeaderNotAvailable.code(), ErrorCode::InvalidPartitions.code(), 0, 0, 0]);
+}
+
 /// Holds whoever wants to pass while it is closed.
 #[derive(Debug, Default)]
 struct Gate {
@@ -95,7 +139,7 @@ impl Gate {
     }
 }
 
-/// A disk whose segments are synced only while its gate is open.
+/// A disk whose segments are synced, and directories created, only while its gate is open.
 #[derive(Debug)]
 struct Hanging {
     disk: SimDisk,
@@ -120,6 +164,7 @@ impl Disk for Hanging {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.gate.pass();
         self.disk.create_dir_all(path)
     }
 

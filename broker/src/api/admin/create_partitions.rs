@@ -21,7 +21,7 @@ pub async fn handle(
     _: &RequestContext,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
-    let (names, checked) = check(&services.image(), request.topics);
+    let (names, checked) = check(&services.next_image(), request.topics);
     let topics: Vec<_> = checked.iter().filter_map(|topic| topic.as_ref().ok().cloned()).collect();
     let count = topics.len();
     let forwarded = v1::CreatePartitionsRequest { topics, validate_only: request.validate_only };

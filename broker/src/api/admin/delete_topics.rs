@@ -24,7 +24,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: DeleteTop
         let by_name = |name| DeleteTopicState { name: Some(name), topic_id: TopicId::ZERO };
         request.topic_names.into_iter().map(by_name).collect()
     };
-    let image = services.image();
+    let image = services.next_image();
     // A topic has one identity whether the request gives its name or its id.
     let identity = |topic: &DeleteTopicState| {
         let by_name = topic.name.as_deref().filter(|_| topic.topic_id.is_zero()).and_then(|name| image.topic(name));

@@ -28,7 +28,8 @@ pub async fn handle(
     _: &RequestContext,
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
-    let image = services.image();
+    let topics = request.resources.iter().filter(|asked| asked.resource_type == KIND_TOPIC);
+    let image = services.image_with(topics.map(|asked| asked.resource_name.as_str()));
     let view = View {
         image: &image,
         properties: &services.config.properties,

@@ -23,7 +23,8 @@ pub async fn handle(
     cx: &RequestContext,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
-    page(&services.image(), Access::of(services, cx).as_ref(), request)
+    let image = services.image_with(request.topics.iter().map(|topic| topic.name.as_str()));
+    page(&image, Access::of(services, cx).as_ref(), request)
 }
 
 fn page(

@@ -83,7 +83,7 @@ fn change(config: AlterableConfig) -> Result<v1::ConfigChange, Refusal> {
 /// `delete`. A topic that inherits another policy from the brokers must not start to delete records that way.
 fn topic_change(services: &Services, topic: &str, config: AlterableConfig) -> Result<v1::ConfigChange, Refusal> {
     let mut change = change(config)?;
-    let image = services.image();
+    let image = services.next_image();
     let is_edit = change.key == "cleanup.policy" && matches!(change.op(), Op::Append | Op::Subtract);
     if !is_edit || image.overrides(&ConfigScope::Topic(topic.to_owned())).contains_key(&change.key) {
         return Ok(change);

@@ -18,7 +18,7 @@ use crate::cluster::rpc::kafka_code;
 use crate::machine::image::Image;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: OffsetCommitRequest) -> OffsetCommitResponse {
-    let mut topics = outline(&services.image(), &request);
+    let mut topics = outline(&services.next_image(), &request);
     let commit = forwarded(request, &topics);
     if !commit.offsets.is_empty() {
         let count = commit.offsets.len();

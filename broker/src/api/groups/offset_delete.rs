@@ -18,7 +18,7 @@ pub async fn handle(services: &Services, _: &RequestContext, request: OffsetDele
     if request.group_id.is_empty() {
         return failed(ErrorCode::InvalidGroupId);
     }
-    let (forwarded, missing) = split(&services.image(), request);
+    let (forwarded, missing) = split(&services.next_image(), request);
     if forwarded.topics.is_empty() {
         return OffsetDeleteResponse { topics: topics(missing), ..Default::default() };
     }

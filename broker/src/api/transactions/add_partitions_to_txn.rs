@@ -3,6 +3,7 @@
 //! If a partition does not exist (3), the others are not added (55). Versions 4 and 5 are used only between Kafka's brokers.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use thalweg_model::{ErrorCode, PartitionIndex};
 use thalweg_proto::v1;
@@ -20,7 +21,7 @@ pub async fn handle(
     cx: &RequestContext,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
-    let image = services.image.load_full();
+    let image = Arc::clone(&services.next_image());
     let added = add(services, &image, &request).await;
     let result = |topic: &str, partition_index: i32| {
         let code = match (find(&image, topic, partition_index), &added) {

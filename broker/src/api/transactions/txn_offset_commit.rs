@@ -22,7 +22,7 @@ pub async fn handle(
     cx: &RequestContext,
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
-    let (mut topics, offsets) = split(&services.image(), request.topics);
+    let (mut topics, offsets) = split(&services.next_image(), request.topics);
     let count = offsets.len();
     if count == 0 {
         return TxnOffsetCommitResponse { topics, ..Default::default() };
