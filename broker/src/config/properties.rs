@@ -254,14 +254,21 @@ fn key_name(key: &str) -> Option<&'static str> {
     topic_config::key(key).map(|key| key.name)
 }
 
+/// Keys in other units: each with its key in milliseconds and the length of its unit.
+const OTHER_UNITS: [(&str, &str, i64); 3] = [
+    ("log.retention.minutes", "log.retention.ms", 60_000),
+    ("log.retention.hours", "log.retention.ms", 3_600_000),
+    ("log.roll.hours", "log.roll.ms", 3_600_000),
+];
+
+/// For a key in minutes or hours: the key in milliseconds, and the length of the unit.
+pub(crate) fn key_in_millis(key: &str) -> Option<(&'static str, i64)> {
+    OTHER_UNITS.into_iter().find(|(other, ..)| *other == key).map(|(_, name, unit_ms)| (name, unit_ms))
+}
+
 /// `log.retention.minutes` and `.hours`, as `log.retention.ms` with the length of their unit; `-1` stays "no limit".
 fn retention_in_other_units(key: &str, value: &str) -> Result<Option<(&'static str, String, i64)>, PropertyError> {
-    let (key, name, factor): (&'static str, _, i64) = match key {
-        "log.retention.minutes" => ("log.retention.minutes", "log.retention.ms", 60_000),
-        "log.retention.hours" => ("log.retention.hours", "log.retention.ms", 3_600_000),
-        "log.roll.hours" => ("log.roll.hours", "log.roll.ms", 3_600_000),
-        _ => return Ok(None),
-    };
+    let Some((key, name, factor)) = OTHER_UNITS.into_iter().find(|(other, ..)| *other == key) else { return Ok(None) };
     let number: Option<i64> = value.trim().parse().ok();
     match number {
         Some(-1) if name == "log.retention.ms" => Ok(Some((name, "-1".to_owned(), factor))),

@@ -33,6 +33,12 @@ pub fn broker_scope(name: &str, own: NodeId) -> Result<ConfigScope, Refusal> {
 /// 40 for an unknown key (with the nearest) or a bad value, 42 for a key that is fixed while the broker runs.
 pub fn check_broker_value(scope: &ConfigScope, key: &str, value: Option<&str>) -> Result<(), Refusal> {
     let Some(property) = properties::property(key) else {
+        // A suggestion of the key alone would turn 48 hours of retention into 48 ms.
+        if let Some((name, unit_ms)) = properties::key_in_millis(key) {
+            let message =
+                format!("{key} is read only at start; set {name}, in milliseconds ({unit_ms} times the number)");
+            return Err((ErrorCode::InvalidConfig, message));
+        }
         let nearest = properties::nearest_property(key);
         let error = PropertyError::UnknownKey { key: key.to_owned(), nearest };
         return Err((ErrorCode::InvalidConfig, error.to_string()));
