@@ -34,6 +34,10 @@ fn respell(words: &[OsString], error: &Error) -> Option<Vec<OsString>> {
         (ErrorKind::UnknownArgument, "-X") => {
             let (range, setting) = find_flag(words, "-X")?;
             let brokers = setting.strip_prefix("brokers=").or_else(|| setting.strip_prefix("bootstrap.servers="))?;
+            // As in `brokers=a,tls.enabled=true`, which must not connect without TLS.
+            if brokers.contains('=') {
+                return None;
+            }
             // rpk also takes -X before the verb.
             let mut rest = replace(words, range, &[]);
             let end = rest.iter().position(|word| word == "--").unwrap_or(rest.len());
@@ -89,7 +93,7 @@ fn find_flag<'a>(words: &'a [OsString], flag: &str) -> Option<(Range<usize>, &'a
     words.iter().enumerate().skip(1).find_map(|(at, word)| match word.to_str()?.strip_prefix(flag)? {
         "" => Some((at..at + 2, words.get(at + 1)?.to_str()?)),
         rest if flag.starts_with("--") => Some((at..at + 1, rest.strip_prefix('=')?)),
-        rest => Some((at..at + 1, rest)),
+        rest => Some((at..at + 1, rest.strip_prefix('=').unwrap_or(rest))),
     })
 }
 

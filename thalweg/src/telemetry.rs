@@ -9,7 +9,7 @@ use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
 use crate::config::LogFormat;
-use crate::text::{printable, printable_lines};
+use crate::text::{hide_passwords, printable, printable_lines};
 
 /// Sends logs to standard error. `level` is a level or a filter such as `info,thalweg_broker=debug`.
 ///
@@ -89,7 +89,7 @@ pub fn pass_on(line: &str) {
 
 /// The reason why the process ends, as one line with its causes.
 pub fn complain(error: &anyhow::Error) {
-    let _ = writeln!(io::stderr(), "thalweg: {}", printable_lines(&one_line(error)));
+    let _ = writeln!(io::stderr(), "thalweg: {}", printable_lines(&hide_passwords(&one_line(error))));
 }
 
 /// Many errors quote their cause themselves; it is not said twice.

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::Error;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-use crate::text::may_hold_secret;
+use crate::text::{hide_passwords, may_hold_secret};
 
 /// Hides the argument that `error` quotes if it may be a secret. `words` is the command line, with the program's name.
 pub fn without_secrets(mut error: Error, words: &[OsString]) -> Error {
@@ -16,10 +16,20 @@ pub fn without_secrets(mut error: Error, words: &[OsString]) -> Error {
         ErrorKind::ValueValidation if argument.contains("KEY=VALUE") => ContextKind::InvalidValue,
         // As in `--set ssl.key.password VALUE` or `user create NAME PASSWORD`.
         ErrorKind::UnknownArgument if is_near_secret && !argument.starts_with('-') => ContextKind::InvalidArg,
-        _ => return error,
+        _ => return without_passwords(error),
     };
     error.insert(quoted, ContextValue::String("(hidden)".to_owned()));
-    error
+    without_passwords(error)
+}
+
+/// The cause from a value's parser can only be changed as text.
+fn without_passwords(error: Error) -> Error {
+    let text = error.to_string();
+    let hidden = hide_passwords(&text);
+    if !error.use_stderr() || hidden == text {
+        return error;
+    }
+    Error::raw(error.kind(), hidden.trim_start_matches("error: "))
 }
 
 /// One text of `error`, such as the flag that it is about; empty if it has none.

@@ -1,4 +1,4 @@
-use thalweg_tests::Cli;
+use thalweg_tests::{Cli, Node};
 
 use crate::shell;
 
@@ -18,12 +18,28 @@ fn an_error_does_not_quote_a_mistyped_secret() {
         ("topic create t -c a:hunter2", "--config"),
         ("topic alter t --append a:hunter2==", "--append"),
         ("topic produce t -H hunter2", "--header"),
+        ("topic list -F sasl.password=hunter2", "No such file"),
+        ("topic list -X brokers=127.0.0.1:1,pass=hunter2", "-X takes only"),
         ("user create alice hunter2", "unexpected argument"),
     ] {
         let ran = shell(&cli, &format!("thalweg {line}"));
         assert!(ran.code != 0 && ran.err.contains(hint) && !ran.err.contains("hunter2"), "{line}: {ran:?}");
     }
     assert!(shell(&cli, "thalweg start stray").err.contains("'stray'"));
+}
+
+#[test]
+fn a_brokers_error_does_not_quote_a_password() {
+    let Some(node) = Node::own(&[]) else { return };
+    let cli = Cli::at(node.addr());
+    for line in [
+        "cluster config set compression.type=zstd,ssl.key.password=hunter2",
+        "cluster config set --unset ssl.key.password=hunter2",
+        "topic create sasl.password=hunter2",
+    ] {
+        let ran = cli.run(line);
+        assert!(ran.code != 0 && ran.err.contains("password=(hidden)") && !ran.err.contains("hunter2"), "{ran:?}");
+    }
 }
 
 #[test]

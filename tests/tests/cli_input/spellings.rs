@@ -6,6 +6,8 @@ fn spellings_of_rpk_and_kafka_are_accepted() {
     let (cli, address) = (Cli::at(node.addr()), node.addr());
     cli.ok("topic create --topic t --topic-config segment.ms=1d --add-config retention.ms=1234567");
     assert!(cli.ok("topic describe --topic=t").out.contains("1234567"));
+    cli.ok("topic create --topic list --add-config cleanup.policy=[compact,delete]");
+    assert!(cli.ok("topic describe list").out.contains("compact,delete"));
     cli.ok_with("topic produce --topic t", b"a\nb\n");
     for flags in ["-o :end", "-o:end", "--offset=:end -e"] {
         assert_eq!(cli.ok(&format!("topic consume t {flags}")).out, "a\nb\n", "{flags}");
@@ -13,6 +15,7 @@ fn spellings_of_rpk_and_kafka_are_accepted() {
     for line in [
         format!("topic consume t -X brokers={address} -o :end"),
         format!("topic consume -Xbootstrap.servers={address} -e -- t"),
+        format!("topic consume t -e -X=brokers={address}"),
         format!("-X brokers={address} topic consume --topic t -e"),
     ] {
         assert_eq!(Cli::nowhere().ok(&line).out, "a\nb\n", "{line}");

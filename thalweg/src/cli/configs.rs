@@ -44,6 +44,8 @@ impl Changes {
 /// Splits `key=value` and converts a duration or a size to the key's unit.
 pub fn setting(text: &str) -> Result<(String, String), String> {
     let (key, value) = values::split_setting(text)?;
+    // Kafka's --add-config needs brackets around a list.
+    let value = value.strip_prefix('[').and_then(|list| list.strip_suffix(']')).unwrap_or(value);
     // Kafka's --add-config takes `a=1,b=2`. Here a comma belongs to the value.
     let remedy = if value.contains('=') { "; repeat the flag for each setting" } else { "" };
     let converted = values::config_value(key, value).map_err(|cause| without_secret(cause, value) + remedy)?;

@@ -6,7 +6,7 @@ use thalweg_client::ClientError;
 use thalweg_model::ErrorCode;
 
 use super::output::note;
-use crate::text::{last_argument, printable};
+use crate::text::{hide_passwords, last_argument, printable};
 
 /// A message for people and an exit code for scripts.
 #[derive(Debug)]
@@ -89,7 +89,7 @@ impl Failure {
     /// One line on stderr.
     pub fn complain(&self) {
         if !self.message.is_empty() {
-            note(&format!("thalweg: {}", self.message));
+            note(&format!("thalweg: {}", hide_passwords(&self.message)));
         }
     }
 }
