@@ -191,6 +191,9 @@ impl Input {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),
         }
+        if self.buffer.is_empty() {
+            self.buffer = BytesMut::new();
+        }
         Ok(())
     }
 
@@ -298,6 +301,17 @@ mod tests {
         drop(first);
         assert_eq!(input.next_arrived(&server).unwrap().unwrap().bytes[..], [3]);
         assert!(input.next_arrived(&server).unwrap().is_none(), "the last one is not whole");
+    }
+
+    /// The socket still counts as readable after its last request was read.
+    #[tokio::test]
+    async fn a_read_that_finds_nothing_keeps_no_buffer() {
+        let (mut client, server) = pair().await;
+        client.write_all(&[0, 0, 0, 1, 1]).await.unwrap();
+        let mut input = input();
+        input.next(&server).await.unwrap().unwrap();
+        assert!(input.next_arrived(&server).unwrap().is_none());
+        assert_eq!(input.buffer.capacity(), 0);
     }
 
     #[tokio::test]
