@@ -98,7 +98,13 @@ class Api(unittest.TestCase):
             ({"from": f"@{10**12 + 111}"}, range(111, 600)),
             ({"from": "earliest", "contains": "7"}, [number for number in range(600) if "7" in str(number)]),
         ]:
-            found = [int(record["value"]["text"]) for page in self.pages(topic="paged", **query) for record in page["records"]]
+            # A page that ran out of time leaves earlier records of some partitions to the next page.
+            for _ in range(5):
+                pages = list(self.pages(topic="paged", **query))
+                found = [int(record["value"]["text"]) for page in pages for record in page["records"]]
+                self.assertCountEqual(found, expected)
+                if not any(page["partial"] for page in pages):
+                    break
             self.assertEqual(found, list(expected))
 
     def test_a_search_stops_at_its_budget_and_continues(self):
