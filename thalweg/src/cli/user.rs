@@ -38,8 +38,16 @@ pub async fn run(command: UserCommand) -> Result<(), Failure> {
 
 #[derive(Debug, Args)]
 pub struct SetPassword {
+    #[command(flatten)]
+    new: NewPassword,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Debug, Args)]
+pub struct NewPassword {
     /// The login name; ACLs refer to it as User:NAME
-    name: String,
+    pub name: String,
     /// Read the password from standard input
     #[arg(long, conflicts_with = "password_file")]
     password_stdin: bool,
@@ -48,35 +56,52 @@ pub struct SetPassword {
     password_file: Option<PathBuf>,
     /// Rounds of password hashing
     #[arg(long, default_value_t = 4_096, value_parser = clap::value_parser!(u16).range(4_096..=16_384))]
-    iterations: u16,
-    #[command(flatten)]
-    connection: Connection,
+    pub iterations: u16,
 }
 
 impl SetPassword {
     async fn run(self, is_new: bool) -> Result<(), Failure> {
-        let name = quoted(&self.name);
-        if is_new && (self.name.starts_with("User:") || ["*", "ANONYMOUS"].contains(&self.name.as_str())) {
-            return Err(Failure::usage(format!("{name} has a meaning in ACLs; use a plain name such as alice")));
+        let (new, name) = (&self.new, quoted(&self.new.name));
+        if is_new {
+            new.check_name()?;
         }
-        let given = self.given_password()?;
+        let password = new.read_or_generate()?;
         let admin = self.connection.open().await?.admin();
-        let exists = admin.users().await?.iter().any(|user| user.name == self.name);
+        let exists = admin.users().await?.iter().any(|user| user.name == new.name);
         if is_new && exists {
-            let command = self.connection.commands().line(&format!("user set-password {}", last_argument(&self.name)));
+            let command = self.connection.commands().line(&format!("user set-password {}", last_argument(&new.name)));
             return Err(Failure::failed(format!("user {name} exists; to change the password, run {command}")));
         }
         if !is_new && !exists {
-            return Err(not_found(&self.name, &self.connection));
+            return Err(not_found(&new.name, &self.connection));
         }
-        let password = given.clone().unwrap_or_else(|| uuid::Uuid::new_v4().simple().to_string());
-        admin.set_password(&self.name, &password, self.iterations).await?;
+        admin.set_password(&new.name, &password, new.iterations).await?;
         output::note(&format!("{} user {name}", if is_new { "created" } else { "changed the password of" }));
-        if given.is_some() {
+        new.show_if_generated(&password)
+    }
+}
+
+impl NewPassword {
+    /// # Errors
+    /// No new user may have this name.
+    pub fn check_name(&self) -> Result<(), Failure> {
+        if self.name.starts_with("User:") || ["*", "ANONYMOUS"].contains(&self.name.as_str()) {
+            let name = quoted(&self.name);
+            return Err(Failure::usage(format!("{name} has a meaning in ACLs; use a plain name such as alice")));
+        }
+        Ok(())
+    }
+
+    pub fn read_or_generate(&self) -> Result<String, Failure> {
+        Ok(self.given_password()?.unwrap_or_else(|| uuid::Uuid::new_v4().simple().to_string()))
+    }
+
+    pub fn show_if_generated(&self, password: &str) -> Result<(), Failure> {
+        if self.password_stdin || self.password_file.is_some() {
             return Ok(());
         }
         output::note("The password is shown only once:");
-        output::print_line(&password)
+        output::print_line(password)
     }
 
     fn given_password(&self) -> Result<Option<String>, Failure> {
@@ -151,7 +176,7 @@ impl Delete {
             return Err(not_found(&self.name, &self.connection));
         }
         output::note(&format!("User {} will no longer be able to log in.", quoted(&self.name)));
-        output::note("If it is the last administrator, only a restart with another super.users restores access.");
+        output::note("If it is the last administrator, `thalweg security reset-password` restores access.");
         self.confirm.ask()?;
         if !admin.delete_user(&self.name).await? {
             return Err(not_found(&self.name, &self.connection));

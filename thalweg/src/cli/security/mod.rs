@@ -3,6 +3,7 @@
 mod directory;
 mod init;
 mod issue;
+mod reset_password;
 mod rotate;
 
 use std::path::{Path, PathBuf};
@@ -28,6 +29,11 @@ pub enum SecurityCommand {
     RotateCa(rotate::RotateCa),
     /// Lock out a broker or an administrator
     Revoke(Box<super::revoke::Revoke>),
+    /// Set a user's password without logging in; a random one is printed unless you give one
+    ///
+    /// This is the way back when no administrator can log in. It creates the user if necessary. It uses the gRPC port, so give
+    /// --coordinators. With node identity it needs an administrator's certificate or the CA key.
+    ResetPassword(Box<reset_password::ResetPassword>),
 }
 
 #[derive(Debug, Args)]
@@ -43,6 +49,7 @@ pub async fn run(command: SecurityCommand) -> Result<(), Failure> {
         SecurityCommand::Issue(verb) => verb.run(),
         SecurityCommand::RotateCa(verb) => verb.run(),
         SecurityCommand::Revoke(verb) => return verb.run().await,
+        SecurityCommand::ResetPassword(verb) => return verb.run().await,
     };
     report.map_err(|error| Failure::failed(format!("{error:#}")))?.lines().try_for_each(super::output::print_line)
 }
