@@ -34,6 +34,9 @@ pub const LEVEL_OF_SECURITY: u32 = 10;
 /// The level of node certificates.
 pub const LEVEL_OF_NODE_IDENTITY: u32 = 11;
 
+/// The level at which the brokers' catalogs hold the configuration of groups.
+pub const LEVEL_OF_GROUP_CATALOG: u32 = 12;
+
 /// The level of client quotas.
 pub const LEVEL_OF_QUOTAS: u32 = 11;
 

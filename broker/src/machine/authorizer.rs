@@ -51,6 +51,11 @@ impl Authorizer {
         }
     }
 
+    /// Whether the loss of an ACL can give a client more rights.
+    pub(crate) fn opens_without_acls(&self) -> bool {
+        self.is_enabled && self.allows_without_acl
+    }
+
     pub fn is_super_user(&self, principal: &str) -> bool {
         self.super_users.contains(principal)
     }

@@ -95,13 +95,15 @@ fn contents(image: &Image) -> Catalog {
             partitions: partitions.collect(),
         }
     });
-    let configs = image.configs.iter().flat_map(|(scope, values)| {
-        let (resource, name) = match scope {
-            ConfigScope::Topic(name) => (Resource::Topic, name.clone()),
-            ConfigScope::Broker(id) => (Resource::Broker, id.0.to_string()),
-            ConfigScope::BrokerDefault => (Resource::Broker, String::new()),
-        };
-        values.iter().map(move |(key, value)| ConfigRecord {
+    let scoped = image.configs.iter().map(|(scope, values)| match scope {
+        ConfigScope::Topic(name) => (Resource::Topic, name.clone(), values.iter()),
+        ConfigScope::Broker(id) => (Resource::Broker, id.0.to_string(), values.iter()),
+        ConfigScope::BrokerDefault => (Resource::Broker, String::new(), values.iter()),
+    });
+    let groups = image.group_configs.iter().filter(|_| image.level() >= thalweg_proto::LEVEL_OF_GROUP_CATALOG);
+    let groups = groups.map(|(id, values)| (Resource::Group, id.clone(), values.iter()));
+    let configs = scoped.chain(groups).flat_map(|(resource, name, values)| {
+        values.map(move |(key, value)| ConfigRecord {
             resource: resource.into(),
             name: name.clone(),
             key: key.clone(),

@@ -16,6 +16,7 @@ use super::catalog;
 use crate::api::services::Services;
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::rpc::in_time;
+use crate::machine::authorizer::Authorizer;
 use crate::partition::log_dirs::FoundLog;
 
 /// Returns once the broker may register, with the logs that it keeps. Without a recovery this costs one small request.
@@ -27,7 +28,10 @@ pub(super) async fn send_if_needed(
 ) -> Vec<FoundLog> {
     let mut broker = registration.clone();
     broker.log_dirs.iter_mut().for_each(|dir| dir.replicas.clear());
-    let report = |found: &[FoundLog]| Some(LogReport { broker: Some(broker.clone()), topics: describe(found) });
+    let is_safe_without_acls = !Authorizer::new(&services.config.properties).opens_without_acls();
+    let report = |found: &[FoundLog]| {
+        Some(LogReport { broker: Some(broker.clone()), topics: describe(found), is_safe_without_acls })
+    };
     let mut request = ReportLogsRequest { report: report(&[]), catalog: None, complete: false };
     let mut awaited = Vec::new();
     loop {

@@ -13,12 +13,14 @@ use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, TopicId, Top
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    AcceptedLossRecord, AdoptLogs, BrokerRecord, BrokerRemoved, Catalog, ConfigRecord, FeatureRecord, LogReport,
-    PartitionRecord, Record, RecoveryRecord, RegisterBrokerRequest, TopicPartitions, TopicRecord, TopicRef,
+    AcceptedLossRecord, AdoptLogs, BrokerLevels, BrokerRecord, BrokerRemoved, Catalog, ConfigRecord, FeatureRecord,
+    Levels, LogReport, PartitionRecord, RaiseLevel, Record, RecoveryRecord, RegisterBrokerRequest, TopicPartitions,
+    TopicRecord, TopicRef,
 };
 
 use super::context::Context;
 use super::election::Partition;
+use super::recovery::registries::Registry;
 use super::recovery::{must_report, unled};
 use super::state::{State, id_bytes, topic_id};
 use super::{Outcome, error, features, topics};
@@ -66,6 +68,38 @@ pub(crate) fn omit_deleted(state: &State, command: &mut AdoptLogs, listed: &BTre
     }
 }
 
+/// Adds the configuration that a catalog of its level does not hold. [`adopt`] replaces all configuration by the catalog's, and
+/// what it decides for a stored command must not change.
+pub(crate) fn complete_catalog(state: &State, command: &mut AdoptLogs) {
+    let Some(catalog) = &mut command.catalog else { return };
+    for kind in state.config_records() {
+        if !Registry::of(&kind).is_in_catalog(catalog.level)
+            && let Kind::Config(config) = kind
+        {
+            catalog.configs.push(config);
+        }
+    }
+}
+
+/// The command that returns pending registries to the level at which the cluster last ran. It precedes [`adopt`], so that no
+/// broker serves below that level.
+///
+/// `None` also if the registries are older than ACLs and a broker allows whatever has no ACL: below the level of ACLs, its
+/// authorizer admits only super users.
+pub(crate) fn former_level(state: &State, command: &AdoptLogs) -> Option<RaiseLevel> {
+    let catalog = newer_catalog(state.recovery().filter(|recovery| recovery.pending)?, command)?;
+    let (level, present) = (catalog.level.min(features::LEVEL), state.feature_level(features::VERSION));
+    let has_lost_acls = (present + 1..=level).contains(&thalweg_proto::LEVEL_OF_SECURITY);
+    if level <= present || (has_lost_acls && command.reports.iter().any(|report| !report.is_safe_without_acls)) {
+        return None;
+    }
+    // The cluster reached the level, so every broker that it still had supports it.
+    let levels = Some(Levels { min: level, max: level });
+    let brokers =
+        state.brokers().map(|(id, broker)| BrokerLevels { broker_id: id.0, broker_epoch: broker.epoch, levels });
+    Some(RaiseLevel { level, brokers: brokers.collect() })
+}
+
 pub(crate) fn topic_ids(catalog: &Catalog) -> impl Iterator<Item = TopicId> {
     catalog.topics.iter().filter_map(|topic| topic_id(&topic.topic_id).ok())
 }
@@ -110,8 +144,7 @@ struct Draft<'a> {
 }
 
 impl Draft<'_> {
-    /// The logs may hold gaps and open transactions, which need their level. The level of ACLs is left to the operator: the catalog
-    /// has no ACLs, and until then an authorizer admits only super users.
+    /// The logs may hold gaps and open transactions, which need their level. [`former_level`] decides on higher levels.
     fn take_level(&mut self, catalog: &Catalog) {
         let level = catalog.level.min(thalweg_proto::LEVEL_OF_TRANSACTIONS);
         if level > self.state.feature_level(features::VERSION) {

@@ -2,7 +2,11 @@
 //!
 //! They may be arbitrarily old, so nothing that they say about leaders or in-sync replicas is trusted, and every counter jumps
 //! past what may have been handed out since. The jumps grow with the wall clock, so restoring one backup twice repeats no number.
-//! [`super::adoption`] then fills in what the brokers know.
+//! [`super::adoption`] then fills in what the brokers know. [`registries`] lists what happens to each registry.
+
+pub(crate) mod registries;
+#[cfg(test)]
+mod tests;
 
 use thalweg_model::{NodeId, Timestamp};
 use thalweg_proto::v1::record::Kind;
@@ -91,9 +95,9 @@ pub(super) fn unled(partition: PartitionRecord, epoch_floor: i32) -> PartitionRe
 
 fn reset(kind: Kind, epoch_floor: i32, now: Timestamp) -> Option<Kind> {
     match kind {
-        // No process has epoch 0, so every heartbeat from before is refused.
+        // No process has epoch 0, so every heartbeat from before is refused. The broker may run another version by now.
         Kind::Broker(broker) => {
-            Some(Kind::Broker(BrokerRecord { epoch: 0, fenced: true, shutting_down: false, ..broker }))
+            Some(Kind::Broker(BrokerRecord { epoch: 0, fenced: true, shutting_down: false, levels: None, ..broker }))
         }
         Kind::Partition(partition) => Some(Kind::Partition(unled(partition, epoch_floor))),
         // The retention of groups and offsets starts again: they may have been in use until now.

@@ -47,10 +47,11 @@ impl Security {
     }
 
     pub fn records(&self) -> impl Iterator<Item = Kind> {
-        let acls = self.acls.iter().map(|acl| Kind::Acl(acl.into()));
-        acls.chain(self.credentials.values().cloned().map(Kind::ScramCredential))
-            .chain(self.decoy_key.clone().map(Kind::DecoyKey))
-            .chain(self.quotas.records())
+        let Security { acls, credentials, decoy_key, quotas } = self;
+        let acls = acls.iter().map(|acl| Kind::Acl(acl.into()));
+        acls.chain(credentials.values().cloned().map(Kind::ScramCredential))
+            .chain(decoy_key.clone().map(Kind::DecoyKey))
+            .chain(quotas.records())
     }
 
     pub fn decide(&self, request: &AlterSecurityRequest) -> (Outcome, Vec<Record>) {

@@ -356,38 +356,60 @@ impl State {
 
     /// Every record that the state consists of, in a fixed order. Replaying them into an empty state gives an equal one.
     pub fn records(&self) -> impl Iterator<Item = Record> {
-        let cluster = self.cluster_id.iter().map(|id| Kind::Cluster(ClusterRecord { cluster_id: id.clone() }));
-        let features = self
-            .features
-            .iter()
-            .map(|(name, level)| Kind::Feature(FeatureRecord { name: name.clone(), level: *level }));
-        let brokers = self.brokers.values().map(|broker| Kind::Broker(broker.clone()));
-        let topics = self.topics.iter().map(|(name, topic)| Kind::Topic(topic.to_record(name)));
+        // Without `..`, so that a new table cannot be missing from snapshots and backups.
+        let State {
+            cluster_id,
+            features,
+            brokers,
+            topics,
+            partitions,
+            accepted_losses,
+            groups,
+            consumers,
+            next_producer_id,
+            coordinators,
+            plan,
+            tokens,
+            revocations,
+            node_ids,
+            recovery,
+            shares,
+            transactions,
+            security,
+            topic_names: _,
+            configs: _,
+            offsets: _,
+        } = self;
+        let cluster = cluster_id.iter().map(|id| Kind::Cluster(ClusterRecord { cluster_id: id.clone() }));
+        let features =
+            features.iter().map(|(name, level)| Kind::Feature(FeatureRecord { name: name.clone(), level: *level }));
+        let brokers = brokers.values().map(|broker| Kind::Broker(broker.clone()));
+        let topics = topics.iter().map(|(name, topic)| Kind::Topic(topic.to_record(name)));
         let partitions =
-            self.partitions.iter().map(|((id, index), partition)| Kind::Partition(partition.to_record(&id.0, *index)));
-        let ids = (self.next_producer_id > 0)
-            .then_some(Kind::ProducerIds(ProducerIdsRecord { next_producer_id: self.next_producer_id }));
-        let groups = self.groups.values().map(|group| Kind::Group(group.clone()));
+            partitions.iter().map(|((id, index), partition)| Kind::Partition(partition.to_record(&id.0, *index)));
+        let ids = (*next_producer_id > 0)
+            .then_some(Kind::ProducerIds(ProducerIdsRecord { next_producer_id: *next_producer_id }));
+        let groups = groups.values().map(|group| Kind::Group(group.clone()));
         cluster
             .chain(features)
             .chain(brokers)
             .chain(topics)
             .chain(partitions)
-            .chain(self.accepted_losses.values().cloned().map(Kind::AcceptedLoss))
+            .chain(accepted_losses.values().cloned().map(Kind::AcceptedLoss))
             .chain(self.config_records())
             .chain(ids)
             .chain(groups)
-            .chain(self.consumers.records())
+            .chain(consumers.records())
             .chain(self.offset_records())
-            .chain(self.coordinators.values().map(|node| Kind::Coordinator(node.clone())))
-            .chain(self.plan.iter().cloned().map(Kind::Plan))
-            .chain(self.tokens.values().cloned().map(Kind::Token))
-            .chain((self.node_ids != NodeIdsRecord::default()).then_some(Kind::NodeIds(self.node_ids)))
-            .chain(self.recovery.iter().cloned().map(Kind::Recovery))
-            .chain(self.shares.records())
-            .chain(self.transactions.records())
-            .chain(self.security.records())
-            .chain(self.revocations.iter().map(|(role, until_ms)| {
+            .chain(coordinators.values().map(|node| Kind::Coordinator(node.clone())))
+            .chain(plan.iter().cloned().map(Kind::Plan))
+            .chain(tokens.values().cloned().map(Kind::Token))
+            .chain((*node_ids != NodeIdsRecord::default()).then_some(Kind::NodeIds(*node_ids)))
+            .chain(recovery.iter().cloned().map(Kind::Recovery))
+            .chain(shares.records())
+            .chain(transactions.records())
+            .chain(security.records())
+            .chain(revocations.iter().map(|(role, until_ms)| {
                 Kind::Revocation(RevocationRecord { role: role.clone(), enrolled_until_ms: *until_ms })
             }))
             .map(|kind| Record { kind: Some(kind) })

@@ -12,7 +12,7 @@ use super::raft::codec::{self, invalid};
 use super::raft::snapshot::{Reader, read_frame, write_frame};
 use super::raft::state_machine::{contexts, progress_from, read_applied};
 use crate::registry::Machine;
-use crate::registry::recovery::Source;
+use crate::registry::recovery::{Source, registries};
 use crate::registry::state::State;
 use crate::store::{Space, View};
 
@@ -118,6 +118,11 @@ impl Registries {
     /// When the backup or the last entry was written, if known.
     pub fn time(&self) -> Option<Timestamp> {
         self.source.time
+    }
+
+    /// What a recovery from these registries does with each of them, as lines for the operator.
+    pub fn consequences(&self) -> Vec<String> {
+        registries::describe(&self.state)
     }
 
     pub(super) fn to_backup(&self) -> io::Result<Vec<u8>> {

@@ -187,7 +187,7 @@ fn body(method: &str) -> Vec<u8> {
         "Admin/AddCoordinator" => v1::AddCoordinatorRequest { id: 1, address: String::new() }.encode_to_vec(),
         "Nodes/CreateToken" => v1::CreateTokenRequest { ttl_ms: 60_000 }.encode_to_vec(),
         "Recovery/ReportLogs" => {
-            let report = Some(v1::LogReport { broker: Some(Default::default()), topics: Vec::new() });
+            let report = Some(v1::LogReport { broker: Some(Default::default()), ..Default::default() });
             v1::ReportLogsRequest { report, ..Default::default() }.encode_to_vec()
         }
         _ => Vec::new(),

@@ -145,7 +145,7 @@ impl Target {
             }
         }
         let section = &node.config.coordinator;
-        self.explain(section.number(), registries);
+        self.explain(&node.config, registries);
         self.confirm.ask()?;
         // The coordinator corrects its own address when it starts.
         let own = CoordinatorPeer { id: section.number(), address: section.listen.to_string() };
@@ -157,16 +157,16 @@ impl Target {
         Ok(())
     }
 
-    fn explain(&self, coordinator_id: u64, registries: &Registries) {
+    fn explain(&self, config: &NodeConfig, registries: &Registries) {
         let state = registries.state();
-        note(&format!("Coordinator {coordinator_id} becomes the only voter, with {}.", summary(registries)));
-        note("The other coordinators set their stores aside and are rebuilt from this one.\n\nWhat may be lost:");
-        note(
-            "  - offsets committed after that point: consumers read those records again, newer groups use auto.offset.reset",
-        );
-        note("  - join tokens, a rebalance plan in progress, and later cordons and drains");
-        note("  - configuration changes that no broker has in its topic catalog");
-        note("  - records whose in-sync replicas are all lost or unreadable: the furthest remaining log leads");
+        let (id, dir) = (config.coordinator.number(), config.data_dir.display());
+        note(&format!("Coordinator {id} in {dir} becomes the only voter, with {}.", summary(registries)));
+        note("The other coordinators set their stores aside and are rebuilt from this one.\n\nWhat may be lost\n");
+        registries.consequences().iter().for_each(|line| note(line));
+        let raises_level = state.feature_level(VERSION) < LEVEL_OF_RECOVERY;
+        if raises_level || !self.without_brokers.is_empty() {
+            note("Also lost:");
+        }
         if !self.without_brokers.is_empty() {
             note(&format!("  - acknowledged records that only brokers {} have", list(&self.without_brokers)));
             for id in self.without_brokers.iter().filter(|id| state.brokers().all(|(known, _)| known.0 != **id)) {
@@ -186,13 +186,13 @@ impl Target {
                 ));
             }
         }
-        if state.feature_level(VERSION) < LEVEL_OF_RECOVERY {
+        if raises_level {
             note(&format!("  - the way back to an earlier release: thalweg.version is raised to {LEVEL_OF_RECOVERY}"));
         }
         let awaited = state.brokers().map(|(id, _)| id.0).filter(|id| !self.without_brokers.contains(id));
         note(&format!(
-            "\nNewer topics and partitions are kept. The cluster serves again once brokers {} and any newer ones have started,\n\
-             with or without their data. Name those that will not start with --without-brokers.",
+            "\nNewer topics and partitions are kept. The cluster serves again once brokers {} and any newer ones have started\n\
+             under their ids. With --without-brokers, name those that will not, or that lost their data and have no broker.id.",
             list(awaited)
         ));
     }
@@ -234,7 +234,10 @@ impl StoppedNode {
                 "there is nothing to recover from here; use another node, or `thalweg cluster restore FILE`",
             )
         })?;
-        note("No registries are left here. Topics come back from the brokers, but ALL committed offsets are lost.");
+        note(
+            "No registries are left here. Topics come back from the brokers, but ALL committed offsets, users and ACLs are lost.",
+        );
+        note("A node with security.bootstrap.password.file creates the user admin again, with that file's password.");
         note("If there is a backup or another coordinator with a store, use that instead.");
         Ok(Registries::from_broker(broker.cluster_id.clone(), broker.node_id.0)?)
     }

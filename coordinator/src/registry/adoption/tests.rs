@@ -35,7 +35,7 @@ fn report(broker_id: i32, logs: &[(TopicId, i32, i32, i64)]) -> LogReport {
         logs: vec![ReportedLog { partition, leader_epoch, log_end_offset }],
     });
     let broker = RegisterBrokerRequest { broker_id, metadata_index: 20, ..RegisterBrokerRequest::default() };
-    LogReport { broker: Some(broker), topics: topics.collect() }
+    LogReport { broker: Some(broker), topics: topics.collect(), ..LogReport::default() }
 }
 
 fn apply(state: &mut State, reports: Vec<LogReport>, catalog: Option<Catalog>) -> bool {

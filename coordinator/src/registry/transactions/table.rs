@@ -108,8 +108,9 @@ impl Transactions {
     }
 
     pub(crate) fn records(&self) -> impl Iterator<Item = Kind> {
-        let partitions = self.partitions.iter().map(|(producer_id, key)| partition_record(*producer_id, *key, false));
-        self.all().cloned().map(Kind::TransactionalId).chain(partitions).chain(self.staged.records())
+        let Transactions { ids, partitions, staged, ids_by_producer: _, id_bytes: _, phase_counts: _ } = self;
+        let partitions = partitions.iter().map(|(producer_id, key)| partition_record(*producer_id, *key, false));
+        ids.values().cloned().map(Kind::TransactionalId).chain(partitions).chain(staged.records())
     }
 }
 

@@ -13,9 +13,11 @@ use thalweg_proto::v1::{
     AdoptLogs, BackupPart, BackupRequest, Catalog, LogReport, ReportLogsRequest, ReportLogsResponse,
 };
 use tonic::{Request, Response, Status};
+use tracing::warn;
 
 use super::Services;
-use crate::registry::adoption::{awaited, omit_deleted, superseded, topic_ids};
+use crate::registry::Outcome;
+use crate::registry::adoption::{awaited, complete_catalog, former_level, omit_deleted, superseded, topic_ids};
 use crate::registry::recovery::{Source, must_report};
 use crate::registry::state::State;
 use crate::shell::backup::Registries;
@@ -48,6 +50,7 @@ impl RecoveryService {
             return Err(missing);
         }
         omit_deleted(state, collected, &std::mem::take(listed));
+        complete_catalog(state, collected);
         Ok(std::mem::take(collected))
     }
 }
@@ -97,6 +100,15 @@ impl Recovery for RecoveryService {
             }
         };
         if let Some(command) = command {
+            let raise = former_level(self.services.shared.machine().state(), &command);
+            if let Some(raise) = raise
+                && let Outcome::Refused(refusal) = self.services.propose(Kind::RaiseLevel(raise)).await?.outcome
+            {
+                warn!(
+                    cause = refusal.message,
+                    "the former feature level is not restored; run `thalweg cluster upgrade finalize`"
+                );
+            }
             // The broker learns the outcome from its next request.
             self.services.propose(Kind::AdoptLogs(command)).await?;
         }

@@ -1,0 +1,194 @@
+use std::collections::BTreeSet;
+
+use prost::Message;
+use prost::encoding::{WireType, encode_key};
+use thalweg_model::TopicId;
+use thalweg_model::acl::{Acl, Operation, ResourceType};
+use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::{
+    AdoptLogs, Catalog, CatalogPartition, CatalogTopic, ConfigRecord, LogReport, QuotaRecord, ShareKey, TopicRecord,
+};
+
+use super::registries::{Origin, Registry, describe};
+use super::*;
+use crate::registry::context::{Context, Seed};
+use crate::registry::state::id_bytes;
+use crate::registry::{Outcome, adoption};
+use crate::shell::backup::Registries;
+
+const NOW: Timestamp = Timestamp(1_900_000_000_000);
+const TOPIC: TopicId = TopicId([1; 16]);
+
+/// One record of every kind that stores something. The kinds are found by decoding each field number, so none can be left out.
+fn one_of_each() -> Vec<Kind> {
+    let empty = (1..2_000).filter_map(|number| {
+        let mut bytes = Vec::new();
+        encode_key(number, WireType::LengthDelimited, &mut bytes);
+        bytes.push(0);
+        Record::decode(&bytes[..]).unwrap().kind
+    });
+    let configs = (0..100).filter_map(|number| Resource::try_from(number).ok()).map(|resource| config(resource, "old"));
+    empty.filter_map(filled).chain(configs.map(Kind::Config)).collect()
+}
+
+/// Sets the fields without which a record stores nothing. `None` for removals.
+fn filled(mut kind: Kind) -> Option<Kind> {
+    let topic_id = id_bytes(TOPIC);
+    match &mut kind {
+        Kind::Topic(record) => *record = TopicRecord { name: "t".into(), topic_id, ..TopicRecord::default() },
+        Kind::Partition(record) => record.topic_id = topic_id,
+        Kind::AcceptedLoss(record) => record.topic_id = topic_id,
+        Kind::TransactionPartition(record) => record.topic_id = topic_id,
+        Kind::SharePartition(record) => record.key = Some(ShareKey { topic_id, ..ShareKey::default() }),
+        Kind::StagedOffset(record) => record.offset = Some(OffsetRecord::default()),
+        Kind::ConsumerMember(record) => record.member = Some(Default::default()),
+        Kind::ConsumerSubscription(record) => record.subscription = Some(Default::default()),
+        Kind::ProducerIds(record) => record.next_producer_id = 1,
+        Kind::NodeIds(record) => record.next_broker_id = 1,
+        Kind::Acl(record) => *record = (&Acl::allow("User:a", Operation::All, ResourceType::Topic, "t")).into(),
+        Kind::Quota(record) => {
+            let key = "producer_byte_rate".into();
+            *record = QuotaRecord { user: Some("a".into()), client_id: None, key, value: Some(1.0) };
+        }
+        Kind::Config(_) => return None,
+        other if name(other).ends_with("Removed") => return None,
+        _ => {}
+    }
+    Some(kind)
+}
+
+fn config(resource: Resource, value: &str) -> ConfigRecord {
+    ConfigRecord { resource: resource.into(), name: "t".into(), key: "key".into(), value: Some(value.into()) }
+}
+
+fn name(kind: &Kind) -> String {
+    let variant = format!("{kind:?}").split('(').next().unwrap().to_owned();
+    if let Kind::Config(config) = kind { format!("{variant} {:?}", config.resource()) } else { variant }
+}
+
+fn names(state: &State) -> BTreeSet<String> {
+    state.records().map(|record| name(&record.kind.unwrap())).collect()
+}
+
+fn replayed(kinds: impl IntoIterator<Item = Kind>) -> State {
+    let mut state = State::default();
+    for kind in kinds {
+        state.replay(&Record { kind: Some(kind.clone()) }).unwrap_or_else(|error| panic!("{kind:?}: {error}"));
+    }
+    state
+}
+
+/// A catalog that is newer than `source`, with the same brokers and topics.
+fn catalog_of(source: &State, level: u32, configs: Vec<ConfigRecord>) -> Catalog {
+    let topics = source.topics().map(|(name, topic)| CatalogTopic {
+        name: name.to_owned(),
+        topic_id: id_bytes(topic.id),
+        internal: false,
+        partitions: vec![CatalogPartition::default()],
+    });
+    let brokers = source.brokers().map(|(id, _)| id.0).collect();
+    Catalog { index: u64::MAX, level, brokers, topics: topics.collect(), configs }
+}
+
+/// The steps of `cluster restore`, and those of the leader once every broker has reported.
+fn restored(source: &State, catalog: Catalog, is_safe_without_acls: bool) -> State {
+    let plan = plan(source, Source::default(), NOW, &[]).unwrap();
+    let mut state = replayed(records(source, &plan, NOW).filter_map(|record| record.kind));
+    let reports = catalog.brokers.iter().map(|&broker_id| LogReport {
+        broker: Some(RegisterBrokerRequest { broker_id, ..RegisterBrokerRequest::default() }),
+        topics: Vec::new(),
+        is_safe_without_acls,
+    });
+    let mut command = AdoptLogs { reports: reports.collect(), catalog: Some(catalog) };
+    adoption::complete_catalog(&state, &mut command);
+    let context = Context { index: plan.index + 1, time: NOW, seed: Seed::new(1, 2), default_min_isr: 1 };
+    let raise = adoption::former_level(&state, &command).map(thalweg_proto::v1::command::Kind::RaiseLevel);
+    for kind in raise.into_iter().chain([thalweg_proto::v1::command::Kind::AdoptLogs(command)]) {
+        let (outcome, records) = crate::registry::decide(&state, &context, &kind);
+        assert_eq!(outcome, Outcome::Done);
+        records.iter().for_each(|record| state.replay(record).unwrap());
+    }
+    state
+}
+
+#[test]
+fn a_backup_holds_every_kind_of_record() {
+    let state = replayed(one_of_each());
+    assert_eq!(names(&state), one_of_each().iter().map(name).collect());
+    let used: BTreeSet<Registry> = one_of_each().iter().map(Registry::of).collect();
+    assert_eq!(Vec::from_iter(used), Registry::ALL);
+}
+
+#[test]
+fn a_restore_does_with_every_kind_what_its_registry_declares() {
+    let source = replayed(one_of_each());
+    for level in [0, 11, features::LEVEL] {
+        let configs = one_of_each().into_iter().filter(|kind| Registry::of(kind).is_in_catalog(level));
+        let configs = configs.filter_map(|kind| if let Kind::Config(config) = kind { Some(config) } else { None });
+        let after = names(&restored(&source, catalog_of(&source, level, configs.collect()), true));
+        for kind in one_of_each() {
+            let is_kept = Registry::of(&kind).origin() != Origin::Dropped;
+            assert_eq!(after.contains(&name(&kind)), is_kept, "{} with a catalog of level {level}", name(&kind));
+        }
+    }
+}
+
+#[test]
+fn group_configuration_comes_from_a_catalog_only_if_that_has_it() {
+    let source = replayed(one_of_each());
+    let after = |level, configs| {
+        let state = restored(&source, catalog_of(&source, level, configs), true);
+        [Resource::Topic, Resource::Group].map(|resource| state.config(resource, "t").map(|set| set["key"].clone()))
+    };
+    let [old, new] = ["old", "new"].map(|value| Some(value.to_owned()));
+    assert_eq!(after(11, vec![config(Resource::Topic, "new")]), [new.clone(), old]);
+    assert_eq!(after(12, vec![config(Resource::Group, "new")]), [None, new]);
+    assert_eq!(after(12, Vec::new()), [None, None]);
+}
+
+#[test]
+fn the_level_returns_unless_lost_acls_would_open_the_cluster() {
+    let cases = [(0, 12, true, 12), (9, 11, true, 11), (0, 12, false, 9), (10, 12, false, 12), (11, 9, true, 11)];
+    for (before, in_catalog, is_safe, expected) in cases {
+        let levels = Some(thalweg_proto::v1::Levels { min: 1, max: 11 });
+        let source = replayed([
+            Kind::Feature(FeatureRecord { name: features::VERSION.into(), level: before }),
+            Kind::Broker(BrokerRecord { levels, ..BrokerRecord::default() }),
+        ]);
+        let state = restored(&source, catalog_of(&source, in_catalog, Vec::new()), is_safe);
+        assert_eq!(state.feature_level(features::VERSION), expected, "{before}, {in_catalog}, {is_safe}");
+    }
+}
+
+/// `thalweg cluster backup` of release 0.2.0 wrote the file.
+#[test]
+fn a_backup_of_the_last_release_restores() {
+    let backup = Registries::from_backup(&include_bytes!("../../../tests/golden/backup-0.2.0.bin")[..]).unwrap();
+    let state = restored(backup.state(), catalog_of(backup.state(), 12, Vec::new()), true);
+    assert_eq!(state.feature_level(features::VERSION), 12);
+    let state = restored(backup.state(), catalog_of(backup.state(), 11, Vec::new()), true);
+    assert_eq!(state.config(Resource::Group, "workers").unwrap()["share.auto.offset.reset"], "earliest");
+    assert_eq!(state.offset("readers", "orders", 0).unwrap().offset, 2);
+    for kept in ["Acl", "ScramCredential", "Quota", "SharePartition", "TransactionalId"] {
+        assert!(names(&state).contains(kept), "{kept}");
+    }
+}
+
+#[test]
+fn the_prompt_and_the_manual_name_every_registry() {
+    let (full, empty) = (describe(&replayed(one_of_each())).join("\n"), describe(&State::default()).join("\n"));
+    let manual = include_str!("../../../../docs/RECOVERY.md");
+    for registry in Registry::ALL {
+        let name = registry.name();
+        assert!(full.contains(&format!("- {name}: ")), "{name}");
+        assert_eq!(empty.contains(&format!("- {name} (none will be left)")), registry.origin() == Origin::Source);
+        let origin = match registry.origin() {
+            Origin::Source => "source",
+            Origin::Catalog { .. } => "catalog",
+            Origin::Dropped => "dropped",
+            Origin::Derived => "computed",
+        };
+        let row = format!("\n| {name} | {origin} |");
+        assert!(manual.contains(&row), "docs/RECOVERY.md lacks the row {row}");
+    }
+}
