@@ -9,8 +9,10 @@ use thalweg_model::{Offset, Timestamp};
 use thalweg_world::disk::{DiskFile, OpenMode};
 
 use crate::batch_walk::{BatchWalk, FoundBatch};
+use crate::error::ReadError;
 use crate::offset_index::{OffsetIndex, OffsetPosition};
 use crate::place::{LOG, Place};
+use crate::record_time;
 use crate::segment_file::SegmentFile;
 use crate::time_index::TimeIndex;
 use crate::txn_index::TxnIndex;
@@ -193,20 +195,24 @@ impl Segment {
         Ok(largest)
     }
 
-    /// As [`Segment::max_timestamp`], for batches that end within `offsets` and have records for consumers.
-    pub fn max_timestamp_within(&self, offsets: &Range<Offset>, end: SegmentEnd) -> io::Result<Option<Timestamp>> {
-        let mut largest = None;
-        let mut walk = BatchWalk::new(&**self.log()?, 0, u64::from(end.size));
-        while let Some(found) = walk.next_batch()? {
-            if found.header.last_offset() >= offsets.end {
-                break;
+    /// As [`Segment::max_timestamp`], for the records within `offsets` that consumers get.
+    pub fn max_timestamp_within(
+        &self,
+        offsets: &Range<Offset>,
+        end: SegmentEnd,
+    ) -> Result<Option<Timestamp>, ReadError> {
+        let (mut largest, file) = (None, &**self.log()?);
+        let mut walk = BatchWalk::new(file, 0, u64::from(end.size));
+        while let Some(found) = walk.next_batch()?.filter(|found| found.header.base_offset < offsets.end) {
+            let header = &found.header;
+            if header.last_offset() < offsets.start || header.record_count == 0 || header.is_control() {
+                continue;
             }
-            if found.header.last_offset() >= offsets.start
-                && found.header.record_count > 0
-                && !found.header.is_control()
-            {
-                largest = largest.max(Some(found.header.max_timestamp));
-            }
+            let is_whole = header.base_offset >= offsets.start && header.next_offset() <= offsets.end;
+            largest = largest.max(match is_whole {
+                true => Some(header.max_timestamp),
+                false => record_time::largest_within(file, &found, offsets)?,
+            });
         }
         Ok(largest)
     }
