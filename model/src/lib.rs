@@ -3,6 +3,7 @@
 //! No I/O, no async, no clock, no randomness. Everything here is a value that two crates agree on.
 
 pub mod acl;
+pub mod clock;
 pub mod epoch;
 pub mod error_code;
 pub mod ids;

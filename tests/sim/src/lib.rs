@@ -10,6 +10,7 @@ pub mod assignment;
 pub mod broker;
 pub mod checker;
 pub mod client;
+pub mod clocks;
 pub mod compaction;
 pub mod coordinator;
 pub mod deposed;

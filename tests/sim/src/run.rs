@@ -74,6 +74,7 @@ pub fn run_seeds(seeds: &[u64], jobs: usize, failures_max: usize, begin: impl Fn
 
 fn run_scenarios(seed: u64, world: &mut World) -> Result<(), Violation> {
     world.run()?;
+    crate::clocks::run(seed, world.story.as_mut())?;
     assignment::run(seed, world.story.as_mut())?;
     compaction::run(seed, world.story.as_mut())?;
     crate::shares::run(seed, world.story.as_mut())?;

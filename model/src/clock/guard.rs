@@ -1,0 +1,193 @@
+//! One node's estimate of the time (REPLICATION W1 to W3).
+
+use super::{Comparison, Reading, Standing, TOLERANCE_MS, TimeBounds, agree};
+use crate::{Timestamp, mutant};
+
+/// Keeps an estimate of the time that advances with the uptime, and decides when it follows the wall clock.
+///
+/// The estimate moves to
+/// - the time that a majority of the nodes confirms;
+/// - a wall clock within the tolerance, by 1% of the elapsed time;
+/// - a wall clock beyond the tolerance, once it has been unchanged and uncontradicted for as long as the two differ;
+/// - the wall clock, when an operator accepts it.
+#[derive(Clone, Debug)]
+pub struct ClockGuard {
+    /// The estimated time of the boot.
+    boot_ms: i64,
+    origin: Origin,
+    /// How long the wall clock has been waiting to be accepted.
+    held_ms: i64,
+    last: Reading,
+    /// The last comparison as times of the boot, and the uptime at which it was made.
+    others: Option<(Comparison, i64)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    New,
+    /// The estimate lacks the time for which the machine was off.
+    Rebooted,
+    Continuous,
+}
+
+/// The part of a [`ClockGuard`] that is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SavedClock {
+    pub estimate: Timestamp,
+    /// When the estimate was made.
+    pub reading: Reading,
+    pub held_ms: i64,
+    pub is_rebooted: bool,
+}
+
+impl SavedClock {
+    pub fn new(estimate: Timestamp, reading: Reading, held_ms: i64, is_rebooted: bool) -> SavedClock {
+        SavedClock { estimate, reading, held_ms, is_rebooted }
+    }
+}
+
+/// Turns a reading into bounds. It stays valid across a jump of the wall clock, so readers need not wait for the next tick.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Estimate {
+    earliest_boot_ms: i64,
+    latest_boot_ms: i64,
+    is_confirmed: bool,
+}
+
+impl Estimate {
+    pub fn bounds(self, now: Reading) -> TimeBounds {
+        if mutant!("clock-trusts-wall") {
+            return TimeBounds::exact(now.wall);
+        }
+        let at = |boot_ms: i64| Timestamp(boot_ms.saturating_add(now.uptime_ms).max(0));
+        let latest = match at(self.latest_boot_ms) {
+            estimate if agree(estimate.0, now.wall.0) || mutant!("clock-dates-by-wall") => now.wall,
+            estimate if self.is_confirmed => estimate,
+            estimate => estimate.max(now.wall),
+        };
+        TimeBounds { earliest: at(self.earliest_boot_ms).min(now.wall).min(latest), latest }
+    }
+}
+
+impl ClockGuard {
+    /// For a node without a saved estimate.
+    pub fn new(now: Reading) -> ClockGuard {
+        ClockGuard { boot_ms: now.boot_ms(), origin: Origin::New, held_ms: 0, last: now, others: None }
+    }
+
+    /// `is_same_boot`: the machine has not booted since `saved`, so its uptime says how much time has passed.
+    pub fn restored(saved: SavedClock, is_same_boot: bool, now: Reading) -> ClockGuard {
+        let is_continuous = is_same_boot && now.uptime_ms >= saved.reading.uptime_ms;
+        let is_same_clock = is_continuous && agree(now.boot_ms(), saved.reading.boot_ms());
+        let is_rebooted = !is_continuous || (saved.is_rebooted && is_same_clock);
+        let mut guard = ClockGuard {
+            // After a reboot, the boot came no earlier than the save.
+            boot_ms: saved.estimate.0.saturating_sub(if is_continuous { saved.reading.uptime_ms } else { 0 }),
+            origin: if is_rebooted { Origin::Rebooted } else { Origin::Continuous },
+            held_ms: if is_same_clock { saved.held_ms } else { 0 },
+            last: now,
+            others: None,
+        };
+        if guard.origin == Origin::Rebooted && mutant!("clock-trusts-reboot") {
+            guard.accept(now);
+        }
+        guard
+    }
+
+    /// `None` while there is no estimate worth keeping.
+    pub fn saved(&self) -> Option<SavedClock> {
+        let (reading, is_rebooted) = (self.last, self.origin == Origin::Rebooted);
+        let estimate = Timestamp(self.boot_ms.saturating_add(reading.uptime_ms));
+        (self.origin != Origin::New).then_some(SavedClock { estimate, reading, held_ms: self.held_ms, is_rebooted })
+    }
+
+    /// To be called every few seconds.
+    pub fn tick(&mut self, now: Reading) {
+        let elapsed_ms = now.uptime_ms.saturating_sub(self.last.uptime_ms).max(0);
+        let was_set = !agree(now.boot_ms(), self.last.boot_ms());
+        self.last = now;
+        self.others.take_if(|(_, at)| now.uptime_ms.saturating_sub(*at) > COMPARISON_KEPT_MS);
+        let difference_ms = now.boot_ms().saturating_sub(self.boot_ms);
+        if self.origin == Origin::New {
+            self.boot_ms = now.boot_ms();
+            // The other nodes may run a version that compares no clocks.
+            let has_company = self.others.is_some_and(|(others, _)| others.node_count > 1);
+            self.held_ms = if was_set || has_company { 0 } else { self.held_ms.saturating_add(elapsed_ms) };
+            if self.held_ms >= NEW_HELD_MS {
+                self.accept(now);
+            }
+        } else if agree(now.boot_ms(), self.boot_ms) {
+            let step_ms = elapsed_ms / SLEW_DIVISOR;
+            self.boot_ms = self.boot_ms.saturating_add(difference_ms.clamp(-step_ms, step_ms));
+            (self.origin, self.held_ms) = (Origin::Continuous, 0);
+        } else if was_set {
+            (self.origin, self.held_ms) = (Origin::Continuous, 0);
+        } else if self.contradiction_ms(now).is_some() {
+            self.held_ms = 0;
+        } else {
+            self.held_ms = self.held_ms.saturating_add(elapsed_ms);
+            if self.held_ms >= difference_ms.saturating_abs() {
+                self.accept(now);
+            }
+        }
+    }
+
+    /// Takes in a coordinator's response, whose times are those of `now`.
+    pub fn compared(&mut self, now: Reading, comparison: Comparison) {
+        let comparison = comparison.shifted(now.uptime_ms.saturating_neg());
+        self.others = Some((comparison, now.uptime_ms));
+        if let Some(confirmed) = comparison.confirmed {
+            (self.boot_ms, self.origin, self.held_ms) = (confirmed.0, Origin::Continuous, 0);
+        } else if self.origin == Origin::New && comparison.is_only_node {
+            self.accept(now);
+        }
+    }
+
+    /// Takes the wall clock for the true time.
+    pub fn accept(&mut self, now: Reading) {
+        (self.boot_ms, self.origin, self.held_ms, self.last) = (now.boot_ms(), Origin::Continuous, 0, now);
+    }
+
+    pub fn estimate(&self) -> Estimate {
+        let others = self.others.map(|(others, _)| others).unwrap_or_default();
+        let own_earliest_ms = if self.origin == Origin::New { i64::MIN } else { self.boot_ms };
+        Estimate {
+            earliest_boot_ms: others.earliest.map_or(own_earliest_ms, |other| own_earliest_ms.min(other.0)),
+            latest_boot_ms: others.latest.map_or(self.boot_ms, |other| self.boot_ms.max(other.0)),
+            is_confirmed: others.confirmed.is_some(),
+        }
+    }
+
+    /// By this node's history alone, so never [`Standing::Disagrees`]. This is the standing that a survey needs.
+    pub fn standing(&self, now: Reading) -> Standing {
+        match self.origin {
+            Origin::New => Standing::New,
+            _ if agree(now.boot_ms(), self.boot_ms) => Standing::Steady,
+            Origin::Rebooted if now.boot_ms() > self.boot_ms && agree(now.boot_ms(), self.last.boot_ms()) => {
+                Standing::Rebooted
+            }
+            Origin::Rebooted | Origin::Continuous => Standing::Jumped,
+        }
+    }
+
+    /// Why the wall clock is not trusted, and how far it is ahead of the better source; negative if it is behind.
+    pub fn doubt(&self, now: Reading) -> Option<(Standing, i64)> {
+        match (self.contradiction_ms(now), self.standing(now)) {
+            (Some(ahead_ms), _) => Some((Standing::Disagrees, ahead_ms)),
+            (None, Standing::New | Standing::Steady) => None,
+            (None, standing) => Some((standing, now.boot_ms().saturating_sub(self.boot_ms))),
+        }
+    }
+
+    /// How far the wall clock is ahead of the other nodes, if that is beyond the tolerance.
+    fn contradiction_ms(&self, now: Reading) -> Option<i64> {
+        let (others, _) = self.others?;
+        let times = [others.confirmed, others.earliest, others.latest].into_iter().flatten();
+        times.map(|time| now.boot_ms().saturating_sub(time.0)).find(|ms| ms.saturating_abs() > TOLERANCE_MS)
+    }
+}
+
+const SLEW_DIVISOR: i64 = 100;
+const NEW_HELD_MS: i64 = 30_000;
+const COMPARISON_KEPT_MS: i64 = 30_000;
