@@ -18,8 +18,10 @@ pub(crate) struct ActiveSegment {
     pub next_offset: Offset,
     /// Entries of the offset index, staged ones included.
     pub index_count: u32,
-    /// From when `segment.ms` counts: the first batch's time; `None` while there is none.
+    /// From when `segment.ms` counts: when the first batch came, or after a restart its timestamp. `None` while there is none.
     pub began: Option<Timestamp>,
+    /// The first batch's timestamp, or when it came if that was earlier.
+    first_timestamp: Option<Timestamp>,
     /// `segment.jitter.ms`, drawn for this segment.
     jitter_ms: i64,
 }
@@ -37,7 +39,7 @@ impl ActiveSegment {
         let index_count = segment.offset_index.file().count()?;
         segment.place.set_active(segment.base_offset);
         let jitter_ms = jitter(&segment, config.segment_jitter_ms);
-        Ok(ActiveSegment { segment, builder, size, next_offset, index_count, began, jitter_ms })
+        Ok(ActiveSegment { segment, builder, size, next_offset, index_count, began, first_timestamp: began, jitter_ms })
     }
 
     /// Takes in a batch that goes to the segment's end.
@@ -55,7 +57,8 @@ impl ActiveSegment {
         self.index_count += u32::try_from(self.builder.offset_entries.len() - entries_before).unwrap_or(0);
         self.size += u32::try_from(size_bytes).unwrap_or(0);
         self.next_offset = last_offset.plus(1);
-        self.began.get_or_insert(now);
+        self.began = Some(self.began.map_or(now, |began| began.min(now)));
+        self.first_timestamp.get_or_insert(if max_timestamp.0 < 0 { now } else { max_timestamp.min(now) });
     }
 
     /// Writes the pending index entries. Those that fail stay pending: an index that lags only makes lookups slower.
@@ -83,6 +86,18 @@ impl ActiveSegment {
     pub fn is_due(&self, now: Timestamp, config: &LogConfig) -> bool {
         let limit = config.segment_ms.saturating_sub(self.jitter_ms);
         self.size > 0 && self.began.is_some_and(|began| now.ms_since(began) >= limit)
+    }
+
+    /// Whether a copied batch is `segment.ms` younger than the segment's first. A new replica copies days of records in
+    /// minutes, and in one segment they would all last as long as the newest (REPLICATION W7).
+    ///
+    /// Timestamps count only within `retention.ms` before `now`, which bounds the number of segments.
+    pub fn is_outdated_by(&self, max_timestamp: Timestamp, now: Timestamp, config: &LogConfig) -> bool {
+        let Some(first) = self.first_timestamp.filter(|_| config.delete && config.retention_ms >= 0) else {
+            return false;
+        };
+        let first = first.max(Timestamp(now.0.saturating_sub(config.retention_ms)));
+        self.size > 0 && max_timestamp.min(now).ms_since(first) >= config.segment_ms
     }
 
     /// Whether a batch must go to a new segment instead.

@@ -154,7 +154,7 @@ impl PartitionLog {
         if header.base_offset > self.active.next_offset {
             self.change(PartitionLog::mark_gaps).map_err(|error| self.dir.append_error(&error))?;
         }
-        if self.must_roll(&header, now) {
+        if self.must_roll(&header, now, origin) {
             self.write_staged(batches, staged, results, origin)?;
             self.roll(now)?;
             staged.position = self.active.size;
@@ -177,6 +177,7 @@ impl PartitionLog {
         let (base_offset, last_offset) = (header.base_offset, header.last_offset());
         check!(InvariantId::Log2, base_offset >= self.active.next_offset, "{base_offset} after {:?}", self.active);
         staged.aborted.extend(self.producers.apply(&produced, &self.config));
+        self.arrivals.appended(produced.max_timestamp, now);
         self.active.add(header.size_bytes(), last_offset, produced.max_timestamp, now, &self.config);
         Ok(AppendInfo { base_offset, last_offset, log_append_time, duplicate: false })
     }

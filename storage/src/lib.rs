@@ -6,6 +6,7 @@
 
 mod active;
 mod append;
+mod arrivals;
 mod batch_reader;
 mod batch_walk;
 pub mod checkpoint;

@@ -12,6 +12,8 @@ use thalweg_world::disk::{DiskFile, OpenMode};
 use tracing::{debug, warn};
 
 use crate::active::ActiveSegment;
+use crate::append::AppendOrigin;
+use crate::arrivals::Arrivals;
 use crate::cleaner::CleanerState;
 use crate::config::LogConfig;
 use crate::dir_state::DirState;
@@ -73,6 +75,7 @@ pub struct PartitionLog {
     /// Goes up when the log is cut: tickets of before say nothing about it any more.
     pub(crate) generation: u64,
     pub(crate) cleaner: CleanerState,
+    pub(crate) arrivals: Arrivals,
     report: RecoveryReport,
 }
 
@@ -149,6 +152,7 @@ impl PartitionLog {
             flushing: false,
             generation: 0,
             cleaner: CleanerState::default(),
+            arrivals: Arrivals::default(),
             report,
         };
         log.load_cleaned(clean_marker).map_err(|cause| log.dir.open_error("writing checkpoints", cause))?;
@@ -302,9 +306,10 @@ impl PartitionLog {
         self.sync().map(drop)
     }
 
-    pub(crate) fn must_roll(&self, header: &BatchHeader, now: Timestamp) -> bool {
+    pub(crate) fn must_roll(&self, header: &BatchHeader, now: Timestamp, origin: AppendOrigin) -> bool {
         self.active.is_full_for(header.size_bytes(), header.last_offset(), &self.config)
             || self.active.is_due(now, &self.config)
+            || (origin == AppendOrigin::Replica && self.active.is_outdated_by(header.max_timestamp, now, &self.config))
     }
 
     /// Closes the active segment and begins one at the log's end.

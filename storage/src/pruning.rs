@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use thalweg_model::{Offset, Timestamp};
 use tracing::{debug, info};
 
+use crate::config::LogConfig;
 use crate::error::{AppendError, LogError};
 use crate::partition_log::PartitionLog;
 use crate::recovery;
@@ -45,14 +46,42 @@ impl PartitionLog {
     /// Deletes the segments that are too old, too many, or below the log's start; none above `high_watermark` (G9).
     ///
     /// An active segment that must go is closed first, so a silent topic empties too. Readers that hold
-    /// a slice keep it. What takes long to remove is left to [`PartitionLog::take_retired`].
+    /// a slice keep it. What takes long to remove is left to [`PartitionLog::take_retired`]. Records with future or missing
+    /// timestamps expire by [`PartitionLog::note_arrivals`].
     ///
     /// # Errors
     /// [`LogError::LogDirOffline`].
     pub fn apply_retention(&mut self, now: Timestamp, high_watermark: Offset) -> Result<Vec<DeletedSegment>, LogError> {
-        let (mut gone, kept) = self.decide_retention(now, high_watermark)?;
+        self.ensure_arrivals_noted(now, high_watermark);
+        let (gone, kept) = self.decide_retention(now, high_watermark)?;
+        self.check_plausible(gone.len()).map_err(|cause| self.dir.log_error("looking at a segment's age", cause))?;
         if gone.is_empty() {
             debug!(tp = %self.tp, ?kept, "retention keeps every segment");
+        }
+        self.delete_segments(gone, now)
+    }
+
+    /// Deletes only the segments below the log's start. A follower leaves all other decisions to its leader (W5).
+    ///
+    /// # Errors
+    /// [`LogError::LogDirOffline`].
+    pub fn delete_below_start(
+        &mut self,
+        now: Timestamp,
+        high_watermark: Offset,
+    ) -> Result<Vec<DeletedSegment>, LogError> {
+        let extents: Vec<SegmentAge> = self.segments.iter().map(|segment| extent_of(segment)).collect();
+        let config = LogConfig { delete: false, ..self.config.clone() };
+        let (gone, _) = retention::decide(&extents, now, high_watermark, self.log_start_offset(), &config);
+        self.delete_segments(gone, now)
+    }
+
+    fn delete_segments(
+        &mut self,
+        mut gone: Vec<(SegmentAge, DeleteReason)>,
+        now: Timestamp,
+    ) -> Result<Vec<DeletedSegment>, LogError> {
+        if gone.is_empty() {
             return Ok(Vec::new());
         }
         if gone.len() == self.segments.len() {
@@ -111,7 +140,8 @@ impl PartitionLog {
     ) -> Result<Vec<(SegmentAge, Verdict)>, LogError> {
         let mut ages = Vec::with_capacity(self.segments.len());
         for segment in &self.segments {
-            let newest = newest_of(segment).map_err(|cause| self.dir.log_error("looking at a segment's age", cause))?;
+            let newest =
+                self.dated(segment, now).map_err(|cause| self.dir.log_error("looking at a segment's age", cause))?;
             ages.push(SegmentAge { newest, ..extent_of(segment) });
         }
         let verdicts = retention::explain(&ages, now, high_watermark, self.log_start_offset(), &self.config);
@@ -134,7 +164,7 @@ impl PartitionLog {
         // A segment's age costs a look at its files: only as far as it matters.
         for (number, segment) in self.segments.iter().enumerate() {
             ages[number].newest =
-                newest_of(segment).map_err(|cause| self.dir.log_error("looking at a segment's age", cause))?;
+                self.dated(segment, now).map_err(|cause| self.dir.log_error("looking at a segment's age", cause))?;
             let decided = retention::decide(&ages, now, high_watermark, self.log_start_offset(), &self.config);
             if decided.0.len() <= number {
                 return Ok(decided);
@@ -150,6 +180,7 @@ fn extent_of(segment: &Segment) -> SegmentAge {
     SegmentAge { base_offset, next_offset, size_bytes: u64::from(end.size), newest: None }
 }
 
+/// For grouping segments only: a file time can be wrong, so nothing may be deleted by it.
 pub(crate) fn newest_of(segment: &Segment) -> io::Result<Option<Timestamp>> {
     let largest = segment.max_timestamp(segment.end())?.filter(|timestamp| *timestamp >= Timestamp(0));
     let written = segment.log()?.modified()?;

@@ -13,7 +13,7 @@ pub struct SegmentAge {
     /// Exclusive.
     pub next_offset: Offset,
     pub size_bytes: u64,
-    /// The largest timestamp of its records, but not later than when it was written: a record dated
+    /// The largest timestamp of its records, but not later than when they arrived: a record dated
     /// 2099 must not keep a segment for ever. `None` if neither is known.
     pub newest: Option<Timestamp>,
 }

@@ -7,7 +7,6 @@ use thalweg_model::{Offset, Timestamp};
 use super::CleanerInput;
 use crate::error::{AppendError, LogError};
 use crate::partition_log::PartitionLog;
-use crate::pruning::newest_of;
 use crate::segment::Segment;
 
 /// Sizes count whole segments.
@@ -164,7 +163,9 @@ impl PartitionLog {
             return Ok(Some(limit));
         }
         let lag_ms = input.config.min_lag_ms;
-        let is_young = lag_ms > 0 && newest_of(segment)?.is_some_and(|newest| input.now.ms_since(newest) < lag_ms);
+        let is_young = lag_ms > 0
+            && segment.end().size > 0
+            && self.dated(segment, input.now)?.is_none_or(|newest| input.now.ms_since(newest) < lag_ms);
         Ok(is_young.then_some(CleanLimit::MinLag))
     }
 }

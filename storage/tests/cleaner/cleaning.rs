@@ -1,7 +1,8 @@
 //! What the cleaner keeps, and when it runs.
 
+use thalweg_model::clock::TimeBounds;
 use thalweg_model::topic_config::TimestampType;
-use thalweg_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use thalweg_model::{LeaderEpoch, MonoTime, Offset, ProducerEpoch, ProducerId, Timestamp};
 use thalweg_storage::cleaner::{CleanLimit, Due, Tombstones};
 use thalweg_storage::{AppendOrigin, LogConfig};
 use thalweg_wire::compression::Compression;
@@ -203,6 +204,7 @@ fn cleaning_does_not_postpone_retention() {
     for (keys, now) in [("aa", 1000), ("bb", 4000)] {
         replica.disk.set_now(Timestamp(now));
         replica.append(keyed(RecordBatchBuilder::new(Compression::None), keys, Timestamp(1 << 50)));
+        replica.log.note_arrivals(TimeBounds::exact(Timestamp(now)), MonoTime::ZERO, Offset::MAX, true);
         replica.roll();
     }
     replica.clean().unwrap();
