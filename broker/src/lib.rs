@@ -28,5 +28,5 @@ pub use metrics::Metrics;
 pub use network::http_gate;
 pub use node::broker::Broker;
 pub use node::topic_metrics;
-pub use partition::log_dirs::{Identity, stored_identity};
+pub use partition::log_dirs::{Identity, boot_id, stored_identity};
 pub use readiness::Readiness;

@@ -11,6 +11,14 @@ tests:
       - expr: count(ALERTS{alertname="ThalwegNoCoordinatorLeads", alertstate="firing"})
         eval_time: 4m
         exp_samples: [{labels: "{}", value: 1}]
+  - name: a clock that stays behind is reported
+    interval: 1m
+    input_series:
+      - {series: thalweg_clock_error_seconds, values: 0 -3600x40}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ThalwegClockInDoubt", alertstate="firing"})
+        eval_time: 35m
+        exp_samples: [{labels: "{}", value: 1}]
   - name: a silent voter is reported
     interval: 1m
     input_series:

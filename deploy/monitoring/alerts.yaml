@@ -122,6 +122,14 @@ groups:
         for: 1m
         labels:
           severity: warning
+      - alert: ThalwegClockInDoubt
+        annotations:
+          remedy: thalweg cluster health
+          summary: "{{ $labels.instance }} does not trust its clock, and holds expiry back by {{ $value }} s"
+        expr: thalweg_clock_error_seconds != 0
+        for: 30m
+        labels:
+          severity: warning
       - alert: ThalwegConnectionsRefused
         annotations:
           remedy: thalweg doctor; raise the limit, or find who connects so often

@@ -1,5 +1,6 @@
 //! gRPC contracts between brokers and coordinators, and the stored form of what coordinators keep.
 
+mod clocks;
 mod consumer;
 mod quota;
 mod security;
@@ -21,6 +22,12 @@ pub const LEVEL_OF_ONE_DURABILITY: u32 = 6;
 
 /// The level of the `Replicas` service, of records of accepted losses, and of log start markers.
 pub const LEVEL_OF_REPAIR: u32 = 8;
+
+/// A reading of a clock that takes longer than this to reach a coordinator, or to be answered, is not used.
+pub const CLOCK_DELAY_MS_MAX: i64 = 2_000;
+
+/// At which logs store when records with future or missing timestamps arrived.
+pub const LEVEL_OF_ARRIVAL_TIMES: u32 = 12;
 
 /// The level at which logs are compacted. Older binaries treat the resulting offset gaps as damage.
 pub const LEVEL_OF_COMPACTION: u32 = 9;

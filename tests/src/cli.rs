@@ -94,7 +94,11 @@ impl Cli {
     }
 
     pub fn start(&self, line: &str) -> Running {
-        let mut child = self.command(line).spawn().expect("the binary starts");
+        self.start_with_env(line, &[])
+    }
+
+    pub fn start_with_env(&self, line: &str, variables: &[(&str, &str)]) -> Running {
+        let mut child = self.command(line).envs(variables.iter().copied()).spawn().expect("the binary starts");
         let out = child.stdout.take().map(BufReader::new);
         let mut err = child.stderr.take().expect("stderr is piped");
         // Read all the time: a node whose log fills the pipe stands still.

@@ -1,6 +1,7 @@
 //! The one binary: a node of either role, and every verb that talks to one.
 
 mod cli;
+mod clock_watch;
 mod config;
 mod console;
 mod coordinator_dir;

@@ -10,6 +10,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 use thalweg_broker::Services;
 use thalweg_broker::config::exposure::Exposure;
@@ -62,6 +63,12 @@ impl Exposition {
             services.exposure.get_or_init(|| Arc::clone(&exposure));
         }
         self.own.register_collector(Box::new(ExposureCollector(exposure)));
+        self
+    }
+
+    pub fn with_clock_error(mut self, seconds: Gauge) -> Exposition {
+        let help = "how far the wall clock is ahead while the node does not trust it; otherwise 0";
+        self.own.register_with_unit("thalweg_clock_error", help, Unit::Seconds, seconds);
         self
     }
 

@@ -22,6 +22,7 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use crate::clock_watch::ClockWatch;
 use crate::config::{CoordinatorSection, NodeConfig, Role};
 use crate::coordinator_dir::CoordinatorDir;
 use crate::http_security::HttpSettings;
@@ -93,16 +94,16 @@ pub fn run(mut config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(
     // The node's identity implies some.
     let properties = config.parsed_properties()?;
     let coordination = config.has_role(Role::Coordinator).then(|| runtime("coordinator", Some(1))).transpose()?;
-    let clock = Clock::real();
+    let clocks = ClockWatch::new(&config.data_dir, Clock::real());
 
     let coordinator = match coordination.as_ref().zip(store) {
         Some((runtime, store)) => {
-            Some(runtime.block_on(start_coordinator(&config, store, &properties, clock.clone()))?)
+            Some(runtime.block_on(start_coordinator(&config, store, &properties, clocks.clock().clone()))?)
         }
         None => None,
     };
     let outcome =
-        net.block_on(serve(&config, properties, clock, coordinator.as_ref(), stop_with, &shutdown, when_ready));
+        net.block_on(serve(&config, properties, clocks, coordinator.as_ref(), stop_with, &shutdown, when_ready));
     shutdown.reached(Stage::BrokerStopped);
     // A restart skips the shutdown of the coordinator, which may hang on a failed store. To the store it is a crash.
     let outcome = outcome.map_err(|error| {
@@ -143,7 +144,7 @@ async fn prepare(
 async fn serve(
     config: &NodeConfig,
     properties: Properties,
-    clock: Clock,
+    clocks: ClockWatch,
     coordinator: Option<&Coordinator>,
     stop_with: StopWith,
     shutdown: &Shutdown,
@@ -157,7 +158,7 @@ async fn serve(
         let config = broker_config(config, properties.clone(), coordinator)?;
         tokio::select! {
             biased;
-            broker = shortage::start_broker(config, clock, tls) => Some(broker?),
+            broker = shortage::start_broker(config, clocks.clock().clone(), tls) => Some(broker?),
             () = shutdown.signalled() => return Ok(()),
             () = &mut parent_gone => return Ok(()),
         }
@@ -187,6 +188,7 @@ async fn serve(
         readiness.clone(),
     )
     .with_exposure(exposure)
+    .with_clock_error(clocks.error_seconds())
     .with_coordinator(coordinator, config);
     // Ends with the runtime.
     tokio::spawn(memory::give_back_when_quiet());
@@ -196,11 +198,17 @@ async fn serve(
     let http_address = http::start(config.http.listen, Arc::new(exposition), console, stop.clone(), security).await?;
     let node = Node { broker, http_address, coordinator_address: coordinator.map(Coordinator::local_addr) };
 
+    let mut clocks = std::pin::pin!(clocks.run(
+        config,
+        node.broker.as_ref().map(|broker| Arc::clone(broker.services())),
+        coordinator
+    ));
     let outcome = tokio::select! {
         biased;
         () = shutdown.signalled() => Ok(()),
         () = &mut parent_gone => Ok(()),
         failed = coordinator_failed(config, coordinator) => Err(failed),
+        never = &mut clocks => match never {},
         ready = until_ready(readiness.clone()).and_then(|()| first_user::create(node.broker.as_ref())) => match ready {
             Err(error) => Err(error),
             Ok(()) => {
@@ -213,6 +221,7 @@ async fn serve(
                     () = shutdown.signalled() => Ok(()),
                     () = &mut parent_gone => Ok(()),
                     failed = until_failed(readiness) => Err(failed),
+                    never = &mut clocks => match never {},
                     failed = coordinator_failed(config, coordinator) => Err(failed),
                 }
             }

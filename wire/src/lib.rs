@@ -8,6 +8,7 @@ pub mod codec;
 pub mod access;
 pub mod api;
 pub mod batch;
+pub mod clocks;
 pub mod compaction;
 pub mod compression;
 pub mod error;

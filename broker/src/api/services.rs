@@ -4,6 +4,7 @@ use std::io;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use thalweg_wire::clocks::ClockReport;
 use thalweg_wire::inspect::ClientReport;
 use thalweg_world::Clock;
 
@@ -42,9 +43,19 @@ pub struct Services {
     pub arrivals: Arc<ConnectionRegistry>,
     /// Set by the process that hosts this broker, which knows the other ports.
     pub exposure: OnceLock<Arc<Exposure>>,
+    clock_report: Mutex<Option<ClockReport>>,
 }
 
 impl Services {
+    /// For the process that hosts this broker, which compares the clocks.
+    pub fn set_clock_report(&self, report: ClockReport) {
+        *self.clock_report.lock().unwrap_or_else(PoisonError::into_inner) = Some(report);
+    }
+
+    pub(crate) fn clock_report(&self) -> Option<ClockReport> {
+        self.clock_report.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     /// # Errors
     /// A worker thread cannot be started.
     pub fn new(config: BrokerConfig, clock: Clock, metrics: Arc<Metrics>) -> io::Result<Services> {
@@ -64,6 +75,7 @@ impl Services {
             clients: SeenClients::default(),
             arrivals: Arc::default(),
             exposure: OnceLock::new(),
+            clock_report: Mutex::default(),
             manager,
         })
     }

@@ -79,6 +79,11 @@ impl ClusterContext {
         *self.node_id.get().expect("listeners start after registration")
     }
 
+    /// `None` before the first registration.
+    pub fn registered_id(&self) -> Option<NodeId> {
+        self.node_id.get().copied()
+    }
+
     pub(crate) fn set_node_id(&self, id: NodeId) {
         self.node_id.get_or_init(|| id);
     }

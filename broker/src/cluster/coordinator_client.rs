@@ -147,7 +147,7 @@ impl CoordinatorClient {
     }
 
     /// Every address that a coordinator is known or configured to have.
-    pub(crate) fn addresses(&self) -> Vec<String> {
+    pub fn addresses(&self) -> Vec<String> {
         let state = self.state.lock().expect("no code panics while it holds this lock");
         self.seeds.iter().chain(&state.others).chain(&state.leader).cloned().collect()
     }

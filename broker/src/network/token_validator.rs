@@ -73,8 +73,9 @@ impl TokenValidator {
                 (Arc::clone(&loaded.keys), loaded.attempted_at >= began)
             };
             let (token, rules, clock) = (token.clone(), self.settings.rules.clone(), clock.clone());
-            let check =
-                move || keys.validate(token.expose(), &rules, Duration::from_millis(clock.wall().0.unsigned_abs()));
+            let check = move || {
+                keys.validate(token.expose(), &rules, Duration::from_millis(clock.bounds().latest.0.unsigned_abs()))
+            };
             let outcome = pool.run(check).await?;
             if outcome != Err(TokenError::UnknownKey) || is_current {
                 return Ok(outcome);

@@ -103,13 +103,19 @@ pub async fn run(
 
 /// Closes segments that are old enough and deletes those that need not be kept, log by log.
 async fn retain(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
-    let now = services.clock.wall();
+    let may_store = services.image().level() >= thalweg_proto::LEVEL_OF_ARRIVAL_TIMES;
     let mut deleted = 0;
     for partition in services.partitions.all() {
+        let clock = services.clock.clone();
         let outcome = services.workers().ask(&partition, move |writer: &mut PartitionWriter| {
             let high_watermark = writer.replica().high_watermark();
-            let rolled = writer.log_mut().roll_if_due(now);
-            let gone = writer.log_mut().apply_retention(now, high_watermark);
+            let now = clock.bounds();
+            writer.log_mut().note_arrivals(now, clock.mono(), high_watermark, may_store);
+            let rolled = writer.log_mut().roll_if_due(now.latest);
+            let gone = match writer.partition().leader_epoch() {
+                Some(_) => writer.log_mut().apply_retention(now.earliest, high_watermark),
+                None => writer.log_mut().delete_below_start(now.earliest, high_watermark),
+            };
             if gone.as_ref().is_err_and(|error| error.shortage().is_none()) {
                 // The scrubber tells a shortened index, which is rebuilt, from lost records.
                 writer.partition().integrity().suspect(writer.partition().tp(), writer.log().log_start_offset());

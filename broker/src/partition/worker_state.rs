@@ -139,7 +139,7 @@ impl WorkerState {
             return;
         }
         let mono = self.env.clock.mono();
-        let moment = Moment { mono, wall: self.env.clock.wall(), may_lead: self.env.lease.may_lead(mono) };
+        let moment = Moment { mono, wall: self.env.clock.bounds().latest, may_lead: self.env.lease.may_lead(mono) };
         let mut touched = std::mem::take(&mut self.touched);
         for number in touched.drain(..) {
             if let Some(writer) = self.writers.get_mut(&number) {

@@ -88,7 +88,7 @@ async fn first_offset(manager: &ReplicaManager, queue: &Queue, committed_only: b
     }
     let end = readable_end(&partition, committed_only);
     let Some(age_ms) = reset_duration_ms(&reset) else { return Ok(end) };
-    let timestamp = Timestamp(manager.clock.wall().0.saturating_sub(age_ms).max(0));
+    let timestamp = Timestamp(manager.clock.bounds().earliest.0.saturating_sub(age_ms).max(0));
     let found = manager.warmer.run(move || partition.view().offset_for_timestamp(timestamp, end)).await;
     let found = found.ok_or(ErrorCode::NotLeaderOrFollower)?.map_err(|error| error_map::read(&error))?;
     Ok(found.map_or(end, |found| found.offset))

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use thalweg_model::{ErrorCode, NodeId};
+use thalweg_wire::clocks::{self, ClockReport};
 use thalweg_wire::exposure::{self, ExposureReport};
 use thalweg_wire::health::{BrokerHealth, KIND_BROKER, KIND_DELETE_STRAY, KIND_QUORUM, QuorumReport};
 use thalweg_wire::messages::InspectRequest;
@@ -34,6 +35,14 @@ impl Admin {
     /// The broker does not respond.
     pub async fn exposure(&self, node: NodeId) -> Result<Option<ExposureReport>> {
         self.health_report(node, exposure::INSPECT_KIND, Duration::ZERO).await
+    }
+
+    /// The nodes that do not trust their wall clocks, as far as a broker knows.
+    ///
+    /// # Errors
+    /// The broker does not respond.
+    pub async fn clocks(&self, node: NodeId) -> Result<Option<ClockReport>> {
+        self.health_report(node, clocks::INSPECT_KIND, Duration::ZERO).await
     }
 
     /// Permanently deletes one of [`BrokerHealth::strays`].

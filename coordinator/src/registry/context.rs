@@ -7,7 +7,7 @@ use thalweg_model::{Timestamp, TopicId};
 pub struct Context {
     /// Of the Raft entry that carries the command.
     pub index: u64,
-    /// The leader's wall clock when it wrote the entry.
+    /// The leader's time when it wrote the entry: the earliest possible for commands that expire data, else the latest.
     pub time: Timestamp,
     /// The leader's randomness for this command.
     pub seed: Seed,

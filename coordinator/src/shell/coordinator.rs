@@ -11,6 +11,7 @@ use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::Levels;
 use thalweg_proto::v1::admin_server::AdminServer;
 use thalweg_proto::v1::certificates_server::CertificatesServer;
+use thalweg_proto::v1::clocks_server::ClocksServer;
 use thalweg_proto::v1::consumer_groups_server::ConsumerGroupsServer;
 use thalweg_proto::v1::group_server::GroupServer;
 use thalweg_proto::v1::nodes_server::NodesServer;
@@ -31,6 +32,7 @@ use tracing::{error, info, warn};
 use super::grpc::access::Authorized;
 use super::grpc::connections::Connections;
 use super::grpc::services::Services;
+use super::grpc::services::clocks::ClockService;
 use super::grpc::services::raft::RaftPeers;
 use super::grpc::services::recovery::RecoveryService;
 use super::grpc::{fair_stream, handshakes};
@@ -453,6 +455,7 @@ async fn serve(
         .add_service(ConsumerGroupsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(GroupServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(CertificatesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
+        .add_service(ClocksServer::new(ClockService::new(services.clone())).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(NodesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(RecoveryServer::new(RecoveryService::new(services.clone())).max_decoding_message_size(limit))
         .add_service(AdminServer::new(services).max_decoding_message_size(limit))

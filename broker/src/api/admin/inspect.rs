@@ -70,6 +70,9 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
             super::inspect_history::handle(services, cx, &request).await.map_err(|code| (code, None))
         }
         Some(InspectKind::Node) => Ok(json!(inspect_node::report(services, cx))),
+        None if request.kind == thalweg_wire::clocks::INSPECT_KIND => {
+            services.clock_report().map(|report| json!(report)).ok_or((ErrorCode::InvalidRequest, None))
+        }
         None if request.kind == health::KIND_QUORUM => Ok(json!(inspect_health::quorum(services).await)),
         None if request.kind == health::KIND_BROKER => Ok(json!(inspect_health::broker(services).await)),
         None if request.kind == health::KIND_DELETE_STRAY => inspect_health::delete_stray(services, request.subject)
@@ -164,7 +167,7 @@ async fn topic(services: &Services, name: &str) -> Result<TopicReport, Refused> 
     if services.image().topic(name).is_none() {
         return Err((ErrorCode::UnknownTopicOrPartition, None));
     }
-    let now = services.clock.wall();
+    let now = services.clock.bounds().earliest;
     let mut report = TopicReport::default();
     let mut room = SEGMENTS_MAX;
     let mut led: Vec<_> = services.partitions.all();

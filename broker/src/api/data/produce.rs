@@ -243,7 +243,7 @@ pub(crate) fn check(
 ) -> Result<(Bytes, BatchHeader), AppendOutcome> {
     partition.check_leader(LeaderEpoch::NONE).map_err(AppendOutcome::failed)?;
     let config = partition.config();
-    let now = services.clock.wall();
+    let now = services.clock.bounds().latest;
     let mut batch = batch.unwrap_or_default();
     let rules = rules(&config, version, now);
     let checked = check_produced(&batch, &rules).map_err(refused)?;

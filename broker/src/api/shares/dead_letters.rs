@@ -125,7 +125,7 @@ async fn build(
 ) -> Result<RecordBatchBuilder, String> {
     let copies =
         with_config(services, &queue.group, |config| config.boolean("errors.deadletterqueue.copy.record.enable"));
-    let (mut batch, now) = (RecordBatchBuilder::new(Compression::None), services.clock.wall());
+    let (mut batch, now) = (RecordBatchBuilder::new(Compression::None), services.clock.bounds().latest);
     let mut originals = Vec::new().into_iter();
     for (position, letter) in letters.iter().enumerate() {
         if copies && originals.as_slice().is_empty() {

@@ -72,7 +72,7 @@ fn tombstones(manager: &ReplicaManager, partition: &Partition, tombstones: Tombs
         Tombstones::Unknown => "tombstones have not been examined since the broker started".to_owned(),
         Tombstones::Removable => "the next pass removes expired tombstones".to_owned(),
         Tombstones::Retained { until } => {
-            let seconds = until.ms_since(manager.clock.wall()).max(0).unsigned_abs().div_ceil(1000);
+            let seconds = until.ms_since(manager.clock.bounds().earliest).max(0).unsigned_abs().div_ceil(1000);
             format!("delete.retention.ms keeps tombstones or markers for at least {seconds} s more")
         }
         Tombstones::AwaitReplicas { .. } => {

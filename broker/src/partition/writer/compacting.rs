@@ -111,9 +111,12 @@ impl PartitionWriter {
     }
 
     fn cleaner_input(&self, is_forced: bool) -> CleanerInput {
+        let (mut config, now) = (CleanerConfig::from_topic(&self.partition.config()), self.env.clock.bounds());
+        // Delete horizons pass by the earliest time, and count from the latest (REPLICATION W4).
+        config.delete_retention_ms = config.delete_retention_ms.saturating_add(now.width_ms());
         CleanerInput {
-            config: CleanerConfig::from_topic(&self.partition.config()),
-            now: self.env.clock.wall(),
+            config,
+            now: now.earliest,
             high_watermark: self.replica.high_watermark(),
             removal_offset: self.removal_offset(),
             is_forced,

@@ -132,7 +132,7 @@ impl PartitionWriter {
                 return next;
             }
         }
-        let moment = self.env.clock.wall();
+        let moment = self.env.clock.bounds().latest;
         let had_unflushed = self.unflushed() > 0;
         let mut refused = None;
         let batches: Vec<&[u8]> = Batches::new(records).map_while(Result::ok).map(|(_, batch)| batch).collect();

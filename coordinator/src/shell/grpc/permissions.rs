@@ -31,6 +31,8 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Admin", &["RemoveCoordinator", "TransferLeader"], ADMIN),
     ("Recovery", &["ReportLogs"], BROKER),
     ("Recovery", &["Backup"], ADMIN),
+    ("Clocks", &["CompareClocks"], BROKER | COORDINATOR),
+    ("Clocks", &["AcceptClocks"], ADMIN),
     ("Nodes", &["Offer"], COORDINATOR),
     ("Nodes", &["CreateToken", "ListTokens", "RevokeToken", "Join"], ADMIN),
     ("Certificates", &["Enroll"], TOKEN),

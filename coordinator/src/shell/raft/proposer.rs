@@ -15,6 +15,7 @@ use prost::Message;
 use rand::RngExt;
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::{Command, CommandBatch};
 use thalweg_world::Clock;
 use tokio::sync::{mpsc, oneshot};
@@ -164,7 +165,11 @@ fn split(commands: Vec<Command>) -> Vec<(Vec<Command>, usize)> {
     for command in commands {
         let length = command.encoded_len();
         match pieces.last_mut() {
-            Some((piece, bytes)) if piece.len() < COMMANDS_MAX && *bytes + length <= BYTES_MAX => {
+            Some((piece, bytes))
+                if piece.len() < COMMANDS_MAX
+                    && *bytes + length <= BYTES_MAX
+                    && expires(piece.first()) == expires(Some(&command)) =>
+            {
                 piece.push(command);
                 *bytes += length;
             }
@@ -242,7 +247,10 @@ impl Draft {
 
     /// Gives back what there is no room for.
     fn add(&mut self, next: Waiting) -> Option<Waiting> {
-        if self.bytes + next.bytes > BYTES_MAX || self.commands.len() + next.commands.len() > COMMANDS_MAX {
+        if self.bytes + next.bytes > BYTES_MAX
+            || self.commands.len() + next.commands.len() > COMMANDS_MAX
+            || expires(self.commands.first()) != expires(next.commands.first())
+        {
             return Some(next);
         }
         self.bytes += next.bytes;
@@ -255,7 +263,19 @@ impl Draft {
 /// The only places where a command meets a clock and chance (REPLICATION R3).
 fn stamp(commands: Vec<Command>, clock: &Clock, default_min_isr: i32) -> CommandBatch {
     let mut rng = rand::rng();
-    CommandBatch { time_ms: clock.wall().0, seed_high: rng.random(), seed_low: rng.random(), default_min_isr, commands }
+    let bounds = clock.bounds();
+    let time = if expires(commands.first()) { bounds.earliest } else { bounds.latest };
+    CommandBatch { time_ms: time.0, seed_high: rng.random(), seed_low: rng.random(), default_min_isr, commands }
+}
+
+/// Whether the command removes or refuses something for its age. An entry has one time, so it holds only such commands or
+/// none of them (REPLICATION W4).
+fn expires(command: Option<&Command>) -> bool {
+    match command.and_then(|command| command.kind.as_ref()) {
+        Some(Kind::ExpireOffsets(_) | Kind::ExpireUnsubscribed(_) | Kind::CreateToken(_) | Kind::AdmitNode(_)) => true,
+        Some(Kind::Transaction(command)) => matches!(command.action, Some(Action::Expire(_))),
+        Some(_) | None => false,
+    }
 }
 
 async fn write(raft: &Raft, commands: Commands) -> Result<Answers, ProposeError> {

@@ -1,6 +1,7 @@
 //! `thalweg cluster`: the whole of it.
 
 mod backup;
+mod clocks;
 mod config;
 mod health;
 mod info;
@@ -27,6 +28,8 @@ pub enum ClusterCommand {
     Backup(backup::Backup),
     /// Make this stopped node the only coordinator, with the registries of a backup
     Restore(Box<super::recover::Restore>),
+    /// Trust the clocks that jumped or restarted, so that data expires by them again
+    AcceptClocks(clocks::AcceptClocks),
     /// Show and change broker settings and topic defaults
     #[command(subcommand)]
     Config(config::ConfigCommand),
@@ -45,6 +48,7 @@ pub async fn run(command: ClusterCommand) -> Result<(), Failure> {
         ClusterCommand::Restart(verb) => verb.run().await,
         ClusterCommand::Backup(verb) => verb.run().await,
         ClusterCommand::Restore(verb) => verb.run().await,
+        ClusterCommand::AcceptClocks(verb) => verb.run().await,
         ClusterCommand::Config(command) => config::run(command).await,
         ClusterCommand::Token(command) => token::run(command).await,
         ClusterCommand::Upgrade(command) => upgrade::run(command).await,

@@ -215,6 +215,14 @@ pub const ALERTS: &[Alert] = &[
         remedy: "thalweg doctor; thalweg txn describe ID; thalweg txn abort ID",
     },
     Alert {
+        name: "ThalwegClockInDoubt",
+        expression: "thalweg_clock_error_seconds != 0",
+        lasting: "30m",
+        severity: "warning",
+        summary: "{{ $labels.instance }} does not trust its clock, and holds expiry back by {{ $value }} s",
+        remedy: "thalweg cluster health",
+    },
+    Alert {
         name: "ThalwegConnectionsRefused",
         expression: "rate(thalweg_connections_refused_total[5m]) > 0",
         lasting: "1m",

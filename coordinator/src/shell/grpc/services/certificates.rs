@@ -103,7 +103,8 @@ impl Services {
         let token = request.token.parse::<JoinToken>().ok().filter(|token| token.pin().is_some())?;
         let machine = self.shared.machine();
         let stored = machine.state().token(&token.id)?;
-        (stored.secret_hash == token.secret_hash() && stored.expires_at_ms > self.clock.wall().0).then_some(token.id)
+        (stored.secret_hash == token.secret_hash() && stored.expires_at_ms > self.clock.bounds().earliest.0)
+            .then_some(token.id)
     }
 }
 

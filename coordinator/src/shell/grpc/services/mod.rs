@@ -2,6 +2,7 @@
 
 mod admin;
 mod certificates;
+pub(crate) mod clocks;
 mod consumers;
 mod group;
 mod nodes;

@@ -56,7 +56,7 @@ impl Nodes for Services {
             expires_at_ms: token.expires_at_ms,
             joined_count: token.joined_count,
         });
-        Ok(Response::new(ListTokensResponse { tokens: tokens.collect(), now_ms: self.clock.wall().0 }))
+        Ok(Response::new(ListTokensResponse { tokens: tokens.collect(), now_ms: self.clock.bounds().earliest.0 }))
     }
 
     async fn revoke_token(

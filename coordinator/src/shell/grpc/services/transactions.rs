@@ -115,7 +115,7 @@ impl Transactions for Services {
     async fn list_transactions(&self, request: Request<ListTransactionsRequest>) -> Answer<ListTransactionsResponse> {
         self.barrier().await?;
         Ok(Response::new(blocking(|| {
-            queries::list(self.shared.machine().state(), request.get_ref(), self.clock.wall())
+            queries::list(self.shared.machine().state(), request.get_ref(), self.clock.bounds().latest)
         })))
     }
 }

@@ -1,6 +1,7 @@
 //! `thalweg cluster health`.
 
 mod brokers;
+mod clocks;
 mod partitions;
 mod quorum;
 mod replicas;
@@ -129,7 +130,9 @@ pub async fn examine(admin: &Admin, commands: &Commands) -> Result<Examination, 
         Err(ClientError::UnsupportedApi { .. }) => {}
         report => found.checks.push(brokers::registered(&report?.brokers, &cluster, commands)),
     }
-    for one in join_all(cluster.brokers.keys().map(|id| brokers::examine(admin, *id, commands))).await {
+    let brokers = join_all(cluster.brokers.keys().map(|id| brokers::examine(admin, *id, commands)));
+    let (brokers, clocks) = tokio::join!(brokers, clocks::examine(admin, &cluster, commands));
+    for one in brokers.into_iter().chain([clocks]) {
         found.checks.extend(one.checks);
         found.warnings.extend(one.warnings);
     }

@@ -1,0 +1,150 @@
+//! Nodes whose wall clocks are changed with libfaketime (REPLICATION 3.12).
+
+#![allow(clippy::print_stdout, reason = "says why a test did not run")]
+
+use std::fs;
+use std::path::PathBuf;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use thalweg_tests::Cli;
+use thalweg_tests::cli::Running;
+use thalweg_tests::node::free_addr;
+
+/// Voters that are also brokers; the node at position `n` has the id `n + 1`.
+struct Nodes {
+    running: Vec<Option<Running>>,
+    home: Cli,
+    library: PathBuf,
+    kafka: Vec<String>,
+    grpc: Vec<String>,
+    cli: Cli,
+}
+
+impl Nodes {
+    fn start(count: usize) -> Option<Nodes> {
+        let folders = fs::read_dir("/usr/lib").unwrap().flatten();
+        let mut libraries = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"));
+        let Some(library) = libraries.find(|path| path.exists()) else {
+            println!("not run: libfaketime is not installed");
+            return None;
+        };
+        let [kafka, grpc]: [Vec<String>; 2] = [(); 2].map(|()| (0..count).map(|_| free_addr()).collect());
+        let (running, cli) = ((0..count).map(|_| None).collect(), Cli::at(&kafka.join(",")));
+        let mut nodes = Nodes { running, home: Cli::nowhere(), library, kafka, grpc, cli };
+        (0..count).for_each(|n| nodes.restart(n, "+0"));
+        nodes.until_healthy();
+        until("stored estimates", || (1..=count).all(|id| nodes.path(&format!("{id}/thalweg.clock")).exists()));
+        Some(nodes)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.home.home().join(name)
+    }
+
+    fn set_clock(&self, n: usize, offset: &str) {
+        fs::write(self.path("next"), offset).unwrap();
+        fs::rename(self.path("next"), self.path(&format!("clock-{n}"))).unwrap();
+    }
+
+    fn restart(&mut self, n: usize, offset: &str) {
+        self.running[n] = None;
+        self.set_clock(n, offset);
+        let peers: Vec<String> = (1..).zip(&self.grpc).map(|(id, address)| format!("{id}@{address}")).collect();
+        let (id, peers, http) = (n + 1, peers.join(","), free_addr());
+        let line = format!(
+            "start --data-dir {} --broker-id {id} --coordinator-id {id} --coordinator-peers {peers} --listen {} \
+             --coordinator-listen {} --http {http} --set log.retention.check.interval.ms=200 \
+             --set offsets.retention.check.interval.ms=200",
+            self.path(&id.to_string()).display(),
+            self.kafka[n],
+            self.grpc[n],
+        );
+        let clock = self.path(&format!("clock-{n}"));
+        let variables = [
+            ("LD_PRELOAD", self.library.to_str().unwrap()),
+            ("FAKETIME_TIMESTAMP_FILE", clock.to_str().unwrap()),
+            ("FAKETIME_CACHE_DURATION", "1"),
+            ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+            ("NO_FAKE_STAT", "1"),
+        ];
+        self.running[n] = Some(self.home.start_with_env(&line, &variables));
+    }
+
+    fn until_healthy(&self) {
+        until("health", || self.cli.run("cluster health").code == 0);
+    }
+
+    fn until_reported(&self, problem: &str) {
+        until(problem, || self.cli.run("cluster health").err.contains(problem));
+    }
+
+    /// Writes a record to the topic `name`, and commits its offset in a group of that name.
+    fn write(&self, name: &str, settings: &str) {
+        self.cli.ok(format!("topic create {name} -r {} {settings}", self.kafka.len()).trim_end());
+        self.cli.ok_with(&format!("topic produce {name}"), b"kept\n");
+        self.cli.ok(&format!("topic consume {name} -G {name} -o start -n 1"));
+    }
+
+    /// Returns after retention has run on every node.
+    fn after_retention(&self, name: &str) {
+        self.cli.ok(&format!("topic create {name} -r {} -c retention.ms=1000", self.kafka.len()));
+        self.cli.ok_with(&format!("topic produce {name}"), b"gone\n");
+        let first = |id| self.path(&format!("{id}/logs/{name}-0/00000000000000000000.log"));
+        until("retention", || (1..=self.kafka.len()).all(|id| !first(id).exists()));
+    }
+
+    /// Whether any node has deleted the record, and whether the group is gone.
+    fn expired(&self, name: &str) -> (bool, bool) {
+        let first = |id| self.path(&format!("{id}/logs/{name}-0/00000000000000000000.log"));
+        let has_group = self.cli.json("group list").to_string().contains(&format!("\"{name}\""));
+        ((1..=self.kafka.len()).any(|id| !first(id).exists()), !has_group)
+    }
+}
+
+fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
+        sleep(Duration::from_millis(200));
+    }
+}
+
+#[test]
+fn a_lone_node_expires_nothing_by_a_clock_that_jumped_until_it_is_accepted() {
+    let Some(mut nodes) = Nodes::start(1) else { return };
+    nodes.write("before", "");
+    nodes.set_clock(0, "-30d");
+    nodes.until_reported("the clock of broker 1 jumped");
+    nodes.write("behind", "-c message.timestamp.type=LogAppendTime");
+    nodes.set_clock(0, "+0");
+    nodes.until_healthy();
+
+    nodes.restart(0, "+30d");
+    nodes.until_reported("the clock of broker 1 jumped");
+    nodes.after_retention("short");
+    assert_eq!([nodes.expired("before"), nodes.expired("behind")], [(false, false); 2]);
+
+    assert_eq!(nodes.cli.run("cluster accept-clocks").code, 2);
+    nodes.cli.ok("cluster accept-clocks --yes");
+    nodes.until_healthy();
+    until("expiry", || nodes.expired("before") == (true, true));
+}
+
+#[test]
+fn no_node_of_three_expires_anything_by_its_own_clock_or_by_a_shared_one() {
+    let Some(nodes) = Nodes::start(3) else { return };
+    nodes.write("kept", "");
+    for n in 0..3 {
+        nodes.set_clock(n, "+30d");
+        nodes.until_reported(&format!("the clock of broker {} is ", n + 1));
+        assert_eq!(nodes.cli.run("cluster accept-clocks --yes").code, 1);
+        nodes.after_retention(&format!("short-{n}"));
+        nodes.set_clock(n, "+0");
+        nodes.until_healthy();
+    }
+    (0..3).for_each(|n| nodes.set_clock(n, "+30d"));
+    (1..=3).for_each(|id| nodes.until_reported(&format!("the clock of broker {id} jumped")));
+    nodes.after_retention("short");
+    assert_eq!(nodes.expired("kept"), (false, false));
+}
