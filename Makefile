@@ -157,7 +157,7 @@ accidents: all-packages quick
 test-jobs: quick
 	cargo test -p thalweg-tests --test share_groups jobs:: -- --ignored --nocapture
 
-# Builds the previous release from the git history, once.
+# Builds the earlier releases from the git history, once.
 test-upgrade: test-packages quick
 	tests/upgrade
 

@@ -10,10 +10,27 @@ Address = tuple[str, int]
 Partition = tuple[str, int]
 TIMEOUT_S = 15
 EARLIEST, LATEST = -2, -1
+TRANSACTIONAL = 0x10
 
 
 class Refused(OSError):
     """The response has an error code."""
+
+    def __init__(self, code: int) -> None:
+        super().__init__(f"Kafka error {code}")
+        self.code = code
+
+
+class ProducerId(NamedTuple):
+    id: int
+    epoch: int
+    transactional_id: str | None
+
+
+class Record(NamedTuple):
+    key: bytes
+    value: bytes
+    timestamp: int
 
 
 class Placement(NamedTuple):
@@ -43,7 +60,7 @@ class Response(io.BytesIO):
 
     def check_error(self) -> None:
         if code := self.number("h"):
-            raise Refused(f"Kafka error {code}")
+            raise Refused(code)
 
 
 def metadata(address: Address) -> dict[Partition, Placement]:
@@ -58,6 +75,56 @@ def metadata(address: Address) -> dict[Partition, Placement]:
             _, index = response.number("h"), response.number("i")
             found[topic, index] = Placement(response.number("i"), response.numbers(), sorted(response.numbers()))
     return found
+
+
+def brokers(address: Address) -> tuple[str, dict[int, str]]:
+    """The cluster id, and the host of each broker id."""
+    response, hosts = call(address, frame(3, 2, struct.pack(">i", 0)), timeout=3), {}
+    for _ in range(response.number("i")):
+        broker_id, host, _, _ = response.number("i"), response.string(), response.number("i"), response.string()
+        hosts[broker_id] = host
+    return response.string(), hosts
+
+
+def init_producer(address: Address, transactional_id: str | None, timeout_ms: int = 900_000) -> ProducerId:
+    response = call(address, frame(22, 1, string(transactional_id) + struct.pack(">i", timeout_ms)))
+    response.number("i")
+    response.check_error()
+    return ProducerId(response.number("q"), response.number("h"), transactional_id)
+
+
+def produce(address: Address, tp: Partition, producer: ProducerId, sequence: int, record: Record) -> int:
+    """Sends a batch of one record with acks=all, and returns its offset."""
+    data = batch(producer, sequence, record)
+    body = string(producer.transactional_id) + struct.pack(">hi", -1, TIMEOUT_S * 500) + partition(tp)
+    response = call(address, frame(0, 7, body + struct.pack(">i", len(data)) + data))
+    response.skip_to_partition()
+    response.check_error()
+    return response.number("q")
+
+
+def add_to_transaction(address: Address, producer: ProducerId, tp: Partition) -> None:
+    response = call(address, frame(24, 1, transaction(producer) + partition(tp)))
+    response.number("i")
+    response.skip_to_partition()
+    response.check_error()
+
+
+def commit_in_transaction(address: Address, producer: ProducerId, group: str, tp: Partition, offset: int) -> None:
+    response = call(address, frame(25, 1, transaction(producer) + string(group)))
+    response.number("i")
+    response.check_error()
+    body = string(producer.transactional_id) + string(group) + struct.pack(">qh", producer.id, producer.epoch)
+    response = call(address, frame(28, 1, body + partition(tp) + struct.pack(">qh", offset, 0)))
+    response.number("i")
+    response.skip_to_partition()
+    response.check_error()
+
+
+def end_transaction(address: Address, producer: ProducerId, is_commit: bool) -> None:
+    response = call(address, frame(26, 1, transaction(producer) + struct.pack(">?", is_commit)))
+    response.number("i")
+    response.check_error()
 
 
 def commit(address: Address, group: str, tp: Partition, offset: int) -> None:
@@ -139,5 +206,35 @@ def partition(tp: Partition) -> bytes:
     return struct.pack(">i", 1) + string(tp[0]) + struct.pack(">ii", 1, tp[1])
 
 
-def string(text: str) -> bytes:
-    return struct.pack(">h", len(text)) + text.encode()
+def transaction(producer: ProducerId) -> bytes:
+    return string(producer.transactional_id) + struct.pack(">qh", producer.id, producer.epoch)
+
+
+def batch(producer: ProducerId, sequence: int, record: Record) -> bytes:
+    fields = bytes(3) + sized(record.key) + sized(record.value) + bytes(1)
+    attributes = TRANSACTIONAL if producer.transactional_id else 0
+    checked = struct.pack(">hiqqqhii", attributes, 0, record.timestamp, record.timestamp, producer.id, producer.epoch, sequence, 1)
+    checked += sized(fields)
+    return struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, crc32c(checked)) + checked
+
+
+def sized(data: bytes) -> bytes:
+    """Puts the length before the data, as a zigzag varint."""
+    prefix, rest = bytearray(), 2 * len(data)
+    while rest > 0x7F:
+        prefix.append(rest & 0x7F | 0x80)
+        rest >>= 7
+    return bytes([*prefix, rest]) + data
+
+
+def crc32c(data: bytes) -> int:
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return crc ^ 0xFFFFFFFF
+
+
+def string(text: str | None) -> bytes:
+    return struct.pack(">h", -1) if text is None else struct.pack(">h", len(text)) + text.encode()

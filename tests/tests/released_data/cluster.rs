@@ -1,0 +1,144 @@
+//! Unpacks an archive and runs nodes on it.
+
+use std::fs::{self, File};
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+use std::{env, thread};
+
+use serde_json::{Map, Value};
+use tempfile::TempDir;
+use thalweg_tests::Cli;
+use thalweg_tests::node::binary;
+
+/// Nodes of the binary under test over one unpacked archive.
+pub struct Released {
+    dir: TempDir,
+    pub expected: Value,
+    pub cli: Cli,
+    pub nodes: Vec<Child>,
+    /// The killed followers had not stored the last trim, so its records return if one of them leads first.
+    pub has_unstored_trim: bool,
+    /// The directories store their addresses. Tests that need the same ones take turns by holding this port.
+    _turn: TcpListener,
+}
+
+#[derive(Clone, Copy)]
+pub struct Release {
+    pub commit: &'static str,
+    /// Its highest feature level.
+    pub level: u64,
+}
+
+impl Released {
+    pub fn unpack(release: Release, archive: &str) -> Released {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let package = PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs the test"));
+        let path = package.join(format!("fixtures/release-{}/{archive}.tar.gz", release.commit));
+        let tar = Command::new("tar").args(["--no-same-owner", "-xzf"]).arg(path).current_dir(dir.path()).status();
+        assert!(tar.expect("tar starts").success());
+        let text = fs::read(dir.path().join("expected.json")).expect("the archive has expected.json");
+        let expected: Value = serde_json::from_slice(&text).expect("it is JSON");
+        let broker = string(&expected["broker"]);
+        let (host, _) = broker.split_once(':').expect("an address has a port");
+        let turn = until(|| TcpListener::bind((host, TURN_PORT)).map_err(|error| error.to_string()));
+        Released {
+            cli: Cli::at(broker),
+            dir,
+            expected,
+            nodes: Vec::new(),
+            has_unstored_trim: release.level < LEVEL_OF_STORED_TRIMS && archive == "three-nodes-killed",
+            _turn: turn,
+        }
+    }
+
+    pub fn start(&mut self) {
+        let program = binary().canonicalize().expect("the binary exists");
+        for flags in array(&self.expected["nodes"]) {
+            let log = File::options().create(true).append(true).open(self.dir.path().join("log")).expect("a log file");
+            let mut command = Command::new(&program);
+            command.arg("start").args(array(flags).iter().map(string)).current_dir(self.dir.path());
+            // The commits are as old as the archive.
+            command.arg("--set=offsets.retention.minutes=100000000");
+            self.nodes.push(command.stdout(Stdio::null()).stderr(log).spawn().expect("the binary starts"));
+        }
+        until(|| {
+            for node in &mut self.nodes {
+                assert_eq!(node.try_wait().expect("it was started here"), None, "a node exited");
+            }
+            let ran = self.cli.run("partition list --unhealthy --format json");
+            if ran.out.trim() == "[]" { Ok(()) } else { Err(format!("{ran:?}")) }
+        });
+    }
+
+    pub fn kill(&mut self) {
+        for mut node in self.nodes.drain(..) {
+            // Fails only for a process that has exited.
+            let _ = node.kill();
+            let _ = node.wait();
+        }
+    }
+
+    pub fn level(&self) -> u64 {
+        self.json(&self.as_admin("cluster upgrade status"))["level"].as_u64().expect("a number")
+    }
+
+    /// Adds the flags that a command needs for the gRPC port of this cluster.
+    pub fn as_admin(&self, line: &str) -> String {
+        self.expected["admin_flags"].as_str().map_or(line.to_owned(), |flags| format!("{line} {}", self.located(flags)))
+    }
+
+    /// Replaces `DIR` with the path of the unpacked archive.
+    pub fn located(&self, line: &str) -> String {
+        line.replace("DIR", self.dir.path().to_str().expect("the path is text"))
+    }
+
+    pub fn until_ok(&self, line: &str) -> String {
+        until(|| {
+            let ran = self.cli.run(line);
+            if ran.code == 0 { Ok(ran.out) } else { Err(format!("{line}: {ran:?}")) }
+        })
+    }
+
+    pub fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.until_ok(&format!("{line} --format json"))).expect("the output is JSON")
+    }
+}
+
+impl Drop for Released {
+    #[allow(clippy::print_stderr, reason = "the nodes' log explains a failure")]
+    fn drop(&mut self) {
+        self.kill();
+        if thread::panicking() {
+            eprintln!("{}", fs::read_to_string(self.dir.path().join("log")).unwrap_or_default());
+        }
+    }
+}
+
+pub fn until<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let deadline = Instant::now() + DEADLINE;
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(why) => assert!(Instant::now() < deadline, "{why}"),
+        }
+        thread::sleep(Duration::from_millis(200));
+    }
+}
+
+pub fn string(value: &Value) -> &str {
+    value.as_str().expect("a string")
+}
+
+pub fn array(value: &Value) -> &[Value] {
+    value.as_array().expect("an array")
+}
+
+pub fn object(value: &Value) -> &Map<String, Value> {
+    value.as_object().expect("an object")
+}
+
+const LEVEL_OF_STORED_TRIMS: u64 = 9;
+const TURN_PORT: u16 = 17491;
+const DEADLINE: Duration = Duration::from_secs(300);

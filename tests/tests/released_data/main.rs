@@ -1,0 +1,100 @@
+//! Data directories written by each release open with all that they hold, before and after `finalize`.
+//!
+//! `tests/fixtures/release-*/make` wrote the archives. Each holds the directories and an `expected.json`.
+
+mod checks;
+mod cluster;
+
+use cluster::{Release, Released, string, until};
+use kafka_protocol::messages::FindCoordinatorRequest;
+use thalweg_tests::Conn;
+
+const FIRST: Release = Release { commit: "a486749", level: 7 };
+const SECOND: Release = Release { commit: "147c77e", level: 11 };
+
+#[test]
+fn one_stopped_node_of_a486749_opens() {
+    opens_whole(FIRST, "one-node-stopped");
+}
+
+#[test]
+fn one_killed_node_of_a486749_opens() {
+    opens_whole(FIRST, "one-node-killed");
+}
+
+#[test]
+fn three_stopped_nodes_of_a486749_open() {
+    opens_whole(FIRST, "three-nodes-stopped");
+}
+
+#[test]
+fn three_killed_nodes_of_a486749_open() {
+    opens_whole(FIRST, "three-nodes-killed");
+}
+
+#[test]
+fn one_stopped_node_of_147c77e_opens() {
+    opens_whole(SECOND, "one-node-stopped");
+}
+
+#[test]
+fn one_killed_node_of_147c77e_opens() {
+    opens_whole(SECOND, "one-node-killed");
+}
+
+#[test]
+fn three_stopped_nodes_of_147c77e_open() {
+    opens_whole(SECOND, "three-nodes-stopped");
+}
+
+#[test]
+fn three_killed_nodes_of_147c77e_open() {
+    opens_whole(SECOND, "three-nodes-killed");
+}
+
+#[test]
+fn transactions_are_refused_with_the_remedy_until_finalize() {
+    let mut cluster = Released::unpack(FIRST, "one-node-stopped");
+    cluster.start();
+    let mut conn = Conn::open(string(&cluster.expected["broker"]));
+    let request = FindCoordinatorRequest::default().with_key("id".into()).with_key_type(1);
+    for (version, code) in [(2, 53), (3, 35)] {
+        let response = conn.call(version, &request);
+        assert_eq!(response.error_code, code);
+        assert!(response.error_message.is_some_and(|message| message.contains("thalweg cluster upgrade finalize")));
+    }
+    cluster.until_ok("cluster upgrade finalize");
+    until(|| conn.call(3, &request).error_message.map_or(Ok(()), |message| Err(message.to_string())));
+}
+
+#[test]
+fn compaction_waits_for_finalize() {
+    let mut cluster = Released::unpack(FIRST, "one-node-stopped");
+    cluster.start();
+    let cli = &cluster.cli;
+    cli.ok("topic create keyed -p 1 -c cleanup.policy=compact");
+    cli.ok_with("topic produce keyed -k a", b"1\n2\n");
+    assert!(cli.run("topic compact keyed").err.contains("thalweg cluster upgrade finalize"));
+    assert!(cli.ok("topic why-kept keyed").out.contains("thalweg cluster upgrade finalize"));
+    assert_eq!(cli.ok("topic consume keyed -e").out, "1\n2\n");
+    cluster.until_ok("cluster upgrade finalize");
+    cluster.until_ok("topic compact keyed");
+    assert_eq!(cli.ok("topic consume keyed -e").out, "2\n");
+}
+
+/// Checks the contents at the release's level, and again after new records, `finalize` and a kill of all nodes.
+fn opens_whole(release: Release, archive: &str) {
+    let mut cluster = Released::unpack(release, archive);
+    cluster.start();
+    assert_eq!(cluster.level(), release.level);
+    cluster.check();
+    cluster.drain_a_queue();
+
+    cluster.append_to_every_partition();
+    cluster.until_ok(&cluster.as_admin("cluster upgrade finalize"));
+    cluster.kill();
+    cluster.start();
+    assert!(cluster.level() > release.level);
+    cluster.check();
+    cluster.drain_a_queue();
+}
