@@ -6,22 +6,26 @@ from functools import partial
 
 import protocol
 from cluster import NODES, Broken
+from idle import IdleProducers
 from protocol import Partition
 from watched import WatchedCluster, name
-from workload import Record, Workload
+from workload import Workload, record_of
 
 
 class Checks:
-    def __init__(self, cluster: WatchedCluster, load: Workload) -> None:
-        self.cluster, self.load = cluster, load
+    def __init__(self, cluster: WatchedCluster, load: Workload, idle: IdleProducers | None = None) -> None:
+        self.cluster, self.load, self.idle = cluster, load, idle
         # Health may trail the facts by the time that it takes to detect them: a session timeout, or a pass of the scrub.
         self.health_delay_s = cluster.patience_s / 2
         self.last_health: list[str] = []
+        self.last_warnings: list[str] = []
 
     def all(self) -> None:
         self.load.until_written()
         with self.load.paused():
             self.until_healed()
+            if self.idle:
+                self.idle.write_again()
             self.records()
             self.registries()
         self.cluster.check_exits()
@@ -30,7 +34,11 @@ class Checks:
     def health(self) -> list[str]:
         """The complaints of `cluster health`; none if it is green."""
         done = self.cluster.cli("cluster health --format json")
-        checks = json.loads(done.stdout)["checks"] if done.stdout else []
+        report = json.loads(done.stdout or "{}")
+        checks, warnings = report.get("checks", []), [warning["problem"] for warning in report.get("warnings", [])]
+        if warnings != self.last_warnings:
+            self.cluster.note(f"health warns: {'; '.join(warnings) or 'no longer'}")
+        self.last_warnings = warnings
         bad = [f"{check['check']}: {check['detail']}" for check in checks if not check["good"]]
         if checks and bool(bad) != bool(done.returncode):
             raise Broken(f"wrong health: exit code {done.returncode} with the complaints {bad}")
@@ -78,7 +86,7 @@ class Checks:
     def isr_problems(self) -> list[str]:
         for node in NODES:
             try:
-                seen = protocol.metadata(self.cluster.kafka(node))
+                seen = self.cluster.placements(self.cluster.kafka(node))
             except OSError as error:
                 return [f"node {node} does not respond: {error}"]
             if seen.keys() != self.load.logs.keys():
@@ -126,8 +134,11 @@ class Checks:
         applied = [cluster.metric(node, "thalweg_coordinator_last_applied_index") for node in NODES]
         if None in applied or len(set(applied)) > 1:
             return [f"the coordinators have applied {applied} entries"]
-        voters = sorted(one["address"] for one in cluster.query("coordinator list")["coordinators"] if one["voter"])
-        return [] if voters == sorted(cluster.coordinators.split(",")) else [f"the voters are {voters}"]
+        members = cluster.query("coordinator list")["coordinators"]
+        voters = sorted(one["address"] for one in members if one["voter"])
+        if voters != sorted(cluster.coordinators.split(",")):
+            return [f"the voters are {voters}"]
+        return [f"a former coordinator at {one['address']} is still a member" for one in members if not one["voter"]]
 
     def records(self) -> None:
         """A new consumer reads exactly the acknowledged records. The load must be paused."""
@@ -144,9 +155,9 @@ class Checks:
                 tp, offset = (message.topic(), message.partition()), message.offset()
                 if message.error():
                     raise Broken(f"wrong data: reading {name(tp)}: {message.error().str()}")
-                if offset != positions[tp] or Record.of(message) != logs[tp].records.get(offset):
+                if offset != logs[tp].next_record(positions[tp]) or record_of(message) != logs[tp].records.get(offset):
                     raise Broken(f"wrong data: {name(tp)}@{offset} is not the record acknowledged at {positions[tp]}")
-                positions[tp] += 1
+                positions[tp] = offset + 1
             return [f"{name(tp)} is read to {at} of {logs[tp].end}" for tp, at in positions.items() if at < logs[tp].end]
 
         try:
@@ -157,7 +168,7 @@ class Checks:
     def lookups(self, tp: Partition, offsets: range) -> None:
         """The leader's indexes find these records by offset and by timestamp."""
         log = self.load.logs[tp]
-        for offset in offsets:
+        for offset in map(log.next_record, offsets):
             data = self.cluster.ask_leader(protocol.fetch, tp, offset)
             try:
                 found = any(batch.first <= offset <= batch.last for batch in protocol.batches(data))
@@ -166,8 +177,8 @@ class Checks:
             if not found:
                 raise Broken(f"wrong data: a fetch of {name(tp)}@{offset} returns {len(data)} bytes without that offset")
             timestamp = log.records[offset].timestamp
-            expected = next(at for at in range(log.start, log.end) if log.records[at].timestamp >= timestamp)
-            if (got := self.cluster.ask_leader(protocol.list_offset, tp, timestamp)) != expected:
+            expected = next(at for at, record in log.records.items() if at >= log.start and record.timestamp >= timestamp)
+            if log.next_record(got := self.cluster.ask_leader(protocol.list_offset, tp, timestamp)) != expected:
                 raise Broken(f"wrong data: timestamp {timestamp} of {name(tp)} is found at offset {got}, not {expected}")
 
     def registries(self) -> None:

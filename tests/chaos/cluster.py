@@ -151,9 +151,12 @@ listen = "{node.host}:{node.http}"
 
     # --- processes ------------------------------------------------------------------------------------------------------
 
+    def command(self, node):
+        return [*(node.program or [self.binary]), "start", "--config", str(self.config_file(node))]
+
     def start(self, number):
         node = self.nodes[number]
-        command = [*(node.program or [self.binary]), "start", "--config", str(self.config_file(node))]
+        command = self.command(node)
         if self.network is not None:
             # The kernel of the machine tells all nodes one boot id; each node's machine must have its own.
             shell = f"mount --bind {node.boot_id} /proc/sys/kernel/random/boot_id && exec {' '.join(command)}"

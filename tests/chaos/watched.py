@@ -15,7 +15,8 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import protocol
-from cluster import NODES, Broken, Cluster
+from clocks import Clocks
+from cluster import NODES, Broken, Cluster, Node
 from protocol import Address, Partition, Placement
 
 T = TypeVar("T")
@@ -23,9 +24,9 @@ WARNING = re.compile("WARN(?!.*WITHOUT AUTHENTICATION)|ERROR|^thalweg:|panicked"
 
 
 class WatchedCluster(Cluster):
-    def __init__(self, directory: Path, patience_s: float, **more: Any) -> None:
+    def __init__(self, directory: Path, patience_s: float, clocks: Clocks | None = None, **more: Any) -> None:
         super().__init__(directory, **more)
-        self.patience_s = patience_s
+        self.patience_s, self.clocks = patience_s, clocks
         self.expected_up: set[int] = set()
         self.events: list[str] = []
         self.log_positions = dict.fromkeys(NODES, 0)
@@ -41,6 +42,9 @@ class WatchedCluster(Cluster):
         self.events = []
         self.log_positions = {node: self.log_file(node).stat().st_size for node in NODES}
         self.note(f"== {title}")
+
+    def command(self, node: Node) -> list[str]:
+        return [*(self.clocks.prefix(node.number) if self.clocks else []), *super().command(node)]
 
     def start(self, *nodes: int) -> None:
         self.note(f"start {list(nodes)}")
@@ -102,7 +106,11 @@ class WatchedCluster(Cluster):
         return results[0]
 
     def cli(self, line: str) -> subprocess.CompletedProcess[str]:
-        words = [self.binary, *line.split(), "-b", self.brokers]
+        return self.offline(f"{line} -b {self.brokers}")
+
+    def offline(self, line: str) -> subprocess.CompletedProcess[str]:
+        """Runs a command without naming the brokers."""
+        words = [self.binary, *line.split()]
         try:
             return subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120, check=False)
         except subprocess.TimeoutExpired:
@@ -135,9 +143,16 @@ class WatchedCluster(Cluster):
                 errors.append(f"node {node}: {error}")
         raise OSError(", ".join(errors))
 
+    def broker_id(self, node: int) -> int:
+        return node
+
+    def placements(self, address: Address) -> dict[Partition, Placement]:
+        """With the numbers of nodes in place of broker ids."""
+        return protocol.metadata(address)
+
     def placement(self, tp: Partition) -> Placement:
         def led(address: Address) -> Placement:
-            found = protocol.metadata(address).get(tp)
+            found = self.placements(address).get(tp)
             if found is None or found.leader not in NODES:
                 raise OSError(f"{name(tp)} has no leader")
             return found
@@ -146,6 +161,9 @@ class WatchedCluster(Cluster):
 
     def leader(self, tp: Partition) -> int:
         return self.retry("election", lambda: self.placement(tp).leader)
+
+    def transfer_leader(self, tp: Partition, node: int) -> None:
+        self.operate(f"partition transfer-leader {tp[0]}:{tp[1]} --to {self.broker_id(node)}")
 
     def ask_leader(self, request: Callable[[Address, Partition, int], T], tp: Partition, argument: int) -> T:
         goal = f"{request.__name__}({name(tp)}, {argument})"

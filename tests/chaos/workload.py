@@ -6,12 +6,11 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
 import protocol
 from cluster import Broken
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
-from protocol import Partition
+from protocol import Partition, Record
 from watched import WatchedCluster, name
 
 BATCH_BYTES_MAX = 16_000
@@ -24,14 +23,8 @@ CLIENT = {
 }
 
 
-class Record(NamedTuple):
-    key: bytes
-    value: bytes
-    timestamp: int
-
-    @staticmethod
-    def of(message: Message) -> "Record":
-        return Record(message.key(), message.value(), message.timestamp()[1])
+def record_of(message: Message) -> Record:
+    return Record(message.key(), message.value(), message.timestamp()[1])
 
 
 @dataclass
@@ -41,9 +34,15 @@ class Log:
     start: int = 0
     end: int = 0
     records: dict[int, Record] = field(default_factory=dict)
+    # The offsets of transaction markers. A record follows each of them.
+    markers: set[int] = field(default_factory=set)
     # What the tailing consumer has read and is not yet compared, and its next offset.
     consumed: dict[int, Record] = field(default_factory=dict)
     position: int = 0
+
+    def next_record(self, offset: int) -> int:
+        """The first offset from this one on that is not a marker."""
+        return offset + 1 if offset in self.markers else offset
 
 
 class Workload:
@@ -88,10 +87,10 @@ class Workload:
         self.cluster.operate(f"topic trim {tp[0]}:{tp[1]} --to {offset}")
         self.logs[tp].start = offset
 
-    def commit(self) -> None:
-        """Groups take turns, so that the next commit does not hide a lost one."""
+    def commit(self, group: str | None = None) -> None:
+        """Unless a group is named, groups take turns, so that the next commit does not hide a lost one."""
         self.commit_count += 1
-        group, tp, offset = f"group-{self.commit_count % GROUP_COUNT}", next(iter(self.logs)), self.commit_count
+        group, tp, offset = group or f"group-{self.commit_count % GROUP_COUNT}", next(iter(self.logs)), self.commit_count
         self.cluster.retry("offset commit", lambda: self.cluster.ask_any(lambda at: protocol.commit(at, group, tp, offset)))
         self.offsets[group, tp] = offset
 
@@ -157,12 +156,23 @@ class Workload:
         """Returns the key of the last record."""
         with self.lock:
             for size in sizes:
-                self.sent_count += 1
-                record = Record(b"%d" % self.sent_count, self.rng.randbytes(size), time.time_ns() // 1_000_000)
+                record = self.new_record(size)
                 self.producer.produce(
                     tp[0], record.value, record.key, partition=tp[1], timestamp=record.timestamp,
                     on_delivery=lambda error, message, record=record: self._delivered(tp, record, error, message.offset()))
             return self.sent_count
+
+    def new_record(self, size: int) -> Record:
+        """The record counts as in flight until it is acknowledged."""
+        with self.lock:
+            self.sent_count += 1
+            return Record(b"%d" % self.sent_count, self.rng.randbytes(size), time.time_ns() // 1_000_000)
+
+    def acknowledge(self, tp: Partition, record: Record, offset: int) -> None:
+        """Accounts for a record that another producer wrote during a pause."""
+        with self.lock:
+            self._delivered(tp, record, None, offset)
+        self._checked([])
 
     def _in_flight(self) -> int:
         return self.sent_count - self.acknowledged_count
@@ -206,7 +216,7 @@ class Workload:
                 self.errors.append(f"lost data: consumer of {name(tp)}: {error.str()}")
             return
         log = self.logs[tp]
-        if message.offset() != log.position:
+        if message.offset() != log.next_record(log.position):
             self.errors.append(f"wrong data: the consumer of {name(tp)} got offset {message.offset()}, not {log.position}")
-        log.consumed[message.offset()] = Record.of(message)
+        log.consumed[message.offset()] = record_of(message)
         log.position = message.offset() + 1

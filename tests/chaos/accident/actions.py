@@ -28,7 +28,8 @@ def move_off(step: Step, tp: Partition, node: int) -> None:
 
 
 def start_move(step: Step, tp: Partition, nodes: list[int]) -> None:
-    step.cluster.operate(f"partition move {tp[0]}:{tp[1]} --no-wait --to {','.join(map(str, nodes))}")
+    broker_ids = ",".join(str(step.cluster.broker_id(node)) for node in nodes)
+    step.cluster.operate(f"partition move {tp[0]}:{tp[1]} --no-wait --to {broker_ids}")
 
 
 def trim(step: Step) -> None:

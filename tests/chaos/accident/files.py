@@ -96,7 +96,7 @@ def lead_and_look_up(step: Step, first_offset: int) -> None:
     step.load.until_written()
     with step.load.paused():
         step.checks.until_healed()
-        step.cluster.operate(f"partition transfer-leader {step.tp[0]}:{step.tp[1]} --to {step.node}")
+        step.cluster.transfer_leader(step.tp, step.node)
         log = step.load.logs[step.tp]
         first_offset = max(first_offset, log.start)
         step.checks.lookups(step.tp, range(first_offset, min(log.end, first_offset + 45), 3))

@@ -70,7 +70,7 @@ def few_descriptors(step: Step) -> None:
         node.program = ["prlimit", f"--nofile={DESCRIPTOR_LIMIT}", step.cluster.binary]
     node.program = None
     step.checks.until_in_sync()
-    step.cluster.operate(f"partition transfer-leader {step.tp[0]}:{step.tp[1]} --to {step.node}")
+    step.cluster.transfer_leader(step.tp, step.node)
     step.cluster.operate(f"topic why-kept {step.tp[0]}")
     port = step.pick([node.kafka, node.raft, node.http])
     step.cluster.note(f"{DESCRIPTOR_LIMIT} idle connections to port {port} of node {step.node}, whose limit is the same")

@@ -29,9 +29,12 @@ class Step:
         """Chooses a partition and a node: in two of three cases its leader."""
         self.tp = self.pick(sorted(self.load.logs))
         leader = self.cluster.leader(self.tp)
-        self.node = self.pick([leader] * 4 + others(leader))
-        self.home = self.cluster.nodes[self.node].home
-        self.cluster.note(f"target: node {self.node}, {self.tp[0]}-{self.tp[1]} (leader {leader})")
+        self.cluster.note(f"target: {self.tp[0]}-{self.tp[1]} (leader {leader})")
+        self.aim_at(self.pick([leader] * 4 + others(leader)))
+
+    def aim_at(self, node: int) -> None:
+        self.node, self.home = node, self.cluster.nodes[node].home
+        self.cluster.note(f"target: node {node}")
 
     def pick(self, choices: Sequence[T]) -> T:
         """Draws one number whatever the count of choices, so that timing does not shift the later choices of a seed."""
