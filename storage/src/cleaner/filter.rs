@@ -97,6 +97,21 @@ impl Filter {
         Ok(Filtered::Rewritten)
     }
 
+    /// Whether [`Filter::apply`] would keep a record or the marker of a verified batch. Does not count as taking the batch.
+    pub fn keeps_any(&mut self, header: &BatchHeader, bytes: &[u8]) -> Result<bool, batch::BatchError> {
+        if header.base_offset >= self.rules.dirty.end {
+            return Ok(header.record_count > 0);
+        }
+        if self.mapping.keys.are_all_superseded(&(header.base_offset..header.next_offset())) {
+            return Ok(false);
+        }
+        let before = (self.removed, self.previous_epoch);
+        let facts = self.facts(header, bytes, false);
+        self.select(&UnpackedBatch::open(bytes)?, &facts)?;
+        (self.removed, self.previous_epoch) = before;
+        Ok(self.is_kept.contains(&true))
+    }
+
     fn facts(&mut self, header: &BatchHeader, bytes: &[u8], is_segment_end: bool) -> BatchFacts {
         let begins_epoch = self.previous_epoch.replace(header.leader_epoch) != Some(header.leader_epoch);
         BatchFacts {

@@ -150,7 +150,7 @@ impl Pass {
             None => self.begin(memory_bytes, meter)?,
         };
         let end = filter.rules.dirty.end;
-        while let Some(group) = self.next_group(end)? {
+        while let Some(group) = self.next_group(&mut filter, meter)? {
             let files = self.clean(group.clone(), &mut filter, meter)?;
             self.next = group.end;
             if let Some(files) = files {
@@ -192,34 +192,71 @@ impl Pass {
         Ok(Filter::new(rules, mapping, mem::take(&mut self.producers), epoch_starts))
     }
 
-    /// The numbers of the next sealed segments below `end` that fit into one.
-    fn next_group(&mut self, end: Offset) -> io::Result<Option<Range<usize>>> {
+    /// The numbers of the next sealed segments that become one.
+    fn next_group(&mut self, filter: &mut Filter, meter: &mut Meter<'_>) -> Result<Option<Range<usize>>, JobError> {
         let sealed = &self.log.segments[..self.log.segments.len() - 1];
-        let sealed = &sealed[..sealed.partition_point(|(segment, _)| segment.base_offset < end)];
+        let sealed = &sealed[..sealed.partition_point(|(segment, _)| segment.base_offset < filter.rules.dirty.end)];
         let log_start_offset = self.view.log_start_offset();
         self.next = self.next.max(sealed.partition_point(|(_, end)| end.next_offset <= log_start_offset));
-        let Some((first, first_end)) = sealed.get(self.next) else { return Ok(None) };
+        let (first, candidates, config) = (self.next, self.next..sealed.len(), &self.config);
+        if candidates.is_empty() {
+            return Ok(None);
+        }
+        if !config.delete || config.retention_ms < 0 {
+            return Ok(Some(first..self.group_end(candidates, |_| Ok(true))?));
+        }
+        let is_same_period = |number: usize, length_ms: i64| -> Result<bool, JobError> {
+            let [one, other] = [first, number].map(|number| newest_of(&sealed[number].0));
+            let [one, other] = [one?, other?].map(|newest| newest.map(|time| time.0 / length_ms.max(1)));
+            Ok(one == other)
+        };
+        // Retention goes by a segment's newest record. Merging across these periods would postpone it again and again.
+        let period_ms = config.segment_ms.min(config.retention_ms);
+        let end = self.group_end(candidates.clone(), |number| is_same_period(number, period_ms))?;
+        // Segments without records have nothing to postpone, and the records after them wait for the newest of them anyway. Their
+        // longer period only lets the log start advance.
+        let emptied_end = self.group_end(candidates, |number| {
+            Ok(is_same_period(number, config.retention_ms)?
+                && (number > first + 1 || self.is_emptied(first, filter, meter)?)
+                && self.is_emptied(number, filter, meter)?)
+        })?;
+        Ok(Some(first..end.max(emptied_end)))
+    }
+
+    /// The number of the first candidate, after the very first, that does not fit into one segment with those before it or that
+    /// `may_join` refuses.
+    fn group_end(
+        &self,
+        candidates: Range<usize>,
+        mut may_join: impl FnMut(usize) -> Result<bool, JobError>,
+    ) -> Result<usize, JobError> {
         let config = &self.config;
         let indexed_bytes_max =
             u64::from(config.index_entries_max()) * u64::from(config.index_interval_bytes).max(BATCH_BYTES_MIN);
-        let (mut bytes, mut count) = (u64::from(first_end.size), 1);
-        // Retention goes by a segment's newest record. Merging across these periods would postpone it again and again.
-        let period = |segment| match config.delete && config.retention_ms >= 0 {
-            true => newest_of(segment)
-                .map(|time| time.map(|time| time.0 / config.segment_ms.min(config.retention_ms).max(1))),
-            false => Ok(None),
-        };
-        for (segment, end) in &sealed[self.next + 1..] {
+        let (first, first_end) = &self.log.segments[candidates.start];
+        let mut bytes = u64::from(first_end.size);
+        for number in candidates.start + 1..candidates.end {
+            let end = self.log.segments[number].1;
             bytes += u64::from(end.size);
             if bytes > u64::from(config.segment_bytes).min(indexed_bytes_max)
                 || end.next_offset.since(first.base_offset) > i64::from(i32::MAX)
-                || period(segment)? != period(first)?
+                || !may_join(number)?
             {
-                break;
+                return Ok(number);
             }
-            count += 1;
         }
-        Ok(Some(self.next..self.next + count))
+        Ok(candidates.end)
+    }
+
+    /// Whether segment `number` has no record or marker after this pass. Reads up to the first one that stays.
+    fn is_emptied(&self, number: usize, filter: &mut Filter, meter: &mut Meter<'_>) -> Result<bool, JobError> {
+        let mut source = Source::open(&self.log, number, Offset::ZERO)?;
+        while let Some((found, bytes)) = source.next(meter)? {
+            if filter.keeps_any(&found.header, bytes).map_err(|error| uncleanable(found.header.base_offset, error))? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Writes the segments of `group` as one. `None`: it is one segment, and nothing in it changes.

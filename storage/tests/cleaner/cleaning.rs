@@ -212,6 +212,53 @@ fn cleaning_does_not_postpone_retention() {
     assert_eq!(replica.text(), "b3");
 }
 
+/// One segment for each word, 100 ms apart from 1000 on, in a topic with both policies and `segment.ms=10`.
+fn timed_segments(text: &str, retention_ms: i64) -> Replica {
+    let mut replica = Replica::new();
+    let config = LogConfig { delete: true, retention_ms, segment_ms: 10, segment_bytes: 1 << 20, ..compacted() };
+    replica.log.set_config(config);
+    for (keys, time) in text.split(' ').zip((1000..).step_by(100).map(Timestamp)) {
+        replica.disk.set_now(time);
+        replica.append(keyed(RecordBatchBuilder::new(Compression::None), keys, time));
+        replica.roll();
+    }
+    replica
+}
+
+#[test]
+fn emptied_segments_are_merged_in_the_same_pass_and_each_record_expires_on_time() {
+    let mut replica = timed_segments("a a a x a a a y a a a", 10_000);
+    assert_eq!(replica.clean().unwrap()[0].removed_record_count, 8);
+    assert_eq!(replica.files(".log"), [0, 3, 4, 7, 8, 10, 11].map(|offset| file(offset, ".log")));
+    replica.scrub();
+    let expected =
+        [(11_299, "x3 y7 a10"), (11_301, "y7 a10"), (11_699, "y7 a10"), (11_701, "a10"), (11_999, "a10"), (12_001, "")];
+    for (now, text) in expected {
+        replica.log.apply_retention(Timestamp(now), Offset::MAX).unwrap();
+        assert_eq!(replica.text(), text, "at {now}");
+    }
+}
+
+#[test]
+fn segments_that_a_later_pass_empties_are_merged_and_tombstones_keep_theirs() {
+    let mut replica = timed_segments("a b c D e", 10_000);
+    replica.clean().unwrap();
+    assert_eq!(replica.files(".log").len(), 6);
+    replica.write("abce");
+    replica.roll();
+    replica.clean().unwrap();
+    assert_eq!(replica.text(), "D3 a5 b6 c7 e8");
+    assert!(!replica.files(".log").contains(&file(2, ".log")) && replica.files(".log").contains(&file(3, ".log")));
+}
+
+#[test]
+fn the_log_start_advances_through_emptied_segments() {
+    let mut replica = timed_segments("a a a a a a a a a a", 500);
+    replica.clean().unwrap();
+    replica.log.apply_retention(Timestamp(2000), Offset::MAX).unwrap();
+    assert_eq!((replica.log.log_start_offset(), replica.text().as_str()), (Offset(5), "a9"));
+}
+
 #[test]
 fn segments_are_not_merged_beyond_the_range_of_an_index() {
     let mut replica = Replica::new();
