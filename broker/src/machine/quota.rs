@@ -44,13 +44,14 @@ enum Match<'a> {
     Absent,
 }
 
-/// One token bucket for each group of clients that shares a quota.
+/// One token bucket for each group of clients that shares a quota. As in Kafka, usage is forgotten after [`WINDOW_COUNT`] windows,
+/// also if the pause that it caused was longer: the client may have left, and others would pay for it.
 #[derive(Debug)]
 pub struct QuotaBuckets {
     /// By a keyed hash, because a client id can have 32 KiB. A missing bucket is full.
     buckets: BTreeMap<u64, Bucket>,
     hasher: SipHasher13,
-    /// A full bucket holds the quota for this long.
+    /// A full bucket holds the quota for this long. Whole seconds.
     window: Duration,
     swept_at: MonoTime,
 }
@@ -61,6 +62,14 @@ struct Bucket {
     used: f64,
     at: MonoTime,
     per_second: f64,
+    /// What was charged in the window of `at`, and in each window before it.
+    recent: [Usage; WINDOW_COUNT],
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Usage {
+    amount: f64,
+    request_count: f64,
 }
 
 impl QuotaTable {
@@ -133,26 +142,30 @@ impl QuotaBuckets {
 
     /// Counts `amount`, in bytes or seconds, and returns how long the client must pause.
     pub fn charge(&mut self, now: MonoTime, limit: Limit<'_>, amount: f64) -> Duration {
+        let window = self.window;
         if now.since(self.swept_at) >= SWEEP_INTERVAL {
-            self.buckets.retain(|_, bucket| bucket.used_at(now) > 0.0);
+            self.buckets.retain(|_, bucket| bucket.advanced(now, window).used > 0.0);
             self.swept_at = now;
         }
         let (per_second, capacity) = (limit.per_second, self.capacity(limit));
         let bucket = self.buckets.entry(self.bucket_id(limit)).or_default();
-        *bucket = Bucket { used: bucket.used_at(now) + amount, at: now.max(bucket.at), per_second };
-        let mut pause_max = PAUSE_MAX;
+        *bucket = Bucket { per_second, ..bucket.advanced(now, window) };
+        bucket.used += amount;
+        bucket.recent[0].amount += amount;
+        bucket.recent[0].request_count += f64::from(amount > 0.0);
+        // A small request among large ones waits only until those are forgotten, and for the debt of as many requests of its own size.
+        let request_count: f64 = bucket.recent.iter().map(|usage| usage.request_count).sum();
+        let owed = (bucket.used - capacity).min(capacity * WINDOW_COUNT as f64 + amount * request_count);
         // A stalled thread is not the client's fault, and longer pauses would make it miss heartbeats (KIP-124).
-        if limit.key == QuotaKey::RequestPercentage {
-            bucket.used = bucket.used.min(capacity * TIME_DEBT_WINDOWS_MAX);
-            pause_max = self.window;
-        }
-        let seconds = (bucket.used - capacity).max(0.0) / per_second;
+        let pause_max = if limit.key == QuotaKey::RequestPercentage { window } else { PAUSE_MAX };
+        let seconds = owed.max(0.0) / per_second;
         Duration::try_from_secs_f64(seconds).unwrap_or(pause_max).min(pause_max)
     }
 
     /// How many bytes the next fetch may return. Small responses keep the pauses short.
     pub fn allowance(&self, now: MonoTime, limit: Limit<'_>) -> usize {
-        let used = self.buckets.get(&self.bucket_id(limit)).map_or(0.0, |bucket| bucket.used_at(now));
+        let used =
+            self.buckets.get(&self.bucket_id(limit)).map_or(0.0, |bucket| bucket.advanced(now, self.window).used);
         ((self.capacity(limit) - used).max(0.0) + limit.per_second * OVERDRAFT_SECONDS).ceil() as usize
     }
 
@@ -181,8 +194,15 @@ impl Match<'_> {
 }
 
 impl Bucket {
-    fn used_at(&self, now: MonoTime) -> f64 {
-        (self.used - now.since(self.at).as_secs_f64() * self.per_second).max(0.0)
+    /// The bucket at `now`: refilled, and owing no more than its recent usage.
+    fn advanced(&self, now: MonoTime, window: Duration) -> Bucket {
+        let number = |time: MonoTime| time.since(MonoTime::ZERO).as_secs() / window.as_secs().max(1);
+        let passed = number(now).saturating_sub(number(self.at)).min(WINDOW_COUNT as u64) as usize;
+        let mut recent = [Usage::default(); WINDOW_COUNT];
+        recent[passed..].copy_from_slice(&self.recent[..WINDOW_COUNT - passed]);
+        let used = (self.used - now.since(self.at).as_secs_f64() * self.per_second).max(0.0);
+        let used = used.min(recent.iter().map(|usage| usage.amount).sum());
+        Bucket { used, at: now.max(self.at), per_second: self.per_second, recent }
     }
 }
 
@@ -190,5 +210,6 @@ const BUCKETS_MAX: usize = 50_000;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The range of `throttle_time_ms`.
 const PAUSE_MAX: Duration = Duration::from_millis(i32::MAX as u64);
-const TIME_DEBT_WINDOWS_MAX: f64 = 11.0;
+/// Kafka's default for `quota.window.num`.
+const WINDOW_COUNT: usize = 11;
 const OVERDRAFT_SECONDS: f64 = 0.25;

@@ -83,6 +83,31 @@ fn request_time_pauses_for_at_most_a_window_and_a_stall_is_forgotten() {
     }
 }
 
+/// Method: 60 connections use nine seconds of the quota each and leave; a quiet client of the same user keeps sending.
+#[test]
+fn a_burst_is_forgotten_after_eleven_windows_for_every_key() {
+    for key in [ProducerByteRate, ConsumerByteRate, RequestPercentage] {
+        let (table, mut buckets) = with("u/-", key, 100_000.0);
+        let limit = table.limit(key, "u", "").unwrap();
+        for _ in 0..60 {
+            buckets.charge(START, limit, 9.0 * limit.per_second);
+        }
+        for seconds in 0..15 {
+            let pause = buckets.charge(START.plus(seconds * SECOND), limit, limit.per_second / 1_000.0);
+            assert!(pause < 12 * SECOND && pause.is_zero() == (seconds >= 11), "{key:?} at {seconds} s: {pause:?}");
+        }
+        assert!(buckets.allowance(START.plus(15 * SECOND), limit) as f64 >= limit.per_second, "{key:?}");
+    }
+}
+
+#[test]
+fn large_requests_are_paused_for_their_whole_cost() {
+    let (table, mut buckets) = with("u/-", ProducerByteRate, 10_000.0);
+    let limit = table.limit(ProducerByteRate, "u", "").unwrap();
+    let pauses = [(); 3].map(|()| buckets.charge(START, limit, 1e6).as_secs());
+    assert_eq!(pauses, [99, 199, 299]);
+}
+
 #[test]
 fn a_flood_of_client_ids_takes_bounded_memory_and_throttles_no_other_user() {
     let (table, mut buckets) = with("*/*", ProducerByteRate, 100.0);
