@@ -62,6 +62,7 @@ fn apply_listeners(settings: &Settings, config: &mut NodeConfig) -> Result<()> {
             "the controller listener {name} must be PLAINTEXT; docs/NODE-IDENTITY.md shows how to secure traffic between nodes"
         );
     }
+    check_controller_listener(settings, config, &listeners, controllers.first())?;
     let (mut listen, mut advertise) = (Vec::new(), Vec::new());
     for listener in &listeners {
         let name = &listener.name;
@@ -84,6 +85,41 @@ fn apply_listeners(settings: &Settings, config: &mut NodeConfig) -> Result<()> {
     let default = listeners.iter().any(|listener| listener.name == "PLAINTEXT").then_some("PLAINTEXT");
     if let Some(name) = inter_broker.or(default).filter(|_| config.has_role(Role::Broker)) {
         config.broker.inter_broker_listener = Some(name.to_ascii_uppercase());
+    }
+    Ok(())
+}
+
+/// Every listener but the controller's serves Kafka clients, so a wrong or missing name would open a private port to them.
+fn check_controller_listener(
+    settings: &Settings,
+    config: &NodeConfig,
+    listeners: &[Endpoint],
+    controller: Option<&String>,
+) -> Result<()> {
+    let is_coordinator = config.has_role(Role::Coordinator);
+    let (for_controller, others): (Vec<_>, Vec<_>) = listeners.iter().partition(|one| Some(&one.name) == controller);
+    // The only listener of a broker is meant for its clients, and advertised listeners need not include the controller's.
+    let may_omit = others.len() == 1 && config.has_role(Role::Broker) || settings.list("listeners").next().is_none();
+    if let Some(name) = controller.filter(|_| is_coordinator && for_controller.is_empty() && !may_omit) {
+        let names: Vec<&str> = others.iter().map(|one| one.name.as_str()).collect();
+        bail!(
+            "controller.listener.names has {name}, which is not in listeners ({}); correct the name, or add {name}://HOST:PORT",
+            names.join(", ")
+        );
+    }
+    let own_voter = config.broker.id.filter(|_| is_coordinator).and_then(|id| {
+        settings.list("controller.quorum.voters").find_map(|voter| voter.strip_prefix(&format!("{id}@")))
+    });
+    let voter_port = own_voter.and_then(|address| address.rsplit_once(':')?.1.parse::<u16>().ok());
+    let is_private = |one: &&&Endpoint| {
+        one.name == "CONTROLLER"
+            || (Some(one.port) == voter_port && for_controller.iter().all(|own| own.port != one.port))
+    };
+    if let Some(Endpoint { name, port, .. }) = others.iter().find(is_private) {
+        bail!(
+            "the listener {name} on port {port} has the controller's name or port, but would serve Kafka clients; set \
+             controller.listener.names={name}, or give the listener another name or port"
+        );
     }
     Ok(())
 }

@@ -66,6 +66,34 @@ fn unsafe_settings_are_refused_without_showing_secrets() {
 }
 
 #[test]
+fn a_listener_that_is_meant_for_the_controller_never_serves_clients() {
+    let with = |text: &str| {
+        let text = text.replace("names=", "controller.listener.names=");
+        of_file(&format!("node.id=1 controller.quorum.voters=1@a:9093 {text}"))
+    };
+    for text in [
+        "listeners=A://:9092,B://:9094 names=C",
+        "listeners=A://:9092,B://:9093",
+        "listeners=A://:9092,B://:9093 names=A",
+        "listeners=A://:9092,controller://:9094",
+        "advertised.listeners=A://a:9092,CONTROLLER://a:9094 names=CONTROLER",
+        "process.roles=controller listeners=B://:9094 names=C",
+        "process.roles=broker listeners=A://:9092,CONTROLLER://:9094 names=CONTROLER",
+    ] {
+        assert!(with(text).is_err_and(|error| error.to_string().contains("controller.listener.names")), "{text}");
+    }
+    for text in [
+        "listeners=A://:9092,b://:9093 names=B",
+        "listeners=A://:9092 names=C",
+        "listeners=A://127.0.0.1:9093,B://127.0.0.2:9093 names=B",
+        "advertised.listeners=A://a:9092,B://a:9094 names=C",
+        "process.roles=broker listeners=A://:9092,B://:9093 names=C",
+    ] {
+        with(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+    }
+}
+
+#[test]
 fn a_directory_with_kafkas_data_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("meta.properties"), "").unwrap();
