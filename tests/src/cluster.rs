@@ -15,6 +15,7 @@ use tempfile::TempDir;
 use crate::calls::metadata;
 use crate::cli::Cli;
 use crate::node::{binary, free_addr};
+use crate::relay::Relay;
 use crate::{Conn, ErrorCode};
 
 /// Dropped: every process is killed, and the directory removed unless the test failed.
@@ -163,6 +164,18 @@ impl Cluster {
         let position = rpcs.iter().position(|rpc| leader["address"] == *rpc).expect("it is one of ours");
         self.coordinators[position].kill();
         position
+    }
+
+    /// Restarts a broker so that it reaches the first coordinator through a [`Relay`].
+    pub fn relay_coordinator(&mut self, broker: usize) -> Relay {
+        let (direct, process) = (&self.coordinators[0].addr, &mut self.brokers[broker]);
+        let relay = Relay::to(direct);
+        let config = fs::read_to_string(&process.config).expect("a configuration file");
+        let config = config.replace(&format!("'{direct}'"), &format!("'{}'", relay.addr()));
+        fs::write(&process.config, config).expect("a configuration file");
+        process.stop();
+        process.restart();
+        relay
     }
 
     pub fn restart_coordinator(&mut self, position: usize) {

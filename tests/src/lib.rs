@@ -15,6 +15,7 @@ pub mod group;
 pub mod netns;
 pub mod node;
 pub mod numbers;
+pub mod relay;
 pub mod target;
 
 pub use batch::{Batch, Codec, Record};

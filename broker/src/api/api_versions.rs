@@ -6,6 +6,8 @@
 //! - In version 5 the client may name the cluster and the node that it expects; a mismatch is error 129 (KIP-1242).
 //! - The APIs of consumer groups and share groups are listed once thalweg.version allows them.
 //! - Inspect, which is our own, is listed to our own client only: no other need cope with a key that it does not know.
+//! - Our own client is answered once this broker's metadata is current. Each command of the command line opens its own
+//!   connections, so its login, Metadata and Produce requests see what the command before it changed.
 //! - Features are listed from version 3 on. transaction.version follows from thalweg.version, and switches clients to KIP-890.
 //!   The three tags stand together or not at all: librdkafka before 2.2
 //!   misreads tagged fields, and copes with these. The epoch is the level itself: like the level it only rises.
@@ -26,6 +28,9 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: ApiVersio
     let named = is_software_name(&request.client_software_name) && is_software_name(&request.client_software_version);
     if (cx.version() >= 3 && !named) || request.cluster_id.is_some() != (request.node_id != -1) {
         return ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..Default::default() };
+    }
+    if request.client_software_name == OUR_CLIENT {
+        services.catch_up.prefer().await;
     }
     let image = services.image();
     if let Some(expected) = request.cluster_id.as_deref()

@@ -64,6 +64,9 @@ macro_rules! handlers {
             if topic_ids::applies(cx) {
                 return Box::pin(topic_ids::answer(services, cx, body, muted_until)).await;
             }
+            if prefers_current_metadata(cx.header.api_key) {
+                Box::pin(services.catch_up.prefer()).await;
+            }
             match cx.header.api_key {
                 $(ApiKey::$key => {
                     let mut request = cx.decode::<messages::$request>(body)?;
@@ -170,6 +173,18 @@ pub(crate) fn leader(
     }
     partition.check_leader(epoch)?;
     Ok(partition)
+}
+
+/// Whether a request first waits for the metadata that was committed before it. All do, except those of producers and consumers,
+/// which retry and must not wait for the coordinators.
+fn prefers_current_metadata(key: ApiKey) -> bool {
+    use ApiKey::*;
+    let connects = matches!(key, ApiVersions | SaslHandshake | SaslAuthenticate | Metadata | FindCoordinator);
+    let reads = matches!(key, ListOffsets | OffsetForLeaderEpoch | OffsetCommit | OffsetFetch);
+    let is_member = matches!(key, JoinGroup | SyncGroup | Heartbeat | LeaveGroup | ConsumerGroupHeartbeat);
+    let is_worker = matches!(key, ShareGroupHeartbeat | ShareFetch | ShareAcknowledge);
+    let writes = matches!(key, InitProducerId | AddPartitionsToTxn | AddOffsetsToTxn | TxnOffsetCommit | EndTxn);
+    !(connects || reads || is_member || is_worker || writes)
 }
 
 /// How long a client's timeout lets an admin call take.

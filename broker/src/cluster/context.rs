@@ -10,6 +10,7 @@ use thalweg_node_tls::NodeTls;
 use thalweg_world::Clock;
 use tokio::sync::watch;
 
+use super::catch_up::CatchUp;
 use super::coordinator_client::CoordinatorClient;
 use super::endpoints;
 use super::lease::LeaseCell;
@@ -30,6 +31,7 @@ pub struct ClusterContext {
     pub local_coordinator: OnceLock<u64>,
     pub lease: Arc<LeaseCell>,
     pub suspects: Mutex<Suspects>,
+    pub(crate) catch_up: CatchUp,
     pub(crate) image: Arc<ArcSwap<Image>>,
     /// What is being brought about, or was.
     next_image: ArcSwap<Image>,
@@ -49,6 +51,7 @@ impl ClusterContext {
             local_coordinator: OnceLock::new(),
             lease: Arc::default(),
             suspects: Mutex::default(),
+            catch_up: CatchUp::default(),
             image: Arc::default(),
             next_image: ArcSwap::default(),
             applied: watch::Sender::new(0),

@@ -1,6 +1,7 @@
 //! The broker's view of the cluster: coordinator clients, the metadata image and the lease.
 
 pub mod call_batcher;
+pub(crate) mod catch_up;
 pub(crate) mod consumer_client;
 pub mod context;
 pub mod coordinator_client;

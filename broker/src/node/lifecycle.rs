@@ -20,6 +20,7 @@ use self::registration::{Registrar, new_dir, registration};
 use super::{catalog, log_report};
 use crate::Readiness;
 use crate::api::services::Services;
+use crate::cluster::catch_up;
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::rpc::in_time;
 use crate::cluster::rpc::kafka_code;
@@ -131,6 +132,8 @@ impl BrokerLifecycle {
         self.services.reached(answer.index).await;
         self.until_stop(resources::watch(self.services.replica_manager(), Arc::clone(&dirs)));
         self.tasks.spawn(catalog::keep(Arc::clone(&self.services), disk, self.stop.clone()));
+        let services = Arc::clone(&self.services);
+        self.until_stop(async move { catch_up::run(&services).await });
         self.until_stop(scrubber::run(self.services.replica_manager()));
         self.until_stop(Arc::clone(self).keep_lease(registrar, Arc::clone(&dirs)));
         Ok(dirs)

@@ -23,9 +23,14 @@ pub async fn handle(
     _: &RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
+    // The new value of a list is computed from this broker's metadata.
+    let edits_list = |resource: &AlterConfigsResource| {
+        resource.configs.iter().any(|config| matches!(config.config_operation, OPERATION_APPEND | OPERATION_SUBTRACT))
+    };
+    let is_current = if request.resources.iter().any(edits_list) { services.catch_up.require().await } else { Ok(()) };
     let checked = request.resources.into_iter().map(|resource| {
         let id = (resource.resource_type, resource.resource_name.clone());
-        (id, changes(services, resource))
+        (id, is_current.clone().and_then(|()| changes(services, resource)))
     });
     let outcomes = alter(services, checked.collect(), request.validate_only).await;
     let responses = outcomes.into_iter().map(|outcome| AlterConfigsResourceResponse {
@@ -67,8 +72,8 @@ fn change(config: AlterableConfig) -> Result<v1::ConfigChange, Refusal> {
     let op = match config.config_operation {
         0 => Op::Set,
         OPERATION_DELETE => Op::Delete,
-        2 => Op::Append,
-        3 => Op::Subtract,
+        OPERATION_APPEND => Op::Append,
+        OPERATION_SUBTRACT => Op::Subtract,
         unknown => {
             return Err((ErrorCode::InvalidRequest, format!("{}: unknown operation {unknown}", config.name)));
         }
@@ -117,6 +122,8 @@ fn broker_change(
 }
 
 const OPERATION_DELETE: i8 = 1;
+const OPERATION_APPEND: i8 = 2;
+const OPERATION_SUBTRACT: i8 = 3;
 
 #[cfg(test)]
 mod tests {

@@ -13,6 +13,7 @@ pub(crate) async fn handle(services: &Services, subject: &str) -> Result<Value, 
     match serde_json::from_str(subject).map_err(|error| (ErrorCode::InvalidRequest, error.to_string()))? {
         CompactionRequest::Status { topic } => Ok(json!(status(services, &topic).await)),
         CompactionRequest::Compact { topic, partitions } => {
+            services.catch_up.require().await?;
             compact(services, &topic, &partitions).map(|()| Value::Null)
         }
         CompactionRequest::Digest { topic, partition, from, to, id } => {

@@ -30,8 +30,9 @@ pub async fn broker(services: &Services) -> BrokerHealth {
 /// Deletes one stray directory. `name` is only compared with the listing; it never becomes a path by itself.
 ///
 /// # Errors
-/// No stray directory has this name, its partition has no leader, or the disk fails.
+/// No stray directory has this name, its partition has no leader, no coordinator confirms that it has one, or the disk fails.
 pub async fn delete_stray(services: &Services, name: String) -> Result<(), Refusal> {
+    services.catch_up.require().await?;
     if let Some((topic, index)) = partition_of(&name)
         && services.image().partition(topic, index).is_some_and(|partition| partition.leader.is_none())
     {

@@ -136,6 +136,7 @@ async fn elect(services: &Services, topic: String, partition: i32) -> Result<(),
 }
 
 async fn rebuild(services: &Services, tp: &TopicPartition) -> Result<(), Refusal> {
+    services.catch_up.require().await?;
     let (image, partition) = (Arc::clone(&services.image()), local(services, tp)?);
     if image.level() < LEVEL_OF_REPAIR {
         return Err(needs_level("rebuilding a replica"));

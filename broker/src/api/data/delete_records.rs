@@ -23,6 +23,11 @@ use crate::partition::partitions::Partition;
 use crate::partition::writer::PartitionWriter;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+    // Else: 1. a topic becomes compacted, or is deleted and created again; 2. this broker has not heard; 3. it deletes the records.
+    let is_current = match services.may_lead() {
+        true => services.catch_up.require().await.map_err(|(code, _)| code),
+        false => Err(ErrorCode::NotLeaderOrFollower),
+    };
     let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let mut asked = Vec::new();
     for topic in &request.topics {
@@ -30,9 +35,12 @@ pub async fn handle(services: &Services, _: &RequestContext, request: DeleteReco
     }
     let mut results = Vec::with_capacity(asked.len());
     for chunk in asked.chunks(IN_FLIGHT_MAX) {
-        results.extend(
-            join_all(chunk.iter().map(|(topic, partition)| result_of(services, topic, partition, deadline))).await,
-        );
+        let deletions = chunk.iter().map(|(topic, partition)| async move {
+            is_current?;
+            delete(services, topic, partition, deadline).await
+        });
+        let outcomes = join_all(deletions).await;
+        results.extend(chunk.iter().zip(outcomes).map(|((_, partition), outcome)| result_of(partition, outcome)));
     }
     let mut results = results.into_iter();
     let topics = request.topics.into_iter().map(|topic| DeleteRecordsTopicResult {
@@ -45,13 +53,8 @@ pub async fn handle(services: &Services, _: &RequestContext, request: DeleteReco
 /// Each deletion in flight takes about 4 KiB.
 const IN_FLIGHT_MAX: usize = 10_000;
 
-async fn result_of(
-    services: &Services,
-    topic: &str,
-    partition: &DeleteRecordsPartition,
-    deadline: Instant,
-) -> DeleteRecordsPartitionResult {
-    let (low_watermark, error) = match delete(services, topic, partition, deadline).await {
+fn result_of(partition: &DeleteRecordsPartition, outcome: Result<Offset, ErrorCode>) -> DeleteRecordsPartitionResult {
+    let (low_watermark, error) = match outcome {
         Ok(start) => (start, ErrorCode::None),
         Err(error) => (Offset::NONE, error),
     };
