@@ -9,6 +9,7 @@ use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicConfig};
 use thalweg_node_tls::NodeTls;
 use thalweg_world::Clock;
 use tokio::sync::watch;
+use tracing::warn;
 
 use super::catch_up::CatchUp;
 use super::coordinator_client::CoordinatorClient;
@@ -163,6 +164,22 @@ impl ClusterContext {
         let set = [ConfigScope::Broker(node), ConfigScope::BrokerDefault];
         let set = set.iter().find_map(|scope| image.overrides(scope).get(name)?.parse().ok());
         set.unwrap_or_else(|| self.config.properties.number(name))
+    }
+
+    /// The file's values of these keys count only at the cluster's first start, so a later edit would otherwise go unnoticed.
+    pub(crate) fn warn_of_ignored_settings(&self) {
+        let image = self.image();
+        for key in ["min.insync.replicas", "log.durability"] {
+            if let Some((given, true)) = self.config.properties.text(key)
+                && let Some(in_effect) = image.overrides(&ConfigScope::BrokerDefault).get(key)
+                && !in_effect.eq_ignore_ascii_case(given)
+            {
+                warn!(
+                    "{key}={given} has no effect, because the cluster has {in_effect}; to change that, run: \
+                     thalweg cluster config set {key} {given}"
+                );
+            }
+        }
     }
 
     /// A topic's configuration on this broker.

@@ -130,6 +130,7 @@ impl BrokerLifecycle {
         }
         self.tasks.spawn(Arc::clone(self).follow_feed(reconciler));
         self.services.reached(answer.index).await;
+        self.services.warn_of_ignored_settings();
         self.until_stop(resources::watch(self.services.replica_manager(), Arc::clone(&dirs)));
         self.tasks.spawn(catalog::keep(Arc::clone(&self.services), disk, self.stop.clone()));
         let services = Arc::clone(&self.services);

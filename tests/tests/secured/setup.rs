@@ -6,7 +6,7 @@ use std::process::Command;
 use thalweg_tests::Cli;
 use thalweg_tests::node::{binary, free_addr};
 
-use crate::fixture::{Dev, files};
+use crate::fixture::{Dev, files, ready, stop};
 
 #[test]
 fn no_command_overwrites_a_key_or_a_profile_unasked() {
@@ -32,6 +32,24 @@ fn no_command_overwrites_a_key_or_a_profile_unasked() {
         assert!(ran.code != 0 && ran.err.contains(message), "{line}: {ran:?}");
     }
     assert_eq!(files(cli.home()), before);
+}
+
+#[test]
+fn a_cluster_of_several_machines_requires_two_replicas_in_sync() {
+    let cli = Cli::nowhere();
+    let dir = cli.home().display();
+    cli.ok(&format!("security init --dir {dir} --host localhost --port {}", free_addr().rsplit(':').next().unwrap()));
+    let on_loopback = fs::read_to_string(format!("{dir}/thalweg.toml")).unwrap().replace("0.0.0.0", "127.0.0.1");
+    fs::write(format!("{dir}/thalweg.toml"), on_loopback).unwrap();
+    let ports = format!("--coordinator-listen {} --http {}", free_addr(), free_addr());
+    let start =
+        |flags: &str| ready(cli.start(&format!("start --config {dir}/thalweg.toml --data-dir {dir}/1 {ports}{flags}")));
+    let node = start("");
+    assert_eq!(cli.ok("cluster config get min.insync.replicas").out.trim(), "2");
+    cli.ok_with("topic produce t", b"a lone node accepts writes\n");
+    assert!(!stop(node).contains("has no effect"));
+    let log = stop(start(" --set min.insync.replicas=3"));
+    assert!(log.contains("run: thalweg cluster config set min.insync.replicas 3"), "{log}");
 }
 
 #[test]

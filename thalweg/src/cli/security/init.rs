@@ -65,7 +65,9 @@ impl Init {
             lines.push(format!(
                 "\nFor more nodes, create a token, copy it and join.toml to their machines, and start them:\n  \
                  thalweg cluster token create --out token{flags}\n  \
-                 thalweg start --config join.toml --data-dir thalweg-data --join {}:{} --token-file token",
+                 thalweg start --config join.toml --data-dir thalweg-data --join {}:{} --token-file token\n\
+                 Writes survive the loss of a node only with min.insync.replicas=2. A new thalweg.toml sets it for a new cluster; \
+                 for one that has run before:\n  thalweg cluster config set min.insync.replicas 2{flags}",
                 self.host(),
                 self.port + 1
             ));
@@ -99,6 +101,7 @@ impl Init {
         };
         let (kafka, grpc) = (self.port, self.port + 1);
         properties.extend(self.host.clone().filter(|_| is_first).map(|host| ("node.tls.hosts", host)));
+        properties.extend(self.host.is_some().then(|| ("min.insync.replicas", "2".to_owned())));
         let properties = properties.into_iter().map(|(key, value)| format!("{key:?} = {}\n", toml::Value::from(value)));
         let head = format!(
             "[broker]\nlisten = [\"SASL_SSL://{bind}:{kafka}\"]\n\n[coordinator]\nlisten = \"{bind}:{grpc}\"\n\n\
