@@ -94,6 +94,7 @@ pub const ZOO: &[Mutant] = &[
     one(&["assign-adopts-claims"], "a conversion keeps the partitions that cooperative members report (Q5)"),
     one(&["assign-frees-on-leave"], "a removed member's partitions are free (Q5)"),
     one(&["assign-topic-changes"], "new partitions are assigned"),
+    one(&["assign-deleted-topic"], "a member is asked for its report after an assigned topic is deleted"),
     one(&["assign-stored-first"], "a response waits until its state is stored (Q6)"),
     one(&["assign-version"], "a change applies only to the version that it was made from (Q6)"),
     one(&["assign-new-version"], "a new leader stores a version before its first response (Q6)"),

@@ -3,6 +3,8 @@
 //! The broker validates the request, adds the group's configuration, and resolves the member's pattern with its permissions.
 //! In version 0 the broker chooses a new member's id.
 
+use std::time::Duration;
+
 use prost::Message;
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
@@ -64,6 +66,11 @@ async fn heartbeat(
     };
     if let (code, Some(message)) = code_and_message(result.error.as_ref()) {
         return Err((code, message));
+    }
+    // librdkafka asks this broker for the names. It skips an unknown topic, and then never reports that topic's revocation.
+    let is_unknown = |set: &v1::PartitionSet| services.image().topic_by_id(set.topic_id()).is_none();
+    if result.assignment.iter().flat_map(|sets| &sets.topics).any(is_unknown) {
+        let _ = tokio::time::timeout(TOPICS_WAIT, services.reached(result.feed_index)).await;
     }
     let topic = |set: v1::PartitionSet| TopicPartitions { topic_id: set.topic_id(), partitions: set.partitions };
     Ok(ConsumerGroupHeartbeatResponse {
@@ -178,5 +185,6 @@ async fn resolve(
 
 /// A moving partition has no consumer until its next owner's heartbeat, so that member is told to return sooner.
 const WAITING_INTERVAL_MS: i32 = 500;
+const TOPICS_WAIT: Duration = Duration::from_secs(3);
 const FORWARDED_BYTES_MAX: usize = 8 << 20;
 const OWNED_MAX: usize = 1_000_000;

@@ -14,7 +14,7 @@ use thalweg_proto::v1::{
 };
 
 use super::group::{Cx, Group};
-use super::member::{Member, Tp, to_sets};
+use super::member::{Member, Tp, exists, to_sets};
 use crate::registry::consumers::{PROTOCOL_TYPE, unknown_member};
 use crate::registry::state::State;
 use crate::registry::{error, ok};
@@ -133,6 +133,7 @@ impl Group {
         }
         self.upsert(cx.state, &id, joiner.profile, Some(joiner.subscription))?;
         self.assign_if_due(cx);
+        self.drop_deleted_from_target(cx.state, &id);
         let member = self.members.get_mut(&id).ok_or_else(|| unknown_member(&self.header.group_id, &id))?;
         member.reconcile(self.header.assignment_epoch, true, Some(&joiner.owned), &mut self.taken);
         if member.revoking.is_empty() {
@@ -280,7 +281,7 @@ fn offers(member: &Member, protocol: &str) -> bool {
 /// Leaves out partitions that do not exist.
 fn resolve(state: &State, named: Vec<(&str, i32)>) -> BTreeSet<Tp> {
     let resolved = named.into_iter().filter_map(|(name, index)| Some((state.topic(name)?.id, index)));
-    resolved.filter(|(topic, index)| state.partition(*topic, *index).is_some()).collect()
+    resolved.filter(|tp| exists(state, tp)).collect()
 }
 
 fn encoded_assignment(state: &State, member: &Member) -> Bytes {

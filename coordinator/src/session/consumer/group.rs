@@ -10,7 +10,7 @@ use thalweg_proto::v1::{
 };
 
 use super::loads::Loads;
-use super::member::{Member, Tp};
+use super::member::{Member, Tp, exists};
 use super::subscriptions::{Subscriptions, topics_of};
 use crate::registry::consumers::{check_other_epoch, unknown_member};
 use crate::registry::state::State;
@@ -237,6 +237,17 @@ impl Group {
         }
         self.subscriptions.release(member.subscription);
         member.subscription = self.subscriptions.acquire(subscription);
+    }
+
+    /// Deleted partitions leave the member's target at once. No client could take them until the assignor runs.
+    pub fn drop_deleted_from_target(&mut self, state: &State, id: &str) {
+        let is_assigning = self.is_assigning();
+        let Some(member) = self.members.get_mut(id).filter(|_| is_assigning) else { return };
+        let count = member.target.len();
+        member.target.retain(|tp| exists(state, tp));
+        if member.target.len() < count {
+            self.mark_changed(id);
+        }
     }
 
     pub fn remove(&mut self, id: &str, why: Departure) {

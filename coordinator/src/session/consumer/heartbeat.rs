@@ -65,14 +65,23 @@ impl Group {
             self.unresolved.remove(id);
         }
         self.assign_if_due(cx);
+        self.drop_deleted_from_target(cx.state, id);
 
         let is_assigning = self.is_assigning();
         let member = self.members.get_mut(id).ok_or_else(|| unknown_member(&self.header.group_id, id))?;
+        if reported.is_none() && member.needs_full_heartbeat(cx.state) {
+            // The protocol has no other way to ask for a report: clients retry this error with every field.
+            self.renew(cx.now, id);
+            let message = "an assigned topic was deleted; retry with the partitions that the member owns";
+            let error = Some(error(ErrorCode::CoordinatorNotAvailable, message));
+            return Ok(ConsumerHeartbeatResult { error, ..Default::default() });
+        }
         let needs_assignment = is_full || member.settings.is_none() || member.epoch != epoch;
         member.settings = settings;
         member.catalog_version = Some(catalog_version);
         member.epoch = member.epoch.max(epoch);
         let step = member.reconcile(self.header.assignment_epoch, epoch == 0, reported.as_ref(), &mut self.taken);
+        member.note_report(reported.as_ref(), step);
         if member.epoch != epoch {
             member.previous_epoch = epoch;
         }
@@ -80,7 +89,10 @@ impl Group {
             member_epoch: member.epoch,
             assignment: (needs_assignment || step.has_new_assignment)
                 .then(|| PartitionSets { topics: to_sets(member.assigned.keys()) }),
-            is_waiting: is_assigning || (member.revoking.is_empty() && member.assigned.len() < member.target.len()),
+            is_waiting: is_assigning
+                || (member.revoking.is_empty() && member.assigned.len() < member.target.len())
+                || member.needs_full_heartbeat(cx.state),
+            feed_index: cx.feed_index,
             ..Default::default()
         };
         if epoch == 0 || step.has_released || step.has_new_assignment {

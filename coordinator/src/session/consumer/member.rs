@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_model::{MonoTime, TopicId, mutant};
 use thalweg_proto::v1::{ConsumerMember, ConsumerProfile, ConsumerSettings, PartitionSet};
 
+use crate::registry::state::State;
 use crate::session::journal::Who;
 
 pub(super) type Tp = (TopicId, i32);
@@ -28,6 +29,8 @@ pub(super) struct Member {
     pub settings: Option<ConsumerSettings>,
     /// The broker's version of topics and ACLs that its pattern was last resolved with.
     pub catalog_version: Option<u64>,
+    /// Its reports to this leader show that it has taken its partitions, so it will also report their release.
+    pub will_report: bool,
 }
 
 impl Member {
@@ -134,6 +137,26 @@ impl Member {
         step
     }
 
+    /// Call it after each step of a member of the consumer protocol.
+    pub fn note_report(&mut self, reported: Option<&BTreeSet<Tp>>, step: Step) {
+        self.will_report = match reported {
+            Some(reported) if self.revoking.is_empty() => self.assigned.keys().all(|tp| reported.contains(tp)),
+            Some(reported) => self.revoking.keys().any(|tp| reported.contains(tp)),
+            None => self.will_report && !(step.has_new_assignment && self.revoking.is_empty()),
+        };
+    }
+
+    /// Whether the revocation may wait for a report that never comes.
+    ///
+    /// librdkafka reports only changes: 1. it is assigned a partition; 2. the topic is deleted before it has looked up the name,
+    /// so it never takes the partition; 3. the revocation changes nothing for it.
+    pub fn needs_full_heartbeat(&self, state: &State) -> bool {
+        !self.revoking.is_empty()
+            && !self.will_report
+            && self.owned().any(|tp| !exists(state, tp))
+            && !mutant!("assign-deleted-topic")
+    }
+
     /// A static member that has left consumes nothing, so it keeps only its target.
     pub fn release_if_away(&mut self, taken: &mut BTreeSet<Tp>) {
         if self.epoch == EPOCH_AWAY {
@@ -173,6 +196,10 @@ impl Member {
 pub(super) struct Step {
     pub has_released: bool,
     pub has_new_assignment: bool,
+}
+
+pub(super) fn exists(state: &State, (topic, index): &Tp) -> bool {
+    state.partition(*topic, *index).is_some()
 }
 
 pub(super) fn partitions(sets: &[PartitionSet]) -> impl Iterator<Item = Tp> {

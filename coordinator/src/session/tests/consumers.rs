@@ -16,8 +16,7 @@ fn start(partitions: i32) -> Leader {
         ..CoordinatorSettings::default()
     });
     leader.with_topic();
-    let topics = vec![NewTopic { name: "u".into(), partitions, replication_factor: 1, ..NewTopic::default() }];
-    leader.apply(&command(Kind::CreateTopics(CreateTopics { topics, partitions_max: partitions })));
+    leader.create_u(partitions);
     leader
 }
 
@@ -50,6 +49,16 @@ fn size(result: &ConsumerHeartbeatResult) -> usize {
 }
 
 impl Leader {
+    pub(super) fn create_u(&mut self, partitions: i32) {
+        let topics = vec![NewTopic { name: "u".into(), partitions, replication_factor: 1, ..NewTopic::default() }];
+        self.apply(&command(Kind::CreateTopics(CreateTopics { topics, partitions_max: partitions })));
+    }
+
+    pub(super) fn delete_u(&mut self) {
+        let topics = vec![TopicRef { name: "u".into(), ..TopicRef::default() }];
+        self.apply(&command(Kind::DeleteTopics(DeleteTopics { topics })));
+    }
+
     fn send_heartbeat(&mut self, heartbeat: ConsumerHeartbeat) -> ConsumerHeartbeatResult {
         let ticket = self.call(Call::ConsumerHeartbeats(ConsumerHeartbeats { members: vec![heartbeat] }));
         let Reply::ConsumerHeartbeats(mut results) = self.reply(ticket) else { panic!() };
@@ -194,12 +203,44 @@ fn a_report_from_before_an_assignment_was_taken_releases_nothing() {
 fn a_deleted_topic_is_revoked() {
     let mut leader = start(4);
     let epoch = leader.send_heartbeat(beat("m", 0)).member_epoch;
-    leader.apply(&command(Kind::DeleteTopics(DeleteTopics {
-        topics: vec![TopicRef { name: "u".into(), ..TopicRef::default() }],
-    })));
+    leader.delete_u();
     leader.pass_ms(100);
     assert_eq!(leader.send_heartbeat(beat("m", epoch)).assignment, Some(PartitionSets::default()));
     leader.reconcile();
+}
+
+#[test]
+fn a_topic_that_is_deleted_within_the_assignment_interval_is_not_handed_out() {
+    let mut leader = start(4);
+    leader.send_heartbeat(beat("a", 0));
+    leader.pass_ms(100);
+    let b = leader.send_heartbeat(beat("b", 0)).member_epoch;
+    leader.send_heartbeat(beat("a", -1));
+    leader.delete_u();
+    assert_eq!(size(&leader.send_heartbeat(beat("b", b))), 0);
+}
+
+#[test]
+fn only_a_member_that_never_reported_a_deleted_topic_is_asked_for_a_report() {
+    for (has_taken_it, fails_over, expected) in [(false, false, 15), (true, false, 0), (true, true, 15)] {
+        let mut leader = start(4);
+        let joined = leader.send_heartbeat(beat("m", 0));
+        let plain = beat("m", joined.member_epoch);
+        if has_taken_it {
+            leader.send_heartbeat(ConsumerHeartbeat { owned: joined.assignment, ..plain.clone() });
+        }
+        leader.delete_u();
+        leader.create_u(3);
+        leader.pass_ms(100);
+        // The old topic is revoked first, so that a client that goes by names drops its positions.
+        assert_eq!(leader.send_heartbeat(plain.clone()).assignment, Some(PartitionSets::default()));
+        if fails_over {
+            leader.fail_over();
+        }
+        assert_eq!(code(&leader.send_heartbeat(plain.clone()).error), expected);
+        let report = ConsumerHeartbeat { owned: Some(PartitionSets::default()), ..plain };
+        assert_eq!(size(&leader.send_heartbeat(report)), 3);
+    }
 }
 
 #[test]

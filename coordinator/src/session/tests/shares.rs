@@ -1,8 +1,11 @@
 //! Members of share groups.
 
-use thalweg_proto::v1::{ShareHeartbeatRequest, ShareHeartbeatResponse, ShareMemberRecord};
+use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::{
+    CreatePartitions, GrowTopic, ShareHeartbeatRequest, ShareHeartbeatResponse, ShareMemberRecord,
+};
 
-use super::{Call, Leader, Reply, Session, code};
+use super::{Call, Leader, Reply, Session, code, command};
 
 fn beat(leader: &mut Leader, member_id: &str, member_epoch: i32) -> ShareHeartbeatResponse {
     let topics = leader.machine.state().topics().map(|(name, _)| name.to_owned()).collect();
@@ -56,4 +59,31 @@ fn a_member_that_is_stored_after_a_failover_can_leave_and_expires() {
     leader.pass_ms(500);
     leader.pass_ms(3_000);
     assert!(leader.machine.state().shares.group("queue").unwrap().members.is_empty());
+}
+
+#[test]
+fn one_heartbeat_follows_any_changes_of_a_topic() {
+    let leader = &mut Leader::new();
+    leader.with_topic();
+    leader.create_u(2);
+    let mut epoch = beat(leader, "a", 0).member_epoch;
+    for (changes, expected) in [("dc", 2), ("g", 3), ("dcgdc", 2), ("d", 0), ("cdcg", 3), ("dfc", 2)] {
+        for change in changes.chars() {
+            match change {
+                'c' => leader.create_u(2),
+                'd' => leader.delete_u(),
+                'f' => leader.fail_over(),
+                _ => {
+                    let topics = vec![GrowTopic { name: "u".into(), partitions: 3, assignments: Vec::new() }];
+                    leader.apply(&command(Kind::CreatePartitions(CreatePartitions { topics, partitions_max: 3 })));
+                }
+            }
+        }
+        let response = beat(leader, "a", epoch);
+        epoch = response.member_epoch;
+        let id = leader.machine.state().topic("u").map(|topic| topic.id.0.to_vec());
+        let of_u = Vec::from_iter(response.assignment.iter().filter(|set| set.topic != "t"));
+        assert!(response.has_assignment && of_u.iter().all(|set| Some(set.topic_id.to_vec()) == id), "{changes}");
+        assert_eq!(of_u.iter().map(|set| set.partitions.len()).sum::<usize>(), expected, "{changes}");
+    }
 }

@@ -9,7 +9,7 @@ use thalweg_proto::v1::{self, JoinedMember, SyncAssignment};
 
 use super::client::{Client, code, is_retriable};
 use super::coordinator::Coordinator;
-use super::{FAULTS_END_MS, GROUP, REBALANCE_TIMEOUT_MS, SESSION_MS, TOPICS, Tp, position};
+use super::{FAULTS_END_MS, GROUP, REBALANCE_TIMEOUT_MS, SESSION_MS, TOPICS, Tp, position, slot};
 use crate::rng::Rng;
 
 #[derive(Default)]
@@ -17,8 +17,10 @@ pub struct Classic {
     pub next: Next,
     /// The partitions in its last JoinGroup.
     claimed: BTreeSet<Tp>,
-    /// As the leader, it assigned this many partitions.
-    partition_count: Option<usize>,
+    /// The topics at its last JoinGroup. It knows only their names, so it cannot tell when one is created again.
+    topics: [usize; TOPICS.len()],
+    /// As the leader, it assigned this many partitions of each topic.
+    partition_counts: Option<[usize; TOPICS.len()]>,
 }
 
 #[derive(Default)]
@@ -40,22 +42,23 @@ impl Client {
     pub fn classic_request(&mut self, coordinator: &Coordinator, rng: &mut Rng) -> Call {
         let classic = self.classic.as_mut().expect("it is a classic client");
         let (group_id, member_id, generation_id) = (GROUP.to_owned(), self.id.clone(), self.epoch);
-        let partition_count = coordinator.partitions().count();
+        let counts = std::array::from_fn(|topic| coordinator.partitions().filter(|tp| slot(tp) == topic).count());
         // After a lost JoinGroup or SyncGroup response it joins again.
         match std::mem::take(&mut classic.next) {
-            Next::Heartbeat if classic.partition_count.is_none_or(|count| count == partition_count) => {
+            Next::Heartbeat if classic.partition_counts.is_none_or(|assigned| assigned == counts) => {
                 classic.next = Next::Heartbeat;
                 let members = vec![v1::MemberHeartbeat { group_id, member_id, generation_id, instance_id: None }];
                 Call::Heartbeat(v1::HeartbeatRequest { members })
             }
             Next::Sync(members) => {
-                classic.partition_count = (!members.is_empty()).then_some(partition_count);
+                classic.partition_counts = (!members.is_empty()).then_some(counts);
                 let assignments = assign(&members, coordinator, rng);
                 Call::Sync(v1::SyncRequest { group_id, member_id, generation_id, assignments, ..Default::default() })
             }
             Next::Join | Next::Heartbeat => {
                 self.consuming.clone_from(&self.assigned);
-                classic.claimed.clone_from(&self.assigned);
+                classic.topics = coordinator.topics;
+                classic.claimed = self.assigned.iter().map(|tp| (classic.topics[slot(tp)], tp.1)).collect();
                 let metadata = encode(SUBSCRIPTION_START, &self.consuming);
                 let request = v1::JoinRequest {
                     group_id,
@@ -87,9 +90,9 @@ impl Client {
                 Next::Sync(joined.members.clone())
             }
             (Reply::Sync(synced), ErrorCode::None) => {
-                self.assigned = decode(&synced.assignment[ASSIGNMENT_START.len()..]);
-                let keeps_all = self.classic.as_ref().is_some_and(|classic| classic.claimed.is_subset(&self.assigned));
-                if keeps_all { Next::Heartbeat } else { Next::Join }
+                let classic = self.classic.as_ref().expect("it is a classic client");
+                self.assigned = decode(&synced.assignment[ASSIGNMENT_START.len()..], classic.topics);
+                if classic.claimed.is_subset(&self.assigned) { Next::Heartbeat } else { Next::Join }
             }
             (_, ErrorCode::None) => Next::Heartbeat,
             (_, code) if code == ErrorCode::RebalanceInProgress || is_retriable(code) => Next::Join,
@@ -109,8 +112,12 @@ impl Client {
 /// An owned partition stays or is revoked. Any other goes to a random member.
 fn assign(members: &[JoinedMember], coordinator: &Coordinator, rng: &mut Rng) -> Vec<SyncAssignment> {
     let mut shares: Vec<_> =
-        members.iter().map(|member| decode(&member.metadata[SUBSCRIPTION_START.len()..])).collect();
-    for tp in coordinator.partitions().filter(|_| !members.is_empty()) {
+        members.iter().map(|member| decode(&member.metadata[SUBSCRIPTION_START.len()..], coordinator.topics)).collect();
+    let existing: BTreeSet<Tp> = coordinator.partitions().collect();
+    for share in &mut shares {
+        share.retain(|tp| existing.contains(tp));
+    }
+    for tp in existing.into_iter().filter(|_| !members.is_empty()) {
         match shares.iter().position(|share| share.contains(&tp)) {
             Some(owner) => coordinator.now_ms < FAULTS_END_MS && rng.chance(80) && shares[owner].remove(&tp),
             None => shares[rng.index(members.len())].insert(tp),
@@ -126,20 +133,20 @@ fn assign(members: &[JoinedMember], coordinator: &Coordinator, rng: &mut Rng) ->
 fn encode(start: &[u8], partitions: &BTreeSet<Tp>) -> Bytes {
     let mut out = start.to_vec();
     out.put_u32(partitions.len() as u32);
-    for (topic, index) in partitions {
-        out.put_u16(TOPICS[*topic].len() as u16);
-        out.put_slice(TOPICS[*topic].as_bytes());
+    for tp in partitions {
+        out.put_u16(TOPICS[slot(tp)].len() as u16);
+        out.put_slice(TOPICS[slot(tp)].as_bytes());
         out.put_u32(1);
-        out.put_i32(*index);
+        out.put_i32(tp.1);
     }
     out.into()
 }
 
-fn decode(mut bytes: &[u8]) -> BTreeSet<Tp> {
+fn decode(mut bytes: &[u8], topics: [usize; TOPICS.len()]) -> BTreeSet<Tp> {
     let mut partitions = BTreeSet::new();
     for _ in 0..bytes.get_u32() {
         let length = bytes.get_u16().into();
-        let topic = position(&String::from_utf8_lossy(&bytes.copy_to_bytes(length)));
+        let topic = topics[position(&String::from_utf8_lossy(&bytes.copy_to_bytes(length)))];
         for _ in 0..bytes.get_u32() {
             partitions.insert((topic, bytes.get_i32()));
         }

@@ -1,4 +1,6 @@
 //! A consumer with one request in flight. It takes new partitions at once and gives up revoked ones slowly.
+//!
+//! Like librdkafka, it reports only changes, and skips the partitions of a topic that is deleted before it has taken them.
 
 use std::collections::BTreeSet;
 
@@ -156,8 +158,8 @@ impl Client {
             let has = |set: &PartitionSet, tp: &Tp| {
                 set.topic_id() == coordinator.topic_id(tp.0) && set.partitions.contains(&tp.1)
             };
-            self.assigned =
-                coordinator.partitions().filter(|tp| assignment.topics.iter().any(|set| has(set, tp))).collect();
+            let known = coordinator.partitions().chain(self.assigned.iter().copied());
+            self.assigned = known.filter(|tp| assignment.topics.iter().any(|set| has(set, tp))).collect();
         }
     }
 }

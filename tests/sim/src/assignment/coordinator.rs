@@ -10,7 +10,7 @@ use thalweg_model::{MonoTime, Timestamp, TopicId};
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{self, Assignor, Command, ConsumerSettings, OffsetRecord, Record};
 
-use super::{GROUP, SESSION_MS, TOPICS, Tp};
+use super::{GROUP, SESSION_MS, TOPICS, Tp, slot};
 use crate::rng::Rng;
 
 pub struct Coordinator {
@@ -20,6 +20,10 @@ pub struct Coordinator {
     /// Earlier calls were made to an earlier session.
     pub first_ticket: Ticket,
     pub proposed_at_ms: u64,
+    /// For each name in [`TOPICS`], the number of its latest topic.
+    pub topics: [usize; TOPICS.len()],
+    /// By number, including deleted topics.
+    topic_ids: BTreeMap<usize, TopicId>,
     machine: Machine,
     session: Session,
     /// A command without an id is from an earlier session.
@@ -48,6 +52,8 @@ impl Coordinator {
             replies: BTreeMap::new(),
             first_ticket: Ticket(0),
             proposed_at_ms: 0,
+            topics: std::array::from_fn(|slot| slot),
+            topic_ids: BTreeMap::new(),
             session: start_session(&machine, 0),
             machine,
             proposed: VecDeque::new(),
@@ -56,10 +62,7 @@ impl Coordinator {
         };
         coordinator.apply(&command(features::first_command([9; 16])));
         (1..=2).for_each(|id| coordinator.add_broker(id));
-        let topic =
-            |name: &str| v1::NewTopic { name: name.into(), partitions: 3, replication_factor: 1, ..Default::default() };
-        let topics = TOPICS.map(topic).to_vec();
-        coordinator.apply(&command(Kind::CreateTopics(v1::CreateTopics { topics, partitions_max: 100 })));
+        (0..TOPICS.len()).for_each(|slot| coordinator.create(slot, 3));
         coordinator.fail_over(rng);
         coordinator
     }
@@ -82,16 +85,33 @@ impl Coordinator {
     }
 
     pub fn topic_id(&self, topic: usize) -> TopicId {
-        self.machine.state().topic(TOPICS[topic]).expect("it was created at the start").id
+        self.topic_ids[&topic]
     }
 
+    /// Those that exist.
     pub fn partitions(&self) -> impl Iterator<Item = Tp> {
         let of = |topic| self.machine.state().partitions_of(self.topic_id(topic)).map(move |(index, _)| (topic, index));
-        (0..TOPICS.len()).flat_map(of)
+        self.topics.into_iter().flat_map(of)
+    }
+
+    /// Does nothing if the topic exists.
+    pub fn create(&mut self, slot: usize, partitions: i32) {
+        if self.machine.state().topic(TOPICS[slot]).is_some() {
+            return;
+        }
+        let topic = v1::NewTopic { name: TOPICS[slot].into(), partitions, replication_factor: 1, ..Default::default() };
+        self.apply(&command(Kind::CreateTopics(v1::CreateTopics { topics: vec![topic], partitions_max: 100 })));
+        self.topics[slot] += TOPICS.len();
+        self.topic_ids.insert(self.topics[slot], self.machine.state().topic(TOPICS[slot]).expect("it is new").id);
+    }
+
+    pub fn delete(&mut self, slot: usize) {
+        let topics = vec![v1::TopicRef { name: TOPICS[slot].into(), ..Default::default() }];
+        self.apply(&command(Kind::DeleteTopics(v1::DeleteTopics { topics })));
     }
 
     pub fn grow(&mut self, topic: usize) {
-        let partitions = self.partitions().filter(|tp| tp.0 == topic).count() as i32 + 1;
+        let partitions = self.partitions().filter(|tp| slot(tp) == topic).count() as i32 + 1;
         let topics = vec![v1::GrowTopic { name: TOPICS[topic].into(), partitions, assignments: Vec::new() }];
         self.apply(&command(Kind::CreatePartitions(v1::CreatePartitions { topics, partitions_max: 100 })));
     }

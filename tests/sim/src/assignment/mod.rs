@@ -16,7 +16,7 @@ use crate::rng::Rng;
 use client::Client;
 use coordinator::Coordinator;
 
-/// A topic's position in [`TOPICS`], and a partition.
+/// A topic's number and a partition. A topic that is created again gets a new number with the same [`slot`].
 type Tp = (usize, i32);
 
 /// Runs one seed and appends its events to `trace`. Returns how often a partition changed its consumer.
@@ -69,8 +69,9 @@ impl Scenario<'_> {
         }
         while self.rng.chance(if is_faulty { 450 } else { 700 }) {
             for stored in self.coordinator.advance() {
-                let tp = (position(&stored.topic), stored.partition);
-                if stored.offset != self.owners[&tp].1 {
+                let tp = (self.coordinator.topics[position(&stored.topic)], stored.partition);
+                // The coordinator gets commits by topic name, so it cannot fence those for a deleted topic.
+                if stored.metadata == tp.0.to_string() && stored.offset != self.owners[&tp].1 {
                     return Err(violation(
                         25,
                         format!("a commit for {tp:?} was stored after another member consumed it"),
@@ -94,7 +95,7 @@ impl Scenario<'_> {
     fn fault(&mut self) {
         let (rng, coordinator) = (&mut self.rng, &mut self.coordinator);
         let at = rng.index(self.clients.len());
-        let name = match rng.below(14) {
+        let name = match rng.below(15) {
             0..4 if self.clients.len() < CLIENTS_MAX => {
                 self.clients.push(Client::new(rng.chance(self.classic_per_mille), rng));
                 "start"
@@ -115,11 +116,23 @@ impl Scenario<'_> {
                 coordinator.grow(rng.index(TOPICS.len()));
                 "new partition"
             }
+            9 => {
+                let topic = rng.index(TOPICS.len());
+                coordinator.delete(topic);
+                if rng.chance(500) {
+                    coordinator.create(topic, rng.between(1, 4) as i32);
+                }
+                "topic deletion"
+            }
+            14 => {
+                coordinator.create(rng.index(TOPICS.len()), rng.between(1, 4) as i32);
+                "topic creation"
+            }
             10 => {
                 coordinator.shift_load(rng);
                 "load change"
             }
-            11.. => {
+            11..14 => {
                 coordinator.fail_over(rng);
                 "failover"
             }
@@ -131,12 +144,12 @@ impl Scenario<'_> {
     }
 
     fn check_owners(&mut self) -> Result<(), Violation> {
-        let mut consumers = BTreeMap::new();
+        let (mut consumers, existing) = (BTreeMap::new(), BTreeSet::from_iter(self.coordinator.partitions()));
         for client in &self.clients {
             if let Some(code) = client.fenced_with {
                 return Err(violation(24, format!("{} got {code:?} within its session", client.id)));
             }
-            for tp in &client.consuming {
+            for tp in client.consuming.intersection(&existing) {
                 if let Some(other) = consumers.insert(tp, &client.id) {
                     return Err(violation(24, format!("{other} and {} both consume {tp:?}", client.id)));
                 }
@@ -146,7 +159,8 @@ impl Scenario<'_> {
                 }
                 if client.classic.is_none() && self.rng.chance(10) {
                     let offset = CommitOffset {
-                        topic: TOPICS[tp.0].to_owned(),
+                        topic: TOPICS[slot(tp)].to_owned(),
+                        metadata: tp.0.to_string(),
                         partition: tp.1,
                         offset: *count,
                         ..Default::default()
@@ -174,9 +188,13 @@ impl Scenario<'_> {
     fn check_settled(&mut self) -> Result<(), Violation> {
         let members = || self.clients.iter().filter(|client| !client.is_duplicate);
         let subscribed =
-            self.coordinator.partitions().filter(|tp| members().any(|client| client.topics.contains(&tp.0)));
-        let consumed = members().flat_map(|client| client.consuming.iter().filter(|tp| client.topics.contains(&tp.0)));
-        let (subscribed, consumed): (BTreeSet<Tp>, BTreeSet<Tp>) = (subscribed.collect(), consumed.copied().collect());
+            self.coordinator.partitions().filter(|tp| members().any(|client| client.topics.contains(&slot(tp))));
+        let consumed = members().flat_map(|client| {
+            let by_name = |tp: &Tp| (self.coordinator.topics[slot(tp)], tp.1);
+            let subscribed = client.consuming.iter().filter(|tp| client.topics.contains(&slot(tp)));
+            subscribed.map(move |tp| if client.classic.is_some() { by_name(tp) } else { *tp })
+        });
+        let (subscribed, consumed): (BTreeSet<Tp>, BTreeSet<Tp>) = (subscribed.collect(), consumed.collect());
         if consumed != subscribed {
             return Err(violation(21, format!("the group consumes {consumed:?} of {subscribed:?}")));
         }
@@ -193,6 +211,11 @@ impl Scenario<'_> {
         }
         Ok(())
     }
+}
+
+/// The position of the topic's name in [`TOPICS`].
+fn slot(tp: &Tp) -> usize {
+    tp.0 % TOPICS.len()
 }
 
 fn position(topic: &str) -> usize {
