@@ -23,6 +23,7 @@ pub mod inspect;
 pub mod messages;
 pub mod placement;
 pub mod queues;
+pub mod re2;
 pub mod records;
 pub mod replicas;
 

@@ -17,6 +17,7 @@ mod documented;
 mod group_gateway;
 pub(crate) mod groups;
 pub(crate) mod quotas;
+mod re2;
 mod sasl;
 pub(crate) mod services;
 pub(crate) mod shares;

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use regex::Regex;
+use regex::bytes::Regex;
+use thalweg_wire::re2::{self, Alphabet};
 use tracing::{debug, info};
 
 use super::Consumer;
@@ -21,15 +22,19 @@ pub(super) struct TopicPattern {
 impl Consumer {
     /// Reads every topic whose whole name matches, as a member of the group. Topics that appear later are taken up
     /// within [`crate::ClientConfig::metadata_max_age`], and those that go are given up. Internal topics never match.
-    /// With [`super::GroupProtocol::Consumer`] the coordinator does the matching.
+    /// With [`super::GroupProtocol::Consumer`] the brokers do the matching, in RE2 syntax. Otherwise a pattern has the syntax of
+    /// the `regex` crate, and is read as RE2 if the crate refuses it.
     ///
     /// # Errors
     /// The pattern cannot be read, there is no group, or no broker answers.
     pub async fn subscribe_pattern(&mut self, pattern: &str) -> Result<()> {
-        let regex = Regex::new(&format!("^(?:{pattern})$")).map_err(|error| ClientError::InvalidUse {
-            what: format!("'{pattern}' is no pattern of topic names: {error}"),
-            remedy: "correct it".to_owned(),
-        })?;
+        let as_re2 =
+            |error| re2::translate(pattern, Alphabet::Ascii).and_then(|text| Regex::new(&text).ok()).ok_or(error);
+        let regex =
+            Regex::new(&format!("^(?:{pattern})$")).or_else(as_re2).map_err(|error| ClientError::InvalidUse {
+                what: format!("'{pattern}' is no pattern of topic names: {error}"),
+                remedy: "correct it".to_owned(),
+            })?;
         if let Some(group) = self.group.as_mut().filter(|group| group.shared.member.is_some()) {
             group.subscribe(BTreeSet::new(), pattern);
             return Ok(());
@@ -72,6 +77,6 @@ impl Group {
 
 async fn matching(client: &Client, regex: &Regex) -> Result<BTreeSet<String>> {
     let all = client.fetch_all_metadata().await?;
-    let matches = all.topics.into_values().filter(|topic| !topic.is_internal && regex.is_match(&topic.name));
+    let matches = all.topics.into_values().filter(|topic| !topic.is_internal && regex.is_match(topic.name.as_bytes()));
     Ok(matches.map(|topic| topic.name).collect())
 }

@@ -73,7 +73,7 @@ async fn a_live_seek_is_not_overwritten_by_the_members_old_position() {
 async fn a_pattern_follows_new_and_recreated_topics() {
     let fixture = Fixture::start(1);
     let mut consumer = member(&fixture.client().await, ConsumerConfig { auto_commit: Some(PATIENCE), ..config() });
-    consumer.subscribe_pattern("new-.*").await.unwrap();
+    consumer.subscribe_pattern(r"new[\w-.]+").await.unwrap();
     for _ in 0..2 {
         fixture.cli.ok("topic create new-1 -p 1");
         fixture.cli.ok_with("topic produce new-1", b"a\n");

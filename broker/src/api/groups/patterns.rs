@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use regex::bytes::{Regex, RegexBuilder};
 use thalweg_model::{TopicId, TopicName};
+use thalweg_wire::re2::Alphabet;
 use tokio::sync::{OnceCell, Semaphore};
 
+use crate::api::re2;
 use crate::machine::authorizer::AclIndex;
 use crate::machine::image::Image;
 
@@ -69,7 +70,8 @@ impl Patterns {
 }
 
 fn search<'a>(pattern: &str, names: impl Iterator<Item = &'a TopicName>) -> Matches {
-    let (regex, start) = (compile(pattern).map_err(|error| format!("{:.500}", error.to_string()))?, Instant::now());
+    let regex = re2::compile(pattern, Alphabet::Ascii, COMPILED_BYTES_MAX);
+    let (regex, start) = (regex.map_err(|error| format!("{:.500}", error.to_string()))?, Instant::now());
     let mut matches = Vec::new();
     for name in names {
         if start.elapsed() > SEARCH_TIME_MAX {
@@ -81,33 +83,6 @@ fn search<'a>(pattern: &str, names: impl Iterator<Item = &'a TopicName>) -> Matc
     }
     matches.sort();
     Ok(matches.into())
-}
-
-/// RE2 syntax, matched against the whole name. Topic names are ASCII.
-fn compile(pattern: &str) -> Result<Regex, regex::Error> {
-    let build = |pattern: &str| RegexBuilder::new(pattern).unicode(false).size_limit(COMPILED_BYTES_MAX).build();
-    let pattern = expand_quotes(pattern);
-    // Checked alone first, because the anchors' parentheses would balance `a)(b`.
-    build(&pattern)?;
-    build(&format!("^(?:{pattern})$"))
-}
-
-/// The regex crate lacks `\Q...\E`, which Java's `Pattern.quote` writes.
-fn expand_quotes(pattern: &str) -> String {
-    let (mut expanded, mut rest) = (String::new(), pattern.chars());
-    while let Some(next) = rest.next() {
-        if let Some(quoted) = rest.as_str().strip_prefix('Q').filter(|_| next == '\\') {
-            let (literal, after) = quoted.split_once("\\E").unwrap_or((quoted, ""));
-            expanded.push_str(&regex::escape(literal));
-            rest = after.chars();
-        } else {
-            expanded.push(next);
-            if next == '\\' {
-                expanded.extend(rest.next());
-            }
-        }
-    }
-    expanded
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -2,14 +2,16 @@
 //!
 //! Clients ask every broker. Version 1 filters by duration (KIP-994), and 2 by a pattern that must match the whole id (KIP-1152).
 
-use regex::{Regex, RegexBuilder};
+use regex::bytes::Regex;
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
 use thalweg_wire::messages::list_transactions::TransactionState;
 use thalweg_wire::messages::{ListTransactionsRequest, ListTransactionsResponse};
+use thalweg_wire::re2::Alphabet;
 
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::front_of;
+use crate::api::re2;
 use crate::api::services::Services;
 use crate::cluster::txn_client;
 
@@ -30,8 +32,14 @@ async fn list(
     cx: &RequestContext,
     request: ListTransactionsRequest,
 ) -> Result<ListTransactionsResponse, ErrorCode> {
-    let pattern = request.transactional_id_pattern.as_deref().filter(|text| !text.is_empty());
-    let pattern = pattern.map(|text| compile(text).ok_or(ErrorCode::InvalidRegularExpression)).transpose()?;
+    let pattern = match request.transactional_id_pattern.filter(|text| !text.is_empty()) {
+        // Wide classes that ignore case take seconds to compile.
+        Some(text) => {
+            let compiled = tokio::task::spawn_blocking(move || compile(&text)).await;
+            Some(compiled.ok().flatten().ok_or(ErrorCode::InvalidRegularExpression)?)
+        }
+        None => None,
+    };
     let mut forwarded = v1::ListTransactionsRequest {
         states: request.state_filters,
         producer_ids: request.producer_id_filters,
@@ -47,7 +55,7 @@ async fn list(
         for v1::DescribedTransaction { transactional_id, producer_id, state, .. } in page.transactions {
             let front = front_of(&image, &transactional_id, |id, broker| cx.address_of(services, id, broker).is_some());
             if front == Some(services.node_id())
-                && pattern.as_ref().is_none_or(|pattern| pattern.is_match(&transactional_id))
+                && pattern.as_ref().is_none_or(|pattern| pattern.is_match(transactional_id.as_bytes()))
             {
                 response.transaction_states.push(TransactionState {
                     transactional_id,
@@ -65,10 +73,7 @@ fn compile(pattern: &str) -> Option<Regex> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return None;
     }
-    let build = |text: &str| RegexBuilder::new(text).size_limit(COMPILED_BYTES_MAX).build().ok();
-    // First alone: `a)(b` is valid only inside the group.
-    build(pattern)?;
-    build(&format!("^(?:{pattern})$"))
+    re2::compile(pattern, Alphabet::Unicode, COMPILED_BYTES_MAX).ok()
 }
 
 const PATTERN_BYTES_MAX: usize = 4096;
