@@ -19,6 +19,29 @@ tests:
       - expr: count(ALERTS{alertname="ThalwegClockInDoubt", alertstate="firing"})
         eval_time: 35m
         exp_samples: [{labels: "{}", value: 1}]
+  - name: failing dead letters warn first, and the stopped queue is critical
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_share_dead_letter_failures_total{instance="a"}', values: 0+100x10}
+      - {series: 'thalweg_share_dead_letter_failures_total{instance="b"}', values: 0 1x9}
+      - {series: 'thalweg_share_group_partitions_stopped{group="g",topic="t"}', values: 0x7 1x2}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertname=~".*(Queue|Letters).*", alertstate="firing"})
+        eval_time: 7m
+        exp_samples: [{labels: '{alertname="ThalwegDeadLettersFail",instance="a"}', value: 1}]
+      - expr: count by (group, topic) (ALERTS{alertname="ThalwegQueueStopped", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{labels: '{group="g",topic="t"}', value: 1}]
+  - name: records that were deleted unprocessed are reported for an hour
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_share_group_deleted_timestamp_seconds{group="g",topic="t"}', values: 0x4 300x70}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ThalwegQueueLosesRecords"}', eval_time: 4m, exp_samples: []}
+      - expr: count(ALERTS{alertname="ThalwegQueueLosesRecords", alertstate="firing"})
+        eval_time: 64m
+        exp_samples: [{labels: "{}", value: 1}]
+      - {expr: 'ALERTS{alertname="ThalwegQueueLosesRecords"}', eval_time: 66m, exp_samples: []}
   - name: a silent voter is reported
     interval: 1m
     input_series:

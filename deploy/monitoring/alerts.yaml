@@ -114,6 +114,30 @@ groups:
         for: 10m
         labels:
           severity: warning
+      - alert: ThalwegQueueStopped
+        annotations:
+          remedy: thalweg doctor says why its dead letters cannot be written
+          summary: "{{ $labels.group }} gets no new records from {{ $value }} partitions of {{ $labels.topic }}"
+        expr: sum by (group, topic) (thalweg_share_group_partitions_stopped) > 0
+        for: 1m
+        labels:
+          severity: critical
+      - alert: ThalwegDeadLettersFail
+        annotations:
+          remedy: thalweg doctor names the group and the cause
+          summary: "{{ $labels.instance }} cannot write dead letters, so a queue will stop"
+        expr: rate(thalweg_share_dead_letter_failures_total[2m]) > 0
+        for: 5m
+        labels:
+          severity: warning
+      - alert: ThalwegQueueLosesRecords
+        annotations:
+          remedy: thalweg group describe GROUP; raise the topic's retention, add workers, or delete an unused group
+          summary: records of {{ $labels.topic }} were deleted before {{ $labels.group }} processed them
+        expr: time() - max by (group, topic) (thalweg_share_group_deleted_timestamp_seconds > 0) < 3600
+        for: 0m
+        labels:
+          severity: critical
       - alert: ThalwegTransactionOpen
         annotations:
           remedy: thalweg doctor; thalweg txn describe ID; thalweg txn abort ID

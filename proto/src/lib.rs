@@ -44,6 +44,9 @@ pub const LEVEL_OF_NODE_IDENTITY: u32 = 11;
 /// The level at which the brokers' catalogs hold the configuration of groups.
 pub const LEVEL_OF_GROUP_CATALOG: u32 = 12;
 
+/// The level at which a share partition's state counts the records that were deleted unprocessed.
+pub const LEVEL_OF_DELETED_JOBS: u32 = 12;
+
 /// The level of client quotas.
 pub const LEVEL_OF_QUOTAS: u32 = 11;
 

@@ -139,6 +139,13 @@ class Pages(unittest.TestCase):
             page.check(f"group-{group}")
         page.keys("gg")
         page.see("Consumer\t43", "Share\t41")
+        node.cli(*"topic trim tasks:0 --to 12".split())
+        page.open(node, "groups", "workers")
+        page.see("Deleted unprocessed\n3", "lost 3 record(s) of tasks-0")
+        page.check("group-deleted")
+        page.keys("go")
+        page.see("Overview", "Share group workers has no worker")
+        node.cli(*"group delete workers".split())
 
     def test_6_an_open_transaction_shows_its_partitions(self):
         page = self.browser

@@ -33,6 +33,7 @@ fn every_metric_that_is_named_anywhere_is_on_the_page() {
     let topic = unique("t");
     cli.ok_with(&format!("topic produce {topic}"), b"a\nb\nc\n");
     assert_eq!(cli.ok(&format!("topic consume {topic} -G g -c 1")).out, "a\n");
+    cli.ok(&format!("topic consume {topic} -G workers --share -c 1"));
 
     let lag = format!("thalweg_group_lag_records{{group=\"g\",topic=\"{topic}\"}}");
     // Lags are left out while the coordinator does not answer, and disks are looked at a moment after the start.

@@ -25,6 +25,12 @@ pub struct QueueReport {
     pub dead_lettered_count: u64,
     /// Rejected or out of attempts while the group had no dead-letter topic.
     pub discarded_count: u64,
+    /// Deleted by retention or a trim before they were finished.
+    pub deleted_count: u64,
+    /// The time since the leader last noticed such a deletion. It stays 0 until a worker fetches from the partition.
+    pub deleted_age_ms: Option<i64>,
+    /// Dead letters that cannot be written fill the lock limit, so no new record is delivered.
+    pub is_stopped: bool,
     /// Why the leader did not respond, or why dead letters cannot be written.
     pub error: Option<String>,
 }

@@ -10,13 +10,14 @@
 //! [`SharePartition::snapshot`] in the coordinators, and holds a response back until the version that it was given is durable.
 
 mod acknowledgement;
+mod retention;
 #[cfg(test)]
 mod tests;
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, NodeId, Offset, mutant};
+use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, NodeId, Offset, Timestamp, mutant};
 use thalweg_proto::v1::share_range::Status as StoredStatus;
 use thalweg_proto::v1::{SharePartitionRecord, ShareRange, ShareState};
 
@@ -35,6 +36,8 @@ pub struct SharePartition {
     entries: Vec<Entry>,
     dead_lettered_count: u64,
     discarded_count: u64,
+    deleted_count: u64,
+    deleted_at: Timestamp,
     version: Version,
     durable: Version,
     /// Until then no other broker delivers.
@@ -151,6 +154,8 @@ impl SharePartition {
             entries: entries.filter(|entry| !entry.offsets.is_empty()).collect(),
             dead_lettered_count: state.dead_lettered_count,
             discarded_count: state.discarded_count,
+            deleted_count: state.deleted_count,
+            deleted_at: Timestamp(state.deleted_at_ms),
             version: Version(1),
             durable: Version(0),
             lease_end: MonoTime::ZERO,
@@ -333,22 +338,6 @@ impl SharePartition {
         self.release(|entry| is_expired(entry) && !mutant!("share-lock-timeout"))
     }
 
-    /// Drops the available records that retention has deleted. Acquired ones can still be acknowledged.
-    pub fn skip_deleted(&mut self, log_start_offset: Offset) {
-        if log_start_offset <= self.start_offset() {
-            return;
-        }
-        let mut is_changed = log_start_offset > self.end_offset;
-        self.end_offset = self.end_offset.max(log_start_offset);
-        self.entries.retain_mut(|entry| {
-            if entry.status == Status::Available && entry.offsets.start < log_start_offset {
-                (entry.offsets.start, is_changed) = (log_start_offset, true);
-            }
-            !entry.offsets.is_empty()
-        });
-        self.version.0 += u64::from(is_changed);
-    }
-
     /// The dead letters to write, ascending. Each one's rejection is durable, so no later leader delivers its record.
     pub fn dead_letters(&self) -> impl Iterator<Item = DeadLetter> {
         let dead = self.entries.iter().filter_map(|entry| match entry.status {
@@ -405,6 +394,8 @@ impl SharePartition {
             ranges: ranges.collect(),
             dead_lettered_count: self.dead_lettered_count,
             discarded_count: self.discarded_count,
+            deleted_count: self.deleted_count,
+            deleted_at_ms: self.deleted_at.0,
         };
         SharePartitionRecord { version: self.version.0, state: Some(state), ..self.header.clone() }
     }

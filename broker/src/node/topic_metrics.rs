@@ -15,6 +15,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use thalweg_model::{Offset, PartitionIndex, Timestamp};
 use thalweg_proto::v1;
+use thalweg_wire::queues::QueueReport;
 use tracing::debug;
 
 use crate::api::services::Services;
@@ -84,6 +85,8 @@ pub(super) struct Lag {
     pub records: i64,
     /// Since the oldest batch was written that the group has not read.
     pub seconds: i64,
+    /// Only for a share group.
+    queue: Option<QueueReport>,
 }
 
 /// The tiers above [`MetricsDetail::Node`], ready to be written out.
@@ -96,6 +99,7 @@ pub async fn read(services: &Services, detail: MetricsDetail) -> Registry {
     register_topics(&mut registry, &led);
     let lags = lags(services).await.unwrap_or_default();
     register_groups(&mut registry, &lags);
+    register_share_groups(&mut registry, &lags, services.clock.wall());
     if detail == MetricsDetail::Partition {
         register_partitions(&mut registry, &led, &lags);
     }
@@ -149,6 +153,22 @@ fn register_groups(registry: &mut Registry, lags: &[Lag]) {
     }
 }
 
+fn register_share_groups(registry: &mut Registry, lags: &[Lag], now: Timestamp) {
+    let mut family = |name, help| new_family::<GroupLabel>(registry, name, help);
+    let stopped =
+        family("share_group_partitions_stopped", "partitions led here that unwritable dead letters have stopped");
+    let deleted =
+        family("share_group_deleted_records", "records that were deleted unprocessed, of partitions led here");
+    let deleted_at = family("share_group_deleted_timestamp_seconds", "when that was last noticed, or 0");
+    for (lag, queue) in lags.iter().filter_map(|lag| Some((lag, lag.queue.as_ref()?))) {
+        let label = GroupLabel { group: lag.group.clone(), topic: lag.topic.clone() };
+        stopped.get_or_create(&label).inc_by(queue.is_stopped.into());
+        deleted.get_or_create(&label).inc_by(signed(queue.deleted_count));
+        let latest = deleted_at.get_or_create(&label);
+        latest.set(latest.get().max(queue.deleted_age_ms.map_or(0, |age_ms| now.0.saturating_sub(age_ms) / 1000)));
+    }
+}
+
 fn register_partitions(registry: &mut Registry, led: &[Led], lags: &[Lag]) {
     let mut family = |name, help| new_family::<PartitionLabel>(registry, name, help);
     let start = family("partition_log_start_offset", "first readable offset");
@@ -198,24 +218,26 @@ pub(super) async fn lags(services: &Services) -> Option<Vec<Lag>> {
     // Reads records, perhaps of old segments: not on a network thread.
     let measured = tokio::task::spawn_blocking(move || {
         let mut times = BTreeMap::new();
-        let lags = read.into_iter().map(|(group, partition, at, unfinished_count)| {
+        let lags = read.into_iter().map(|(group, partition, at, queue)| {
             let lag = lag(group, &partition, at, now, &mut times);
-            Lag { records: unfinished_count.map_or(lag.records, |count| signed(count).min(lag.records)), ..lag }
+            let unfinished_count = queue.as_ref().and_then(|queue| Some(queue.waiting_count? + queue.in_flight_count));
+            Lag { records: unfinished_count.map_or(lag.records, |count| signed(count).min(lag.records)), queue, ..lag }
         });
         lags.collect()
     });
     measured.await.ok()
 }
 
-/// A group, a partition, the group's first unread offset and, for a share group, its waiting and locked records.
-type Position = (String, Arc<Partition>, Offset, Option<u64>);
+/// A group, a partition, the group's first unread offset and, for a share group, its report.
+type Position = (String, Arc<Partition>, Offset, Option<QueueReport>);
 
 async fn share_positions(services: &Services, group: v1::ListedGroup) -> Vec<Position> {
     let reports = local_reports(services, &group.group_id).await.unwrap_or_default();
     let positions = reports.into_iter().filter_map(|(report, _)| {
         let partition = services.partitions.partition(&report.topic, PartitionIndex(report.partition))?;
-        let count = report.waiting_count? + report.in_flight_count;
-        Some((group.group_id.clone(), partition, Offset(report.start_offset?), Some(count)))
+        // Only the leader has this count.
+        report.waiting_count?;
+        Some((group.group_id.clone(), partition, Offset(report.start_offset?), Some(report)))
     });
     positions.collect()
 }
@@ -251,7 +273,7 @@ fn lag(
         Some(FirstUnread::WrittenAt(written)) => (offset_count, now.0.saturating_sub(written.0).max(0) / 1000),
         None => (offset_count, 0),
     };
-    Lag { group, topic: partition.topic.to_string(), partition: partition.index.0, records, seconds }
+    Lag { group, topic: partition.topic.to_string(), partition: partition.index.0, records, seconds, queue: None }
 }
 
 fn new_family<L>(registry: &mut Registry, name: &str, help: &str) -> Family<L, Gauge>

@@ -3,6 +3,7 @@
 mod dead_letters;
 mod jobs;
 mod member;
+mod monitoring;
 
 use std::time::Instant;
 

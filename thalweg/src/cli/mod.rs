@@ -20,7 +20,7 @@ pub mod embedded;
 mod export;
 pub mod failure;
 mod generate;
-mod group;
+pub mod group;
 mod health;
 mod log;
 mod man;

@@ -39,7 +39,7 @@ enum Part {
     DryRun,
 }
 
-static ROUTES: [Route; 29] = [
+static ROUTES: [Route; 30] = [
     command(Method::GET, "cluster/health", &[Json]),
     function(Method::GET, "cluster/brokers", |call| Box::pin(reports::brokers(call))),
     function(Method::GET, "cluster/coordinators", |call| Box::pin(reports::coordinators(call))),
@@ -60,12 +60,13 @@ static ROUTES: [Route; 29] = [
     command(Method::GET, "group/list", &[Json]),
     function(Method::GET, "group/lags", |call| Box::pin(reports::group_lags(call))),
     function(Method::GET, "group/lag-history", |call| Box::pin(reports::lag_history(call))),
+    function(Method::GET, "group/queue-problems", |call| Box::pin(reports::queue_problems(call))),
     command(Method::GET, "group/describe", &[Operand("group"), Json]),
     command(Method::GET, "group/explain", &[Operand("group"), Repeated("count"), Json]),
     command(
         Method::POST,
         "group/seek",
-        &[Operand("group"), Repeated("to"), Repeated("topic"), Switch("live"), DryRun, Json],
+        &[Operand("group"), Repeated("to"), Repeated("topic"), Switch("live"), Switch("share"), DryRun, Json],
     ),
     function(Method::GET, "rebalance/plan", |call| Box::pin(plan(call))),
     function(Method::POST, "rebalance/apply", |call| Box::pin(apply(call))),

@@ -53,8 +53,12 @@ impl Call {
 
     /// Adds the connection flags to the commands that a message suggests.
     pub fn complete(&self, message: &str) -> String {
+        self.commands().complete(message)
+    }
+
+    pub fn commands(&self) -> Commands {
         let flags = self.command("", None).options.into_iter().map(|word| format!(" {}", shell_word(&word)));
-        Commands::new(flags.collect()).complete(message)
+        Commands::new(flags.collect())
     }
 }
 

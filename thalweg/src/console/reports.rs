@@ -16,6 +16,7 @@ use super::call::{Call, Reply};
 use super::error::{ApiError, Result};
 use crate::cli::broker::log_dir_value;
 use crate::cli::cluster::survey_quorum;
+use crate::cli::group;
 
 /// Unlike `broker list`, includes the brokers that are down.
 pub async fn brokers(call: &mut Call) -> Result<Reply> {
@@ -123,6 +124,13 @@ pub async fn lag_history(call: &mut Call) -> Result<Reply> {
     };
     let data = histories.values().take(1).flat_map(BTreeMap::keys).filter_map(sample).collect();
     Ok(Reply { data, command: None, notes })
+}
+
+pub async fn queue_problems(call: &mut Call) -> Result<Reply> {
+    let only = call.parameters.text("group")?;
+    call.parameters.finish()?;
+    let problems = group::queue_problems(&call.link.client.admin(), only.as_deref(), &call.commands()).await;
+    Ok(Reply { data: json!(problems), ..Reply::default() })
 }
 
 async fn cluster(call: &Call) -> Result<Metadata> {

@@ -42,7 +42,7 @@ pub async fn acquire(
     let _turn = queue.read_turn.acquire().await;
     let (mut batches, mut acquired, mut from) = (Vec::new(), Vec::new(), Offset::ZERO);
     for read_count in 1..=READS_MAX {
-        let Some((offsets, committed_only)) = wanted(queue, from, budget.demand.record_count) else { break };
+        let Some((offsets, committed_only)) = wanted(manager, queue, from, budget.demand.record_count) else { break };
         let request =
             ReadRequest { offsets, bytes_max: budget.bytes, at_least_one: budget.demand.is_first, committed_only };
         let read = match log_reader::read(manager, &queue.partition, request).await {
@@ -78,9 +78,9 @@ pub async fn acquire(
 }
 
 /// Whether the logs have `bytes_min` bytes from the queues' next records on. An error counts as enough: the read reports it.
-pub fn has_bytes(queues: &[(PartitionId, Arc<Queue>)], bytes_min: usize) -> bool {
+pub fn has_bytes(manager: &ReplicaManager, queues: &[(PartitionId, Arc<Queue>)], bytes_min: usize) -> bool {
     let available = queues.iter().filter_map(|(_, queue)| {
-        let (offsets, committed_only) = wanted(queue, Offset::ZERO, 1)?;
+        let (offsets, committed_only) = wanted(manager, queue, Offset::ZERO, 1)?;
         let end = readable_end(&queue.partition, committed_only);
         Some(match disk::without_waiting(|| reader::slices(&queue.partition, offsets.start, end, bytes_min, true)) {
             Ok(slices) if slices.last().is_none_or(|last| last.next_offset >= end) => {
@@ -93,9 +93,14 @@ pub fn has_bytes(queues: &[(PartitionId, Arc<Queue>)], bytes_min: usize) -> bool
 }
 
 /// The offsets to read if the log has any of them, and whether only committed records count.
-fn wanted(queue: &Arc<Queue>, from: Offset, record_count: i64) -> Option<(Range<Offset>, bool)> {
+fn wanted(
+    manager: &ReplicaManager,
+    queue: &Arc<Queue>,
+    from: Offset,
+    record_count: i64,
+) -> Option<(Range<Offset>, bool)> {
     queue.update(|machine| {
-        machine.skip_deleted(queue.partition.view().log_start_offset());
+        machine.skip_deleted_at(queue.partition.view().log_start_offset(), manager.clock.wall());
         let (offsets, committed_only) = (machine.wanted(from, record_count)?, machine.rules.committed_only);
         (offsets.start < readable_end(&queue.partition, committed_only)).then_some((offsets, committed_only))
     })?

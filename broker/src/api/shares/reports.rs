@@ -72,6 +72,7 @@ async fn ask(services: &Services, leader: NodeId, group: &str) -> Option<Vec<Que
 pub async fn local_reports(services: &Services, group: &str) -> Result<Vec<(QueueReport, bool)>, Failure> {
     let stored = share_client::read(services, v1::ShareGroupRequest { group_id: group.to_owned() }).await?;
     let (rules, group) = (queue::rules(services, group), group.into());
+    let now = services.clock.wall();
     let report = |result: v1::ShareResult| {
         let record = result.partition?;
         let id = record.key.as_ref().map(|key| (topic_id(&key.topic_id), PartitionIndex(key.partition)))?;
@@ -87,7 +88,7 @@ pub async fn local_reports(services: &Services, group: &str) -> Result<Vec<(Queu
         let mut machine =
             live.unwrap_or_else(|| SharePartition::new(record, NodeId::NONE, LeaderEpoch::NONE, valid_end, rules));
         let end = partition.as_ref().map(|partition| {
-            machine.skip_deleted(partition.view().log_start_offset());
+            machine.skip_deleted_at(partition.view().log_start_offset(), now);
             readable_end(partition, rules.committed_only)
         });
         let counts = machine.counts(end.unwrap_or(Offset::ZERO));
@@ -97,6 +98,11 @@ pub async fn local_reports(services: &Services, group: &str) -> Result<Vec<(Queu
         report.dead_letter_pending_count = counts.dead_letter_pending;
         report.dead_lettered_count = counts.dead_lettered;
         report.discarded_count = counts.discarded;
+        if let Some((count, at)) = machine.deleted() {
+            (report.deleted_count, report.deleted_age_ms) = (count, Some(now.ms_since(at).max(0)));
+        }
+        report.is_stopped =
+            report.error.is_some() && counts.dead_letter_pending >= rules.unfinished_count_max.unsigned_abs();
         let undelivered = partition.zip(end.map(|end| machine.end_offset()..end));
         Some((report, end.is_some(), undelivered.filter(|(_, offsets)| !offsets.is_empty())))
     };

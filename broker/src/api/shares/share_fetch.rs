@@ -134,7 +134,7 @@ async fn poll(
             }
         }
         let (mut budget, mut deliveries) = (Budget { demand, bytes: bytes_max, is_interrupted: false }, Vec::new());
-        if is_last || acquisition::has_bytes(&queues, bytes_min) {
+        if is_last || acquisition::has_bytes(services, &queues, bytes_min) {
             for (id, queue) in &queues {
                 match acquisition::acquire(services, queue, &exchange.member.id, &mut budget).await {
                     Ok(delivery) => deliveries.extend(delivery.map(|delivery| (*id, Arc::clone(queue), delivery))),

@@ -84,6 +84,23 @@ fn a_record_that_crashes_its_consumer_exhausts_no_other() {
 }
 
 #[test]
+fn each_record_that_is_deleted_unfinished_is_counted_once_and_stored() {
+    let machine = &mut load(Default::default(), 0);
+    fetch(machine, 10, true);
+    ack(machine, 0, 5, &[2, 2, 1, 1, 2, 2]);
+    machine.skip_deleted_at(Offset(5), Timestamp(1));
+    machine.skip_deleted_at(Offset(5), Timestamp(2));
+    assert_eq!(machine.deleted(), Some((3, Timestamp(1))));
+    machine.skip_deleted_at(Offset(15), Timestamp(3));
+    assert_eq!(machine.deleted(), Some((9, Timestamp(3))));
+    // The next leader does not have the locks of offsets 6 to 9.
+    let mut next = load(machine.snapshot(), 15);
+    assert_eq!(next.deleted(), machine.deleted());
+    next.skip_deleted_at(Offset(15), Timestamp(4));
+    assert_eq!(next.deleted(), Some((13, Timestamp(4))));
+}
+
+#[test]
 fn retention_spares_acquired_records() {
     let machine = &mut load(Default::default(), 0);
     fetch(machine, 10, true);

@@ -3,6 +3,7 @@
 mod clients;
 mod findings;
 mod listeners;
+mod queues;
 mod security;
 mod transactions;
 
@@ -56,6 +57,7 @@ impl Doctor {
         let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await?;
         found.extend(findings::of_topics(&cluster, &min_isrs, &commands));
         found.extend(transactions::examine(&admin, &cluster, &commands).await);
+        found.extend(queues::examine(&admin, &commands).await);
         let health = examine(&admin, &commands).await?;
         found.extend(health.checks.into_iter().map(of_check));
         found.extend(health.warnings.into_iter().map(|fault| Finding::warning("cluster", fault.problem, fault.remedy)));

@@ -7,6 +7,7 @@ mod explain;
 mod lag;
 mod list;
 mod offset_delete;
+mod problems;
 mod progress;
 mod queues;
 mod rebalance;
@@ -14,6 +15,7 @@ mod seek;
 
 use clap::Subcommand;
 
+pub use problems::queue_problems;
 pub use progress::Progress;
 
 use super::failure::Failure;

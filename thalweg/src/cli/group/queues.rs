@@ -46,7 +46,7 @@ pub(super) fn print(queues: &Queues, lags: &BTreeMap<TopicPartition, Lag>) -> Re
     table.print()?;
     for (tp, queue) in queues {
         if let Some(error) = &queue.error {
-            note(&format!("warning: {tp}: {error}"));
+            note(&format!("warning: {tp}{}: {error}", if queue.is_stopped { " has stopped" } else { "" }));
         }
     }
     Ok(())
@@ -64,11 +64,12 @@ pub(super) fn with_counts(mut partition: Value, queue: Option<&QueueReport>) -> 
     for count in &COUNTS {
         partition[count.field] = json!((count.of)(queue));
     }
+    partition["is_stopped"] = json!(queue.is_stopped);
     partition["error"] = json!(queue.error);
     partition
 }
 
-const COUNTS: [Count; 5] = [
+const COUNTS: [Count; 6] = [
     Count { label: "waiting", heading: "WAITING", field: "waiting", of: |queue| queue.waiting_count },
     Count { label: "in flight", heading: "IN-FLIGHT", field: "in_flight", of: |queue| Some(queue.in_flight_count) },
     Count {
@@ -84,4 +85,5 @@ const COUNTS: [Count; 5] = [
         of: |queue| Some(queue.dead_lettered_count),
     },
     Count { label: "discarded", heading: "DISCARDED", field: "discarded", of: |queue| Some(queue.discarded_count) },
+    Count { label: "deleted unprocessed", heading: "DELETED", field: "deleted", of: |queue| Some(queue.deleted_count) },
 ];

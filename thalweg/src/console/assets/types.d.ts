@@ -30,7 +30,7 @@ type KafkaRecord = {
 };
 type Lag = { records: Int64; seconds: number };
 type Member = { member: string; instance: string | null; client: string; host: string; assignment: Record<string, number[]> | null };
-type Queue = { waiting?: Int64 | null; in_flight?: Int64; dead_lettered?: Int64 };
+type Queue = { waiting?: Int64 | null; in_flight?: Int64; dead_lettered?: Int64; deleted?: Int64 };
 type GroupPartition = Queue & {
   topic: string; partition: number; committed_offset: Int64 | null; log_end_offset: Int64 | null;
   lag: Int64 | null; time_lag_ms: number | null; member: string | null;
@@ -71,6 +71,7 @@ interface Routes {
   "group/list": { group: string; state: string; type: string }[];
   "group/lags": Record<string, Lag>;
   "group/lag-history": (Lag & { time_ms: number })[];
+  "group/queue-problems": (Fault & { group: string; is_stopped: boolean })[];
   "group/describe": Group[];
   "group/explain": { rebalances: Rebalance[]; journal_age_ms: number };
   "group/seek": { topic: string; partition: number; from: Int64 | null; to: Int64; delta: Int64 | null }[];

@@ -1,9 +1,9 @@
 // The list of groups, and one group's lag, members and rebalances.
 
 import { act } from "../action.js";
-import { badge, button, checkbox, empty, field, fill, h, heading, input, link, muted, stats, toast } from "../dom.js";
+import { badge, button, checkbox, empty, field, fill, h, heading, input, link, muted, prose, stats, toast } from "../dom.js";
 import { NONE, compact, count, plural, sentence, span } from "../format.js";
-import { Feed, panel } from "../panel.js";
+import { Feed, card, panel } from "../panel.js";
 import { plot, timeCeiling } from "../plot.js";
 import { Table, figure, offset, text } from "../table.js";
 
@@ -12,7 +12,20 @@ export function groups(group) {
   if (group === undefined) return list();
   const feed = new Feed("group/describe", { group });
   const reset = button("Reset offsets", () => seek(group, feed.reply?.data[0]));
-  return [heading(group, reset, "groups"), lag(group, feed), partitions(feed), h("div", "columns", members(feed), rebalances(group, feed))];
+  return [heading(group, reset, "groups"), queueProblems(group), lag(group, feed), partitions(feed), h("div", "columns", members(feed), rebalances(group, feed))];
+}
+
+/** Hidden unless a share group has a problem. @param {string} [group] */
+export function queueProblems(group) {
+  const [feed, faults] = [new Feed("group/queue-problems", group === undefined ? {} : { group }, 15_000), h("div", "")];
+  const element = card("Queues", faults);
+  element.hidden = true;
+  feed.listeners.push(() => {
+    const problems = [...(feed.reply?.data ?? [])].sort((a, b) => Number(b.is_stopped) - Number(a.is_stopped));
+    element.hidden = problems.length === 0;
+    fill(faults, problems.map((one) => h("div", `fault ${one.is_stopped ? "bad" : "warn"}`, h("strong", "", sentence(one.problem)), h("p", "", prose(one.remedy)))));
+  });
+  return element;
 }
 
 /** @param {{state: string}} group */
@@ -29,7 +42,7 @@ function list() {
       figure("Lag in records", (row) => extra.reply?.data[row.group]?.records),
       figure("Lag in time", (row) => extra.reply?.data[row.group]?.seconds, (seconds) => span(seconds && Number(seconds) * 1_000)),
     ]);
-  return [heading("Groups"), panel("", feed, render, { extra })];
+  return [heading("Groups"), queueProblems(), panel("", feed, render, { extra })];
 }
 
 /** The brokers' samples, continued by this page's own. @param {string} group @param {Feed<"group/describe">} feed */
@@ -54,7 +67,7 @@ function lag(group, feed) {
         Assignor: data.assignor || NONE,
         "Lag in records": count(data.total_lag),
         ...(data.type === "share"
-          ? { Waiting: count(data.waiting), "In flight": count(data.in_flight), "Dead-lettered": count(data.dead_lettered) }
+          ? { Waiting: count(data.waiting), "In flight": count(data.in_flight), "Dead-lettered": count(data.dead_lettered), "Deleted unprocessed": count(data.deleted) }
           : { "Caught up": isPartial ? NONE : drained === 0 ? "Now" : drained ? `In ${span(drained)}` : "Not at this rate" }),
       }),
       h("div", "plots", [

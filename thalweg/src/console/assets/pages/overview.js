@@ -5,6 +5,7 @@ import { NONE, bytes, compact, plural, rate, sentence } from "../format.js";
 import { Feed, panel } from "../panel.js";
 import { binaryCeiling, plot } from "../plot.js";
 import { Table, figure, text } from "../table.js";
+import { queueProblems } from "./groups.js";
 
 export function overview() {
   const [cluster, brokers, summary] = [new Feed("cluster/brokers"), new Table(), muted("")];
@@ -12,7 +13,7 @@ export function overview() {
     fill(summary, `${plural(data.topics, "topic")} · ${plural(data.partitions, "partition")} · cluster `, mono(data.cluster_id));
     return brokers.show(data.brokers, BROKER_COLUMNS);
   });
-  return [heading("Overview", summary), health(), throughput(), brokerPanel, h("div", "columns", disks(cluster), coordinators())];
+  return [heading("Overview", summary), health(), queueProblems(), throughput(), brokerPanel, h("div", "columns", disks(cluster), coordinators())];
 }
 
 /** @type {import("../table.js").Column<Broker>[]} */

@@ -1,0 +1,39 @@
+//! Records that are deleted before the group has finished them.
+
+use thalweg_model::{Offset, Timestamp};
+
+use super::{SharePartition, Status, length};
+
+impl SharePartition {
+    /// Drops the available records that retention has deleted. Acquired ones can still be acknowledged.
+    pub fn skip_deleted(&mut self, log_start_offset: Offset) {
+        if log_start_offset <= self.start_offset() {
+            return;
+        }
+        let mut count = length(&(self.end_offset..log_start_offset));
+        self.end_offset = self.end_offset.max(log_start_offset);
+        self.entries.retain_mut(|entry| {
+            if entry.status == Status::Available && entry.offsets.start < log_start_offset {
+                count += length(&(entry.offsets.start..entry.offsets.end.min(log_start_offset)));
+                entry.offsets.start = log_start_offset;
+            }
+            !entry.offsets.is_empty()
+        });
+        self.deleted_count += count.unsigned_abs();
+        self.version.0 += u64::from(count > 0);
+    }
+
+    /// As [`SharePartition::skip_deleted`], and notes the time for operators.
+    pub(crate) fn skip_deleted_at(&mut self, log_start_offset: Offset, now: Timestamp) {
+        let before = self.deleted_count;
+        self.skip_deleted(log_start_offset);
+        if self.deleted_count > before {
+            self.deleted_at = now;
+        }
+    }
+
+    /// How many offsets were deleted unfinished, and when the last of them were noticed.
+    pub(crate) fn deleted(&self) -> Option<(u64, Timestamp)> {
+        (self.deleted_count > 0).then_some((self.deleted_count, self.deleted_at))
+    }
+}
