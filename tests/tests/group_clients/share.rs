@@ -110,3 +110,24 @@ fn the_group_verbs_work_on_a_share_group() {
     cli.ok("group delete g");
     fixture.assert_refused("group describe g", 3, "does not exist");
 }
+
+#[test]
+fn no_command_takes_the_id_of_a_share_group_before_its_first_worker() {
+    let fixture = Fixture::start(1);
+    let cli = &fixture.cli;
+    fixture.produce("a\nb\nc\n");
+    cli.ok("group alter g --set share.auto.offset.reset=earliest");
+    fixture.assert_refused("topic consume t -G g -e", 1, "add --share");
+    fixture.assert_refused(&format!("topic export t --group g --dir {}", cli.home().display()), 1, "share group");
+    cli.ok("group alter both --set share.auto.offset.reset=earliest --set consumer.assignor=load");
+    fixture.assert_refused("group seek both -t t --to 1", 1, "add --share");
+    for (group, flag) in [("g", ""), ("both", " --share"), ("plain", " --share")] {
+        cli.ok(&format!("group seek {group} -t t --to 1{flag}"));
+        assert_eq!(cli.ok(&format!("topic consume t -G {group} --share -c 1")).out, "b\n");
+    }
+    cli.ok("group seek readers -t t --to 2");
+    fixture.assert_refused("group seek readers -t t --to 1 --share", 1, "is a classic group");
+    // A group that exists keeps its kind.
+    cli.ok("group alter readers --set share.auto.offset.reset=earliest");
+    assert_eq!(cli.ok("topic consume t -G readers -e").out, "c\n");
+}

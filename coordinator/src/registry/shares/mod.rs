@@ -87,7 +87,10 @@ pub(crate) fn check_id(state: &State, id: &str) -> Result<(), KafkaError> {
 }
 
 pub(crate) fn other_kind(id: &str) -> KafkaError {
-    error(ErrorCode::GroupIdNotFound, format!("group '{id:.1024}' is not a share group; use another group.id"))
+    error(
+        ErrorCode::GroupIdNotFound,
+        format!("group '{id:.1024}' is not a share group; use another group.id, or delete that group"),
+    )
 }
 
 fn update(state: &State, command: &ShareGroupUpdate, out: &mut Vec<Kind>) -> Result<(), KafkaError> {

@@ -108,6 +108,7 @@ impl Export {
         let client = self.connection.open().await?;
         let admin = client.admin();
         let partitions = existing(&admin, &self.topics).await?;
+        super::group::refuse_share_id(&admin, &self.group, "an export needs a --group of its own").await?;
         let had_members = self.refuse_members(&admin).await?;
         let at_dir = |error: std::io::Error| Failure::failed(format!("{}: {error}", self.dir.display()));
         let folder = Folder::open(&self.dir).map_err(at_dir)?;

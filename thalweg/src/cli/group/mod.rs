@@ -4,6 +4,7 @@ mod config;
 mod delete;
 mod describe;
 mod explain;
+mod intent;
 mod lag;
 mod list;
 mod offset_delete;
@@ -15,6 +16,7 @@ mod seek;
 
 use clap::Subcommand;
 
+pub use intent::refuse_share_id;
 pub use problems::queue_problems;
 pub use progress::Progress;
 

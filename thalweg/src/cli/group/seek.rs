@@ -9,6 +9,7 @@ use thalweg_client::consumer::CommittedOffset;
 use thalweg_client::{Client, ClientError, Isolation};
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
 
+use super::intent::Intent;
 use super::progress::Progress;
 use crate::cli::connect::Connection;
 use crate::cli::export::GroupHistory;
@@ -17,7 +18,7 @@ use crate::cli::output::{Output, Table, note, print_value};
 use crate::cli::place::{Logs, Place};
 use crate::cli::select::{Selection, existing};
 use crate::cli::time;
-use crate::text::{printable, shell_word};
+use crate::text::{last_argument, printable, shell_word};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Without --topic, resets every partition with a committed offset. A position outside the log\n\
@@ -37,6 +38,9 @@ pub struct Seek {
     /// Reset a group that has members; they are fenced and rejoin at the new offsets
     #[arg(long)]
     live: bool,
+    /// A new group is a share group [default: if only share group keys are configured for it]
+    #[arg(long, conflicts_with = "live")]
+    share: bool,
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
@@ -55,13 +59,21 @@ impl Seek {
         let client = self.connection.open().await?;
         let admin = client.admin();
         let group = match admin.group_details(&self.group).await {
-            Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) if !self.topics.is_empty() => {
-                note(&format!("group {} is new", shell_word(&self.group)));
-                None
-            }
+            Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) if !self.topics.is_empty() => None,
             result => Some(result?),
         };
-        let kind = group.as_ref().map_or(GroupKind::Classic, |group| group.kind);
+        let kind = match &group {
+            Some(group) => group.kind,
+            None => self.kind_of_new_group(&admin).await?,
+        };
+        if self.share && kind != GroupKind::Share {
+            let delete = self.connection.commands().line(&format!("group delete {}", last_argument(&self.group)));
+            return Err(Failure::failed(format!(
+                "group {} is a {} group; leave out --share, use another id, or remove it with {delete}",
+                shell_word(&self.group),
+                kind.name()
+            )));
+        }
         let group = group.map(|group| group.description);
         let member_count = group.as_ref().map_or(0, |group| group.members.len());
         if kind == GroupKind::Share && member_count > 0 && !self.dry_run {
@@ -73,7 +85,10 @@ impl Seek {
         if let Some(group) = group.as_ref().filter(|_| member_count > 0 && !self.live && !self.dry_run) {
             return Err(refuse(group));
         }
-        let committed = Progress::stored(&admin, &self.group, kind).await?.committed;
+        let committed = match group {
+            Some(_) => Progress::stored(&admin, &self.group, kind).await?.committed,
+            None => BTreeMap::new(),
+        };
         let moves = self.plan(&client, &admin, &committed).await?;
         if !self.dry_run {
             let offsets = moves.iter().map(|(tp, step)| (tp.clone(), step.to)).collect();
@@ -94,6 +109,22 @@ impl Seek {
             note("nothing was changed: --dry-run");
         }
         Ok(())
+    }
+
+    async fn kind_of_new_group(&self, admin: &Admin) -> Result<GroupKind, Failure> {
+        let name = shell_word(&self.group);
+        let intent = if self.share { Intent::default() } else { Intent::read(admin, &self.group).await? };
+        if let Intent { share_key: Some(share), consumer_key: Some(consumer) } = &intent {
+            return Err(Failure::failed(format!(
+                "group {name} is new and has both {share} and {consumer}; add --share, or unset the share group keys"
+            )));
+        }
+        if self.share || intent.share_key.is_some() {
+            note(&format!("group {name} is new: a share group"));
+            return Ok(GroupKind::Share);
+        }
+        note(&format!("group {name} is new: a group for consumers (a queue needs --share)"));
+        Ok(GroupKind::Classic)
     }
 
     async fn plan(

@@ -18,6 +18,7 @@ use super::print::{Printed, Printer};
 use super::start::StartPoint;
 use crate::cli::connect::Connection;
 use crate::cli::failure::Failure;
+use crate::cli::group::refuse_share_id;
 use crate::cli::output::{grouped, note};
 use crate::cli::stop::Stop;
 use crate::text::shell_word;
@@ -108,6 +109,9 @@ impl Consume {
             let start = self.offset.or(self.from_beginning.then_some(StartPoint::Beginning));
             worker.configure(start, self.committed, &self.connection.commands()).await?;
             return worker.run().await.map(|count| self.note_count(count));
+        }
+        if let Some(group) = self.group.as_deref().filter(|_| self.protocol.is_none()) {
+            refuse_share_id(&client.admin(), group, "add --share, or choose a --protocol").await?;
         }
         let ends = self.log_ends(&client, &topics).await?;
         let mut consumer = Consumer::with_protocol(&client, config, protocol)?;
