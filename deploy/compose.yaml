@@ -50,8 +50,8 @@ services:
       <<: *joining
       THALWEG_COORDINATOR_ADVERTISED: coordinator-3:9093
 
-  # What comes in on `internal` is told addresses of the network that it came in on; what comes through a published port
-  # is told that port.
+  # Clients on `internal` get the services' names, and clients of a published port get the published ports. Unlike its IP
+  # address, a broker's name outlasts its container, so a broker with a new volume is recognized as the old one's successor.
   broker-1:
     <<: *node
     volumes: ["broker-1:/var/lib/thalweg"]
@@ -60,7 +60,7 @@ services:
       THALWEG_ROLES: broker
       THALWEG_COORDINATORS: *coordinators
       THALWEG_LISTEN: internal://0.0.0.0:9092,host://0.0.0.0:19092
-      THALWEG_ADVERTISED: host://127.0.0.1:9092
+      THALWEG_ADVERTISED: internal://broker-1:9092,host://127.0.0.1:9092
       THALWEG_PROPERTIES: *properties
   broker-2:
     <<: *node
@@ -70,7 +70,7 @@ services:
       THALWEG_ROLES: broker
       THALWEG_COORDINATORS: *coordinators
       THALWEG_LISTEN: internal://0.0.0.0:9092,host://0.0.0.0:19092
-      THALWEG_ADVERTISED: host://127.0.0.1:9093
+      THALWEG_ADVERTISED: internal://broker-2:9092,host://127.0.0.1:9093
       THALWEG_PROPERTIES: *properties
   broker-3:
     <<: *node
@@ -80,7 +80,7 @@ services:
       THALWEG_ROLES: broker
       THALWEG_COORDINATORS: *coordinators
       THALWEG_LISTEN: internal://0.0.0.0:9092,host://0.0.0.0:19092
-      THALWEG_ADVERTISED: host://127.0.0.1:9094
+      THALWEG_ADVERTISED: internal://broker-3:9092,host://127.0.0.1:9094
       THALWEG_PROPERTIES: *properties
 
   prometheus:

@@ -20,6 +20,7 @@ pub use metrics::CoordinatorMetrics;
 pub use settings::CoordinatorSettings;
 pub use shell::coordinator::{Coordinator, CoordinatorConfig, Joined, MetricsSource};
 pub use shell::membership::formation::CoordinatorPeer;
+pub use shell::raft::callers::Recall;
 pub use shell::raft::feed::FeedLimits;
 pub use shell::raft::identity::stored_node_id;
 pub use store::{KvStore, MemStore};

@@ -2,6 +2,7 @@
 
 mod clocks;
 mod consumer;
+pub mod headers;
 mod quota;
 mod security;
 

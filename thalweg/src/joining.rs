@@ -56,7 +56,7 @@ pub async fn join(config: &mut NodeConfig, arguments: &JoinArguments) -> Result<
         if let Some(token) = token.filter(|token| token.cluster_id != known.cluster_id) {
             bail!(
                 "the data directory {} belongs to cluster {}, and the token is of cluster {}; leave --join and --token out to \
-                 start the node where it belongs, or give it an empty data directory",
+                 start the node where it belongs, or give --data-dir another directory",
                 config.data_dir.display(),
                 known.cluster_id,
                 token.cluster_id

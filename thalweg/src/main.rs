@@ -18,6 +18,7 @@ mod metrics;
 mod node;
 mod readiness;
 mod rebuild;
+mod recall;
 mod reserve;
 mod shortage;
 mod shutdown;

@@ -13,7 +13,7 @@ use thalweg_broker::config::Properties;
 use thalweg_broker::{Broker, BrokerConfig, Readiness};
 use thalweg_coordinator::store::ReopeningStore;
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined, RaftTiming};
-use thalweg_model::NodeId;
+use thalweg_model::{NodeId, TopicId};
 use thalweg_world::Clock;
 use thalweg_world::descriptors::Budget;
 use thalweg_world::disk::create_dir_durable;
@@ -28,7 +28,7 @@ use crate::coordinator_dir::CoordinatorDir;
 use crate::http_security::HttpSettings;
 use crate::metrics::Exposition;
 use crate::shutdown::{Shutdown, Stage};
-use crate::{exposure, first_user, http, joining, memory, rebuild, reserve, shortage};
+use crate::{exposure, first_user, http, joining, memory, rebuild, recall, reserve, shortage};
 
 /// A node that serves.
 pub struct Node {
@@ -107,7 +107,8 @@ pub fn run(mut config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(
     shutdown.reached(Stage::BrokerStopped);
     // A restart skips the shutdown of the coordinator, which may hang on a failed store. To the store it is a crash.
     let outcome = outcome.map_err(|error| {
-        let restarts = rebuild::needs_restart(&config, coordinator.as_ref(), &error);
+        let restarts = recall::store(&config, coordinator.as_ref(), &error)
+            || rebuild::needs_restart(&config, coordinator.as_ref(), &error);
         if restarts && shutdown.signalled().now_or_never().is_none() { rebuild::restart(error) } else { error }
     });
     if let (Some(runtime), Some(coordinator)) = (&coordination, coordinator) {
@@ -125,6 +126,7 @@ async fn prepare(
 ) -> Result<ControlFlow<(), Option<ReopeningStore>>> {
     let arguments = config.join.clone();
     let prepared = async {
+        recall::resume(config)?;
         joining::join(config, &arguments).await?;
         shortage::load_identity(config).await?;
         if config.has_role(Role::Coordinator) {
@@ -153,12 +155,21 @@ async fn serve(
     let mut parent_gone = std::pin::pin!(stop_with.happened());
     let http_settings = HttpSettings::of(config, &properties)?;
     let exposure = Arc::new(exposure::survey(config, &properties, http_settings.as_ref())?);
+    if let Some(coordinator) = coordinator {
+        tokio::select! {
+            biased;
+            () = coordinator.founded() => {}
+            () = shutdown.signalled() => return Ok(()),
+            () = &mut parent_gone => return Ok(()),
+            failed = coordinator_failed(config, Some(coordinator)) => return Err(failed),
+        }
+    }
     let broker = if config.has_role(Role::Broker) {
-        let tls = config.tls.clone();
+        let (tls, cluster_id) = (config.tls.clone(), cluster_id(config, coordinator));
         let config = broker_config(config, properties.clone(), coordinator)?;
         tokio::select! {
             biased;
-            broker = shortage::start_broker(config, clocks.clock().clone(), tls) => Some(broker?),
+            broker = shortage::start_broker(config, clocks.clock().clone(), tls, cluster_id) => Some(broker?),
             () = shutdown.signalled() => return Ok(()),
             () = &mut parent_gone => return Ok(()),
         }
@@ -253,12 +264,13 @@ async fn until_failed(mut readiness: watch::Receiver<Readiness>) -> anyhow::Erro
     }
 }
 
-/// Keeps the list of members on disk until the coordinator fails. Never returns without the role.
+/// Keeps the list of members on disk until the coordinator fails or is recalled. Never returns without the role.
 async fn coordinator_failed(config: &NodeConfig, coordinator: Option<&Coordinator>) -> anyhow::Error {
     let Some(coordinator) = coordinator else { return std::future::pending().await };
     tokio::select! {
         biased;
         reason = coordinator.failed() => anyhow::anyhow!("the coordinator has failed: {reason}"),
+        recalled = recall::confirmed(config, coordinator) => anyhow::Error::msg(recalled),
         never = rebuild::record_members(CoordinatorDir::new(&config.data_dir), coordinator) => match never {},
     }
 }
@@ -284,7 +296,7 @@ async fn start_coordinator(
         settings: coordinator_settings(properties),
         ..CoordinatorConfig::default()
     };
-    Ok(Coordinator::start_with_tls(config, timing, Arc::new(store), clock, tls).await?)
+    Ok(Coordinator::start_guarded(config, timing, Arc::new(store), clock, tls).await?)
 }
 
 /// Of a coordinator that listens on every address and is not told which one leads to it: the one that leads to the others, or,
@@ -324,6 +336,14 @@ fn coordinator_settings(properties: &Properties) -> CoordinatorSettings {
         offsets_retention_check_interval_ms: unsigned("offsets.retention.check.interval.ms"),
         coordinator_replacement_delay_ms: properties.number("coordinator.replacement.delay.ms").unsigned_abs(),
         ..CoordinatorSettings::default()
+    }
+}
+
+/// The cluster in which a broker with new directories registers. Without a sender or an id: any.
+fn cluster_id(config: &NodeConfig, coordinator: Option<&Coordinator>) -> watch::Receiver<Option<TopicId>> {
+    match coordinator.filter(|_| config.broker.coordinators.is_empty()) {
+        Some(own) => own.cluster_id(),
+        None => watch::channel(config.joined.as_deref().and_then(TopicId::from_base64)).1,
     }
 }
 

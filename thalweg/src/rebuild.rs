@@ -11,10 +11,12 @@ use std::time::Duration;
 use anyhow::{Context, Error, Result, anyhow, bail};
 use thalweg_coordinator::{Coordinator, CoordinatorPeer};
 use thalweg_coordinator_rocks::RocksStore;
+use thalweg_model::TopicId;
 use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::raft_client::RaftClient;
 use thalweg_proto::v1::{CreateTopicsRequest, IdentifyRequest, IdentifyResponse};
+use thalweg_world::disk::RealDisk;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Endpoint;
 use tracing::{error, warn};
@@ -51,8 +53,10 @@ pub async fn open_store(config: &mut NodeConfig) -> Result<RocksStore> {
         bail!("the coordinator's store is damaged ({cause}), and no other coordinator has a copy; {way_out}");
     }
     warn!(%cause, "the coordinator's store cannot be used; this node casts no vote until it is rebuilt from the others");
+    let cluster_id = known_cluster(config);
     for attempt in 1_u64.. {
-        if survey(&peers, config.tls.as_ref()).await.iter().flatten().any(|peer| peer.has_quorum) {
+        let surveyed = survey(&peers, config.tls.as_ref()).await;
+        if surveyed.iter().flatten().any(|peer| peer.has_quorum && !peer.is_stranger_to(cluster_id.as_deref())) {
             break;
         }
         if attempt.is_multiple_of(ATTEMPTS_PER_REMINDER) {
@@ -79,6 +83,20 @@ pub struct Surveyed {
     pub node: IdentifyResponse,
     /// It leads, and a majority has just confirmed that.
     pub has_quorum: bool,
+}
+
+impl Surveyed {
+    /// Whether it belongs to a cluster other than `cluster_id`, if that is known.
+    pub fn is_stranger_to(&self, cluster_id: Option<&str>) -> bool {
+        let ours = cluster_id.and_then(TopicId::from_base64);
+        ours.is_some_and(|ours| !self.node.cluster_id.is_empty() && self.node.cluster_id != ours.0[..])
+    }
+}
+
+/// This node's cluster, according to the files outside the coordinator's store.
+fn known_cluster(config: &NodeConfig) -> Option<String> {
+    let of_broker = || thalweg_broker::stored_identity(&RealDisk, &crate::node::log_dirs(config)).ok()?;
+    config.joined.clone().or_else(|| Some(of_broker()?.cluster_id))
 }
 
 /// Leaves out the peers that are down. An error stands for one that runs and did not authenticate.

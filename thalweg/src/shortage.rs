@@ -6,9 +6,11 @@ use std::time::Duration;
 use anyhow::Result;
 use thalweg_broker::{Broker, BrokerConfig};
 use thalweg_coordinator::store::{KvStore, ReopeningStore, shortage_of};
+use thalweg_model::TopicId;
 use thalweg_node_tls::NodeTls;
 use thalweg_world::disk::RealDisk;
 use thalweg_world::{Clock, Shortage};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
@@ -34,11 +36,24 @@ pub async fn open_store(config: &mut NodeConfig, stop: CancellationToken) -> Res
     Ok(ReopeningStore::new(Arc::new(store), open, stop))
 }
 
-/// As [`Broker::start`].
-pub async fn start_broker(config: BrokerConfig, clock: Clock, tls: Option<Arc<NodeTls>>) -> Result<Broker> {
+/// As [`Broker::start_in_cluster`].
+pub async fn start_broker(
+    config: BrokerConfig,
+    clock: Clock,
+    tls: Option<Arc<NodeTls>>,
+    cluster_id: watch::Receiver<Option<TopicId>>,
+) -> Result<Broker> {
     config.log_dirs.iter().for_each(|dir| reserve::release_if_needed(dir));
-    wait_for_space(async || Ok(Broker::start_with_tls(config.clone(), Arc::new(RealDisk), clock.clone(), tls.clone())?))
-        .await
+    wait_for_space(async || {
+        Ok(Broker::start_in_cluster(
+            config.clone(),
+            Arc::new(RealDisk),
+            clock.clone(),
+            tls.clone(),
+            cluster_id.clone(),
+        )?)
+    })
+    .await
 }
 
 /// Too few descriptors at the start are a mistake in the configuration, and stay an error.

@@ -1,14 +1,16 @@
 //! Calls the leading coordinator, and follows redirects to it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use thalweg_model::ErrorCode;
 use thalweg_node_tls::{NodeTls, REVOKED_KEY};
+use thalweg_proto::headers;
 use thiserror::Error;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
+use tracing::warn;
 
 /// The coordinators of this broker's cluster. One per broker; calls of any number of tasks share its connections.
 #[derive(Debug)]
@@ -28,6 +30,10 @@ struct State {
     next_seed: usize,
     /// Others that are part of the cluster now, asked as the seeds are.
     others: Vec<String>,
+    /// Sent with every call, so that the coordinators of another cluster carry out none.
+    cluster_id: Option<String>,
+    /// Addresses whose last response came from another cluster.
+    strangers: BTreeSet<String>,
 }
 
 /// Each lane has its own connection, so that a backlog or a failure in one does not affect the others.
@@ -120,15 +126,29 @@ impl CoordinatorClient {
         loop {
             let (address, channel) = self.pick(lane)?;
             let status = match call(channel).await {
-                Ok(response) => return Ok(response.into_inner()),
+                Ok(response) => {
+                    if let Some(Ok(addresses)) =
+                        response.metadata().get(headers::COORDINATORS).map(|text| text.to_str())
+                    {
+                        self.know(addresses.split(',').map(str::to_owned).collect());
+                    }
+                    self.note_stranger(&address, false);
+                    return Ok(response.into_inner());
+                }
                 Err(status) => status,
             };
             let verdict = verdict(&status);
             self.learn(&address, &verdict);
+            let are_all_strangers = self.note_stranger(&address, matches!(verdict, Verdict::OtherCluster));
             match verdict {
-                Verdict::Redirect { .. } | Verdict::NotSent => {}
+                Verdict::OtherCluster if are_all_strangers => {
+                    return Err(CoordinatorError::Foreign { reason: status.message().to_owned() });
+                }
+                Verdict::Redirect { .. } | Verdict::NotSent | Verdict::OtherCluster => {}
                 Verdict::Lost => return Err(CoordinatorError::Unknown { reason: reason(&status) }),
-                Verdict::Refused => return Err(CoordinatorError::Refused { reason: reason(&status) }),
+                Verdict::Refused | Verdict::Unusable => {
+                    return Err(CoordinatorError::Refused { reason: reason(&status) });
+                }
                 Verdict::Foreign => return Err(CoordinatorError::Foreign { reason: status.message().to_owned() }),
             }
             if tokio::time::Instant::now() + backoff >= deadline {
@@ -144,6 +164,29 @@ impl CoordinatorClient {
     pub fn know(&self, addresses: Vec<String>) {
         let mut state = self.state.lock().expect("no code panics while it holds this lock");
         state.others = addresses.into_iter().filter(|address| !self.seeds.contains(address)).collect();
+    }
+
+    /// Names this broker's cluster in all later calls.
+    pub(crate) fn bind(&self, cluster_id: &str) {
+        let mut state = self.state.lock().expect("no code panics while it holds this lock");
+        // A damaged id cannot be a header. The registration reports it.
+        if state.cluster_id.is_none() && cluster_id.bytes().all(|byte| byte.is_ascii_graphic()) {
+            state.cluster_id = Some(cluster_id.to_owned());
+            state.channels.clear();
+        }
+    }
+
+    /// Records whether `address` responded for another cluster. Returns whether every known address does.
+    fn note_stranger(&self, address: &str, is_stranger: bool) -> bool {
+        let mut state = self.state.lock().expect("no code panics while it holds this lock");
+        if !is_stranger {
+            state.strangers.remove(address);
+            return false;
+        }
+        if state.strangers.insert(address.to_owned()) {
+            warn!(address, "the coordinator at this address belongs to another cluster");
+        }
+        self.seeds.iter().chain(&state.others).all(|address| state.strangers.contains(address))
     }
 
     /// Every address that a coordinator is known or configured to have.
@@ -162,6 +205,10 @@ impl CoordinatorClient {
             return Ok((address, channel.clone()));
         }
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
+            .and_then(|endpoint| match &state.cluster_id {
+                Some(cluster_id) => endpoint.user_agent(headers::user_agent(cluster_id)),
+                None => Ok(endpoint),
+            })
             .map_err(|error| CoordinatorError::Refused { reason: format!("bad coordinator address: {error}") })?;
         let endpoint = endpoint
             .connect_timeout(CONNECT_TIMEOUT)
@@ -194,7 +241,7 @@ impl CoordinatorClient {
         }
         match verdict {
             Verdict::Redirect { leader: Some(leader) } if leader != asked => state.leader = Some(leader.clone()),
-            Verdict::Redirect { .. } | Verdict::NotSent | Verdict::Lost => {
+            Verdict::Redirect { .. } | Verdict::NotSent | Verdict::Lost | Verdict::OtherCluster | Verdict::Unusable => {
                 state.leader = None;
                 // A node's own address may stand there twice.
                 for _ in 0..self.seeds.len() + state.others.len() {
@@ -218,6 +265,10 @@ enum Verdict {
     NotSent,
     Lost,
     Refused,
+    /// Refused by a server that may be no coordinator of this cluster, so the next call goes elsewhere.
+    Unusable,
+    /// Says nothing about the other addresses.
+    OtherCluster,
     Foreign,
 }
 
@@ -228,6 +279,7 @@ fn verdict(status: &Status) -> Verdict {
         return Verdict::Redirect { leader: address.filter(|address| !address.is_empty()) };
     }
     match status.code() {
+        Code::FailedPrecondition if status.message().contains(headers::OTHER_CLUSTER) => Verdict::OtherCluster,
         Code::FailedPrecondition => Verdict::Foreign,
         Code::PermissionDenied if status.metadata().contains_key(REVOKED_KEY) => Verdict::Foreign,
         Code::Unavailable if never_connected(status) => Verdict::NotSent,
@@ -241,10 +293,9 @@ fn verdict(status: &Status) -> Verdict {
         | Code::PermissionDenied
         | Code::ResourceExhausted
         | Code::OutOfRange
-        | Code::Unimplemented
         | Code::Internal
-        | Code::DataLoss
-        | Code::Unauthenticated => Verdict::Refused,
+        | Code::DataLoss => Verdict::Refused,
+        Code::Unimplemented | Code::Unauthenticated => Verdict::Unusable,
     }
 }
 

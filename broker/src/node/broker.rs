@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_model::NodeId;
+use thalweg_model::{NodeId, TopicId};
 use thalweg_node_tls::NodeTls;
 use thalweg_world::Clock;
 use thalweg_world::disk::Disk;
@@ -52,10 +52,25 @@ impl Broker {
     /// # Errors
     /// As [`Broker::start`].
     pub fn start_with_tls(
+        config: BrokerConfig,
+        disk: Arc<dyn Disk>,
+        clock: Clock,
+        tls: Option<Arc<NodeTls>>,
+    ) -> Result<Broker, BrokerError> {
+        Broker::start_in_cluster(config, disk, clock, tls, watch::channel(None).1)
+    }
+
+    /// [`Broker::start_with_tls`] for a node that learns its cluster id elsewhere. A broker with new directories waits for
+    /// `cluster_id` and registers only there. If the sender is dropped without an id, it takes the first cluster that responds.
+    ///
+    /// # Errors
+    /// As [`Broker::start`].
+    pub fn start_in_cluster(
         mut config: BrokerConfig,
         disk: Arc<dyn Disk>,
         clock: Clock,
         tls: Option<Arc<NodeTls>>,
+        cluster_id: watch::Receiver<Option<TopicId>>,
     ) -> Result<Broker, BrokerError> {
         if tls.is_none() && security::requires_node_identity(&config.properties) {
             return Err(BrokerError::Missing { what: "the node's certificate" });
@@ -90,7 +105,7 @@ impl Broker {
         let life = BrokerLifecycle::new(services, ready, CancellationToken::new());
         let local_addrs = listeners.iter().map(|listener| listener.local).collect();
         let connections = TaskTracker::new();
-        let main = tokio::spawn(run(Arc::clone(&life), disk, opened, listeners, connections.clone()));
+        let main = tokio::spawn(run(Arc::clone(&life), disk, opened, listeners, connections.clone(), cluster_id));
         Ok(Broker { life, local_addrs, ready: watched, connections, main })
     }
 
@@ -169,7 +184,13 @@ async fn run(
     opened: Option<LogDirs>,
     listeners: Vec<BoundListener>,
     connections: TaskTracker,
+    mut cluster_id: watch::Receiver<Option<TopicId>>,
 ) -> Option<Arc<LogDirs>> {
+    if opened.is_none()
+        && let Ok(Some(id)) = cluster_id.wait_for(Option::is_some).await.as_deref()
+    {
+        life.services.coordinators.bind(&id.to_base64());
+    }
     let dirs = match life.begin(disk, opened, &listeners).await {
         Ok(dirs) => dirs,
         Err(error) => {

@@ -95,6 +95,9 @@ impl BrokerLifecycle {
             }
         };
         let dirs = self.services.set_dirs(dirs);
+        if let Some(cluster_id) = dirs.cluster_id() {
+            self.services.coordinators.bind(&cluster_id);
+        }
         let found = {
             let (dirs, ready) = (Arc::clone(&dirs), self.ready.clone());
             let threads = config.properties.size("num.recovery.threads.per.data.dir");

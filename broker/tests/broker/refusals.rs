@@ -89,6 +89,26 @@ async fn coordinators_that_come_back_empty_are_refused_and_nothing_is_deleted() 
     assert!(disk.open(Path::new("/data/t-0/00000000000000000000.log"), OpenMode::Read).unwrap().len().unwrap() > 0);
 }
 
+/// Goal: another cluster at one of the coordinators' addresses neither stops a broker nor gets its requests. Method: the
+/// stranger is the first address, at a start with data and at a start with a new directory.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_coordinator_of_another_cluster_is_passed_over() {
+    let (cluster, stranger) = (Cluster::start().await, Cluster::start().await);
+    let (broker, disk) = with_a_record(&cluster).await;
+    let mut config = broker.services().config.clone();
+    broker.shutdown().await;
+    config.coordinators.insert(0, stranger.coordinator.local_addr().to_string());
+    for (disk, topic) in [(disk, "first"), (SimDisk::new(), "second")] {
+        let cluster_id = cluster.coordinator.cluster_id();
+        let broker = Broker::start_in_cluster(config.clone(), Arc::new(disk), Clock::real(), None, cluster_id).unwrap();
+        is_ready(&broker).await;
+        Client::connect(&broker).await.topic(topic).await;
+        assert!(cluster.coordinator.shared().machine().state().topic(topic).is_some());
+        broker.shutdown().await;
+    }
+    assert_eq!(stranger.coordinator.shared().machine().state().brokers().count(), 0);
+}
+
 /// Goal: coordinators that were restored from an older copy are not followed by brokers that know more. Method: the broker's
 /// directory knows of an entry that is still to come.
 #[tokio::test(flavor = "multi_thread")]

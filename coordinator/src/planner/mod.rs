@@ -13,6 +13,7 @@ pub mod coordinators;
 mod draft;
 mod leaders;
 mod plan;
+pub(crate) mod retirement;
 
 use std::collections::BTreeSet;
 

@@ -57,7 +57,8 @@ pub fn register(state: &State, context: &Context, request: &RegisterBrokerReques
         if request.incarnation < stored.incarnation && !mutant!("incarnation-order") {
             let message = format!(
                 "broker {id} has registered its life number {} already, this is number {}: its directories are an older copy; \
-                 start it with the present ones, or with empty directories",
+                 start it with the present ones. If those are lost, keep these elsewhere and start with new directories: they may \
+                 hold the only copy of a partition",
                 stored.incarnation, request.incarnation
             );
             return (old_copy(state, stored, message), Vec::new());
@@ -66,7 +67,7 @@ pub fn register(state: &State, context: &Context, request: &RegisterBrokerReques
         if request.incarnation == stored.incarnation && is_other {
             let message = format!(
                 "another process has registered life number {} of broker {id}: its directories and these are copies of each \
-                 other; stop one of the two and give it empty directories and an id of its own",
+                 other; use the directories of that process. A second broker needs new directories and an id of its own",
                 stored.incarnation
             );
             return (old_copy(state, stored, message), Vec::new());
@@ -291,11 +292,7 @@ fn validate(
         return Err(error(ErrorCode::CoordinatorLoadInProgress, "the cluster is being founded"));
     };
     if !request.cluster_id.is_empty() && request.cluster_id != cluster {
-        let message = format!(
-            "the broker's directories belong to cluster {}, the coordinators are those of cluster {cluster}; point the broker \
-             at its own cluster or give it empty directories, or, if the coordinators came back without their data, bring that back",
-            request.cluster_id
-        );
+        let message = thalweg_proto::headers::other_cluster(&request.cluster_id, cluster);
         return Err(error(ErrorCode::InconsistentClusterId, message));
     }
     let invalid = |message: &str| Err(error(ErrorCode::InvalidRegistration, message));
@@ -328,7 +325,7 @@ fn validate(
     let id = NodeId(request.broker_id);
     if known > 0 && request.broker_id >= 0 && state.broker(id).is_none() {
         return invalid(&format!(
-            "broker {id} was in this cluster, and is not any more: it was removed; give it empty directories and another id"
+            "broker {id} was in this cluster, and is not any more: it was removed; move its data aside and start it as a new node"
         ));
     }
     Ok(())

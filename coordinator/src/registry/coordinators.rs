@@ -23,11 +23,11 @@ pub fn admit(state: &State, id: u64, identity: &Bytes) -> (Outcome, Vec<Record>)
     match state.coordinator(id) {
         Some(known) if known.removed => refuse(format!(
             "coordinator {id} was removed, and ids are never used again; \
-             give the node another id and an empty data directory"
+             move the node's data directory aside and start it as a new node"
         )),
         Some(known) if known.identity != *identity => refuse(format!(
             "coordinator {id} belongs to other data: its data directory was lost or replaced. If that data is gone, remove \
-             coordinator {id} and give this node another id and an empty data directory"
+             coordinator {id} and start this node with another id and a new data directory"
         )),
         Some(_) => (Outcome::Done, Vec::new()),
         None => (Outcome::Done, vec![record(id, identity.clone(), false)]),

@@ -7,41 +7,27 @@ use std::time::Duration;
 
 use openraft::SnapshotPolicy;
 use openraft::async_runtime::WatchReceiver;
+use thalweg_model::TopicId;
 use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::Levels;
-use thalweg_proto::v1::admin_server::AdminServer;
-use thalweg_proto::v1::certificates_server::CertificatesServer;
-use thalweg_proto::v1::clocks_server::ClocksServer;
-use thalweg_proto::v1::consumer_groups_server::ConsumerGroupsServer;
-use thalweg_proto::v1::group_server::GroupServer;
-use thalweg_proto::v1::nodes_server::NodesServer;
-use thalweg_proto::v1::raft_server::RaftServer;
-use thalweg_proto::v1::recovery_server::RecoveryServer;
-use thalweg_proto::v1::registry_server::RegistryServer;
-use thalweg_proto::v1::replicas_server::ReplicasServer;
-use thalweg_proto::v1::security_server::SecurityServer;
-use thalweg_proto::v1::shares_server::SharesServer;
-use thalweg_proto::v1::transactions_server::TransactionsServer;
 use thalweg_world::Clock;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Server;
 use tracing::{error, info, warn};
 
-use super::grpc::access::Authorized;
 use super::grpc::connections::Connections;
+use super::grpc::server::serve;
 use super::grpc::services::Services;
-use super::grpc::services::clocks::ClockService;
 use super::grpc::services::raft::RaftPeers;
-use super::grpc::services::recovery::RecoveryService;
-use super::grpc::{fair_stream, handshakes};
-use super::leader::LeaderRunner;
+use super::leader::{LeaderRunner, Sessions};
 use super::membership::contact::Contact;
 use super::membership::formation::{CoordinatorPeer, Formation, peer_list};
 use super::membership::members::Members;
 use super::membership::vote_guard::VoteGuard;
-use super::membership::{lockout, store_monitor};
+use super::membership::{lockout, recall, store_monitor};
+use super::raft::callers::Recall;
 use super::raft::feed::FeedLimits;
 use super::raft::identity::Identity;
 use super::raft::log_store::LogStore;
@@ -116,6 +102,8 @@ pub struct Coordinator {
     stop: CancellationToken,
     serving: Option<JoinHandle<()>>,
     tasks: Vec<JoinHandle<()>>,
+    /// Set if the founding was deferred at the start.
+    founding: Option<Sessions>,
 }
 
 impl Coordinator {
@@ -157,6 +145,34 @@ impl Coordinator {
         store: Arc<dyn KvStore>,
         clock: Clock,
         tls: Option<Arc<NodeTls>>,
+    ) -> Result<Coordinator, CoordinatorError> {
+        Coordinator::launch(config, timing, store, clock, tls, None).await
+    }
+
+    /// As [`Coordinator::start_with_tls`], but a node that would found a cluster alone first listens for a second, and founds
+    /// none if nodes of a cluster call it: it may be their founder, on a new disk. See [`Coordinator::founded`].
+    ///
+    /// # Errors
+    /// As [`Coordinator::start`].
+    pub async fn start_guarded(
+        config: CoordinatorConfig,
+        timing: RaftTiming,
+        store: Arc<dyn KvStore>,
+        clock: Clock,
+        tls: Option<Arc<NodeTls>>,
+    ) -> Result<Coordinator, CoordinatorError> {
+        // No cluster can know a port that the system has just chosen.
+        let founding_wait = (config.listen.port() != 0).then_some(FOUNDING_WAIT);
+        Coordinator::launch(config, timing, store, clock, tls, founding_wait).await
+    }
+
+    async fn launch(
+        config: CoordinatorConfig,
+        timing: RaftTiming,
+        store: Arc<dyn KvStore>,
+        clock: Clock,
+        tls: Option<Arc<NodeTls>>,
+        founding_wait: Option<Duration>,
     ) -> Result<Coordinator, CoordinatorError> {
         let queued = Arc::new(QueuedStore::start(store).map_err(CoordinatorError::Store)?);
         let store: Arc<dyn KvStore> = queued.clone();
@@ -249,6 +265,8 @@ impl Coordinator {
             peers: config.peers.clone(),
         };
         tasks.push(spawn_until(&stop, guard.run()));
+        let joined_with = if config.joined.is_some() { config.peers.clone() } else { Vec::new() };
+        tasks.push(spawn_until(&stop, recall::run(members.clone(), address.clone(), joined_with)));
         let formation = Formation {
             me: Arc::clone(&me),
             address,
@@ -258,14 +276,45 @@ impl Coordinator {
             network,
             stop: stop.clone(),
         };
-        let stands_alone = formation.stand_alone().await.map_err(CoordinatorError::Raft)?;
+        let is_founder = formation.is_lone_founder().await.map_err(CoordinatorError::Raft)?;
+        let founding_wait = founding_wait.filter(|_| is_founder);
+        let stands_alone = founding_wait.is_none() && formation.stand_alone().await.map_err(CoordinatorError::Raft)?;
         tasks.push(spawn_until(&stop, timers::run(raft.clone(), Arc::clone(&me), timing)));
-        tasks.push(tokio::spawn(formation.run()));
+        tasks.push(match founding_wait {
+            Some(wait) => {
+                me.callers.listen();
+                spawn_until(&stop, formation.run_after_listening(wait))
+            }
+            None => tokio::spawn(formation.run()),
+        });
         if stands_alone && !sessions.wait_until_leading().await {
             return Err(CoordinatorError::Raft("it stopped while starting".to_owned()));
         }
         info!(%local_addr, "coordinator serves");
-        Ok(Coordinator { raft, shared, local_addr, metrics, me, members, stop, serving, tasks })
+        let founding = founding_wait.map(|_| sessions);
+        Ok(Coordinator { raft, shared, local_addr, metrics, me, members, stop, serving, tasks, founding })
+    }
+
+    /// Returns once a founding that [`Coordinator::start_guarded`] deferred is done; never if another cluster called first.
+    pub async fn founded(&self) {
+        if let Some(mut sessions) = self.founding.clone() {
+            sessions.wait_until_leading().await;
+        }
+    }
+
+    /// Whether [`Coordinator::start_guarded`] has deferred the founding, and it has not begun.
+    pub fn is_waiting_to_found(&self) -> bool {
+        self.me.callers.is_waiting()
+    }
+
+    /// `None` until this node has founded a cluster or has been added to one.
+    pub fn cluster_id(&self) -> watch::Receiver<Option<TopicId>> {
+        self.me.watch_cluster()
+    }
+
+    /// The latest request of another cluster that expects this coordinator id at this address.
+    pub fn recalls(&self) -> watch::Receiver<Option<Recall>> {
+        self.me.callers.recall.subscribe()
     }
 
     /// Where its gRPC service listens.
@@ -426,46 +475,6 @@ impl Drop for Coordinator {
     }
 }
 
-async fn serve(
-    listener: TcpListener,
-    tls: Option<Arc<NodeTls>>,
-    services: Services,
-    peers: RaftPeers,
-    stop: CancellationToken,
-) {
-    let limit = MESSAGE_BYTES_MAX;
-    let incoming = handshakes::incoming(listener, tls);
-    let served = Server::builder()
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        // A broker resets one stream for each client that disconnects during a request. By default, h2 closes the shared
-        // connection at 20 resets of streams not yet accepted, and at 1,024 late frames over the connection's lifetime.
-        .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
-        .http2_max_local_error_reset_streams(Some(usize::MAX))
-        // Closes connections whose peer has vanished, and withdraws their waiting requests.
-        .http2_keepalive_interval(Some(PING_INTERVAL))
-        .http2_keepalive_timeout(Some(PING_INTERVAL))
-        .layer(tower::layer::layer_fn(Authorized))
-        .add_service(RaftServer::new(peers).max_decoding_message_size(RAFT_BYTES_MAX))
-        .add_service(RegistryServer::new(services.clone()).max_decoding_message_size(limit))
-        .add_service(ReplicasServer::new(services.clone()).max_decoding_message_size(limit))
-        .add_service(SecurityServer::new(services.clone()).max_decoding_message_size(limit))
-        .add_service(SharesServer::new(services.clone()).max_decoding_message_size(limit))
-        .add_service(TransactionsServer::new(services.clone()).max_decoding_message_size(limit))
-        .add_service(ConsumerGroupsServer::new(services.clone()).max_decoding_message_size(limit))
-        .add_service(GroupServer::new(services.clone()).max_decoding_message_size(limit))
-        .add_service(CertificatesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
-        .add_service(ClocksServer::new(ClockService::new(services.clone())).max_decoding_message_size(SMALL_BYTES_MAX))
-        .add_service(NodesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
-        .add_service(RecoveryServer::new(RecoveryService::new(services.clone())).max_decoding_message_size(limit))
-        .add_service(AdminServer::new(services).max_decoding_message_size(limit))
-        .serve_with_incoming_shutdown(fair_stream::incoming(incoming, stop.clone()), stop.cancelled_owned())
-        .await;
-    if let Err(cause) = served {
-        error!(%cause, "the coordinator's gRPC server ended");
-    }
-}
-
 fn raft_config(config: &CoordinatorConfig, timing: RaftTiming) -> Result<openraft::Config, CoordinatorError> {
     let wanted = openraft::Config {
         cluster_name: "thalweg".to_owned(),
@@ -484,14 +493,5 @@ fn raft_config(config: &CoordinatorConfig, timing: RaftTiming) -> Result<openraf
 /// Also on a slow disk.
 const STOPS_WITHIN: Duration = Duration::from_secs(5);
 const CALLS_END_WITHIN: Duration = Duration::from_millis(500);
-/// Of calls by machines that are no nodes yet.
-const SMALL_BYTES_MAX: usize = 64 << 10;
-const MESSAGE_BYTES_MAX: usize = 128 << 20;
-/// An entry may carry the largest message that was taken.
-const RAFT_BYTES_MAX: usize = MESSAGE_BYTES_MAX + (4 << 20);
-/// HTTP/2 sends one window per round trip: about 100 MB/s at 150 ms. Windows are limits, not allocations.
-const STREAM_WINDOW_BYTES: u32 = 16 << 20;
-/// h2 also derives from it how many small unread frames it tolerates: about 130,000.
-const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
-const PENDING_RESETS_MAX: usize = 100_000;
-const PING_INTERVAL: Duration = Duration::from_secs(60);
+/// A leader calls a missing member several times in this period, and so does a broker that has no coordinator.
+const FOUNDING_WAIT: Duration = Duration::from_secs(1);

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::membership::members::{Members, MembersError};
+use super::membership::retirement;
 use super::membership::voter_manager::Staffing;
 use super::raft::blocking::{blocking, blocking_if};
 use super::raft::proposer::{Batcher, Raft, confirm_lead, confirm_lease};
@@ -192,6 +193,7 @@ impl LeaderRunner {
                 }
                 () = self.lead(term, &mut asked, &mut noticed) => true,
                 () = staffing.run() => true,
+                () = retirement::run(&self.members) => true,
             };
             opener.send_replace(None);
             self.metrics.is_leader.store(0, Ordering::Relaxed);

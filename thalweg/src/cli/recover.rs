@@ -131,6 +131,9 @@ impl Target {
             let peer = peer.map_err(|cause| {
                 Failure::failed(format!("{cause}; it may have a majority. Give --identity-dir DIR, or stop it first"))
             })?;
+            if peer.is_stranger_to(registries.state().cluster_id()) {
+                continue;
+            }
             let id = peer.node.id;
             if peer.has_quorum {
                 return Err(Failure::failed(format!(

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::error::Error;
 use std::iter::successors;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
@@ -15,12 +16,19 @@ use thalweg_proto::v1::{
 };
 use thalweg_security::authority::NewKey;
 use tokio::time::{Instant, sleep};
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 use tracing::warn;
 
 use crate::config::{NodeConfig, Role};
 use crate::identity;
+
+struct Application {
+    request: EnrollRequest,
+    pin: Option<[u8; 32]>,
+    addresses: Option<AsciiMetadataValue>,
+}
 
 /// Asks until somebody who leads has an answer. Stores the certificate that a token with a pin buys.
 pub async fn ask(config: &NodeConfig, address: &str, token: &JoinToken) -> Result<JoinClusterResponse> {
@@ -34,7 +42,8 @@ pub async fn ask(config: &NodeConfig, address: &str, token: &JoinToken) -> Resul
     let key = NewKey::generate()?;
     let certificate = CertificateRequest { public_key: key.public_key.clone().into(), hosts: identity::hosts(config)? };
     let request = EnrollRequest { join: Some(join), certificate: Some(certificate) };
-    let response = ask_patiently(address, &request, token.pin()).await?;
+    let addresses = own_addresses(config, address)?.join(",").parse().ok();
+    let response = ask_patiently(address, &Application { request, pin: token.pin(), addresses }).await?;
     let joined = judged(response.joined.unwrap_or_default())?;
     if token.pin().is_some() {
         let certified = key.with_certificate(response.certificate_pem).certified()?;
@@ -43,12 +52,33 @@ pub async fn ask(config: &NodeConfig, address: &str, token: &JoinToken) -> Resul
     Ok(joined)
 }
 
-async fn ask_patiently(address: &str, request: &EnrollRequest, pin: Option<[u8; 32]>) -> Result<EnrollResponse> {
+/// The addresses under which the cluster knows this machine if it has been a node before.
+fn own_addresses(config: &NodeConfig, cluster: &str) -> Result<Vec<String>> {
+    let reachable = |listen: SocketAddr| {
+        let local = listen.ip().is_unspecified().then(|| super::local_address(cluster)).flatten();
+        SocketAddr::new(local.unwrap_or(listen.ip()), listen.port())
+    };
+    let mut addresses = Vec::new();
+    if config.has_role(Role::Coordinator) {
+        let section = &config.coordinator;
+        addresses.push(section.advertised.clone().unwrap_or_else(|| reachable(section.listen).to_string()));
+    }
+    if let Some(listener) = config.listeners()?.first().filter(|_| config.has_role(Role::Broker)) {
+        let bound = reachable(listener.address);
+        addresses.push(match &listener.advertised {
+            Some(advertised) => format!("{}:{}", advertised.host, advertised.port),
+            None => format!("{}:{}", bound.ip(), bound.port()),
+        });
+    }
+    Ok(addresses)
+}
+
+async fn ask_patiently(address: &str, application: &Application) -> Result<EnrollResponse> {
     let deadline = Instant::now() + PATIENCE;
     let mut backoff = BACKOFF_FIRST;
     let mut is_told = false;
     loop {
-        let cause = match ask_once(address, request, pin).await? {
+        let cause = match ask_once(address, application).await? {
             Ok(answer) => return Ok(answer),
             Err(cause) => cause,
         };
@@ -80,11 +110,7 @@ fn judged(answer: JoinClusterResponse) -> Result<JoinClusterResponse> {
 }
 
 /// The address and whom it names as the leader, each once. The inner error is worth another round.
-async fn ask_once(
-    address: &str,
-    request: &EnrollRequest,
-    pin: Option<[u8; 32]>,
-) -> Result<Result<EnrollResponse, String>> {
+async fn ask_once(address: &str, application: &Application) -> Result<Result<EnrollResponse, String>> {
     let mut left = VecDeque::from([address.to_owned()]);
     let mut asked = Vec::new();
     let mut cause = String::new();
@@ -95,7 +121,7 @@ async fn ask_once(
         asked.push(address.clone());
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|_| anyhow!("--join: '{address}' is not HOST[:PORT]"))?;
-        let status = match call(endpoint, request.clone(), pin).await {
+        let status = match call(endpoint, application).await {
             Ok(answer) => return Ok(Ok(answer)),
             Err(status) => status,
         };
@@ -127,10 +153,15 @@ async fn ask_once(
     Ok(Err(cause))
 }
 
-async fn call(endpoint: Endpoint, request: EnrollRequest, pin: Option<[u8; 32]>) -> Result<EnrollResponse, Status> {
+async fn call(endpoint: Endpoint, application: &Application) -> Result<EnrollResponse, Status> {
     let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(CALL_TIMEOUT);
-    let Some(pin) = pin else {
-        let joined = NodesClient::new(endpoint.connect_lazy()).join(request.join.unwrap_or_default()).await?;
+    let request = application.request.clone();
+    let Some(pin) = application.pin else {
+        let mut request = tonic::Request::new(request.join.unwrap_or_default());
+        if let Some(addresses) = &application.addresses {
+            request.metadata_mut().insert(thalweg_proto::headers::ADDRESSES, addresses.clone());
+        }
+        let joined = NodesClient::new(endpoint.connect_lazy()).join(request).await?;
         return Ok(EnrollResponse { joined: Some(joined.into_inner()), ..EnrollResponse::default() });
     };
     let mut client = CertificatesClient::new(thalweg_node_tls::pinned_channel(endpoint, pin));

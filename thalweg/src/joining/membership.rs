@@ -82,7 +82,7 @@ impl Membership {
             anyhow!(
                 "this node joined without the role {role} ({place}), so it has no id for that role; leave {role} out \
                  of roles, or \
-                 join again with an empty data directory"
+                 join as a new node with another data directory"
             )
         };
         if config.has_role(Role::Broker) {

@@ -37,7 +37,16 @@ impl BrokerLifecycle {
         loop {
             let result = self.services.coordinators.call(CALL_PATIENCE, |channel| {
                 let request = wanted.clone();
-                async move { in_time(CALL_TIMEOUT, RegistryClient::new(channel).register_broker(request)).await }
+                async move {
+                    let response = in_time(CALL_TIMEOUT, RegistryClient::new(channel).register_broker(request)).await?;
+                    // An earlier release refuses a broker of another cluster only here.
+                    match response.get_ref().error.as_ref() {
+                        Some(error) if kafka_code(Some(error)) == ErrorCode::InconsistentClusterId => {
+                            Err(tonic::Status::failed_precondition(error.message.clone()))
+                        }
+                        Some(_) | None => Ok(response),
+                    }
+                }
             });
             match result.await {
                 Ok(answer) => match kafka_code(answer.error.as_ref()) {
@@ -63,9 +72,7 @@ impl BrokerLifecycle {
                                     return Err(self.refused(&reason));
                                 }
                             }
-                            ErrorCode::InconsistentClusterId | ErrorCode::InvalidRegistration => {
-                                return Err(self.refused(&reason));
-                            }
+                            ErrorCode::InvalidRegistration => return Err(self.refused(&reason)),
                             ErrorCode::DuplicateBrokerRegistration => match duplicate_since {
                                 None => {
                                     warn!(

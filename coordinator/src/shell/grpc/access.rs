@@ -135,12 +135,12 @@ fn require<T>(request: &Request<T>, role: &Role) -> Result<(), Status> {
 fn revoked(role: &Role) -> String {
     match role {
         Role::Broker(id) => format!(
-            "the certificate of broker {id} is revoked. If the broker was removed, join again with an empty data \
-             directory; otherwise give it a new certificate with `thalweg security issue`"
+            "the certificate of broker {id} is revoked. If the broker was removed, move its data directory aside and \
+             join again; otherwise give it a new certificate with `thalweg security issue`"
         ),
         Role::Coordinator(id) => format!(
             "coordinator {id} was removed and its certificate is revoked; start this node without the coordinator role, \
-             or join again with an empty data directory"
+             or move its data directory aside and join again"
         ),
         Role::Admin(name) => {
             format!("the certificate of admin {name} is revoked; `thalweg security issue` creates a new one")

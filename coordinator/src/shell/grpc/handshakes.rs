@@ -19,6 +19,8 @@ use tonic::transport::server::Connected;
 use super::access::Caller;
 use super::audit::Refusals;
 use super::connections::{self, Connection, Tracked};
+use crate::shell::raft::callers;
+use crate::shell::raft::identity::Identity;
 
 type Accepted = Limited<Connection>;
 
@@ -26,14 +28,14 @@ type Accepted = Limited<Connection>;
 #[derive(Default)]
 struct Strangers(Vec<(IpAddr, CancellationToken)>);
 
-pub fn incoming(listener: TcpListener, tls: Option<Arc<NodeTls>>) -> BoxStream<'static, io::Result<Accepted>> {
+pub fn incoming(
+    listener: TcpListener,
+    tls: Option<Arc<NodeTls>>,
+    me: Arc<Identity>,
+) -> BoxStream<'static, io::Result<Accepted>> {
     let accepted = connections::incoming(listener);
     let Some(tls) = tls else {
-        let unlimited = |stream: Tracked| {
-            let connection = stream.connect_info();
-            Limited::new(Box::new(stream), connection)
-        };
-        return accepted.map_ok(unlimited).boxed();
+        return accepted.and_then(move |stream| accept_plain(stream, Arc::clone(&me))).boxed();
     };
     let (mut strangers, refusals) = (Strangers::default(), Arc::new(Refusals::default()));
     let strangers_max = (Budget::current().share(Purpose::Grpc) / 2).clamp(1, STRANGERS_MAX) as usize;
@@ -49,6 +51,19 @@ pub fn incoming(listener: TcpListener, tls: Option<Arc<NodeTls>>) -> BoxStream<'
         .buffer_unordered(strangers_max + 1)
         .filter_map(|ended| std::future::ready(ended.ok().flatten().map(Ok)))
         .boxed()
+}
+
+/// A founder that lost its CA with its disk cannot talk to its cluster, but it sees the attempts.
+async fn accept_plain(stream: Tracked, me: Arc<Identity>) -> io::Result<Accepted> {
+    if me.callers.is_waiting() {
+        let mut first = [0];
+        let peeked = tokio::time::timeout(FIRST_BYTE_WAIT, stream.tcp().peek(&mut first)).await;
+        if peeked.is_ok() && first == [HANDSHAKE_RECORD] {
+            me.callers.note(callers::Caller::Secured);
+        }
+    }
+    let connection = stream.connect_info();
+    Ok(Limited::new(Box::new(stream), connection))
 }
 
 async fn accept(
@@ -122,6 +137,7 @@ impl Strangers {
 }
 
 const HANDSHAKE_RECORD: u8 = 0x16;
+const FIRST_BYTE_WAIT: Duration = Duration::from_millis(100);
 /// Includes the handshakes of nodes: after a failover, every broker opens several connections at once.
 const STRANGERS_MAX: u64 = 512;
 const STRANGER_TIME: Duration = Duration::from_secs(10);

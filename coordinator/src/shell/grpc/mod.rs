@@ -6,4 +6,6 @@ pub mod connections;
 pub mod fair_stream;
 pub mod handshakes;
 mod permissions;
+mod same_cluster;
+pub mod server;
 pub mod services;

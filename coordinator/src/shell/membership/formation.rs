@@ -30,7 +30,7 @@ use crate::shell::raft::identity::Identity;
 use crate::shell::raft::network::Network;
 use crate::shell::raft::proposer::Raft;
 use crate::shell::raft::types::CoordinatorNode;
-use view::{Answers, Known, Step, View, known, who_knows};
+use view::{Answers, Known, Step, View, drop_strangers, known, who_knows};
 
 pub use peer::{CoordinatorPeer, peer_list};
 
@@ -59,6 +59,22 @@ impl Formation {
         }
     }
 
+    /// As [`Formation::run`], for a lone founder: it founds its cluster only if no other one calls during `wait`.
+    pub(crate) async fn run_after_listening(self, wait: Duration) {
+        self.me.callers.until_free_to_found(wait).await;
+        match self.stand_alone().await {
+            Ok(_) => self.run().await,
+            Err(reason) => self.me.fail(reason),
+        }
+    }
+
+    /// Whether this node has no data and knows no other coordinator.
+    pub(crate) async fn is_lone_founder(&self) -> Result<bool, String> {
+        // A node that joined is part of a cluster, even if it knows none of its members any more.
+        let is_alone = !self.stands_by && self.peers.iter().all(|peer| peer.id == self.me.node_id);
+        Ok(is_alone && !self.raft.is_initialized().await.map_err(|cause| cause.to_string())?)
+    }
+
     /// Founds a cluster of one, or lets its only voter lead at once; `false` where others have a say.
     ///
     /// # Errors
@@ -66,8 +82,7 @@ impl Formation {
     pub async fn stand_alone(&self) -> Result<bool, String> {
         let told = |cause: &dyn fmt::Display| cause.to_string();
         if !self.raft.is_initialized().await.map_err(|cause| told(&cause))? {
-            // Who joined is part of a cluster, also if it knows nobody of it any more.
-            let is_alone = !self.stands_by && self.peers.iter().all(|peer| peer.id == self.me.node_id);
+            let is_alone = self.is_lone_founder().await?;
             if is_alone {
                 self.found(&BTreeMap::new()).await?;
             }
@@ -87,6 +102,7 @@ impl Formation {
     /// Returns why this node cannot go on.
     async fn attend(&self) -> String {
         let mut told = String::new();
+        let mut strangers = BTreeSet::new();
         loop {
             if self.is_settled() {
                 tokio::time::sleep(WATCH_INTERVAL).await;
@@ -94,7 +110,12 @@ impl Formation {
                     continue;
                 }
             }
-            let answers = self.ask_all().await;
+            let mut answers = self.ask_all().await;
+            let found = drop_strangers(&mut answers, self.me.node_id, self.me.cluster());
+            for peer in found.difference(&strangers) {
+                warn!(%peer, "another node responds at a coordinator's address, and is ignored");
+            }
+            strangers = found;
             if self.is_settled() {
                 // Whoever took it out may only have had no use for it: then it stands by.
                 if let Some(addresses) = self.left_out(&answers)
@@ -173,11 +194,6 @@ impl Formation {
         let others = known.into_iter().filter(|peer| peer.id != self.me.node_id);
         let asked = others.map(|peer| async {
             let answer = self.network.identify(&peer.address).await.ok();
-            // An address from the membership may belong to another node by now. That is no configuration error.
-            let is_expected = |answer: &IdentifyResponse| {
-                answer.id == peer.id && self.me.cluster().as_ref() == Some(&answer.cluster_id)
-            };
-            let answer = answer.filter(|answer| self.peers.contains(&peer) || is_expected(answer));
             (peer, answer)
         });
         futures_util::future::join_all(asked).await.into_iter().collect()
@@ -187,7 +203,6 @@ impl Formation {
         let view = View {
             id: self.me.node_id,
             identity: &self.me.identity,
-            cluster: self.me.cluster(),
             is_new: self.raft.server_metrics().borrow_watched().membership_config.membership().nodes().next().is_none(),
             peers: &self.peers,
         };
@@ -262,10 +277,8 @@ impl Formation {
 
     /// `Err` if asking again would not help.
     fn judged(&self, refused: KafkaError) -> Result<(), String> {
-        let is_final = [ErrorCode::InvalidVoterKey, ErrorCode::InconsistentClusterId]
-            .iter()
-            .any(|code| i32::from(code.code()) == refused.code);
-        if is_final {
+        // Another cluster's refusal is not final: it may have taken the address since this node asked who is there.
+        if refused.code == i32::from(ErrorCode::InvalidVoterKey.code()) {
             return Err(refused.message);
         }
         if refused.code != 0 {
@@ -318,8 +331,8 @@ struct TooOld;
 
 fn removed(id: u64) -> String {
     format!(
-        "coordinator {id} was removed from the cluster, and ids are never used again; to bring this machine back, give it \
-         another coordinator.id and an empty data directory"
+        "coordinator {id} was removed from the cluster, and ids are never used again; to bring this machine back, move its data \
+         directory aside and start it as a new node"
     )
 }
 

@@ -80,9 +80,22 @@ impl Members {
         for id in &ids {
             self.wait_until_caught_up(*id).await.map_err(|cause| (Some(*id), cause))?;
         }
+        self.keep_founder_listed(drop).await.map_err(|cause| (None, cause))?;
         let drop = drop.iter().copied().collect();
         let both = vec![ChangeMembers::AddVoterIds(ids), ChangeMembers::RemoveVoters(drop)];
         self.change(ChangeMembers::Batch(both)).await.map_err(|cause| (None, cause))
+    }
+
+    /// A founder has never offered itself. Without its address, the leader could not recall it after the loss of its disk.
+    async fn keep_founder_listed(&self, dropped: &[u64]) -> Result<(), MembersError> {
+        let first = self.shared.machine().state().coordinators().next().cloned();
+        let founder = first.filter(|node| dropped.contains(&node.id) && !node.removed && node.address.is_empty());
+        let Some(founder) = founder else { return Ok(()) };
+        let Some(address) = self.membership().get_node(&founder.id).map(|node| node.address.clone()) else {
+            return Ok(());
+        };
+        self.decide(Kind::OfferCoordinator(OfferCoordinator { id: founder.id, identity: founder.identity, address }))
+            .await
     }
 
     /// The entry of a change that is agreed on by the voters before and after it, and not finished yet.
@@ -171,8 +184,7 @@ impl Members {
             ));
         }
         if !who.cluster_id.is_empty() && Some(who.cluster_id) != self.me.cluster() {
-            let message =
-                format!("coordinator {id} at {address} belongs to another cluster; give it an empty data directory");
+            let message = format!("coordinator {id} at {address} belongs to another cluster; check the address");
             return Err(refused(ErrorCode::InconsistentClusterId, message));
         }
         let level = self.level();
@@ -226,11 +238,8 @@ impl Members {
     /// There is no such node, or it is the last voter.
     pub async fn remove(&self, id: u64) -> Result<(), MembersError> {
         let membership = self.membership();
-        let is_spare = || {
-            let machine = self.shared.machine();
-            machine.state().coordinator(id).is_some_and(|node| !node.removed && !node.address.is_empty())
-        };
-        if membership.get_node(&id).is_none() && is_spare() {
+        let is_known = || self.shared.machine().state().coordinator(id).is_some_and(|node| !node.removed);
+        if membership.get_node(&id).is_none() && is_known() {
             return self.decide(Kind::RetireCoordinator(RetireCoordinator { id })).await;
         }
         if membership.get_node(&id).is_none() {
@@ -330,7 +339,7 @@ impl Members {
         let now = metrics.borrow_watched();
         let voters: BTreeSet<u64> = now.membership_config.membership().voter_ids().collect();
         let others = now.replication.iter().flatten().filter(|(id, _)| **id != self.me.node_id && voters.contains(id));
-        let others = others.filter(|(id, _)| !self.network.is_unreachable(**id));
+        let others = others.filter(|(id, _)| !self.network.is_failing(**id));
         others.max_by_key(|(_, matched)| **matched).map(|(id, _)| *id)
     }
 
@@ -354,7 +363,7 @@ impl Members {
         tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await.ok().flatten().ok_or_else(told)
     }
 
-    async fn decide(&self, kind: Kind) -> Result<(), MembersError> {
+    pub(crate) async fn decide(&self, kind: Kind) -> Result<(), MembersError> {
         // A node may ask to join before the first leader has set the level. Until then every command is refused.
         let founded = async {
             while self.level() == 0 {

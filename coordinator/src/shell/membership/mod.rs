@@ -4,6 +4,8 @@ pub mod contact;
 pub mod formation;
 pub mod lockout;
 pub mod members;
+pub mod recall;
+pub mod retirement;
 pub mod store_monitor;
 pub mod vote_guard;
 pub mod voter_manager;

@@ -52,6 +52,7 @@ impl Staffing {
                 continue;
             }
             let mut situation = self.situation(&mut silent);
+            self.note_replaced(&mut situation.voters).await;
             let mut addresses = BTreeMap::new();
             if situation.needs_spares(self.gone_after_ms) {
                 addresses = self.spares().await;
@@ -88,7 +89,7 @@ impl Staffing {
         let mut voters: Vec<Voter> = Vec::new();
         for id in self.members.membership().voter_ids() {
             // Each is called several times a second.
-            if id == self.me || !self.members.network.is_unreachable(id) {
+            if id == self.me || !self.members.network.is_failing(id) {
                 silent.remove(&id);
             } else {
                 silent.entry(id).or_insert(now);
@@ -98,6 +99,21 @@ impl Staffing {
         }
         voters.sort_by_key(|voter| voter.id);
         Situation { wanted, leader: self.me, voters, spares: Vec::new() }
+    }
+
+    /// A silent voter is gone at once if a spare responds at its address: that machine has joined again with a new disk.
+    async fn note_replaced(&self, voters: &mut [Voter]) {
+        let membership = self.members.membership();
+        for voter in voters.iter_mut().filter(|voter| voter.silent_ms > 0) {
+            let Some(node) = membership.get_node(&voter.id) else { continue };
+            let is_shared = {
+                let machine = self.members.shared.machine();
+                machine.state().coordinators().any(|other| other.id != voter.id && other.address == node.address)
+            };
+            if is_shared && self.spares().await.values().any(|address| *address == node.address) {
+                voter.silent_ms = u64::MAX;
+            }
+        }
     }
 
     /// Who offers itself, has no vote, and answers now as who it is.

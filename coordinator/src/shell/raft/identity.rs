@@ -14,6 +14,7 @@ use thalweg_proto::v1::RaftParties;
 use tokio::sync::watch;
 
 use super::blocking::blocking;
+use super::callers::{Caller, Callers};
 use super::codec;
 use super::types::{CoordinatorNode, LogId, Membership};
 use crate::error::CoordinatorError;
@@ -25,7 +26,7 @@ pub struct Identity {
     pub identity: Bytes,
     /// How many times this data has been opened.
     life: u64,
-    cluster: Mutex<Option<Bytes>>,
+    cluster: watch::Sender<Option<TopicId>>,
     /// Held while the cluster id is synced, so that readers of `cluster` do not wait for the disk.
     binding: Mutex<()>,
     /// The latest life of each member that has been heard from, by identity.
@@ -35,6 +36,7 @@ pub struct Identity {
     pub(crate) positions: Arc<Positions>,
     voting: Mutex<Voting>,
     is_outdated: AtomicBool,
+    pub(crate) callers: Callers,
 }
 
 /// Which candidates this node may support.
@@ -120,7 +122,9 @@ impl Identity {
         batch.put(Space::Meta, IDENTITY, identity.clone());
         batch.put(Space::Meta, LIFE, life.to_be_bytes());
         store.write(batch).and_then(|()| store.sync()).map_err(CoordinatorError::Store)?;
-        let cluster = Mutex::new(value(CLUSTER)?.map(Bytes::from));
+        let damaged = || CoordinatorError::Store(codec::invalid("the stored cluster id is damaged".to_owned()));
+        let cluster = value(CLUSTER)?.map(|bytes| cluster_id(&bytes).ok_or_else(damaged)).transpose()?;
+        let cluster = watch::Sender::new(cluster);
         let (identity, lives) = (identity.into(), Mutex::default());
         Ok(Identity {
             node_id,
@@ -133,14 +137,22 @@ impl Identity {
             failure: watch::Sender::new(None),
             positions: Arc::default(),
             voting: Mutex::new(Voting::Suspended),
-
             is_outdated: AtomicBool::new(false),
+            callers: Callers::default(),
         })
     }
 
     /// 16 bytes; `None` until the node founds a cluster or is called by one.
     pub fn cluster(&self) -> Option<Bytes> {
-        self.cluster.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.cluster_id().map(|id| Bytes::copy_from_slice(&id.0))
+    }
+
+    pub(crate) fn cluster_id(&self) -> Option<TopicId> {
+        *self.cluster.borrow()
+    }
+
+    pub(crate) fn watch_cluster(&self) -> watch::Receiver<Option<TopicId>> {
+        self.cluster.subscribe()
     }
 
     /// Belongs to the cluster from now on; durable when this returns.
@@ -166,7 +178,7 @@ impl Identity {
         batch.put(Space::Meta, CLUSTER, cluster.to_vec());
         self.store.write(batch)?;
         self.store.sync()?;
-        *self.cluster.lock().unwrap_or_else(PoisonError::into_inner) = Some(cluster.clone());
+        self.cluster.send_replace(cluster_id(cluster));
         Ok(cluster.clone())
     }
 
@@ -201,6 +213,9 @@ impl Identity {
     /// See [`Refusal`].
     pub fn admit(&self, parties: Option<&RaftParties>, sender: Option<&CoordinatorNode>) -> Result<(), Refusal> {
         let parties = parties.ok_or(Refusal::Anonymous)?;
+        if let Some(cluster) = cluster_id(&parties.cluster_id).filter(|id| Some(*id) != self.cluster_id()) {
+            self.callers.note(Caller::Cluster(cluster));
+        }
         if parties.to != self.node_id {
             return Err(Refusal::OtherNode { ours: self.node_id, asked: parties.to });
         }
@@ -288,6 +303,10 @@ impl Identity {
 /// The coordinator id that a store belongs to, if it can be read.
 pub fn stored_node_id(store: &dyn KvStore) -> Option<u64> {
     store.value(Space::Meta, NODE_ID).ok()??.try_into().ok().map(u64::from_be_bytes)
+}
+
+fn cluster_id(bytes: &[u8]) -> Option<TopicId> {
+    bytes.try_into().ok().map(TopicId)
 }
 
 const NODE_ID: &[u8] = b"node";

@@ -2,6 +2,7 @@
 
 pub mod appends;
 pub mod blocking;
+pub mod callers;
 pub mod codec;
 pub mod entry_cache;
 pub mod feed;

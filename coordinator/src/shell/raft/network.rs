@@ -30,6 +30,7 @@ use tonic::{Code, Request, Status};
 use tracing::{info, warn};
 
 use super::appends::Appends;
+use super::callers::{RECALL, Recall};
 use super::codec::{log_id_to, vote_to};
 use super::identity::Identity;
 use super::rpc_codec as raft;
@@ -107,6 +108,15 @@ impl Network {
             shared.located.insert(node.id, (node.identity.clone(), address.to_owned()));
         }
         Ok(node)
+    }
+
+    /// Sends `recall` to the node at an address, and returns whether that is a coordinator of this cluster.
+    pub(crate) async fn recall(&self, address: &str, recall: &Recall) -> bool {
+        let (Ok(channel), Ok(header)) = (self.connection(address), recall.to_string().parse()) else { return false };
+        let mut request = timed(v1::IdentifyRequest {}, self.timing.election_timeout() * 2);
+        request.metadata_mut().insert(RECALL, header);
+        let response = RaftClient::new(channel).identify(request).await;
+        response.is_ok_and(|response| response.get_ref().cluster_id == recall.cluster_id.0[..])
     }
 
     /// Whether the last request to a node failed or was refused.

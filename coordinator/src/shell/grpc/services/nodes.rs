@@ -1,7 +1,8 @@
 //! How machines become nodes: tokens are made, shown, listed and revoked.
 
+use std::collections::BTreeSet;
+
 use thalweg_model::ErrorCode;
-use thalweg_proto::v1;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::nodes_server::Nodes;
 use thalweg_proto::v1::{
@@ -9,6 +10,7 @@ use thalweg_proto::v1::{
     KafkaError, ListTokensRequest, ListTokensResponse, OfferRequest, OfferResponse, RevokeToken, RevokeTokenRequest,
     RevokeTokenResponse, TokenInfo,
 };
+use thalweg_proto::{headers, v1};
 use thalweg_security::certified::fingerprint;
 use tonic::{Request, Response, Status};
 
@@ -80,21 +82,16 @@ impl Nodes for Services {
     }
 
     async fn join(&self, request: Request<JoinClusterRequest>) -> Result<Response<JoinClusterResponse>, Status> {
+        // In plain text a token is no access control, because the caller could create one.
+        let addresses = request.metadata().get(headers::ADDRESSES).filter(|_| Caller::of(&request).is_none());
+        let addresses = addresses.and_then(|text| text.to_str().ok()).unwrap_or_default().to_owned();
         let request = request.into_inner();
         self.barrier().await?;
         let admitted = match self.checked(&request) {
-            Ok(token) => {
-                let command = AdmitNode {
-                    token_id: token.id.clone(),
-                    secret_hash: token.secret_hash().into(),
-                    broker: request.broker,
-                    coordinator: request.coordinator,
-                };
-                match self.propose(Kind::AdmitNode(command)).await?.outcome {
-                    Outcome::Admitted(admitted) => Ok(admitted),
-                    other => Err(refusal(other)),
-                }
-            }
+            Ok(token) => match self.admit(&token, &request).await? {
+                Err(_) if self.has_node_at(&addresses) => self.readmit(&request).await?,
+                admitted => admitted,
+            },
             Err(refused) => Err(refused),
         };
         Ok(Response::new(match admitted {
@@ -111,6 +108,48 @@ impl Nodes for Services {
 }
 
 impl Services {
+    async fn admit(
+        &self,
+        token: &JoinToken,
+        request: &JoinClusterRequest,
+    ) -> Result<Result<Admitted, KafkaError>, Status> {
+        let command = AdmitNode {
+            token_id: token.id.clone(),
+            secret_hash: token.secret_hash().into(),
+            broker: request.broker,
+            coordinator: request.coordinator,
+        };
+        Ok(match self.propose(Kind::AdmitNode(command)).await?.outcome {
+            Outcome::Admitted(admitted) => Ok(admitted),
+            other => Err(refusal(other)),
+        })
+    }
+
+    /// Admits a node that has lost its disk, and still has the expired token of its first start in its command.
+    async fn readmit(&self, request: &JoinClusterRequest) -> Result<Result<Admitted, KafkaError>, Status> {
+        let token = JoinToken::new(&self.cluster_id(), rand::random(), rand::random());
+        let create =
+            CreateToken { id: token.id.clone(), secret_hash: token.secret_hash().into(), ttl_ms: READMISSION_TTL_MS };
+        match self.propose(Kind::CreateToken(create)).await?.outcome {
+            Outcome::Done => {}
+            other => return Ok(Err(refusal(other))),
+        }
+        let admitted = self.admit(&token, request).await?;
+        self.propose(Kind::RevokeToken(RevokeToken { id: token.id })).await?;
+        Ok(admitted)
+    }
+
+    /// Whether a coordinator or a broker of this cluster has one of these addresses.
+    fn has_node_at(&self, addresses: &str) -> bool {
+        let addresses: BTreeSet<&str> = addresses.split(',').filter(|address| !address.is_empty()).collect();
+        let (membership, machine) = (self.members.membership(), self.shared.machine());
+        let members = membership.nodes().map(|(_, node)| node.address.clone());
+        let spares = machine.state().coordinators().map(|node| node.address.clone());
+        let endpoints = machine.state().brokers().flat_map(|(_, broker)| &broker.endpoints);
+        let brokers = endpoints.map(|endpoint| format!("{}:{}", endpoint.host, endpoint.port));
+        members.chain(spares).chain(brokers).any(|address| addresses.contains(address.as_str()))
+    }
+
     fn cluster_id(&self) -> String {
         self.shared.machine().state().cluster_id().unwrap_or_default().to_owned()
     }
@@ -147,3 +186,5 @@ impl Services {
         Ok(token)
     }
 }
+
+const READMISSION_TTL_MS: i64 = 60_000;

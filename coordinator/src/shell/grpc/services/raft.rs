@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::shell::grpc::access::require_coordinator;
 use crate::shell::membership::vote_guard::describe;
+use crate::shell::raft::callers::{Caller, RECALL, Recall};
 use crate::shell::raft::codec::{invalid, log_id_from, vote_to};
 use crate::shell::raft::identity::{Identity, Refusal};
 use crate::shell::raft::network::{HEARTBEAT, PART_BYTES, SUPERSEDED};
@@ -94,7 +95,14 @@ impl RaftService for RaftPeers {
         Ok(Response::new(v1::RaftSnapshotResponse { vote: Some(vote_to(&vote)) }))
     }
 
-    async fn identify(&self, _request: Request<v1::IdentifyRequest>) -> Result<Response<v1::IdentifyResponse>, Status> {
+    async fn identify(&self, request: Request<v1::IdentifyRequest>) -> Result<Response<v1::IdentifyResponse>, Status> {
+        let recall = request.metadata().get(RECALL).and_then(|text| text.to_str().ok()?.parse::<Recall>().ok());
+        if let Some(recall) = recall.filter(|recall| Some(recall.cluster_id) != self.me.cluster_id()) {
+            self.me.callers.note(Caller::Cluster(recall.cluster_id));
+            if recall.coordinator_id == self.me.node_id {
+                self.me.callers.recall.send_replace(Some(recall));
+            }
+        }
         let leader = self.raft.metrics().borrow_watched().current_leader.unwrap_or(0);
         Ok(Response::new(v1::IdentifyResponse {
             peers: self.peers.clone(),

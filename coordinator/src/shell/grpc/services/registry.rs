@@ -4,6 +4,7 @@ use std::pin::Pin;
 
 use futures_util::stream::{self, Stream, StreamExt};
 use thalweg_model::NodeId;
+use thalweg_proto::headers;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::registry_server::Registry;
 use thalweg_proto::v1::{
@@ -51,7 +52,14 @@ impl Registry for Services {
             Reply::BrokerHeartbeat(answer) => {
                 let is_known = answer.error.as_ref().is_none_or(|error| error.code == 0);
                 self.connections.heard(life, connection.as_ref().filter(|_| is_known));
-                Ok(Response::new(answer))
+                let mut response = Response::new(answer);
+                let membership = self.members.membership();
+                let addresses: Vec<&str> = membership.nodes().map(|(_, node)| node.address.as_str()).collect();
+                // The broker reaches a lone coordinator already, and may be unable to use its advertised address.
+                if let (true, Ok(addresses)) = (addresses.len() > 1, addresses.join(",").parse()) {
+                    response.metadata_mut().insert(headers::COORDINATORS, addresses);
+                }
+                Ok(response)
             }
             _ => Err(mismatch("BrokerHeartbeat")),
         }
@@ -115,10 +123,7 @@ impl Registry for Services {
 /// image of others, or of an older copy, would delete what is not in it.
 fn check_past(cluster: &str, applied: u64, brokers_cluster: &str, from_index: u64) -> Result<(), Status> {
     if !brokers_cluster.is_empty() && brokers_cluster != cluster {
-        return Err(Status::failed_precondition(format!(
-            "the broker belongs to cluster {brokers_cluster}, the coordinators are those of cluster {cluster}; bring the \
-             coordinators' data back, or point the broker at its own cluster"
-        )));
+        return Err(Status::failed_precondition(headers::other_cluster(brokers_cluster, cluster)));
     }
     if from_index > applied {
         return Err(Status::failed_precondition(format!(

@@ -27,7 +27,6 @@ pub enum Step {
 pub struct View<'a> {
     pub id: u64,
     pub identity: &'a Bytes,
-    pub cluster: Option<Bytes>,
     /// Raft's log is empty.
     pub is_new: bool,
     pub peers: &'a [CoordinatorPeer],
@@ -45,8 +44,8 @@ impl View<'_> {
         }
         let members = present().filter(|(_, answer)| !answer.cluster_id.is_empty());
         let members: Vec<_> = members.collect();
-        if let Some(reason) = members.iter().find_map(|(peer, answer)| self.stranger(peer, answer)) {
-            return Step::Refuse(reason);
+        if members.iter().any(|(_, answer)| answer.cluster_id != members[0].1.cluster_id) {
+            return Step::Wait("coordinator.peers names nodes of different clusters; correct the list".to_owned());
         }
         let is_lost = members.iter().any(|(_, answer)| self.is_known_with_other_data(answer));
         if is_lost && members.iter().all(|(_, answer)| answer.leader == 0) {
@@ -63,17 +62,6 @@ impl View<'_> {
             return Step::Wait("no other coordinator answers".to_owned());
         }
         self.founding(answers)
-    }
-
-    /// Why this node does not fit to the cluster that a peer is part of.
-    fn stranger(&self, peer: &CoordinatorPeer, answer: &IdentifyResponse) -> Option<String> {
-        if self.cluster.as_ref().is_some_and(|ours| *ours != answer.cluster_id) {
-            return Some(format!(
-                "this coordinator's data belongs to another cluster than {peer}; point it at its own cluster, or give it \
-                 an empty data directory and an id that is new there"
-            ));
-        }
-        None
     }
 
     fn is_known_with_other_data(&self, answer: &IdentifyResponse) -> bool {
@@ -109,6 +97,37 @@ impl View<'_> {
             _ => Step::Found,
         }
     }
+}
+
+/// Treats the nodes that are not the expected coordinators of this node's cluster as silent, and returns them.
+///
+/// A node without a cluster takes the one that most of its peers are in, preferring those that list its id. If there is no such
+/// cluster, all responses stay, and [`View::next_step`] reports what is wrong with them.
+pub fn drop_strangers(answers: &mut Answers, id: u64, cluster: Option<Bytes>) -> BTreeSet<CoordinatorPeer> {
+    let Some(cluster) = cluster.or_else(|| prevailing_cluster(answers, id)) else { return BTreeSet::new() };
+    let strangers = answers.iter_mut().filter_map(|(peer, answer)| {
+        let is_stranger = |answer: &mut IdentifyResponse| {
+            answer.id != peer.id || !(answer.cluster_id.is_empty() || answer.cluster_id == cluster)
+        };
+        answer.take_if(is_stranger).map(|_| peer.clone())
+    });
+    strangers.collect()
+}
+
+fn prevailing_cluster(answers: &Answers, id: u64) -> Option<Bytes> {
+    let mut scores: BTreeMap<&Bytes, (bool, usize)> = BTreeMap::new();
+    for (peer, answer) in answers {
+        let Some(answer) = answer.as_ref().filter(|answer| answer.id == peer.id && !answer.cluster_id.is_empty())
+        else {
+            continue;
+        };
+        let (lists_id, count) = scores.entry(&answer.cluster_id).or_default();
+        *lists_id |= answer.membership.iter().flat_map(|membership| &membership.nodes).any(|node| node.id == id);
+        *count += 1;
+    }
+    let best = scores.values().max()?;
+    let mut leading = scores.iter().filter(|(_, score)| *score == best).map(|(cluster, _)| (*cluster).clone());
+    leading.next().filter(|_| leading.next().is_none())
 }
 
 /// What the newest membership that somebody tells knows of a node.
@@ -177,8 +196,9 @@ mod tests {
 
     fn step(id: u64, cluster: Option<u64>, list: &[u64], given: Vec<(u64, Option<IdentifyResponse>)>) -> Step {
         let (peers, identity) = (peers(list), data(id));
-        let view = View { id, identity: &identity, cluster: cluster.map(data), is_new: true, peers: &peers };
-        view.next_step(&answers(given))
+        let mut answers = answers(given);
+        drop_strangers(&mut answers, id, cluster.map(data));
+        View { id, identity: &identity, is_new: true, peers: &peers }.next_step(&answers)
     }
 
     #[test]
@@ -205,15 +225,26 @@ mod tests {
     }
 
     #[test]
-    fn a_wiped_node_joins_and_one_of_another_cluster_is_told_the_way_out() {
+    fn a_wiped_node_joins_and_a_wrong_list_of_new_nodes_is_refused() {
         let wiped = step(1, None, &[1, 2, 3], vec![(2, Some(member(2, &[(1, 77), (2, 2)]))), (3, None)]);
         assert_eq!(wiped, Step::Join(vec!["h2:1".into()]));
-        let foreign = step(1, Some(8), &[1, 2], vec![(2, Some(member(2, &[(2, 2)])))]);
-        let Step::Refuse(reason) = foreign else { panic!("{foreign:?}") };
-        assert!(reason.contains("another cluster"), "{reason}");
         let mixed_up = step(1, None, &[1, 2], vec![(2, Some(fresh(1, &[1, 2])))]);
         let Step::Refuse(reason) = mixed_up else { panic!("{mixed_up:?}") };
         assert!(reason.contains("same id"), "{reason}");
+    }
+
+    #[test]
+    fn a_stranger_at_one_address_is_neither_joined_nor_a_reason_to_stop() {
+        let ours = || (2, Some(member(2, &[(1, 77), (2, 2), (3, 3)])));
+        let foreign = || (3, Some(IdentifyResponse { cluster_id: data(8), leader: 3, ..member(3, &[(3, 3)]) }));
+        let other_id = || (3, Some(member(4, &[(4, 4)])));
+        for cluster in [None, Some(9)] {
+            for stranger in [foreign(), other_id()] {
+                assert_eq!(step(1, cluster, &[1, 2, 3], vec![ours(), stranger]), Step::Join(vec!["h2:1".into()]));
+            }
+        }
+        assert!(matches!(step(1, Some(9), &[1, 2, 3], vec![(2, None), foreign()]), Step::Wait(_)));
+        assert!(matches!(step(4, None, &[2, 3], vec![ours(), foreign()]), Step::Wait(_)), "neither lists it");
     }
 
     #[test]

@@ -1,0 +1,85 @@
+//! The gRPC server: its services, layers and limits.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_node_tls::NodeTls;
+use thalweg_proto::v1::admin_server::AdminServer;
+use thalweg_proto::v1::certificates_server::CertificatesServer;
+use thalweg_proto::v1::clocks_server::ClocksServer;
+use thalweg_proto::v1::consumer_groups_server::ConsumerGroupsServer;
+use thalweg_proto::v1::group_server::GroupServer;
+use thalweg_proto::v1::nodes_server::NodesServer;
+use thalweg_proto::v1::raft_server::RaftServer;
+use thalweg_proto::v1::recovery_server::RecoveryServer;
+use thalweg_proto::v1::registry_server::RegistryServer;
+use thalweg_proto::v1::replicas_server::ReplicasServer;
+use thalweg_proto::v1::security_server::SecurityServer;
+use thalweg_proto::v1::shares_server::SharesServer;
+use thalweg_proto::v1::transactions_server::TransactionsServer;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+use tonic::transport::Server;
+use tracing::error;
+
+use super::access::Authorized;
+use super::same_cluster::SameCluster;
+use super::services::Services;
+use super::services::clocks::ClockService;
+use super::services::raft::RaftPeers;
+use super::services::recovery::RecoveryService;
+use super::{fair_stream, handshakes};
+
+pub async fn serve(
+    listener: TcpListener,
+    tls: Option<Arc<NodeTls>>,
+    services: Services,
+    peers: RaftPeers,
+    stop: CancellationToken,
+) {
+    let limit = MESSAGE_BYTES_MAX;
+    let me = Arc::clone(&peers.me);
+    let incoming = handshakes::incoming(listener, tls, Arc::clone(&me));
+    let served = Server::builder()
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        // A broker resets one stream for each client that disconnects during a request. By default, h2 closes the shared
+        // connection at 20 resets of streams not yet accepted, and at 1,024 late frames over the connection's lifetime.
+        .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
+        .http2_max_local_error_reset_streams(Some(usize::MAX))
+        // Closes connections whose peer has vanished, and withdraws their waiting requests.
+        .http2_keepalive_interval(Some(PING_INTERVAL))
+        .http2_keepalive_timeout(Some(PING_INTERVAL))
+        .layer(tower::layer::layer_fn(Authorized))
+        .layer(tower::layer::layer_fn(move |inner| SameCluster { inner, me: Arc::clone(&me) }))
+        .add_service(RaftServer::new(peers).max_decoding_message_size(RAFT_BYTES_MAX))
+        .add_service(RegistryServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(ReplicasServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(SecurityServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(SharesServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(TransactionsServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(ConsumerGroupsServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(GroupServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(CertificatesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
+        .add_service(ClocksServer::new(ClockService::new(services.clone())).max_decoding_message_size(SMALL_BYTES_MAX))
+        .add_service(NodesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
+        .add_service(RecoveryServer::new(RecoveryService::new(services.clone())).max_decoding_message_size(limit))
+        .add_service(AdminServer::new(services).max_decoding_message_size(limit))
+        .serve_with_incoming_shutdown(fair_stream::incoming(incoming, stop.clone()), stop.cancelled_owned())
+        .await;
+    if let Err(cause) = served {
+        error!(%cause, "the coordinator's gRPC server ended");
+    }
+}
+
+/// Of calls by machines that are no nodes yet.
+const SMALL_BYTES_MAX: usize = 64 << 10;
+const MESSAGE_BYTES_MAX: usize = 128 << 20;
+/// An entry may carry the largest message that was taken.
+const RAFT_BYTES_MAX: usize = MESSAGE_BYTES_MAX + (4 << 20);
+/// HTTP/2 sends one window per round trip: about 100 MB/s at 150 ms. Windows are limits, not allocations.
+const STREAM_WINDOW_BYTES: u32 = 16 << 20;
+/// h2 also derives from it how many small unread frames it tolerates: about 130,000.
+const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
+const PENDING_RESETS_MAX: usize = 100_000;
+const PING_INTERVAL: Duration = Duration::from_secs(60);
