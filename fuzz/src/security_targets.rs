@@ -59,12 +59,13 @@ pub fn access_tokens(data: &[u8]) {
     }
 }
 
-/// The input is read as a certificate, as a DER subject and as mapping rules.
+/// The input is read as a certificate, as a PEM file, as a DER subject and as mapping rules.
 pub fn principal_names(data: &[u8]) {
     if let Some(claims) = thalweg_security::subject::Claims::parse(data) {
         assert!(!claims.subject.to_string().contains('\n') && claims.after_thirds(2) >= claims.not_before);
     }
-    if let Some(name) = distinguished_name::format(data) {
+    assert!(thalweg_security::certified::Certified::from_pem(data, &[]).is_err());
+    for name in [distinguished_name::format(data), distinguished_name::subject(&data.into())].into_iter().flatten() {
         assert!(!name.contains('\0') && name.len() <= 4 * data.len());
     }
     if let Some(rules) = std::str::from_utf8(data).ok().and_then(|text| text.parse::<PrincipalRules>().ok()) {

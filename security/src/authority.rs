@@ -10,19 +10,22 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PublicKeyData, SanType, SubjectPublicKeyInfo,
 };
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{PrivatePkcs8KeyDer, ServerName};
+use rustls::pki_types::ServerName;
 
 use crate::Secret;
-use crate::certified::{Certified, Trust};
-use crate::subject::{ADMIN_NAME_RULE, Claims, Role, Subject, is_admin_name};
+use crate::certified::{Certified, Trust, chain_pem};
+use crate::chain;
+use crate::key_store::{KeyEntry, KeyError};
+use crate::pem::Contents;
+use crate::subject::{ADMIN_NAME_RULE, Claims, Role, Subject, is_admin_name, now};
 use crate::tls::{TlsError, certificates, invalid, read};
 
 /// The trusted CAs and the private key of the first one.
 pub struct Authority {
     trust: Trust,
     issuer: Issuer<'static, KeyPair>,
-    is_intermediate: bool,
+    /// The chain of the first CA, without the root.
+    intermediates_pem: String,
 }
 
 /// A new certificate and its private key.
@@ -51,7 +54,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = params.self_signed(&key).map_err(failed)?;
         let trust = Trust::of(vec![certificate.der().clone()]).expect("rcgen writes well-formed certificates");
-        Ok(Authority { trust, issuer: Issuer::new(params, key), is_intermediate: false })
+        Ok(Authority { trust, issuer: Issuer::new(params, key), intermediates_pem: String::new() })
     }
 
     /// Reads `ca.pem` and `ca.key`.
@@ -68,24 +71,28 @@ impl Authority {
         Authority::new(trust, &read(path)?).map_err(|cause| invalid(path, cause))
     }
 
+    /// If the key is that of a CA below the first one, that CA becomes the first.
+    ///
     /// # Errors
-    /// The key is unsupported or not that of the first CA, or that CA cannot issue node certificates.
+    /// The key is unsupported or of another CA, or its CA cannot issue node certificates.
     pub fn new(trust: Trust, key_pem: &[u8]) -> Result<Authority, TlsError> {
         let error = |cause: &str| TlsError(cause.to_owned());
-        let key = PrivatePkcs8KeyDer::from_pem_slice(key_pem).ok().and_then(|key| KeyPair::try_from(&key).ok());
-        let key = key.ok_or_else(|| {
-            error("expected an unencrypted PKCS#8 key (RSA, P-256, P-384 or Ed25519); convert it with openssl pkey")
+        let keys = Contents::parse(key_pem).map_err(TlsError)?.keys;
+        let entry = KeyEntry::find(&trust.possible_issuers(), &keys, now()).map_err(|cause| match cause {
+            KeyError::Mismatch => error("the key does not match the first certificate in ca.pem, or one below it"),
+            KeyError::Missing | KeyError::Unsupported(_) => error(&cause.to_string()),
         })?;
-        let (_, ca) = x509_parser::parse_x509_certificate(trust.issuer()).map_err(failed)?;
-        if *ca.public_key().subject_public_key.data != *key.der_bytes() {
-            return Err(error("the key does not match the first certificate in ca.pem"));
-        }
-        if !ca.is_ca() {
+        let key = entry.pkcs8().and_then(|key| KeyPair::try_from(&key).ok());
+        let key = key.ok_or_else(|| error("the key's format is not supported; convert it with openssl pkey"))?;
+        let ca = &entry.chain[0];
+        let trust = trust.with_issuer(ca);
+        if !ca.is_ca {
             return Err(error("the first certificate in ca.pem is not marked CA:TRUE"));
         }
-        let is_intermediate = ca.subject() != ca.issuer();
+        let intermediates = Vec::from_iter(trust.issuer_chain().into_iter().filter(|ca| !ca.is_root()));
+        let intermediates_pem = chain_pem(&chain::ders(&intermediates));
         let issuer = Issuer::from_ca_cert_der(trust.issuer(), key).map_err(failed)?;
-        let authority = Authority { trust, issuer, is_intermediate };
+        let authority = Authority { trust, issuer, intermediates_pem };
         let sample = authority.issue(&Subject::node(Some(0), None), &[], CLOCK_SKEW)?.certified()?;
         authority.trust.verify(&sample).map_err(|_| {
             error("this CA cannot issue node certificates; use one without name constraints or repeated subject fields")
@@ -143,7 +150,7 @@ impl Authority {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
         let leaf = params.signed_by(&public_key, &self.issuer).map_err(failed)?.pem();
-        Ok(if self.is_intermediate { leaf + &self.trust.issuer_only().to_pem() } else { leaf })
+        Ok(leaf + &self.intermediates_pem)
     }
 }
 

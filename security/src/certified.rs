@@ -2,11 +2,9 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::SystemTime;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -14,13 +12,16 @@ use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, RootCertStore};
 
 use crate::Secret;
-use crate::subject::Claims;
-use crate::tls::{Identity, TlsError, certificates, invalid, provider, read};
+use crate::chain::{self, Certificate};
+use crate::key_store::KeyEntry;
+use crate::pem::{self, Contents};
+use crate::subject::{Claims, now};
+use crate::tls::{Identity, TlsError, certificates, invalid, provider};
 
 /// At least one CA. The first one issues new certificates.
 #[derive(Clone, Debug)]
 pub struct Trust {
-    certificates: Vec<CertificateDer<'static>>,
+    certificates: Vec<Certificate>,
     roots: Arc<RootCertStore>,
 }
 
@@ -43,11 +44,45 @@ impl Trust {
     pub fn of(certificates: Vec<CertificateDer<'static>>) -> Option<Trust> {
         let mut roots = RootCertStore::empty();
         let (added, malformed) = roots.add_parsable_certificates(certificates.iter().cloned());
+        let certificates = certificates.into_iter().map(Certificate::parse).collect::<Option<_>>()?;
         (added > 0 && malformed == 0).then(|| Trust { certificates, roots: Arc::new(roots) })
     }
 
     pub fn issuer(&self) -> &CertificateDer<'static> {
-        &self.certificates[0]
+        &self.certificates[0].der
+    }
+
+    /// When the issuing CA expires, or before it a CA above it.
+    pub fn expires_at(&self) -> SystemTime {
+        chain::expiries(&self.issuer_chain())[0]
+    }
+
+    /// Until when other nodes accept `certified`. They ignore the dates of the CAs that they trust.
+    pub fn accepts_until(&self, certified: &Certified) -> SystemTime {
+        let mut chain = Certificate::parse_all(&certified.key.cert);
+        let is_trusted = |one: &Certificate| self.certificates.iter().any(|ca| ca.has_same_holder(one));
+        chain.truncate(chain.iter().position(is_trusted).unwrap_or(chain.len()));
+        chain::expiries(&chain).first().copied().unwrap_or(certified.claims.not_after)
+    }
+
+    /// The issuing CA and the CAs above it.
+    pub(crate) fn issuer_chain(&self) -> Vec<Certificate> {
+        let (first, now) = (&self.certificates[0], now());
+        let renewals = self.certificates.iter().rev().filter(|ca| ca.has_same_holder(first));
+        renewals.max_by_key(|ca| ca.rank(now)).unwrap_or(first).chain(&self.certificates, now)
+    }
+
+    /// The CAs that may issue: the first one, and those below it, because a company's chain often starts with its root.
+    pub(crate) fn possible_issuers(&self) -> Vec<Certificate> {
+        let (first, now) = (&self.certificates[0], now());
+        let is_below =
+            |ca: &&Certificate| ca.chain(&self.certificates, now).iter().any(|one| one.has_same_holder(first));
+        self.certificates.iter().filter(is_below).cloned().collect()
+    }
+
+    pub(crate) fn with_issuer(mut self, issuer: &Certificate) -> Trust {
+        self.certificates.sort_by_key(|ca| ca.der != issuer.der);
+        self
     }
 
     /// Trusts only the first CA.
@@ -58,7 +93,7 @@ impl Trust {
 
     /// Only the certificates, whatever else their file held.
     pub fn to_pem(&self) -> String {
-        chain_pem(&self.certificates)
+        chain_pem(&chain::ders(&self.certificates))
     }
 
     /// Also admits clients without a certificate.
@@ -108,8 +143,7 @@ impl Certified {
     /// # Errors
     /// As [`Certified::from_pem`], or a file is unreadable.
     pub fn load(files: &Identity) -> Result<Certified, TlsError> {
-        Certified::from_pem(&read(&files.certificate)?, &read(&files.key)?)
-            .map_err(|cause| invalid(&files.certificate, cause))
+        Certified::of(&files.entry()?).map_err(|cause| invalid(&files.certificate, cause))
     }
 
     /// Checks neither the dates nor the issuer.
@@ -117,22 +151,36 @@ impl Certified {
     /// # Errors
     /// Either is malformed, or they do not match.
     pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Certified, TlsError> {
-        let error = |cause: &str| TlsError(cause.to_owned());
-        let chain: Vec<_> = CertificateDer::pem_slice_iter(chain).collect::<Result<_, _>>().unwrap_or_default();
-        let claims = chain.first().and_then(|leaf| Claims::parse(leaf));
-        let claims = claims.ok_or_else(|| error("no well-formed PEM certificate"))?;
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| error("no unencrypted PEM private key for it"))?;
-        let label = match key {
+        let certificates = Contents::parse(chain).map_err(TlsError)?.certificates;
+        if certificates.is_empty() {
+            return Err(TlsError("no well-formed PEM certificate".to_owned()));
+        }
+        let entry = KeyEntry::find(&certificates, &Contents::parse(key).map_err(TlsError)?.keys, now());
+        Certified::of(&entry.map_err(|cause| TlsError(cause.to_string()))?)
+    }
+
+    fn of(entry: &KeyEntry) -> Result<Certified, TlsError> {
+        let claims = Claims::parse(&entry.chain[0].der);
+        let claims = claims.ok_or_else(|| TlsError("the certificate's alternative names are malformed".to_owned()))?;
+        let label = match entry.key {
             PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
             PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
             _ => "PRIVATE KEY",
         };
-        let key_pem = Secret::new(pem(label, key.secret_der()));
-        let key = CertifiedKey::from_der(chain, key, &provider()).map_err(|cause| match cause {
-            rustls::Error::InconsistentKeys(_) => error("the key does not match the certificate"),
-            _ => error("expected X.509 version 3 with RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519"),
-        })?;
-        Ok(Certified { claims, key, key_pem })
+        let key_pem = Secret::new(pem::encode(label, entry.key.secret_der()));
+        Ok(Certified { claims, key: entry.certified_key(), key_pem })
+    }
+
+    /// With the intermediate CAs that `trust` has now, which may have been added or renewed since the certificate was issued.
+    #[must_use]
+    pub fn with_issuers(mut self, trust: &Trust) -> Certified {
+        let own = Certificate::parse_all(&self.key.cert);
+        if let Some(leaf) = own.first() {
+            let intermediates = trust.certificates.iter().filter(|ca| !ca.is_root());
+            let pool: Vec<Certificate> = intermediates.chain(&own[1..]).cloned().collect();
+            self.key.cert = chain::ders(&leaf.chain(&pool, now()));
+        }
+        self
     }
 
     /// The chain and the key in one text.
@@ -146,11 +194,6 @@ pub fn fingerprint(certificate: &CertificateDer<'_>) -> [u8; 32] {
     ring::digest::digest(&ring::digest::SHA256, certificate).as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
-fn chain_pem(chain: &[CertificateDer<'_>]) -> String {
-    chain.iter().map(|certificate| pem("CERTIFICATE", certificate)).collect()
-}
-
-fn pem(label: &str, der: &[u8]) -> String {
-    let lines: Vec<String> = der.chunks(48).map(|line| STANDARD.encode(line)).collect();
-    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
+pub(crate) fn chain_pem(chain: &[CertificateDer<'_>]) -> String {
+    chain.iter().map(|certificate| pem::encode("CERTIFICATE", certificate)).collect()
 }

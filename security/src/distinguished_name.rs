@@ -2,9 +2,14 @@
 
 use rustls::pki_types::CertificateDer;
 
-/// The subject, such as `CN=orders,O=Example`; `None` if it is empty or malformed.
+use crate::der::{CertificateParts, OBJECT_IDENTIFIER, SEQUENCE, SET, take};
+
+/// The subject, such as `CN=orders,O=Example`; `None` if it is malformed. It is empty if the certificate has only alternative names.
 pub fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
-    format(webpki::EndEntityCert::try_from(certificate).ok()?.subject())
+    match CertificateParts::of(certificate)?.subject {
+        [] => Some(String::new()),
+        names => format(names),
+    }
 }
 
 /// Formats the contents of a DER `RDNSequence`; `None` if they are empty or malformed.
@@ -33,18 +38,6 @@ fn attribute(set: &mut &[u8]) -> Option<String> {
         None => encoded.iter().fold("#".to_owned(), |hex, byte| hex + &format!("{byte:02x}")),
     };
     Some(format!("{}={value}", keyword.unwrap_or(&oid)))
-}
-
-/// Takes one element off the front, and returns its tag and contents.
-fn take<'a>(der: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
-    let (tag, length, rest) = match *der {
-        [tag, length @ 0..=0x7f, rest @ ..] | [tag, 0x81, length, rest @ ..] => (*tag, u16::from(*length), rest),
-        [tag, 0x82, high, low, rest @ ..] => (*tag, u16::from_be_bytes([*high, *low]), rest),
-        _ => return None,
-    };
-    let (contents, rest) = rest.split_at_checked(usize::from(length))?;
-    *der = rest;
-    Some((tag, contents))
 }
 
 fn dotted(oid: &[u8]) -> Option<String> {
@@ -84,14 +77,11 @@ fn escape(text: &str) -> String {
     escaped
 }
 
-const OBJECT_IDENTIFIER: u8 = 0x06;
 const UTF8_STRING: u8 = 0x0c;
 const PRINTABLE_STRING: u8 = 0x13;
 const TELETEX_STRING: u8 = 0x14;
 const IA5_STRING: u8 = 0x16;
 const BMP_STRING: u8 = 0x1e;
-const SEQUENCE: u8 = 0x30;
-const SET: u8 = 0x31;
 /// RFC 2253 section 2.3.
 const KEYWORDS: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),

@@ -1,9 +1,15 @@
 //! TLS settings, SASL exchanges and principal names, shared by the broker and the client. Only `oauth` opens connections.
 
+mod algorithms;
 pub mod authority;
 pub mod certified;
+mod chain;
+mod client_verifier;
+mod der;
 pub mod distinguished_name;
+mod key_store;
 pub mod oauth;
+mod pem;
 pub mod principal_rules;
 pub mod sasl;
 pub mod scram;

@@ -21,7 +21,8 @@ enum Piece {
 }
 
 impl PrincipalRules {
-    /// `None` if no rule matches the whole subject, or the name would be empty.
+    /// `None` if no rule matches the whole subject, or a rule leaves nothing of it. As in Kafka, an empty subject
+    /// may be an empty name.
     pub fn user(&self, subject: &str) -> Option<String> {
         let apply = |rule: &Rule| match rule {
             Rule::Default => Some(subject.to_owned()),
@@ -29,7 +30,7 @@ impl PrincipalRules {
                 Some(convert_case(&expand(replacement, &pattern.captures(subject)?)))
             }
         };
-        self.0.iter().find_map(apply).filter(|user| !user.is_empty())
+        self.0.iter().find_map(apply).filter(|user| !user.is_empty() || subject.is_empty())
     }
 }
 

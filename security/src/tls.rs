@@ -3,16 +3,23 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
+use rustls::pki_types::CertificateDer;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
 
-/// A certificate chain, leaf first, and its unencrypted private key. Both may be in one file.
+use crate::algorithms;
+use crate::chain::{self, Certificate};
+use crate::client_verifier::ClientVerifier;
+use crate::key_store::{KeyEntry, KeyError};
+use crate::pem::Contents;
+use crate::subject::now;
+
+/// A certificate with its issuers, in any order, and its unencrypted private key. Both may be in one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub certificate: PathBuf,
@@ -28,6 +35,29 @@ pub struct ServerFiles {
     pub requires_client_certificate: bool,
 }
 
+/// The settings of a TLS listener, and the dates of the certificates in them.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Served {
+    pub config: Arc<ServerConfig>,
+    /// Of the listener's own certificate.
+    pub expires_at: SystemTime,
+    /// Of the first to expire among that certificate and the issuers that are served with it.
+    pub chain_expires_at: SystemTime,
+    /// Invariant: ascending.
+    client_ca_expiries: Vec<SystemTime>,
+}
+
+/// What a node does with a certificate file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FileStatus {
+    /// It uses certificates that it loaded from the file, whatever the file holds now.
+    InUse { file: PathBuf, expires_at: SystemTime },
+    /// It cannot load the present contents.
+    Rejected { file: PathBuf },
+}
+
 /// Why the files cannot be used; the operator's fault.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{0}")]
@@ -37,23 +67,52 @@ impl ServerFiles {
     /// # Errors
     /// A file is missing or not PEM, the key does not match, or the certificate is not valid now.
     pub fn load(&self) -> Result<Arc<ServerConfig>, TlsError> {
+        Ok(self.load_served()?.config)
+    }
+
+    /// # Errors
+    /// As [`ServerFiles::load`].
+    pub fn load_served(&self) -> Result<Served, TlsError> {
+        let mut client_ca_expiries = Vec::new();
         let verifier = match &self.client_ca {
             None => WebPkiClientVerifier::no_client_auth(),
             Some(path) => {
-                let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(path)?), provider());
-                let builder = if self.requires_client_certificate { builder } else { builder.allow_unauthenticated() };
-                builder.build().map_err(|error| invalid(path, error))?
+                let trusted = parsed_certificates(path)?;
+                let roots = root_store(path, &trusted)?;
+                client_ca_expiries = chain::expiries(&trusted);
+                Arc::new(ClientVerifier::new(trusted, roots, self.requires_client_certificate))
             }
         };
+        let entry = self.identity.load()?;
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .expect("ring supports the default versions")
             .with_client_cert_verifier(verifier)
-            .with_cert_resolver(self.identity.load()?);
+            .with_cert_resolver(resolver(&entry));
         // A resumed session would skip the check of a client certificate that has expired since.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
-        Ok(Arc::new(config))
+        Ok(Served {
+            config: Arc::new(config),
+            expires_at: entry.chain[0].not_after,
+            chain_expires_at: chain::expiries(&entry.chain)[0],
+            client_ca_expiries,
+        })
+    }
+
+    /// Loads the successor of `previous`.
+    ///
+    /// # Errors
+    /// As [`ServerFiles::load`], or an expired chain would replace a valid one.
+    pub fn reload(&self, previous: &Served) -> Result<Served, TlsError> {
+        let served = self.load_served()?;
+        if (served.chain_expires_at..previous.chain_expires_at).contains(&now()) {
+            return Err(invalid(
+                &self.identity.certificate,
+                "a CA in the certificate's chain has expired; replace or remove it",
+            ));
+        }
+        Ok(served)
     }
 
     /// Changes when the contents of any file change.
@@ -69,6 +128,15 @@ impl ServerFiles {
     }
 }
 
+impl Served {
+    /// The next expiry among the clients' CAs, or the last one if all have expired. Trust stores collect expired CAs, and those
+    /// do no harm.
+    pub fn client_ca_expires_at(&self, now: SystemTime) -> Option<SystemTime> {
+        let expiries = &self.client_ca_expiries;
+        expiries.iter().find(|expiry| **expiry > now).or(expiries.last()).copied()
+    }
+}
+
 /// Verifies servers against `ca`, or without it against the system's CAs.
 ///
 /// # Errors
@@ -79,52 +147,45 @@ pub fn client_config(ca: Option<&Path>, identity: Option<&Identity>) -> Result<A
         .expect("ring supports the default versions")
         .with_root_certificates(ca.map_or_else(system_roots, roots)?);
     Ok(Arc::new(match identity {
-        Some(identity) => builder.with_client_cert_resolver(identity.load()?),
+        Some(identity) => builder.with_client_cert_resolver(resolver(&identity.load()?)),
         None => builder.with_no_client_auth(),
     }))
 }
 
 impl Identity {
-    fn load(&self) -> Result<Arc<SingleCertAndKey>, TlsError> {
-        let chain = certificates(&self.certificate)?;
-        check_dates(&chain[0]).map_err(|cause| invalid(&self.certificate, cause))?;
-        let key = PrivateKeyDer::from_pem_slice(&read(&self.key)?).map_err(|_| {
-            invalid(
-                &self.key,
-                "no unencrypted PEM private key in it; name the key file, or decrypt it with openssl pkey",
-            )
-        })?;
-        match CertifiedKey::from_der(chain, key, &provider()) {
-            Ok(certified) => Ok(Arc::new(certified.into())),
-            Err(rustls::Error::InconsistentKeys(_)) => Err(invalid(
-                &self.key,
-                format!("the key does not match the first certificate in {}", self.certificate.display()),
-            )),
-            Err(_) => Err(invalid(&self.key, "unsupported key; use RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519")),
+    /// Also checks the dates of the key's certificate.
+    fn load(&self) -> Result<KeyEntry, TlsError> {
+        let (entry, now) = (self.entry()?, now());
+        if now > entry.chain[0].not_after {
+            return Err(invalid(&self.certificate, "the certificate has expired; renew it"));
         }
+        if now < entry.chain[0].not_before {
+            return Err(invalid(&self.certificate, "the certificate is not valid yet; check this machine's clock"));
+        }
+        Ok(entry)
+    }
+
+    pub(crate) fn entry(&self) -> Result<KeyEntry, TlsError> {
+        let certificates = parsed_certificates(&self.certificate)?;
+        KeyEntry::find(&certificates, &contents(&self.key)?.keys, now()).map_err(|cause| match cause {
+            KeyError::Mismatch => invalid(&self.key, format!("{cause} in {}", self.certificate.display())),
+            KeyError::Missing | KeyError::Unsupported(_) => invalid(&self.key, cause),
+        })
     }
 }
 
-/// The verifier checks the dates before it looks for an issuer, so it needs no CA for this.
-fn check_dates(certificate: &CertificateDer<'_>) -> Result<(), &'static str> {
-    let parsed = ParsedCertificate::try_from(certificate)
-        .map_err(|_| "not a valid X.509 version 3 certificate; issue it with an extension such as subjectAltName")?;
-    let no_roots = RootCertStore::empty();
-    match rustls::client::verify_server_cert_signed_by_trust_anchor(&parsed, &no_roots, &[], UnixTime::now(), &[]) {
-        Err(rustls::Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. })) => {
-            Err("the certificate has expired; renew it")
-        }
-        Err(rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })) => {
-            Err("the certificate is not valid yet; check this machine's clock")
-        }
-        _ => Ok(()),
-    }
+fn resolver(entry: &KeyEntry) -> Arc<SingleCertAndKey> {
+    Arc::new(entry.certified_key().into())
 }
 
 fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
+    root_store(path, &parsed_certificates(path)?)
+}
+
+fn root_store(path: &Path, certificates: &[Certificate]) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
-    for certificate in certificates(path)? {
-        roots.add(certificate).map_err(|_| invalid(path, "a CA certificate in it is malformed"))?;
+    for certificate in certificates {
+        roots.add(certificate.der.clone()).map_err(|_| invalid(path, "a CA certificate in it is malformed"))?;
     }
     Ok(roots)
 }
@@ -141,13 +202,19 @@ fn system_roots() -> Result<RootCertStore, TlsError> {
 
 /// At least one.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    match CertificateDer::pem_slice_iter(&read(path)?).collect::<Result<Vec<_>, _>>() {
-        Ok(found) if found.is_empty() => {
-            Err(invalid(path, "no PEM certificate in it; convert a JKS, PKCS#12 or DER file to PEM"))
-        }
-        Ok(found) => Ok(found),
-        Err(_) => Err(invalid(path, "a PEM section is truncated or malformed")),
+    Ok(chain::ders(&parsed_certificates(path)?))
+}
+
+fn parsed_certificates(path: &Path) -> Result<Vec<Certificate>, TlsError> {
+    let found = contents(path)?.certificates;
+    if found.is_empty() {
+        return Err(invalid(path, "no PEM certificate in it; convert a JKS, PKCS#12 or DER file to PEM"));
     }
+    Ok(found)
+}
+
+fn contents(path: &Path) -> Result<Contents, TlsError> {
+    Contents::parse(&read(path)?).map_err(|cause| invalid(path, cause))
 }
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
@@ -158,18 +225,23 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
         return Err(invalid(path, "expected a regular file of at most 4 MiB"));
     }
-    let bytes = fs::read(path).map_err(|error| invalid(path, error))?;
-    Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())
+    fs::read(path).map_err(|error| invalid(path, error))
 }
 
 /// The cryptography of every TLS connection.
-#[allow(deprecated, reason = "ring has no post-quantum key exchange, but tonic links it and it is quick to build")]
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(CryptoProvider { signature_verification_algorithms: algorithms::supported(), ..ring_provider() })
+}
+
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but tonic links it and it is quick to build")]
+pub(crate) fn ring_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }
 
 pub(crate) fn invalid(path: &Path, cause: impl std::fmt::Display) -> TlsError {
     TlsError(format!("{}: {cause}", path.display()))
 }
 
+/// How long changed files must stay the same before they are loaded. A writer may be between two certificates of a chain.
+pub const SETTLE_TIME: std::time::Duration = std::time::Duration::from_millis(200);
 const FILE_BYTES_MAX: u64 = 4 << 20;

@@ -139,9 +139,7 @@ impl<'a> Login<'a> {
             self.socket.encrypt(tls);
             if let Some(certificate) = certificate {
                 let subject = distinguished_name::subject(&certificate);
-                self.map_subject(
-                    subject.ok_or(LoginError::Refused("the certificate's subject is empty or malformed"))?,
-                )?;
+                self.map_subject(subject.ok_or(LoginError::Refused("the certificate's subject is malformed"))?)?;
             }
         }
         if has_sasl {

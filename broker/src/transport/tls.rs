@@ -193,7 +193,10 @@ impl State {
             // Frees the allocation.
             self.ciphertext = Bytes::new();
         }
-        self.connection.process_new_packets().map(drop).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
+        self.connection.process_new_packets().map(drop).map_err(|error| match error {
+            rustls::Error::NoCertificatesPresented => io::Error::new(ErrorKind::InvalidData, NO_CERTIFICATE),
+            other => io::Error::new(ErrorKind::InvalidData, other),
+        })
     }
 
     fn try_flush(&mut self, tcp: &TcpStream) -> io::Result<()> {
@@ -237,6 +240,8 @@ impl Write for NonBlocking<'_> {
     }
 }
 
+const NO_CERTIFICATE: &str = "peer sent no certificates; a client also withholds one from another CA, or one that uses Ed448, DSA, an \
+    RSASSA-PSS key, SHA-1 or a curve other than P-256, P-384 and P-521";
 const HANDSHAKE_RECORD: u8 = 0x16;
 const HANDSHAKE_READ_BYTES: usize = 4 << 10;
 /// Added to each read, because the last wanted byte cannot be decrypted before its whole record has arrived.

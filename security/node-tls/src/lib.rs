@@ -7,6 +7,7 @@ mod verifier;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
@@ -28,6 +29,7 @@ pub struct NodeTls {
     mode: Mode,
     lifetime: Duration,
     keys: RwLock<Arc<Keys>>,
+    rejected: RwLock<Option<PathBuf>>,
     /// By role: holders that enrolled up to this Unix time in milliseconds have lost it.
     revocations: watch::Sender<BTreeMap<String, i64>>,
 }
@@ -54,7 +56,8 @@ pub struct Keys {
 impl NodeTls {
     /// `lifetime` is that of the certificates that this node issues.
     pub fn new(mode: Mode, lifetime: Duration, keys: Keys) -> Arc<NodeTls> {
-        Arc::new(NodeTls { mode, lifetime, keys: RwLock::new(Arc::new(keys)), revocations: watch::Sender::default() })
+        let keys = RwLock::new(Arc::new(keys));
+        Arc::new(NodeTls { mode, lifetime, keys, rejected: RwLock::default(), revocations: watch::Sender::default() })
     }
 
     /// For a process that only dials.
@@ -70,8 +73,19 @@ impl NodeTls {
         self.lifetime
     }
 
+    /// Until when other nodes accept the certificate in use.
     pub fn expires_at(&self) -> SystemTime {
-        self.keys().certified.claims.not_after
+        let keys = self.keys();
+        keys.trust.accepts_until(&keys.certified)
+    }
+
+    /// The file or directory whose present contents the last reload could not use.
+    pub fn rejected(&self) -> Option<PathBuf> {
+        self.rejected.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub fn set_rejected(&self, path: Option<PathBuf>) {
+        *self.rejected.write().unwrap_or_else(PoisonError::into_inner) = path;
     }
 
     pub fn keys(&self) -> Arc<Keys> {
@@ -136,7 +150,9 @@ impl fmt::Debug for NodeTls {
 }
 
 impl Keys {
+    /// Completes the chain of `certified` from `trust`.
     pub fn new(trust: Trust, certified: Certified, authority: Option<Arc<Authority>>) -> Keys {
+        let certified = certified.with_issuers(&trust);
         let mut presented = certified.key.clone();
         // A joining node knows only the CA's fingerprint.
         if !presented.cert.contains(trust.issuer()) {

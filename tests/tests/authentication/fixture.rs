@@ -56,7 +56,7 @@ impl Files {
         command.output().expect("the openssl command is installed")
     }
 
-    fn openssl(&self, line: &str) {
+    pub fn openssl(&self, line: &str) {
         let output = self.try_openssl(line);
         assert!(output.status.success(), "{line}: {output:?}");
     }

@@ -106,6 +106,7 @@ impl Files {
             "node authentication needs the cluster's CA; set node.tls.dir to its directory, or node.authentication=off",
         )?;
         let authority = self.authority(&trust, warns)?;
+        let trust = authority.as_ref().map_or(trust, |authority| authority.trust().clone());
         let given = self.given()?;
         let prefers_given = given.as_ref().zip(current.as_ref()).is_some_and(|(a, b)| replaces(&a.claims, &b.claims));
         let candidates = if prefers_given { [given, current] } else { [current, given] };
@@ -131,6 +132,13 @@ impl Files {
             }
         }
         Ok(Keys::new(trust, certified, authority.map(Arc::new)))
+    }
+
+    /// `node.pem`, if it should have replaced the certificate `in_use` and was not valid.
+    pub(super) fn unused_given(&self, in_use: &Certified) -> Option<PathBuf> {
+        let given = self.given().ok()??;
+        let is_unused = replaces(&given.claims, &in_use.claims) && given.key.cert.first() != in_use.key.cert.first();
+        is_unused.then(|| self.provided.join("node.pem"))
     }
 
     pub(super) fn remedy(&self, wanted: &Wanted) -> String {

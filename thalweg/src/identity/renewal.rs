@@ -13,6 +13,7 @@ use thalweg_proto::v1::certificates_client::CertificatesClient;
 use thalweg_proto::v1::{CertificateRequest, FetchCaKeyRequest};
 use thalweg_security::authority::{Authority, CA_KEY, NewKey};
 use thalweg_security::subject::now;
+use thalweg_security::tls::SETTLE_TIME;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 use tracing::{debug, error, info};
@@ -44,6 +45,12 @@ impl Renewal {
         let mut refreshed_at: Option<Instant> = None;
         loop {
             let new_digest = this.on_disk(|this| Ok(this.files.digest())).await.unwrap_or(digest);
+            if new_digest != digest {
+                sleep(SETTLE_TIME).await;
+                if this.on_disk(|this| Ok(this.files.digest())).await.ok() != Some(new_digest) {
+                    continue;
+                }
+            }
             let has_changed = std::mem::replace(&mut digest, new_digest) != new_digest;
             if has_changed {
                 (failures, key_failures) = Default::default();
@@ -70,7 +77,12 @@ impl Renewal {
     /// Whether the certificate is up to date now. Files that do not load leave the previous ones in use.
     async fn refresh(self: &Arc<Self>, has_changed: bool) -> Result<bool> {
         let reload = move |this: &Renewal| {
-            this.install(this.files.load(&this.wanted, Some(this.tls.keys().certified.clone()), has_changed)?)
+            let loaded = this.files.load(&this.wanted, Some(this.tls.keys().certified.clone()), has_changed);
+            this.tls.set_rejected(match &loaded {
+                Ok(keys) => this.files.unused_given(&keys.certified),
+                Err(_) => Some(this.files.provided.clone()),
+            });
+            this.install(loaded?)
         };
         let reloaded = self.on_disk(reload).await;
         if has_changed && reloaded.is_ok() {
@@ -116,7 +128,7 @@ impl Renewal {
     /// The keys are used even if they cannot be stored; the next refresh stores them.
     fn install(&self, keys: Keys) -> Result<()> {
         let certified = keys.certified.clone();
-        if certified.key.cert != self.tls.keys().certified.key.cert {
+        if certified.key.cert.first() != self.tls.keys().certified.key.cert.first() {
             info!(target: "audit", event = "certificate_renewed", principal = %certified.claims.subject);
         }
         self.tls.replace(keys);

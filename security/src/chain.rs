@@ -1,0 +1,124 @@
+//! Finds the chain of a certificate among others, in any order. Nothing here verifies a signature or grants trust.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rustls::pki_types::CertificateDer;
+use x509_parser::extensions::ParsedExtension;
+use x509_parser::time::ASN1Time;
+use x509_parser::x509::X509Name;
+
+use crate::der::{self, CertificateParts};
+use crate::distinguished_name;
+
+/// An X.509 certificate of any version.
+#[derive(Clone, Debug)]
+pub(crate) struct Certificate {
+    pub der: CertificateDer<'static>,
+    /// SubjectPublicKeyInfo, DER.
+    pub public_key: Vec<u8>,
+    pub not_before: SystemTime,
+    pub not_after: SystemTime,
+    pub is_ca: bool,
+    /// In lower case and independent of the string type, as Java and OpenSSL compare names.
+    subject: String,
+    issuer: String,
+    key_id: Option<Vec<u8>>,
+    issuer_key_id: Option<Vec<u8>>,
+}
+
+impl Certificate {
+    /// `None` if it is malformed.
+    pub fn parse(der: CertificateDer<'static>) -> Option<Certificate> {
+        CertificateParts::of(&der)?;
+        let (_, parsed) = x509_parser::parse_x509_certificate(&der).ok()?;
+        let time = |time: ASN1Time| UNIX_EPOCH + Duration::from_secs(time.timestamp().max(0).unsigned_abs());
+        let name = |name: &X509Name<'_>| {
+            let contents = der::take_tagged(&mut name.as_raw(), der::SEQUENCE);
+            contents.and_then(distinguished_name::format).unwrap_or_default().to_lowercase()
+        };
+        let (mut key_id, mut issuer_key_id) = (None, None);
+        for extension in parsed.extensions() {
+            match extension.parsed_extension() {
+                ParsedExtension::SubjectKeyIdentifier(id) => key_id = Some(id.0.to_vec()),
+                ParsedExtension::AuthorityKeyIdentifier(issuer) => {
+                    issuer_key_id = issuer.key_identifier.as_ref().map(|id| id.0.to_vec());
+                }
+                _ => {}
+            }
+        }
+        Some(Certificate {
+            der: der.clone(),
+            public_key: parsed.public_key().raw.to_vec(),
+            not_before: time(parsed.validity().not_before),
+            not_after: time(parsed.validity().not_after),
+            is_ca: parsed.is_ca(),
+            subject: name(parsed.subject()),
+            issuer: name(parsed.issuer()),
+            key_id,
+            issuer_key_id,
+        })
+    }
+
+    /// Leaves out the malformed ones.
+    pub fn parse_all(ders: &[CertificateDer<'_>]) -> Vec<Certificate> {
+        ders.iter().filter_map(|der| Certificate::parse(der.clone().into_owned())).collect()
+    }
+
+    /// This certificate and all its issuers in `pool`, each after a certificate that it issued. Of a CA that was renewed with the
+    /// same key, the chain has only the best certificate.
+    pub fn chain(&self, pool: &[Certificate], now: SystemTime) -> Vec<Certificate> {
+        let (mut chain, mut pending) = (Vec::<Certificate>::new(), vec![self]);
+        while let Some(next) = pending.pop().filter(|_| chain.len() < CHAIN_LENGTH_MAX) {
+            if chain.iter().any(|known| known.is_renewal_of(next)) {
+                continue;
+            }
+            chain.push(next.clone());
+            let mut issuers: Vec<&Certificate> =
+                pool.iter().rev().filter(|ca| next.names_as_issuer(ca) && ca.public_key != next.public_key).collect();
+            // The last one is taken first.
+            issuers.sort_by_key(|ca| ca.rank(now));
+            pending.extend(issuers);
+        }
+        chain
+    }
+
+    /// The greater of two certificates for one key is the one to use.
+    pub fn rank(&self, now: SystemTime) -> (bool, SystemTime) {
+        ((self.not_before..=self.not_after).contains(&now), self.not_after)
+    }
+
+    pub fn names_as_issuer(&self, ca: &Certificate) -> bool {
+        self.issuer == ca.subject && self.issuer_key_id.as_ref().zip(ca.key_id.as_ref()).is_none_or(|(a, b)| a == b)
+    }
+
+    pub fn is_root(&self) -> bool {
+        self.names_as_issuer(self)
+    }
+
+    pub fn has_same_holder(&self, other: &Certificate) -> bool {
+        self.subject == other.subject && self.public_key == other.public_key
+    }
+
+    fn is_renewal_of(&self, other: &Certificate) -> bool {
+        self.has_same_holder(other) && self.issuer == other.issuer && self.issuer_key_id == other.issuer_key_id
+    }
+}
+
+/// One expiry for each holder, in ascending order. A CA with several certificates lasts as long as its latest.
+pub(crate) fn expiries(certificates: &[Certificate]) -> Vec<SystemTime> {
+    let mut latest = std::collections::BTreeMap::new();
+    for one in certificates {
+        let known = latest.entry((&one.subject, &one.public_key)).or_insert(one.not_after);
+        *known = one.not_after.max(*known);
+    }
+    let mut expiries: Vec<SystemTime> = latest.into_values().collect();
+    expiries.sort();
+    expiries
+}
+
+pub(crate) fn ders(certificates: &[Certificate]) -> Vec<CertificateDer<'static>> {
+    certificates.iter().map(|certificate| certificate.der.clone()).collect()
+}
+
+/// Bounds the work for a file with thousands of certificates. Clients accept about ten.
+const CHAIN_LENGTH_MAX: usize = 32;
