@@ -42,6 +42,33 @@ tests:
         eval_time: 64m
         exp_samples: [{labels: "{}", value: 1}]
       - {expr: 'ALERTS{alertname="ThalwegQueueLosesRecords"}', eval_time: 66m, exp_samples: []}
+  - name: a certificate warns 14 days ahead, is critical on its last day, and clears when it is replaced
+    interval: 1m
+    input_series:
+      - {series: thalweg_certificate_remaining_seconds, values: 1300000x19 1200000x19 80000 -60 7776000}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname=~"ThalwegCertificate.*"})', eval_time: 19m, exp_samples: []}
+      - expr: count by (severity) (ALERTS{alertname=~"ThalwegCertificate.*", alertstate="firing"})
+        eval_time: 39m
+        exp_samples: [{labels: '{severity="warning"}', value: 1}]
+      - expr: count(ALERTS{alertname="ThalwegCertificateExpiresToday", alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: "{}", value: 1}]
+      - expr: count(ALERTS{alertname="ThalwegCertificateExpiresToday", alertstate="firing"})
+        eval_time: 41m
+        exp_samples: [{labels: "{}", value: 1}]
+      - {expr: 'count(ALERTS{alertname=~"ThalwegCertificate.*"})', eval_time: 42m, exp_samples: []}
+  - name: a rejected certificate file is reported only if it stays
+    interval: 1m
+    input_series:
+      - {series: thalweg_certificate_files_rejected, values: 1 0 1x6}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ThalwegCertificateFileRejected", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="ThalwegCertificateFileRejected", alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{labels: "{}", value: 1}]
   - name: a silent voter is reported
     interval: 1m
     input_series:

@@ -154,6 +154,30 @@ groups:
         for: 30m
         labels:
           severity: warning
+      - alert: ThalwegCertificateExpiresSoon
+        annotations:
+          remedy: thalweg doctor names the file; replace it, without a restart
+          summary: a certificate that {{ $labels.instance }} uses expires within 14 days
+        expr: thalweg_certificate_remaining_seconds < 14 * 86400
+        for: 10m
+        labels:
+          severity: warning
+      - alert: ThalwegCertificateExpiresToday
+        annotations:
+          remedy: thalweg doctor names the file; replace it, without a restart
+          summary: a certificate that {{ $labels.instance }} uses expires within a day, or has expired
+        expr: thalweg_certificate_remaining_seconds < 86400
+        for: 0m
+        labels:
+          severity: critical
+      - alert: ThalwegCertificateFileRejected
+        annotations:
+          remedy: the node's log has the cause; correct the file before the node restarts
+          summary: "{{ $labels.instance }} cannot load a certificate file and keeps using the previous one"
+        expr: thalweg_certificate_files_rejected > 0
+        for: 5m
+        labels:
+          severity: warning
       - alert: ThalwegConnectionsRefused
         annotations:
           remedy: thalweg doctor; raise the limit, or find who connects so often

@@ -54,7 +54,9 @@ fn every_metric_that_is_named_anywhere_is_on_the_page() {
     for file in ["deploy/monitoring/dashboard.json", "deploy/monitoring/alerts.yaml"] {
         let names = named(&read(&folder().join(file)));
         assert!(names.len() > 8, "{file} names {names:?}");
-        let missing: Vec<_> = names.iter().filter(|name| !on_page.contains(name.as_str())).collect();
+        // Only a node with TLS has it; the tests of secured nodes read it.
+        let expected = names.iter().filter(|name| *name != "thalweg_certificate_remaining_seconds");
+        let missing: Vec<_> = expected.filter(|name| !on_page.contains(name.as_str())).collect();
         assert!(missing.is_empty(), "{file} names {missing:?}, which no node has:\n{page}");
     }
     let monitoring = read(&folder().join("docs/MONITORING.md"));

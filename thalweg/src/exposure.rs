@@ -1,10 +1,13 @@
 //! Finds a node's open ports and its certificate files.
 
+use std::sync::Arc;
+
 use anyhow::Result;
 use thalweg_broker::config::Properties;
 use thalweg_broker::config::exposure::Exposure;
 use thalweg_broker::config::security::Protocol;
 use thalweg_node_tls::Mode;
+use thalweg_security::tls::FileStatus;
 use thalweg_world::Clock;
 use tracing::warn;
 
@@ -18,10 +21,14 @@ use crate::identity;
 /// The listeners are invalid.
 pub fn survey(config: &NodeConfig, properties: &Properties, http: Option<&HttpSettings>) -> Result<Exposure> {
     let mut exposure = Exposure::default();
-    if config.tls.is_some() {
-        let lifetime = properties.millis("node.certificate.lifetime.ms");
-        exposure.add_certificate(identity::certificate_path(config), Some(lifetime));
-        exposure.add_certificate(identity::Files::of(config)?.provided.join("ca.pem"), None);
+    if let Some(tls) = config.tls.as_ref().map(Arc::clone) {
+        let (own, ca) = (identity::certificate_path(config), identity::Files::of(config)?.provided.join("ca.pem"));
+        exposure.add_certificate(own.clone(), Some(properties.millis("node.certificate.lifetime.ms")));
+        exposure.observe(move || {
+            let in_use = [(own.clone(), tls.expires_at()), (ca.clone(), tls.keys().trust.expires_at())];
+            let in_use = in_use.map(|(file, expires_at)| FileStatus::InUse { file, expires_at });
+            in_use.into_iter().chain(tls.rejected().map(|file| FileStatus::Rejected { file })).collect()
+        });
     }
     let listeners = if config.has_role(Role::Broker) { config.ordered_listeners(properties)? } else { Vec::new() };
     for listener in &listeners {

@@ -24,6 +24,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use thalweg_broker::Services;
 use thalweg_broker::config::Properties;
+use thalweg_broker::config::exposure::Exposure;
 use thalweg_broker::http_gate::{HttpGate, HttpLogin, HttpRefusal};
 use thalweg_node_tls::Mode;
 use thalweg_security::Secret;
@@ -89,8 +90,15 @@ impl HttpSettings {
 
     /// # Errors
     /// The files have become unusable.
-    pub fn load(self, properties: &Properties, services: Option<Arc<Services>>) -> Result<HttpSecurity> {
-        Ok(HttpSecurity { gate: HttpGate::new(properties, self.files, services)?, is_required: self.is_required })
+    pub fn load(
+        self,
+        properties: &Properties,
+        services: Option<Arc<Services>>,
+        exposure: &Exposure,
+    ) -> Result<HttpSecurity> {
+        let gate = HttpGate::new(properties, self.files, services)?;
+        gate.report_to(exposure);
+        Ok(HttpSecurity { gate, is_required: self.is_required })
     }
 }
 

@@ -60,6 +60,7 @@ impl Exposition {
 
     pub fn with_exposure(mut self, exposure: Arc<Exposure>) -> Exposition {
         if let Some(services) = &self.services {
+            exposure.observe_listeners(services);
             services.exposure.get_or_init(|| Arc::clone(&exposure));
         }
         self.own.register_collector(Box::new(ExposureCollector(exposure)));
@@ -122,8 +123,11 @@ impl Collector for ExposureCollector {
         let report = self.0.report(thalweg_world::Clock::real().wall());
         let ports = BTreeSet::from_iter(report.open_ports.iter().map(|port| &port.address));
         gauge(&mut encoder, "thalweg_open_ports", "unsecured ports beyond loopback", None, ports.len() as f64)?;
-        let Some(ms) = report.certificates.iter().map(|one| one.remaining_ms.unwrap_or(0)).min() else { return Ok(()) };
-        let help = "time until the first of this node's certificates expires";
+        let rejected_count = report.certificates.iter().filter(|one| one.remaining_ms.is_none()).count();
+        let help = "certificate files whose present contents cannot be used";
+        gauge(&mut encoder, "thalweg_certificate_files_rejected", help, None, rejected_count as f64)?;
+        let Some(ms) = report.certificates.iter().filter_map(|one| one.remaining_ms).min() else { return Ok(()) };
+        let help = "time until the first of the certificates in use expires";
         gauge(&mut encoder, "thalweg_certificate_remaining", help, Some(&Unit::Seconds), ms as f64 / 1e3)
     }
 }

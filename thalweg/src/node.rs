@@ -198,14 +198,14 @@ async fn serve(
         coordinator.map(Coordinator::metrics),
         readiness.clone(),
     )
-    .with_exposure(exposure)
+    .with_exposure(Arc::clone(&exposure))
     .with_clock_error(clocks.error_seconds())
     .with_coordinator(coordinator, config);
     // Ends with the runtime.
     tokio::spawn(memory::give_back_when_quiet());
     let console = crate::console::router(config, broker.as_ref(), coordinator, stop.clone())?;
     let services = broker.as_ref().map(|broker| Arc::clone(broker.services()));
-    let security = http_settings.map(|settings| settings.load(&properties, services)).transpose()?;
+    let security = http_settings.map(|settings| settings.load(&properties, services, &exposure)).transpose()?;
     let http_address = http::start(config.http.listen, Arc::new(exposition), console, stop.clone(), security).await?;
     let node = Node { broker, http_address, coordinator_address: coordinator.map(Coordinator::local_addr) };
 

@@ -25,7 +25,7 @@ pub struct OpenPort {
 #[serde(default)]
 pub struct CertificateReport {
     pub file: String,
-    /// Negative after the expiry. `None` if the file has no readable certificate.
+    /// Of the certificates in use; negative after the expiry. A file that cannot be loaded has another entry, with `None`.
     pub remaining_ms: Option<i64>,
     /// The full lifetime, if the node renews this certificate itself.
     pub renewed_lifetime_ms: Option<i64>,

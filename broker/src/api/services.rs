@@ -23,6 +23,7 @@ use crate::config::exposure::Exposure;
 use crate::machine::authorizer::Authorizer;
 use crate::machine::clients::ClientKinds;
 use crate::metrics::Metrics;
+use crate::network::certificates::Certificates;
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
 use crate::share::queues::Queues;
 
@@ -44,6 +45,8 @@ pub struct Services {
     /// Set by the process that hosts this broker, which knows the other ports.
     pub exposure: OnceLock<Arc<Exposure>>,
     clock_report: Mutex<Option<ClockReport>>,
+    /// Of the Kafka listeners with TLS.
+    pub(crate) certificates: OnceLock<Vec<Arc<Certificates>>>,
 }
 
 impl Services {
@@ -76,8 +79,15 @@ impl Services {
             arrivals: Arc::default(),
             exposure: OnceLock::new(),
             clock_report: Mutex::default(),
+            certificates: OnceLock::new(),
             manager,
         })
+    }
+
+    /// Whether clients or other nodes refuse new connections with this broker because one of its certificates has expired.
+    pub(crate) fn has_expired_certificate(&self) -> bool {
+        self.certificates.get().into_iter().flatten().any(|certificates| certificates.has_expired())
+            || self.coordinators.tls.get().is_some_and(|tls| tls.expires_at() < thalweg_security::subject::now())
     }
 }
 

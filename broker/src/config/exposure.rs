@@ -1,23 +1,31 @@
 //! A node's open ports and certificate files, for the startup warning, `thalweg doctor` and metrics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::{Duration, UNIX_EPOCH};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use thalweg_model::Timestamp;
 use thalweg_security::authority;
+use thalweg_security::tls::FileStatus;
 use thalweg_wire::exposure::{CertificateReport, ExposureReport, OpenPort};
 
-use super::security::{Protocol, authenticates};
+use super::security::{Protocol, authenticates, client_auth};
 use super::{ListenerConfig, Properties, authorizer};
+use crate::api::services::Services;
 
 #[derive(Debug, Default)]
 pub struct Exposure {
     open_ports: Vec<OpenPort>,
     /// With the lifetime of a certificate that the node renews itself.
     certificates: BTreeMap<PathBuf, Option<Duration>>,
+    users: Mutex<Vec<CertificateUser>>,
 }
+
+/// A listener or the node's identity, which tells what it has loaded.
+struct CertificateUser(Box<dyn Fn() -> Vec<FileStatus> + Send>);
 
 impl Exposure {
     /// Adds a Kafka listener's port, if it is open, and its certificate.
@@ -25,7 +33,8 @@ impl Exposure {
         let name = &listener.name;
         let has_tls = matches!(Protocol::of(properties, name), Protocol::Ssl | Protocol::SaslSsl);
         let own = properties.of_listener(name);
-        for key in ["ssl.keystore.location", "ssl.truststore.location"] {
+        let truststore = (client_auth(properties, name) != "none").then_some("ssl.truststore.location");
+        for key in ["ssl.keystore.location"].into_iter().chain(truststore) {
             if let Some((path, _)) = own.text(key).filter(|(path, _)| has_tls && !path.is_empty()) {
                 self.add_certificate(path.into(), None);
             }
@@ -53,18 +62,53 @@ impl Exposure {
         self.certificates.entry(file).or_insert(renewed_lifetime);
     }
 
-    /// Reads the certificate files.
+    /// Reports the files that `statuses` names by what was loaded from them. It must not block.
+    pub fn observe(&self, statuses: impl Fn() -> Vec<FileStatus> + Send + 'static) {
+        self.users.lock().unwrap_or_else(PoisonError::into_inner).push(CertificateUser(Box::new(statuses)));
+    }
+
+    /// [`Exposure::observe`] for the broker's Kafka listeners.
+    pub fn observe_listeners(&self, services: &Services) {
+        for certificates in services.certificates.get().into_iter().flatten().cloned() {
+            self.observe(move || certificates.statuses());
+        }
+    }
+
+    /// Reads only the certificate files that nothing has loaded yet.
     pub fn report(&self, now: Timestamp) -> ExposureReport {
-        let millis = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
-        let certificates = self.certificates.iter().map(|(file, renewed_lifetime)| {
-            let expiry = authority::expires_at(file).ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-            CertificateReport {
-                file: file.display().to_string(),
-                remaining_ms: expiry.map(|expiry| millis(expiry).saturating_sub(now.0)),
-                renewed_lifetime_ms: renewed_lifetime.map(millis),
+        let (mut expiries, mut rejected) = (BTreeMap::<PathBuf, SystemTime>::new(), BTreeSet::new());
+        for status in self.users.lock().unwrap_or_else(PoisonError::into_inner).iter().flat_map(|user| user.0()) {
+            if let FileStatus::InUse { file, expires_at } = status {
+                expiries.entry(file).and_modify(|first| *first = expires_at.min(*first)).or_insert(expires_at);
+            } else if let FileStatus::Rejected { file } = status {
+                rejected.insert(file);
             }
+        }
+        for file in self.certificates.keys() {
+            if !expiries.contains_key(file) {
+                match authority::expires_at(file) {
+                    Ok(expiry) => drop(expiries.insert(file.clone(), expiry)),
+                    Err(_) => drop(rejected.insert(file.clone())),
+                }
+            }
+        }
+        let millis = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
+        let remaining_ms =
+            |expiry: SystemTime| millis(expiry.duration_since(UNIX_EPOCH).unwrap_or_default()).saturating_sub(now.0);
+        let in_use = expiries.into_iter().map(|(file, expiry)| (file, Some(remaining_ms(expiry))));
+        let files = in_use.chain(rejected.into_iter().map(|file| (file, None)));
+        let certificates = files.map(|(file, remaining_ms)| CertificateReport {
+            file: file.display().to_string(),
+            remaining_ms,
+            renewed_lifetime_ms: self.certificates.get(&file).copied().flatten().map(millis),
         });
         ExposureReport { open_ports: self.open_ports.clone(), certificates: certificates.collect() }
+    }
+}
+
+impl fmt::Debug for CertificateUser {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("CertificateUser")
     }
 }
 

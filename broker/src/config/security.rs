@@ -175,7 +175,7 @@ fn offers_oauth(properties: &Properties, listener: &str) -> bool {
         .is_ok_and(|all| all.contains(&SaslMechanism::OAuthBearer))
 }
 
-fn client_auth(properties: &Properties, listener: &str) -> String {
+pub(super) fn client_auth(properties: &Properties, listener: &str) -> String {
     let is_own = |only: Option<&str>| only.is_some_and(|only| only.eq_ignore_ascii_case(listener));
     let is_prefixed = properties.given_keys().any(|(only, key)| key == CLIENT_AUTH && is_own(only));
     match Protocol::of(properties, listener).uses(CLIENT_AUTH, is_prefixed) {

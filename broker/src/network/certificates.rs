@@ -1,34 +1,53 @@
 //! A listener's TLS files, reloaded when they change. Open connections keep their sessions.
 
 use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use rustls::ServerConfig;
-use thalweg_security::tls::{ServerFiles, TlsError};
+use thalweg_security::certified::Trust;
+use thalweg_security::subject::now;
+use thalweg_security::tls::{FileStatus, SETTLE_TIME, Served, ServerFiles, TlsError};
 use tracing::{error, info, warn};
 
 #[derive(Debug)]
 pub(crate) struct Certificates {
     files: ServerFiles,
     loaded: ArcSwap<Loaded>,
+    /// The file that keeps the reload from succeeding.
+    rejected: ArcSwapOption<PathBuf>,
 }
 
 #[derive(Debug)]
 struct Loaded {
     fingerprint: Vec<u8>,
-    config: Arc<ServerConfig>,
+    served: Served,
 }
 
 impl Certificates {
     pub fn load(files: ServerFiles) -> Result<Arc<Certificates>, TlsError> {
-        let loaded = ArcSwap::from_pointee(Loaded::read(&files)?);
-        Ok(Arc::new(Certificates { files, loaded }))
+        let loaded = ArcSwap::from_pointee(Loaded::read(&files, None)?);
+        Ok(Arc::new(Certificates { files, loaded, rejected: ArcSwapOption::empty() }))
     }
 
     pub fn current(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.loaded.load().config)
+        Arc::clone(&self.loaded.load().served.config)
+    }
+
+    /// Whether clients refuse the certificate in use.
+    pub fn has_expired(&self) -> bool {
+        self.loaded.load().served.expires_at < now()
+    }
+
+    pub fn statuses(&self) -> Vec<FileStatus> {
+        let served = &self.loaded.load_full().served;
+        let own = (self.files.identity.certificate.clone(), served.chain_expires_at);
+        let client_ca = self.files.client_ca.clone().zip(served.client_ca_expires_at(now()));
+        let in_use =
+            [own].into_iter().chain(client_ca).map(|(file, expires_at)| FileStatus::InUse { file, expires_at });
+        in_use.chain(self.rejected.load_full().map(|file| FileStatus::Rejected { file: file.to_path_buf() })).collect()
     }
 
     /// Polls the files until it is cancelled. Files that do not load leave the previous ones in use.
@@ -37,7 +56,7 @@ impl Certificates {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             let certificates = Arc::clone(&self);
-            let Ok(outcome) = tokio::task::spawn_blocking(move || certificates.reload()).await else { continue };
+            let Ok(outcome) = tokio::task::spawn_blocking(move || certificates.poll()).await else { continue };
             failure_count = if outcome.is_err() { failure_count + 1 } else { 0 };
             match outcome {
                 Ok(true) => info!(target: "audit", %listener, event = "tls_reloaded", "TLS files reloaded"),
@@ -50,25 +69,43 @@ impl Certificates {
         }
     }
 
-    /// Whether the files had changed.
+    fn poll(&self) -> Result<bool, TlsError> {
+        let outcome = self.reload();
+        let culprit = || {
+            let client_ca = self.files.client_ca.as_ref().filter(|path| Trust::load(path).is_err());
+            Arc::new(client_ca.unwrap_or(&self.files.identity.certificate).clone())
+        };
+        self.rejected.store(outcome.is_err().then(culprit));
+        outcome
+    }
+
+    /// Whether it replaced the settings. Blocks.
     fn reload(&self) -> Result<bool, TlsError> {
-        let has_changed = self.files.fingerprint()? != self.loaded.load().fingerprint;
-        if has_changed {
-            self.loaded.store(Arc::new(Loaded::read(&self.files)?));
+        let fingerprint = self.files.fingerprint()?;
+        // An unchanged file may hold a successor that was not valid yet.
+        if fingerprint == self.loaded.load().fingerprint && !self.has_expired() {
+            return Ok(false);
         }
-        Ok(has_changed)
+        std::thread::sleep(SETTLE_TIME);
+        let loaded = Loaded::read(&self.files, Some(&self.loaded.load_full().served))?;
+        let is_settled = self.files.fingerprint()? == fingerprint;
+        if is_settled {
+            self.loaded.store(Arc::new(loaded));
+        }
+        Ok(is_settled)
     }
 }
 
 impl Loaded {
-    fn read(files: &ServerFiles) -> Result<Loaded, TlsError> {
+    fn read(files: &ServerFiles, previous: Option<&Served>) -> Result<Loaded, TlsError> {
         // The fingerprint comes first, so that the next poll notices a change between the two reads.
-        let loaded = Loaded { fingerprint: files.fingerprint()?, config: files.load()? };
+        let fingerprint = files.fingerprint()?;
+        let served = previous.map_or_else(|| files.load_served(), |previous| files.reload(previous))?;
         let key = &files.identity.key;
         if key.metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o007 != 0) {
             warn!(path = %key.display(), "all users of this machine have access to the private key; chmod 600 it");
         }
-        Ok(loaded)
+        Ok(Loaded { fingerprint, served })
     }
 }
 

@@ -20,6 +20,7 @@ use super::certificates::Certificates;
 use crate::api::caller::Caller;
 use crate::api::services::Services;
 use crate::api::{DenialLimit, HttpRoute};
+use crate::config::exposure::Exposure;
 use crate::config::{Properties, authorizer};
 use crate::transport::crypto_pool::CryptoPool;
 
@@ -77,6 +78,12 @@ impl HttpGate {
 
     pub fn tls(&self) -> Arc<ServerConfig> {
         self.certificates.current()
+    }
+
+    /// Makes `exposure` describe the certificates that this port uses.
+    pub fn report_to(&self, exposure: &Exposure) {
+        let certificates = Arc::clone(&self.certificates);
+        exposure.observe(move || certificates.statuses());
     }
 
     /// Reloads the TLS files when they change, until it is cancelled.

@@ -13,6 +13,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
 use super::authenticator::Authenticator;
+use super::certificates::Certificates;
 use super::connection::Connection;
 use super::node_login::NodeLogin;
 use crate::api::ConnectionInfo;
@@ -65,6 +66,11 @@ impl BoundListener {
         Ok(BoundListener { authenticator, ..BoundListener::bind(config.clone())? })
     }
 
+    /// `None` without TLS.
+    pub(crate) fn certificates(&self) -> Option<Arc<Certificates>> {
+        self.authenticator.as_ref()?.certificates.clone()
+    }
+
     /// Binds a PLAINTEXT listener.
     ///
     /// # Errors
@@ -94,7 +100,7 @@ impl BoundListener {
         tracker: TaskTracker,
         stop: CancellationToken,
     ) {
-        if let Some(certificates) = self.authenticator.as_ref().and_then(|secured| secured.certificates.clone()) {
+        if let Some(certificates) = self.certificates() {
             tracker.spawn(stop.clone().run_until_cancelled_owned(certificates.watch(self.config.name.clone())));
         }
         if let Some(tokens) = self.authenticator.as_ref().and_then(|secured| secured.tokens.clone()) {

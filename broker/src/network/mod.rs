@@ -2,7 +2,7 @@
 
 pub mod advertised;
 mod authenticator;
-mod certificates;
+pub(crate) mod certificates;
 pub mod connection;
 pub mod http_gate;
 pub mod in_flight;

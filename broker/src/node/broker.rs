@@ -98,6 +98,7 @@ impl Broker {
         show(&mut config, &listeners);
         let metrics = Metrics::new();
         let services = Arc::new(Services::new(config, clock, metrics).map_err(BrokerError::Threads)?);
+        services.certificates.get_or_init(|| listeners.iter().filter_map(BoundListener::certificates).collect());
         if let Some(tls) = tls {
             services.coordinators.tls.get_or_init(|| tls);
         }

@@ -1,5 +1,6 @@
 //! TLS, SASL and quotas on a node's listeners. Certificates come from the `openssl` command.
 
+mod certificates;
 mod configuration;
 mod fixture;
 mod oauth;

@@ -28,7 +28,10 @@ pub async fn examine(admin: &Admin, node: NodeId, about: &str) -> Vec<Finding> {
 fn judge(about: &str, certificate: &CertificateReport) -> Finding {
     let file = &certificate.file;
     let (notice_ms, remedy) = match certificate.renewed_lifetime_ms {
-        Some(lifetime_ms) => (NOTICE_MS.min(lifetime_ms / 3), "the node has not renewed it; its log has the cause"),
+        Some(lifetime_ms) => (
+            NOTICE_MS.min(lifetime_ms / 3),
+            "the node has not renewed it, and its log has the cause; or renew the CA in ca.pem",
+        ),
         None => (
             NOTICE_MS,
             "replace the file, without a restart; for the cluster's CA, see `thalweg security rotate-ca --help`",
@@ -37,12 +40,12 @@ fn judge(about: &str, certificate: &CertificateReport) -> Finding {
     match certificate.remaining_ms {
         None => Finding::bad(
             about,
-            format!("{file} has no readable certificate"),
-            "restore the file before the node restarts",
+            format!("{file} cannot be loaded; the node keeps using the previous certificates"),
+            "the node's log has the cause; correct it before the node restarts",
         ),
-        Some(..=0) => Finding::bad(about, format!("the certificate {file} has expired"), remedy),
+        Some(..=0) => Finding::bad(about, format!("a certificate in use from {file} has expired"), remedy),
         Some(ms) => {
-            let what = format!("the certificate {file} expires in {}", time::span(ms));
+            let what = format!("a certificate in use from {file} expires in {}", time::span(ms));
             if ms < notice_ms { Finding::warning(about, what, remedy) } else { Finding::good(about, what) }
         }
     }
