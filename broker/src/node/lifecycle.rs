@@ -333,7 +333,10 @@ impl BrokerLifecycle {
             offline_replicas: self.offline_replicas(),
             levels: Some(v1::Levels::ours()),
             synced,
-            resources: Some(self.services.resources.report()),
+            resources: Some(v1::BrokerResources {
+                has_expired_certificate: self.services.has_expired_certificate(),
+                ..self.services.resources.report()
+            }),
             stalled_replicas: resources::stalled_replicas(&self.services),
         };
         // Leave to stop is a change that the coordinators agree on, which takes longer than a sign of life.

@@ -50,6 +50,7 @@ impl Resources {
         let budget = Budget::current();
         v1::BrokerResources {
             has_shortage: self.state().shortage.is_some(),
+            has_expired_certificate: false,
             open_files_limit: budget.limit(),
             replica_count_max: budget.replica_count_max(),
         }

@@ -136,6 +136,10 @@ fn check_target(
              or `thalweg broker undrain {marked}`"
         ));
     }
+    let added = target.iter().copied().filter(|id| !origin.contains(id));
+    if let Some(expired) = super::resources::expired_certificate_refusal(state, added) {
+        return invalid(expired);
+    }
     let before = origin.len();
     if is_factor_fixed && target.len() != before {
         let message =

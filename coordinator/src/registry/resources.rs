@@ -21,8 +21,13 @@ pub(crate) fn report(state: &State, context: &Context, command: &ReportResources
         return (Outcome::Refused(refused), Vec::new());
     };
     let mut records = Vec::new();
-    if stored.resources != command.resources {
-        let broker = BrokerRecord { resources: command.resources, ..stored.clone() };
+    let stores_expiry = state.feature_level(features::VERSION) >= LEVEL_OF_EXPIRED_CERTIFICATES;
+    let resources = command.resources.map(|reported| BrokerResources {
+        has_expired_certificate: reported.has_expired_certificate && stores_expiry,
+        ..reported
+    });
+    if stored.resources != resources {
+        let broker = BrokerRecord { resources, ..stored.clone() };
         records.push(Record { kind: Some(Kind::Broker(broker)) });
     }
     if !command.resources.is_some_and(|resources| resources.has_shortage) {
@@ -57,6 +62,17 @@ pub(crate) fn has_effect(state: &State, context: &Context, command: &ReportResou
 
 pub(super) fn has_shortage(state: &State, id: NodeId) -> bool {
     reported(state, id).is_some_and(|resources| resources.has_shortage)
+}
+
+/// Such a broker keeps its replicas and leaderships, because open connections still work.
+pub(super) fn has_expired_certificate(state: &State, id: NodeId) -> bool {
+    reported(state, id).is_some_and(|resources| resources.has_expired_certificate)
+}
+
+/// The refusal for the first of `brokers` that has an expired certificate.
+pub(super) fn expired_certificate_refusal(state: &State, brokers: impl IntoIterator<Item = NodeId>) -> Option<String> {
+    let id = brokers.into_iter().find(|id| has_expired_certificate(state, *id))?;
+    Some(format!("broker {id} has an expired certificate and is given no replicas; renew it"))
 }
 
 fn reported(state: &State, id: NodeId) -> Option<BrokerResources> {
@@ -106,6 +122,7 @@ fn count<'a>(replicas: impl Iterator<Item = &'a NodeId>) -> BTreeMap<NodeId, u64
 
 /// Of thalweg.version. Below it no report is stored, so no rule of this module applies.
 pub(super) const LEVEL: u32 = 8;
+const LEVEL_OF_EXPIRED_CERTIFICATES: u32 = 12;
 
 #[cfg(test)]
 mod tests {

@@ -103,9 +103,11 @@ impl State {
         self.brokers.get(&id).is_some_and(|broker| !broker.fenced && !broker.shutting_down)
     }
 
-    /// Whether new replicas may be placed there: eligible, and no operator has said otherwise.
+    /// Whether new replicas may be placed there: eligible, with valid certificates, and no operator has said otherwise.
     pub fn takes_replicas(&self, id: NodeId) -> bool {
-        self.is_eligible(id) && self.brokers.get(&id).is_some_and(|broker| !broker.cordoned && !broker.draining)
+        self.is_eligible(id)
+            && self.brokers.get(&id).is_some_and(|broker| !broker.cordoned && !broker.draining)
+            && !super::resources::has_expired_certificate(self, id)
     }
 
     /// The moves under way that belong together.

@@ -14,7 +14,7 @@ use super::context::{Context, Seed};
 use super::election::Partition;
 use super::min_isr::{self, MIN_ISR};
 use super::placement::{Candidate, place};
-use super::resources::ReplicaCounts;
+use super::resources::{self, ReplicaCounts};
 use super::state::{State, Topic, id_bytes, partition_record, topic_id};
 use super::{configs, error, features, ok, topic_values};
 
@@ -332,14 +332,18 @@ struct Candidates {
     /// Registered, but fenced or stopping: taken only where there are too few others, so that topics can be created while
     /// a broker restarts.
     away: Vec<NodeId>,
+    /// Names a broker that is left out for its certificate.
+    expired: Option<String>,
 }
 
 impl Candidates {
     fn of(state: &State) -> Candidates {
         let usable = state.brokers().filter(|(_, broker)| !broker.cordoned && !broker.draining);
+        let expired = resources::expired_certificate_refusal(state, state.brokers().map(|(id, _)| id));
+        let usable = usable.filter(|(id, _)| !resources::has_expired_certificate(state, *id));
         let (live, away): (Vec<_>, Vec<_>) = usable.partition(|(id, _)| state.is_eligible(*id));
         let live = live.into_iter().map(|(id, broker)| Candidate { id, rack: broker.rack.clone() }).collect();
-        Candidates { live, away: away.into_iter().map(|(id, _)| id).collect() }
+        Candidates { live, away: away.into_iter().map(|(id, _)| id).collect(), expired }
     }
 
     fn count(&self) -> i32 {
@@ -351,6 +355,9 @@ impl Candidates {
         let (live, all) = (self.live.len(), self.live.len() + self.away.len());
         if factor < 1 {
             return refuse(format!("a partition has at least 1 replica, {factor} were asked for"));
+        }
+        if let Some(expired) = self.expired.as_ref().filter(|_| factor as usize > all || live == 0) {
+            return refuse(format!("too few brokers can take {factor} replicas: {expired}"));
         }
         if factor as usize > all {
             return refuse(format!(
@@ -402,6 +409,9 @@ fn assigned(
         }
         if let Some(unknown) = replicas.iter().find(|id| state.broker(**id).is_none()) {
             return refuse(format!("partition {index} is assigned to broker {unknown}, which does not exist"));
+        }
+        if let Some(expired) = resources::expired_certificate_refusal(state, replicas.iter().copied()) {
+            return refuse(expired);
         }
         if !replicas.iter().any(|id| state.is_eligible(*id)) {
             return refuse(format!("no broker that partition {index} is assigned to is alive"));

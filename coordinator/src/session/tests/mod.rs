@@ -1,6 +1,7 @@
 //! Scripted histories: calls and time go in, answers and proposals come out.
 
 mod brokers;
+mod certificates;
 mod classic;
 mod commits;
 mod consumers;
