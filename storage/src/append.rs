@@ -176,6 +176,7 @@ impl PartitionLog {
         staged.batches.push(StagedBatch { number, header: stamped });
         let (base_offset, last_offset) = (header.base_offset, header.last_offset());
         check!(InvariantId::Log2, base_offset >= self.active.next_offset, "{base_offset} after {:?}", self.active);
+        self.producers.note_placeholder(&header);
         staged.aborted.extend(self.producers.apply(&produced, &self.config));
         self.arrivals.appended(produced.max_timestamp, now);
         self.active.add(header.size_bytes(), last_offset, produced.max_timestamp, now, &self.config);

@@ -25,7 +25,7 @@ pub struct LogConfig {
     pub durability: Durability,
     pub flush_messages: i64,
     pub flush_ms: i64,
-    /// How long, by the log's own time, a silent producer is remembered.
+    /// How long an idle producer is remembered at least; see [`crate::ProducerState::expire`].
     pub producer_id_expiration_ms: i64,
     /// How many producers a log remembers; the longest silent one goes first.
     pub producer_count_max: usize,

@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use thalweg_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicPartition};
+use thalweg_model::{LeaderEpoch, MonoTime, Offset, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicPartition};
 use thalweg_wire::batch::BatchHeader;
 use thalweg_world::Shortage;
 use thalweg_world::disk::{DiskFile, OpenMode};
@@ -223,6 +223,17 @@ impl PartitionLog {
             open_txn_first_offset: producer.open_txn,
         });
         producers.collect()
+    }
+
+    /// See [`ProducerState::expire`]. To be called periodically on every replica.
+    pub fn expire_producers(&mut self, now: MonoTime) {
+        self.producers.expire(now, &self.config);
+    }
+
+    /// Whether a transaction that began before the first segment may be unknown here, as on a copy of a trimmed log.
+    pub fn may_lack_transactions(&self) -> bool {
+        let first_base = self.segments[0].base_offset;
+        first_base > Offset::ZERO && !self.snapshots.contains(&first_base)
     }
 
     /// Begins a leader's epoch at the log's end (REPLICATION L1), durable with the flush of its first records: without records it

@@ -139,6 +139,7 @@ pub(crate) fn apply_segment(
     loop {
         match walk.next()? {
             Step::Batch(found) => {
+                state.note_placeholder(&found.header);
                 aborted.extend(state.apply(&produced(&found.header, marker_of(file, &found)?), config))
             }
             Step::End => return Ok(true),

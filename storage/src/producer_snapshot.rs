@@ -4,8 +4,11 @@
 //! last sequence i32, last offset i64, offset delta i32, timestamp i64, coordinator epoch i32, first
 //! offset of its open transaction i64 (-1: none). Big endian. Kafka keeps one batch per producer there
 //! and ignores what follows the producers; we put the other four batches there, so that a repeat is
-//! known after a restart as it was before (REPLICATION P3). A snapshot by Kafka has no such part.
-//! If the log has aborted transactions, the digests of its transaction indexes come last.
+//! known after a restart as it was before (REPLICATION P3). If the log has aborted transactions, the digests of
+//! its transaction indexes come last. A snapshot by Kafka has neither part and is not used: it would hide a missing index.
+//!
+//! Releases up to 0.2.0 store a log time and each producer's time by it. A log time of 0 makes them start both anew, so with that value
+//! the producer's field is free: it holds the idle time, shifted left by one bit that says whether the sequence is certain.
 
 use thalweg_model::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
@@ -27,14 +30,15 @@ pub(crate) fn encode(state: &ProducerState, digests: &Digests) -> Vec<u8> {
         out.extend_from_slice(&last.map_or(-1, |batch| batch.last_sequence).to_be_bytes());
         out.extend_from_slice(&last.map_or(-1, |batch| batch.last_offset.0).to_be_bytes());
         out.extend_from_slice(&last.map_or(0, |batch| batch.offset_delta).to_be_bytes());
-        out.extend_from_slice(&last.map_or(producer.last_time, |batch| batch.timestamp.0).to_be_bytes());
+        out.extend_from_slice(&last.map_or(-1, |batch| batch.timestamp.0).to_be_bytes());
         out.extend_from_slice(&producer.coordinator_epoch.to_be_bytes());
         out.extend_from_slice(&producer.open_txn.map_or(-1, |first| first.0).to_be_bytes());
     }
     out.extend_from_slice(&TRAILER_MAGIC);
-    out.extend_from_slice(&state.log_time.to_be_bytes());
+    out.extend_from_slice(&NO_LOG_TIME.to_be_bytes());
     for producer in state.producers.values() {
-        out.extend_from_slice(&producer.last_time.to_be_bytes());
+        let idle = (producer.idle_ms.min(IDLE_MS_MAX) << 1) | u64::from(state.is_certain(producer));
+        out.extend_from_slice(&idle.to_be_bytes());
         out.extend_from_slice(&producer.last_touch.0.to_be_bytes());
         let older = producer.batches.older();
         out.push(u8::try_from(older.len()).unwrap_or(0));
@@ -54,7 +58,7 @@ pub(crate) fn encode(state: &ProducerState, digests: &Digests) -> Vec<u8> {
     out
 }
 
-/// Reads a snapshot taken at `offset`; `None` if it is damaged or of an unknown version.
+/// Reads a snapshot taken at `offset`; `None` if it is damaged, Kafka's, or of an unknown version.
 pub(crate) fn decode(bytes: &[u8], offset: Offset, config: &LogConfig) -> Option<(ProducerState, Digests)> {
     let mut reader = Reader { bytes };
     if reader.take::<2>()? != VERSION.to_be_bytes() {
@@ -74,11 +78,8 @@ pub(crate) fn decode(bytes: &[u8], offset: Offset, config: &LogConfig) -> Option
             return None;
         }
     }
-    if reader.bytes.is_empty() {
-        state.log_time = state.producers.values().map(|producer| producer.last_time).max().unwrap_or(0);
-    } else {
-        reader.trailer(&mut state, &order, offset)?;
-    }
+    reader.trailer(&mut state, &order, offset)?;
+    state.next_offset = offset;
     for (id, producer) in &state.producers {
         state.by_age.insert((producer.last_touch, *id));
         if let Some(first) = producer.open_txn
@@ -150,9 +151,10 @@ impl Reader<'_> {
             coordinator_epoch,
             batches,
             open_txn: (first >= Offset::ZERO).then_some(first),
-            last_time: timestamp.0.max(0),
-            // A producer that has only a marker has no last offset.
-            last_touch: last_offset.max(Offset::ZERO),
+            idle_ms: 0,
+            has_written: true,
+            was_certain: false,
+            last_touch: Offset::ZERO,
         };
         Some((id, producer))
     }
@@ -161,10 +163,14 @@ impl Reader<'_> {
         if self.take()? != TRAILER_MAGIC {
             return None;
         }
-        state.log_time = self.i64()?;
+        let has_idle_times = self.i64()? == NO_LOG_TIME;
         for id in order {
             let producer = state.producers.get_mut(id)?;
-            producer.last_time = self.i64()?;
+            let idle = u64::from_be_bytes(self.take()?);
+            if has_idle_times {
+                (producer.idle_ms, producer.was_certain) = (idle >> 1, idle & 1 == 1);
+                producer.has_written = producer.idle_ms == 0;
+            }
             producer.last_touch = self.offset(end)?;
             let [older] = self.take()?;
             if usize::from(older) >= BATCHES_KEPT || older > 0 && producer.batches.back().is_none() {
@@ -213,9 +219,14 @@ const CRC_END: usize = 6;
 const HEAD_LEN: usize = 10;
 const ENTRY_LEN: usize = 46;
 const TRAILER_MAGIC: [u8; 4] = *b"thw1";
+const NO_LOG_TIME: i64 = 0;
+/// Keeps the field positive for the releases that read it as a time.
+const IDLE_MS_MAX: u64 = u64::MAX >> 2;
 
 #[cfg(test)]
 mod tests {
+    use thalweg_model::MonoTime;
+
     use super::*;
     use crate::producer_state::{Marker, ProducedBatch};
 
@@ -258,18 +269,31 @@ mod tests {
         assert_eq!(decode(&encode(&state, &digests), Offset(402), &LogConfig::default()), Some((state, digests)));
     }
 
-    #[test]
-    fn a_snapshot_without_our_part_gives_the_last_batch_of_each() {
-        let state = state();
-        let mut bytes = encode(&state, &Digests::new());
-        bytes.truncate(HEAD_LEN + state.producers.len() * ENTRY_LEN);
+    fn decode_changed(state: &ProducerState, change: impl FnOnce(&mut Vec<u8>, usize)) -> Option<ProducerState> {
+        let mut bytes = encode(state, &Digests::new());
+        change(&mut bytes, HEAD_LEN + state.producers.len() * ENTRY_LEN);
         let crc = crc32c::crc32c(&bytes[CRC_END..]);
         bytes[CRC_START..CRC_END].copy_from_slice(&crc.to_be_bytes());
-        let (found, _) = decode(&bytes, Offset(402), &LogConfig::default()).unwrap();
-        assert_eq!(found.producers.len(), 5);
-        let batches = &found.producers[&ProducerId(0)].batches;
-        assert!(batches.older().is_empty());
-        assert_eq!(batches.back(), state.producers[&ProducerId(0)].batches.back());
+        decode(&bytes, Offset(402), &LogConfig::default()).map(|(state, _)| state)
+    }
+
+    #[test]
+    fn a_snapshot_by_kafka_is_not_used() {
+        assert_eq!(decode_changed(&state(), |bytes, trailer| bytes.truncate(trailer)), None);
+    }
+
+    #[test]
+    fn idle_times_are_kept_but_those_by_record_timestamps_are_not_trusted() {
+        let mut state = state();
+        for ms in [0, 700] {
+            state.expire(MonoTime::ZERO.plus_ms(ms), &LogConfig::default());
+        }
+        let first = |state: Option<ProducerState>| {
+            let state = state.unwrap();
+            (state.producers[&ProducerId(0)].idle_ms, state.knows_sequence(ProducerId(0)))
+        };
+        assert_eq!(first(decode_changed(&state, |_, _| {})), (700, true));
+        assert_eq!(first(decode_changed(&state, |bytes, trailer| bytes[trailer + 8] = 1)), (0, false));
     }
 
     #[test]

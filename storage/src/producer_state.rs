@@ -1,11 +1,14 @@
 //! Who has written what, so that a retried batch is stored once (KIP-98; REPLICATION P2, P3).
 //!
-//! A pure function of the log's prefix: the same batches give the same state, on every replica and
-//! after every restart. So time is the log's own, the largest timestamp it holds, and never a clock.
+//! The state follows from the batches that a replica has seen. A copy of a compacted or trimmed log has not seen all of them, so the
+//! state also records which sequences are certain. Only elapsed time expires a producer, never a timestamp or a wall clock.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
-use thalweg_model::{Offset, ProducerEpoch, ProducerId, Timestamp};
+use thalweg_model::{MonoTime, Offset, ProducerEpoch, ProducerId, Timestamp, mutant};
+use thalweg_wire::batch::BatchHeader;
+use thalweg_wire::replicas::{ReplicaProducer, ReplicaProducers};
 
 use crate::config::LogConfig;
 use crate::recent_batches::{RecentBatches, StoredBatch};
@@ -16,18 +19,19 @@ use crate::txn_index::AbortedTxn;
 pub struct ProducerState {
     /// Out of line: a map has room for eleven entries from the first on, and most partitions are written to by few producers.
     pub(crate) producers: BTreeMap<ProducerId, Box<Producer>>,
-    /// Producers by their last touch; the front is the one to forget first. `log_time` grows along it.
+    /// Producers by their last touch; the front is the one to forget first.
     pub(crate) by_age: BTreeSet<(Offset, ProducerId)>,
     /// Open transactions by first offset.
     pub(crate) open: BTreeMap<Offset, ProducerId>,
     /// Transactions that are decided, but by a marker at or above the high watermark: first offset, marker.
     pub(crate) completed: BTreeMap<Offset, Offset>,
-    /// The largest timestamp so far, approached in steps.
-    pub(crate) log_time: Timestamp0,
+    /// The offset after the last batch that was applied.
+    pub(crate) next_offset: Offset,
+    /// Exclusive: the end of the last offsets whose batches this replica has not seen.
+    gap_end: Offset,
+    /// The time of the last [`ProducerState::expire`].
+    expired_at: Option<MonoTime>,
 }
-
-/// A timestamp that starts at 0, so that a batch without one does not count as old.
-pub(crate) type Timestamp0 = i64;
 
 /// One producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,8 +42,12 @@ pub(crate) struct Producer {
     /// Of this epoch.
     pub batches: RecentBatches,
     pub open_txn: Option<Offset>,
-    /// The log's time when it last wrote.
-    pub last_time: Timestamp0,
+    /// A lower bound of the time since its last batch or marker.
+    pub idle_ms: u64,
+    /// Since the last [`ProducerState::expire`].
+    pub has_written: bool,
+    /// Up to `last_touch`, no batch of it after those in `batches` can have been missed.
+    pub was_certain: bool,
     /// The last offset of its last batch or marker.
     pub last_touch: Offset,
 }
@@ -132,24 +140,51 @@ impl ProducerState {
             Some(last) if same_epoch => add_sequence(last.last_sequence, 1),
             _ => 0,
         };
-        if batch.base_sequence != expected {
+        if batch.base_sequence != expected && !self.may_have_skipped(producer, batch, expected) {
             let sequence = batch.base_sequence;
             return Err(ProducerError::OutOfOrderSequence { producer_id, sequence, expected });
         }
         Ok(Verdict::Append)
     }
 
+    /// Whether batches that this replica has not seen can account for the sequences from `expected` up to `batch`.
+    fn may_have_skipped(&self, producer: &Producer, batch: &ProducedBatch, expected: i32) -> bool {
+        let skipped_count = i64::from(batch.base_sequence.wrapping_sub(expected) & i32::MAX);
+        !self.is_certain(producer)
+            && producer.batches.back().is_none_or(|last| skipped_count < batch.base_offset.since(last.last_offset))
+    }
+
+    /// Whether this replica knows the producer's next sequence.
+    pub fn knows_sequence(&self, id: ProducerId) -> bool {
+        self.producers.get(&id).is_some_and(|producer| self.is_certain(producer))
+    }
+
+    pub(crate) fn is_certain(&self, producer: &Producer) -> bool {
+        producer.was_certain && (producer.last_touch >= self.gap_end || mutant!("producer-gap"))
+    }
+
+    /// A batch without records and producer stands for batches that compaction removed or a salvage gave up.
+    pub(crate) fn note_placeholder(&mut self, header: &BatchHeader) {
+        if header.record_count == 0 && !header.producer_id.is_some() && !mutant!("producer-placeholder") {
+            self.gap_end = header.next_offset();
+        }
+    }
+
     /// Takes in a batch that is in the log now; whoever wrote it there was to check it.
     ///
     /// Returns the transaction that it aborted, for the transaction index.
     pub fn apply(&mut self, batch: &ProducedBatch, config: &LogConfig) -> Option<AbortedTxn> {
-        self.advance_time(batch.max_timestamp, config);
-        self.expire(config);
+        if batch.base_offset > self.next_offset {
+            self.gap_end = batch.base_offset;
+        }
+        self.next_offset = batch.last_offset.plus(1);
         if !batch.producer_id.is_some() {
             return None;
         }
         let producer = self.touch(batch);
-        if batch.producer_epoch > producer.epoch {
+        // A leader that had forgotten the producer may have accepted a lower epoch.
+        let is_lower = batch.producer_epoch < producer.epoch && !batch.transactional && batch.base_sequence >= 0;
+        if batch.producer_epoch > producer.epoch || is_lower {
             producer.epoch = batch.producer_epoch;
             producer.batches.clear();
         }
@@ -198,19 +233,43 @@ impl ProducerState {
         self.completed.retain(|_, marker| *marker >= log_start_offset);
     }
 
-    /// Moves the log's time on, by a small part of the expiration at most.
+    /// Forgets the producers that have been idle for longer than `producer.id.expiration.ms` and have no open transaction.
     ///
-    /// Else one batch could make everyone old at once: a marker stamped by a broker among records that
-    /// carry last year's times, or a producer whose clock is wrong. So nobody is forgotten before
-    /// [`EXPIRATION_STEPS`] batches came after theirs.
-    fn advance_time(&mut self, timestamp: Timestamp, config: &LogConfig) {
-        if self.log_time == 0 && timestamp.0 > 0 {
-            // The first timestamp of all says nothing about how long anyone has been silent.
-            self.log_time = timestamp.0;
-            self.producers.values_mut().for_each(|producer| producer.last_time = timestamp.0);
+    /// Only the time between two calls counts, and only for producers that did not write in it. Each call visits every producer.
+    pub fn expire(&mut self, now: MonoTime, config: &LogConfig) {
+        let elapsed = self.expired_at.replace(now).map(|last| now.since(last)).unwrap_or_default();
+        let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
+        let idle_ms_max = u64::try_from(config.producer_id_expiration_ms).unwrap_or(0);
+        self.producers.retain(|id, producer| {
+            if !std::mem::take(&mut producer.has_written) || mutant!("producer-idle-since-write") {
+                producer.idle_ms = producer.idle_ms.saturating_add(elapsed_ms);
+            }
+            let is_kept = producer.idle_ms <= idle_ms_max || producer.open_txn.is_some();
+            if !is_kept {
+                self.by_age.remove(&(producer.last_touch, *id));
+            }
+            is_kept
+        });
+    }
+
+    /// Up to `count_max` producers with ids above `after`, for a comparison with another replica.
+    pub fn describe(&self, after: ProducerId, count_max: usize) -> ReplicaProducers {
+        let mut page = ReplicaProducers::default();
+        // Producers are forgotten oldest first, and no gap follows one whose sequence is certain.
+        let oldest_first = self.by_age.iter().filter_map(|(_, id)| self.producers.get(id));
+        let mut closed = oldest_first.filter(|producer| producer.open_txn.is_none());
+        page.complete_from = closed.find(|producer| self.is_certain(producer)).map(|producer| producer.last_touch.0);
+        let mut rest = self.producers.range((Bound::Excluded(after), Bound::Unbounded));
+        for (id, producer) in rest.by_ref().take(count_max) {
+            let mut entry = ReplicaProducer::default();
+            (entry.id, entry.epoch, entry.last_offset) = (id.0, producer.epoch.0, producer.last_touch.0);
+            let last_sequence = producer.batches.back().map_or(-1, |batch| batch.last_sequence);
+            entry.last_sequence = self.is_certain(producer).then_some(last_sequence);
+            entry.is_open = producer.open_txn.is_some();
+            page.producers.push(entry);
         }
-        let step = (config.producer_id_expiration_ms / EXPIRATION_STEPS).max(1);
-        self.log_time = self.log_time.max(timestamp.0.min(self.log_time.saturating_add(step)));
+        page.has_more = rest.next().is_some();
+        page
     }
 
     fn touch(&mut self, batch: &ProducedBatch) -> &mut Producer {
@@ -219,14 +278,17 @@ impl ProducerState {
             coordinator_epoch: -1,
             batches: RecentBatches::default(),
             open_txn: None,
-            last_time: 0,
+            idle_ms: 0,
+            has_written: true,
+            // A marker says nothing about the batches before it, which may have been trimmed, compacted or forgotten.
+            was_certain: mutant!("producer-marker-first"),
             last_touch: batch.last_offset,
         };
         let producer = self.producers.entry(batch.producer_id).or_insert_with(|| Box::new(fresh));
         self.by_age.remove(&(producer.last_touch, batch.producer_id));
         self.by_age.insert((batch.last_offset, batch.producer_id));
-        producer.last_touch = batch.last_offset;
-        producer.last_time = self.log_time;
+        producer.was_certain &= producer.last_touch >= self.gap_end;
+        (producer.last_touch, producer.idle_ms, producer.has_written) = (batch.last_offset, 0, true);
         producer
     }
 
@@ -234,6 +296,7 @@ impl ProducerState {
         let Some(producer) = self.producers.get_mut(&batch.producer_id) else { return };
         let delta = batch.last_offset.since(batch.base_offset);
         if batch.base_sequence >= 0 {
+            producer.was_certain = true;
             producer.batches.push(StoredBatch {
                 last_sequence: add_sequence(batch.base_sequence, delta),
                 last_offset: batch.last_offset,
@@ -260,19 +323,6 @@ impl ProducerState {
         (!marker.committed).then_some(AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset })
     }
 
-    /// Forgets who has been silent for longer than `producer.id.expiration.ms`, by the log's time.
-    fn expire(&mut self, config: &LogConfig) {
-        while let Some((last_touch, producer_id)) = self.by_age.first().copied() {
-            let Some(producer) = self.producers.get(&producer_id) else { return };
-            let silent = self.log_time.saturating_sub(producer.last_time) > config.producer_id_expiration_ms;
-            if !silent || producer.open_txn.is_some() {
-                return;
-            }
-            self.producers.remove(&producer_id);
-            self.by_age.remove(&(last_touch, producer_id));
-        }
-    }
-
     /// Forgets the longest silent producer that has no open transaction, while there are too many.
     pub(crate) fn bound(&mut self, config: &LogConfig) {
         while self.producers.len() > config.producer_count_max.max(1) {
@@ -289,8 +339,6 @@ fn add_sequence(sequence: i32, count: i64) -> i32 {
     let sum = (i64::from(sequence) + count) & i64::from(i32::MAX);
     i32::try_from(sum).unwrap_or(0)
 }
-
-const EXPIRATION_STEPS: i64 = 1000;
 
 #[cfg(test)]
 mod tests {
@@ -383,24 +431,57 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_producer_is_forgotten_but_not_by_one_odd_timestamp() {
+    fn no_timestamp_expires_a_producer() {
         let mut log = Log::new();
-        let mut batch = log.batch(2, 0, 0, 1);
-        batch.max_timestamp = Timestamp::NONE;
-        log.send(batch).unwrap();
-        let mut late = log.batch(3, 0, 0, 1);
-        late.max_timestamp = Timestamp(1 << 50);
-        for sequence in 0..=EXPIRATION_STEPS {
-            assert_eq!(log.send(batch), Ok(0), "still known, so still a repeat, at {sequence}");
-            let offset = Offset(log.end);
-            let base_sequence = i32::try_from(sequence).unwrap();
-            log.send(ProducedBatch { base_sequence, base_offset: offset, last_offset: offset, ..late }).unwrap();
-            late.max_timestamp.0 += log.config.producer_id_expiration_ms;
+        let first = ProducedBatch { max_timestamp: Timestamp(1), ..log.batch(2, 0, 0, 1) };
+        log.send(first).unwrap();
+        for sequence in 0..2_000 {
+            log.send(ProducedBatch { max_timestamp: Timestamp(1 << 50), ..log.batch(3, 0, sequence, 1) }).unwrap();
         }
-        let offset = Offset(log.end);
-        let base_sequence = i32::try_from(EXPIRATION_STEPS + 1).unwrap();
-        log.send(ProducedBatch { base_sequence, base_offset: offset, last_offset: offset, ..late }).unwrap();
-        assert_eq!(log.state.producers.keys().map(|id| id.0).collect::<Vec<_>>(), [3]);
+        assert_eq!(log.send(first), Ok(0));
+    }
+
+    #[test]
+    fn a_producer_expires_by_the_time_that_elapsed_after_its_last_write() {
+        let mut log = Log::new();
+        log.config.producer_id_expiration_ms = 100;
+        let known_at = |log: &mut Log, ms| {
+            log.state.expire(MonoTime::ZERO.plus_ms(ms), &log.config);
+            assert_eq!(log.state.by_age.len(), log.state.producers.len());
+            log.state.producers.keys().map(|id| id.0).collect::<Vec<_>>()
+        };
+        log.send(ProducedBatch { transactional: true, ..log.batch(1, 0, 0, 1) }).unwrap();
+        log.produce(2, 0, 0, 1).unwrap();
+        assert_eq!(known_at(&mut log, 5_000), [1, 2]);
+        log.produce(3, 0, 0, 1).unwrap();
+        assert_eq!(known_at(&mut log, 9_000), [1, 3], "3 may have written a moment ago");
+        assert_eq!(known_at(&mut log, 9_100), [1, 3]);
+        assert_eq!(known_at(&mut log, 9_101), [1]);
+    }
+
+    #[test]
+    fn after_a_gap_a_producer_may_skip_as_many_sequences_as_offsets_have_passed() {
+        let mut log = Log::new();
+        log.produce(1, 0, 0, 2).unwrap();
+        log.end += 10;
+        log.produce(2, 0, 0, 1).unwrap();
+        let is_accepted = |log: &Log, id, epoch, sequence| log.state.check(&log.batch(id, epoch, sequence, 1)).is_ok();
+        assert_eq!([1, 2, 13, 14].map(|sequence| is_accepted(&log, 1, 0, sequence)), [false, true, true, false]);
+        assert!(is_accepted(&log, 1, 1, 5), "the epoch may have begun in the gap");
+        assert!(!is_accepted(&log, 2, 0, 2));
+        assert_eq!(log.produce(1, 0, 0, 2), Ok(0));
+        log.produce(1, 0, 7, 1).unwrap();
+        log.produce(2, 0, 1, 1).unwrap();
+        assert!(!is_accepted(&log, 1, 0, 9));
+    }
+
+    #[test]
+    fn a_marker_alone_tells_no_sequence() {
+        let mut log = Log::new();
+        log.marker(1, 0, true);
+        assert_eq!(log.produce(1, 0, 40, 1), Ok(1));
+        log.marker(1, 1, true);
+        assert!(log.produce(1, 1, 1, 1).is_err(), "the replica has seen this epoch begin");
     }
 
     #[test]

@@ -114,7 +114,8 @@ fn consume(log: &PartitionLog, committed: bool) -> (Vec<String>, Vec<Compression
 fn kafkas_log_has_the_records_that_kafka_reads_from_it() {
     let fixture = open();
     assert!(fixture.dir.clean_stop().unwrap().broker_epoch.is_some());
-    let log = open_log(&fixture);
+    let mut log = open_log(&fixture);
+    log.advance_high_watermark(log.log_end_offset());
     assert!(log.view().segment_count() >= 3);
     let (records, codecs) = consume(&log, false);
     assert_eq!(records, expected("records.txt"));
@@ -144,7 +145,6 @@ fn kafkas_producers_go_on_where_they_were() {
     let producers = log.producer_state();
     assert_eq!(producers.len(), 7, "{producers:?}");
     let last = producers.iter().filter(|p| p.last_sequence >= 0).max_by_key(|p| p.producer_id).unwrap();
-    // The snapshot keeps the last batch of each producer: a repeat of it is known.
     let view = log.view();
     let bytes = support::contents_from(&view, Offset::ZERO, 1 << 20);
     let of_last =

@@ -40,6 +40,9 @@ pub async fn run(
     let mut log_starts = every("log.flush.start.offset.checkpoint.interval.ms");
     let lag_max = services.config.properties.millis("replica.lag.time.max.ms");
     let mut in_sync = tokio::time::interval((lag_max / 4).clamp(TICK_MIN, TICK_MAX));
+    let expiration = services.config.properties.millis("producer.id.expiration.ms");
+    let mut producers = tokio::time::interval((expiration / 4).clamp(TICK_MIN, PRODUCERS_PERIOD_MAX));
+    producers.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut gauges = tokio::time::interval(GAUGES_PERIOD);
     let mut latencies = tokio::time::interval(JUDGE_INTERVAL);
     latencies.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -65,6 +68,10 @@ pub async fn run(
             _ = recovery_points.tick() => write_checkpoints(&services, &dirs).await,
             _ = log_starts.tick() => write_checkpoints(&services, &dirs).await,
             _ = retention.tick() => retain(&services, &dirs).await,
+            _ = producers.tick() => {
+                let clock = services.clock.clone();
+                services.workers().tell_all(move |writer| writer.log_mut().expire_producers(clock.mono()));
+            }
             _ = in_sync.tick() => {
                 let now = services.clock.mono();
                 services.workers().tell_all(move |writer| writer.tick(now));
@@ -257,6 +264,7 @@ fn measure(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
 /// How often leaders look whether followers lag.
 const TICK_MIN: Duration = Duration::from_millis(10);
 const TICK_MAX: Duration = Duration::from_secs(1);
+const PRODUCERS_PERIOD_MAX: Duration = Duration::from_secs(600);
 const GAUGES_PERIOD: Duration = Duration::from_secs(5);
 /// Recovery points are written after so much, whatever their interval: a restart reads what came after them.
 const CHECKPOINT_BYTES: u64 = 256 << 20;

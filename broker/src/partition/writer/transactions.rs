@@ -101,12 +101,14 @@ impl PartitionWriter {
     }
 
     fn check_batch(&self, gate: &TxnGate, batch: &TxnBatch) -> Result<(), (ErrorCode, &'static str)> {
+        // The transaction may have begun below the log start, and this replica was copied from there.
+        let starts_at_zero = batch.adds_partition() && !self.log.may_lack_transactions();
         // Kafka uses NOT_ENOUGH_REPLICAS here because every client retries it.
         match gate.batch(batch.epoch, batch.verified_number) {
-            BatchVerdict::Append if self.log.producers().transaction_state(batch.producer_id).is_some() => Ok(()),
+            BatchVerdict::Append if gate.is_open || self.log.producers().knows_sequence(batch.producer_id) => Ok(()),
             BatchVerdict::Append => match self.verifications.of(batch.producer_id) {
                 None => Err((ErrorCode::NotEnoughReplicas, "the verification of the transaction has expired; retry")),
-                Some(known) if batch.base_sequence > if batch.adds_partition() { 0 } else { known.lowest_sequence } => {
+                Some(known) if batch.base_sequence > if starts_at_zero { 0 } else { known.lowest_sequence } => {
                     Err((ErrorCode::OutOfOrderSequenceNumber, "an earlier batch of this producer is missing"))
                 }
                 Some(_) => Ok(()),
