@@ -148,6 +148,31 @@ fn verify_names_a_damaged_replica_and_one_that_differs() {
 }
 
 #[test]
+fn verify_names_a_producer_state_and_a_log_start_that_differ() {
+    let (mut cluster, cli) = start(2, 1, &[]);
+    produce(&cli, "abcd");
+    cli.ok("topic trim t:0 --to 1 --yes");
+    cli.ok("partition verify t");
+
+    // Each producer in the snapshot gets another epoch, under a valid checksum.
+    cluster.stop(1);
+    let dir = cluster.log_dir(1).join("t-0");
+    let mut bytes = fs::read(dir.join("00000000000000000004.snapshot")).unwrap();
+    for producer in 0..4 {
+        bytes[10 + 46 * producer + 9] = 7;
+    }
+    let crc = crc32c::crc32c(&bytes[6..]);
+    bytes[2..6].copy_from_slice(&crc.to_be_bytes());
+    fs::write(dir.join("00000000000000000004.snapshot"), bytes).unwrap();
+    fs::rename(dir.join("00000000000000000001.start"), dir.join("00000000000000000002.start")).unwrap();
+    cluster.restart(1);
+    cluster.until_in_sync("t", 2);
+    let ran = cli.run("partition verify t");
+    assert!(ran.code == 1 && ran.out.contains("differ in the state of producer"), "{}", ran.out);
+    assert!(ran.out.contains("the log starts differ") && ran.out.contains("2 on broker 2"), "{}", ran.out);
+}
+
+#[test]
 fn without_a_good_copy_the_operator_sees_the_lost_offsets_and_goes_on() {
     let (mut cluster, cli) = start(1, 1, &[]);
     produce(&cli, "abcde");

@@ -6,7 +6,9 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use thalweg_model::{NodeId, Offset, TopicPartition};
 use thalweg_wire::messages::InspectRequest;
-use thalweg_wire::replicas::{INSPECT_KIND, ReplicaChecksum, ReplicaExtent, ReplicaProblem, ReplicaRequest};
+use thalweg_wire::replicas::{
+    INSPECT_KIND, ReplicaChecksum, ReplicaExtent, ReplicaProblem, ReplicaProducers, ReplicaRequest,
+};
 
 use super::Admin;
 use crate::client::Lane;
@@ -46,6 +48,23 @@ impl Admin {
         let (topic, partition) = (tp.topic.to_string(), tp.partition.0);
         self.call_replica(node, ReplicaRequest::Verify { topic, partition, from: offsets.start.0, to: offsets.end.0 })
             .await
+    }
+
+    /// The producer state of a replica.
+    ///
+    /// # Errors
+    /// As [`Admin::replica_extent`]; error 42 from releases up to 0.2.0.
+    pub async fn replica_producers(&self, node: NodeId, tp: &TopicPartition) -> Result<ReplicaProducers> {
+        let request =
+            |after| ReplicaRequest::Producers { topic: tp.topic.to_string(), partition: tp.partition.0, after };
+        let mut all: ReplicaProducers = self.call_replica(node, request(-1)).await?;
+        let mut asked_after = -1;
+        while let Some(after) = all.producers.last().map(|last| last.id).filter(|id| all.has_more && *id > asked_after)
+        {
+            all.append(self.call_replica(node, request(after)).await?);
+            asked_after = after;
+        }
+        Ok(all)
     }
 
     /// Makes a replica the leader of a partition that has none. Acknowledged records that it lacks are lost.

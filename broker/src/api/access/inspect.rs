@@ -74,7 +74,9 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, ResourceType, Str
         (None, replicas::INSPECT_KIND) => match serde_json::from_str(subject).ok()? {
             ReplicaRequest::Problems => on_cluster("problems"),
             ReplicaRequest::Extent { .. } => on_cluster("extent"),
-            ReplicaRequest::Verify { topic, .. } => ("verify", ResourceType::Topic, topic),
+            ReplicaRequest::Verify { topic, .. } | ReplicaRequest::Producers { topic, .. } => {
+                ("verify", ResourceType::Topic, topic)
+            }
             ReplicaRequest::Elect { .. } => on_cluster("elect"),
             ReplicaRequest::Rebuild { .. } => on_cluster("rebuild"),
             _ => return None,

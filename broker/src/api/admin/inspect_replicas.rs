@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use thalweg_model::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
+use thalweg_model::{ErrorCode, Offset, PartitionIndex, ProducerId, TopicName, TopicPartition};
 use thalweg_proto::v1::replicas_client::ReplicasClient;
 use thalweg_proto::{LEVEL_OF_REPAIR, v1};
 use thalweg_storage::LogConfig;
@@ -31,6 +31,14 @@ pub(crate) async fn handle(services: &Services, subject: &str) -> Result<Value, 
         }
         ReplicaRequest::Verify { topic, partition, from, to } => {
             json!(verify(services, &tp(&topic, partition)?, Offset(from)..Offset(to)).await?)
+        }
+        ReplicaRequest::Producers { topic, partition, after } => {
+            let tp = tp(&topic, partition)?;
+            let partition = local(services, &tp)?;
+            let page = services.workers().ask(&partition, move |writer| {
+                writer.log().producers().describe(ProducerId(after), PAGE_PRODUCERS_MAX)
+            });
+            json!(page.await.map_err(|_| not_here(&tp))?)
         }
         ReplicaRequest::Elect { topic, partition } => elect(services, topic, partition).await.map(|()| Value::Null)?,
         ReplicaRequest::Rebuild { topic, partition } => {
@@ -169,4 +177,5 @@ fn needs_level(what: &str) -> Refusal {
 
 /// The same on every broker, so that equal replicas end a step at the same offset.
 const VERIFY_BYTES: u64 = 16 << 20;
+const PAGE_PRODUCERS_MAX: usize = 5_000;
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

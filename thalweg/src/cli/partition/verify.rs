@@ -1,6 +1,7 @@
-//! `thalweg partition verify`: reads every replica and compares their checksums.
+//! `thalweg partition verify`: reads every replica and compares their checksums, log starts and producer states.
 
 mod compacted;
+mod state;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -35,6 +36,7 @@ struct Comparison {
     offsets: Range<Offset>,
     bytes: u64,
     replicas: Vec<NodeId>,
+    log_starts: Vec<(NodeId, Offset)>,
     problems: Vec<String>,
 }
 
@@ -57,8 +59,10 @@ impl Verify {
                 }
             }
             comparison.compare(&admin, &tp).await;
+            comparison.compare_producers(&admin, &tp).await;
             results.push((tp, comparison));
         }
+        state::compare_log_starts(&admin, &mut results).await;
         self.show(&results)?;
         match results.iter().filter(|(_, comparison)| !comparison.problems.is_empty()).count() {
             0 => Ok(()),
@@ -118,6 +122,7 @@ impl Comparison {
             None => start.max(self.offsets.start)..end.min(self.offsets.end),
         };
         self.replicas.push(node);
+        self.log_starts.push((node, start));
     }
 
     /// A damaged replica drops out, and the others are compared to the end. Stops at the first difference.
