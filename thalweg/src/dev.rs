@@ -52,6 +52,8 @@ pub struct DevArguments {
 /// What keeps the node from starting, with the way out.
 pub fn run(arguments: &DevArguments) -> Result<()> {
     let started = Instant::now();
+    crate::kafka_dir::refuse(&arguments.data_dir)?;
+    crate::kafka_dir::refuse(&arguments.data_dir.join("logs"))?;
     let arguments = &secure::prepare(arguments)?;
     if arguments.nodes > 1 {
         return cluster::run(arguments, started);

@@ -13,6 +13,7 @@ mod http;
 mod http_security;
 mod identity;
 mod joining;
+mod kafka_dir;
 mod memory;
 mod metrics;
 mod node;
@@ -109,6 +110,7 @@ fn run_start(arguments: StartArguments) -> Result<()> {
         tracing::info!("this node is configured through KAFKA_* variables");
     }
     config.check_settings(&import.not_needed)?;
+    kafka_dir::refuse_for_node(&config)?;
     import.remember(&config.data_dir)?;
     let stop_with = if arguments.stop_with_parent { StopWith::Parent } else { StopWith::Signals };
     node::run(config, stop_with, |node| {

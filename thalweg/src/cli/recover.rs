@@ -203,6 +203,7 @@ impl Target {
 
 impl StoppedNode {
     fn open(mut config: NodeConfig) -> Result<StoppedNode, Failure> {
+        crate::kafka_dir::refuse_for_node(&config).map_err(failed)?;
         let lock = node::lock_data_dir(&config.data_dir).map_err(failed)?;
         let dir = CoordinatorDir::new(&config.data_dir);
         let store = dir.salvage();
