@@ -27,6 +27,7 @@ pub mod nemesis;
 pub mod net;
 pub mod parts;
 pub mod plan;
+pub mod producers;
 pub mod registrations;
 pub mod rng;
 pub mod run;

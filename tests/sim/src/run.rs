@@ -77,6 +77,7 @@ fn run_scenarios(seed: u64, world: &mut World) -> Result<(), Violation> {
     crate::clocks::run(seed, world.story.as_mut())?;
     assignment::run(seed, world.story.as_mut())?;
     compaction::run(seed, world.story.as_mut())?;
+    crate::producers::run(seed, world.story.as_mut())?;
     crate::shares::run(seed, world.story.as_mut())?;
     transactions::run(seed, world.story.as_mut()).map(drop)
 }
