@@ -200,7 +200,7 @@ async fn producer_ids_are_given_out_once_even_across_a_restart() {
     let mut registry = RegistryClient::new(channel.clone());
     let first = registry.allocate_producer_ids(request).await.unwrap().into_inner();
     let second = registry.allocate_producer_ids(request).await.unwrap().into_inner();
-    assert_eq!((first.first, first.count, second.first), (0, 1_000, 1_000));
+    assert_eq!((first.count, second.first - first.first), (1_000, 1_000));
     coordinator.shutdown().await;
 
     let store = Arc::new(store.power_cut());
@@ -211,7 +211,7 @@ async fn producer_ids_are_given_out_once_even_across_a_restart() {
     assert_eq!(stale.error.unwrap().code, 77);
     let request = AllocateProducerIdsRequest { broker_id: broker.broker_id, broker_epoch: broker.broker_epoch };
     let third = registry.allocate_producer_ids(request).await.unwrap().into_inner();
-    assert_eq!(third.first, 2_000);
+    assert_eq!(third.first - first.first, 2_000);
     coordinator.shutdown().await;
 }
 
@@ -411,18 +411,18 @@ async fn a_transaction_continues_after_power_cuts() {
         timeout_ms_max: 900_000,
         expiration_ms: 900_000,
     };
-    client.init_transactions(init).await.unwrap();
-    client.add_to_transaction(add(at(0, 0))).await.unwrap();
+    let id = client.init_transactions(init).await.unwrap().into_inner().producer_id;
+    client.add_to_transaction(add(at(id, 0))).await.unwrap();
     let offsets = vec![CommitOffset { topic: "t".into(), offset: 7, ..CommitOffset::default() }];
     let commit = Some(GroupCommit { group_id: "g".into(), generation_id: -1, offsets, ..GroupCommit::default() });
-    client.stage_offsets(StageOffsetsRequest { producer: at(0, 0), commit, adds_group: true }).await.unwrap();
+    client.stage_offsets(StageOffsetsRequest { producer: at(id, 0), commit, adds_group: true }).await.unwrap();
     create(&channel, &["u"]).await;
     coordinator.shutdown().await;
 
     let store = Arc::new(store.power_cut());
     let (coordinator, channel) = start(&store).await;
     assert_eq!(fetch_stable(&channel).await, (-1, 88));
-    let end = EndTransactionRequest { producer: at(0, 0), commit: true, bumps_epoch: true };
+    let end = EndTransactionRequest { producer: at(id, 0), commit: true, bumps_epoch: true };
     TransactionsClient::new(channel.clone()).end_transaction(end).await.unwrap();
     let metrics = coordinator.metrics();
     let counts = [&metrics.transactions().open, &metrics.transactions().ending, &metrics.transactions().committed];
@@ -442,7 +442,7 @@ async fn a_transaction_continues_after_power_cuts() {
         }
     }
     let marker = TransactionMarker {
-        producer_id: 0,
+        producer_id: id,
         producer_epoch: 1,
         transaction_number: 1,
         commit: true,
@@ -450,7 +450,7 @@ async fn a_transaction_continues_after_power_cuts() {
     };
     assert_eq!(written, [marker]);
     client.report_markers(ReportMarkersRequest { written, failed: Vec::new() }).await.unwrap();
-    assert_eq!(client.add_to_transaction(add(at(0, 1))).await.unwrap().into_inner().transaction_number, 2);
+    assert_eq!(client.add_to_transaction(add(at(id, 1))).await.unwrap().into_inner().transaction_number, 2);
     coordinator.shutdown().await;
 }
 

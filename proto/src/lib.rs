@@ -57,6 +57,12 @@ pub const LEVEL_OF_JOURNAL: u32 = 11;
 /// The level of consumer groups (KIP-848), share groups (KIP-932) and group configs.
 pub const LEVEL_OF_ASSIGNMENT: u32 = 11;
 
+/// The level from which a cluster issues producer ids from a range of its own.
+pub const LEVEL_OF_OWN_PRODUCER_IDS: u32 = 12;
+
+/// Such ranges begin at or above this id. Kafka, and Thalweg below that level, count from 0.
+pub const OWN_PRODUCER_ID_MIN: i64 = 1 << 40;
+
 /// The most ACLs or credentials that one request changes.
 pub const SECURITY_CHANGES_MAX: usize = 10_000;
 

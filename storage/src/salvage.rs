@@ -130,7 +130,11 @@ impl<'a> Salvage<'a> {
             if !is_epoch_valid {
                 let mut bytes = [0; BATCH_HEADER_BYTES];
                 file.read_at(&mut bytes, position)?;
-                pieces.push(Piece::Header(batch::stamped(&bytes, header.base_offset, self.last_epoch)));
+                pieces.push(Piece::Header(batch::stamped(
+                    &bytes,
+                    header.base_offset,
+                    self.last_epoch.max(LeaderEpoch(0)),
+                )));
                 position += BATCH_HEADER_BYTES as u64;
             }
             match pieces.last_mut() {

@@ -249,6 +249,9 @@ impl PartitionWriter {
     pub fn registered(&mut self, registration: &PartitionImage, link: Option<FetchLink>) {
         let now = self.env.clock.mono();
         let node = self.replica.node();
+        if self.refuses_foreign_epochs(registration) {
+            return;
+        }
         let is_arriving = registration.adding.contains(&node) && !registration.isr.contains(&node);
         match self.replica.registered(now, registration) {
             Change::Nothing => return,

@@ -81,9 +81,12 @@ pub fn init(state: &State, command: &InitCluster) -> (Outcome, Vec<Record>) {
             return (Outcome::Refused(error(ErrorCode::InvalidRequest, "a cluster id has 16 bytes")), Vec::new());
         }
     };
+    let level = command.features.iter().find(|feature| feature.name == VERSION).map_or(0, |feature| feature.level);
+    let producer_ids = super::producer_ids::enter_own_range(state, &id, level);
     let cluster = record::Kind::Cluster(ClusterRecord { cluster_id: id });
     let features = command.features.iter().cloned().map(record::Kind::Feature);
-    (Outcome::Done, std::iter::once(cluster).chain(features).map(|kind| Record { kind: Some(kind) }).collect())
+    let records = std::iter::once(cluster).chain(features).map(|kind| Record { kind: Some(kind) });
+    (Outcome::Done, records.chain(producer_ids).collect())
 }
 
 /// What a new cluster begins with. `random` becomes its name.
@@ -122,6 +125,7 @@ pub fn raise(state: &State, command: &RaiseLevel) -> (Outcome, Vec<Record>) {
     }
     let feature = FeatureRecord { name: VERSION.to_owned(), level };
     let mut records = vec![Record { kind: Some(record::Kind::Feature(feature)) }];
+    records.extend(super::producer_ids::enter_own_range(state, state.cluster_id().unwrap_or_default(), level));
     if (now + 1..=level).contains(&thalweg_proto::LEVEL_OF_REPAIR) {
         records.extend(super::replicas::unrecorded_losses(state));
     }

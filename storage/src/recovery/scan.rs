@@ -167,7 +167,9 @@ impl Recovery<'_> {
         }
         let open = |base| self.place.open(base, LOG, thalweg_world::disk::OpenMode::Read);
         let file = open(last.base_offset).map_err(|error| self.io(error))?;
-        let next_valid = damage::next_valid_batch(&*file, found.position + 1, last.file_len, found.offset);
+        // In a sealed segment an intact batch after a gap is no torn write: Kafka's cleaner may have left it.
+        let from = found.position + u64::from(begin + count == files.logs.len());
+        let next_valid = damage::next_valid_batch(&*file, from, last.file_len, found.offset);
         if let Some(next) = next_valid.map_err(|error| self.io(error))?
             && !damage::has_lost_sector(&*file, found.position, next).map_err(|error| self.io(error))?
         {

@@ -1,6 +1,7 @@
 //! Transactions, request by request. Produce 12 and EndTxn 5 are KIP-890's second version; lower versions are the older protocol.
 
 mod faults;
+mod origins;
 mod producer;
 
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};

@@ -59,6 +59,20 @@ impl PartitionWriter {
         self.fail();
     }
 
+    /// Takes a newly opened log out of service if it has records of a leader epoch that the partition has not reached (REPLICATION P4). New
+    /// records would lower the epoch, which recovery takes for a torn write and followers refuse.
+    pub(super) fn refuses_foreign_epochs(&mut self, registration: &PartitionImage) -> bool {
+        let (current, is_first) = (registration.leader_epoch, self.replica.known_epoch().is_none());
+        let Some(last) = self.last_epoch().filter(|last| is_first && *last > current) else { return false };
+        let tp = self.partition.tp();
+        self.take_out_of_service(Cause::Damage(format!(
+            "its log has leader epoch {last}, but the partition is at {current}, so it comes from another cluster; if no other \
+             replica has the records, adopt it with `thalweg partition elect --unclean {}:{}`",
+            tp.topic, tp.partition
+        )));
+        true
+    }
+
     pub(super) fn guard_registered(&mut self, registration: &PartitionImage, now: MonoTime) {
         let last_epoch = self.last_epoch().unwrap_or(LeaderEpoch::NONE);
         let (guard, node) = (&mut self.guard, self.replica.node());

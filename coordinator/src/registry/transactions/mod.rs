@@ -28,7 +28,7 @@ use thalweg_proto::v1::{
 
 use super::context::Context;
 use super::state::{State, topic_id};
-use super::{Outcome, error, offsets, ok};
+use super::{Outcome, error, offsets, ok, producer_ids};
 use change::Change;
 use staged::Staged;
 pub(crate) use table::PartitionKey;
@@ -93,6 +93,9 @@ fn init(
             }
             if !is_retry && !mutant!("txn-init-bump") {
                 change.bump_epoch();
+                if !continues && producer_ids::is_outdated(state, change.id.producer_id) {
+                    change.take_new_producer_id();
+                }
             }
             change
         }

@@ -22,6 +22,8 @@ fn initialized() -> Leader {
         ..CoordinatorSettings::default()
     });
     leader.with_topic();
+    // Small ids keep the tests readable.
+    leader.plant([record::Kind::ProducerIds(v1::ProducerIdsRecord { next_producer_id: 0 })]);
     assert_eq!(leader.producer(init(NEW)), Ok(FIRST));
     leader
 }

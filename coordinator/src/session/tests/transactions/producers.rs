@@ -171,6 +171,33 @@ fn verifying_adds_nothing_and_a_success_needs_no_entry() {
 }
 
 #[test]
+fn at_level_12_new_producers_get_ids_of_the_clusters_own_range() {
+    use v1::command::Kind;
+
+    use crate::registry::state::State;
+
+    let first_id = |random, level| {
+        let Kind::InitCluster(command) = features::founding([random; 16], level) else { panic!() };
+        let mut state = State::default();
+        features::init(&state, &command).1.iter().for_each(|record| state.replay(record).unwrap());
+        state.next_producer_id()
+    };
+    assert_eq!(first_id(9, 11), 0);
+    assert!(first_id(9, 12).abs_diff(first_id(8, 12)) > 1 << 40);
+
+    let mut leader = opened();
+    leader.plant([record::Kind::Feature(v1::FeatureRecord { name: features::VERSION.to_owned(), level: 11 })]);
+    let raise = v1::RaiseLevel { level: 12, ..Default::default() };
+    let mut broker = leader.machine.state().broker(NodeId(1)).unwrap().clone();
+    broker.levels = Some(v1::Levels { min: 1, max: 12 });
+    leader.plant([record::Kind::Broker(broker)]);
+    leader.apply(&command(Kind::RaiseLevel(raise)));
+    assert_eq!(leader.add(FIRST, &[0]), Ok(1), "a running producer keeps its id");
+    assert_eq!(leader.producer(init(NEW)), Ok((first_id(9, 12), 1)));
+    assert!(leader.add(FIRST, &[0]).is_err());
+}
+
+#[test]
 fn a_full_registry_refuses_new_ids_and_lists_in_pages() {
     let mut leader = opened();
     leader.plant((1..=4_096).map(|producer_id| {
