@@ -31,6 +31,8 @@ pub struct ClockWatch {
     file: ClockFile,
     /// By address.
     links: BTreeMap<String, Link>,
+    /// As the links name it, so that the coordinators of another cluster compare no clock.
+    cluster_id: Option<String>,
     doubt: Option<(Standing, i64)>,
     error_seconds: Gauge,
 }
@@ -48,7 +50,15 @@ impl ClockWatch {
         let file = ClockFile::read(data_dir);
         let guard = file.guard(clock.reading());
         clock.set_estimate(guard.estimate());
-        ClockWatch { clock, guard, file, links: BTreeMap::new(), doubt: None, error_seconds: Gauge::default() }
+        ClockWatch {
+            clock,
+            guard,
+            file,
+            links: BTreeMap::new(),
+            cluster_id: None,
+            doubt: None,
+            error_seconds: Gauge::default(),
+        }
     }
 
     pub fn clock(&self) -> &Clock {
@@ -69,7 +79,7 @@ impl ClockWatch {
         let broker = broker.as_ref();
         let mut quick_rounds = 0..QUICK_ROUNDS;
         loop {
-            self.connect(addresses(broker, coordinator), config.tls.as_ref());
+            self.connect(addresses(broker, coordinator), cluster_id(broker, coordinator), config.tls.as_ref());
             let node = ClockNode {
                 coordinator_id: coordinator.map_or(0, |_| config.coordinator.number()),
                 broker_id: broker.and_then(|broker| broker.registered_id()).map_or(-1, |id| id.0),
@@ -91,10 +101,19 @@ impl ClockWatch {
         }
     }
 
-    fn connect(&mut self, addresses: Vec<String>, tls: Option<&Arc<NodeTls>>) {
+    fn connect(&mut self, addresses: Vec<String>, cluster_id: Option<String>, tls: Option<&Arc<NodeTls>>) {
+        if self.cluster_id != cluster_id {
+            self.links.clear();
+            self.cluster_id = cluster_id;
+        }
         self.links.retain(|address, _| addresses.contains(address));
         for address in addresses {
-            let Ok(endpoint) = Endpoint::from_shared(format!("http://{address}")) else { continue };
+            let endpoint =
+                Endpoint::from_shared(format!("http://{address}")).and_then(|endpoint| match &self.cluster_id {
+                    Some(cluster_id) => endpoint.user_agent(thalweg_proto::headers::user_agent(cluster_id)),
+                    None => Ok(endpoint),
+                });
+            let Ok(endpoint) = endpoint else { continue };
             self.links.entry(address).or_insert_with(|| Link {
                 client: ClocksClient::new(thalweg_node_tls::channel(endpoint.connect_timeout(CALL_TIMEOUT), tls)),
                 uptime_difference_ms: None,
@@ -193,6 +212,16 @@ fn addresses(broker: Option<&Arc<Services>>, coordinator: Option<&Coordinator>) 
             others.chain([own.local_addr().to_string()]).collect()
         }
         None => broker.map(|broker| broker.coordinators.addresses()).unwrap_or_default(),
+    }
+}
+
+fn cluster_id(broker: Option<&Arc<Services>>, coordinator: Option<&Coordinator>) -> Option<String> {
+    match coordinator {
+        Some(own) => {
+            let id = *own.cluster_id().borrow();
+            id.map(|id| id.to_base64())
+        }
+        None => broker.map(|broker| broker.image().cluster_id.to_string()).filter(|id| !id.is_empty()),
     }
 }
 
