@@ -157,6 +157,11 @@ accidents: all-packages quick
 test-jobs: quick
 	cargo test -p thalweg-tests --test share_groups jobs:: -- --ignored --nocapture
 
+# `make test` runs each procedure of docs/RECOVERY.md on one kind of cluster; this runs it on all three.
+.PHONY: test-recovery
+test-recovery: quick
+	cargo test -p thalweg-tests --test recovery procedures:: -- --include-ignored
+
 # Builds the earlier releases from the git history, once.
 test-upgrade: test-packages quick
 	tests/upgrade

@@ -1,19 +1,16 @@
-//! The procedures of docs/RECOVERY.md for the coordinators' data, on real nodes.
+//! Recovery on real nodes: the procedures of docs/RECOVERY.md, and further accidents of the coordinators' data.
 
-use std::collections::BTreeMap;
-use std::fs::{self, File};
+mod nodes;
+mod page;
+mod procedures;
+
+use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
-use tempfile::TempDir;
-use thalweg_tests::calls::init_producer_id;
-use thalweg_tests::group::stable_group_on;
-use thalweg_tests::node::{binary, free_addr};
-use thalweg_tests::{Cli, Conn, Node};
+use serde_json::json;
+use thalweg_tests::{Cli, Node};
+
+use crate::nodes::{Nodes, copy, flip, newest};
 
 #[test]
 fn a_lone_node_refuses_a_damaged_store_and_recover_is_the_way_out() {
@@ -168,152 +165,4 @@ fn one_survivor_becomes_a_quorum_and_the_others_return_with_or_without_data() {
     nodes.kill(1);
     nodes.await_isr("t", 2);
     assert_eq!((nodes.read("t"), nodes.read("only-on-2")), ("a\nb\nc\n".to_owned(), "x\n".to_owned()));
-}
-
-/// Nodes 1 to 3 have both roles, with fixed ids and peers as in the Helm chart. Node 4 is only a broker.
-struct Nodes {
-    dir: TempDir,
-    kafka: BTreeMap<usize, String>,
-    running: BTreeMap<usize, Child>,
-}
-
-impl Nodes {
-    /// Topic `t` has the records a and b on nodes 1 to 3, and group `g` has read a.
-    fn with_data() -> Nodes {
-        let kafka = (1..=4).map(|id| (id, free_addr())).collect();
-        let mut nodes = Nodes { dir: tempfile::tempdir().unwrap(), kafka, running: BTreeMap::new() };
-        let grpc = [free_addr(), free_addr(), free_addr()];
-        let peers: Vec<String> = (1..).zip(&grpc).map(|(id, address)| format!("{id}@{address}")).collect();
-        for (&id, kafka) in &nodes.kafka {
-            let role = match grpc.get(id - 1) {
-                Some(own) => format!("coordinator = {{ id = {id}, listen = '{own}', peers = {peers:?} }}"),
-                None => format!("roles = ['broker']\nbroker.coordinators = {grpc:?}"),
-            };
-            let config = format!(
-                "data_dir = '{}'\n{role}\nbroker.id = {id}\nbroker.listen = ['{kafka}']\nhttp.listen = '{}'\n\
-                 properties.group.initial.rebalance.delay.ms = 0\n\
-                 properties.authorizer.enable = true\nproperties.super.users = 'User:ANONYMOUS'\n",
-                nodes.data(id).display(),
-                free_addr()
-            );
-            fs::write(nodes.config(id), config).unwrap();
-        }
-        (1..=3).for_each(|id| nodes.start(id));
-        let cli = nodes.cli();
-        nodes.until("three brokers", |_| cli.run("topic create t -r 3 --if-not-exists").code == 0);
-        cli.ok("partition move t:0 --to 1,2,3");
-        cli.ok_with("topic produce t", b"a\nb\n");
-        assert_eq!(cli.ok("topic consume t -G g -c 1").out, "a\n");
-        nodes
-    }
-
-    fn data(&self, id: usize) -> PathBuf {
-        self.dir.path().join(id.to_string())
-    }
-
-    fn config(&self, id: usize) -> PathBuf {
-        self.data(id).with_extension("toml")
-    }
-
-    fn log(&self, id: usize) -> String {
-        fs::read_to_string(self.data(id).with_extension("log")).unwrap_or_default()
-    }
-
-    fn cli(&self) -> Cli {
-        Cli::at(&self.running.keys().map(|id| self.kafka[id].as_str()).collect::<Vec<_>>().join(","))
-    }
-
-    fn start(&mut self, id: usize) {
-        let log = File::options().create(true).append(true).open(self.data(id).with_extension("log")).unwrap();
-        let mut command = Command::new(binary());
-        command.args(["start", "--config"]).arg(self.config(id)).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        self.running.insert(id, command.spawn().unwrap());
-    }
-
-    fn kill(&mut self, id: usize) {
-        if let Some(mut child) = self.running.remove(&id) {
-            child.kill().unwrap();
-            child.wait().unwrap();
-        }
-    }
-
-    /// A node that can take the lead is a voter and has every entry.
-    fn start_and_await_rebuild(&mut self, ids: &[usize]) {
-        let promotions =
-            |nodes: &Nodes| (1..=3).map(|id| nodes.log(id).matches("has become a voter").count()).sum::<usize>();
-        let before = promotions(self);
-        ids.iter().for_each(|id| self.start(*id));
-        self.until("a promotion", |nodes| promotions(nodes) > before);
-        for id in ids {
-            let leads = format!("coordinator {id} leads");
-            self.until(&leads, |nodes| nodes.cli().run(&format!("coordinator transfer {id}")).err.contains(&leads));
-        }
-    }
-
-    fn await_isr(&mut self, topic: &str, count: usize) {
-        self.until(&format!("{count} in sync for {topic}"), |nodes| {
-            let partition = nodes.partition(topic);
-            partition["leader"].is_number() && partition["isr"].as_array().is_some_and(|isr| isr.len() == count)
-        });
-    }
-
-    /// Fails if a node exits meanwhile.
-    fn until(&mut self, what: &str, is_done: impl Fn(&Nodes) -> bool) {
-        let deadline = Instant::now() + Duration::from_secs(180);
-        while !is_done(self) {
-            for (id, child) in &mut self.running {
-                assert_eq!(child.try_wait().unwrap(), None, "node {id} exited during the wait for {what}");
-            }
-            assert!(Instant::now() < deadline, "timed out waiting for {what}");
-            thread::sleep(Duration::from_millis(200));
-        }
-    }
-
-    /// Partition 0; null while the topic cannot be described.
-    fn partition(&self, topic: &str) -> Value {
-        let described = self.cli().run(&format!("topic describe {topic} --format json")).out;
-        serde_json::from_str::<Value>(&described).unwrap_or_default()[0]["partitions"][0].clone()
-    }
-
-    fn read(&self, words: &str) -> String {
-        self.cli().ok(&format!("topic consume {words} -e")).out
-    }
-
-    /// A new producer id, a new generation of a group that no backup has, and the leader epoch of a partition that has moved.
-    fn counters(&self) -> [i64; 3] {
-        let mut conn = Conn::open(&self.kafka[&4]);
-        let producer_id = init_producer_id(&mut conn).0;
-        let generation = stable_group_on(conn, "newer").generation;
-        [producer_id, generation.into(), self.partition("moved")["leader_epoch"].as_i64().unwrap()]
-    }
-}
-
-impl Drop for Nodes {
-    #[allow(clippy::print_stderr, reason = "the kept files explain a failure")]
-    fn drop(&mut self) {
-        (1..=4).for_each(|id| self.kill(id));
-        if thread::panicking() {
-            self.dir.disable_cleanup(true);
-            eprintln!("the nodes' directory is kept: {}", self.dir.path().display());
-        }
-    }
-}
-
-fn newest(store: &Path, extension: &str) -> PathBuf {
-    let paths = fs::read_dir(store.join("db")).unwrap().map(|entry| entry.unwrap().path());
-    paths.filter(|path| path.extension().is_some_and(|found| found == extension)).max().unwrap()
-}
-
-/// In the first record of a write-ahead log, or the first block of a table.
-fn flip(path: &Path) {
-    let mut bytes = fs::read(path).unwrap();
-    bytes[10] ^= 1;
-    fs::write(path, bytes).unwrap();
-}
-
-fn copy(from: &Path, to: &Path) {
-    if to.exists() {
-        fs::remove_dir_all(to).unwrap();
-    }
-    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
 }
