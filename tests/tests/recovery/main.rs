@@ -1,5 +1,6 @@
 //! Recovery on real nodes: the procedures of docs/RECOVERY.md, and further accidents of the coordinators' data.
 
+mod lost_node;
 mod nodes;
 mod page;
 mod procedures;

@@ -155,6 +155,17 @@ impl Nodes {
         assert!(child.wait().unwrap().success(), "node {id} stops cleanly");
     }
 
+    /// Returns the last line of the node's log.
+    pub fn await_exit(&mut self, id: usize) -> String {
+        let deadline = Instant::now() + Duration::from_secs(180);
+        while self.running.get_mut(&id).unwrap().try_wait().unwrap().is_none() {
+            assert!(Instant::now() < deadline, "node {id} does not exit");
+            thread::sleep(Duration::from_millis(50));
+        }
+        self.running.remove(&id);
+        self.log(id).lines().last().unwrap_or_default().to_owned()
+    }
+
     pub fn await_voters(&mut self) {
         self.until("three voters", |nodes| {
             let listed = nodes.json("coordinator list");

@@ -50,7 +50,7 @@ procedures! {
     "Client errors" => client_errors, on_static, [on_token, on_secured];
 }
 
-/// The tests of lost disks cover the first. The second has no steps; the coordinator's tests compare its table with the code.
+/// `lost_node` covers the first. The second has no steps; the coordinator's tests compare its table with the code.
 const TESTED_ELSEWHERE: [&str; 2] = ["Lost node", "What a recovery keeps"];
 
 #[test]
