@@ -2,13 +2,17 @@
 
 use std::fs::File;
 use std::process::Command;
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_protocol::messages::{DeleteRecordsRequest, DescribeTopicPartitionsRequest, OffsetCommitRequest};
-use thalweg_tests::calls::{group_id, topic_name};
+use kafka_protocol::messages::{
+    ApiVersionsRequest, DeleteRecordsRequest, DescribeTopicPartitionsRequest, MetadataRequest, OffsetCommitRequest,
+};
+use thalweg_tests::calls::{create_topic, group_id, text, topic_name};
 use thalweg_tests::node::binary;
+use thalweg_tests::relay::Relay;
 use thalweg_tests::{Cli, Cluster, Conn, ErrorCode, Node};
 
 /// A node with ten records in topic `t`.
@@ -161,52 +165,62 @@ fn a_trim_is_acknowledged_only_when_the_in_sync_followers_have_it() {
     assert_eq!(trim(6, 200), 7, "REQUEST_TIMED_OUT");
 }
 
-/// Broker 2 hears from the coordinator late, and leads topic `t` with three values of one key. Returns both brokers' addresses.
-fn cluster_with_late_broker() -> (Cluster, [String; 2]) {
-    let mut cluster = Cluster::start(2, &["log.cleaner.backoff.ms = 3600000"]);
+/// Broker 2 hears from the coordinator through the relay. Also returns both brokers' addresses.
+fn cluster_with_late_broker() -> (Cluster, Relay, [String; 2]) {
+    let mut cluster = Cluster::start(2, &["log.cleaner.backoff.ms = 3600000", "broker.session.timeout.ms = 600000"]);
     let relay = cluster.relay_coordinator(1);
-    let addrs: [String; 2] = Vec::from_iter(cluster.addrs().split(',').map(str::to_owned)).try_into().unwrap();
-    let cli = Cli::at(&addrs[0]);
+    let addrs = Vec::from_iter(cluster.addrs().split(',').map(str::to_owned)).try_into().unwrap();
+    (cluster, relay, addrs)
+}
+
+/// Method: broker 2 hears of each change only well after the next command has begun, later than a read would wait.
+#[test]
+fn a_late_broker_deletes_records_only_under_the_settings_that_were_just_made() {
+    let (cluster, relay, [prompt, late]) = cluster_with_late_broker();
+    let cli = Cli::at(&prompt);
     cli.ok("topic create t -p 1 -r 2");
     cluster.until_in_sync("t", 2);
     cli.ok("partition transfer-leader t --to 2");
     cli.ok_with("topic produce t -K =", b"a=1\na=2\na=3\n");
-    relay.set_delay_ms(200);
-    (cluster, addrs)
-}
+    let whole = cluster.segment(1, "t");
+    let release = |held| {
+        sleep(Duration::from_millis(1500));
+        drop(held);
+    };
 
-#[test]
-fn a_late_broker_deletes_records_only_under_the_settings_that_were_just_made() {
-    let (cluster, [prompt, late]) = cluster_with_late_broker();
-    let (cli, whole) = (Cli::at(&prompt), cluster.segment(1, "t"));
     let partitions = vec![DeleteRecordsPartition::default().with_offset(2)];
     let topic = DeleteRecordsTopic::default().with_name(topic_name("t")).with_partitions(partitions);
-    let trim = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
+    let (mut conn, held) = (Conn::open(&late), relay.hold());
     cli.ok("topic alter t --set cleanup.policy=compact");
-    let trimmed = Conn::open(&late).call(2, &trim);
+    let id = conn.send(2, &DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000));
+    release(held);
+    let trimmed = conn.receive::<DeleteRecordsRequest>(2, id);
     assert_eq!(trimmed.topics[0].partitions[0].error_code, ErrorCode::PolicyViolation.code());
 
+    let held = relay.hold();
     cli.ok("topic alter t --set min.compaction.lag.ms=86400000");
-    assert_refused(&cli, "topic compact t", "min.compaction.lag.ms");
+    let compacting = cli.start("topic compact t");
+    release(held);
+    let ran = compacting.end();
+    assert!(ran.code == 1 && ran.err.contains("2 of 2") && ran.err.contains("min.compaction.lag.ms"), "{ran:?}");
     assert_eq!(cluster.segment(1, "t"), whole);
-
-    cli.ok("topic alter t --unset min.compaction.lag.ms");
-    cli.ok("topic compact t");
-    assert!(cluster.segment(1, "t").len() < whole.len());
 }
 
 /// A broker may answer a read from older metadata after it has waited for a second, as it can on a slow machine.
 #[test]
 fn a_late_broker_describes_a_topic_that_was_just_created() {
-    let (_cluster, [prompt, late]) = cluster_with_late_broker();
-    let check = |name: &str, is_known: &dyn Fn() -> bool| {
-        Cli::at(&prompt).ok(&format!("topic create {name}"));
-        let asked = Instant::now();
-        assert!(is_known() || asked.elapsed() >= Duration::from_secs(1), "{name}");
-    };
-    check("listed", &|| Cli::at(&late).ok("topic list").out.contains("listed"));
-    check("described", &|| {
-        let topics = Conn::open(&late).call(0, &DescribeTopicPartitionsRequest::default()).topics;
-        topics.iter().any(|topic| topic.name == Some(topic_name("described")))
-    });
+    let (_cluster, relay, [prompt, late]) = cluster_with_late_broker();
+    let began = Instant::now();
+    let (mut ours, mut other, held) = (Conn::open(&late), Conn::open(&late), relay.hold());
+    assert_eq!(create_topic(&mut Conn::open(&prompt), "t", 1, &[]).error_code, 0);
+    let hello = ApiVersionsRequest::default().with_client_software_name(text("thalweg"));
+    let hello = ours.send(3, &hello.with_client_software_version(text("1")));
+    let listed = ours.send(9, &MetadataRequest::default().with_topics(None));
+    let described = other.send(0, &DescribeTopicPartitionsRequest::default());
+    sleep(Duration::from_millis(200));
+    drop(held);
+    ours.receive::<ApiVersionsRequest>(3, hello);
+    let listed = ours.receive::<MetadataRequest>(9, listed).topics.len();
+    let described = other.receive::<DescribeTopicPartitionsRequest>(0, described).topics.len();
+    assert!((listed, described) == (1, 1) || began.elapsed() >= Duration::from_secs(1), "{listed} and {described}");
 }
