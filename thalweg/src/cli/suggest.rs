@@ -72,7 +72,8 @@ pub fn complete(message: &str) -> String {
 
 static CURRENT: OnceLock<Commands> = OnceLock::new();
 
-const USE_GRPC: &[&str] = &["coordinator", "cluster token", "cluster upgrade", "cluster backup", "security revoke"];
+const USE_GRPC: &[&str] =
+    &["coordinator", "cluster token", "cluster upgrade", "cluster backup", "cluster accept-clocks", "security revoke"];
 
 /// Commands without connection flags.
 const OFFLINE: &[&str] = &[
