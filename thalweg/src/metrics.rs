@@ -60,7 +60,7 @@ impl Exposition {
 
     pub fn with_exposure(mut self, exposure: Arc<Exposure>) -> Exposition {
         if let Some(services) = &self.services {
-            exposure.observe_listeners(services);
+            services.report_certificates_to(&exposure);
             services.exposure.get_or_init(|| Arc::clone(&exposure));
         }
         self.own.register_collector(Box::new(ExposureCollector(exposure)));

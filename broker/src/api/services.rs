@@ -23,9 +23,9 @@ use crate::config::exposure::Exposure;
 use crate::machine::authorizer::Authorizer;
 use crate::machine::clients::ClientKinds;
 use crate::metrics::Metrics;
-use crate::network::certificates::Certificates;
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
 use crate::share::queues::Queues;
+use crate::transport::certificates::Certificates;
 
 /// One per broker, shared by every connection. Dereferences to the [`ReplicaManager`] that it builds on.
 pub struct Services {
@@ -82,6 +82,13 @@ impl Services {
             certificates: OnceLock::new(),
             manager,
         })
+    }
+
+    /// [`Exposure::observe`] for the Kafka listeners.
+    pub fn report_certificates_to(&self, exposure: &Exposure) {
+        for certificates in self.certificates.get().into_iter().flatten().cloned() {
+            exposure.observe(move || certificates.statuses());
+        }
     }
 
     /// Whether clients or other nodes refuse new connections with this broker because one of its certificates has expired.

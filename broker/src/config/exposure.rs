@@ -14,7 +14,6 @@ use thalweg_wire::exposure::{CertificateReport, ExposureReport, OpenPort};
 
 use super::security::{Protocol, authenticates, client_auth};
 use super::{ListenerConfig, Properties, authorizer};
-use crate::api::services::Services;
 
 #[derive(Debug, Default)]
 pub struct Exposure {
@@ -65,13 +64,6 @@ impl Exposure {
     /// Reports the files that `statuses` names by what was loaded from them. It must not block.
     pub fn observe(&self, statuses: impl Fn() -> Vec<FileStatus> + Send + 'static) {
         self.users.lock().unwrap_or_else(PoisonError::into_inner).push(CertificateUser(Box::new(statuses)));
-    }
-
-    /// [`Exposure::observe`] for the broker's Kafka listeners.
-    pub fn observe_listeners(&self, services: &Services) {
-        for certificates in services.certificates.get().into_iter().flatten().cloned() {
-            self.observe(move || certificates.statuses());
-        }
     }
 
     /// Reads only the certificate files that nothing has loaded yet.

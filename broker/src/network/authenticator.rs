@@ -6,7 +6,6 @@ use thalweg_security::sasl::{CredentialStore, SaslMechanism};
 use thalweg_security::scram::{self, Credential, Mechanism};
 use tracing::warn;
 
-use super::certificates::Certificates;
 use super::listener::ConnectionLimits;
 use super::token_validator::TokenValidator;
 use crate::api::DenialLimit;
@@ -14,6 +13,7 @@ use crate::config::oauth::OAuthSettings;
 use crate::config::security::{ListenerSecurity, Protocol, authenticates};
 use crate::config::{BrokerConfig, authorizer};
 use crate::machine::image::Image;
+use crate::transport::certificates::Certificates;
 use crate::transport::crypto_pool::CryptoPool;
 use crate::transport::open_files;
 

@@ -16,12 +16,12 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
 use super::authenticator::Users;
-use super::certificates::Certificates;
 use crate::api::caller::Caller;
 use crate::api::services::Services;
 use crate::api::{DenialLimit, HttpRoute};
 use crate::config::exposure::Exposure;
 use crate::config::{Properties, authorizer};
+use crate::transport::certificates::Certificates;
 use crate::transport::crypto_pool::CryptoPool;
 
 /// One per secured HTTP listener.

@@ -13,12 +13,12 @@ use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
 use super::authenticator::Authenticator;
-use super::certificates::Certificates;
 use super::connection::Connection;
 use super::node_login::NodeLogin;
 use crate::api::ConnectionInfo;
 use crate::api::services::Services;
 use crate::config::{BrokerConfig, ListenerConfig};
+use crate::transport::certificates::Certificates;
 use crate::transport::crypto_pool::CryptoPool;
 use crate::transport::frame_reader::Input;
 use crate::transport::open_files;

@@ -2,7 +2,6 @@
 
 pub mod advertised;
 mod authenticator;
-pub(crate) mod certificates;
 pub mod connection;
 pub mod http_gate;
 pub mod in_flight;

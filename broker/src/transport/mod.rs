@@ -1,5 +1,6 @@
 //! Framing, TLS, request memory and descriptor limits, shared by the listeners and the replica fetchers.
 
+pub(crate) mod certificates;
 pub(crate) mod crypto_pool;
 pub mod frame_reader;
 pub mod open_files;
