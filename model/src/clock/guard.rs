@@ -82,8 +82,12 @@ impl ClockGuard {
         let is_same_clock = is_continuous && agree(now.boot_ms(), saved.reading.boot_ms());
         let is_rebooted = !is_continuous || (saved.is_rebooted && is_same_clock);
         let mut guard = ClockGuard {
-            // After a reboot, the boot came no earlier than the save.
-            boot_ms: saved.estimate.0.saturating_sub(if is_continuous { saved.reading.uptime_ms } else { 0 }),
+            // Another boot may be that of another machine, whose uptime says nothing about the time since the save.
+            boot_ms: saved.estimate.0.saturating_sub(if is_continuous {
+                saved.reading.uptime_ms
+            } else {
+                now.uptime_ms
+            }),
             origin: if is_rebooted { Origin::Rebooted } else { Origin::Continuous },
             held_ms: if is_same_clock { saved.held_ms } else { 0 },
             last: now,

@@ -39,12 +39,11 @@ impl Cluster {
         }
     }
 
-    /// Turns all machines off for `ms`. Their uptime goes on here, which the guard must not use.
+    /// Turns all machines off for `ms`. Their uptime goes on, as if each disk had moved to a machine that has run for long.
     fn reboot(&mut self, ms: i64) {
         self.elapsed_ms += ms;
         for node in 0..self.nodes.len() {
             let saved = self.nodes[node].0.saved().unwrap();
-            let saved = SavedClock { estimate: Timestamp(saved.estimate.0 - self.elapsed_ms), ..saved };
             self.nodes[node].0 = ClockGuard::restored(saved, false, self.reading(node));
         }
     }

@@ -151,8 +151,10 @@ impl Scenario {
 
     fn reboot(&mut self, machine: usize, off_ms: i64) {
         self.advance(off_ms);
+        // The disks may move to another machine that has been running.
+        let uptime_ms = if self.rng.chance(300) { 20 * self.span() } else { 0 };
         let rebooted = &mut self.machines[machine];
-        (rebooted.boot_count, rebooted.booted_at_ms) = (rebooted.boot_count + 1, self.now_ms);
+        (rebooted.boot_count, rebooted.booted_at_ms) = (rebooted.boot_count + 1, self.now_ms - uptime_ms);
         if self.wrong.take_if(|(wrong, _)| *wrong == machine).is_some() {
             rebooted.jump_ms = 0;
         }
