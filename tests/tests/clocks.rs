@@ -55,7 +55,7 @@ impl Nodes {
         let line = format!(
             "start --data-dir {} --broker-id {id} --coordinator-id {id} --coordinator-peers {peers} --listen {} \
              --coordinator-listen {} --http {http} --set log.retention.check.interval.ms=200 \
-             --set offsets.retention.check.interval.ms=200",
+             --set offsets.retention.check.interval.ms=200 --set log.cleaner.backoff.ms=200",
             self.path(&id.to_string()).display(),
             self.kafka[n],
             self.grpc[n],
@@ -123,6 +123,9 @@ fn a_lone_node_expires_nothing_by_a_clock_that_jumped_until_it_is_accepted() {
     nodes.restart(0, "+30d");
     nodes.until_reported("the clock of broker 1 jumped");
     nodes.after_retention("short");
+    nodes.cli.ok("topic create keys -c cleanup.policy=compact -c max.compaction.lag.ms=500");
+    nodes.cli.ok_with("topic produce keys --key k", b"old\nnew\n");
+    until("compaction", || nodes.cli.ok("topic consume keys -e").out == "new\n");
     assert_eq!([nodes.expired("before"), nodes.expired("behind")], [(false, false); 2]);
 
     assert_eq!(nodes.cli.run("cluster accept-clocks").code, 2);

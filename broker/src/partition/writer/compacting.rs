@@ -114,6 +114,10 @@ impl PartitionWriter {
         let (mut config, now) = (CleanerConfig::from_topic(&self.partition.config()), self.env.clock.bounds());
         // Delete horizons pass by the earliest time, and count from the latest (REPLICATION W4).
         config.delete_retention_ms = config.delete_retention_ms.saturating_add(now.width_ms());
+        // The maximum lag is a promise to compact, and the minimum lag alone protects young records.
+        if config.max_lag_ms < i64::MAX {
+            config.max_lag_ms = config.max_lag_ms.saturating_sub(now.width_ms());
+        }
         CleanerInput {
             config,
             now: now.earliest,
