@@ -54,6 +54,11 @@ impl Arrivals {
         Some(dated.min(Timestamp(now.0.saturating_sub(watched_ms))))
     }
 
+    /// The latest time that was possible at the last observation.
+    pub fn observed_at(&self) -> Option<Timestamp> {
+        self.observed.map(|(latest, _)| latest)
+    }
+
     /// The first mark that covers the records below `end`.
     fn covering(&self, end: Offset) -> Option<&Mark> {
         self.marks.get(self.marks.partition_point(|mark| mark.end < end))

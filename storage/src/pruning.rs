@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use thalweg_model::{Offset, Timestamp};
 use tracing::{debug, info};
@@ -138,13 +139,18 @@ impl PartitionLog {
         now: Timestamp,
         high_watermark: Offset,
     ) -> Result<Vec<(SegmentAge, Verdict)>, LogError> {
-        let mut ages = Vec::with_capacity(self.segments.len());
-        for segment in &self.segments {
-            let newest =
-                self.dated(segment, now).map_err(|cause| self.dir.log_error("looking at a segment's age", cause))?;
-            ages.push(SegmentAge { newest, ..extent_of(segment) });
-        }
+        let ages_at = |now| {
+            let age =
+                |segment: &Arc<Segment>| Ok(SegmentAge { newest: self.dated(segment, now)?, ..extent_of(segment) });
+            let ages: io::Result<Vec<SegmentAge>> = self.segments.iter().map(age).collect();
+            ages.map_err(|cause| self.dir.log_error("looking at a segment's age", cause))
+        };
+        let mut ages = ages_at(now)?;
         let verdicts = retention::explain(&ages, now, high_watermark, self.log_start_offset(), &self.config);
+        // While expiry is held back, `now` lies before the newest records.
+        if let Some(latest) = self.arrivals.observed_at().filter(|latest| *latest > now) {
+            ages = ages_at(latest)?;
+        }
         Ok(ages.into_iter().zip(verdicts).collect())
     }
 
