@@ -62,7 +62,7 @@ impl Coordinator {
         };
         coordinator.apply(&command(features::first_command([9; 16])));
         (1..=2).for_each(|id| coordinator.add_broker(id));
-        (0..TOPICS.len()).for_each(|slot| coordinator.create(slot, 3));
+        coordinator.create(&[0, 1], 3);
         coordinator.fail_over(rng);
         coordinator
     }
@@ -94,15 +94,17 @@ impl Coordinator {
         self.topics.into_iter().flat_map(of)
     }
 
-    /// Does nothing if the topic exists.
-    pub fn create(&mut self, slot: usize, partitions: i32) {
-        if self.machine.state().topic(TOPICS[slot]).is_some() {
-            return;
+    /// Skips the topics that exist.
+    pub fn create(&mut self, slots: &[usize], partitions: i32) {
+        let missing = Vec::from_iter(slots.iter().filter(|slot| self.machine.state().topic(TOPICS[**slot]).is_none()));
+        let topic =
+            |name: &str| v1::NewTopic { name: name.into(), partitions, replication_factor: 1, ..Default::default() };
+        let topics = missing.iter().map(|slot| topic(TOPICS[**slot])).collect();
+        self.apply(&command(Kind::CreateTopics(v1::CreateTopics { topics, partitions_max: 100 })));
+        for &slot in missing {
+            self.topics[slot] += TOPICS.len();
+            self.topic_ids.insert(self.topics[slot], self.machine.state().topic(TOPICS[slot]).expect("it is new").id);
         }
-        let topic = v1::NewTopic { name: TOPICS[slot].into(), partitions, replication_factor: 1, ..Default::default() };
-        self.apply(&command(Kind::CreateTopics(v1::CreateTopics { topics: vec![topic], partitions_max: 100 })));
-        self.topics[slot] += TOPICS.len();
-        self.topic_ids.insert(self.topics[slot], self.machine.state().topic(TOPICS[slot]).expect("it is new").id);
     }
 
     pub fn delete(&mut self, slot: usize) {

@@ -29,6 +29,7 @@ pub fn run(seed: u64, trace: Option<&mut Vec<String>>) -> Result<i64, Violation>
         coordinator: Coordinator::new(&mut rng),
         classic_per_mille: [0, 0, 400, 750][rng.index(4)],
         loss_per_mille: [10, 50, 200][rng.index(3)],
+        deletes_topics: seed.is_multiple_of(4),
         clients: Vec::new(),
         owners: BTreeMap::new(),
         old_commits: Vec::new(),
@@ -46,6 +47,7 @@ struct Scenario<'a> {
     rng: Rng,
     classic_per_mille: u32,
     loss_per_mille: u32,
+    deletes_topics: bool,
     coordinator: Coordinator,
     clients: Vec<Client>,
     /// Each partition's latest consumer, and how many it has had.
@@ -62,6 +64,9 @@ impl Scenario<'_> {
         let is_faulty = self.coordinator.now_ms < FAULTS_END_MS;
         if is_faulty && self.rng.chance(120) {
             self.fault();
+        }
+        if is_faulty && self.deletes_topics && self.rng.chance(50) {
+            self.replace_topic();
         }
         if is_faulty && self.rng.chance(200) {
             let groups = self.rng.pick(&self.old_commits).cloned().into_iter().collect();
@@ -95,7 +100,7 @@ impl Scenario<'_> {
     fn fault(&mut self) {
         let (rng, coordinator) = (&mut self.rng, &mut self.coordinator);
         let at = rng.index(self.clients.len());
-        let name = match rng.below(15) {
+        let name = match rng.below(14) {
             0..4 if self.clients.len() < CLIENTS_MAX => {
                 self.clients.push(Client::new(rng.chance(self.classic_per_mille), rng));
                 "start"
@@ -116,23 +121,11 @@ impl Scenario<'_> {
                 coordinator.grow(rng.index(TOPICS.len()));
                 "new partition"
             }
-            9 => {
-                let topic = rng.index(TOPICS.len());
-                coordinator.delete(topic);
-                if rng.chance(500) {
-                    coordinator.create(topic, rng.between(1, 4) as i32);
-                }
-                "topic deletion"
-            }
-            14 => {
-                coordinator.create(rng.index(TOPICS.len()), rng.between(1, 4) as i32);
-                "topic creation"
-            }
             10 => {
                 coordinator.shift_load(rng);
                 "load change"
             }
-            11..14 => {
+            11.. => {
                 coordinator.fail_over(rng);
                 "failover"
             }
@@ -140,6 +133,23 @@ impl Scenario<'_> {
         };
         if let Some(trace) = &mut self.trace {
             trace.push(format!("{} {name}", coordinator.now_ms));
+        }
+    }
+
+    /// Deletes a topic, creates it if it is missing, or both.
+    fn replace_topic(&mut self) {
+        let (topic, deletes, creates) = (self.rng.index(TOPICS.len()), self.rng.chance(600), self.rng.chance(700));
+        if deletes {
+            self.coordinator.delete(topic);
+        }
+        if creates {
+            self.coordinator.create(&[topic], self.rng.between(1, 4) as i32);
+        }
+        if let Some(trace) = &mut self.trace {
+            trace.push(format!(
+                "{} topic {}: deletes {deletes}, creates {creates}",
+                self.coordinator.now_ms, TOPICS[topic]
+            ));
         }
     }
 
