@@ -118,7 +118,7 @@ fn no_command_takes_the_id_of_a_share_group_before_its_first_worker() {
     fixture.produce("a\nb\nc\n");
     cli.ok("group alter g --set share.auto.offset.reset=earliest");
     fixture.assert_refused("topic consume t -G g -e", 1, "add --share");
-    fixture.assert_refused(&format!("topic export t --group g --dir {}", cli.home().display()), 1, "share group");
+    fixture.assert_refused(&format!("export t --group g --dir {}", cli.home().display()), 1, "share group");
     cli.ok("group alter both --set share.auto.offset.reset=earliest --set consumer.assignor=load");
     fixture.assert_refused("group seek both -t t --to 1", 1, "add --share");
     for (group, flag) in [("g", ""), ("both", " --share"), ("plain", " --share")] {
