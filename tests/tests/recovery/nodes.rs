@@ -187,8 +187,11 @@ impl Nodes {
 
     /// A node that can take the lead is a voter and has every entry.
     pub fn start_and_await_rebuild(&mut self, ids: &[usize]) {
-        let promotions =
-            |nodes: &Nodes| (1..=3).map(|id| nodes.log(id).matches("has become a voter").count()).sum::<usize>();
+        // A node with fixed peers asks for its vote; one that joined by token is given it.
+        let promotions = |nodes: &Nodes| {
+            let logs: String = (1..=3).map(|id| nodes.log(id)).collect();
+            logs.matches("has become a voter").count() + logs.matches("changed who coordinates").count()
+        };
         let before = promotions(self);
         ids.iter().for_each(|id| self.start(*id));
         self.until("a promotion", |nodes| promotions(nodes) > before);
