@@ -86,7 +86,8 @@ impl Services {
 
     /// [`Exposure::observe`] for the Kafka listeners.
     pub fn report_certificates_to(&self, exposure: &Exposure) {
-        for certificates in self.certificates.get().into_iter().flatten().cloned() {
+        for certificates in self.certificates.get().into_iter().flatten() {
+            let certificates = Arc::clone(certificates);
             exposure.observe(move || certificates.statuses());
         }
     }
