@@ -151,7 +151,7 @@ fn verify_names_a_damaged_replica_and_one_that_differs() {
 fn verify_names_a_producer_state_and_a_log_start_that_differ() {
     let (mut cluster, cli) = start(2, 1, &[]);
     produce(&cli, "abcd");
-    cli.ok("topic trim t:0 --to 1 --yes");
+    cli.ok("topic trim t:0 --to 1");
     cli.ok("partition verify t");
 
     // Each producer in the snapshot gets another epoch, under a valid checksum.

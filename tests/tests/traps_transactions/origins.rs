@@ -37,7 +37,7 @@ fn a_copy_of_a_trimmed_log_refuses_no_sequence_that_it_cannot_know() {
     assert_eq!((send(&ended, conn, 9, 0, "a"), send(&open, conn, 12, 0, "b"), ended.end(conn, 3, true)), (0, 0, 0));
     // This waits for the marker, which is all that the trim leaves.
     assert_eq!(ended.add(conn, 3, "t", &[0]), [0]);
-    cli.ok("topic trim t:0 --to 2 --yes");
+    cli.ok("topic trim t:0 --to 2");
     move_to(&cluster, &cli, 2);
     let conn = &mut broker(&cluster, 2);
     assert_eq!((send(&ended, conn, 9, 1, "c"), send(&open, conn, 12, 1, "d")), (0, 0));
@@ -91,7 +91,7 @@ fn an_imported_log_with_later_leader_epochs_is_refused_until_it_is_elected() {
 
 #[test]
 fn no_command_writes_into_kafkas_directory() {
-    let cli = Cli::at("127.0.0.1:1");
+    let cli = Cli::nowhere();
     let kafka = cli.home().join("kafka");
     fs::create_dir_all(kafka.join("orders-0")).unwrap();
     let fixture = Path::new(&std::env::var("CARGO_MANIFEST_DIR").unwrap()).join("fixtures/kafka-log/data");
@@ -100,9 +100,9 @@ fn no_command_writes_into_kafkas_directory() {
     fs::write(&config, format!("data_dir = {:?}\n[broker]\nlog_dirs = [{kafka:?}]\n", cli.home().join("own"))).unwrap();
     let (path, config) = (kafka.display(), config.display());
     for line in [
-        format!("start --data-dir {path}"),
-        format!("start --data-dir {path}/orders-0/inside"),
-        format!("start --config {config}"),
+        format!("start --stop-with-parent --data-dir {path}"),
+        format!("start --stop-with-parent --data-dir {path}/orders-0/inside"),
+        format!("start --stop-with-parent --config {config}"),
         format!("dev --data-dir {path}"),
         format!("dev -n 3 --data-dir {path}"),
     ] {
