@@ -188,3 +188,17 @@ fn a_changed_bit_in_a_segment_does_not_change_which_transactions_are_aborted() {
         }
     }
 }
+
+#[test]
+fn an_emptied_batch_without_a_producer_may_hide_sequences_also_after_a_restart() {
+    let (_disk, dir, mut log) = new_log(small_config());
+    append(&mut log, idempotent(1, 0, 0, 1)).unwrap();
+    let (epoch, now) = (thalweg_model::LeaderEpoch(0), thalweg_model::Timestamp(1000));
+    let emptied = thalweg_wire::batch::without_records(Offset(1), 2, epoch, now);
+    log.append(&emptied[..], now, epoch, thalweg_storage::AppendOrigin::Replica).unwrap();
+    assert!(!log.producers().knows_sequence(thalweg_model::ProducerId(1)));
+    drop(log);
+    let mut log = support::open_log(&dir, small_config()).unwrap();
+    assert!(append(&mut log, idempotent(1, 0, 5, 1)).is_err(), "only three offsets have passed");
+    append(&mut log, idempotent(1, 0, 4, 1)).unwrap();
+}

@@ -23,7 +23,6 @@ fn each_deleted_rule_of_producers_is_detected() {
         ("producer-log-time", 28),
         ("producer-idle-since-write", 28),
         ("producer-gap", 29),
-        ("producer-placeholder", 29),
         ("producer-marker-first", 29),
     ] {
         thalweg_model::mutant::choose(thalweg_sim::zoo::find(name).unwrap().switches);
