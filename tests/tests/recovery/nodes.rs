@@ -61,7 +61,7 @@ impl Nodes {
         }
         nodes.until("three brokers", |_| cli.run(&format!("topic create {topic} -r 3 --if-not-exists")).code == 0);
         nodes.await_voters();
-        cli.ok(&format!("partition move {topic}:0 --to 1,2,3"));
+        nodes.until("the order of replicas", |_| cli.run(&format!("partition move {topic}:0 --to 1,2,3")).code == 0);
         cli.ok_with(&format!("topic produce {topic}"), b"a\nb\n");
         assert_eq!(cli.ok(&format!("topic consume {topic} -G g -c 1")).out, "a\n");
         nodes
