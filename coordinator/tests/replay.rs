@@ -633,7 +633,7 @@ fn digest(batches: &[CommandBatch]) -> u64 {
 /// digest it gave. If this fails, nodes of two versions would drift apart: put the change behind a feature level.
 #[test]
 fn recorded_commands_still_give_the_recorded_state() {
-    let recordings: [(&[u8], &str); 9] = [
+    let recordings: [(&[u8], &str); 10] = [
         (include_bytes!("golden/level-1.bin"), include_str!("golden/level-1.digest")),
         (include_bytes!("golden/level-4.bin"), include_str!("golden/level-4.digest")),
         (include_bytes!("golden/level-5.bin"), include_str!("golden/level-5.digest")),
@@ -643,6 +643,7 @@ fn recorded_commands_still_give_the_recorded_state() {
         (include_bytes!("golden/level-9.bin"), include_str!("golden/level-9.digest")),
         (include_bytes!("golden/level-10.bin"), include_str!("golden/level-10.digest")),
         (include_bytes!("golden/level-11.bin"), include_str!("golden/level-11.digest")),
+        (include_bytes!("golden/level-12.bin"), include_str!("golden/level-12.digest")),
     ];
     for (bytes, recorded) in recordings {
         let batches = entries(bytes);
