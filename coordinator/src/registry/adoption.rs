@@ -81,6 +81,39 @@ pub(crate) fn complete_catalog(state: &State, command: &mut AdoptLogs) {
     }
 }
 
+/// Leaves out the empty logs of a move's new replicas while one of the old replicas is absent. Such a log is no copy, and if it
+/// were chosen, the move would end and discard the absent one.
+pub(crate) fn omit_unstarted_copies(state: &State, command: &mut AdoptLogs) {
+    let Some(recovery) = state.recovery() else { return };
+    let mut targets = BTreeSet::new();
+    let mut note = |id: TopicId, index: i32, replicas: &[i32], adding: &[i32]| {
+        if replicas.iter().any(|broker| !adding.contains(broker) && recovery.absent_brokers.contains(broker)) {
+            targets.extend(adding.iter().map(|broker| (id, index, *broker)));
+        }
+    };
+    match newer_catalog(recovery, command).filter(|_| recovery.pending) {
+        Some(catalog) => {
+            for topic in &catalog.topics {
+                let Ok(id) = topic_id(&topic.topic_id) else { continue };
+                (0..).zip(&topic.partitions).for_each(|(index, one)| note(id, index, &one.replicas, &one.adding));
+            }
+        }
+        None => {
+            for (id, index, partition) in state.partitions().filter(|(_, _, partition)| partition.is_moving()) {
+                let record = partition.to_record(&id.0, index);
+                note(id, index, &record.replicas, &record.adding);
+            }
+        }
+    }
+    for report in &mut command.reports {
+        let broker = report.broker.as_ref().map_or(-1, |broker| broker.broker_id);
+        for topic in &mut report.topics {
+            let Ok(id) = topic_id(&topic.topic_id) else { continue };
+            topic.logs.retain(|log| log.log_end_offset > 0 || !targets.contains(&(id, log.partition, broker)));
+        }
+    }
+}
+
 /// The command that returns pending registries to the level at which the cluster last ran. It precedes [`adopt`], so that no
 /// broker serves below that level.
 ///

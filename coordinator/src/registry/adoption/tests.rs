@@ -69,6 +69,26 @@ fn the_latest_epoch_wins_over_a_longer_log_and_over_the_old_assignment() {
 }
 
 #[test]
+fn the_empty_target_of_a_move_does_not_replace_an_absent_replica() {
+    let (replicas, adding, removing) = (vec![3, 1], vec![3], vec![1]);
+    let moving = CatalogPartition { replicas, adding, removing };
+    let topic = CatalogTopic { name: "t".into(), topic_id: id_bytes(OLD), partitions: vec![moving], internal: false };
+    let catalog = Catalog { index: 20, brokers: vec![1, 2, 3], topics: vec![topic], ..Catalog::default() };
+    for (log_end_offset, candidates) in [(0, vec![]), (5, vec![3])] {
+        let mut state = recovered(&[1], NOW);
+        // First by the catalog, then by the registries.
+        for catalog in [Some(catalog.clone()), None] {
+            let reports = vec![report(2, &[]), report(3, &[(OLD, 0, -1, log_end_offset)])];
+            let mut command = AdoptLogs { reports, catalog };
+            omit_unstarted_copies(&state, &mut command);
+            assert_eq!(command.reports[1].topics[0].logs.len(), candidates.len());
+            assert!(apply(&mut state, command.reports, command.catalog));
+            assert_eq!(replicas_and_candidates(&state, OLD, 0), (vec![3, 1], candidates.clone()));
+        }
+    }
+}
+
+#[test]
 fn a_recreated_topic_without_a_catalog_is_adopted_with_retention_off() {
     let mut state = recovered(&[3], NOW);
     assert!(apply(&mut state, vec![report(1, &[(NEW, 1, 0, 5), (NEW, i32::MAX, 0, 5)]), report(2, &[])], None));

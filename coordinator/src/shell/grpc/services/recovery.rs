@@ -17,7 +17,9 @@ use tracing::warn;
 
 use super::Services;
 use crate::registry::Outcome;
-use crate::registry::adoption::{awaited, complete_catalog, former_level, omit_deleted, superseded, topic_ids};
+use crate::registry::adoption::{
+    awaited, complete_catalog, former_level, omit_deleted, omit_unstarted_copies, superseded, topic_ids,
+};
 use crate::registry::recovery::{Source, must_report};
 use crate::registry::state::State;
 use crate::shell::backup::Registries;
@@ -51,6 +53,7 @@ impl RecoveryService {
         }
         omit_deleted(state, collected, &std::mem::take(listed));
         complete_catalog(state, collected);
+        omit_unstarted_copies(state, collected);
         Ok(std::mem::take(collected))
     }
 }
