@@ -72,8 +72,15 @@ pub fn complete(message: &str) -> String {
 
 static CURRENT: OnceLock<Commands> = OnceLock::new();
 
-const USE_GRPC: &[&str] =
-    &["coordinator", "cluster token", "cluster upgrade", "cluster backup", "cluster accept-clocks", "security revoke"];
+const USE_GRPC: &[&str] = &[
+    "coordinator",
+    "cluster token",
+    "cluster upgrade",
+    "cluster backup",
+    "cluster accept-clocks",
+    "security revoke",
+    "security reset-password",
+];
 
 /// Commands without connection flags.
 const OFFLINE: &[&str] = &[
