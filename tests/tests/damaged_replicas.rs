@@ -70,8 +70,11 @@ fn shorten(log_dir: &Path) {
     open(log_dir).set_len(7000).unwrap();
 }
 
+/// Renames it first: a running broker may create files in a directory that is half removed.
 fn remove_directory(log_dir: &Path) {
-    fs::remove_dir_all(log_dir.join("t-0")).unwrap();
+    let removed = log_dir.with_extension("removed");
+    fs::rename(log_dir.join("t-0"), &removed).unwrap();
+    until("the directory is removed", || fs::remove_dir_all(&removed).is_ok());
 }
 
 /// The first broker is the last one in sync, and the second one is in the ELR if there are three.
