@@ -58,6 +58,19 @@ pub(crate) fn load_snapshot(
     Ok(None)
 }
 
+/// An empty state at the end of the segments below the log's start, if a replay from the first segment must leave them out.
+///
+/// The cleaner skips those segments, so they can hold a transaction whose marker it has removed. It removes the snapshot at their
+/// end together with such a marker.
+pub(crate) fn after_trimmed(
+    segments: &[Arc<Segment>],
+    snapshots: &BTreeSet<Offset>,
+    log_start_offset: Offset,
+) -> Option<Loaded> {
+    let offset = segments.iter().skip(1).map(|segment| segment.base_offset).rfind(|base| *base <= log_start_offset)?;
+    (!snapshots.contains(&offset)).then(|| Loaded { offset, state: ProducerState::default(), digests: Digests::new() })
+}
+
 /// Applies every batch from the snapshot's offset on, and makes the transaction indexes agree.
 pub(crate) fn replay(segments: &[Arc<Segment>], config: &LogConfig, loaded: Option<Loaded>) -> io::Result<Replayed> {
     let (offset, state) = starting_point(loaded);

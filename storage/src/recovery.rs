@@ -163,7 +163,7 @@ impl Recovery<'_> {
         // Nothing else of the scan is needed: the producers' state is to have its room.
         let builder = scanned.into_iter().next_back().map_or_else(IndexBuilder::new, |last| last.builder);
         let (producers, snapshots) =
-            self.recover_producers(&segments, files.snapshots, point, start_marker.is_some())?;
+            self.recover_producers(&segments, files.snapshots, point, log_start_offset, start_marker.is_some())?;
         self.rebuild_sealed(&segments[..begin], &files.names)?;
         if self.dir.is_doubtful() {
             self.write_anew(&segments[begin..], point)?;
@@ -311,6 +311,7 @@ impl Recovery<'_> {
         segments: &[Arc<Segment>],
         mut snapshots: BTreeSet<Offset>,
         point: Offset,
+        log_start_offset: Offset,
         writes_digests: bool,
     ) -> Result<(ProducerState, BTreeSet<Offset>), OpenError> {
         let log_end_offset = segments.last().map_or(Offset::ZERO, |segment| segment.end().next_offset);
@@ -330,6 +331,7 @@ impl Recovery<'_> {
                 }
             }
         }
+        let loaded = loaded.or_else(|| producer_replay::after_trimmed(segments, &snapshots, log_start_offset));
         let replayed = producer_replay::replay(segments, self.config, loaded).map_err(|error| self.io(error))?;
         if let Some(base_offset) = replayed.damaged {
             return Err(self.corrupt(base_offset, 0, base_offset, "a transaction index cannot be rebuilt"));

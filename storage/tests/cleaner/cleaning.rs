@@ -176,6 +176,28 @@ fn a_marker_stays_until_the_next_one_of_its_producer_is_committed() {
 }
 
 #[test]
+fn a_replay_opens_no_trimmed_transaction_whose_marker_has_expired() {
+    let mut replica = Replica::new();
+    replica.append(in_txn(1, 0, "a"));
+    replica.roll();
+    replica.append(marker(1, 0, true));
+    replica.write("b");
+    replica.roll();
+    replica.log.advance_log_start(Offset(1)).unwrap();
+    for ms in [0, 1 << 40] {
+        replica.log.expire_producers(MonoTime::ZERO.plus_ms(ms));
+    }
+    for now in [5000, 6000] {
+        replica.input.now = Timestamp(now);
+        replica.clean().unwrap();
+    }
+    assert!(replica.headers().iter().all(|header| !header.is_control()));
+    // No recovery point was written, so the replay cannot use the snapshot at the log's end.
+    let replica = Replica::open(replica.disk.fork());
+    assert_eq!((replica.log.view().last_stable_offset(), replica.text()), (Offset(3), "b2".to_owned()));
+}
+
+#[test]
 fn a_new_replica_recognizes_retries_of_removed_batches() {
     let batch = |sequence| {
         keyed(

@@ -103,8 +103,6 @@ impl Replica {
     }
 
     pub fn compact(&mut self, now: Timestamp) -> anyhow::Result<()> {
-        // A broker writes recovery points every few seconds, so a restart never replays a marker that has expired since.
-        self.dir.write_checkpoints()?;
         let config =
             CleanerConfig { min_dirty_ratio: 0.0, min_lag_ms: 0, max_lag_ms: i64::MAX, delete_retention_ms: 5 };
         let end = self.log.log_end_offset();
