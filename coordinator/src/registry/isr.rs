@@ -10,7 +10,7 @@ use super::brokers::rules;
 use super::context::Context;
 use super::election::{ChangeError, Partition, Rules, without};
 use super::state::{State, partition_record, topic_id};
-use super::{Outcome, error, ok};
+use super::{Outcome, error, features, ok};
 
 /// What a proposal for one partition comes to.
 enum Verdict {
@@ -129,9 +129,14 @@ fn judge(state: &State, context: &Context, topic: TopicId, partition: &Partition
     let eligible = |id| state.is_eligible(id);
     let rules = rules(state, context, topic, partition, &eligible);
     let isr = spared(ids(wanted).collect(), rules);
-    match partition.change(&isr, rules) {
+    let recovering = partition.recovering && !wanted.recovered;
+    // A move cannot end while its leader recovers, and no later change of the ISR may come to end it.
+    let ends_move = state.feature_level(features::VERSION) >= LEVEL_OF_MOVE_AFTER_RECOVERY;
+    let before =
+        Partition { recovering: if ends_move { recovering } else { partition.recovering }, ..partition.clone() };
+    match before.change(&isr, rules) {
         Ok(mut next) => {
-            next.recovering = partition.recovering && !wanted.recovered;
+            next.recovering = recovering;
             // Also where nothing else changed: the leader's proposal ends with a larger partition epoch and nothing less.
             next.partition_epoch = next_epoch(partition);
             Verdict::Accepted(next)
@@ -180,6 +185,8 @@ fn ids(wanted: &PartitionIsr) -> impl Iterator<Item = NodeId> {
 fn answer(error: KafkaError, partitions: Vec<PartitionIsrResult>) -> Outcome {
     Outcome::AlteredIsr(AlterIsrResponse { error: Some(error), partitions, index: 0 })
 }
+
+const LEVEL_OF_MOVE_AFTER_RECOVERY: u32 = 12;
 
 #[cfg(test)]
 mod tests {
@@ -344,6 +351,19 @@ mod tests {
         assert_eq!((codes, after.recovering, after.partition_epoch.0), (vec![0, 0], false, 10));
         let (_, still) = run(&recovering(), &from_1(vec![wanted(&[1])]));
         assert!(still.unwrap().recovering);
+    }
+
+    #[test]
+    fn a_move_to_the_winner_of_an_unclean_election_ends_with_its_recovery() {
+        for (level, replicas) in [(11, vec![1, 2, 3]), (12, vec![1])] {
+            let mut state = state(&[1], |partition, _| {
+                (partition.recovering, partition.removing) = (true, vec![NodeId(2), NodeId(3)]);
+            });
+            let feature = thalweg_proto::v1::FeatureRecord { name: features::VERSION.to_owned(), level };
+            state.replay(&Record { kind: Some(record::Kind::Feature(feature)) }).unwrap();
+            let (_, after) = run(&state, &from_1(vec![PartitionIsr { recovered: true, ..wanted(&[1]) }]));
+            assert_eq!(numbers(&after.unwrap().replicas), replicas, "level {level}");
+        }
     }
 
     /// Goal: a proposal always ends, since its leader waits for a larger partition epoch (L7).
