@@ -60,8 +60,11 @@ pub const LEVEL_OF_ASSIGNMENT: u32 = 11;
 /// The level from which a cluster issues producer ids from a range of its own.
 pub const LEVEL_OF_OWN_PRODUCER_IDS: u32 = 12;
 
-/// Such ranges begin at or above this id. Kafka, and Thalweg below that level, count from 0.
+/// Such ranges begin at or above this id. Kafka, and Thalweg up to release 0.2.0, count from 0.
 pub const OWN_PRODUCER_ID_MIN: i64 = 1 << 40;
+
+/// Below that level, the coordinators skip to a random id above this one.
+pub const SKIPPED_PRODUCER_ID_COUNT: i32 = 1 << 30;
 
 /// The most ACLs or credentials that one request changes.
 pub const SECURITY_CHANGES_MAX: usize = 10_000;

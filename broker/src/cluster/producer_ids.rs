@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use thalweg_model::{ErrorCode, ProducerId};
 use thalweg_proto::v1::registry_client::RegistryClient;
-use thalweg_proto::{LEVEL_OF_OWN_PRODUCER_IDS, OWN_PRODUCER_ID_MIN, v1};
+use thalweg_proto::{LEVEL_OF_OWN_PRODUCER_IDS, OWN_PRODUCER_ID_MIN, SKIPPED_PRODUCER_ID_COUNT, v1};
 use tokio::sync::Mutex;
 use tracing::warn;
 
@@ -24,8 +24,9 @@ impl ProducerIds {
     pub async fn next(&self, cluster: &ClusterContext) -> Result<ProducerId, ErrorCode> {
         // Held across the call on purpose: everybody who comes meanwhile needs its outcome.
         let mut left = self.left.lock().await;
-        let is_outdated = left.start < OWN_PRODUCER_ID_MIN && cluster.image().level() >= LEVEL_OF_OWN_PRODUCER_IDS;
-        if left.is_empty() || is_outdated {
+        let has_own_range = cluster.image().level() >= LEVEL_OF_OWN_PRODUCER_IDS;
+        let id_min = if has_own_range { OWN_PRODUCER_ID_MIN } else { i64::from(SKIPPED_PRODUCER_ID_COUNT) };
+        if left.is_empty() || left.start < id_min {
             *left = allocate(cluster).await?;
         }
         left.next().map(ProducerId).ok_or(ErrorCode::CoordinatorNotAvailable)

@@ -6,7 +6,7 @@ mod checks;
 mod cluster;
 
 use cluster::{Release, Released, string, until};
-use kafka_protocol::messages::FindCoordinatorRequest;
+use kafka_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest, TransactionalId};
 use thalweg_tests::Conn;
 
 const FIRST: Release = Release { commit: "a486749", level: 7 };
@@ -65,6 +65,23 @@ fn transactions_are_refused_with_the_remedy_until_finalize() {
     }
     cluster.until_ok("cluster upgrade finalize");
     until(|| conn.call(3, &request).error_message.map_or(Ok(()), |message| Err(message.to_string())));
+}
+
+#[test]
+fn new_producers_get_no_id_of_an_imported_log_below_level_12() {
+    for transactional_id in [None, Some(TransactionalId("id".into()))] {
+        let mut cluster = Released::unpack(FIRST, "one-node-stopped");
+        cluster.start();
+        cluster.until_ok("cluster upgrade finalize --level 11");
+        let mut conn = Conn::open(string(&cluster.expected["broker"]));
+        let request =
+            InitProducerIdRequest::default().with_transactional_id(transactional_id).with_transaction_timeout_ms(1000);
+        until(|| {
+            let response = conn.call(4, &request);
+            assert!(response.error_code != 0 || response.producer_id.0 >= 1 << 30, "{response:?}");
+            if response.error_code == 0 { Ok(()) } else { Err(format!("{response:?}")) }
+        });
+    }
 }
 
 #[test]

@@ -6,6 +6,7 @@ pub(crate) mod clocks;
 mod consumers;
 mod group;
 mod nodes;
+mod producer_ids;
 pub mod raft;
 pub(crate) mod recovery;
 mod registry;

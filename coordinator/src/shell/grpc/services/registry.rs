@@ -8,9 +8,9 @@ use thalweg_proto::headers;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::registry_server::Registry;
 use thalweg_proto::v1::{
-    AllocateProducerIds, AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterIsrRequest, AlterIsrResponse,
-    BrokerHeartbeatRequest, BrokerHeartbeatResponse, FeedItem, FeedRequest, RegisterBrokerRequest,
-    RegisterBrokerResponse, ReportUnreachableRequest, ReportUnreachableResponse,
+    AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterIsrRequest, AlterIsrResponse, BrokerHeartbeatRequest,
+    BrokerHeartbeatResponse, FeedItem, FeedRequest, RegisterBrokerRequest, RegisterBrokerResponse,
+    ReportUnreachableRequest, ReportUnreachableResponse,
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
@@ -88,13 +88,7 @@ impl Registry for Services {
         request: Request<AllocateProducerIdsRequest>,
     ) -> Result<Response<AllocateProducerIdsResponse>, Status> {
         require_broker(&request, request.get_ref().broker_id)?;
-        let AllocateProducerIdsRequest { broker_id, broker_epoch } = request.into_inner();
-        let command = AllocateProducerIds { broker_id, broker_epoch, count: self.settings.producer_id_block };
-        let answer = match self.propose(Kind::AllocateProducerIds(command)).await?.outcome {
-            Outcome::ProducerIds(answer) => answer,
-            other => AllocateProducerIdsResponse { error: Some(refusal(other)), first: -1, count: 0 },
-        };
-        Ok(Response::new(answer))
+        self.producer_id_block(request.into_inner()).await.map(Response::new)
     }
 
     async fn report_unreachable(
