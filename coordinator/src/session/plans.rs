@@ -2,7 +2,7 @@
 //!
 //! Nothing here outlives the leadership but what the registries say; the next leader goes on from that.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use thalweg_model::{MonoTime, NodeId};
 use thalweg_proto::v1::command::Kind;
@@ -22,6 +22,7 @@ pub(super) struct PlanRun {
     id: u64,
     /// Moves that were refused when they were to begin: they are left out.
     refused: BTreeSet<(String, i32)>,
+    steps: OpenSteps,
     /// While there is a plan.
     next_look: Option<MonoTime>,
 }
@@ -40,7 +41,7 @@ impl Session {
     pub(super) fn tick_plan(&mut self, now: MonoTime, machine: &Machine, out: &mut Vec<Effect>) {
         let run = &mut self.plan;
         let Some(plan) = machine.state().plan() else {
-            run.next_look = None;
+            *run = PlanRun { is_settling: run.is_settling, ..PlanRun::default() };
             return;
         };
         if run.is_settling || run.next_look.is_some_and(|due| now < due) {
@@ -48,9 +49,9 @@ impl Session {
         }
         run.next_look = Some(now.plus_ms(LOOK_INTERVAL_MS));
         if run.id != plan.id {
-            (run.id, run.refused) = (plan.id, BTreeSet::new());
+            (run.id, run.refused, run.steps) = (plan.id, BTreeSet::new(), OpenSteps::default());
         }
-        match next(machine.state(), plan, &run.refused) {
+        match run.steps.next(machine.state(), plan, &run.refused) {
             Next::Wait => {}
             Next::Begin(partitions) => {
                 run.is_settling = true;
@@ -86,43 +87,92 @@ enum Next {
     End,
 }
 
-fn next(state: &State, plan: &PlanRecord, refused: &BTreeSet<(String, i32)>) -> Next {
-    let mut moving = 0;
-    let mut arriving: BTreeMap<NodeId, usize> = BTreeMap::new();
-    let mut waiting = Vec::new();
-    let note = |step: &PlanStep, arriving: &mut BTreeMap<NodeId, usize>| {
-        newcomers(step).for_each(|id| *arriving.entry(id).or_default() += 1);
-    };
-    for step in &plan.steps {
-        match progress(state, step) {
-            Progress::Moving => {
-                moving += 1;
-                note(step, &mut arriving);
+/// The unfinished steps by their position in the plan, so that a look does not read the whole plan.
+#[derive(Debug, Default)]
+struct OpenSteps {
+    begun: Vec<usize>,
+    /// By the brokers that copy the partition. No queue is empty.
+    waiting: BTreeMap<Vec<NodeId>, VecDeque<usize>>,
+}
+
+impl OpenSteps {
+    fn next(&mut self, state: &State, plan: &PlanRecord, refused: &BTreeSet<(String, i32)>) -> Next {
+        let begun = std::mem::take(&mut self.begun);
+        self.read(state, plan, refused, begun.into_iter());
+        if self.is_empty() {
+            // Also before the end: an operator may have moved a partition back.
+            self.read(state, plan, refused, 0..plan.steps.len());
+        }
+        if self.is_empty() {
+            return Next::End;
+        }
+        let mut load = Load::default();
+        self.begun.iter().for_each(|position| load.add(&plan.steps[*position]));
+        let mut moves = Vec::new();
+        self.waiting.retain(|_, queue| {
+            let fits = |load: &Load, position: usize| load.has_room(&plan.steps[position]);
+            while let Some(position) =
+                queue.front().copied().filter(|at| moves.len() < BEGUN_AT_ONCE_MAX && fits(&load, *at))
+            {
+                queue.pop_front();
+                let step = &plan.steps[position];
+                match progress(state, step) {
+                    Progress::Waiting => moves.push(wanted(step)),
+                    Progress::Moving => {}
+                    Progress::Done | Progress::Overtaken => continue,
+                }
+                load.add(step);
+                self.begun.push(position);
             }
-            Progress::Waiting if !refused.contains(&(step.topic.clone(), step.partition)) => waiting.push(step),
-            Progress::Waiting | Progress::Done | Progress::Overtaken => {}
+            !queue.is_empty()
+        });
+        if moves.is_empty() { Next::Wait } else { Next::Begin(moves) }
+    }
+
+    /// Takes in those of the steps that are unfinished, ahead of the waiting ones.
+    fn read(
+        &mut self,
+        state: &State,
+        plan: &PlanRecord,
+        refused: &BTreeSet<(String, i32)>,
+        positions: impl DoubleEndedIterator<Item = usize>,
+    ) {
+        for position in positions.rev() {
+            let step = &plan.steps[position];
+            match progress(state, step) {
+                Progress::Moving => self.begun.push(position),
+                Progress::Waiting if !refused.contains(&(step.topic.clone(), step.partition)) => {
+                    self.waiting.entry(newcomers(step).collect()).or_default().push_front(position);
+                }
+                Progress::Waiting | Progress::Done | Progress::Overtaken => {}
+            }
         }
     }
-    if moving == 0 && waiting.is_empty() {
-        return Next::End;
+
+    fn is_empty(&self) -> bool {
+        self.begun.is_empty() && self.waiting.is_empty()
     }
-    let mut begun = Vec::new();
-    for step in waiting {
-        // An order of replicas alone copies nothing.
-        let is_copied = newcomers(step).next().is_some();
-        let has_room = moving < MOVES_MAX
-            && newcomers(step).all(|id| arriving.get(&id).copied().unwrap_or(0) < ARRIVALS_PER_BROKER_MAX);
-        if is_copied && !has_room {
-            continue;
-        }
-        moving += usize::from(is_copied);
-        note(step, &mut arriving);
-        begun.push(wanted(step));
-        if begun.len() == BEGUN_AT_ONCE_MAX {
-            break;
-        }
+}
+
+/// The copies under way, by broker. The preferred leader counts as the sender.
+#[derive(Default)]
+struct Load {
+    arriving: BTreeMap<NodeId, usize>,
+    sending: BTreeMap<Option<i32>, usize>,
+}
+
+impl Load {
+    fn add(&mut self, step: &PlanStep) {
+        newcomers(step).for_each(|id| *self.arriving.entry(id).or_default() += 1);
+        *self.sending.entry(step.from.first().copied()).or_default() += usize::from(newcomers(step).next().is_some());
     }
-    if begun.is_empty() { Next::Wait } else { Next::Begin(begun) }
+
+    /// True for a step that only reorders replicas.
+    fn has_room(&self, step: &PlanStep) -> bool {
+        let can_send = self.sending.get(&step.from.first().copied()).is_none_or(|count| *count < SENDS_PER_BROKER_MAX);
+        newcomers(step)
+            .all(|id| can_send && self.arriving.get(&id).is_none_or(|count| *count < ARRIVALS_PER_BROKER_MAX))
+    }
 }
 
 /// Brokers that copy the partition.
@@ -131,8 +181,8 @@ fn newcomers(step: &PlanStep) -> impl Iterator<Item = NodeId> + '_ {
 }
 
 const LOOK_INTERVAL_MS: u64 = 200;
-/// Moves under way at a time, of the whole cluster.
-const MOVES_MAX: usize = 64;
+/// Partitions that one broker sends at a time.
+const SENDS_PER_BROKER_MAX: usize = 64;
 /// Replicas under way to one broker at a time. They share its limit; more at a time would only end later, all of them.
 const ARRIVALS_PER_BROKER_MAX: usize = 4;
 /// Moves that one command begins.

@@ -13,8 +13,13 @@ const PARTITIONS: i32 = 10;
 
 /// Brokers 1 to 3 alive; topic `t` with ten partitions, each on broker 1 alone. Broker sessions are none of this test's.
 fn leader() -> Leader {
+    leader_with(3, &[1; PARTITIONS as usize])
+}
+
+/// `hosts` has the only replica of each partition.
+fn leader_with(broker_count: i32, hosts: &[i32]) -> Leader {
     let mut leader = Leader::new();
-    for broker_id in 1..=3 {
+    for broker_id in 1..=broker_count {
         let request = RegisterBrokerRequest {
             broker_id,
             incarnation: 1,
@@ -27,10 +32,11 @@ fn leader() -> Leader {
         let broker_epoch = leader.machine.state().broker(NodeId(broker_id)).unwrap().epoch;
         leader.apply(&command(Kind::UnfenceBroker(UnfenceBroker { broker_id, broker_epoch })));
     }
-    let assignments = (0..PARTITIONS).map(|partition| ReplicaAssignment { partition, replicas: vec![1] }).collect();
+    let assignments =
+        (0..).zip(hosts).map(|(partition, host)| ReplicaAssignment { partition, replicas: vec![*host] }).collect();
     let topic =
         NewTopic { name: "t".into(), partitions: -1, replication_factor: -1, assignments, ..NewTopic::default() };
-    leader.apply(&command(Kind::CreateTopics(CreateTopics { topics: vec![topic], partitions_max: 100 })));
+    leader.apply(&command(Kind::CreateTopics(CreateTopics { topics: vec![topic], partitions_max: 1_000 })));
     leader
 }
 
@@ -103,6 +109,20 @@ fn a_plan_begins_few_moves_at_a_time_and_the_next_leader_goes_on() {
     assert!(leader.machine.state().plan().is_none(), "it has ended by itself");
     for (index, on) in (0..).zip([2, 2, 2, 2, 2, 2, 3, 3, 1, 1]) {
         assert_eq!(partition(&leader, index).replicas, [NodeId(on)], "partition {index}");
+    }
+}
+
+#[test]
+fn moves_at_a_time_are_limited_by_broker_and_not_by_cluster() {
+    for (sender_count, expected) in [(1, 64), (10, 4 * 30)] {
+        let hosts = Vec::from_iter((0..300).map(|index| 1 + index % sender_count));
+        let mut leader = leader_with(40, &hosts);
+        let moved =
+            |(index, host): (i32, &i32)| PlanStep { from: vec![*host], ..step(&leader, index, &[11 + index / 10]) };
+        let steps = (0..).zip(&hosts).map(moved).collect();
+        assert_eq!(start(&mut leader, steps), (0, String::new()));
+        leader.pass_ms(1_000);
+        assert_eq!((0..300).filter(|index| partition(&leader, *index).is_moving()).count(), expected);
     }
 }
 
