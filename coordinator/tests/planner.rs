@@ -146,6 +146,19 @@ fn check(picture: &Picture, goals: Goals) -> Result<(), TestCaseError> {
         });
         prop_assert!(outside || spread(&held, &open) <= 1, "{held:?}");
     }
+    if goals.leaders {
+        let pair = |p: &PartitionPicture| Some((p.replicas[0], *p.replicas.get(1)?));
+        let mut pairs: BTreeMap<(NodeId, NodeId), usize> = BTreeMap::new();
+        after.partitions.iter().filter_map(pair).for_each(|pair| *pairs.entry(pair).or_default() += 1);
+        for partition in after.partitions.iter().filter(|partition| !partition.is_busy) {
+            let count = |id: &NodeId| pairs.get(&(partition.replicas[0], *id)).copied().unwrap_or(0);
+            let mut others = partition.replicas.iter().skip(2).filter(|id| brokers.is_open(**id));
+            prop_assert!(
+                others.all(|id| count(id) + 1 >= count(&partition.replicas[1])),
+                "{partition:?} has a rarer successor"
+            );
+        }
+    }
     // What was reached needs nothing more: each stage by itself, for a later one may leave an earlier one a little to do.
     let copies = |plan: &Plan| plan.moves.iter().map(|one| one.newcomers().count()).sum::<usize>();
     let single = Goals { bytes: false, traffic: false, ..goals };
@@ -243,6 +256,50 @@ fn brokers_that_join_get_an_equal_share_of_replicas_bytes_and_leaders() {
     picture.brokers[2].is_leaving = true;
     let stuck = plan(&picture, Goals::NONE).stuck;
     assert_eq!(stuck.len(), 100, "three replicas need three brokers");
+}
+
+/// Brokers without racks. The first `filled` hold 60 partitions each as leader, with their next neighbours as followers.
+fn ring(brokers: i32, filled: i32, factor: i32) -> Picture {
+    let mut picture = large(brokers, filled, 60 * filled as u64);
+    picture.brokers.iter_mut().for_each(|broker| broker.rack = None);
+    for (index, partition) in (0..).zip(&mut picture.partitions) {
+        partition.replicas = (0..factor).map(|i| NodeId(1 + (index + i) % filled)).collect();
+        partition.factor = factor as usize;
+    }
+    picture
+}
+
+/// The most leaderships that one broker takes over when `leader` fails.
+fn largest_takeover(picture: &Picture, leader: i32) -> usize {
+    let successor = |p: &PartitionPicture| Vec::from_iter((p.replicas[0].0 == leader).then_some(p.replicas[1]));
+    counts(picture, successor).into_values().max().unwrap()
+}
+
+#[test]
+fn balancing_leaders_spreads_successors_without_copying() {
+    let picture = ring(6, 6, 3);
+    let goals = Goals { leaders: true, ..Goals::NONE };
+    let made = plan(&picture, goals);
+    assert!(made.moves.iter().all(|one| one.newcomers().count() == 0 && one.to[0] == one.from[0]));
+    let after = after(&picture, &made);
+    assert!((1..=6).all(|leader| largest_takeover(&after, leader) == 30));
+    assert_eq!(plan(&after, goals).moves, []);
+    assert_eq!(plan(&picture, Goals::NONE).moves, []);
+}
+
+#[test]
+fn growth_and_drains_spread_the_successors_of_what_they_move() {
+    for (filled, factor) in [(1, 3), (6, 2), (6, 3)] {
+        let mut picture = ring(6, filled, 1);
+        picture.partitions.iter_mut().for_each(|partition| partition.factor = factor);
+        let grown = after(&picture, &plan(&picture, Goals::NONE));
+        let takeovers = Vec::from_iter((1..=filled).map(|leader| largest_takeover(&grown, leader)));
+        assert!(takeovers.iter().all(|count| *count <= 20), "{filled} {factor}: {takeovers:?}");
+    }
+    let mut picture = ring(6, 6, 2);
+    picture.brokers[3].is_leaving = true;
+    let drained = after(&picture, &plan(&picture, Goals::NONE));
+    assert!(largest_takeover(&drained, 3) <= 24, "{}", largest_takeover(&drained, 3));
 }
 
 #[test]

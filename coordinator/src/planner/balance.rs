@@ -38,8 +38,10 @@ fn relief(draft: &Draft<'_>, from: usize, count: usize) -> Option<(usize, usize)
         if other + 2 > count {
             return None;
         }
-        // Who is not preferred as leader comes first: then fewer leaders move.
-        if let Some(index) = draft.held(from).find(|index| draft.may_shift(*index, from, to)) {
+        // Followers come first, so that fewer leaders move.
+        let movable = draft.held(from).filter(|index| draft.may_shift(*index, from, to)).take(CHOICES_MAX);
+        let cost = |index: &usize| (draft.replicas(*index)[0] == from, draft.overlap(*index, Some(from), to));
+        if let Some(index) = movable.min_by_key(cost) {
             return Some((index, to));
         }
     }
@@ -166,6 +168,8 @@ const SLACK_PART: u64 = 50;
 const USEFUL_PART: u64 = 8;
 /// Of the gap: an exchange that misses its half by less is taken without looking for a better one.
 const NEAR_PART: u64 = 32;
+/// Replicas that are compared for one move.
+const CHOICES_MAX: usize = 16;
 const PARTNERS_MAX: usize = 8;
 const NEIGHBOURS: usize = 4;
 const EXCHANGES_MAX: usize = 2_000;

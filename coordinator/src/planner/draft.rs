@@ -19,6 +19,8 @@ pub(super) struct Draft<'a> {
     led: Vec<BTreeSet<usize>>,
     /// Open brokers by what they hold.
     by_count: BTreeSet<(usize, usize)>,
+    /// By pair of brokers: the number of partitions that both hold.
+    shared: Vec<Vec<usize>>,
     ids: Vec<NodeId>,
     /// Why a partition changes: the first reason.
     reasons: BTreeMap<usize, Reason>,
@@ -61,7 +63,24 @@ impl<'a> Draft<'a> {
         let open =
             (0..picture.brokers.len()).filter(|at| picture.brokers[*at].is_open && !picture.brokers[*at].is_leaving);
         let by_count = open.map(|at| (followed[at].len() + led[at].len(), at)).collect();
-        Draft { picture, racks, replicas, followed, led, by_count, ids, reasons: BTreeMap::new() }
+        let shared = vec![vec![0; ids.len()]; ids.len()];
+        let mut draft =
+            Draft { picture, racks, replicas, followed, led, by_count, shared, ids, reasons: BTreeMap::new() };
+        (0..picture.partitions.len()).for_each(|index| draft.count_pairs(index, |count| *count += 1));
+        draft
+    }
+
+    pub fn broker_count(&self) -> usize {
+        self.ids.len()
+    }
+
+    pub fn is_changed(&self, index: usize) -> bool {
+        self.reasons.contains_key(&index)
+    }
+
+    /// How many partitions `to` shares with the brokers that keep this one. Brokers that share many take over much from each other.
+    pub fn overlap(&self, index: usize, from: Option<usize>, to: usize) -> usize {
+        self.replicas[index].iter().filter(|at| Some(**at) != from).map(|at| self.shared[*at][to]).sum()
     }
 
     pub fn id(&self, at: usize) -> NodeId {
@@ -113,21 +132,19 @@ impl<'a> Draft<'a> {
     }
 
     /// The broker that a replica should go to, instead of `from` if given: in a rack that the others are not in if there is one,
-    /// then the one that holds the fewest.
+    /// then the one that holds the fewest, then the one with the least [`Draft::overlap`].
     pub fn best_for(&self, index: usize, from: Option<usize>) -> Option<usize> {
         let others = || self.replicas[index].iter().copied().filter(|at| Some(*at) != from);
         let racks: BTreeSet<usize> = others().map(|at| self.racks[at]).collect();
-        let mut fallback = None;
-        for (_, at) in &self.by_count {
-            if self.replicas[index].contains(at) {
-                continue;
-            }
-            if !racks.contains(&self.racks[*at]) {
-                return Some(*at);
-            }
-            fallback = fallback.or(Some(*at));
-        }
-        fallback
+        let best = |needs_new_rack: bool| {
+            let fits =
+                |at: &usize| !(self.replicas[index].contains(at) || needs_new_rack && racks.contains(&self.racks[*at]));
+            let mut free = self.open().filter(|(_, at)| fits(at)).peekable();
+            let fewest = free.peek()?.0;
+            let emptiest = free.take_while(|(count, _)| *count == fewest).map(|(_, at)| at);
+            emptiest.min_by_key(|at| self.overlap(index, from, *at))
+        };
+        best(true).or_else(|| best(false))
     }
 
     /// Whether the partition may have its replica on `to` instead of `from`, in no fewer racks than before.
@@ -144,7 +161,9 @@ impl<'a> Draft<'a> {
     pub fn shift(&mut self, index: usize, from: usize, to: usize, reason: Reason) {
         let place = self.replicas[index].iter().position(|at| *at == from);
         let Some(place) = place else { return };
+        self.count_pairs(index, |count| *count -= 1);
         self.replicas[index][place] = to;
+        self.count_pairs(index, |count| *count += 1);
         self.recount(from, |followed, led| followed.remove(&index) || led.remove(&index));
         self.recount(to, |followed, led| if place == 0 { led.insert(index) } else { followed.insert(index) });
         self.reasons.entry(index).or_insert(reason);
@@ -152,7 +171,9 @@ impl<'a> Draft<'a> {
 
     /// Adds a replica at the end of the order.
     pub fn grow(&mut self, index: usize, to: usize) {
+        self.count_pairs(index, |count| *count -= 1);
         self.replicas[index].push(to);
+        self.count_pairs(index, |count| *count += 1);
         let is_first = self.replicas[index].len() == 1;
         self.recount(to, |followed, led| if is_first { led.insert(index) } else { followed.insert(index) });
         self.reasons.entry(index).or_insert(Reason::Factor);
@@ -169,6 +190,20 @@ impl<'a> Draft<'a> {
         self.led[leader].insert(index);
         self.replicas[index].swap(0, place);
         self.reasons.entry(index).or_insert(Reason::Leaders);
+    }
+
+    /// Makes one of its followers the second replica.
+    pub fn make_successor(&mut self, index: usize, follower: usize) {
+        let place = self.replicas[index].iter().position(|at| *at == follower);
+        let Some(place) = place.filter(|place| *place > 1) else { return };
+        self.replicas[index][1..=place].rotate_right(1);
+        self.reasons.entry(index).or_insert(Reason::Leaders);
+    }
+
+    fn count_pairs(&mut self, index: usize, change: impl Fn(&mut usize)) {
+        for one in &self.replicas[index] {
+            self.replicas[index].iter().for_each(|other| change(&mut self.shared[*one][*other]));
+        }
     }
 
     fn recount(&mut self, at: usize, change: impl FnOnce(&mut BTreeSet<usize>, &mut BTreeSet<usize>) -> bool) {

@@ -4,7 +4,8 @@
 //! 1. replicas leave brokers that are to be empty, and partitions get the replicas that they should have;
 //! 2. replicas of one partition go to different racks, as far as there are racks;
 //! 3. brokers hold equally many replicas, then bytes, then traffic, by moves and exchanges that make the worst pair better;
-//! 4. brokers are preferred as leader of equally many partitions, which copies nothing.
+//! 4. brokers are preferred as leader of equally many partitions, which copies nothing;
+//! 5. the second replicas of each broker's partitions, which take over when it fails, are spread; that copies nothing either.
 //!
 //! Nothing moves without need: a move makes an unequal pair of brokers more equal, or cures a fault.
 
@@ -14,6 +15,7 @@ mod draft;
 mod leaders;
 mod plan;
 pub(crate) mod retirement;
+mod successors;
 
 use std::collections::BTreeSet;
 
@@ -95,6 +97,7 @@ pub fn plan(picture: &Picture, goals: Goals) -> Plan {
     if goals.leaders {
         leaders::balance(&mut draft);
     }
+    successors::spread(&mut draft, goals.leaders);
     Plan::new(picture, draft, stuck)
 }
 

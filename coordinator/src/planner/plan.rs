@@ -72,7 +72,7 @@ impl Reason {
             Reason::Replicas => "brokers hold unequally many replicas",
             Reason::Bytes => "brokers hold unequally many bytes",
             Reason::Traffic => "brokers are written to unequally",
-            Reason::Leaders => "brokers lead unequally many partitions",
+            Reason::Leaders => "brokers lead unequally many partitions, now or after a failover",
         }
     }
 }

@@ -13,7 +13,7 @@ use thalweg_proto::v1::{
 use super::context::{Context, Seed};
 use super::election::Partition;
 use super::min_isr::{self, MIN_ISR};
-use super::placement::{Candidate, place};
+use super::placement::{Candidate, place, place_spread};
 use super::resources::{self, ReplicaCounts};
 use super::state::{State, Topic, id_bytes, partition_record, topic_id};
 use super::{configs, error, features, ok, topic_values};
@@ -192,7 +192,7 @@ fn plan(
             factor = factor.min(brokers.count()).max(1);
         }
         brokers.check_factor(factor)?;
-        brokers.place(topic.partitions as usize, factor as usize, next_seed(seed))
+        brokers.place(state, created.is_empty(), topic.partitions as usize, factor as usize, next_seed(seed))
     } else {
         if topic.partitions != -1 || topic.replication_factor != -1 {
             let message = "give either replica assignments or counts of partitions and replicas, not both";
@@ -249,7 +249,7 @@ fn growth(
     let replicas = if topic.assignments.is_empty() {
         let brokers = Candidates::of(state);
         brokers.check_factor(i32::try_from(factor).unwrap_or(i32::MAX))?;
-        brokers.place(added as usize, factor, next_seed(seed))
+        brokers.place(state, false, added as usize, factor, next_seed(seed))
     } else {
         if topic.assignments.len() != added as usize {
             let message = format!(
@@ -372,8 +372,16 @@ impl Candidates {
     }
 
     /// `factor` has been checked. Live brokers come first in each list, so one of them leads.
-    fn place(&self, count: usize, factor: usize, seed: Seed) -> Vec<Vec<NodeId>> {
-        let mut placed = place(&self.live, count, factor.min(self.live.len()), seed);
+    /// `is_first`: the first new topic of its command.
+    fn place(&self, state: &State, is_first: bool, count: usize, factor: usize, seed: Seed) -> Vec<Vec<NodeId>> {
+        let live_factor = factor.min(self.live.len());
+        let mut placed = if state.feature_level(features::VERSION) >= LEVEL_OF_SPREAD_SUCCESSORS {
+            // The first partitions of a cluster repeat no successor, and consecutive brokers are easiest to read.
+            let starts_plain = is_first && state.topics().next().is_none();
+            place_spread(&self.live, count, live_factor, seed, starts_plain)
+        } else {
+            place(&self.live, count, live_factor, seed)
+        };
         for (index, replicas) in placed.iter_mut().enumerate() {
             let missing = factor.saturating_sub(replicas.len());
             replicas.extend(self.away.iter().cycle().skip(index % self.away.len().max(1)).take(missing).copied());
@@ -467,3 +475,5 @@ const LEVEL_OF_ELIGIBLE_AT_FIRST: u32 = 4;
 const LEVEL_OF_INHERITED_MIN_ISR: u32 = 8;
 /// From this level on, a request that names a topic both by name and by id does not delete it.
 const LEVEL_OF_NAME_OR_ID: u32 = 9;
+/// From this level on, followers are not always the leader's neighbours.
+const LEVEL_OF_SPREAD_SUCCESSORS: u32 = 12;
