@@ -15,6 +15,7 @@ pub(crate) mod authorizer;
 pub mod exposure;
 pub(crate) mod groups;
 mod http;
+mod memory;
 pub mod network;
 pub(crate) mod oauth;
 pub mod properties;

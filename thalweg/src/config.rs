@@ -20,7 +20,7 @@ use thalweg_node_tls::{Mode, NodeTls};
 
 use crate::joining::{JoinArguments, Membership};
 use crate::text::may_hold_secret;
-use crate::{environment, text_file, values};
+use crate::{cgroup, environment, text_file, values};
 use kafka::keys::{Support, support};
 use kafka::{ConfigFile, Import, Settings};
 
@@ -218,7 +218,15 @@ impl NodeConfig {
     /// # Errors
     /// An unknown property or an invalid value.
     pub fn parsed_properties(&self) -> Result<Properties> {
-        properties::parse(&self.property_texts()?)
+        let mut properties = properties::parse(&self.property_texts()?)?;
+        properties.fit_to_memory(cgroup::memory_limit_bytes());
+        Ok(properties)
+    }
+
+    /// # Errors
+    /// As [`NodeConfig::parsed_properties`].
+    pub fn store_memory_bytes(&self) -> Result<usize> {
+        Ok(self.parsed_properties()?.size("coordinator.store.memory.bytes"))
     }
 
     /// Logs one line with the settings that have no effect, `not_needed` among them.

@@ -32,11 +32,11 @@ impl CoordinatorDir {
 
     /// # Errors
     /// `InvalidData` if the store is damaged, missing or outdated.
-    pub fn open(&self) -> io::Result<RocksStore> {
+    pub fn open(&self, memory_bytes: usize) -> io::Result<RocksStore> {
         if let Ok(reason) = fs::read(self.store_path().join(OUTDATED)) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, String::from_utf8_lossy(&reason)));
         }
-        open_private(&self.store_path(), &self.data_dir.join(MARK))
+        open_private(&self.store_path(), &self.data_dir.join(MARK), memory_bytes)
     }
 
     /// As [`thalweg_coordinator_rocks::salvage`].
@@ -57,11 +57,10 @@ impl CoordinatorDir {
         if next.try_exists()? {
             fs::remove_dir_all(&next)?;
         }
-        let store: Arc<dyn KvStore> = Arc::new(open_private(&next, &next.join(MARK))?);
+        let store: Arc<dyn KvStore> = Arc::new(open_private(&next, &next.join(MARK), FILL_MEMORY_BYTES)?);
         fill(&store)?;
         drop(store);
-        let kept =
-            path.try_exists()?.then(|| self.data_dir.join(format!("coordinator.replaced-{}", Clock::real().wall().0)));
+        let kept = path.try_exists()?.then(|| self.data_dir.join(format!("{REPLACED}{}", Clock::real().wall().0)));
         let rename =
             |from: &Path, to: &Path| fs::rename(from, to).and_then(|()| File::open(&self.data_dir)?.sync_all());
         if let Some(kept) = &kept {
@@ -69,7 +68,23 @@ impl CoordinatorDir {
         }
         rename(&next, &path)?;
         rename(&path.join(MARK), &self.data_dir.join(MARK))?;
+        if let Some(Err(error)) = kept.as_deref().map(|latest| self.prune_replaced(latest)) {
+            warn!(%error, "cannot remove earlier {REPLACED}* directories; delete them by hand");
+        }
         Ok(kept)
+    }
+
+    /// Keeps three replaced stores: `latest`, the one before it, and the oldest, which predates all attempts at a recovery.
+    fn prune_replaced(&self, latest: &Path) -> io::Result<()> {
+        let mut earlier = Vec::new();
+        for entry in fs::read_dir(&self.data_dir)? {
+            let path = entry?.path();
+            let time_ms = path.file_name().and_then(|name| name.to_str()?.strip_prefix(REPLACED)?.parse::<i64>().ok());
+            earlier.extend(time_ms.filter(|_| path != latest).map(|time_ms| (time_ms, path)));
+        }
+        earlier.sort_unstable();
+        earlier.pop();
+        earlier.iter().skip(1).try_for_each(|(_, path)| fs::remove_dir_all(path))
     }
 
     /// The other members, as last recorded; none if the file is missing or damaged.
@@ -85,8 +100,8 @@ impl CoordinatorDir {
 }
 
 /// The store holds password hashes, so only the owner and the group keep access to its folder.
-fn open_private(path: &Path, mark: &Path) -> io::Result<RocksStore> {
-    let store = RocksStore::open_with_mark(path, mark)?;
+fn open_private(path: &Path, mark: &Path, memory_bytes: usize) -> io::Result<RocksStore> {
+    let store = RocksStore::open_with_memory(path, mark, memory_bytes)?;
     let mode = fs::metadata(path)?.permissions().mode();
     if mode & 0o007 != 0
         && let Err(error) = fs::set_permissions(path, fs::Permissions::from_mode(mode & 0o7770))
@@ -99,3 +114,23 @@ fn open_private(path: &Path, mark: &Path) -> io::Result<RocksStore> {
 const MARK: &str = "coordinator.synced";
 const MEMBERS: &str = "coordinator.peers";
 const OUTDATED: &str = "outdated";
+const REPLACED: &str = "coordinator.replaced-";
+/// For a store that is only written once, and then opened again.
+const FILL_MEMORY_BYTES: usize = 16 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_and_the_last_two_replaced_stores_are_kept() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let named = |suffix: &str| data_dir.path().join(format!("{REPLACED}{suffix}"));
+        let suffixes = ["9", "10", "11", "12", "10.saved"];
+        suffixes.iter().for_each(|suffix| fs::create_dir(named(suffix)).unwrap());
+        let dir = CoordinatorDir::new(data_dir.path());
+        drop(dir.open(FILL_MEMORY_BYTES).unwrap());
+        assert!(dir.replace(|_| Ok(())).unwrap().unwrap().exists());
+        assert_eq!(suffixes.map(|suffix| named(suffix).exists()), [true, false, false, true, true]);
+    }
+}

@@ -1,5 +1,6 @@
 //! The one binary: a node of either role, and every verb that talks to one.
 
+mod cgroup;
 mod cli;
 mod clock_watch;
 mod config;

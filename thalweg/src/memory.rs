@@ -1,4 +1,4 @@
-//! Gives memory that was freed back to the operating system, once the node has become quiet.
+//! Reports the memory budget, and gives memory that was freed back to the operating system, once the node has become quiet.
 //!
 //! The C library keeps freed memory wherever something in use lies behind it. After a burst (thousands of partitions made, of
 //! connections, of requests at a time) that is as much again as is in use.
@@ -6,6 +6,20 @@
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
+use thalweg_broker::config::Properties;
+use tracing::info;
+
+use crate::cgroup;
+
+/// Logs the sizes of the buffers, if the node has a budget.
+pub fn log_budget(properties: &Properties) {
+    let sizes: Vec<String> = properties.buffer_sizes().map(|(name, bytes)| format!("{name}={bytes}")).collect();
+    if !sizes.is_empty() {
+        let node_memory_bytes = Some(properties.size("node.memory.bytes")).filter(|bytes| *bytes > 0);
+        let cgroup_limit_bytes = cgroup::memory_limit_bytes();
+        info!(cgroup_limit_bytes, node_memory_bytes, "memory is limited; buffer sizes: {}", sizes.join(" "));
+    }
+}
 
 /// Runs as long as the node does.
 pub async fn give_back_when_quiet() {

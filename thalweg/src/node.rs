@@ -85,6 +85,7 @@ pub fn run(mut config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(
     Budget::raise();
     let _lock = lock_data_dir(&config.data_dir)?;
     let properties = config.parsed_properties()?;
+    memory::log_budget(&properties);
 
     let shutdown = Shutdown::new(properties.millis("node.shutdown.timeout.ms"))?;
     // Two runtimes: produce load must not starve Raft.

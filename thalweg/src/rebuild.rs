@@ -35,7 +35,8 @@ pub async fn open_store(config: &mut NodeConfig) -> Result<RocksStore> {
         config.coordinator.peers.extend(dir.members().iter().map(ToString::to_string));
     }
     let context = || format!("the coordinator's registries in {} cannot be opened", dir.store_path().display());
-    let cause = match dir.open() {
+    let memory_bytes = config.store_memory_bytes()?;
+    let cause = match dir.open(memory_bytes) {
         Err(cause) if cause.kind() == ErrorKind::InvalidData => cause,
         opened => return opened.with_context(context),
     };
@@ -69,7 +70,7 @@ pub async fn open_store(config: &mut NodeConfig) -> Result<RocksStore> {
     }
     let kept = dir.replace(|_| Ok(())).with_context(context)?.unwrap_or_default();
     warn!(old_store = %kept.display(), "rebuilding the coordinator; the old store can be deleted afterwards");
-    dir.open().with_context(context)
+    dir.open(memory_bytes).with_context(context)
 }
 
 /// The configured and the recorded coordinators, without this node.

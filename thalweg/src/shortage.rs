@@ -29,9 +29,10 @@ pub async fn open_store(config: &mut NodeConfig, stop: CancellationToken) -> Res
     let data_dir = config.data_dir.clone();
     reserve::release_if_needed(&data_dir);
     let store = wait_for_space(async || rebuild::open_store(config).await).await?;
+    let memory_bytes = config.store_memory_bytes()?;
     let open = move || {
         reserve::release_if_needed(&data_dir);
-        Ok(Arc::new(CoordinatorDir::new(&data_dir).open()?) as Arc<dyn KvStore>)
+        Ok(Arc::new(CoordinatorDir::new(&data_dir).open(memory_bytes)?) as Arc<dyn KvStore>)
     };
     Ok(ReopeningStore::new(Arc::new(store), open, stop))
 }

@@ -41,6 +41,8 @@ pub struct Property {
 #[derive(Clone, Debug, Default)]
 pub struct Properties {
     given: BTreeMap<&'static str, String>,
+    /// Defaults that are lower than the table's, to fit the node's memory.
+    pub(super) fitted: BTreeMap<&'static str, String>,
     /// For each duration that was given in minutes or hours, the length of that unit.
     units_ms: BTreeMap<&'static str, i64>,
     /// `listener.name.NAME.KEY`, by the name in lower case and the key.
@@ -126,8 +128,13 @@ impl Properties {
     pub fn text(&self, name: &str) -> Option<(&str, bool)> {
         match self.given.get(name) {
             Some(value) => Some((value, true)),
-            None => property(name).map(|property| (property.default, false)),
+            None => property(name).map(|property| (self.default_of(property), false)),
         }
+    }
+
+    /// The default on this node.
+    pub(crate) fn default_of(&self, property: &Property) -> &str {
+        self.fitted.get(property.name).map_or(property.default, String::as_str)
     }
 
     /// A number of the table.
@@ -347,6 +354,7 @@ pub const PROPERTIES: &[Property] = &[
     number("coordinator.election.timeout.ms", Int, "1000", 600, Coordinator, "coordinators elect a new leader after this long without a heartbeat; must exceed two round trips plus one disk sync; at most 60000"),
     number("coordinator.heartbeat.interval.ms", Int, "100", 10, Coordinator, "how often the leading coordinator sends heartbeats; at most a third of coordinator.election.timeout.ms"),
     number("coordinator.replacement.delay.ms", Long, "600000", 1, Coordinator, "a coordinator that is silent for this long is replaced by a spare one, if there is any"),
+    number("coordinator.store.memory.bytes", Long, "67108864", 1_048_576, Coordinator, "write buffers and cache of the coordinator's store; the default follows node.memory.bytes"),
     number("coordinators", Int, "3", 1, Cluster, "how many coordinators there should be: 1, 3 or 5; unless set, 3 and whatever more were put there by hand"),
     number("default.replication.factor", Int, "3", 1, Coordinator, "replicas of a topic whose creator does not say; unless set, as many as there are brokers if those are fewer"),
     other("errors.deadletterqueue.auto.create.topics.enable", Boolean, "false", Broker, "create a share group's dead-letter topic if it is missing"),
@@ -397,7 +405,7 @@ pub const PROPERTIES: &[Property] = &[
     other("listener.security.protocol.map", Text, "", Broker, "NAME:PROTOCOL for each listener that is not named PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL; if empty, those are PLAINTEXT"),
     other("listeners", List, "", Shown, "the addresses that the broker listens on"),
     number("log.cleaner.backoff.ms", Long, "15000", 1, Running, "how often the cleaner looks for logs that are due"),
-    number("log.cleaner.dedupe.buffer.size", Long, "134217728", 1_024, Running, "memory for the key maps of all cleaner threads; a log with more keys takes more passes"),
+    number("log.cleaner.dedupe.buffer.size", Long, "134217728", 1_024, Running, "memory for the key maps of all cleaner threads; a log with more keys takes more passes; the default follows node.memory.bytes"),
     number("log.cleaner.delete.retention.ms", Long, "86400000", 0, TopicDefault("delete.retention.ms"), "how long compaction keeps a tombstone"),
     other("log.cleaner.enable", Boolean, "true", Broker, "false: this broker compacts nothing"),
     number("log.cleaner.io.max.bytes.per.second", Long, "9223372036854775807", 1, Running, "limits the reads and writes of all cleaner threads together"),
@@ -439,6 +447,7 @@ pub const PROPERTIES: &[Property] = &[
     other("node.authentication", Text, "auto", Broker, "whether nodes must prove their identity to each other: off, optional, required, or auto for required once the node has a CA"),
     number("node.certificate.lifetime.ms", Long, "7776000000", 3_000, Broker, "validity of the node certificates that this node issues; they are renewed after a third of it"),
     other("node.id", Int, "-1", Shown, "this node"),
+    number("node.memory.bytes", Long, "0", 0, Broker, "the memory that the defaults of buffers must fit into; 0 for the limit of the node's cgroup"),
     number("node.shutdown.timeout.ms", Int, "80000", 1_000, Broker, "a node whose shutdown takes longer exits with status 1 and recovers at its next start"),
     other("node.tls.dir", Text, "", Broker, "directory with ca.pem, and with ca.key or node.pem and node.key; if empty, identity/ in the data directory"),
     other("node.tls.hosts", Text, "", Broker, "more DNS names and IP addresses for the node certificate, with commas between"),
@@ -449,13 +458,13 @@ pub const PROPERTIES: &[Property] = &[
     number("offsets.retention.check.interval.ms", Long, "600000", 1, Coordinator, "how often expired offsets are looked for"),
     number("offsets.retention.minutes", Int, "10080", 1, Coordinator, "how long an empty group keeps its offsets"),
     number("producer.id.expiration.ms", Int, "86400000", 1, Broker, "an idle producer's sequence state is kept this long"),
-    number("queued.max.request.bytes", Long, "134217728", 1_048_576, Broker, "bytes of all requests under way; more are not read from their sockets"),
+    number("queued.max.request.bytes", Long, "134217728", 1_048_576, Broker, "bytes of all requests under way; more are not read from their sockets; the default follows node.memory.bytes"),
     number("queued.max.requests", Int, "500", 1, Broker, "produce requests that wait for one worker thread"),
     number("quota.window.size.seconds", Int, "1", 1, Broker, "how many seconds of unused quota a client can save for a burst"),
     number("replica.alter.log.dirs.io.max.bytes.per.second", Long, "9223372036854775807", 1, Running, "understood for Kafka's tools; replicas do not move between the directories of a broker"),
     number("replica.fetch.backoff.ms", Int, "1000", 1, Broker, "the longest that a follower leaves a partition alone that its leader cannot serve"),
     number("replica.fetch.max.bytes", Int, "1048576", 1_024, Broker, "bytes that a follower asks for per partition at a time"),
-    number("replica.fetch.response.max.bytes", Int, "10485760", 1_024, Broker, "bytes that a follower asks for per fetch"),
+    number("replica.fetch.response.max.bytes", Int, "10485760", 1_024, Broker, "bytes that a follower asks for per fetch; the default follows node.memory.bytes"),
     number("replica.fetch.wait.max.ms", Int, "500", 1, Broker, "how long a leader may wait for news before it answers a follower"),
     number("replica.high.watermark.checkpoint.interval.ms", Long, "5000", 1, Broker, "how often high watermarks are written"),
     number("replica.lag.time.max.ms", Long, "10000", 1, Broker, "a follower that lacks something for longer than this leaves the in-sync replicas"),
@@ -472,7 +481,7 @@ pub const PROPERTIES: &[Property] = &[
     other("sasl.oauthbearer.sub.claim.name", Text, "sub", Broker, "the claim of an access token that names the user"),
     number("sasl.server.max.receive.size", Int, "16384", 1_024, Broker, "the largest request accepted before a login"),
     other("security.bootstrap.password.file", Text, "", Broker, "file with the password of the user admin, which is created if the cluster has never had a user"),
-    number("socket.request.max.bytes", Int, "104857600", 1_024, Broker, "the largest request accepted"),
+    number("socket.request.max.bytes", Int, "104857600", 1_024, Broker, "the largest request accepted; the default follows node.memory.bytes"),
     other("ssl.client.auth", Text, "none", Broker, "whether SSL listeners ask for a client certificate: none, requested or required"),
     other("ssl.key.location", Text, "", Broker, "PEM file with the unencrypted private key; if empty, the key is in ssl.keystore.location"),
     other("ssl.keystore.location", Text, "", Broker, "PEM file with the certificate chain of TLS listeners; reloaded when it changes"),

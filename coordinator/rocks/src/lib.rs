@@ -43,6 +43,14 @@ impl RocksStore {
     /// # Errors
     /// As [`RocksStore::open`].
     pub fn open_with_mark(path: &Path, mark_path: &Path) -> io::Result<RocksStore> {
+        RocksStore::open_with_memory(path, mark_path, MEMORY_BYTES_DEFAULT)
+    }
+
+    /// As [`RocksStore::open_with_mark`], with write buffers and a cache of about `memory_bytes` together.
+    ///
+    /// # Errors
+    /// As [`RocksStore::open`].
+    pub fn open_with_memory(path: &Path, mark_path: &Path, memory_bytes: usize) -> io::Result<RocksStore> {
         let at = |cause: io::Error| io::Error::new(cause.kind(), format!("{}: {cause}", path.display()));
         // RocksDB syncs what is in its directory, not that the directory is there. A coordinator whose directory a loss of
         // power takes back would come up empty, and found another cluster with others like it.
@@ -50,8 +58,11 @@ impl RocksStore {
         let lock = DirLock::take(path).map_err(at)?;
         verify::verify(path, Position::read(mark_path).map_err(at)?).map_err(at)?;
         // One small cache for all: each keyspace would otherwise get one of 32 MiB, for registries that live in memory anyway.
-        let cache = Cache::new_lru_cache(BLOCK_CACHE_BYTES);
-        let spaces = Space::ALL.map(|space| ColumnFamilyDescriptor::new(space.name(), space_options(&cache)));
+        let cache = Cache::new_lru_cache(memory_bytes / 16);
+        // Each keyspace has up to two. One of the two keyspaces of the state is idle, which leaves room for the cache.
+        let buffer_bytes = memory_bytes / (2 * Space::ALL.len());
+        let spaces =
+            Space::ALL.map(|space| ColumnFamilyDescriptor::new(space.name(), space_options(&cache, buffer_bytes)));
         let db =
             DB::open_cf_descriptors(&db_options(), path.join("db"), spaces).map_err(|cause| at(io_error(&cause)))?;
         let snapshots = Snapshots::in_dir(&path.join("snapshots")).map_err(at)?;
@@ -221,6 +232,7 @@ fn db_options() -> Options {
     options.create_missing_column_families(true);
     options.set_max_background_jobs(2);
     options.set_max_total_wal_size(64 << 20);
+    options.set_max_log_file_size(INFO_LOG_BYTES_MAX);
     options.set_keep_log_file_num(2);
     options.set_max_open_files(256);
     options.set_track_and_verify_wals_in_manifest(true);
@@ -229,13 +241,13 @@ fn db_options() -> Options {
     options
 }
 
-fn space_options(cache: &Cache) -> Options {
+fn space_options(cache: &Cache, write_buffer_bytes: usize) -> Options {
     let mut options = Options::default();
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     options.set_block_based_table_factory(&blocks);
     options.set_compression_type(DBCompressionType::Lz4);
-    options.set_write_buffer_size(8 << 20);
+    options.set_write_buffer_size(write_buffer_bytes);
     options.set_max_write_buffer_number(2);
     options
 }
@@ -259,7 +271,9 @@ fn io_error(cause: &rocksdb::Error) -> io::Error {
     io::Error::new(kind, text)
 }
 
-const BLOCK_CACHE_BYTES: usize = 4 << 20;
+const MEMORY_BYTES_DEFAULT: usize = 64 << 20;
+/// RocksDB starts a new `LOG` file at this size, and keeps the previous one.
+const INFO_LOG_BYTES_MAX: usize = 1 << 20;
 const DAMAGE_NOTE: &str = "damaged";
 const NOT_DAMAGE: [&str; 5] =
     ["quota exceeded", "Too many open files", "Permission denied", "No space left", "Cannot allocate memory"];

@@ -1,0 +1,26 @@
+//! The store's memory and its diagnostic log are bounded.
+
+use std::fs;
+
+use thalweg_coordinator::store::{Batch, KvStore, Op, Space};
+use thalweg_coordinator_rocks::RocksStore;
+
+/// Small write buffers cause a flush every few writes, and RocksDB logs each flush.
+#[test]
+fn small_write_buffers_are_flushed_early_and_the_log_of_that_rolls() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = RocksStore::open_with_memory(dir.path(), &dir.path().join("synced"), 1 << 20).unwrap();
+    let has_rolled = || {
+        let mut files = fs::read_dir(dir.path().join("db")).unwrap();
+        files.any(|file| file.unwrap().file_name().to_string_lossy().starts_with("LOG.old"))
+    };
+    for count in 0.. {
+        if has_rolled() {
+            break;
+        }
+        assert!(count < 3_000, "LOG has {} bytes", fs::metadata(dir.path().join("db/LOG")).unwrap().len());
+        let mut batch = Batch::default();
+        batch.ops.push((Space::Log, Op::Put { key: vec![0].into(), value: vec![0; 128 << 10].into() }));
+        store.write(batch).unwrap();
+    }
+}
