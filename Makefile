@@ -8,6 +8,7 @@
 # make sim      SIM_SEEDS (10000) simulated clusters (docs/SIMULATION.md)
 # make fuzz     each fuzz target for FUZZ_SECONDS (60)
 # make bench    measure beside Kafka and others, into docs/BENCHMARKS.md     make bench-full    every section
+# make scale    each operation at SCALE_PARTITIONS (300) and at ten times that; fails if its work grows too fast
 # make count    compare instruction counts of the hottest functions with the recorded ones
 SHELL := /bin/bash
 .DELETE_ON_ERROR:
@@ -161,6 +162,11 @@ test-jobs: quick
 .PHONY: test-recovery
 test-recovery: quick
 	cargo test -p thalweg-tests --test recovery procedures:: -- --include-ignored
+
+# `make test` runs a smaller form that compares only bytes written and threads.
+.PHONY: scale
+scale: quick
+	cargo test -p thalweg-tests --test scale -- --ignored --nocapture
 
 # Builds the earlier releases from the git history, once.
 test-upgrade: test-packages quick

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::calls::metadata;
 use crate::cli::Cli;
-use crate::node::{binary, free_addr};
+use crate::node::{binary, free_addr, http_get};
 use crate::relay::Relay;
 use crate::{Conn, ErrorCode};
 
@@ -67,6 +67,18 @@ impl Cluster {
     /// As clients are given it.
     pub fn addrs(&self) -> String {
         self.brokers.iter().map(|broker| broker.addr.as_str()).collect::<Vec<_>>().join(",")
+    }
+
+    /// The process ids of the coordinators and brokers that run.
+    pub fn pids(&mut self) -> Vec<u32> {
+        let nodes = self.coordinators.iter_mut().chain(&mut self.brokers);
+        nodes.filter_map(|node| matches!(node.child.try_wait(), Ok(None)).then(|| node.child.id())).collect()
+    }
+
+    /// The response to a GET on a broker's HTTP port.
+    pub fn http_get(&self, broker: usize, path: &str) -> String {
+        let config = fs::read_to_string(&self.brokers[broker].config).expect("a configuration file");
+        http_get(config.rsplit('\'').nth(1).expect("the HTTP address comes last"), path)
     }
 
     /// To any broker that answers.

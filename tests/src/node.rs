@@ -119,13 +119,17 @@ impl Node {
 
     /// The body of a GET on the node's HTTP port.
     pub fn http_get(&self, path: &str) -> String {
-        let mut stream = TcpStream::connect(&self.http).expect("the node serves HTTP");
-        stream.set_read_timeout(Some(DEADLINE)).expect("a socket takes a timeout");
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", self.http).expect("sent");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("an answer");
-        answer
+        http_get(&self.http, path)
     }
+}
+
+pub(crate) fn http_get(addr: &str, path: &str) -> String {
+    let mut stream = TcpStream::connect(addr).expect("the node serves HTTP");
+    stream.set_read_timeout(Some(DEADLINE)).expect("a socket takes a timeout");
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: {addr}\r\nConnection: close\r\n\r\n").expect("sent");
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).expect("an answer");
+    answer
 }
 
 impl Drop for Node {

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use thalweg_coordinator::store::{Batch, KvStore, Op, Space};
+use thalweg_coordinator::store::{Batch, KvStore, Space};
 use thalweg_coordinator_rocks::RocksStore;
 
 /// Small write buffers cause a flush every few writes, and RocksDB logs each flush.
@@ -20,7 +20,7 @@ fn small_write_buffers_are_flushed_early_and_the_log_of_that_rolls() {
         }
         assert!(count < 3_000, "LOG has {} bytes", fs::metadata(dir.path().join("db/LOG")).unwrap().len());
         let mut batch = Batch::default();
-        batch.ops.push((Space::Log, Op::Put { key: vec![0].into(), value: vec![0; 128 << 10].into() }));
+        batch.put(Space::Log, [0], vec![0; 128 << 10]);
         store.write(batch).unwrap();
     }
 }
