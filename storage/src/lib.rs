@@ -48,6 +48,7 @@ mod salvage;
 mod scrub;
 mod segment;
 mod segment_file;
+mod snapshotting;
 mod start_marker;
 mod time_index;
 mod truncation;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
+use rpds::VectorSync;
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_world::disk::DiskFile;
 
@@ -23,7 +24,7 @@ use crate::txn_index::AbortedTxn;
 #[derive(Debug)]
 pub struct ReadView {
     /// Never empty; ascending; the last is the active one.
-    segments: ArcSwap<Vec<Arc<Segment>>>,
+    segments: ArcSwap<Segments>,
     epochs: ArcSwap<LeaderEpochs>,
     gaps: ArcSwap<Gaps>,
     cleaned_offset: AtomicI64,
@@ -32,6 +33,9 @@ pub struct ReadView {
     /// `i64::MAX` when no transaction is open.
     first_unstable_offset: AtomicI64,
 }
+
+/// Versions share their common part, so a roll does not copy the list.
+type Segments = VectorSync<Arc<Segment>>;
 
 /// Whole batches, as bytes of one file.
 #[derive(Clone, Debug)]
@@ -84,7 +88,7 @@ impl ReadView {
         gaps: Gaps,
     ) -> ReadView {
         ReadView {
-            segments: ArcSwap::from_pointee(segments),
+            segments: ArcSwap::from_pointee(segments.into_iter().collect()),
             epochs: ArcSwap::from_pointee(epochs),
             gaps: ArcSwap::from_pointee(gaps),
             cleaned_offset: AtomicI64::new(0),
@@ -197,7 +201,7 @@ impl ReadView {
     ) -> Result<Option<TimestampOffset>, ReadError> {
         let log_start_offset = self.log_start_offset();
         let segments = self.segments.load();
-        for segment in segments.iter().skip(holding(&segments, log_start_offset)) {
+        for segment in starting_at(&segments, log_start_offset) {
             let end = segment.end();
             // The time index of a sealed segment ends with its largest timestamp.
             let sealed = segment.base_offset != active(&segments).base_offset;
@@ -286,7 +290,7 @@ impl ReadView {
         let segments = self.segments.load();
         let mut aborted = Vec::new();
         // The marker stands at or after the records, perhaps in a later segment.
-        for segment in segments.iter().skip(holding(&segments, from)) {
+        for segment in starting_at(&segments, from) {
             if segment.txn_index.collect(from, to, &mut aborted)? {
                 break;
             }
@@ -316,8 +320,12 @@ impl ReadView {
         self.cleaned_offset.store(offset.0, Ordering::Release);
     }
 
-    pub(crate) fn publish_segments(&self, segments: Vec<Arc<Segment>>) {
-        self.segments.store(Arc::new(segments));
+    pub(crate) fn publish_segments(&self, segments: &[Arc<Segment>]) {
+        self.segments.store(Arc::new(segments.iter().cloned().collect()));
+    }
+
+    pub(crate) fn publish_roll(&self, active: Arc<Segment>) {
+        self.segments.store(Arc::new(self.segments.load().push_back(active)));
     }
 
     pub(crate) fn publish_epochs(&self, epochs: &LeaderEpochs) {
@@ -441,11 +449,51 @@ fn walk_to_stop(
     Ok(stop)
 }
 
-fn active(segments: &[Arc<Segment>]) -> &Arc<Segment> {
+fn active(segments: &Segments) -> &Arc<Segment> {
     segments.last().expect("a log has at least one segment")
 }
 
 /// The number of the segment that holds `offset`, or the first.
-fn holding(segments: &[Arc<Segment>], offset: Offset) -> usize {
-    segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
+fn holding(segments: &Segments, offset: Offset) -> usize {
+    let (mut low, mut high) = (0, segments.len());
+    while high - low > 1 {
+        let middle = low + (high - low) / 2;
+        if segments[middle].base_offset <= offset { low = middle } else { high = middle }
+    }
+    low
+}
+
+/// The segments from [`holding`] on.
+fn starting_at(segments: &Segments, offset: Offset) -> impl Iterator<Item = &Arc<Segment>> {
+    (holding(segments, offset)..segments.len()).map(|number| &segments[number])
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_world::disk::SimDisk;
+
+    use super::*;
+    use crate::place::Place;
+
+    #[test]
+    fn a_roll_does_not_touch_the_earlier_segments() {
+        let place = Arc::new(Place::new(Arc::new(SimDisk::new()), "/t-0".into()));
+        let segment =
+            |base| Arc::new(Segment::new(&place, Offset(base), SegmentEnd { next_offset: Offset(base), size: 0 }));
+        let first = segment(10);
+        let view = ReadView::new(
+            vec![Arc::clone(&first)],
+            LeaderEpochs::default(),
+            Offset(10),
+            Gaps::unmarked(false, Offset::ZERO),
+        );
+        let mut versions = Vec::new();
+        for number in 2..100 {
+            versions.push(view.segments.load_full());
+            view.publish_roll(segment(10 * number));
+        }
+        assert_eq!(Arc::strong_count(&first), 2);
+        let numbers = [0, 10, 19, 20, 555, 990, 5_000].map(|offset| holding(&view.segments.load(), Offset(offset)));
+        assert_eq!(numbers, [0, 0, 0, 1, 54, 98, 98]);
+    }
 }

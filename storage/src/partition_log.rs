@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use thalweg_model::{LeaderEpoch, MonoTime, Offset, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicPartition};
 use thalweg_wire::batch::BatchHeader;
-use thalweg_world::Shortage;
-use thalweg_world::disk::{DiskFile, OpenMode};
+use thalweg_world::disk::DiskFile;
 use tracing::{debug, warn};
 
 use crate::active::ActiveSegment;
@@ -25,18 +24,17 @@ use crate::index_builder::IndexBuilder;
 use crate::journal::marker::JournaledSegment;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log_reader::ReadView;
-use crate::place::{OFFSET_INDEX, Place, SNAPSHOT, TIME_INDEX};
-use crate::producer_snapshot;
+use crate::place::{OFFSET_INDEX, Place, TIME_INDEX};
 use crate::producer_state::ProducerState;
 use crate::recovery::{self, Recovered, RecoveryPoint, RecoveryReport};
 use crate::removal_state::RemovalState;
 use crate::segment::{Segment, SegmentEnd};
-use crate::txn_repair;
+use crate::snapshotting::SealedDigests;
 
 /// The single writer of a partition's files; owned by one thread.
 ///
 /// Appends are in append.rs, flushes in flush.rs, cuts at its end in truncation.rs, at its start in pruning.rs, opening in recovery.rs.
-/// Any failed write or sync takes the whole log dir offline (G2): every later change then fails, reads go on. A [`Shortage`] only
+/// Any failed write or sync takes the whole log dir offline (G2): every later change then fails, reads go on. A shortage only
 /// refuses the operation, which may be retried (G8).
 #[derive(Debug)]
 pub struct PartitionLog {
@@ -57,6 +55,10 @@ pub struct PartitionLog {
     /// `producers` and the active `.log` may still contain batches that were refused.
     pub(crate) needs_rollback: bool,
     pub(crate) snapshots: BTreeSet<Offset>,
+    /// Since the last roll a snapshot may have come to lie inside a segment.
+    pub(crate) may_have_extra_snapshots: bool,
+    /// To be reset when a sealed segment, or its transaction index, changes.
+    pub(crate) sealed_digests: SealedDigests,
     /// See [`crate::start_marker`].
     pub(crate) start_marker: Option<Offset>,
     pub(crate) removal_state: RemovalState,
@@ -143,6 +145,8 @@ impl PartitionLog {
             producers,
             needs_rollback: false,
             snapshots,
+            may_have_extra_snapshots: true,
+            sealed_digests: SealedDigests::default(),
             start_marker,
             removal_state,
             bytes_at_snapshot: 0,
@@ -353,6 +357,8 @@ impl PartitionLog {
         closed.log()?.sync_data()?;
         self.leave_journal()?;
         let snapshot = self.write_snapshot()?;
+        // Until the roll is complete, that snapshot lies inside the segment.
+        self.may_have_extra_snapshots = true;
         let base_offset = self.active.next_offset;
         let segment =
             Arc::new(Segment::new(&self.place, base_offset, SegmentEnd { next_offset: base_offset, size: 0 }));
@@ -365,48 +371,16 @@ impl PartitionLog {
         self.active = ActiveSegment::new(Arc::clone(&segment), IndexBuilder::new(), None, &self.config)?;
         closed.release();
         (self.bytes_at_snapshot, self.size_at_flush) = (0, 0);
-        self.segments.push(segment);
-        self.view.publish_segments(self.segments.clone());
+        self.segments.push(Arc::clone(&segment));
+        self.view.publish_roll(segment);
+        self.may_have_extra_snapshots = false;
         Ok(())
     }
 
-    fn take_snapshot(&mut self) -> io::Result<()> {
-        let file = self.write_snapshot()?;
-        self.unsynced.push(file);
-        Ok(())
-    }
-
-    /// Writes the producer state at the log's end; verified by its checksum when it is read, so not synced here.
-    fn write_snapshot(&mut self) -> io::Result<Arc<dyn DiskFile>> {
-        self.finish_rollback()?;
-        let offset = self.active.next_offset;
-        // Release 0.1.0 cannot read digests. The start marker shows that it can no longer return.
-        let digests = self.start_marker.map(|_| txn_repair::digests(&self.segments)).transpose()?;
-        let bytes = producer_snapshot::encode(&self.producers, &digests.unwrap_or_default());
-        let file = self.place.open(offset, SNAPSHOT, OpenMode::CreateOrWrite)?;
-        // Not truncated first: on a full disk an existing snapshot would not get its space back.
-        if let Err(error) = file.write_at(&bytes, 0).and_then(|()| file.set_len(bytes.len() as u64)) {
-            if Shortage::of(&error).is_some() && !self.snapshots.contains(&offset) {
-                self.place.remove(offset, SNAPSHOT)?;
-            }
-            return Err(error);
-        }
-        self.names_unsynced = true;
-        self.snapshots.insert(offset);
-        self.bytes_at_snapshot = u64::from(self.active.size);
-        // Those at segment starts stay with their segments; of the others the last two are enough.
-        let at_base = |offset: &Offset| self.segments.iter().any(|segment| segment.base_offset == *offset);
-        let extra: Vec<Offset> = self.snapshots.iter().rev().filter(|o| !at_base(o)).skip(2).copied().collect();
-        self.remove_snapshots(|snapshot| extra.contains(&snapshot))?;
-        Ok(file)
-    }
-
-    pub(crate) fn remove_snapshots(&mut self, gone: impl Fn(Offset) -> bool) -> io::Result<()> {
-        for offset in self.snapshots.iter().copied().filter(|offset| gone(*offset)).collect::<Vec<_>>() {
-            self.place.remove(offset, SNAPSHOT)?;
-            self.snapshots.remove(&offset);
-        }
-        Ok(())
+    /// Shows readers the segments after any change but a roll.
+    pub(crate) fn segments_changed(&mut self) {
+        (self.sealed_digests, self.may_have_extra_snapshots) = (SealedDigests::default(), true);
+        self.view.publish_segments(&self.segments);
     }
 
     /// Closes the files of all segments but the active one: who reads them next opens them again, who reads them now keeps them.
@@ -421,7 +395,7 @@ impl PartitionLog {
             }
         }
         if has_changed {
-            self.view.publish_segments(self.segments.clone());
+            self.segments_changed();
         }
     }
 
@@ -449,7 +423,7 @@ impl PartitionLog {
                 log.names_unsynced = true;
                 Ok(())
             })?;
-            self.view.publish_segments(self.segments.clone());
+            self.segments_changed();
         }
         Ok(())
     }

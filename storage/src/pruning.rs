@@ -99,7 +99,8 @@ impl PartitionLog {
         let first_base = self.segments[gone.len()].base_offset;
         self.change(|log| log.raise_start_marker(first_base))?;
         self.view.publish_log_start(self.log_start_offset().max(first_base));
-        self.view.publish_segments(self.segments[gone.len()..].to_vec());
+        self.view.publish_segments(&self.segments[gone.len()..]);
+        self.sealed_digests = Default::default();
         self.producers.advance_log_start(first_base);
         self.start_epochs_at(self.log_start_offset());
         self.change(|log| {

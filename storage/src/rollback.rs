@@ -43,6 +43,8 @@ impl PartitionLog {
         file.sync_data()?;
         let end = self.active.next_offset;
         let loaded = producer_replay::load_snapshot(&self.place, &self.config, &mut self.snapshots, end)?;
+        // The replay may rebuild transaction indexes.
+        self.sealed_digests = Default::default();
         let replayed = producer_replay::replay(&self.segments, &self.config, loaded)?;
         if replayed.damaged.is_some() {
             // This kind of error affects only this log.

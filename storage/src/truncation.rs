@@ -151,7 +151,7 @@ impl PartitionLog {
         self.epochs_unsaved = false;
         self.unsynced.clear();
         check!(InvariantId::Log3, self.active.next_offset == log_end_offset, "the log was cut elsewhere");
-        self.view.publish_segments(self.segments.clone());
+        self.segments_changed();
         self.view.publish_epochs(&self.epochs);
         self.view.publish_log_start(log_start_offset);
         self.view.publish_flushed(log_end_offset);

@@ -106,7 +106,7 @@ impl PartitionLog {
         let suffixes: Vec<_> = mem::take(&mut cleaned.files).iter().map(|file| file.suffix).collect();
         let replaced: Vec<_> =
             self.segments.splice(sources, [Arc::clone(&segment)]).map(|old| old.base_offset).collect();
-        self.view.publish_segments(self.segments.clone());
+        self.segments_changed();
         self.cleaner.swap = Some((Swap::of_cleaned(offsets.start, &suffixes, &replaced), segment));
         self.place.mark_replaced(offsets, version, self.segments[0].base_offset);
         self.finish_swap()
