@@ -45,7 +45,7 @@ struct Checkpoints {
     log_starts: OffsetCheckpoint,
     /// As they are stored.
     high_watermarks: OffsetCheckpoint,
-    /// The last write of recovery points and log starts failed: the files may hold other values than these.
+    /// The files of recovery points and log starts may hold other values than these.
     are_points_unsaved: bool,
     are_high_watermarks_unsaved: bool,
 }
@@ -204,34 +204,31 @@ impl DirState {
         }
     }
 
-    /// Forgets a partition that was deleted.
-    pub fn forget(&self, tp: &TopicPartition) -> io::Result<()> {
-        self.cleaned.lower(tp, Offset::ZERO)?;
+    /// Forgets all that is stored under these names, durably, so that no later partition inherits it. Writes each file once at most.
+    pub fn forget(&self, partitions: &[TopicPartition]) -> io::Result<()> {
+        let cleaned = self.cleaned.forget(partitions);
         let mut checkpoints = self.checkpoints();
-        checkpoints.open.remove(tp);
-        let known = checkpoints.recovery_points.remove(tp) | checkpoints.log_starts.remove(tp);
-        if known || checkpoints.are_points_unsaved { self.write(&mut checkpoints) } else { Ok(()) }
-    }
-
-    /// Forgets all that is stored under a name, before another partition gets it: what an earlier one left behind when it was
-    /// deleted would be taken for that of the new one.
-    pub fn forget_name(&self, tp: &TopicPartition) -> io::Result<()> {
-        self.forget(tp)?;
-        let mut checkpoints = self.checkpoints();
-        if checkpoints.high_watermarks.remove(tp) || checkpoints.are_high_watermarks_unsaved {
-            self.write_high_watermarks(&mut checkpoints)
-        } else {
-            Ok(())
+        for tp in partitions {
+            checkpoints.open.remove(tp);
+            let had_points = checkpoints.recovery_points.remove(tp) | checkpoints.log_starts.remove(tp);
+            let had_high_watermark = checkpoints.high_watermarks.remove(tp);
+            checkpoints.are_points_unsaved |= had_points;
+            checkpoints.are_high_watermarks_unsaved |= had_high_watermark;
         }
+        cleaned?;
+        if checkpoints.are_high_watermarks_unsaved {
+            self.write_high_watermarks(&mut checkpoints)?;
+        }
+        if checkpoints.are_points_unsaved { self.write(&mut checkpoints) } else { Ok(()) }
     }
 
     pub fn high_watermark(&self, tp: &TopicPartition) -> Option<Offset> {
         self.checkpoints().high_watermarks.get(tp)
     }
 
-    pub fn replace_high_watermarks(&self, high_watermarks: OffsetCheckpoint) -> io::Result<()> {
+    pub fn replace_high_watermarks(&self, current: impl FnOnce() -> OffsetCheckpoint) -> io::Result<()> {
         let mut checkpoints = self.checkpoints();
-        checkpoints.high_watermarks = high_watermarks;
+        checkpoints.high_watermarks = current();
         self.write_high_watermarks(&mut checkpoints)
     }
 

@@ -62,7 +62,7 @@ pub use empty_batches::skip_empty_batches;
 pub use error::{AppendError, LogDirError, LogError, OpenError, ProducerError, ReadError};
 pub use flush::{FlushOutcome, FlushTicket};
 pub use leader_epochs::{EpochEntry, LeaderEpochs};
-pub use log_dir::{FoundPartition, LogDir, LogDirConfig, is_damaged_topic_id};
+pub use log_dir::{Disposal, FoundPartition, LogDir, LogDirConfig, Removal, is_damaged_topic_id};
 pub use log_reader::{LogSlice, ReadView, TimestampOffset};
 pub use meta_properties::MetaProperties;
 pub use partition_log::{PartitionLog, ProducerInfo};

@@ -2,17 +2,19 @@
 
 mod damaged;
 mod journaling;
+mod removal;
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 
 use thalweg_model::{Offset, TopicId, TopicPartition};
 use thalweg_world::Shortage;
 use thalweg_world::disk::Disk;
 use tracing::warn;
 
+pub use self::removal::{Disposal, Removal};
 use crate::checkpoint::{self, CheckpointError, HIGH_WATERMARK, LOG_START, OffsetCheckpoint, RECOVERY_POINT};
 use crate::config::LogConfig;
 use crate::dir_identity::{
@@ -246,7 +248,7 @@ impl LogDir {
             Err(source) => return Err(OpenError::Io { path: dir, source }),
         }
         self.change("making a partition", || {
-            self.state.forget_name(tp)?;
+            self.state.forget(std::slice::from_ref(tp))?;
             disk.create_dir_all(&dir)?;
             write_topic_id(disk, &dir, topic_id)
         })?;
@@ -296,47 +298,6 @@ impl LogDir {
         PartitionLog::open(tp.clone(), topic_id, place, state, config, recovery_point, log_start_offset)
     }
 
-    /// Takes a partition out of sight, durably; its files are in one of [`LogDir::deleted`].
-    ///
-    /// Its log must be dropped before. Readers that hold a slice keep it.
-    ///
-    /// # Errors
-    /// [`OpenError::NotFound`]: it is not here.
-    pub fn delete_partition(&self, tp: &TopicPartition) -> Result<(), OpenError> {
-        let number = self.delete_count.fetch_add(1, Ordering::Relaxed);
-        let to = self.path().join(aside_name(tp, self.incarnation, number, DELETED_DIR_SUFFIX));
-        self.take_out_of_sight(tp, &to)
-    }
-
-    fn take_out_of_sight(&self, tp: &TopicPartition, to: &Path) -> Result<(), OpenError> {
-        let from = self.path().join(tp.to_string());
-        let disk = &*self.state.disk;
-        if let Err(error) = disk.list(&from) {
-            return Err(match error.kind() {
-                io::ErrorKind::NotFound => OpenError::NotFound { partition: tp.clone() },
-                _ => OpenError::Io { path: from, source: error },
-            });
-        }
-        self.change("deleting a partition", || {
-            disk.rename(&from, to)?;
-            disk.sync_dir(self.path())?;
-            self.state.forget(tp)
-        })
-    }
-
-    /// Takes a partition that no topic claims out of sight, durably, and keeps its files; returns their directory's name.
-    ///
-    /// Its log must be dropped before.
-    ///
-    /// # Errors
-    /// [`OpenError::NotFound`]: it is not here.
-    pub fn set_aside_partition(&self, tp: &TopicPartition) -> Result<String, OpenError> {
-        let number = self.delete_count.fetch_add(1, Ordering::Relaxed);
-        let name = aside_name(tp, self.incarnation, number, STRAY_DIR_SUFFIX);
-        self.take_out_of_sight(tp, &self.path().join(&name))?;
-        Ok(name.display().to_string())
-    }
-
     /// Directories of partitions that were deleted, in this life or an earlier one: for whoever has the time to remove them.
     ///
     /// # Errors
@@ -362,7 +323,16 @@ impl LogDir {
     /// # Errors
     /// [`OpenError::LogDirOffline`].
     pub fn write_high_watermarks(&self, high_watermarks: OffsetCheckpoint) -> Result<(), OpenError> {
-        self.change("writing checkpoints", || self.state.replace_high_watermarks(high_watermarks))
+        self.write_current_high_watermarks(|| high_watermarks)
+    }
+
+    /// As [`LogDir::write_high_watermarks`], while partitions may be removed. No removal comes between `current` and the write, so
+    /// the entry of a removed partition cannot return. `current` must not use this directory.
+    ///
+    /// # Errors
+    /// [`OpenError::LogDirOffline`].
+    pub fn write_current_high_watermarks(&self, current: impl FnOnce() -> OffsetCheckpoint) -> Result<(), OpenError> {
+        self.change("writing checkpoints", || self.state.replace_high_watermarks(current))
     }
 
     /// A partition's stored high watermark, a lower bound; `None` also if what was stored could not be read.
@@ -461,5 +431,7 @@ const POINT_UNKNOWN: Offset = Offset::MAX;
 const PARTITION_METADATA: &str = "partition.metadata";
 const DELETED_DIR_SUFFIX: &str = "-delete";
 pub(crate) const STRAY_DIR_SUFFIX: &str = "-stray";
+/// Ends in `-stray`, so that Kafka and earlier releases leave the directory alone.
+const DAMAGED_DIR_SUFFIX: &str = "-damaged-stray";
 const FILE_NAME_LEN_MAX: usize = 255;
 const RESERVE_BYTES: u64 = 64 << 20;

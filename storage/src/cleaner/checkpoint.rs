@@ -58,6 +58,19 @@ impl CleanerCheckpoint {
             state.offsets.insert(tp.clone(), offset);
             state.is_lowering = true;
         }
+        self.write_lowered(&mut state)
+    }
+
+    /// Removes these entries. Durable on return.
+    pub fn forget(&self, partitions: &[TopicPartition]) -> io::Result<()> {
+        let mut state = self.state();
+        for tp in partitions {
+            state.is_lowering |= state.offsets.remove(tp);
+        }
+        self.write_lowered(&mut state)
+    }
+
+    fn write_lowered(&self, state: &mut State) -> io::Result<()> {
         if state.is_lowering {
             checkpoint::write_offsets(&*self.disk, &self.path, &state.offsets)?;
             state.is_lowering = false;

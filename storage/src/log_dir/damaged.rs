@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use thalweg_model::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use thalweg_world::disk::OpenMode;
 
-use super::{LogDir, POINT_UNKNOWN, STRAY_DIR_SUFFIX, aside_name, read_topic_id};
+use super::{DAMAGED_DIR_SUFFIX, Disposal, LogDir, POINT_UNKNOWN, STRAY_DIR_SUFFIX, aside_name, read_topic_id};
 use crate::config::LogConfig;
 use crate::error::OpenError;
 use crate::gaps::Gaps;
@@ -40,8 +40,7 @@ impl LogDir {
     /// # Errors
     /// [`OpenError::NotFound`]: there is no such directory.
     pub fn set_aside_damaged(&self, tp: &TopicPartition) -> Result<(), OpenError> {
-        let number = self.delete_count.fetch_add(1, Ordering::Relaxed);
-        self.take_out_of_sight(tp, &self.path().join(aside_name(tp, self.incarnation, number, DAMAGED_DIR_SUFFIX)))
+        self.remove_partition(tp, Disposal::Damaged).map(drop)
     }
 
     /// The directories that [`LogDir::set_aside_damaged`] has left. A very long topic name is shortened to a prefix.
@@ -94,12 +93,12 @@ impl LogDir {
     /// # Errors
     /// The checkpoints cannot be written.
     pub fn forget_missing(&self, is_kept: impl Fn(&TopicPartition) -> bool) -> Result<(), OpenError> {
-        for tp in self.state.closed_partitions().iter().filter(|tp| !is_kept(tp)) {
-            if self.state.disk.list(&self.place(tp).dir).is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
-                self.change("writing checkpoints", || self.state.forget_name(tp))?;
-            }
-        }
-        Ok(())
+        let is_missing = |tp: &TopicPartition| {
+            self.state.disk.list(&self.place(tp).dir).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        };
+        let mut missing = self.state.closed_partitions();
+        missing.retain(|tp| !is_kept(tp) && is_missing(tp));
+        if missing.is_empty() { Ok(()) } else { self.change("writing checkpoints", || self.state.forget(&missing)) }
     }
 
     /// Reads a whole damaged log and reports which offsets [`LogDir::salvage`] would give up.
@@ -138,6 +137,3 @@ impl LogDir {
         Place::new(Arc::clone(&self.state.disk), self.path().join(tp.to_string()))
     }
 }
-
-/// Ends in `-stray`, so that Kafka and earlier releases leave the directory alone.
-const DAMAGED_DIR_SUFFIX: &str = "-damaged-stray";

@@ -1,0 +1,109 @@
+//! Takes closed partitions out of a log dir. The checkpoints are written, and the directory is synced, once for any number of them.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+
+use thalweg_model::TopicPartition;
+use thalweg_world::Shortage;
+
+use super::{DAMAGED_DIR_SUFFIX, DELETED_DIR_SUFFIX, LogDir, STRAY_DIR_SUFFIX, aside_name};
+use crate::error::OpenError;
+
+/// What becomes of the files of a partition that leaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Disposal {
+    /// They join [`LogDir::deleted`].
+    Delete,
+    /// They stay until an operator deletes them.
+    Stray,
+    /// They join [`LogDir::damaged_copies`].
+    Damaged,
+}
+
+/// The outcome of [`LogDir::remove_partitions`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Removal {
+    /// Each directory that was renamed, with its new path. Some may have been renamed before an error.
+    pub renamed: Vec<(TopicPartition, PathBuf)>,
+    /// After a shortage the same call may be repeated.
+    pub result: Result<(), OpenError>,
+}
+
+impl LogDir {
+    /// Renames the directories of these partitions and removes their checkpoint entries, durably. A directory may be missing.
+    ///
+    /// Their logs must be dropped before. Readers that hold a slice keep it.
+    pub fn remove_partitions(&self, partitions: &[TopicPartition], disposal: Disposal) -> Removal {
+        let mut renamed = Vec::new();
+        let result = self.change("deleting a partition", || {
+            let mut rename = |suffix| self.rename_partitions(partitions, suffix, &mut renamed);
+            let suffix = match disposal {
+                Disposal::Delete => DELETED_DIR_SUFFIX,
+                Disposal::Stray => STRAY_DIR_SUFFIX,
+                // The recovery point may be the only evidence of the damage, so it stays as long as the log does.
+                Disposal::Damaged => return rename(DAMAGED_DIR_SUFFIX).and_then(|()| self.state.forget(partitions)),
+            };
+            // The entries go first. Else: 1. the directory is renamed; 2. the power fails; 3. the name is given to a new topic;
+            // 4. the recovery point without a directory passes for lost records of that topic.
+            match self.state.forget(partitions) {
+                Ok(()) => rename(suffix),
+                // A deletion is what ends the shortage.
+                Err(error) if Shortage::of(&error).is_some() => rename(suffix).and(Err(error)),
+                Err(error) => Err(error),
+            }
+        });
+        Removal { renamed, result }
+    }
+
+    /// Takes a partition out of sight, durably; its files are in one of [`LogDir::deleted`].
+    ///
+    /// Its log must be dropped before. Readers that hold a slice keep it.
+    ///
+    /// # Errors
+    /// [`OpenError::NotFound`]: it is not here.
+    pub fn delete_partition(&self, tp: &TopicPartition) -> Result<(), OpenError> {
+        self.remove_partition(tp, Disposal::Delete).map(drop)
+    }
+
+    /// Takes a partition that no topic claims out of sight, durably, and keeps its files; returns their directory's name.
+    ///
+    /// Its log must be dropped before.
+    ///
+    /// # Errors
+    /// [`OpenError::NotFound`]: it is not here.
+    pub fn set_aside_partition(&self, tp: &TopicPartition) -> Result<String, OpenError> {
+        let path = self.remove_partition(tp, Disposal::Stray)?;
+        Ok(path.file_name().unwrap_or_default().to_string_lossy().into_owned())
+    }
+
+    pub(super) fn remove_partition(&self, tp: &TopicPartition, disposal: Disposal) -> Result<PathBuf, OpenError> {
+        let (path, not_found) = (self.path().join(tp.to_string()), || OpenError::NotFound { partition: tp.clone() });
+        self.state.disk.list(&path).map_err(|source| match source.kind() {
+            io::ErrorKind::NotFound => not_found(),
+            _ => OpenError::Io { path: path.clone(), source },
+        })?;
+        let Removal { mut renamed, result } = self.remove_partitions(std::slice::from_ref(tp), disposal);
+        result.and_then(|()| renamed.pop().map(|(_, path)| path).ok_or_else(not_found))
+    }
+
+    fn rename_partitions(
+        &self,
+        partitions: &[TopicPartition],
+        suffix: &str,
+        renamed: &mut Vec<(TopicPartition, PathBuf)>,
+    ) -> io::Result<()> {
+        for tp in partitions {
+            let number = self.delete_count.fetch_add(1, Ordering::Relaxed);
+            let to = self.path().join(aside_name(tp, self.incarnation, number, suffix));
+            match self.state.disk.rename(&self.path().join(tp.to_string()), &to) {
+                Ok(()) => renamed.push((tp.clone(), to)),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.state.disk.sync_dir(self.path())
+    }
+}
