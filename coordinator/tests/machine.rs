@@ -292,6 +292,14 @@ fn a_topic_that_is_made_while_too_few_live_is_led_by_whoever_comes() {
 }
 
 #[test]
+fn below_level_12_a_deleted_topic_leaves_no_id() {
+    let mut cluster = Cluster::at_level(11, 1);
+    cluster.create_one(configured("t", 1, &[]));
+    let delete = DeleteTopics { topics: vec![TopicRef { name: "t".into(), ..TopicRef::default() }] };
+    assert!(matches!(&cluster.apply(Kind::DeleteTopics(delete)).1[..], [Record::TopicRemoved(_)]));
+}
+
+#[test]
 fn deleting_a_topic_takes_its_partitions_configuration_and_offsets_along() {
     let mut cluster = Cluster::new(1);
     cluster.create_one(configured("t", 1, &[("retention.ms", "5")]));
@@ -301,7 +309,12 @@ fn deleting_a_topic_takes_its_partitions_configuration_and_offsets_along() {
     let (_, records) = cluster.apply(Kind::DeleteTopics(delete.clone()));
     assert!(matches!(
         &records[..],
-        [Record::OffsetRemoved(_), Record::Config(ConfigRecord { value: None, .. }), Record::TopicRemoved(_)]
+        [
+            Record::OffsetRemoved(_),
+            Record::Config(ConfigRecord { value: None, .. }),
+            Record::TopicRemoved(_),
+            Record::DeletedTopic(_)
+        ]
     ));
     assert!(cluster.state().partitions().next().is_none());
     assert!(cluster.state().offset("g", "t", 0).is_none() && cluster.config("t", "retention.ms").is_none());

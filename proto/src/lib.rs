@@ -48,6 +48,12 @@ pub const LEVEL_OF_GROUP_CATALOG: u32 = 12;
 /// The level at which a share partition's state counts the records that were deleted unprocessed.
 pub const LEVEL_OF_DELETED_JOBS: u32 = 12;
 
+/// The level at which a broker's catalog may continue in a file of changes.
+pub const LEVEL_OF_CATALOG_CHANGES: u32 = 12;
+
+/// The level at which the coordinators keep the ids of deleted topics.
+pub const LEVEL_OF_DELETED_TOPICS: u32 = 12;
+
 /// The level of client quotas.
 pub const LEVEL_OF_QUOTAS: u32 = 11;
 

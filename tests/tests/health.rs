@@ -190,6 +190,9 @@ fn stray_logs_and_a_dead_broker_are_removed_by_the_suggested_commands() {
     cli.ok_with("topic produce gone", b"x\n");
     cluster.stop(2);
     cli.ok("topic delete gone");
+    // The broker would free the log of a topic that is known to be deleted.
+    let unknown_id = "version: 0\ntopic_id: BwcHBwcHBwcHBwcHBwcHBw\n";
+    std::fs::write(cluster.log_dir(2).join("gone-0/partition.metadata"), unknown_id).unwrap();
     cluster.restart(2);
     until_healthy(&cli);
     assert!(cli.run("doctor").out.contains("1 stray log(s)"));

@@ -184,6 +184,7 @@ const BROKER_FILES: &[&str] = &[
     "thalweg.journal.1",
     ".kafka_cleanshutdown",
     "topic-catalog",
+    "topic-catalog.changes",
 ];
 const CONFIRM_PAUSE: Duration = Duration::from_millis(200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);

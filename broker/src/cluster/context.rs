@@ -1,11 +1,12 @@
 //! The broker's configuration and its view of the cluster.
 
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
-use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicConfig};
+use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicConfig, TopicPartition};
 use thalweg_node_tls::NodeTls;
 use thalweg_world::Clock;
 use tokio::sync::watch;
@@ -36,8 +37,10 @@ pub struct ClusterContext {
     pub(crate) image: Arc<ArcSwap<Image>>,
     /// What is being brought about, or was.
     next_image: ArcSwap<Image>,
-    /// The coordinator's index that this broker has brought about: logs exist, leaders lead.
-    applied: watch::Sender<u64>,
+    /// The index up to which the open logs have their roles.
+    applied: AtomicU64,
+    /// At most `applied`: the index up to which the assigned logs exist, too.
+    settled: watch::Sender<u64>,
     node_id: OnceLock<NodeId>,
 }
 
@@ -55,7 +58,8 @@ impl ClusterContext {
             catch_up: CatchUp::default(),
             image: Arc::default(),
             next_image: ArcSwap::default(),
-            applied: watch::Sender::new(0),
+            applied: AtomicU64::new(0),
+            settled: watch::Sender::new(0),
             node_id: OnceLock::new(),
         }
     }
@@ -97,8 +101,16 @@ impl ClusterContext {
         self.image.load()
     }
 
-    pub(crate) fn set_image(&self, image: Arc<Image>) {
-        self.image.store(image);
+    /// Puts an image into effect. The logs that the feed has assigned up to `settled_index` exist.
+    pub(crate) fn set_image(&self, image: Image, settled_index: u64) {
+        let index = image.index;
+        self.image.store(Arc::new(image));
+        self.applied.fetch_max(index, Ordering::AcqRel);
+        self.settled.send_if_modified(|settled| {
+            let has_moved = settled_index > *settled;
+            *settled = settled_index.max(*settled);
+            has_moved
+        });
     }
 
     /// The newest that is known of the cluster, though partitions here may not all serve accordingly yet. Whoever stops leading
@@ -120,40 +132,35 @@ impl ClusterContext {
         self.next_image.store(image);
     }
 
-    pub(crate) fn set_applied(&self, index: u64) {
-        self.applied.send_if_modified(|applied| {
-            let moved = index > *applied;
-            *applied = (*applied).max(index);
-            moved
-        });
-    }
-
+    /// The index up to which leaders lead and followers follow. New logs may still be opening.
     pub fn applied_index(&self) -> u64 {
-        *self.applied.borrow()
+        self.applied.load(Ordering::Acquire)
     }
 
     /// As [`ClusterContext::applied`], for as long as it takes.
     pub(crate) async fn reached(&self, index: u64) {
         // The sender lives as long as `self`.
-        let _ = self.applied.subscribe().wait_for(|applied| *applied >= index).await;
+        let _ = self.settled.subscribe().wait_for(|settled| *settled >= index).await;
     }
 
     /// Waits until this broker has brought about what the coordinator committed at `index`, so that a topic serves as soon as
     /// its creation is answered. Gives up after a while: the operation itself has succeeded.
     pub async fn applied(&self, index: u64) {
-        let mut applied = self.applied.subscribe();
-        let reached = applied.wait_for(|applied| *applied >= index);
         // Either outcome is answered the same way.
-        let _ = tokio::time::timeout(APPLIED_WAIT, reached).await;
+        let _ = tokio::time::timeout(APPLIED_WAIT, self.reached(index)).await;
     }
 
     /// Why a partition is not among the local ones: it does not exist (3), its log cannot be opened (56), or it is led
-    /// elsewhere (6).
+    /// elsewhere or still being opened (6).
     pub fn absent(&self, topic: &str, index: PartitionIndex) -> ErrorCode {
-        match self.image().partition(topic, index) {
-            None => ErrorCode::UnknownTopicOrPartition,
-            Some(found) if found.leader == Some(self.node_id()) => ErrorCode::KafkaStorageError,
-            Some(_) => ErrorCode::NotLeaderOrFollower,
+        let image = self.image();
+        let found = image.topic(topic).and_then(|topic| Some((&topic.name, topic.partitions.get(&index)?)));
+        let Some((name, found)) = found else { return ErrorCode::UnknownTopicOrPartition };
+        let is_opening = image.unopened.partitions.contains(&TopicPartition::new(name.clone(), index));
+        if found.leader == Some(self.node_id()) && !is_opening {
+            ErrorCode::KafkaStorageError
+        } else {
+            ErrorCode::NotLeaderOrFollower
         }
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use thalweg_model::acl::{Acl, Hosts, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use thalweg_proto::LEVEL_OF_SECURITY;
 
-use super::image::Image;
+use super::image::{Image, SharedMap};
 use crate::config::{Properties, authorizer};
 
 /// One broker's settings. The ACLs are in the [`Image`].
@@ -136,22 +136,22 @@ impl fmt::Display for Decision<'_> {
     }
 }
 
-/// ACLs by resource and principal, so that a decision reads only those that can apply. Clones share unchanged resources.
+/// ACLs by resource and principal, so that a decision reads only those that can apply. Clones share unchanged entries.
 #[derive(Clone, Debug, Default)]
 pub struct AclIndex {
     patterns: BTreeMap<(ResourceType, PatternType), Names>,
 }
 
 /// Invariant: no value is empty.
-type Names = BTreeMap<Arc<[u8]>, Arc<Rules>>;
+type Names = SharedMap<Arc<[u8]>, Rules>;
 /// By principal. The hosts are `None` for a host name, which never matches.
-type Rules = BTreeMap<Arc<str>, Vec<(Arc<Acl>, Option<Hosts>)>>;
+type Rules = SharedMap<Arc<str>, Vec<(Arc<Acl>, Option<Hosts>)>>;
 
 impl AclIndex {
     pub fn set(&mut self, acl: Acl, is_present: bool) {
         let names = self.patterns.entry((acl.resource_type, acl.pattern)).or_default();
-        let rules = Arc::make_mut(names.entry(Arc::from(acl.name.as_bytes())).or_default());
-        let entries = rules.entry(Arc::from(acl.principal.as_str())).or_default();
+        let mut rules = names.get(acl.name.as_bytes()).cloned().unwrap_or_default();
+        let mut entries = rules.get(acl.principal.as_str()).cloned().unwrap_or_default();
         let acl = Arc::new(acl);
         match (entries.binary_search_by(|(other, _)| other.cmp(&acl)), is_present) {
             (Err(position), true) => entries.insert(position, (Arc::clone(&acl), acl.host.parse().ok())),
@@ -159,21 +159,28 @@ impl AclIndex {
             (Ok(_), true) | (Err(_), false) => {}
         }
         if entries.is_empty() {
-            rules.remove(acl.principal.as_str());
+            rules.remove_mut(acl.principal.as_str());
+        } else {
+            rules.insert_mut(Arc::from(acl.principal.as_str()), entries);
         }
         if rules.is_empty() {
-            names.remove(acl.name.as_bytes());
+            names.remove_mut(acl.name.as_bytes());
+        } else {
+            names.insert_mut(Arc::from(acl.name.as_bytes()), rules);
         }
     }
 
     /// The ACLs of one resource pattern are adjacent.
     pub fn iter(&self) -> impl Iterator<Item = &Acl> {
-        let rules = self.patterns.values().flat_map(BTreeMap::values);
-        rules.flat_map(|rules| rules.values().flatten()).map(|(acl, _)| &**acl)
+        self.rule_sets().flat_map(|rules| rules.values().flatten()).map(|(acl, _)| &**acl)
+    }
+
+    pub(super) fn rule_sets(&self) -> impl Iterator<Item = &Rules> {
+        self.patterns.values().flat_map(|names| names.values())
     }
 
     fn literal(&self, resource_type: ResourceType, name: &str) -> Option<&Rules> {
-        self.patterns.get(&(resource_type, PatternType::Literal))?.get(name.as_bytes()).map(|rules| &**rules)
+        self.patterns.get(&(resource_type, PatternType::Literal))?.get(name.as_bytes())
     }
 
     /// The rules of each prefix of `name`, longest first, and then those of the wildcard.
@@ -187,7 +194,7 @@ impl AclIndex {
                 let common = key.iter().zip(rest).take_while(|(a, b)| a == b).count();
                 if common == key.len() {
                     rest = &rest[..common.checked_sub(1)?];
-                    return Some(&**rules);
+                    return Some(rules);
                 }
                 rest = &rest[..common];
             }

@@ -107,14 +107,20 @@ impl<'a> GroupConfig<'a> {
 
 impl Image {
     pub(super) fn apply_group_config(&mut self, record: &ConfigRecord) {
-        let groups = Arc::make_mut(&mut self.group_configs);
-        let own = Arc::make_mut(groups.entry(record.name.clone()).or_default());
-        match &record.value {
+        let mut own = self.group_configs.get(&record.name).map(|own| (**own).clone()).unwrap_or_default();
+        let before = match &record.value {
             Some(value) => own.insert(record.key.clone(), value.clone()),
             None => own.remove(&record.key),
         };
         if own.is_empty() {
-            groups.remove(&record.name);
+            self.group_configs.remove_mut(&record.name);
+        } else {
+            self.group_configs.insert_mut(record.name.clone(), Arc::new(own));
+        }
+        let count = self.group_key_counts.get(&record.key).copied().unwrap_or(0);
+        match count + usize::from(record.value.is_some()) - usize::from(before.is_some()) {
+            0 => drop(self.group_key_counts.remove_mut(&record.key)),
+            count => self.group_key_counts.insert_mut(record.key.clone(), count),
         }
     }
 }

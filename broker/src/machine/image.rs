@@ -2,19 +2,25 @@
 //!
 //! [`ImageBuilder::apply`] takes feed items in index order and says what changed; handlers read the [`Image`] snapshots
 //! that it hands out. A snapshot never changes; parts that did not change are shared with the one before.
+//! A change copies the partitions of the topics that it touches, and nothing else that grows with the cluster.
 
+mod builder;
+pub(crate) mod edits;
 mod security;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use thalweg_model::{
-    BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicConfig, TopicId, TopicName,
+    BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicConfig, TopicId, TopicName, TopicPartition,
 };
 use thalweg_proto::{LEVEL_OF_ONE_DURABILITY, v1};
 use thalweg_security::scram::Credential;
-use v1::record::Kind;
 
+pub use self::builder::ImageBuilder;
+use self::edits::Edits;
 use super::authorizer::AclIndex;
 use super::loss_guard::AcceptedLoss;
 use super::quota::QuotaTable;
@@ -27,22 +33,42 @@ pub struct Image {
     pub index: u64,
     pub cluster_id: Arc<str>,
     pub brokers: Arc<BTreeMap<NodeId, BrokerImage>>,
-    pub(crate) topics: Arc<BTreeMap<TopicName, Arc<TopicImage>>>,
-    pub(crate) names: Arc<BTreeMap<TopicId, TopicName>>,
-    pub(crate) configs: Arc<BTreeMap<ConfigScope, BTreeMap<String, String>>>,
-    pub(crate) group_configs: Arc<BTreeMap<String, Arc<BTreeMap<String, String>>>>,
+    pub(crate) topics: SharedMap<TopicName, Arc<TopicImage>>,
+    /// The `Arc` changes exactly when the set of topics does.
+    pub(crate) names: Arc<TopicNames>,
+    /// With the name and the index of the deletion.
+    pub(crate) deleted_topics: SharedMap<TopicId, (TopicName, u64)>,
+    pub(crate) configs: SharedMap<ConfigScope, BTreeMap<String, String>>,
+    pub(crate) group_configs: SharedMap<String, Arc<BTreeMap<String, String>>>,
+    /// How many groups set each key. Invariant: no value is 0.
+    pub(super) group_key_counts: SharedMap<String, usize>,
     /// The leader epoch of each partition's last unclean election.
-    pub(crate) accepted_losses: Arc<BTreeMap<(TopicId, PartitionIndex), LeaderEpoch>>,
+    pub(crate) accepted_losses: SharedMap<(TopicId, PartitionIndex), LeaderEpoch>,
     pub(crate) acls: Arc<AclIndex>,
     /// `None` while no quota is set.
     pub(crate) quotas: Option<Arc<QuotaTable>>,
-    pub(crate) users: Arc<BTreeMap<Arc<str>, Arc<Credentials>>>,
+    pub(crate) users: SharedMap<Arc<str>, Arc<Credentials>>,
     pub(crate) decoy_key: v1::DecoyKeyRecord,
     /// By role: the last time of enrollment that is revoked.
     pub(crate) revocations: Arc<BTreeMap<String, i64>>,
     pub features: Arc<BTreeMap<String, u32>>,
     /// Moves under way that belong together.
     pub plan: Option<Arc<v1::PlanRecord>>,
+    pub(crate) edits: Edits,
+    /// Empty, except in the image that is in effect on a broker.
+    pub(crate) unopened: Unopened,
+}
+
+/// A persistent map: a clone is free, and a change copies only the path to its entry.
+pub(crate) type SharedMap<K, V> = RedBlackTreeMapSync<K, V>;
+pub(crate) type TopicNames = SharedMap<TopicId, TopicName>;
+
+/// The logs that this broker is still creating or opening.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Unopened {
+    pub partitions: RedBlackTreeSetSync<TopicPartition>,
+    /// The new topics among them. The image leaves these out, so that clients hear of a topic only when it serves.
+    pub topics: RedBlackTreeSetSync<TopicName>,
 }
 
 /// One user's credentials by Kafka's number of the mechanism.
@@ -152,20 +178,35 @@ impl Image {
     }
 
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
-        self.topics.get(name)
+        self.topics.get(name).filter(|topic| self.shows(topic))
     }
 
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
-        self.topics.get(self.names.get(&id)?)
+        self.topic(self.names.get(&id)?.as_str())
     }
 
     /// In the order of names.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
-        self.topics.values()
+        self.topics.values().filter(|topic| self.shows(topic))
+    }
+
+    pub(crate) fn topics_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<TopicImage>> {
+        let later = self.topics.range::<str, _>((Bound::Included(prefix), Bound::Unbounded)).map(|(_, topic)| topic);
+        later.take_while(move |topic| topic.name.as_str().starts_with(prefix)).filter(|topic| self.shows(topic))
+    }
+
+    fn shows(&self, topic: &TopicImage) -> bool {
+        !self.unopened.topics.contains(&topic.name)
+    }
+
+    /// The index at which a client deleted this topic. `None` also if the coordinators do not remember it.
+    pub(crate) fn deletion_index(&self, name: &TopicName, id: TopicId) -> Option<u64> {
+        let (deleted, index) = self.deleted_topics.get(&id)?;
+        (deleted == name && !self.names.contains_key(&id)).then_some(*index)
     }
 
     pub fn partition(&self, topic: &str, partition: PartitionIndex) -> Option<&PartitionImage> {
-        self.topics.get(topic)?.partitions.get(&partition)
+        self.topic(topic)?.partitions.get(&partition)
     }
 
     /// What was set on this resource itself; empty if nothing was.
@@ -214,254 +255,13 @@ impl Image {
 
     /// Whether any group sets `key`.
     pub(crate) fn has_group_config(&self, key: &str) -> bool {
-        self.group_configs.values().any(|overrides| overrides.contains_key(key))
+        self.group_key_counts.contains_key(key)
     }
 
     /// Brokers that may be told to clients, in the order of ids.
     pub fn live_brokers(&self) -> impl Iterator<Item = (NodeId, &BrokerImage)> {
         self.brokers.iter().filter(|(_, broker)| !broker.fenced).map(|(id, broker)| (*id, broker))
     }
-}
-
-/// Folds feed items into images.
-#[derive(Debug, Default)]
-pub struct ImageBuilder {
-    image: Image,
-    /// The image before an `image_start`, against which the new one is compared when it is complete.
-    before: Option<Image>,
-}
-
-impl ImageBuilder {
-    /// The state as of the last complete item.
-    pub fn image(&self) -> Image {
-        self.before.as_ref().unwrap_or(&self.image).clone()
-    }
-
-    /// Begins with another stream, which may know nothing of an image that the one before did not finish; returns up to where the
-    /// last complete state goes, so that the stream goes on from there.
-    pub fn resume(&mut self) -> u64 {
-        if let Some(before) = self.before.take() {
-            self.image = before;
-        }
-        self.image.index
-    }
-
-    /// Applies one feed item. `None` while a whole image is under way.
-    ///
-    /// Records that this version does not know, or that make no sense, are skipped: the coordinator checked them.
-    pub fn apply(&mut self, item: &v1::FeedItem) -> Option<Changes> {
-        if item.image_start {
-            self.before.get_or_insert_with(|| std::mem::take(&mut self.image));
-            self.image = Image::default();
-        }
-        let mut changes = Changes::default();
-        for kind in item.records.iter().filter_map(|record| record.kind.as_ref()) {
-            self.record(kind, &mut changes);
-        }
-        self.image.index = self.image.index.max(item.index);
-        if !item.image_complete && self.before.is_some() {
-            return None;
-        }
-        Some(match self.before.take() {
-            Some(before) => difference(&before, &self.image),
-            None => changes,
-        })
-    }
-
-    fn record(&mut self, kind: &Kind, changes: &mut Changes) {
-        match kind {
-            Kind::Cluster(cluster) => self.image.cluster_id = Arc::from(cluster.cluster_id.as_str()),
-            Kind::Feature(feature) => {
-                // Some defaults come into force with a level.
-                changes.configs.extend(self.image.topics.keys().cloned());
-                Arc::make_mut(&mut self.image.features).insert(feature.name.clone(), feature.level);
-            }
-            Kind::Broker(broker) => {
-                Arc::make_mut(&mut self.image.brokers).insert(NodeId(broker.id), broker_image(broker));
-                changes.brokers = true;
-            }
-            Kind::BrokerRemoved(broker) => {
-                Arc::make_mut(&mut self.image.brokers).remove(&NodeId(broker.id));
-                changes.brokers = true;
-            }
-            Kind::Topic(topic) => self.topic(topic, changes),
-            Kind::TopicRemoved(topic) => self.topic_removed(topic, changes),
-            Kind::Partition(partition) => self.partition(partition, changes),
-            Kind::AcceptedLoss(loss) => {
-                let entry = topic_id(&loss.topic_id)
-                    .map(|id| ((id, PartitionIndex(loss.partition)), LeaderEpoch(loss.leader_epoch)));
-                Arc::make_mut(&mut self.image.accepted_losses).extend(entry);
-            }
-            Kind::Config(config) => self.config(config, changes),
-            Kind::Acl(record) => self.image.apply_acl(record),
-            Kind::Quota(record) => self.image.apply_quota(record),
-            Kind::ScramCredential(record) => self.image.apply_credential(record),
-            Kind::Revocation(record) => {
-                Arc::make_mut(&mut self.image.revocations).insert(record.role.clone(), record.enrolled_until_ms);
-            }
-            Kind::DecoyKey(record) => self.image.decoy_key = record.clone(),
-            Kind::Plan(plan) => self.image.plan = Some(Arc::new(plan.clone())),
-            Kind::PlanRemoved(removed) => drop(self.image.plan.take_if(|plan| plan.id == removed.id)),
-            Kind::ProducerIds(_)
-            | Kind::Group(_)
-            | Kind::GroupRemoved(_)
-            | Kind::ConsumerGroup(_)
-            | Kind::ConsumerMember(_)
-            | Kind::ConsumerSubscription(_)
-            | Kind::Offset(_)
-            | Kind::OffsetRemoved(_)
-            | Kind::Coordinator(_)
-            | Kind::Token(_)
-            | Kind::TokenRemoved(_)
-            | Kind::TransactionalId(_)
-            | Kind::TransactionalIdRemoved(_)
-            | Kind::TransactionPartition(_)
-            | Kind::ShareGroup(_)
-            | Kind::ShareMember(_)
-            | Kind::SharePartition(_)
-            | Kind::StagedOffset(_)
-            | Kind::Recovery(_)
-            | Kind::NodeIds(_) => {}
-        }
-    }
-
-    fn topic(&mut self, topic: &v1::TopicRecord, changes: &mut Changes) {
-        let (Ok(name), Some(id)) = (TopicName::new(&topic.name), topic_id(&topic.topic_id)) else { return };
-        let kept = self.image.topics.get(&name).filter(|known| known.id == id).map(|known| known.partitions.clone());
-        if kept.is_none() {
-            self.forget_topic(&name, changes);
-        }
-        let image =
-            TopicImage { name: name.clone(), id, internal: topic.internal, partitions: kept.unwrap_or_default() };
-        Arc::make_mut(&mut self.image.names).insert(id, name.clone());
-        Arc::make_mut(&mut self.image.topics).insert(name, Arc::new(image));
-    }
-
-    fn topic_removed(&mut self, topic: &v1::TopicRemoved, changes: &mut Changes) {
-        let Some(id) = topic_id(&topic.topic_id) else { return };
-        if let Some(name) = self.image.names.get(&id).cloned() {
-            self.forget_topic(&name, changes);
-        }
-    }
-
-    fn forget_topic(&mut self, name: &TopicName, changes: &mut Changes) {
-        if let Some(topic) = Arc::make_mut(&mut self.image.topics).remove(name) {
-            Arc::make_mut(&mut self.image.names).remove(&topic.id);
-            Arc::make_mut(&mut self.image.accepted_losses).retain(|(id, _), _| *id != topic.id);
-            changes.partitions.retain(|(changed, _)| changed != name);
-            changes.removed.push((name.clone(), topic.id));
-        }
-    }
-
-    fn partition(&mut self, partition: &v1::PartitionRecord, changes: &mut Changes) {
-        let Some(name) = topic_id(&partition.topic_id).and_then(|id| self.image.names.get(&id).cloned()) else {
-            return;
-        };
-        let index = PartitionIndex(partition.partition);
-        let Some(topic) = Arc::make_mut(&mut self.image.topics).get_mut(&name) else { return };
-        Arc::make_mut(topic).partitions.insert(index, partition_image(partition));
-        changes.partitions.insert((name, index));
-    }
-
-    fn config(&mut self, config: &v1::ConfigRecord, changes: &mut Changes) {
-        let scope = match config.resource() {
-            v1::config_record::Resource::Topic => ConfigScope::Topic(config.name.clone()),
-            v1::config_record::Resource::Group => return self.image.apply_group_config(config),
-            v1::config_record::Resource::Broker if config.name.is_empty() => ConfigScope::BrokerDefault,
-            v1::config_record::Resource::Broker => match config.name.parse() {
-                Ok(id) => ConfigScope::Broker(NodeId(id)),
-                Err(_) => return,
-            },
-        };
-        match &scope {
-            ConfigScope::Topic(name) => changes.configs.extend(TopicName::new(name)),
-            ConfigScope::Broker(_) | ConfigScope::BrokerDefault => {
-                changes.configs.extend(self.image.topics.keys().cloned());
-            }
-        }
-        let configs = Arc::make_mut(&mut self.image.configs);
-        match &config.value {
-            Some(value) => {
-                configs.entry(scope).or_default().insert(config.key.clone(), value.clone());
-            }
-            None => {
-                let empty = configs.get_mut(&scope).is_some_and(|overrides| {
-                    overrides.remove(&config.key);
-                    overrides.is_empty()
-                });
-                if empty {
-                    configs.remove(&scope);
-                }
-            }
-        }
-    }
-}
-
-/// What changed between two complete images.
-fn difference(before: &Image, after: &Image) -> Changes {
-    let gone = before.topics().filter(|topic| after.topic_by_id(topic.id).is_none());
-    let mut changes = Changes {
-        removed: gone.map(|topic| (topic.name.clone(), topic.id)).collect(),
-        brokers: before.brokers != after.brokers,
-        ..Changes::default()
-    };
-    for topic in after.topics() {
-        let known = before.topic_by_id(topic.id);
-        for (index, partition) in &topic.partitions {
-            if known.and_then(|known| known.partitions.get(index)) != Some(partition) {
-                changes.partitions.insert((topic.name.clone(), *index));
-            }
-        }
-        if before.configs != after.configs || before.features != after.features {
-            changes.configs.insert(topic.name.clone());
-        }
-    }
-    changes
-}
-
-fn broker_image(broker: &v1::BrokerRecord) -> BrokerImage {
-    let endpoints = broker.endpoints.iter().filter_map(|endpoint| {
-        let port = u16::try_from(endpoint.port).ok()?;
-        // A rule that cannot be read is left out rather than told to everybody.
-        let network = |text: &str| if text.is_empty() { Some(None) } else { text.parse().ok().map(Some) };
-        let (listener, host) = (endpoint.listener.clone(), endpoint.host.clone());
-        Some(Endpoint {
-            listener,
-            host,
-            port,
-            clients: network(&endpoint.clients)?,
-            network: network(&endpoint.network)?,
-        })
-    });
-    BrokerImage {
-        epoch: BrokerEpoch(broker.epoch),
-        endpoints: endpoints.collect(),
-        rack: broker.rack.clone(),
-        fenced: broker.fenced,
-        shutting_down: broker.shutting_down,
-        cordoned: broker.cordoned,
-        draining: broker.draining,
-    }
-}
-
-fn partition_image(partition: &v1::PartitionRecord) -> PartitionImage {
-    let nodes = |ids: &[i32]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
-    PartitionImage {
-        replicas: nodes(&partition.replicas),
-        isr: nodes(&partition.isr),
-        elr: nodes(&partition.elr),
-        lost: nodes(&partition.lost),
-        leader: (partition.leader >= 0).then_some(NodeId(partition.leader)),
-        leader_epoch: LeaderEpoch(partition.leader_epoch),
-        partition_epoch: PartitionEpoch(partition.partition_epoch),
-        adding: nodes(&partition.adding),
-        removing: nodes(&partition.removing),
-        recovering: partition.recovering,
-    }
-}
-
-fn topic_id(bytes: &[u8]) -> Option<TopicId> {
-    <[u8; 16]>::try_from(bytes).ok().map(TopicId).filter(|id| !id.is_zero())
 }
 
 static NO_OVERRIDES: BTreeMap<String, String> = BTreeMap::new();

@@ -37,6 +37,7 @@ pub mod image;
 pub mod isr;
 pub mod leader;
 pub mod lease;
+pub(crate) mod log_queue;
 pub mod loss_guard;
 pub mod move_pace;
 pub(crate) mod quorum_survey;

@@ -12,6 +12,8 @@ use thalweg_model::MonoTime;
 use thalweg_model::quota::{EntityName, QuotaEntity, QuotaKey};
 use thalweg_proto::v1::QuotaRecord;
 
+use super::image::SharedMap;
+
 /// The cluster's quotas by user, then by client id.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct QuotaTable(Level<Level<Values>>);
@@ -21,7 +23,7 @@ type Values = BTreeMap<QuotaKey, f64>;
 /// Invariant: no value of `named` is empty.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Level<T> {
-    named: BTreeMap<String, T>,
+    named: SharedMap<String, T>,
     default: T,
     absent: T,
 }
@@ -106,16 +108,18 @@ impl QuotaTable {
     }
 }
 
-impl<T: Default + PartialEq> Level<T> {
+impl<T: Clone + Default + PartialEq> Level<T> {
     fn update(&mut self, name: Option<EntityName>, change: impl FnOnce(&mut T)) {
         match name {
             None => change(&mut self.absent),
             Some(EntityName::Default) => change(&mut self.default),
             Some(EntityName::Named(name)) => {
-                let mut value = self.named.remove(&name).unwrap_or_default();
+                let mut value = self.named.get(&name).cloned().unwrap_or_default();
                 change(&mut value);
-                if value != T::default() {
-                    self.named.insert(name, value);
+                if value == T::default() {
+                    self.named.remove_mut(&name);
+                } else {
+                    self.named.insert_mut(name, value);
                 }
             }
         }

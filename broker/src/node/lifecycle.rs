@@ -127,11 +127,16 @@ impl BrokerLifecycle {
         let _ = noted.await;
         self.services.set_node_id(NodeId(answer.broker_id));
         let fetchers = ReplicaFetcherManager::new(Arc::clone(&self.services), self.tasks.clone(), self.stop.clone());
-        let reconciler = Reconciler::new(Arc::clone(&self.services), Arc::clone(&dirs), found, fetchers, answer.index);
+        let mut reconciler =
+            Reconciler::new(Arc::clone(&self.services), Arc::clone(&dirs), found, fetchers, answer.index);
         if let Some(proposals) = self.services.take_proposals() {
             self.until_stop(isr::run(Arc::clone(&self.services), proposals));
         }
-        self.tasks.spawn(Arc::clone(self).follow_feed(reconciler));
+        let life = Arc::clone(self);
+        self.tasks.spawn(async move {
+            life.follow_feed(&mut reconciler).await;
+            reconciler.close().await;
+        });
         self.services.reached(answer.index).await;
         self.services.warn_of_ignored_settings();
         self.until_stop(resources::watch(self.services.replica_manager(), Arc::clone(&dirs)));
@@ -156,14 +161,14 @@ impl BrokerLifecycle {
     }
 
     /// Applies committed records as they come, from wherever the image stands.
-    async fn follow_feed(self: Arc<Self>, mut reconciler: Reconciler) {
+    async fn follow_feed(&self, reconciler: &mut Reconciler) {
         let mut builder = ImageBuilder::default();
         let mut backoff = BACKOFF_FIRST;
         loop {
             let outcome = tokio::select! {
                 biased;
                 () = self.stop.cancelled() => return,
-                outcome = self.read_feed(&mut builder, &mut reconciler) => outcome,
+                outcome = self.read_feed(&mut builder, reconciler) => outcome,
             };
             match outcome {
                 Ok(()) => backoff = BACKOFF_FIRST,
@@ -176,7 +181,7 @@ impl BrokerLifecycle {
             }
             tokio::select! {
                 () = self.stop.cancelled() => return,
-                () = tokio::time::sleep(backoff) => backoff = (backoff * 2).min(BACKOFF_MAX),
+                () = reconciler.run_until(tokio::time::sleep(backoff)) => backoff = (backoff * 2).min(BACKOFF_MAX),
             }
         }
     }
@@ -189,31 +194,14 @@ impl BrokerLifecycle {
             from_index: builder.resume(),
             cluster_id: self.services.dirs().and_then(|dirs| dirs.cluster_id()).unwrap_or_default(),
         };
-        let mut stream = self
-            .services
-            .coordinators
-            .call(CALL_PATIENCE, |channel| {
-                let request = request.clone();
-                let client = RegistryClient::new(channel);
-                async move { client.max_decoding_message_size(FEED_MESSAGE_BYTES_MAX).feed(request).await }
-            })
-            .await?;
-        let mut retries = tokio::time::interval(RETRY_INTERVAL);
+        let call = self.services.coordinators.call(CALL_PATIENCE, |channel| {
+            let request = request.clone();
+            let client = RegistryClient::new(channel);
+            async move { client.max_decoding_message_size(FEED_MESSAGE_BYTES_MAX).feed(request).await }
+        });
+        let mut stream = reconciler.run_until(call).await?;
         loop {
-            let message = tokio::select! {
-                biased;
-                _ = retries.tick() => {
-                    reconciler.retry_deferred().await;
-                    reconciler.repair(&builder.image()).await;
-                    retries.reset();
-                    continue;
-                }
-                message = stream.message() => message,
-                () = self.services.partitions.integrity.repair_wanted.notified() => {
-                    reconciler.repair(&builder.image()).await;
-                    continue;
-                }
-            };
+            let message = reconciler.run_until(stream.message()).await;
             let item = match message {
                 Ok(Some(item)) => item,
                 Ok(None) => return Ok(()),
@@ -223,10 +211,7 @@ impl BrokerLifecycle {
             let image = Arc::new(builder.image());
             check_level(image.level())?;
             self.services.set_next_image(Arc::clone(&image));
-            reconciler.apply(&image, &changes).await;
-            let index = image.index;
-            self.services.set_image(image);
-            self.services.set_applied(index);
+            reconciler.apply_item(&image, &changes).await;
             if changes.brokers {
                 // Who may be in sync depends on who lives.
                 let now = self.services.clock.mono();
@@ -436,7 +421,6 @@ fn check_level(level: u32) -> Result<(), CoordinatorError> {
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const CALL_PATIENCE: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 /// So short that a lease outlives a coordinator which falls silent: two of the others can be asked before it ends.

@@ -106,7 +106,7 @@ async fn set_aside(found: Vec<FoundLog>, topics: &[TopicPartitions]) -> Vec<Foun
         .into_iter()
         .partition(|one| named.contains(&(&one.log.topic_id().0[..], one.log.topic_partition().partition.0)));
     // Cancelled only at shutdown.
-    let _ = tokio::task::spawn_blocking(move || superseded.into_iter().for_each(FoundLog::set_aside)).await;
+    let _ = tokio::task::spawn_blocking(move || FoundLog::set_aside_all(superseded)).await;
     kept
 }
 

@@ -1,11 +1,11 @@
 //! Periodic work: retention, segment rolls, checkpoints and gauges.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_storage::AppendError;
-use thalweg_storage::checkpoint::OffsetCheckpoint;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
@@ -166,18 +166,18 @@ async fn write_recovery_points(dirs: &Arc<LogDirs>) {
 }
 
 async fn write_high_watermarks(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
-    let mut by_dir: BTreeMap<std::path::PathBuf, OffsetCheckpoint> = BTreeMap::new();
-    for partition in services.partitions.all() {
-        by_dir.entry(partition.dir.clone()).or_default().insert(partition.tp(), partition.high_watermark());
-    }
-    let dirs = Arc::clone(dirs);
+    let (services, dirs) = (Arc::clone(services), Arc::clone(dirs));
     let written = tokio::task::spawn_blocking(move || {
-        for (path, high_watermarks) in by_dir {
-            let Some(dir) = dirs.at(&path).filter(|dir| !dir.is_offline()) else { continue };
-            if let Err(error) = dir.write_high_watermarks(high_watermarks)
+        let used: BTreeSet<PathBuf> = services.partitions.all().iter().map(|partition| partition.dir.clone()).collect();
+        for dir in dirs.all().iter().filter(|dir| !dir.is_offline() && used.contains(dir.path())) {
+            let current = || {
+                let own = services.partitions.all().into_iter().filter(|partition| partition.dir == dir.path());
+                own.map(|partition| (partition.tp(), partition.high_watermark())).collect()
+            };
+            if let Err(error) = dir.write_current_high_watermarks(current)
                 && error.shortage().is_none()
             {
-                error!(%error, dir = %path.display(), "high watermarks cannot be written");
+                error!(%error, dir = %dir.path().display(), "high watermarks cannot be written");
             }
         }
     });

@@ -1,11 +1,12 @@
 //! The log directories of this broker: identity, recovery, placement.
 
+mod removal;
+
 use std::collections::hash_map::Entry;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use thalweg_model::{NodeId, TopicId, TopicPartition};
@@ -18,6 +19,7 @@ use thalweg_world::disk::Disk;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
+use self::removal::lock;
 use super::file_deleter::FileDeleter;
 use super::resources;
 use crate::Readiness;
@@ -34,8 +36,10 @@ pub struct LogDirs {
     deleter: FileDeleter,
     /// Of this life; -1 before it is registered.
     broker_epoch: AtomicI64,
-    /// Deletions that a shortage refused, with the position of the directory in `dirs`.
-    undeleted: Mutex<Vec<(usize, TopicPartition)>>,
+    /// Deletions that a shortage refused, each with its log directory.
+    undeleted: Mutex<BTreeSet<(TopicPartition, PathBuf)>>,
+    /// The logs that [`LogDirs::recover`] could not open.
+    unreadable: Mutex<Vec<(Arc<LogDir>, TopicPartition, TopicId)>>,
 }
 
 /// Who this broker is, as its directories say.
@@ -52,19 +56,6 @@ pub struct FoundLog {
     pub log: PartitionLog,
 }
 
-impl FoundLog {
-    /// Keeps the files and takes them out of the way.
-    pub fn set_aside(self) {
-        let FoundLog { dir, log } = self;
-        let (tp, topic_id) = (log.topic_partition().clone(), log.topic_id());
-        drop(log);
-        match dir.set_aside_partition(&tp) {
-            Ok(name) => warn!(%tp, %topic_id, %name, "nobody claims this log; it is set aside"),
-            Err(error) => error!(%tp, %error, "a log that no topic claims cannot be set aside"),
-        }
-    }
-}
-
 /// Of several logs of one partition the one that is further; sets the others aside.
 ///
 /// A directory that was away comes back with logs that were copied anew elsewhere meanwhile. The last epoch is compared first, as
@@ -74,16 +65,18 @@ impl FoundLog {
 fn keep_furthest(found: Vec<FoundLog>) -> Vec<FoundLog> {
     let reach = |found: &FoundLog| (found.log.latest_epoch(), found.log.log_end_offset());
     let mut kept: HashMap<(TopicPartition, TopicId), FoundLog> = HashMap::with_capacity(found.len());
+    let mut behind = Vec::new();
     for one in found {
         let key = (one.log.topic_partition().clone(), one.log.topic_id());
         match kept.entry(key) {
             Entry::Vacant(place) => {
                 place.insert(one);
             }
-            Entry::Occupied(mut place) if reach(&one) > reach(place.get()) => place.insert(one).set_aside(),
-            Entry::Occupied(_) => one.set_aside(),
+            Entry::Occupied(mut place) if reach(&one) > reach(place.get()) => behind.push(place.insert(one)),
+            Entry::Occupied(_) => behind.push(one),
         }
     }
+    FoundLog::set_aside_all(behind);
     kept.into_values().collect()
 }
 
@@ -200,6 +193,7 @@ impl LogDirs {
             deleter,
             broker_epoch: AtomicI64::new(-1),
             undeleted: Mutex::default(),
+            unreadable: Mutex::default(),
         };
         dirs.remove_deleted();
         Ok(dirs)
@@ -327,7 +321,10 @@ impl LogDirs {
                                     let mut found = found.lock().expect("no code panics while it holds this lock");
                                     found.push(FoundLog { dir, log });
                                 }
-                                Err(error) => error!(tp = %partition.tp, %error, "a log cannot be opened"),
+                                Err(error) => {
+                                    error!(tp = %partition.tp, %error, "a log cannot be opened");
+                                    lock(&self.unreadable).push((dir, partition.tp, id));
+                                }
                             }
                         }
                         let done = done.fetch_add(1, Ordering::Relaxed) + 1;
@@ -392,52 +389,6 @@ impl LogDirs {
         self.dirs.iter().find(|dir| dir.path() == path)
     }
 
-    /// Deletes a partition's files; its log must be closed.
-    pub fn delete(&self, path: &Path, tp: &TopicPartition) {
-        let Some(at) = self.dirs.iter().position(|dir| dir.path() == path) else { return };
-        self.loads[at].fetch_sub(1, Ordering::Relaxed);
-        self.delete_at(at, tp);
-    }
-
-    /// Repeats the deletions that a shortage refused. Blocks on disks.
-    pub(crate) fn retry_deletions(&self) {
-        let undeleted = std::mem::take(&mut *self.undeleted());
-        undeleted.iter().for_each(|(at, tp)| self.delete_at(*at, tp));
-        self.remove_deleted();
-    }
-
-    pub(crate) fn undeleted(&self) -> MutexGuard<'_, Vec<(usize, TopicPartition)>> {
-        self.undeleted.lock().expect("no code panics while it holds this lock")
-    }
-
-    fn delete_at(&self, at: usize, tp: &TopicPartition) {
-        let deleted = match self.dirs[at].delete_partition(tp) {
-            // An earlier attempt may have renamed the directory and left its checkpoints.
-            Err(OpenError::NotFound { .. }) => self.dirs[at].forget_missing(|other| other != tp),
-            other => other,
-        };
-        match deleted {
-            Err(error) if error.shortage().is_some() => self.undeleted().push((at, tp.clone())),
-            Ok(()) => info!(%tp, "partition deleted"),
-            Err(error) => error!(%tp, %error, "a partition cannot be deleted"),
-        }
-    }
-
-    /// Frees the space of deleted partitions, in the background.
-    pub fn remove_deleted(&self) {
-        for dir in self.dirs.iter().filter(|dir| !dir.is_offline()) {
-            match dir.deleted() {
-                Ok(deleted) => deleted.into_iter().for_each(|path| self.deleter.remove(path, READERS_LEFT)),
-                Err(error) => warn!(%error, "deleted partitions still take space"),
-            }
-        }
-    }
-
-    /// Frees the space of a log's deleted segments, in the background and after some time.
-    pub fn remove_retired(&self, retired: Vec<PathBuf>, after: Duration) {
-        retired.into_iter().for_each(|path| self.deleter.remove(path, after));
-    }
-
     pub fn free_bytes(&self, path: &Path) -> Option<u64> {
         self.disk.free_bytes(path).ok()
     }
@@ -450,6 +401,3 @@ impl LogDirs {
         self.disk.total_bytes(path).ok()
     }
 }
-
-/// Whoever was sending records of a deleted partition to a client is done by then.
-const READERS_LEFT: Duration = Duration::from_secs(10);

@@ -1,11 +1,12 @@
 //! The partitions that have a replica here, as everyone but the owner of the log sees them.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use arc_swap::{ArcSwap, Guard};
+use rpds::HashTrieMapSync;
 use thalweg_model::{
     ErrorCode, LeaderEpoch, MonoTime, Offset, PartitionIndex, TopicConfig, TopicId, TopicName, TopicPartition,
 };
@@ -71,12 +72,12 @@ pub struct Visible {
     pub log_start_offset: Offset,
 }
 
-/// Every partition here, by topic. Changes are rare and copy the map; reads take no lock.
+/// Every partition here, by topic. A change copies only the topics that it touches; reads take no lock.
 #[derive(Debug, Default)]
 pub struct Partitions {
-    topics: ArcSwap<HashMap<TopicName, Arc<LocalTopic>>>,
+    topics: ArcSwap<HashTrieMapSync<TopicName, Arc<LocalTopic>>>,
     pub(crate) integrity: Arc<Integrity>,
-    names: ArcSwap<HashMap<TopicId, TopicName>>,
+    names: ArcSwap<HashTrieMapSync<TopicId, TopicName>>,
     /// Replicas that should be here and whose logs cannot be opened.
     unopened: Mutex<BTreeSet<(TopicId, PartitionIndex)>>,
 }
@@ -304,7 +305,7 @@ impl Partitions {
 
     pub fn topic_by_id(&self, id: TopicId) -> Option<Arc<LocalTopic>> {
         let names = self.names.load();
-        self.topic(names.get(&id)?.as_str())
+        self.topic(names.get(&id)?.as_str()).filter(|topic| topic.id == id)
     }
 
     pub fn partition(&self, topic: &str, index: PartitionIndex) -> Option<Arc<Partition>> {
@@ -332,9 +333,13 @@ impl Partitions {
         self.unopened_set().insert((id, index));
     }
 
+    pub(crate) fn forget_unopened(&self, id: TopicId, index: PartitionIndex) {
+        self.unopened_set().remove(&(id, index));
+    }
+
     /// A damaged replica is reported only while the cluster counts on it, so that an operator can elect it.
     pub(crate) fn note_damaged(&self, tp: TopicPartition, replica: DamagedReplica) {
-        self.unopened_set().remove(&(replica.topic_id, tp.partition));
+        self.forget_unopened(replica.topic_id, tp.partition);
         self.integrity.damaged(tp, replica);
     }
 
@@ -344,54 +349,47 @@ impl Partitions {
 
     /// Makes partitions known. Only one task changes the set.
     pub(crate) fn add(&self, added: Vec<Arc<Partition>>) {
-        self.unopened_set().retain(|key| added.iter().all(|added| (added.topic_id, added.index) != *key));
-        let mut topics = HashMap::clone(&self.topics.load());
-        let mut names = HashMap::clone(&self.names.load());
-        for partition in added {
+        for partition in &added {
+            self.forget_unopened(partition.topic_id, partition.index);
             partition.integrity.get_or_init(|| Arc::clone(&self.integrity));
-            let id = partition.topic_id;
-            let topic = topics
-                .entry(partition.topic.clone())
-                .or_insert_with(|| Arc::new(LocalTopic { id, partitions: Vec::new() }));
-            let topic = Arc::make_mut(topic);
-            topic.id = id;
-            names.insert(id, partition.topic.clone());
-            let Ok(slot) = usize::try_from(partition.index.0) else { continue };
-            if topic.partitions.len() <= slot {
-                topic.partitions.resize(slot + 1, None);
+        }
+        self.set_slots(&added, true);
+    }
+
+    /// Forgets partitions whose replicas are not here any more.
+    pub(crate) fn remove(&self, removed: &[Arc<Partition>]) {
+        self.set_slots(removed, false);
+    }
+
+    /// Forgets the replicas of a deleted topic that have no open log; returns the others.
+    pub(crate) fn of_deleted_topic(&self, id: TopicId) -> Vec<Arc<Partition>> {
+        let mut unopened = self.unopened_set();
+        while let Some(key) = unopened.range((id, PartitionIndex(0))..).next().copied().filter(|key| key.0 == id) {
+            unopened.remove(&key);
+        }
+        self.topic_by_id(id).map(|topic| topic.partitions().cloned().collect()).unwrap_or_default()
+    }
+
+    fn set_slots(&self, partitions: &[Arc<Partition>], is_present: bool) {
+        let mut changed: BTreeMap<(&TopicName, TopicId), LocalTopic> = BTreeMap::new();
+        for partition in partitions {
+            let (id, Ok(slot)) = (partition.topic_id, usize::try_from(partition.index.0)) else { continue };
+            let known = || self.topic_by_id(id).map_or(LocalTopic { id, partitions: Vec::new() }, Arc::unwrap_or_clone);
+            let slots = &mut changed.entry((&partition.topic, id)).or_insert_with(known).partitions;
+            slots.resize(slots.len().max(slot + 1), None);
+            slots[slot] = is_present.then(|| Arc::clone(partition));
+        }
+        let (mut topics, mut names) = ((**self.topics.load()).clone(), (**self.names.load()).clone());
+        for ((name, id), topic) in changed {
+            if topic.partitions().next().is_some() {
+                names.insert_mut(id, name.clone());
+                topics.insert_mut(name.clone(), Arc::new(topic));
+            } else if names.remove_mut(&id) {
+                topics.remove_mut(name);
             }
-            topic.partitions[slot] = Some(partition);
         }
         self.names.store(Arc::new(names));
         self.topics.store(Arc::new(topics));
-    }
-
-    /// Forgets one partition, whose replica here is no more.
-    pub(crate) fn remove_one(&self, partition: &Partition) {
-        let mut topics = HashMap::clone(&self.topics.load());
-        let Some(topic) = topics.get_mut(&partition.topic).filter(|topic| topic.id == partition.topic_id) else {
-            return;
-        };
-        let topic = Arc::make_mut(topic);
-        if let Some(slot) = usize::try_from(partition.index.0).ok().and_then(|slot| topic.partitions.get_mut(slot)) {
-            *slot = None;
-        }
-        self.topics.store(Arc::new(topics));
-    }
-
-    /// Forgets one life of a topic; returns the partitions that it had here.
-    pub(crate) fn remove(&self, name: &TopicName, id: TopicId) -> Vec<Arc<Partition>> {
-        self.unopened_set().retain(|(unopened, _)| *unopened != id);
-        let mut topics = HashMap::clone(&self.topics.load());
-        if topics.get(name).is_none_or(|topic| topic.id != id) {
-            return Vec::new();
-        }
-        let removed = topics.remove(name);
-        let mut names = HashMap::clone(&self.names.load());
-        names.remove(&id);
-        self.topics.store(Arc::new(topics));
-        self.names.store(Arc::new(names));
-        removed.map(|topic| topic.partitions().map(Arc::clone).collect()).unwrap_or_default()
     }
 }
 

@@ -240,9 +240,24 @@ impl Workers {
     /// # Errors
     /// Nobody owns it any more.
     pub async fn release(&self, partition: &Arc<Partition>) -> Result<Box<PartitionWriter>, Gone> {
-        let (sender, receiver) = oneshot::channel();
-        self.handles[partition.worker].mailbox.send(Message::Release(Arc::clone(partition), sender));
-        receiver.await.map_err(|_| Gone)
+        self.release_all(std::slice::from_ref(partition)).await.pop().map(Box::new).ok_or(Gone)
+    }
+
+    /// As [`Workers::release`], with one message per worker. Leaves out the logs that nobody owns any more.
+    pub(crate) async fn release_all(&self, partitions: &[Arc<Partition>]) -> Vec<PartitionWriter> {
+        let mut by_worker: Vec<Vec<u64>> = vec![Vec::new(); self.handles.len()];
+        partitions.iter().for_each(|partition| by_worker[partition.worker].push(partition.number));
+        let mut receivers = Vec::new();
+        for (handle, numbers) in self.handles.iter().zip(by_worker).filter(|(_, numbers)| !numbers.is_empty()) {
+            let (sender, receiver) = oneshot::channel();
+            handle.mailbox.send(Message::Release(numbers, sender));
+            receivers.push(receiver);
+        }
+        let mut released = Vec::with_capacity(partitions.len());
+        for receiver in receivers {
+            released.extend(receiver.await.unwrap_or_default());
+        }
+        released
     }
 
     /// Stops every worker after what waits has been done. Logs that were not released are dropped as they are. Blocks.

@@ -66,7 +66,8 @@ pub(super) enum Message {
     Ask(Vec<(u64, Question)>),
     /// Looks at any of a worker's logs; does not write to them.
     WithWriters(WithWriters),
-    Release(Arc<Partition>, oneshot::Sender<Box<PartitionWriter>>),
+    /// By partition number.
+    Release(Vec<u64>, oneshot::Sender<Vec<PartitionWriter>>),
     Stop,
 }
 
@@ -183,12 +184,12 @@ impl WorkerState {
             }
             Message::Ask(tasks) => self.run_each(tasks, handle),
             Message::WithWriters(task) => task(&mut self.writers),
-            Message::Release(partition, sender) => {
-                if let Some(writer) = self.writers.remove(&partition.number) {
-                    self.due.retain(|(_, number)| *number != partition.number);
-                    // Whoever asked has gone: the log closes here.
-                    let _ = sender.send(writer);
-                }
+            Message::Release(numbers, sender) => {
+                let released =
+                    numbers.iter().filter_map(|number| self.writers.remove(number)).map(|writer| *writer).collect();
+                self.due.retain(|(_, number)| self.writers.contains_key(number));
+                // Whoever asked has gone: the logs close here.
+                let _ = sender.send(released);
             }
             Message::Stop => return true,
             Message::Append(_) | Message::Flushed(..) => {}

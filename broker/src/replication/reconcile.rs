@@ -1,23 +1,25 @@
 //! Brings about what the image says: logs that should exist do, leaders lead, what is gone goes.
 //!
-//! One task at a time; by the time [`Reconciler::apply`] returns, the partitions serve as the image says.
+//! One task owns the [`Reconciler`]. It gives open logs their roles at once. Logs are opened and deleted in the background, so no
+//! election waits for that; a log takes its role from the image that is current when it has opened.
 
+mod background;
 mod opening;
+mod unclaimed;
 
 use std::collections::{BTreeMap, HashMap};
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use thalweg_model::{ErrorCode, PartitionEpoch, PartitionIndex, TopicConfig, TopicId, TopicName, TopicPartition};
-use thalweg_storage::{LogConfig, PartitionLog};
-use tokio::task::JoinHandle;
-use tracing::{info, warn};
+use thalweg_storage::LogConfig;
+use tracing::info;
 
-use self::opening::open_one;
+use self::background::FileWork;
 use super::repair::ReplicaRepair;
 use super::replica_fetcher::ReplicaFetcherManager;
-use crate::machine::image::{Changes, Image, TopicImage};
+use crate::machine::image::{Changes, Image, PartitionImage};
+use crate::machine::log_queue::Assignment;
 use crate::machine::replica::ReplicaSettings;
 use crate::partition::log_dirs::{FoundLog, LogDirs};
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
@@ -36,11 +38,10 @@ pub struct Reconciler {
     /// have taken.
     registered_at: u64,
     has_begun: bool,
-    /// Under way. Nobody waits for them but a log that is to be made, perhaps under the same name.
-    deletions: Vec<JoinHandle<()>>,
+    files: FileWork,
     repair: ReplicaRepair,
-    /// Of `thalweg.version`, as the replicas know it.
-    level: u32,
+    /// The last one that was applied.
+    image: Image,
 }
 
 /// A partition that should be here and is not yet.
@@ -50,7 +51,7 @@ struct Wanted {
     config: TopicConfig,
     /// The replica is in neither the ISR nor the ELR, so it may begin an empty log.
     is_spare: bool,
-    /// Nothing has happened to the partition since it was made, so that no directory can hold a log of it.
+    /// This process has seen the partition being created, so no directory can hold a log of it.
     is_new: bool,
     /// What is said of the topic is no older than this life.
     is_current: bool,
@@ -70,202 +71,174 @@ impl Reconciler {
         for one in found {
             by_partition.entry(one.log.topic_partition().clone()).or_default().push(one);
         }
-        let (found, deletions) = (by_partition, Vec::new());
-        let repair = ReplicaRepair::new(Arc::clone(&manager), Arc::clone(&dirs));
         Reconciler {
-            repair,
-            level: 0,
+            repair: ReplicaRepair::new(Arc::clone(&manager), Arc::clone(&dirs)),
+            image: Image::default(),
             manager,
             dirs,
-            found,
+            found: by_partition,
             is_first: true,
             fetchers,
             registered_at,
             has_begun: false,
-            deletions,
+            files: FileWork::default(),
         }
     }
 
+    /// Returns when the partitions serve as the image says, also those whose logs had to be created.
     pub async fn apply(&mut self, image: &Image, changes: &Changes) {
-        let had_begun = self.has_begun;
-        self.remove(changes).await;
-        self.remove_moved(image, changes).await;
-        self.open(image, changes.partitions.iter()).await;
-        let configurations = self.configurations(image, changes);
-        if self.has_begun {
-            let changed = changes
-                .partitions
-                .iter()
-                .filter_map(|(topic, index)| self.manager.partitions.partition(topic.as_str(), *index));
-            let changed = changed.collect();
-            self.register(image, changed, &configurations).await;
-        }
-        let is_registered = |partition: &Partition| {
-            self.has_begun && changes.partitions.contains(&(partition.topic.clone(), partition.index))
-        };
-        self.configure(&configurations, is_registered).await;
-        if !self.has_begun && image.index >= self.registered_at {
-            self.has_begun = true;
-            // What could not be opened while nobody knew whether it is counted on.
-            let named = |topic: &Arc<TopicImage>| {
-                let name = topic.name.clone();
-                topic.partitions.keys().map(move |index| (name.clone(), *index)).collect::<Vec<_>>()
-            };
-            let every: Vec<(TopicName, PartitionIndex)> = image.topics.values().flat_map(named).collect();
-            self.open(image, every.iter()).await;
-            let all = self.manager.partitions.all();
-            self.register(image, all, &BTreeMap::new()).await;
-        }
-        if std::mem::take(&mut self.is_first) {
-            self.clear_unclaimed(image).await;
-            self.forget_missing(image).await;
-        }
-        if std::mem::replace(&mut self.level, image.level()) < image.level() && had_begun {
-            self.register(image, self.manager.partitions.all(), &BTreeMap::new()).await;
-        }
-        self.repair(image).await;
+        self.apply_item(image, changes).await;
+        self.await_openings().await;
+        self.publish();
     }
 
-    /// Takes the next step for each damaged replica, and puts the repaired ones back into service.
-    pub(crate) async fn repair(&mut self, image: &Image) {
-        if !self.has_begun {
+    /// Puts the image into effect. Once the broker may lead, this waits for no log to be opened or deleted: the caller lets that
+    /// work go on with [`Reconciler::run_until`].
+    pub(crate) async fn apply_item(&mut self, image: &Image, changes: &Changes) {
+        let before = std::mem::replace(&mut self.image, image.clone());
+        self.remove(changes).await;
+        let is_first = std::mem::take(&mut self.is_first);
+        if is_first {
+            self.clear_unclaimed().await;
+        }
+        for (topic, index) in &changes.partitions {
+            self.request_log(topic, *index, &before);
+        }
+        self.start_file_work();
+        if self.has_begun {
+            let configurations = self.configurations(changes);
+            let changed = changes.partitions.iter();
+            let changed =
+                changed.filter_map(|(topic, index)| self.manager.partitions.partition(topic.as_str(), *index));
+            self.register(changed.collect(), &configurations).await;
+            let is_changed = |one: &Partition| changes.partitions.contains(&(one.topic.clone(), one.index));
+            self.configure(&configurations, is_changed).await;
+            if before.level() < image.level() {
+                self.register(self.manager.partitions.all(), &BTreeMap::new()).await;
+            }
+        } else {
+            self.await_openings().await;
+            self.configure(&self.configurations(changes), |_| false).await;
+            if image.index >= self.registered_at {
+                self.begin().await;
+            }
+        }
+        if is_first {
+            self.forget_missing().await;
+        }
+        self.repair().await;
+        self.publish();
+    }
+
+    /// The image has reached this broker's registration, so its replicas may take their roles.
+    async fn begin(&mut self) {
+        // What could not be opened while nobody knew whether it is counted on.
+        let (image, node) = (self.image.clone(), self.manager.node_id());
+        for topic in image.topics() {
+            for (index, _) in topic.partitions.iter().filter(|(_, partition)| partition.replicas.contains(&node)) {
+                self.request_log(&topic.name, *index, &image);
+            }
+        }
+        self.await_openings().await;
+        self.has_begun = true;
+        self.register(self.manager.partitions.all(), &BTreeMap::new()).await;
+    }
+
+    fn publish(&self) {
+        let mut image = self.image.clone();
+        image.unopened = self.files.queue.unopened();
+        self.manager.set_image(image, self.files.queue.settled_index(self.image.index));
+    }
+
+    /// Takes the next step for each damaged replica, and asks for the logs of the repaired ones.
+    async fn repair(&mut self) {
+        if self.has_begun {
+            self.repair.close_failed().await;
+            for tp in self.repair.step(&self.image) {
+                self.files.queue.request(tp, None);
+            }
+        }
+        self.start_file_work();
+    }
+
+    /// Gives up the replicas of deleted topics, and those that were moved to other brokers.
+    async fn remove(&mut self, changes: &Changes) {
+        let (manager, node) = (Arc::clone(&self.manager), self.manager.node_id());
+        let deleted = changes.removed.iter().flat_map(|(_, id)| manager.partitions.of_deleted_topic(*id));
+        self.give_up(deleted.collect(), ErrorCode::UnknownTopicOrPartition).await;
+        let mut moved = Vec::new();
+        for (topic, index) in &changes.partitions {
+            let registered = self.image.partition(topic.as_str(), *index);
+            if registered.is_some_and(|registered| !registered.replicas.contains(&node))
+                && let Some(partition) = manager.partitions.partition(topic.as_str(), *index)
+            {
+                info!(tp = %partition.tp(), "the replica here was moved away");
+                moved.push(partition);
+            }
+        }
+        self.give_up(moved, ErrorCode::NotLeaderOrFollower).await;
+    }
+
+    /// `error`: for the requests that wait for these partitions.
+    async fn give_up(&mut self, partitions: Vec<Arc<Partition>>, error: ErrorCode) {
+        if partitions.is_empty() {
             return;
         }
-        let done: Vec<_> = self.repair.step(image).await.into_iter().map(|tp| (tp.topic, tp.partition)).collect();
-        self.open(image, done.iter()).await;
-        let opened = done.iter().filter_map(|(topic, index)| self.manager.partitions.partition(topic.as_str(), *index));
-        self.register(image, opened.collect(), &BTreeMap::new()).await;
-    }
-
-    /// Drops the checkpoint entries of removed directories that no replica needs. They would pass for a loss when the name is used
-    /// again.
-    async fn forget_missing(&self, image: &Image) {
-        let (manager, dirs, image) = (Arc::clone(&self.manager), Arc::clone(&self.dirs), image.clone());
-        let forgotten = tokio::task::spawn_blocking(move || {
-            let is_awaited = |tp: &TopicPartition| {
-                let registered = image.partition(tp.topic.as_str(), tp.partition);
-                registered.is_some_and(|registered| registered.replicas.contains(&manager.node_id()))
-                    && manager.partitions.partition(tp.topic.as_str(), tp.partition).is_none()
-            };
-            dirs.all().iter().filter(|dir| !dir.is_offline()).try_for_each(|dir| dir.forget_missing(is_awaited))
-        });
-        if let Ok(Err(error)) = forgotten.await {
-            warn!(%error, "the checkpoints still name partitions that are gone");
+        self.manager.partitions.remove(&partitions);
+        let released = self.manager.workers().release_all(&partitions).await.into_iter();
+        let mut logs: HashMap<_, _> =
+            released.map(|writer| (writer.partition().number, writer.into_log(error))).collect();
+        for partition in partitions {
+            self.dirs.discount(&partition.dir);
+            self.delete(partition.dir.clone(), partition.tp(), logs.remove(&partition.number));
         }
     }
 
-    /// Repeats the deletions and openings that a shortage of space or file descriptors refused.
-    pub(crate) async fn retry_deferred(&mut self) {
-        self.deletions.retain(|deletion| !deletion.is_finished());
-        if self.deletions.is_empty() && !self.dirs.undeleted().is_empty() {
-            let dirs = Arc::clone(&self.dirs);
-            self.deletions.push(tokio::task::spawn_blocking(move || dirs.retry_deletions()));
-        }
-        let (manager, image) = (Arc::clone(&self.manager), Arc::clone(&self.manager.image()));
-        let deferred = manager.resources.deferred(|topic, index| self.wanted(&image, topic, index).is_some());
-        for chunk in deferred.chunks(OPENED_AT_A_TIME) {
-            self.open(&image, chunk.iter()).await;
-            let opened = chunk.iter().filter_map(|(topic, index)| manager.partitions.partition(topic.as_str(), *index));
-            let opened: Vec<_> = opened.collect();
-            if opened.is_empty() {
-                return;
-            }
-            if self.has_begun {
-                self.register(&image, opened, &BTreeMap::new()).await;
-            }
-        }
+    /// Asks for the log of a partition that the feed has named, if it is missing. `before`: the image before that item.
+    fn request_log(&mut self, topic: &TopicName, index: PartitionIndex, before: &Image) {
+        let Some((topic_id, registration)) = self.missing(topic, index) else { return };
+        let assignment = Assignment {
+            index: self.image.index,
+            is_topic_new: before.topic_by_id(topic_id).is_none(),
+            created_in: self.is_new(registration).then_some(topic_id),
+            is_leader: registration.leader == Some(self.manager.node_id()),
+        };
+        self.files.queue.request(TopicPartition::new(topic.clone(), index), Some(assignment));
     }
 
-    async fn remove(&mut self, changes: &Changes) {
-        for (name, id) in &changes.removed {
-            let partitions = self.manager.partitions.remove(name, *id);
-            if partitions.is_empty() {
-                continue;
-            }
-            let mut gone = Vec::new();
-            for partition in &partitions {
-                let writer = self.manager.workers().release(partition).await;
-                let log = writer.ok().map(|writer| writer.into_log(ErrorCode::UnknownTopicOrPartition));
-                gone.push((partition.dir.clone(), partition.tp(), log));
-            }
-            self.delete(gone);
-        }
+    /// The topic id and registration of a partition that should have a log here, and has neither an open nor a damaged one.
+    fn missing(&self, topic: &TopicName, index: PartitionIndex) -> Option<(TopicId, &PartitionImage)> {
+        let (registered, partitions) = (self.image.topic(topic.as_str())?, &self.manager.partitions);
+        let registration = registered.partitions.get(&index)?;
+        let is_missing = registration.replicas.contains(&self.manager.node_id())
+            && partitions.partition(topic.as_str(), index).is_none()
+            && !partitions.integrity.is_damaged(&TopicPartition::new(topic.clone(), index));
+        is_missing.then_some((registered.id, registration))
     }
 
-    /// Deletes logs, which are closed first. That waits for a disk several times: leaders that the next image names do not.
-    fn delete(&mut self, gone: Vec<(PathBuf, TopicPartition, Option<PartitionLog>)>) {
-        let dirs = Arc::clone(&self.dirs);
-        self.deletions.retain(|deletion| !deletion.is_finished());
-        self.deletions.push(tokio::task::spawn_blocking(move || {
-            for (path, tp, log) in gone {
-                drop(log);
-                dirs.delete(&path, &tp);
-            }
-            dirs.remove_deleted();
-        }));
-    }
-
-    /// Makes or opens the logs of partitions that have a replica here and are not known yet.
-    async fn open(&mut self, image: &Image, partitions: impl Iterator<Item = &(TopicName, PartitionIndex)>) {
-        let mut new = Vec::new();
-        for (topic, index) in partitions {
-            let Some(wanted) = self.wanted(image, topic, *index) else { continue };
-            if self.manager.partitions.integrity.is_damaged(&wanted.tp) {
-                continue;
-            }
-            let found = self.found.remove(&wanted.tp).unwrap_or_default();
-            let (dirs, manager) = (Arc::clone(&self.dirs), Arc::clone(&self.manager));
-            new.push(move || open_one(&manager, &dirs, wanted, found));
-        }
-        if !new.is_empty() {
-            for deletion in self.deletions.drain(..) {
-                // Cancelled only at shutdown.
-                let _ = deletion.await;
-            }
-        }
-        let mut added = Vec::new();
-        let mut new = new.into_iter();
-        while new.len() > 0 {
-            let opening: Vec<_> = new.by_ref().take(OPENED_AT_A_TIME).map(tokio::task::spawn_blocking).collect();
-            for opened in join_all(opening).await {
-                let Ok(Some(writer)) = opened else { continue };
-                added.push(Arc::clone(writer.partition()));
-                self.manager.workers().give(writer);
-            }
-        }
-        if !added.is_empty() {
-            self.manager.partitions.add(added);
-        }
-    }
-
-    fn wanted(&self, image: &Image, topic: &TopicName, index: PartitionIndex) -> Option<Wanted> {
-        let topic = image.topic(topic.as_str())?;
-        let registration = topic.partitions.get(&index)?;
+    /// See [`Assignment::created_in`].
+    fn wanted(&self, topic: &TopicName, index: PartitionIndex, created_in: Option<TopicId>) -> Option<Wanted> {
+        let (topic_id, registration) = self.missing(topic, index)?;
         let node = self.manager.node_id();
-        let is_here = registration.replicas.contains(&node);
         let is_counted_on = registration.isr.contains(&node) || registration.elr.contains(&node);
-        if !is_here || self.manager.partitions.partition(topic.name.as_str(), index).is_some() {
-            return None;
-        }
-        let is_current = image.index >= self.registered_at;
+        let is_current = self.image.index >= self.registered_at;
         Some(Wanted {
-            tp: TopicPartition::new(topic.name.clone(), index),
-            topic_id: topic.id,
-            config: self.manager.topic_config(image, topic.name.as_str()),
+            tp: TopicPartition::new(topic.clone(), index),
+            topic_id,
+            config: self.manager.topic_config(&self.image, topic.as_str()),
             is_spare: registration.replicas.len() > 1 && !is_counted_on && is_current,
-            is_new: registration.partition_epoch == PartitionEpoch(0) && is_current,
+            is_new: self.is_new(registration) || created_in == Some(topic_id),
             is_current,
         })
     }
 
+    fn is_new(&self, registration: &PartitionImage) -> bool {
+        registration.partition_epoch == PartitionEpoch(0) && self.image.index >= self.registered_at
+    }
+
     /// Tells owners of logs what the coordinator says of their partitions.
-    async fn register(
-        &mut self,
-        image: &Image,
-        partitions: Vec<Arc<Partition>>,
-        configurations: &BTreeMap<TopicName, Configuration>,
-    ) {
-        let node = self.manager.node_id();
+    async fn register(&mut self, partitions: Vec<Arc<Partition>>, configurations: &BTreeMap<TopicName, Configuration>) {
+        let (image, node) = (&self.image, self.manager.node_id());
         let mut told = Vec::new();
         for partition in partitions {
             let Some(registered) = image.partition(partition.topic.as_str(), partition.index) else { continue };
@@ -297,32 +270,16 @@ impl Reconciler {
         join_all(told).await;
     }
 
-    /// Gives up replicas that were moved to other brokers.
-    async fn remove_moved(&mut self, image: &Image, changes: &Changes) {
-        let node = self.manager.node_id();
-        for (topic, index) in &changes.partitions {
-            let Some(registered) = image.partition(topic.as_str(), *index) else { continue };
-            if registered.replicas.contains(&node) {
-                continue;
-            }
-            let Some(partition) = self.manager.partitions.partition(topic.as_str(), *index) else { continue };
-            self.manager.partitions.remove_one(&partition);
-            let writer = self.manager.workers().release(&partition).await;
-            let log = writer.ok().map(|writer| writer.into_log(ErrorCode::NotLeaderOrFollower));
-            info!(tp = %partition.tp(), "the replica here was moved away");
-            self.delete(vec![(partition.dir.clone(), partition.tp(), log)]);
-        }
+    /// Of topics that have partitions here and another configuration than before.
+    fn configurations(&self, changes: &Changes) -> BTreeMap<TopicName, Configuration> {
+        let is_here = |name: &&TopicName| self.manager.partitions.topic(name.as_str()).is_some();
+        changes.configs.iter().filter(is_here).map(|name| (name.clone(), self.configuration(name))).collect()
     }
 
-    /// Of topics that have partitions here and another configuration than before.
-    fn configurations(&self, image: &Image, changes: &Changes) -> BTreeMap<TopicName, Configuration> {
-        let is_here = |name: &&TopicName| self.manager.partitions.topic(name.as_str()).is_some();
-        let configuration = |name: &TopicName| {
-            let topic = self.manager.topic_config(image, name.as_str());
-            let (settings, log) = (replica_settings(&self.manager, &topic), log_config(&self.manager, &topic));
-            (name.clone(), Configuration { topic, settings, log })
-        };
-        changes.configs.iter().filter(is_here).map(configuration).collect()
+    fn configuration(&self, name: &TopicName) -> Configuration {
+        let topic = self.manager.topic_config(&self.image, name.as_str());
+        let (settings, log) = (replica_settings(&self.manager, &topic), log_config(&self.manager, &topic));
+        Configuration { topic, settings, log }
     }
 
     /// Tells those that were not told with their registration. Returns when what was changed is in force: whoever changed it
@@ -350,37 +307,6 @@ impl Reconciler {
         }
         join_all(told).await;
     }
-
-    /// Logs that nobody claims. Those of partitions that were moved away while this broker was away go; those of no topic, which
-    /// was deleted meanwhile or belongs to a lost coordinator, are set aside.
-    async fn clear_unclaimed(&mut self, image: &Image) {
-        let node = self.manager.node_id();
-        let is_current = image.index >= self.registered_at;
-        let was_moved = |found: &FoundLog| {
-            let tp = found.log.topic_partition();
-            let topic = image.topic_by_id(found.log.topic_id());
-            let registered = topic.and_then(|topic| topic.partitions.get(&tp.partition));
-            is_current && registered.is_some_and(|registered| !registered.replicas.contains(&node))
-        };
-        let (moved, found): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.found).into_values().flatten().partition(|found| was_moved(found));
-        let mut gone = Vec::new();
-        for FoundLog { dir, log } in moved {
-            let tp = log.topic_partition().clone();
-            info!(%tp, "the replica here was moved away while this broker was");
-            self.dirs.count(dir.path());
-            gone.push((dir.path().to_owned(), tp, Some(log)));
-        }
-        if !gone.is_empty() {
-            self.delete(gone);
-        }
-        if found.is_empty() {
-            return;
-        }
-        let set_aside = tokio::task::spawn_blocking(move || found.into_iter().for_each(FoundLog::set_aside));
-        // Cancelled only at shutdown.
-        let _ = set_aside.await;
-    }
 }
 
 /// The configuration of a topic's logs on this broker.
@@ -398,6 +324,3 @@ fn replica_settings(manager: &ReplicaManager, config: &TopicConfig) -> ReplicaSe
         lag_max: manager.config.properties.millis("replica.lag.time.max.ms"),
     }
 }
-
-/// Partitions made or opened at a time: enough that the disk syncs for many at once; each has a thread meanwhile.
-const OPENED_AT_A_TIME: usize = 64;

@@ -1,12 +1,15 @@
 //! Carries out the steps of [`crate::machine::repair`] for the reconciler. Reading and rewriting files happens in the background.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_model::{ErrorCode, LeaderEpoch, TopicPartition};
 use thalweg_proto::v1::replicas_client::ReplicasClient;
 use thalweg_proto::{LEVEL_OF_REPAIR, v1};
-use thalweg_storage::{LogConfig, LogDir, OpenError};
+use thalweg_storage::{Disposal, LogConfig, LogDir, OpenError};
+use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};
 use tracing::{error, info, warn};
 
@@ -14,9 +17,10 @@ use crate::cluster::rpc::in_time;
 use crate::machine::image::Image;
 use crate::machine::loss_guard::AcceptedLoss;
 use crate::machine::repair::RepairStep;
-use crate::partition::integrity::{Cause, DamagedReplica, Job};
+use crate::partition::integrity::{Cause, DamagedReplica, Integrity, Job};
 use crate::partition::log_dirs::LogDirs;
 use crate::partition::manager::ReplicaManager;
+use crate::partition::partitions::Partition;
 
 pub(super) struct ReplicaRepair {
     manager: Arc<ReplicaManager>,
@@ -25,49 +29,59 @@ pub(super) struct ReplicaRepair {
     /// At most one call to the coordinator is in flight.
     call: JoinSet<()>,
     /// Damaged copies that were set aside, until their replica is in sync. `None` until the directories are listed.
-    copies: Option<Vec<(TopicPartition, std::path::PathBuf)>>,
+    copies: Option<Vec<(TopicPartition, PathBuf)>>,
+    listing: Option<oneshot::Receiver<Vec<(TopicPartition, PathBuf)>>>,
 }
 
 impl ReplicaRepair {
     pub fn new(manager: Arc<ReplicaManager>, dirs: Arc<LogDirs>) -> ReplicaRepair {
-        ReplicaRepair { manager, dirs, jobs: JoinSet::new(), call: JoinSet::new(), copies: None }
+        ReplicaRepair { manager, dirs, jobs: JoinSet::new(), call: JoinSet::new(), copies: None, listing: None }
     }
 
     /// Takes the next step for each damaged replica. Returns the partitions whose logs can be opened or created now.
-    pub async fn step(&mut self, image: &Image) -> Vec<TopicPartition> {
-        self.close_failed().await;
+    pub fn step(&mut self, image: &Image) -> Vec<TopicPartition> {
         self.withdraw(image);
         let done = self.start_jobs(image);
         if !done.is_empty() {
-            self.copies = None;
+            (self.copies, self.listing) = (None, None);
         }
-        self.remove_copies(image).await;
+        self.list_copies();
+        self.remove_copies(image);
         self.restore_copies(image);
         done
     }
 
-    /// Closes the logs that failed on a disk that works.
-    async fn close_failed(&self) {
+    /// Takes the logs that failed on a disk that works from their workers, and closes them in the background.
+    pub async fn close_failed(&mut self) {
         let partitions = &self.manager.partitions;
-        let failed = std::mem::take(&mut partitions.integrity.state().failed);
-        for (tp, cause) in failed {
-            let found = partitions.partition(tp.topic.as_str(), tp.partition);
-            let Some(partition) = found.filter(|partition| partition.is_offline()) else { continue };
-            let Some(dir) = self.dirs.at(&partition.dir).filter(|dir| !dir.is_offline()).cloned() else { continue };
-            let Ok(writer) = self.manager.workers().release(&partition).await else { continue };
-            let (topic_id, active_epoch) = (partition.topic_id, writer.replica().known_epoch());
+        let mut causes = std::mem::take(&mut partitions.integrity.state().failed);
+        let works = |partition: &Partition| self.dirs.at(&partition.dir).is_some_and(|dir| !dir.is_offline());
+        let found = causes.keys().filter_map(|tp| partitions.partition(tp.topic.as_str(), tp.partition));
+        let failed: Vec<_> = found.filter(|partition| partition.is_offline() && works(partition)).collect();
+        if failed.is_empty() {
+            return;
+        }
+        let (mut closing, mut released) = (Vec::new(), Vec::new());
+        for writer in self.manager.workers().release_all(&failed).await {
+            let partition = Arc::clone(writer.partition());
+            let (tp, dir) = (partition.tp(), self.dirs.at(&partition.dir).cloned());
+            let Some((dir, cause)) = dir.zip(causes.remove(&tp)) else { continue };
             let replica = DamagedReplica {
-                topic_id,
+                topic_id: partition.topic_id,
                 dir: partition.dir.clone(),
                 cause: cause.clone(),
-                active_epoch,
+                active_epoch: writer.replica().known_epoch(),
                 job: Job::Running,
             };
             partitions.integrity.damaged(tp.clone(), replica);
-            partitions.remove_one(&partition);
             self.dirs.discount(&partition.dir);
-            let log = writer.into_log(ErrorCode::KafkaStorageError);
-            let closed = spawn_blocking(move || {
+            closing.push((dir, tp, cause, writer.into_log(ErrorCode::KafkaStorageError)));
+            released.push(partition);
+        }
+        partitions.remove(&released);
+        let integrity = Arc::clone(&partitions.integrity);
+        self.jobs.spawn_blocking(move || {
+            for (dir, tp, cause, log) in closing {
                 drop(log);
                 let marked = match cause {
                     Cause::Damage(_) => dir.mark_damaged(&tp),
@@ -77,11 +91,9 @@ impl ReplicaRepair {
                 if let Err(error) = marked {
                     warn!(%tp, %error, "the damage cannot be recorded; after a restart only the scrub finds it again");
                 }
-                partition.integrity().job_ended(&tp, Job::None);
-            });
-            // Cancelled only at shutdown.
-            let _ = closed.await;
-        }
+                integrity.job_ended(&tp, Job::None);
+            }
+        });
     }
 
     /// With no replica left that may lead, a rebuild cannot finish. If the damaged copy holds more than was copied so far, it becomes
@@ -137,46 +149,39 @@ impl ReplicaRepair {
         let (manager, integrity) = (&self.manager, &self.manager.partitions.integrity);
         let mut state = integrity.state();
         let mut done = Vec::new();
+        let mut batches: BTreeMap<(PathBuf, Disposal), Vec<TopicPartition>> = BTreeMap::new();
         for (tp, replica) in &mut state.damaged {
             let step = replica.next_step(tp, manager.node_id(), image);
             match (&replica.job, step) {
                 (Job::Done, _) => done.push(tp.clone()),
                 (Job::Running, _) | (_, RepairStep::Wait | RepairStep::Withdraw(_)) => {}
-                (Job::None | Job::Surveyed(_), _) => {
-                    let Some(dir) = self.dirs.at(&replica.dir).filter(|_| self.jobs.len() < JOBS_MAX).cloned() else {
-                        continue;
-                    };
+                (Job::None | Job::Surveyed(_), _) if self.jobs.len() >= JOBS_MAX => {}
+                (Job::None | Job::Surveyed(_), RepairStep::Salvage(epoch)) => {
+                    let Some(dir) = self.dirs.at(&replica.dir).cloned() else { continue };
                     replica.job = Job::Running;
                     let config = LogConfig::from_topic(&manager.topic_config(image, tp.topic.as_str()));
-                    let (integrity, tp, replica) = (Arc::clone(integrity), tp.clone(), replica.clone());
-                    self.jobs.spawn(async move {
-                        let name = tp.clone();
-                        let job = spawn_blocking(move || match step {
-                            RepairStep::Salvage(epoch) => salvage(&dir, &name, &replica, config, epoch),
-                            _ => set_aside(
-                                &dir,
-                                &name,
-                                step == RepairStep::Release || matches!(replica.cause, Cause::Operator),
-                            ),
-                        });
-                        match job
-                            .await
-                            .map_err(|error| error.to_string())
-                            .and_then(|done| done.map_err(|error| error.to_string()))
-                        {
-                            Ok(()) => integrity.job_ended(&tp, Job::Done),
-                            Err(error) => {
-                                error!(%tp, error, "the replica cannot be repaired");
-                                if let RepairStep::Salvage(epoch) = step {
-                                    integrity.salvage_failed(&tp, epoch, &error);
-                                }
-                                tokio::time::sleep(RETRY_PAUSE).await;
-                                integrity.job_ended(&tp, Job::None);
-                            }
-                        }
-                    });
+                    let (name, replica) = (tp.clone(), replica.clone());
+                    let job = move || salvage(&dir, &name, &replica, config, epoch);
+                    self.jobs.spawn(run_job(Arc::clone(integrity), vec![tp.clone()], Some(epoch), job));
+                }
+                (Job::None | Job::Surveyed(_), RepairStep::Rebuild | RepairStep::Release) => {
+                    let disposal = if image.deletion_index(&tp.topic, replica.topic_id).is_some() {
+                        Disposal::Delete
+                    } else if step == RepairStep::Release || matches!(replica.cause, Cause::Operator) {
+                        Disposal::Stray
+                    } else {
+                        Disposal::Damaged
+                    };
+                    warn!(%tp, "setting the replica's files aside");
+                    replica.job = Job::Running;
+                    batches.entry((replica.dir.clone(), disposal)).or_default().push(tp.clone());
                 }
             }
+        }
+        for ((path, disposal), partitions) in batches {
+            let (dirs, names) = (Arc::clone(&self.dirs), partitions.clone());
+            let job = move || dirs.dispose(dirs.at(&path).ok_or(OpenError::LogDirOffline)?, &partitions, disposal);
+            self.jobs.spawn(run_job(Arc::clone(integrity), names, None, job));
         }
         state.damaged.retain(|_, replica| !matches!(replica.job, Job::Done));
         manager.metrics.replicas_repaired.inc_by(done.len() as u64);
@@ -184,22 +189,33 @@ impl ReplicaRepair {
         done
     }
 
+    /// Lists the directories in the background if the damaged copies are not known.
+    fn list_copies(&mut self) {
+        if self.copies.is_some() {
+            return;
+        }
+        let listing = self.listing.get_or_insert_with(|| {
+            let (sender, listing) = oneshot::channel();
+            let (dirs, integrity) = (Arc::clone(&self.dirs), Arc::clone(&self.manager.partitions.integrity));
+            self.jobs.spawn_blocking(move || {
+                // A newer listing may have replaced this one.
+                let _ =
+                    sender.send(dirs.all().iter().flat_map(|dir| dir.damaged_copies().unwrap_or_default()).collect());
+                integrity.repair_wanted.notify_one();
+            });
+            listing
+        });
+        self.copies = listing.try_recv().ok();
+    }
+
     /// Deletes a damaged copy once its replacement is in sync: until then the leader's log may turn out to be damaged too. It goes
     /// earlier if the disk is nearly full and two other replicas are in sync.
-    async fn remove_copies(&mut self, image: &Image) {
-        if self.copies.is_none() {
-            let dirs = Arc::clone(&self.dirs);
-            let list = move || dirs.all().iter().flat_map(|dir| dir.damaged_copies().unwrap_or_default()).collect();
-            self.copies = spawn_blocking(list).await.ok();
-        }
+    fn remove_copies(&mut self, image: &Image) {
         let (manager, dirs) = (&self.manager, &self.dirs);
         let Some(copies) = &mut self.copies else { return };
         copies.retain(|(tp, path)| {
-            let is_named = |name: &str| {
-                name == tp.topic.as_str()
-                    || (tp.topic.as_str().len() >= SHORTENED_LEN_MIN && name.starts_with(tp.topic.as_str()))
-            };
-            let topics = || image.topics().filter(|topic| is_named(topic.name.as_str()));
+            let (name, may_be_cut) = (tp.topic.as_str(), tp.topic.as_str().len() >= SHORTENED_LEN_MIN);
+            let topics = || image.topics_with_prefix(name).take_while(|topic| may_be_cut || topic.name == tp.topic);
             let partitions = topics().filter_map(|topic| topic.partitions.get(&tp.partition));
             let hosted = partitions.filter(|partition| partition.replicas.contains(&manager.node_id()));
             let reserve = manager.config.properties.number("log.dir.reserve.bytes").unsigned_abs();
@@ -239,13 +255,25 @@ fn salvage(
     dir.open_partition(tp, replica.topic_id, config).map(drop)
 }
 
-/// `is_kept`: the files stay as stray data until an operator deletes them.
-fn set_aside(dir: &LogDir, tp: &TopicPartition, is_kept: bool) -> Result<(), OpenError> {
-    warn!(%tp, "setting the replica's files aside");
-    match if is_kept { dir.set_aside_partition(tp).map(drop) } else { dir.set_aside_damaged(tp) } {
-        Err(OpenError::NotFound { .. }) => dir.forget_missing(|other| other != tp),
-        other => other,
+/// Runs a job on the files of damaged replicas. `salvage_epoch`: that of [`RepairStep::Salvage`].
+async fn run_job(
+    integrity: Arc<Integrity>,
+    partitions: Vec<TopicPartition>,
+    salvage_epoch: Option<LeaderEpoch>,
+    job: impl FnOnce() -> Result<(), OpenError> + Send + 'static,
+) {
+    let ended = spawn_blocking(job).await.map_err(|error| error.to_string());
+    let Err(error) = ended.and_then(|result| result.map_err(|error| error.to_string())) else {
+        return partitions.iter().for_each(|tp| integrity.job_ended(tp, Job::Done));
+    };
+    for tp in &partitions {
+        error!(%tp, error, "the replica cannot be repaired");
+        if let Some(epoch) = salvage_epoch {
+            integrity.salvage_failed(tp, epoch, &error);
+        }
     }
+    tokio::time::sleep(RETRY_PAUSE).await;
+    partitions.iter().for_each(|tp| integrity.job_ended(tp, Job::None));
 }
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -34,7 +34,7 @@ async fn a_leader_whose_disk_hangs_lets_another_lead_until_the_flush_ends() {
     let mut gates = BTreeMap::new();
     for _ in 0..3 {
         let (disk, gate) = (SimDisk::new(), Arc::new(Gate::default()));
-        let front = Hanging { disk: disk.clone(), gate: Arc::clone(&gate) };
+        let front = Hanging { disk: disk.clone(), gate: Arc::clone(&gate), folder_gate: Arc::default() };
         gates.insert(three.add_behind(Arc::new(front), disk, &[]).await, gate);
     }
     three.topic("t", &[("min.insync.replicas", "2")]).await;
@@ -58,7 +58,7 @@ async fn a_broker_says_that_it_has_synced_a_topic_that_became_flushed_when_it_ha
     let mut gates = BTreeMap::new();
     for _ in 0..3 {
         let (disk, gate) = (SimDisk::new(), Arc::new(Gate::default()));
-        let front = Hanging { disk: disk.clone(), gate: Arc::clone(&gate) };
+        let front = Hanging { disk: disk.clone(), gate: Arc::clone(&gate), folder_gate: Arc::default() };
         gates.insert(three.add_behind(Arc::new(front), disk, &[]).await, gate);
     }
     three.topic("t", &[("min.insync.replicas", "2"), ("durability", "replicated")]).await;
@@ -90,7 +90,12 @@ async fn a_broker_says_that_it_has_synced_a_topic_that_became_flushed_when_it_ha
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_exists_while_its_logs_are_being_created() {
     let (cluster, gate) = (Cluster::start().await, Arc::new(Gate::default()));
-    let broker = cluster.broker(Arc::new(Hanging { disk: SimDisk::new(), gate: Arc::clone(&gate) }), &[]).await;
+    let broker = cluster
+        .broker(
+            Arc::new(Hanging { disk: SimDisk::new(), gate: Arc::clone(&gate), folder_gate: Arc::clone(&gate) }),
+            &[],
+        )
+        .await;
     let (mut creator, mut client) = (Client::connect(&broker).await, Client::connect(&broker).await);
     let name = || "t".to_owned();
     gate.close(true);
@@ -123,13 +128,24 @@ async fn a_topic_exists_while_its_logs_are_being_created() {
 
 /// Holds whoever wants to pass while it is closed.
 #[derive(Debug, Default)]
-struct Gate {
+pub struct Gate {
     is_closed: Mutex<bool>,
     changed: Condvar,
 }
 
 impl Gate {
-    fn close(&self, is_closed: bool) {
+    /// Opens the gate when it is dropped, so that a failed test ends.
+    pub fn opener(&self) -> impl Drop {
+        struct Opener<'a>(&'a Gate);
+        impl Drop for Opener<'_> {
+            fn drop(&mut self) {
+                self.0.close(false);
+            }
+        }
+        Opener(self)
+    }
+
+    pub fn close(&self, is_closed: bool) {
         *self.is_closed.lock().unwrap() = is_closed;
         self.changed.notify_all();
     }
@@ -139,11 +155,14 @@ impl Gate {
     }
 }
 
-/// A disk whose segments are synced, and directories created, only while its gate is open.
+/// A disk that holds operations at its gates.
 #[derive(Debug)]
-struct Hanging {
-    disk: SimDisk,
-    gate: Arc<Gate>,
+pub struct Hanging {
+    pub disk: SimDisk,
+    /// For syncs of segments and of the journal.
+    pub gate: Arc<Gate>,
+    /// For the creation and deletion of a partition's folder.
+    pub folder_gate: Arc<Gate>,
 }
 
 #[derive(Debug)]
@@ -164,11 +183,14 @@ impl Disk for Hanging {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.gate.pass();
+        self.folder_gate.pass();
         self.disk.create_dir_all(path)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        if to.to_string_lossy().ends_with("-delete") {
+            self.folder_gate.pass();
+        }
         self.disk.rename(from, to)
     }
 

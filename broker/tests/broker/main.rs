@@ -7,5 +7,6 @@ mod full_disk;
 mod hanging_disk;
 mod leadership;
 mod refusals;
+mod removal;
 mod replication;
 mod support;

@@ -50,6 +50,10 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
                 to: Key::new(PARTITION).raw(&removed.topic_id).int(-1).end(),
             },
         ],
+        Kind::DeletedTopic(record) => {
+            let key = Key::new(DELETED_TOPIC).raw(&record.index.to_be_bytes()).raw(&record.topic_id).end();
+            vec![if record.removed { Op::Delete { key } } else { put(key) }]
+        }
         Kind::Partition(partition) => {
             vec![put(Key::new(PARTITION).raw(&partition.topic_id).int(partition.partition).end())]
         }
@@ -183,6 +187,7 @@ const COORDINATOR: u8 = 14;
 const PLAN: u8 = 15;
 const TOKEN: u8 = 17;
 const NODE_IDS: u8 = 19;
+const DELETED_TOPIC: u8 = 41;
 const RECOVERY: u8 = 55;
 const TRANSACTIONAL_ID: u8 = 75;
 const TRANSACTION_PARTITION: u8 = 77;

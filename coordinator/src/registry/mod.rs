@@ -9,6 +9,7 @@ pub mod configs;
 pub(crate) mod consumers;
 pub mod context;
 pub mod coordinators;
+mod deleted_topics;
 pub mod durability;
 pub mod election;
 pub mod features;
@@ -235,7 +236,7 @@ pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Re
         }
         Kind::DeleteTopics(command) => {
             let (results, records) = topics::delete(state, &command.topics);
-            (Outcome::DeletedTopics(results), records)
+            (Outcome::DeletedTopics(results), deleted_topics::remember(state, context.index, records))
         }
         Kind::CreatePartitions(command) => {
             let (results, records) = topics::grow(state, context, &command.topics, command.partitions_max);

@@ -126,6 +126,8 @@ fn reset(kind: Kind, epoch_floor: i32, now: Timestamp) -> Option<Kind> {
         }
         // A token may have been revoked since, and a plan cancelled.
         Kind::Token(_) | Kind::Plan(_) => None,
+        // The logs that a broker still has of such a topic may be what the operator wants back.
+        Kind::DeletedTopic(_) => None,
         Kind::Cluster(_)
         | Kind::Feature(_)
         | Kind::Topic(_)

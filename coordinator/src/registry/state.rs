@@ -13,6 +13,7 @@ use thalweg_proto::v1::{
 };
 
 use super::consumers::ConsumerGroups;
+use super::deleted_topics::DeletedTopics;
 use super::election::Partition;
 use super::security::Security;
 use super::shares::table::ShareTable;
@@ -42,6 +43,7 @@ pub struct State {
     pub(crate) shares: ShareTable,
     transactions: Transactions,
     pub(super) security: Security,
+    pub(super) deleted_topics: DeletedTopics,
 }
 
 /// A group's offsets by topic and partition.
@@ -296,6 +298,7 @@ impl State {
             Kind::Revocation(record) => {
                 self.revocations.insert(record.role.clone(), record.enrolled_until_ms);
             }
+            Kind::DeletedTopic(record) => self.deleted_topics.replay(record)?,
             Kind::NodeIds(ids) => self.node_ids = *ids,
             Kind::OffsetRemoved(removed) => {
                 remove_offset(&mut self.offsets, &removed.group_id, &removed.topic, removed.partition);
@@ -378,6 +381,7 @@ impl State {
             shares,
             transactions,
             security,
+            deleted_topics,
             topic_names: _,
             configs: _,
             offsets: _,
@@ -411,6 +415,7 @@ impl State {
             .chain(shares.records())
             .chain(transactions.records())
             .chain(security.records())
+            .chain(deleted_topics.records())
             .chain(revocations.iter().map(|(role, until_ms)| {
                 Kind::Revocation(RevocationRecord { role: role.clone(), enrolled_until_ms: *until_ms })
             }))
@@ -473,6 +478,7 @@ pub fn is_fed(record: &Record) -> bool {
             | Kind::BrokerRemoved(_)
             | Kind::Topic(_)
             | Kind::TopicRemoved(_)
+            | Kind::DeletedTopic(_)
             | Kind::Partition(_)
             | Kind::AcceptedLoss(_)
             | Kind::Acl(_)

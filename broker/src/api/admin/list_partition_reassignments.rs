@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn only_what_moves_and_was_asked_for_is_listed() {
         let mut image = testing::image(&[("a", 2), ("b", 1)]);
-        let topic = Arc::make_mut(&mut image.topics).get_mut(&TopicName::new("a").unwrap()).unwrap();
+        let topic = image.topics.get_mut(&TopicName::new("a").unwrap()).unwrap();
         let partition = Arc::make_mut(topic).partitions.get_mut(&PartitionIndex(1)).unwrap();
         partition.replicas = vec![NodeId(7), NodeId(8)];
         (partition.adding, partition.removing) = (vec![NodeId(7)], vec![NodeId(8)]);

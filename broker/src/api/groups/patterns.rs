@@ -1,16 +1,16 @@
 //! Matches subscription patterns against topic names, off the network threads and once per pattern and set of topics.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use thalweg_model::{TopicId, TopicName};
+use thalweg_model::TopicName;
 use thalweg_wire::re2::Alphabet;
 use tokio::sync::{OnceCell, Semaphore};
 
 use crate::api::re2;
 use crate::machine::authorizer::AclIndex;
-use crate::machine::image::Image;
+use crate::machine::image::{Image, TopicNames};
 
 pub(crate) struct Patterns {
     catalog: Mutex<Arc<Catalog>>,
@@ -21,7 +21,7 @@ pub(crate) struct Patterns {
 #[derive(Default)]
 pub(super) struct Catalog {
     pub version: u64,
-    names: Arc<BTreeMap<TopicId, TopicName>>,
+    names: Arc<TopicNames>,
     acls: Arc<AclIndex>,
     matches: Mutex<HashMap<String, Arc<OnceCell<Matches>>>>,
 }

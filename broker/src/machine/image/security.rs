@@ -34,8 +34,7 @@ impl Image {
     }
 
     pub(super) fn apply_credential(&mut self, record: &v1::ScramCredentialRecord) {
-        let users = Arc::make_mut(&mut self.users);
-        let credentials = Arc::make_mut(users.entry(Arc::from(record.user.as_str())).or_default());
+        let mut credentials = self.users.get(record.user.as_str()).map(|known| (**known).clone()).unwrap_or_default();
         if record.removed {
             credentials.remove(&record.mechanism);
         } else {
@@ -48,7 +47,9 @@ impl Image {
             credentials.insert(record.mechanism, credential);
         }
         if credentials.is_empty() {
-            users.remove(record.user.as_str());
+            self.users.remove_mut(record.user.as_str());
+        } else {
+            self.users.insert_mut(Arc::from(record.user.as_str()), Arc::new(credentials));
         }
     }
 }

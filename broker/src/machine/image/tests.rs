@@ -1,5 +1,7 @@
 //! Feed items folded into images: what changes, and what holds where.
 
+use thalweg_proto::v1::record::Kind;
+
 use super::*;
 
 fn record(kind: Kind) -> v1::Record {
@@ -143,4 +145,81 @@ fn replicated_durability_is_a_default_only_where_the_coordinators_know_it() {
     assert_eq!((changes.configs, durability(&builder)), (BTreeSet::from([name("a")]), "replicated".to_owned()));
     builder.apply(&item(5, vec![config("a", "durability", Some("flushed"))])).unwrap();
     assert_eq!(durability(&builder), "flushed", "the topic's own");
+}
+
+/// Goal: a change copies nothing that grows with the cluster. Method: count the entries of each table that have another address in
+/// the new image, while the old one is held.
+#[test]
+fn a_change_shares_all_other_entries_with_the_image_before() {
+    let one_of_each = |number: u8| {
+        let name = format!("t{number}");
+        let acl = |principal: &str, name: &str| {
+            use thalweg_model::acl::{Acl, Operation, ResourceType};
+            record(Kind::Acl((&Acl::allow(principal, Operation::All, ResourceType::Topic, name)).into()))
+        };
+        let group = v1::ConfigRecord {
+            resource: v1::config_record::Resource::Group.into(),
+            name: name.clone(),
+            key: "key".into(),
+            value: Some("1".into()),
+        };
+        let key = "producer_byte_rate".into();
+        let quota = v1::QuotaRecord { user: Some(name.clone()), client_id: None, key, value: Some(1.0) };
+        let credential = v1::ScramCredentialRecord { user: name.clone(), mechanism: 1, ..Default::default() };
+        let others = [Kind::Config(group), Kind::Quota(quota), Kind::ScramCredential(credential)].map(record);
+        let own = [topic(&name, number), partition(number, 0), config(&name, "retention.ms", Some("1"))];
+        own.into_iter().chain(others).chain([acl("User:a", &name)]).collect::<Vec<_>>()
+    };
+    fn addresses<'a, T: 'a>(entries: impl Iterator<Item = &'a T>) -> BTreeSet<usize> {
+        entries.map(|entry| std::ptr::from_ref(entry).addr()).collect()
+    }
+    let tables = |image: &Image| {
+        [
+            addresses(image.topics.values()),
+            addresses(image.names.values()),
+            addresses(image.configs.values()),
+            addresses(image.group_configs.values()),
+            addresses(image.users.values()),
+            addresses(image.quotas.as_ref().unwrap().entries().map(|(_, values)| values)),
+            addresses(image.acls.rule_sets()),
+        ]
+    };
+    let mut builder = ImageBuilder::default();
+    builder.apply(&item(1, (1..200).flat_map(one_of_each).collect())).unwrap();
+    let before = builder.image();
+    let changes = builder.apply(&item(2, one_of_each(200))).unwrap();
+    assert_eq!((changes.partitions.len(), changes.configs.len()), (1, 1));
+    for (old, new) in tables(&before).iter().zip(tables(&builder.image())) {
+        assert_eq!((new.len(), new.difference(old).count()), (200, 1));
+    }
+}
+
+#[test]
+fn a_deletion_counts_only_under_its_name_and_until_it_is_displaced() {
+    let deleted = |name: &str, removed| {
+        let topic_id = vec![1; 16].into();
+        record(Kind::DeletedTopic(v1::DeletedTopicRecord { topic_id, name: name.into(), index: 7, removed }))
+    };
+    let mut builder = ImageBuilder::default();
+    let mut indexes = |records| {
+        builder.apply(&item(8, records)).unwrap();
+        ["a", "b"].map(|topic| builder.image().deletion_index(&name(topic), TopicId([1; 16])))
+    };
+    assert_eq!(indexes(vec![deleted("a", false)]), [Some(7), None]);
+    assert_eq!(indexes(vec![deleted("", true)]), [None, None]);
+    assert_eq!(indexes(vec![deleted("a", false), topic("a", 1)]), [None, None]);
+}
+
+#[test]
+fn a_group_key_is_known_while_any_group_sets_it() {
+    let mut builder = ImageBuilder::default();
+    let mut set = |group: &str, value: Option<&str>| {
+        let (resource, value) = (v1::config_record::Resource::Group.into(), value.map(str::to_owned));
+        let config = v1::ConfigRecord { resource, name: group.into(), key: "key".into(), value };
+        builder.apply(&item(1, vec![record(Kind::Config(config))])).unwrap();
+        builder.image().has_group_config("key")
+    };
+    let known =
+        [set("a", None), set("a", Some("1")), set("a", Some("2")), set("b", Some("1")), set("a", None), set("b", None)];
+    assert_eq!(known, [false, true, true, true, true, false]);
 }

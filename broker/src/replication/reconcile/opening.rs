@@ -98,7 +98,7 @@ fn check_segments(
 }
 
 fn open_or_create(dirs: &LogDirs, wanted: &Wanted, config: LogConfig) -> Result<(Arc<LogDir>, PartitionLog), Unopened> {
-    if dirs.undeleted().iter().any(|(_, tp)| *tp == wanted.tp) {
+    if dirs.is_undeleted(&wanted.tp) {
         return Err(Unopened::Deferred);
     }
     // One that could not be opened at start, or was half made, is where it was.
@@ -170,6 +170,6 @@ fn choose(mut found: Vec<FoundLog>, topic_id: TopicId) -> Option<FoundLog> {
     let chosen = at.map(|at| found.swap_remove(at));
     // One whose `partition.metadata` is damaged is closed, and opened again with the right id.
     found.retain(|one| chosen.is_some() || !is_damaged_topic_id(one.log.topic_id(), topic_id));
-    found.into_iter().for_each(FoundLog::set_aside);
+    FoundLog::set_aside_all(found);
     chosen
 }

@@ -87,6 +87,8 @@ registries! {
         "create new ones";
     Plan: "rebalance plan", Origin::Dropped,
         "start it again";
+    DeletedTopics: "ids of deleted topics", Origin::Dropped,
+        "a broker that missed a deletion keeps the logs as strays";
     Elections: "leaders", Origin::Derived,
         "the furthest log leads; records are lost if all their in-sync replicas are lost or unreadable";
     Counters: "epochs and ids", Origin::Derived,
@@ -119,6 +121,7 @@ impl Registry {
             Kind::StagedOffset(_) => Registry::StagedOffsets,
             Kind::Token(_) | Kind::TokenRemoved(_) => Registry::Tokens,
             Kind::Plan(_) | Kind::PlanRemoved(_) => Registry::Plan,
+            Kind::DeletedTopic(_) => Registry::DeletedTopics,
             Kind::AcceptedLoss(_) => Registry::Elections,
             Kind::ProducerIds(_) | Kind::NodeIds(_) | Kind::Recovery(_) => Registry::Counters,
             Kind::Cluster(_) | Kind::Feature(_) => Registry::Cluster,

@@ -37,6 +37,7 @@ fn filled(mut kind: Kind) -> Option<Kind> {
     match &mut kind {
         Kind::Topic(record) => *record = TopicRecord { name: "t".into(), topic_id, ..TopicRecord::default() },
         Kind::Partition(record) => record.topic_id = topic_id,
+        Kind::DeletedTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),
         Kind::AcceptedLoss(record) => record.topic_id = topic_id,
         Kind::TransactionPartition(record) => record.topic_id = topic_id,
         Kind::SharePartition(record) => record.key = Some(ShareKey { topic_id, ..ShareKey::default() }),

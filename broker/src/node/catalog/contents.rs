@@ -1,0 +1,91 @@
+//! Makes `Catalog` messages from an image. In one of changes, a topic without a name and a key without a value are removals.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_model::{NodeId, TopicId};
+use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::{Catalog, CatalogPartition, CatalogTopic, ConfigRecord};
+
+use crate::machine::image::edits::Edit;
+use crate::machine::image::{ConfigScope, Image, TopicImage};
+
+pub(super) fn whole(image: &Image) -> Catalog {
+    let scoped = image.configs.iter().map(|(scope, values)| (resource_of(scope), values));
+    let groups = image.group_configs.iter().filter(|_| image.level() >= thalweg_proto::LEVEL_OF_GROUP_CATALOG);
+    let groups = groups.map(|(id, values)| ((Resource::Group, id.clone()), &**values));
+    let configs = scoped.chain(groups).flat_map(|(resource, values)| {
+        values.iter().map(move |(key, value)| config(resource.clone(), key, Some(value)))
+    });
+    Catalog { topics: image.topics().map(|one| topic(one)).collect(), configs: configs.collect(), ..header(image) }
+}
+
+pub(super) fn changes(image: &Image, edits: BTreeSet<&Edit>) -> Catalog {
+    let mut catalog = header(image);
+    for edit in edits {
+        match edit {
+            Edit::Cluster => {}
+            Edit::Topic(id) => {
+                catalog.topics.push(image.topic_by_id(*id).map_or_else(|| removed(*id), |one| topic(one)))
+            }
+            Edit::Config(scope, key) => {
+                catalog.configs.push(config(resource_of(scope), key, image.overrides(scope).get(key)));
+            }
+            Edit::GroupConfig(id, key) => {
+                let value = image.group_configs.get(id).and_then(|values| values.get(key));
+                catalog.configs.push(config((Resource::Group, id.clone()), key, value));
+            }
+        }
+    }
+    catalog
+}
+
+/// Applies `changes` in order. The topics of the result are sorted by name, and its configuration by resource and key.
+pub(super) fn merge(base: Catalog, changes: impl Iterator<Item = Catalog>) -> Catalog {
+    let (mut last, mut topics, mut configs) = (Catalog::default(), BTreeMap::new(), BTreeMap::new());
+    for catalog in std::iter::once(base).chain(changes) {
+        last = catalog;
+        topics.extend(last.topics.drain(..).map(|topic| (topic.topic_id.clone(), topic)));
+        configs.extend(last.configs.drain(..).map(|one| ((one.resource, one.name.clone(), one.key.clone()), one)));
+    }
+    last.topics = topics.into_values().filter(|topic| !topic.name.is_empty()).collect();
+    last.topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    last.configs = configs.into_values().filter(|config| config.value.is_some()).collect();
+    last
+}
+
+fn header(image: &Image) -> Catalog {
+    let brokers = image.brokers.keys().map(|id| id.0).collect();
+    let level = if image.level() >= thalweg_proto::LEVEL_OF_TRANSACTIONS { image.level() } else { 0 };
+    Catalog { index: image.index, level, brokers, ..Catalog::default() }
+}
+
+fn topic(topic: &TopicImage) -> CatalogTopic {
+    let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
+    let partitions = topic.partitions.values().map(|partition| CatalogPartition {
+        replicas: ids(&partition.replicas),
+        adding: ids(&partition.adding),
+        removing: ids(&partition.removing),
+    });
+    CatalogTopic {
+        name: topic.name.as_str().to_owned(),
+        topic_id: topic.id.0.to_vec().into(),
+        internal: topic.internal,
+        partitions: partitions.collect(),
+    }
+}
+
+fn removed(id: TopicId) -> CatalogTopic {
+    CatalogTopic { topic_id: id.0.to_vec().into(), ..CatalogTopic::default() }
+}
+
+fn resource_of(scope: &ConfigScope) -> (Resource, String) {
+    match scope {
+        ConfigScope::Topic(name) => (Resource::Topic, name.clone()),
+        ConfigScope::Broker(id) => (Resource::Broker, id.0.to_string()),
+        ConfigScope::BrokerDefault => (Resource::Broker, String::new()),
+    }
+}
+
+fn config((resource, name): (Resource, String), key: &str, value: Option<&String>) -> ConfigRecord {
+    ConfigRecord { resource: resource.into(), name, key: key.to_owned(), value: value.cloned() }
+}
