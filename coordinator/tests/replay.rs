@@ -315,7 +315,7 @@ fn revocations() -> impl Strategy<Value = Kind> {
 /// Topics, keys, claims and epochs are filled in by [`aim_share`].
 fn shares() -> impl Strategy<Value = Kind> {
     use share_command::Action;
-    ("[gs]", 0..8u8, 0..3u32).prop_map(|(group_id, choice, number)| {
+    ("[gs]", 0..10u8, 0..3u32).prop_map(|(group_id, choice, number)| {
         let update = ShareGroupUpdate { group_id: group_id.clone(), member_count_max: 2, ..Default::default() };
         let member = Some(ShareMemberRecord { member_id: number.to_string(), ..Default::default() });
         let offsets = vec![ShareOffset { start_offset: i64::from(number) - 1, ..Default::default() }];
@@ -331,6 +331,8 @@ fn shares() -> impl Strategy<Value = Kind> {
             3 => Action::Reset(ShareReset { group_id, ..Default::default() }),
             4 => Action::Claim(ShareClaims { claims: vec![ShareClaim { key: None, leader_epoch: number as i32 / 2 }] }),
             5 => return Kind::DeleteGroup(DeleteGroup { group_id }),
+            6 => Action::Expire(ShareExpiry { group_ids: vec![group_id], retention_ms: number.into() }),
+            7 => Action::ReportDrained(DrainedReport::default()),
             _ => Action::Write(ShareWrites { partitions }),
         };
         Kind::Share(ShareCommand { action: Some(action) })
@@ -344,8 +346,14 @@ fn aim_share(state: &State, action: &mut share_command::Action) {
         record::Kind::SharePartition(stored) => Some(stored),
         _ => None,
     });
-    let SharePartitionRecord { key, claim, .. } = stored.unwrap_or_default();
+    let stored = stored.unwrap_or_default();
+    let SharePartitionRecord { key, claim, .. } = stored.clone();
     match action {
+        Action::Expire(_) => {}
+        Action::ReportDrained(report) => {
+            report.leader_id = state.partitions().find_map(|(.., partition)| partition.leader).map_or(0, |id| id.0);
+            report.partitions.push(SharePartitionRecord { is_drained: true, ..stored });
+        }
         Action::Update(update) => update.member.iter_mut().for_each(|member| member.topics.push(topic.clone())),
         Action::Reset(reset) if reset.offsets.is_empty() => reset.deleted_topics.push(topic),
         Action::Reset(reset) => reset.offsets[0].topic = topic,

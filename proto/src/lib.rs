@@ -63,6 +63,9 @@ pub const LEVEL_OF_JOURNAL: u32 = 11;
 /// The level of consumer groups (KIP-848), share groups (KIP-932) and group configs.
 pub const LEVEL_OF_ASSIGNMENT: u32 = 11;
 
+/// The level at which empty share groups expire.
+pub const LEVEL_OF_SHARE_EXPIRY: u32 = 12;
+
 /// The level from which a cluster issues producer ids from a range of its own.
 pub const LEVEL_OF_OWN_PRODUCER_IDS: u32 = 12;
 

@@ -135,6 +135,27 @@ fn a_lone_node_expires_nothing_by_a_clock_that_jumped_until_it_is_accepted() {
 }
 
 #[test]
+fn an_empty_share_group_expires_by_the_guarded_clock_and_only_without_waiting_records() {
+    let Some(nodes) = Nodes::start(1) else { return };
+    let has_group = |name: &str| nodes.cli.json("group list").to_string().contains(&format!("\"{name}\""));
+    nodes.cli.ok("topic create jobs -c retention.ms=-1");
+    nodes.cli.ok_with("topic produce jobs", b"first\nsecond\n");
+    nodes.cli.ok("group seek finished -t jobs --to latest --share");
+    nodes.cli.ok("group seek waiting -t jobs --to earliest --share");
+    nodes.set_clock(0, "+30d");
+    nodes.until_reported("the clock of broker 1 jumped");
+    nodes.after_retention("short");
+    assert!(has_group("finished"));
+
+    nodes.cli.ok("cluster accept-clocks --yes");
+    until("the drained group expires", || !has_group("finished"));
+    nodes.after_retention("shorter");
+    assert!(has_group("waiting"));
+    nodes.cli.ok("topic trim jobs --to latest");
+    until("the group expires with its records", || !has_group("waiting"));
+}
+
+#[test]
 fn no_node_of_three_expires_anything_by_its_own_clock_or_by_a_shared_one() {
     let Some(nodes) = Nodes::start(3) else { return };
     nodes.write("kept", "");

@@ -39,6 +39,8 @@ calls! {
     Groups reset(ShareReset) -> ShareResults;
     Groups claim(ShareClaims) -> ShareResults;
     Groups list_pending_dead_letters(PendingDeadLettersRequest) -> PendingDeadLetters;
+    Groups list_overdue(OverdueRequest) -> ShareResults;
+    Groups report_drained(DrainedReport) -> ShareResults;
     Batches write(ShareWrites) -> ShareResults;
 }
 

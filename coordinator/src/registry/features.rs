@@ -58,7 +58,7 @@ pub fn level_of(kind: &Kind) -> u32 {
         Kind::MarkSynced(_) => 7,
         Kind::AlterSecurity(request) => super::security::level(request),
         Kind::Transaction(_) => thalweg_proto::LEVEL_OF_TRANSACTIONS,
-        Kind::Share(_) => thalweg_proto::LEVEL_OF_ASSIGNMENT,
+        Kind::Share(command) => super::shares::level(command),
         Kind::ChangeConsumerGroup(_) | Kind::ExpireUnsubscribed(_) => thalweg_proto::LEVEL_OF_ASSIGNMENT,
         Kind::ReportResources(_) => super::resources::LEVEL,
         Kind::WithdrawReplicas(_) | Kind::ElectReplica(_) => thalweg_proto::LEVEL_OF_REPAIR,

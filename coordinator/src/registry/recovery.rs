@@ -117,7 +117,7 @@ fn reset(kind: Kind, epoch_floor: i32, now: Timestamp) -> Option<Kind> {
         Kind::Offset(offset) => Some(Kind::Offset(OffsetRecord { committed_at_ms: now.0, ..offset })),
         Kind::TransactionalId(record) => Some(Kind::TransactionalId(transactions::retired(record, now))),
         Kind::StagedOffset(_) => None,
-        Kind::ShareGroup(_) => Some(kind),
+        Kind::ShareGroup(group) => Some(Kind::ShareGroup(shares::expiry::restarted(group))),
         Kind::ShareMember(_) => None,
         Kind::SharePartition(record) => {
             // The first fetch may have happened since. Applying `latest` again would skip the waiting records.

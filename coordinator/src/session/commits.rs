@@ -247,6 +247,7 @@ impl Session {
 
     /// Proposes the expiry of empty groups' offsets, and of live groups' offsets of other topics (REPLICATION Q4).
     pub(super) fn expire_offsets(&mut self, now: MonoTime, state: &State, out: &mut Vec<Effect>) {
+        self.expire_share_groups(state, out);
         if state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_ASSIGNMENT {
             for (id, _) in state.groups() {
                 self.refresh_consumers(now, state, id);

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::{dead_letters, topic_id};
 use crate::api::services::Services;
 use crate::cluster::share_client;
-use crate::share::store;
+use crate::share::{expiry, store};
 
 pub async fn run(services: Arc<Services>, stop: CancellationToken) {
     tokio::select! {
@@ -22,6 +22,7 @@ pub async fn run(services: Arc<Services>, stop: CancellationToken) {
         () = stop.cancelled() => {}
         () = store::run_writes(&services, &services.queues) => {}
         () = store::run_claims(&services, &services.queues) => {}
+        () = expiry::report_drained(&services) => {}
         () = sweep(&services) => {}
         () = close_idle(&services) => {}
         () = resume_dead_letters(&services) => {}

@@ -1,5 +1,6 @@
 //! Share groups (KIP-932): members, and the delivery state that partition leaders store here. See docs/QUEUES.md.
 
+pub(crate) mod expiry;
 pub(crate) mod table;
 
 use std::collections::BTreeSet;
@@ -12,16 +13,24 @@ use thalweg_proto::v1::{
     KafkaError, Record, ShareClaim, ShareCommand, ShareGroupRecord, ShareGroupUpdate, ShareKey, ShareMemberRecord,
     ShareOffset, SharePartitionRecord, ShareReset, ShareResult, ShareState,
 };
+use thalweg_proto::{LEVEL_OF_ASSIGNMENT, LEVEL_OF_SHARE_EXPIRY};
 
 use self::table::ShareGroup;
 use super::context::Context;
 use super::state::{State, id_bytes, topic_id};
-use super::{Outcome, error};
+use super::{Outcome, error, features};
+
+pub(super) fn level(command: &ShareCommand) -> u32 {
+    match command.action {
+        Some(Action::Update(_) | Action::Claim(_) | Action::Write(_) | Action::Reset(_)) | None => LEVEL_OF_ASSIGNMENT,
+        Some(Action::Expire(_) | Action::ReportDrained(_)) => LEVEL_OF_SHARE_EXPIRY,
+    }
+}
 
 pub(super) fn decide(state: &State, context: &Context, command: &ShareCommand) -> (Outcome, Vec<Record>) {
     let mut out = Vec::new();
     let outcome = match &command.action {
-        Some(Action::Update(command)) => update(state, command, &mut out).map(|()| Outcome::Done),
+        Some(Action::Update(command)) => update(state, context, command, &mut out).map(|()| Outcome::Done),
         Some(Action::Claim(command)) => {
             let mut seed = context.seed;
             let results = command.claims.iter().map(|one| {
@@ -34,7 +43,15 @@ pub(super) fn decide(state: &State, context: &Context, command: &ShareCommand) -
         Some(Action::Write(command)) => {
             Ok(Outcome::Shares(command.partitions.iter().map(|one| store(write(state, one), &mut out)).collect()))
         }
-        Some(Action::Reset(command)) => reset(state, command, &mut out).map(Outcome::Shares),
+        Some(Action::Reset(command)) => reset(state, context, command, &mut out).map(Outcome::Shares),
+        Some(Action::Expire(command)) => {
+            expiry::expire(state, context, command, &mut out);
+            Ok(Outcome::Done)
+        }
+        Some(Action::ReportDrained(report)) => {
+            expiry::report(state, report, &mut out);
+            Ok(Outcome::Shares(Vec::new()))
+        }
         None => Err(error(ErrorCode::InvalidRequest, "no request")),
     };
     match outcome {
@@ -45,16 +62,18 @@ pub(super) fn decide(state: &State, context: &Context, command: &ShareCommand) -
 
 pub(super) fn delete_group(state: &State, id: &str) -> (Outcome, Vec<Record>) {
     match find(state, id).and_then(|group| check_empty(id, group).map(|()| group)) {
-        Ok(group) => {
-            let last = Kind::ShareGroup(ShareGroupRecord { group_id: id.to_owned(), epoch: 0, removed: true });
-            (Outcome::Done, group.partitions.values().map(removal).chain([last]).map(record).collect())
-        }
+        Ok(group) => (Outcome::Done, group_removals(id, group).map(record).collect()),
         Err(refused) => (Outcome::Refused(refused), Vec::new()),
     }
 }
 
+fn group_removals(id: &str, group: &ShareGroup) -> impl Iterator<Item = Kind> {
+    let last = ShareGroupRecord { group_id: id.to_owned(), removed: true, ..Default::default() };
+    group.partitions.values().map(removal).chain([Kind::ShareGroup(last)])
+}
+
 pub(super) fn topic_removals(state: &State, topic: TopicId) -> impl Iterator<Item = Record> {
-    state.shares.groups().flat_map(move |(_, group)| group.partitions_of(topic)).map(removal).map(record)
+    state.shares.partitions_in(topic).map(removal).map(record)
 }
 
 pub(crate) fn pending_dead_letters(state: &State, leader: NodeId) -> Vec<ShareKey> {
@@ -93,7 +112,7 @@ pub(crate) fn other_kind(id: &str) -> KafkaError {
     )
 }
 
-fn update(state: &State, command: &ShareGroupUpdate, out: &mut Vec<Kind>) -> Result<(), KafkaError> {
+fn update(state: &State, context: &Context, command: &ShareGroupUpdate, out: &mut Vec<Kind>) -> Result<(), KafkaError> {
     let (id, empty) = (&command.group_id, ShareGroup::default());
     check_id(state, id)?;
     let group = state.shares.group(id).unwrap_or(&empty);
@@ -114,11 +133,27 @@ fn update(state: &State, command: &ShareGroupUpdate, out: &mut Vec<Kind>) -> Res
             add_partitions(state, id, group, topic.id, out);
         }
     }
+    let removed_ids = BTreeSet::from_iter(&command.removed_member_ids);
+    let is_empty = command.member.is_none() && group.members.keys().all(|member_id| removed_ids.contains(member_id));
+    let empty_since_ms = if is_empty { retention_start(state, context) } else { 0 };
     if !out.is_empty() {
         let epoch = group.epoch.max(FIRST_EPOCH).checked_add(1).unwrap_or(FIRST_EPOCH);
-        out.push(Kind::ShareGroup(ShareGroupRecord { group_id: id.clone(), epoch, removed: false }));
+        out.push(Kind::ShareGroup(ShareGroupRecord {
+            group_id: id.clone(),
+            epoch,
+            empty_since_ms,
+            ..Default::default()
+        }));
+    } else if empty_since_ms != 0 && group.empty_since_ms == 0 && state.has_share_group(id) {
+        // It became empty at an earlier level, or in a recovery.
+        out.push(Kind::ShareGroup(ShareGroupRecord { empty_since_ms, ..group.record(id) }));
     }
     Ok(())
+}
+
+/// 0 at levels that store no such time.
+fn retention_start(state: &State, context: &Context) -> i64 {
+    if state.feature_level(features::VERSION) >= LEVEL_OF_SHARE_EXPIRY { context.time.0 } else { 0 }
 }
 
 /// A partition that was added to a topic of the group starts at 0. With `latest`, its first records would be skipped.
@@ -151,10 +186,21 @@ fn write(state: &State, new: &SharePartitionRecord) -> Result<SharePartitionReco
         .filter(|stored| stored.version <= new.version || mutant!("share-write-order"))
         .ok_or_else(|| error(ErrorCode::FencedStateEpoch, ""))?;
     // The stored key, because the request's topic id would keep its whole Raft entry in memory.
-    Ok(SharePartitionRecord { key: stored.key.clone(), state: new.state.clone(), removed: false, ..*new })
+    Ok(SharePartitionRecord {
+        key: stored.key.clone(),
+        state: new.state.clone(),
+        removed: false,
+        is_drained: false,
+        ..*new
+    })
 }
 
-fn reset(state: &State, command: &ShareReset, out: &mut Vec<Kind>) -> Result<Vec<ShareResult>, KafkaError> {
+fn reset(
+    state: &State,
+    context: &Context,
+    command: &ShareReset,
+    out: &mut Vec<Kind>,
+) -> Result<Vec<ShareResult>, KafkaError> {
     let (id, empty) = (&command.group_id, ShareGroup::default());
     check_id(state, id)?;
     let group = state.shares.group(id).unwrap_or(&empty);
@@ -194,8 +240,15 @@ fn reset(state: &State, command: &ShareReset, out: &mut Vec<Kind>) -> Result<Vec
         };
         results.push(store(changed, out));
     }
-    if !out.is_empty() && !state.has_share_group(id) {
-        out.push(Kind::ShareGroup(ShareGroupRecord { group_id: id.clone(), epoch: FIRST_EPOCH, removed: false }));
+    let empty_since_ms = retention_start(state, context);
+    if !out.is_empty() && (empty_since_ms != 0 || !state.has_share_group(id)) {
+        let epoch = group.epoch.max(FIRST_EPOCH);
+        out.push(Kind::ShareGroup(ShareGroupRecord {
+            group_id: id.clone(),
+            epoch,
+            empty_since_ms,
+            ..Default::default()
+        }));
     }
     Ok(results)
 }

@@ -1,21 +1,30 @@
 //! The stored share groups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::TopicId;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{ShareGroupRecord, ShareKey, ShareMemberRecord, SharePartitionRecord};
 
+fn upsert<R>(map: &mut BTreeMap<String, ShareGroup>, key: &str, change: impl FnOnce(&mut ShareGroup) -> R) -> R {
+    change(map.entry(key.to_owned()).or_default())
+}
 use crate::registry::state::{ReplayError, topic_id};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ShareTable {
     groups: BTreeMap<String, ShareGroup>,
+    ids_with_members: BTreeSet<String>,
+    /// Each topic with the groups that have a partition of it.
+    ids_by_topic: BTreeSet<(TopicId, String)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ShareGroup {
     pub epoch: i32,
+    /// As in [`ShareGroupRecord`].
+    pub empty_since_ms: i64,
+    pub is_overdue: bool,
     pub members: BTreeMap<String, ShareMemberRecord>,
     pub partitions: BTreeMap<(TopicId, i32), SharePartitionRecord>,
 }
@@ -29,43 +38,67 @@ impl ShareTable {
         self.groups.iter()
     }
 
+    pub fn groups_with_members(&self) -> impl Iterator<Item = (&String, &ShareGroup)> {
+        self.ids_with_members.iter().filter_map(|id| Some((id, self.group(id)?)))
+    }
+
+    /// The partitions of one topic, in order of group id.
+    pub fn partitions_in(&self, topic: TopicId) -> impl Iterator<Item = &SharePartitionRecord> {
+        let ids = self.ids_by_topic.range((topic, String::new())..).take_while(move |(other, _)| *other == topic);
+        ids.filter_map(|(_, id)| self.group(id)).flat_map(move |group| group.partitions_of(topic))
+    }
+
     pub fn partition(&self, key: &ShareKey) -> Option<&SharePartitionRecord> {
         self.group(&key.group_id)?.partitions.get(&(topic_id(&key.topic_id).ok()?, key.partition))
     }
 
+    /// A group is removed after its members and partitions.
     pub fn replay_group(&mut self, record: &ShareGroupRecord) {
         if record.removed {
             self.groups.remove(&record.group_id);
         } else {
-            self.groups.entry(record.group_id.clone()).or_default().epoch = record.epoch;
+            upsert(&mut self.groups, &record.group_id, |group| {
+                (group.epoch, group.empty_since_ms, group.is_overdue) =
+                    (record.epoch, record.empty_since_ms, record.is_overdue);
+            });
         }
     }
 
     pub fn replay_member(&mut self, record: &ShareMemberRecord) {
-        let members = &mut self.groups.entry(record.group_id.clone()).or_default().members;
-        if record.removed {
-            members.remove(&record.member_id);
+        let is_empty = upsert(&mut self.groups, &record.group_id, |group| {
+            if record.removed {
+                group.members.remove(&record.member_id);
+            } else {
+                group.members.insert(record.member_id.clone(), record.clone());
+            }
+            group.members.is_empty()
+        });
+        if is_empty {
+            self.ids_with_members.remove(&record.group_id);
         } else {
-            members.insert(record.member_id.clone(), record.clone());
+            self.ids_with_members.insert(record.group_id.clone());
         }
     }
 
     pub fn replay_partition(&mut self, record: &SharePartitionRecord) -> Result<(), ReplayError> {
         let key = record.key.as_ref().ok_or(ReplayError::UnknownKind)?;
-        let index = (topic_id(&key.topic_id)?, key.partition);
-        let partitions = &mut self.groups.entry(key.group_id.clone()).or_default().partitions;
-        if record.removed {
-            partitions.remove(&index);
-        } else {
-            partitions.insert(index, record.clone());
-        }
+        let topic = topic_id(&key.topic_id)?;
+        upsert(&mut self.groups, &key.group_id, |group| {
+            if record.removed {
+                group.partitions.remove(&(topic, key.partition));
+                if group.partitions_of(topic).next().is_none() {
+                    self.ids_by_topic.remove(&(topic, key.group_id.clone()));
+                }
+            } else if group.partitions.insert((topic, key.partition), record.clone()).is_none() {
+                self.ids_by_topic.insert((topic, key.group_id.clone()));
+            }
+        });
         Ok(())
     }
 
     pub fn records(&self) -> impl Iterator<Item = Kind> {
         self.groups.iter().flat_map(|(id, group)| {
-            let record = ShareGroupRecord { group_id: id.clone(), epoch: group.epoch, removed: false };
-            std::iter::once(Kind::ShareGroup(record))
+            std::iter::once(Kind::ShareGroup(group.record(id)))
                 .chain(group.members.values().cloned().map(Kind::ShareMember))
                 .chain(group.partitions.values().cloned().map(Kind::SharePartition))
         })
@@ -73,6 +106,15 @@ impl ShareTable {
 }
 
 impl ShareGroup {
+    pub fn record(&self, id: &str) -> ShareGroupRecord {
+        let ShareGroup { epoch, empty_since_ms, is_overdue, .. } = *self;
+        ShareGroupRecord { group_id: id.to_owned(), epoch, removed: false, empty_since_ms, is_overdue }
+    }
+
+    pub fn topics(&self) -> impl Iterator<Item = TopicId> {
+        BTreeSet::from_iter(self.partitions.keys().map(|(topic, _)| *topic)).into_iter()
+    }
+
     pub fn partitions_of(&self, topic: TopicId) -> impl Iterator<Item = &SharePartitionRecord> {
         self.partitions.range((topic, 0)..=(topic, i32::MAX)).map(|(_, record)| record)
     }

@@ -3,6 +3,7 @@
 //! Members are stored, assignments are not: record locks make overlapping assignments safe, so a new leader computes its own.
 
 mod assignor;
+mod expiry;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,7 +63,7 @@ impl ShareSessions {
 
     /// A join that an earlier session gave up on may be applied after this session has started.
     fn start_missing_timers(&mut self, state: &State, now: MonoTime) {
-        for (id, stored) in state.shares.groups().filter(|(_, stored)| !stored.members.is_empty()) {
+        for (id, stored) in state.shares.groups_with_members() {
             let group = self.groups.entry(id.clone()).or_default();
             for (member_id, record) in &stored.members {
                 if !group.members.contains_key(member_id) {

@@ -19,6 +19,7 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Group", &["Commit", "Heartbeat", "Join", "Sync", "Leave", "FetchOffsets", "Describe", "List", "Explain", "Delete", "DeleteOffsets"], BROKER),
     ("ConsumerGroups", &["Heartbeat", "Describe", "Rebalance", "ReportLoad"], BROKER),
     ("Shares", &["Heartbeat", "Describe", "Read", "Claim", "Write", "ListPendingDeadLetters", "Reset"], BROKER),
+    ("Shares", &["ListOverdue", "ReportDrained"], BROKER),
     ("Registry", &["RegisterBroker", "BrokerHeartbeat", "Feed", "AllocateProducerIds", "AlterIsr", "ReportUnreachable"], BROKER),
     ("Transactions", &["InitTransactions", "AddToTransaction", "StageOffsets", "EndTransaction", "AbortTransaction"], BROKER),
     ("Transactions", &["WatchMarkers", "ReportMarkers", "ResolveTransactions", "DescribeTransactions", "ListTransactions"], BROKER),

@@ -274,6 +274,9 @@ fn expires(command: Option<&Command>) -> bool {
     match command.and_then(|command| command.kind.as_ref()) {
         Some(Kind::ExpireOffsets(_) | Kind::ExpireUnsubscribed(_) | Kind::CreateToken(_) | Kind::AdmitNode(_)) => true,
         Some(Kind::Transaction(command)) => matches!(command.action, Some(Action::Expire(_))),
+        Some(Kind::Share(command)) => {
+            matches!(command.action, Some(thalweg_proto::v1::share_command::Action::Expire(_)))
+        }
         Some(_) | None => false,
     }
 }

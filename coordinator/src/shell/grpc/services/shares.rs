@@ -5,8 +5,9 @@ use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::shares_server::Shares;
 use thalweg_proto::v1::{
-    DescribedShareGroup, PendingDeadLetters, PendingDeadLettersRequest, ShareClaims, ShareCommand, ShareGroupRequest,
-    ShareHeartbeatRequest, ShareHeartbeatResponse, ShareReset, ShareResult, ShareResults, ShareWrites,
+    DescribedShareGroup, DrainedReport, OverdueRequest, PendingDeadLetters, PendingDeadLettersRequest, ShareClaims,
+    ShareCommand, ShareGroupRequest, ShareHeartbeatRequest, ShareHeartbeatResponse, ShareReset, ShareResult,
+    ShareResults, ShareWrites,
 };
 use tonic::{Request, Response, Status};
 
@@ -65,6 +66,19 @@ impl Shares for Services {
         self.barrier().await?;
         let keys = shares::pending_dead_letters(self.shared.machine().state(), NodeId(request.get_ref().leader_id));
         Ok(Response::new(PendingDeadLetters { error: None, keys }))
+    }
+
+    async fn list_overdue(&self, request: Request<OverdueRequest>) -> Answer<ShareResults> {
+        require_broker(&request, request.get_ref().leader_id)?;
+        let leader = NodeId(request.get_ref().leader_id);
+        self.barrier().await?;
+        let results = shares::expiry::overdue(self.shared.machine().state(), leader);
+        Ok(Response::new(ShareResults { error: None, results }))
+    }
+
+    async fn report_drained(&self, request: Request<DrainedReport>) -> Answer<ShareResults> {
+        require_broker(&request, request.get_ref().leader_id)?;
+        run(self, Action::ReportDrained(request.into_inner())).await
     }
 
     async fn reset(&self, request: Request<ShareReset>) -> Answer<ShareResults> {

@@ -1,0 +1,33 @@
+//! Proposes the expiry of empty share groups; [`crate::registry::shares::expiry`] decides.
+
+use thalweg_proto::LEVEL_OF_SHARE_EXPIRY;
+use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::share_command::Action;
+use thalweg_proto::v1::{ShareCommand, ShareExpiry, ShareGroupUpdate};
+
+use crate::registry::features;
+use crate::registry::state::State;
+use crate::session::{Effect, Purpose, Session};
+
+impl Session {
+    pub(in crate::session) fn expire_share_groups(&mut self, state: &State, out: &mut Vec<Effect>) {
+        if state.feature_level(features::VERSION) < LEVEL_OF_SHARE_EXPIRY {
+            return;
+        }
+        let empty = state.shares.groups().filter(|(_, group)| group.members.is_empty());
+        let (dated, undated): (Vec<_>, Vec<_>) = empty.partition(|(_, group)| group.empty_since_ms != 0);
+        // An expiry has the earliest possible time, so a command with the latest must start the retention.
+        for (id, _) in undated.into_iter().take(GROUPS_PER_BATCH) {
+            let update = ShareGroupUpdate { group_id: id.clone(), ..Default::default() };
+            self.propose(Purpose::Unwatched, super::command(update), out);
+        }
+        for groups in dated.chunks(GROUPS_PER_BATCH) {
+            let group_ids = groups.iter().map(|(id, _)| (*id).clone()).collect();
+            let action =
+                Some(Action::Expire(ShareExpiry { group_ids, retention_ms: self.settings.offsets_retention_ms }));
+            self.propose(Purpose::Unwatched, Kind::Share(ShareCommand { action }), out);
+        }
+    }
+}
+
+const GROUPS_PER_BATCH: usize = 1_000;
