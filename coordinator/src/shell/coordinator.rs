@@ -26,7 +26,7 @@ use super::membership::contact::Contact;
 use super::membership::formation::{CoordinatorPeer, Formation, peer_list};
 use super::membership::members::Members;
 use super::membership::vote_guard::VoteGuard;
-use super::membership::{lockout, recall, store_monitor};
+use super::membership::{expiry, lockout, recall, store_monitor};
 use super::raft::callers::Recall;
 use super::raft::feed::FeedLimits;
 use super::raft::identity::Identity;
@@ -256,6 +256,7 @@ impl Coordinator {
             tokio::spawn(leading),
             spawn_until(&stop, store_monitor::run(queued, members.clone())),
         ];
+        tasks.extend(tls.clone().map(|tls| spawn_until(&stop, expiry::run(members.clone(), tls))));
         tasks.extend(tls.map(|tls| spawn_until(&stop, lockout::run(members.clone(), tls))));
         let (me, raft) = (Arc::clone(&members.me), raft);
         let guard = VoteGuard {

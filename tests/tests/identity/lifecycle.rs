@@ -2,13 +2,13 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use thalweg_security::subject::now;
 use thalweg_tests::Cli;
 use tonic::Code;
 
-use crate::fixture::{Site, WITH_CA, broker, until};
+use crate::fixture::{Site, WITH_CA, broker, coordinator, until};
 use crate::grpc::Caller;
 
 #[test]
@@ -59,6 +59,33 @@ fn a_node_with_the_ca_key_renews_by_age_and_after_its_expiry() {
     assert!(first.not_after <= now() + Duration::from_secs(4));
     until("the renewal", || node.certificate().claims.not_after > first.not_after);
     assert_eq!(node.certificate().claims.subject, subject);
+}
+
+#[test]
+fn a_leader_whose_certificate_expires_gives_up_the_lead() {
+    let site = Site::new();
+    let mut nodes = [1, 2, 3].map(|id| (id, site.node(&id.to_string())));
+    let peers = nodes.each_ref().map(|(id, node)| format!("{id}@{}", node.grpc)).join(",");
+    for (id, node) in &mut nodes {
+        site.provide(&format!("tls{id}"), &site.issue(&coordinator(*id)));
+        node.spawn(&format!(
+            "--roles coordinator --coordinator-id {id} --coordinator-peers {peers} --set node.tls.dir=tls{id}"
+        ));
+    }
+    nodes.iter_mut().for_each(|(_, node)| node.until_ready());
+    let transfer = |id| site.try_admin(&nodes[0].1, &format!("coordinator transfer {id}")).code == 0;
+    until("node 3 leads", || transfer(3));
+    // A loaded machine may miss a short life.
+    let (life, mut provided_at) = (Duration::from_secs(4), None::<Instant>);
+    until("the expiry", || {
+        let expires_at = nodes[2].1.certificate().claims.not_after;
+        if expires_at > now() + 2 * life && provided_at.is_none_or(|at| at.elapsed() > life) {
+            site.provide("tls3", &site.ca.issue(&coordinator(3), &[], life).unwrap().certified().unwrap());
+            provided_at = Some(Instant::now());
+        }
+        expires_at + Duration::from_secs(1) < now()
+    });
+    until("a leader accepts connections", || transfer(1));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -77,6 +78,7 @@ pub(crate) fn describe(raft: &Raft, me: &Identity) -> IdentifyResponse {
         last_applied: now.last_applied.as_ref().map(log_id_to),
         last_log_id: me.positions.log_end().max(now.last_applied).as_ref().map(log_id_to),
         recovery_index: me.positions.recovery_index(),
+        certificate_expires_at_ms: me.certificate_expires_at_ms.load(Ordering::Relaxed),
         ..IdentifyResponse::default()
     }
 }

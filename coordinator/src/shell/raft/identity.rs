@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -37,6 +37,8 @@ pub struct Identity {
     voting: Mutex<Voting>,
     is_outdated: AtomicBool,
     pub(crate) callers: Callers,
+    /// 0 without a certificate.
+    pub(crate) certificate_expires_at_ms: AtomicI64,
 }
 
 /// Which candidates this node may support.
@@ -139,6 +141,7 @@ impl Identity {
             voting: Mutex::new(Voting::Suspended),
             is_outdated: AtomicBool::new(false),
             callers: Callers::default(),
+            certificate_expires_at_ms: AtomicI64::new(0),
         })
     }
 
