@@ -57,8 +57,12 @@ impl Renewal {
             }
             // A certificate that was not valid yet may have become valid.
             let is_stale = refreshed_at.is_none_or(|at| at.elapsed() >= RETRY_INTERVAL_MAX);
-            let is_old = this.tls.keys().certified.claims.after_thirds(1) <= now();
-            if (has_changed || is_stale || is_old || failures.count > 0) && failures.allow_retry() {
+            // One that was renewed while the clock ran ahead starts in the future.
+            let is_due = {
+                let claims = &this.tls.keys().certified.claims;
+                !(claims.not_before..claims.after_thirds(1)).contains(&now())
+            };
+            if (has_changed || is_stale || is_due || failures.count > 0) && failures.allow_retry() {
                 refreshed_at = Some(Instant::now());
                 let outcome = this.refresh(has_changed).await;
                 failures.note(matches!(outcome, Ok(true)));
