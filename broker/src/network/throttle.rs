@@ -28,6 +28,8 @@ pub(super) struct Throttle {
     /// The quotas that caused the mute.
     table: Weak<QuotaTable>,
     has_fetched: bool,
+    /// The client closed the connection during a mute.
+    has_left: bool,
     pub busy: Arc<BusyTime>,
 }
 
@@ -51,10 +53,11 @@ impl Throttle {
         self.charge(services, cx, is_produce.then_some((QuotaKey::ProducerByteRate, frame_bytes as u64)))
     }
 
-    /// Whether a Fetch gets no records, so that a consumer gains nothing by reconnecting. Later ones have waited for their turn.
+    /// Whether a Fetch gets no records, so that a consumer gains nothing by reconnecting. Later ones have waited for their turn,
+    /// but records for a client that has left would only add to its user's debt.
     pub fn defers_fetch(&mut self, services: &Services, cx: &RequestContext, body: &Bytes) -> bool {
-        !std::mem::replace(&mut self.has_fetched, true)
-            && quotas::fetch_debt(services, cx) > FIRST_FETCH_DEBT_MAX
+        let is_first = !std::mem::replace(&mut self.has_fetched, true);
+        (self.has_left || (is_first && quotas::fetch_debt(services, cx) > FIRST_FETCH_DEBT_MAX))
             && cx.decode(body).is_ok_and(|request| replica_fetch::follower(&request).is_none())
     }
 
@@ -92,7 +95,7 @@ impl Throttle {
         if let Some(end) = self.muted_until {
             // Boxed, so that other connections do not carry its state.
             Box::pin(self.wait(services, input, socket, end)).await?;
-            self.muted_until = None;
+            (self.muted_until, self.has_left) = (None, input.has_ended());
         }
         input.next_from(socket).await
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, DescribeClientQuotasRequest, HeartbeatRequest, ProduceRequest,
+    AlterClientQuotasRequest, DescribeClientQuotasRequest, FetchRequest, HeartbeatRequest, ProduceRequest,
 };
 use serde_json::json;
 use thalweg_client::{Client, ClientConfig, Compression, Producer, ProducerConfig, ProducerRecord, SaslMechanism};
@@ -87,6 +87,18 @@ fn a_consumer_gets_one_batch_and_a_pause_while_followers_copy_everything() {
         conn.shutdown_write();
         conn.expect_closed();
     }
+}
+
+#[test]
+fn a_consumer_that_leaves_during_its_pause_is_sent_no_more_records() {
+    let node = Node::start(&[]);
+    with_quota(node.addr(), "--default-user --fetch 2500");
+    let mut conn = node.conn();
+    calls::append(&mut conn, "t", batch());
+    let request = Fetch { version: 12, ..Fetch::default() }.request("t", Default::default(), &[(0, 0)]);
+    let ids = [(); 2].map(|()| conn.send(12, &request));
+    conn.shutdown_write();
+    assert_eq!(ids.map(|id| conn.receive::<FetchRequest>(12, id).responses.len()), [1, 0]);
 }
 
 #[test]
