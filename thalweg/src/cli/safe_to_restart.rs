@@ -9,7 +9,7 @@ use thalweg_client::{Metadata, PartitionInfo};
 use thalweg_model::NodeId;
 use thalweg_wire::health::{BrokerHealth, MemberHealth, MemberState, QuorumReport};
 
-use super::cluster::{known_broker, survey_quorum};
+use super::cluster::{known_broker, replacement, survey_quorum};
 use super::connect::Connection;
 use super::failure::Failure;
 use super::output::{Output, note, print_value};
@@ -118,8 +118,12 @@ fn judge(cluster: &Metadata, min_isrs: &BTreeMap<String, usize>, id: NodeId) -> 
 
 /// In-sync replicas on other brokers that live.
 fn others(cluster: &Metadata, partition: &PartitionInfo, id: NodeId) -> usize {
-    let lives =
-        |node: &&NodeId| **node != id && cluster.brokers.contains_key(node) && !partition.offline.contains(node);
+    let lives = |node: &&NodeId| {
+        **node != id
+            && cluster.brokers.contains_key(node)
+            && !partition.offline.contains(node)
+            && replacement(cluster, **node).is_none()
+    };
     partition.isr.iter().filter(lives).count()
 }
 
@@ -149,8 +153,9 @@ mod tests {
             error: None,
             partitions: vec![partition],
         };
-        let broker =
-            |id: &i32| (NodeId(*id), BrokerInfo { node: NodeId(*id), host: "h".to_owned(), port: 1, rack: None });
+        let broker = |id: &i32| {
+            (NodeId(*id), BrokerInfo { node: NodeId(*id), host: format!("h{}", id % 10), port: 1, rack: None })
+        };
         Metadata {
             cluster_id: None,
             controller: None,
@@ -168,6 +173,7 @@ mod tests {
         assert_eq!(judged(&[1, 2, 3], &[1, 2, 3], &[2, 3], 2), [""; 0], "it is not in sync, so nobody counts on it");
         assert!(judged(&[1, 2, 3], &[1, 2, 3], &[1, 2], 2)[0].contains("refuse acks=all"));
         assert!(judged(&[1, 3], &[1, 2, 3], &[1, 2, 3], 2)[0].contains("t-0"), "broker 2 is down");
+        assert!(judged(&[1, 2, 3, 12], &[1, 2, 3], &[1, 2, 3], 2)[0].contains("t-0"), "broker 12 has the address of 2");
         assert!(judged(&[1, 2, 3], &[1], &[1], 1)[0].contains("the only copy in sync of t-0"));
         assert_eq!(judged(&[1, 2, 3], &[2], &[2], 1), [""; 0], "it has nothing to do with it");
     }

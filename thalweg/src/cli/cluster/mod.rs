@@ -12,7 +12,7 @@ mod upgrade;
 use clap::Subcommand;
 
 pub use config::known as known_broker;
-pub use health::{Check, examine, survey_quorum};
+pub use health::{Check, examine, replacement, survey_quorum};
 
 use super::failure::Failure;
 

@@ -27,12 +27,27 @@ pub fn registered(brokers: &[BrokerReport], cluster: &Metadata, commands: &Comma
     let fenced: Vec<NodeId> =
         brokers.iter().filter(|broker| broker.is_fenced).map(|broker| NodeId(broker.node_id)).collect();
     if fenced.is_empty() {
-        return Check::new(name, format!("{count} broker(s)"));
+        let check = Check::new(name, format!("{count} broker(s)"));
+        let Some((old, new)) = cluster.brokers.keys().find_map(|id| Some((id, replacement(cluster, *id)?))) else {
+            return check;
+        };
+        let remedy = format!(
+            "if broker {new} replaces broker {old} after a lost disk, wait until it has the replicas; otherwise run {}",
+            commands.line("doctor listeners")
+        );
+        return check.failing(format!("brokers {old} and {new} have the same address"), remedy);
     }
     let ids = fenced.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let remedies: Vec<String> = fenced.iter().map(|id| remedy_for_dead(*id, cluster, commands)).collect();
     Check::new(name, format!("{} of {count}: {ids}", fenced.len()))
         .failing(format!("{} of {count} broker(s) are down or fenced: {ids}", fenced.len()), remedies.join(". "))
+}
+
+/// A broker with a higher id at the address of broker `id`. It answers in place of that broker, which is not fenced yet.
+pub fn replacement(cluster: &Metadata, id: NodeId) -> Option<NodeId> {
+    let old = cluster.brokers.get(&id)?;
+    let mut later = cluster.brokers.range(id..).skip(1);
+    later.find(|(_, other)| (&other.host, other.port) == (&old.host, old.port)).map(|(id, _)| *id)
 }
 
 /// Names a drain only where it can finish: that takes a leader to copy from and a broker to copy to.

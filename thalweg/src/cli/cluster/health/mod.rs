@@ -15,6 +15,7 @@ use thalweg_client::admin::Admin;
 use crate::cli::connect::{Commands, Connection};
 use crate::cli::failure::Failure;
 use crate::cli::output::{Output, Table, print_value};
+pub use brokers::replacement;
 pub use quorum::survey_quorum;
 
 #[derive(Debug, Args)]
