@@ -19,6 +19,8 @@ pub(crate) struct Certificate {
     pub not_before: SystemTime,
     pub not_after: SystemTime,
     pub is_ca: bool,
+    /// Its extended key usage, if it has one, includes servers.
+    pub may_serve: bool,
     /// In lower case and independent of the string type, as Java and OpenSSL compare names.
     subject: String,
     issuer: String,
@@ -36,13 +38,14 @@ impl Certificate {
             let contents = der::take_tagged(&mut name.as_raw(), der::SEQUENCE);
             contents.and_then(distinguished_name::format).unwrap_or_default().to_lowercase()
         };
-        let (mut key_id, mut issuer_key_id) = (None, None);
+        let (mut key_id, mut issuer_key_id, mut may_serve) = (None, None, true);
         for extension in parsed.extensions() {
             match extension.parsed_extension() {
                 ParsedExtension::SubjectKeyIdentifier(id) => key_id = Some(id.0.to_vec()),
                 ParsedExtension::AuthorityKeyIdentifier(issuer) => {
                     issuer_key_id = issuer.key_identifier.as_ref().map(|id| id.0.to_vec());
                 }
+                ParsedExtension::ExtendedKeyUsage(usage) => may_serve = usage.server_auth || usage.any,
                 _ => {}
             }
         }
@@ -52,6 +55,7 @@ impl Certificate {
             not_before: time(parsed.validity().not_before),
             not_after: time(parsed.validity().not_after),
             is_ca: parsed.is_ca(),
+            may_serve,
             subject: name(parsed.subject()),
             issuer: name(parsed.issuer()),
             key_id,
@@ -75,6 +79,9 @@ impl Certificate {
             chain.push(next.clone());
             let mut issuers: Vec<&Certificate> =
                 pool.iter().rev().filter(|ca| next.names_as_issuer(ca) && ca.public_key != next.public_key).collect();
+            // Some clients reject a chain with an expired cross-certificate, although the root beside it is valid.
+            let valid: Vec<&Certificate> = issuers.iter().copied().filter(|ca| ca.rank(now).0).collect();
+            issuers.retain(|ca| ca.rank(now).0 || !valid.iter().any(|other| other.has_same_holder(ca)));
             // The last one is taken first.
             issuers.sort_by_key(|ca| ca.rank(now));
             pending.extend(issuers);

@@ -46,6 +46,7 @@ pub struct Served {
     pub chain_expires_at: SystemTime,
     /// Invariant: ascending.
     client_ca_expiries: Vec<SystemTime>,
+    may_serve: bool,
 }
 
 /// What a node does with a certificate file.
@@ -97,13 +98,14 @@ impl ServerFiles {
             expires_at: entry.chain[0].not_after,
             chain_expires_at: chain::expiries(&entry.chain)[0],
             client_ca_expiries,
+            may_serve: entry.chain[0].may_serve,
         })
     }
 
     /// Loads the successor of `previous`.
     ///
     /// # Errors
-    /// As [`ServerFiles::load`], or an expired chain would replace a valid one.
+    /// As [`ServerFiles::load`], or a certificate or chain that clients reject would replace a valid one.
     pub fn reload(&self, previous: &Served) -> Result<Served, TlsError> {
         let served = self.load_served()?;
         if (served.chain_expires_at..previous.chain_expires_at).contains(&now()) {
@@ -111,6 +113,10 @@ impl ServerFiles {
                 &self.identity.certificate,
                 "a CA in the certificate's chain has expired; replace or remove it",
             ));
+        }
+        if previous.may_serve && !served.may_serve {
+            let cause = "the certificate's extended key usage lacks serverAuth; request a server certificate";
+            return Err(invalid(&self.identity.certificate, cause));
         }
         Ok(served)
     }

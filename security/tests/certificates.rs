@@ -124,6 +124,24 @@ fn an_expired_ca_neither_replaces_a_valid_chain_nor_counts_in_a_trust_store() {
 }
 
 #[test]
+fn an_expired_cross_certificate_is_not_served_beside_its_root() {
+    let company = Company::new();
+    company.issue("older", "-days 9");
+    company.openssl("req -new -key root.key -subj /CN=root -out request");
+    company.openssl("x509 -req -in request -CA older.pem -CAkey older.key -days 0 -out cross.pem");
+    let text = company.cat("leaf.key leaf.pem issuing.pem policy.pem cross.pem root.pem");
+    assert_eq!(names(&certified(&text)), "leaf issuing policy root");
+}
+
+#[test]
+fn a_certificate_for_clients_does_not_replace_one_for_servers() {
+    let company = Company::new();
+    company.issue("client", "-days 9 -CA issuing.pem -CAkey issuing.key -addext extendedKeyUsage=clientAuth");
+    let valid = company.key_store("leaf.key leaf.pem").load_served().unwrap();
+    assert!(company.key_store("client.key client.pem").reload(&valid).unwrap_err().to_string().contains("serverAuth"));
+}
+
+#[test]
 fn a_ca_issues_with_all_its_intermediates_in_either_order_of_its_file() {
     let company = Company::new();
     company.openssl("ec -in issuing.key -out traditional.key");
