@@ -26,11 +26,21 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let with_secrets =
         [".thalweg.v1.ScramCredentialRecord", ".thalweg.v1.DecoyKeyRecord", ".thalweg.v1.FetchCaKeyResponse"];
     tonic_prost_build::configure()
+        .build_server(false)
         .skip_debug(with_secrets)
         .boxed(".thalweg.v1.ConsumerMemberRecord.member")
         .boxed(".thalweg.v1.ChangeConsumerGroup.classic")
         .bytes(".")
         .btree_map(".")
+        .compile_fds(descriptors.clone())?;
+    // A second pass, because only the servers use our codec.
+    let servers = std::path::Path::new(&std::env::var("OUT_DIR")?).join("servers");
+    std::fs::create_dir_all(&servers)?;
+    tonic_prost_build::configure()
+        .build_client(false)
+        .extern_path(".thalweg.v1", "crate::v1")
+        .codec_path("crate::codec::ServerCodec")
+        .out_dir(servers)
         .compile_fds(descriptors)?;
     Ok(())
 }

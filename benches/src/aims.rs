@@ -49,6 +49,14 @@ impl Aim {
     };
     pub const QUOTA: Aim =
         Aim { statement: "a byte rate stays within 10 % of its quota", bound: Bound::AtMost(10.0, "%") };
+    pub const IDLE_COORDINATOR: Aim =
+        Aim { statement: "an idle coordinator: at most 2 % of a core", bound: Bound::AtMost(2.0, "%") };
+    pub const NEW_TOPIC_CPU: Aim =
+        Aim { statement: "one new topic: at most 10 ms of CPU on each node", bound: Bound::AtMost(10.0, "ms") };
+    pub const NO_ELECTION: Aim = Aim {
+        statement: "brokers that start or are scraped together cause no election",
+        bound: Bound::AtMost(0.0, "elections"),
+    };
     pub const TRANSACTIONS: Aim =
         Aim { statement: "transactions a second: at least 2x Kafka's", bound: Bound::TimesAtLeast(2.0) };
     pub const SETTLING: Aim = Aim {
@@ -85,7 +93,7 @@ impl Aim {
         }
     }
 
-    fn show(&self, value: f64) -> String {
+    pub fn show(&self, value: f64) -> String {
         match self.bound {
             Bound::TimesAtLeast(_) | Bound::TimesAtMost(_) => times(value),
             Bound::AtMost(_, unit) => format!("{} {unit}", number(value)),

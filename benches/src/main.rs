@@ -54,6 +54,8 @@ struct Options {
     /// Puts what was measured in place of the same sections of this document.
     #[arg(long)]
     write: Option<PathBuf>,
+    #[command(flatten)]
+    metadata: experiments::MetadataSize,
 }
 
 fn main() -> Result<()> {
@@ -84,6 +86,7 @@ fn main() -> Result<()> {
     let mut bench =
         Bench::start(options.binary.as_deref(), &options.beside, software, dir.path(), runs, options.quick)?;
     bench.load = options.load;
+    bench.metadata = options.metadata;
     if !wanted.iter().all(|experiment| experiment.has_own_servers() || *experiment == Experiment::Security) {
         bench.prepare_targets()?;
     }

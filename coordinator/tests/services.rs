@@ -1,5 +1,8 @@
 //! A coordinator as brokers and admin clients see it: over gRPC.
 
+#[path = "services/queries.rs"]
+mod queries;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
 //! gRPC contracts between brokers and coordinators, and the stored form of what coordinators keep.
 
 mod clocks;
+mod codec;
 mod consumer;
 pub mod headers;
 mod quota;
@@ -12,6 +13,7 @@ use std::ops::RangeInclusive;
 /// Generated from `proto/thalweg/v1`.
 pub mod v1 {
     tonic::include_proto!("thalweg.v1");
+    tonic::include_proto!("servers/thalweg.v1");
 }
 
 /// The levels of the feature `thalweg.version` that this program can work at (REPLICATION R4). A new one comes with whatever is
@@ -53,6 +55,9 @@ pub const LEVEL_OF_CATALOG_CHANGES: u32 = 12;
 
 /// The level at which the coordinators keep the ids of deleted topics.
 pub const LEVEL_OF_DELETED_TOPICS: u32 = 12;
+
+/// The level at which every coordinator has the `Lags` service.
+pub const LEVEL_OF_LAGS: u32 = 12;
 
 /// The level of client quotas.
 pub const LEVEL_OF_QUOTAS: u32 = 11;

@@ -11,6 +11,7 @@ mod latency;
 mod loops;
 mod matrix;
 mod memory;
+mod metadata;
 mod paper;
 mod produce;
 mod queue;
@@ -30,6 +31,7 @@ use anyhow::{Context, Result, anyhow};
 use clap::ValueEnum;
 use thalweg_model::Durability;
 
+pub use self::metadata::MetadataSize;
 use crate::load::{Batch, FranzGo, Limits, ProduceLoad, Target, Topic, Wanted, produce};
 use crate::machine::settle_disks;
 use crate::report::{Report, progress};
@@ -59,6 +61,7 @@ pub enum Experiment {
     Transactions,
     Cleaning,
     Keys,
+    Metadata,
 }
 
 impl Experiment {
@@ -85,13 +88,14 @@ impl Experiment {
             | Experiment::Queue
             | Experiment::Transactions
             | Experiment::Cleaning
-            | Experiment::Keys => false,
+            | Experiment::Keys
+            | Experiment::Metadata => false,
         }
     }
 
     /// These experiments start and warm servers of their own.
     pub fn has_own_servers(self) -> bool {
-        self.uses_franz_go() || matches!(self, Experiment::Members | Experiment::Skew)
+        self.uses_franz_go() || matches!(self, Experiment::Members | Experiment::Skew | Experiment::Metadata)
     }
 
     pub fn uses_franz_go(self) -> bool {
@@ -142,6 +146,7 @@ impl Experiment {
             (Experiment::Transactions, Some(node)) => transactions::run(bench, node, report),
             (Experiment::Cleaning, Some(node)) => compaction::speed(bench, node, report),
             (Experiment::Keys, Some(node)) => compaction::memory(bench, node, report),
+            (Experiment::Metadata, Some(node)) => metadata::run(bench, node, report),
             (
                 Experiment::Stock
                 | Experiment::Start
@@ -157,7 +162,8 @@ impl Experiment {
                 | Experiment::Queue
                 | Experiment::Transactions
                 | Experiment::Cleaning
-                | Experiment::Keys,
+                | Experiment::Keys
+                | Experiment::Metadata,
                 None,
             ) => Ok(()),
         }
@@ -172,6 +178,7 @@ pub struct Bench {
     pub others: Vec<Other>,
     /// Only loads whose description holds this.
     pub load: Option<String>,
+    pub metadata: MetadataSize,
     pub software: Software,
     pub runs: usize,
     pub quick: bool,
@@ -226,7 +233,18 @@ impl Bench {
             targets.push(Target { name: name.clone(), ..cluster.target() });
             others.push(Other { name, binary, cluster });
         }
-        Ok(Bench { node, kafka: None, others, load: None, software, runs, quick, dir: dir.to_owned(), targets })
+        Ok(Bench {
+            node,
+            kafka: None,
+            others,
+            load: None,
+            metadata: MetadataSize::default(),
+            software,
+            runs,
+            quick,
+            dir: dir.to_owned(),
+            targets,
+        })
     }
 
     /// Adds Kafka to the targets, when it was fetched, and warms them all.

@@ -17,5 +17,5 @@ pub use nats::Nats;
 pub use rabbitmq::RabbitMq;
 pub use secured::Secured;
 pub use software::Software;
-
+pub use spawned::{Spawned, free_addresses, listens};
 pub use thalweg::Thalweg;

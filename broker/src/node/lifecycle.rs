@@ -429,4 +429,5 @@ const HEARTBEAT_PATIENCE: Duration = Duration::from_secs(2);
 const FENCED_PAUSE: Duration = Duration::from_millis(50);
 const SHUTDOWN_PAUSE: Duration = Duration::from_millis(50);
 const SHUTDOWN_WAIT: Duration = Duration::from_secs(10);
-const FEED_MESSAGE_BYTES_MAX: usize = 64 << 20;
+/// The limit of protobuf. A record cannot be split, and older coordinators stored records of any size and send whole entries.
+const FEED_MESSAGE_BYTES_MAX: usize = i32::MAX as usize;

@@ -1,6 +1,6 @@
 //! Takes the samples for the console's plots.
 //!
-//! Measuring lag reads every group's offsets from the coordinator, so it runs only for a week after a request for it.
+//! Measuring lag reads the offsets of all led partitions from the coordinator, so it runs only for a week after a request for it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -20,6 +20,7 @@ use tracing::debug;
 
 use crate::api::services::Services;
 use crate::api::shares::reports::local_reports;
+use crate::cluster::lag_client;
 use crate::partition::partitions::Partition;
 use crate::partition::unread::{FirstUnread, first_unread};
 
@@ -206,11 +207,11 @@ pub(super) async fn lags(services: &Services) -> Option<Vec<Lag>> {
         return None;
     };
     for group in groups {
-        for offset in group.offsets.into_iter().filter(|offset| offset.offset >= 0) {
-            let index = PartitionIndex(offset.partition);
-            let here = services.partitions.partition(&offset.topic, index);
+        let Some(topic) = services.partitions.topic(&group.topic) else { continue };
+        for (index, offset) in group.partitions.into_iter().zip(group.offsets).filter(|(_, offset)| *offset >= 0) {
+            let here = topic.partition(PartitionIndex(index));
             if let Some(partition) = here.filter(|partition| partition.leader_epoch().is_some()) {
-                read.push((group.group_id.clone(), partition, Offset(offset.offset), None));
+                read.push((group.group_id.clone(), Arc::clone(partition), Offset(offset), None));
             }
         }
     }
@@ -231,29 +232,25 @@ pub(super) async fn lags(services: &Services) -> Option<Vec<Lag>> {
 /// A group, a partition, the group's first unread offset and, for a share group, its report.
 type Position = (String, Arc<Partition>, Offset, Option<QueueReport>);
 
-async fn share_positions(services: &Services, group: v1::ListedGroup) -> Vec<Position> {
-    let reports = local_reports(services, &group.group_id).await.unwrap_or_default();
+async fn share_positions(services: &Services, group_id: &str) -> Vec<Position> {
+    let reports = local_reports(services, group_id).await.unwrap_or_default();
     let positions = reports.into_iter().filter_map(|(report, _)| {
         let partition = services.partitions.partition(&report.topic, PartitionIndex(report.partition))?;
         // Only the leader has this count.
         report.waiting_count?;
-        Some((group.group_id.clone(), partition, Offset(report.start_offset?), Some(report)))
+        Some((group_id.to_owned(), partition, Offset(report.start_offset?), Some(report)))
     });
     positions.collect()
 }
 
 /// The committed offsets, and the positions of share groups.
-async fn committed(services: &Services) -> Option<(Vec<v1::FetchedGroup>, Vec<Position>)> {
-    let groups = services.groups.list(v1::ListRequest::default()).await.ok()?.groups;
-    let (shares, groups): (Vec<_>, Vec<_>) = groups.into_iter().partition(|group| group.group_type == "share");
-    let positions = join_all(shares.into_iter().map(|group| share_positions(services, group))).await.concat();
-    let all = |group: v1::ListedGroup| v1::FetchGroupOffsets {
-        group_id: group.group_id,
-        all: true,
-        ..v1::FetchGroupOffsets::default()
-    };
-    let request = v1::FetchOffsetsRequest { groups: groups.into_iter().map(all).collect(), require_stable: false };
-    Some((services.groups.fetch_offsets(request).await.ok()?.groups, positions))
+async fn committed(services: &Services) -> Option<(Vec<v1::GroupPositions>, Vec<Position>)> {
+    if services.partitions.all().iter().all(|partition| partition.leader_epoch().is_none()) {
+        return Some(Default::default());
+    }
+    let page = lag_client::positions(services, &services.groups).await?;
+    let shares = join_all(page.share_group_ids.iter().map(|id| share_positions(services, id))).await;
+    Some((page.groups, shares.concat()))
 }
 
 /// `times` remembers what was read: groups that stand at one place share it.

@@ -5,6 +5,7 @@ mod durability;
 mod failed_disks;
 mod full_disk;
 mod hanging_disk;
+mod large_records;
 mod leadership;
 mod refusals;
 mod removal;

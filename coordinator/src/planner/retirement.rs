@@ -62,10 +62,10 @@ fn steps_for(state: &State, old: NodeId, lost: &BrokerRecord) -> Vec<Step> {
 
 fn hand_over(state: &State, old: NodeId, new: NodeId) -> Option<Step> {
     let mut copying_count = state
-        .partitions()
+        .partitions_on(new)
         .filter(|(_, _, one)| one.adding.contains(&new) && !one.isr.contains(&new) && one.leader.is_some())
         .count();
-    let mut held = state.partitions().filter(|(_, _, partition)| partition.replicas.contains(&old)).peekable();
+    let mut held = state.partitions_on(old).peekable();
     if held.peek().is_none() {
         return Some(Step::Remove(old));
     }

@@ -174,9 +174,10 @@ pub fn unfence(state: &State, context: &Context, id: NodeId, epoch: i64) -> (Out
     let served_epoch = if state.feature_level(features::VERSION) < 2 { stored.served_epoch } else { stored.epoch };
     let mut records = vec![broker_record(BrokerRecord { fenced: false, served_epoch, ..stored.clone() })];
     let eligible = |other| other == id || state.is_eligible(other);
-    records.extend(change_where(state, context, &eligible, |partition| {
-        (partition.leader.is_none() && partition.replicas.contains(&id)).then(|| (partition.isr.clone(), Vec::new()))
-    }));
+    for (topic, index, partition) in state.partitions_on(id).filter(|(_, _, partition)| partition.leader.is_none()) {
+        let rules = rules(state, context, topic, partition, &eligible);
+        records.extend(changed(topic, index, partition, partition.change(&partition.isr, rules).ok()));
+    }
     (Outcome::Done, records)
 }
 
@@ -190,7 +191,7 @@ pub fn begin_shutdown(state: &State, context: &Context, id: NodeId, epoch: i64) 
     }
     let mut records = vec![broker_record(BrokerRecord { shutting_down: true, ..stored.clone() })];
     let eligible = |other| other != id && state.is_eligible(other);
-    for (topic, index, partition) in state.partitions().filter(|(_, _, partition)| partition.isr.contains(&id)) {
+    for (topic, index, partition) in state.partitions_on(id).filter(|(_, _, partition)| partition.isr.contains(&id)) {
         let rules = rules(state, context, topic, partition, &eligible);
         let rest = without(&partition.isr, id);
         if partition.leader == Some(id) && !rest.iter().any(|other| eligible(*other)) {
@@ -233,7 +234,7 @@ pub fn rules<'a>(
 fn take_out(state: &State, context: &Context, id: NodeId, losses: &Losses) -> Vec<Record> {
     let eligible = |other| other != id && state.is_eligible(other);
     let mut records = Vec::new();
-    for (topic, index, partition) in state.partitions().filter(|(_, _, p)| p.replicas.contains(&id)) {
+    for (topic, index, partition) in state.partitions_on(id) {
         let doubtful = match losses.of(topic, index) {
             Disks::Safe => false,
             Disks::Wiped => true,
@@ -249,23 +250,6 @@ fn take_out(state: &State, context: &Context, id: NodeId, losses: &Losses) -> Ve
         let doubtful = if doubtful && !mutant!("doubtful-excluded") { vec![id] } else { Vec::new() };
         let rules = rules(state, context, topic, partition, &eligible);
         records.extend(changed(topic, index, partition, partition.change_losing(&isr, &doubtful, rules).ok()));
-    }
-    records
-}
-
-/// Runs `change` where `wanted` gives an ISR and the doubtful replicas.
-fn change_where(
-    state: &State,
-    context: &Context,
-    is_eligible: &dyn Fn(NodeId) -> bool,
-    wanted: impl Fn(&Partition) -> Option<(Vec<NodeId>, Vec<NodeId>)>,
-) -> Vec<Record> {
-    let mut records = Vec::new();
-    for (topic, index, partition) in state.partitions() {
-        if let Some((isr, doubtful)) = wanted(partition) {
-            let rules = rules(state, context, topic, partition, is_eligible);
-            records.extend(changed(topic, index, partition, partition.change_losing(&isr, &doubtful, rules).ok()));
-        }
     }
     records
 }

@@ -11,11 +11,12 @@ use thalweg_proto::v1::{
 
 use super::context::Context;
 use super::groups::group_record;
+use super::persistent::{Map, upsert};
 use super::state::State;
 use super::{Outcome, error};
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct ConsumerGroups(BTreeMap<String, StoredGroup>);
+pub(crate) struct ConsumerGroups(Map<String, StoredGroup>);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct StoredGroup {
@@ -44,26 +45,24 @@ impl ConsumerGroups {
 
     pub(super) fn replay_group(&mut self, record: &ConsumerGroupRecord) {
         if record.removed {
-            self.0.remove(&record.group_id);
+            self.0.remove_mut(&record.group_id);
         } else {
-            self.0.entry(record.group_id.clone()).or_default().header = record.clone();
+            upsert(&mut self.0, &record.group_id, |group| group.header = record.clone());
         }
     }
 
     pub(super) fn replay_member(&mut self, record: &ConsumerMemberRecord) {
-        let members = &mut self.0.entry(record.group_id.clone()).or_default().members;
-        match &record.member {
-            Some(member) => members.insert(record.member_id.clone(), member.clone()),
-            None => members.remove(&record.member_id),
-        };
+        upsert(&mut self.0, &record.group_id, |group| match &record.member {
+            Some(member) => group.members.insert(record.member_id.clone(), member.clone()),
+            None => group.members.remove(&record.member_id),
+        });
     }
 
     pub(super) fn replay_subscription(&mut self, record: &ConsumerSubscriptionRecord) {
-        let subscriptions = &mut self.0.entry(record.group_id.clone()).or_default().subscriptions;
-        match &record.subscription {
-            Some(subscription) => subscriptions.insert(record.id, subscription.clone()),
-            None => subscriptions.remove(&record.id),
-        };
+        upsert(&mut self.0, &record.group_id, |group| match &record.subscription {
+            Some(subscription) => group.subscriptions.insert(record.id, subscription.clone()),
+            None => group.subscriptions.remove(&record.id),
+        });
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = Kind> {
@@ -187,8 +186,12 @@ pub(crate) fn check_not_share(state: &State, id: &str) -> Result<(), KafkaError>
     Ok(())
 }
 
+/// Long ids are cut, because a response may repeat the message for each element of its request.
 pub(crate) fn unknown_member(group_id: &str, member_id: &str) -> KafkaError {
-    error(ErrorCode::UnknownMemberId, format!("group '{group_id}' has no member '{member_id}'; join it again"))
+    error(
+        ErrorCode::UnknownMemberId,
+        format!("group '{group_id:.255}' has no member '{member_id:.255}'; join it again"),
+    )
 }
 
 fn stale_epoch(member: &ConsumerMember, epoch: i32) -> KafkaError {

@@ -52,14 +52,14 @@ pub fn consequences(state: &State, context: &Context, configs: &[Record]) -> Vec
         of_topic(state, topic.id) == Durability::Replicated
             && parsed(changed.value(Resource::Topic, name, OF_TOPIC), common) == Durability::Flushed
     };
-    let topics = state.topics().filter(|(name, topic)| becomes_flushed(name, topic));
+    let topics = state.topics_affected_by(configs).into_iter().filter(|(name, topic)| becomes_flushed(name, topic));
     let noted = topics.map(|(name, topic)| Topic { flushed_index: context.index, ..topic.clone() }.to_record(name));
     noted.map(|record| Record { kind: Some(Kind::Topic(record)) }).collect()
 }
 
 /// Whether it matters that a broker has synced everything up to `index`. Else a heartbeat that says so costs no entry.
 pub fn is_awaited(state: &State, broker: &BrokerRecord, index: u64) -> bool {
-    state.topics().any(|(_, topic)| broker.synced_index < topic.flushed_index && topic.flushed_index <= index)
+    state.next_flushed_index(broker.synced_index).is_some_and(|flushed_index| flushed_index <= index)
 }
 
 /// Takes a broker's word for what it has synced; without effect on other lives.

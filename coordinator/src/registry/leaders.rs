@@ -21,7 +21,7 @@ pub fn elect(state: &State, context: &Context, request: &ElectLeadersRequest) ->
     let mut results = Vec::new();
     let mut records = Vec::new();
     if request.all {
-        for (topic, index, partition) in state.partitions() {
+        for (topic, index, partition) in state.unpreferred_partitions() {
             let told = match decide(state, context, election, topic, partition) {
                 Ok(next) => {
                     records.extend(election_records(state, topic, index, &next));
@@ -66,7 +66,7 @@ pub fn elect(state: &State, context: &Context, request: &ElectLeadersRequest) ->
 
 /// Whether an election of preferred leaders would change anything.
 pub fn would_prefer(state: &State, context: &Context) -> bool {
-    let mut partitions = state.partitions();
+    let mut partitions = state.unpreferred_partitions();
     partitions.any(|(topic, _, partition)| decide(state, context, Election::Preferred, topic, partition).is_ok())
 }
 

@@ -32,7 +32,7 @@ pub fn mark(state: &State, command: &MarkBroker) -> (Outcome, Vec<Record>) {
 pub fn unregister(state: &State, command: &UnregisterBroker) -> (Outcome, Vec<Record>) {
     let id = NodeId(command.broker_id);
     let Some(stored) = state.broker(id) else { return (unknown(id), Vec::new()) };
-    let held = state.partitions().filter(|(_, _, partition)| partition.replicas.contains(&id)).count();
+    let held = state.replica_count(id);
     if held > 0 {
         return refused(format!("broker {id} holds {held} replicas; `thalweg broker drain {id}` moves them away"));
     }

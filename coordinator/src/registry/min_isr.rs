@@ -53,7 +53,7 @@ pub fn consequences(state: &State, context: &Context, configs: &[Record]) -> Vec
     let default = parsed(changed.value(Resource::Broker, "", MIN_ISR), context.default_min_isr);
     let is_eligible = |id| state.is_eligible(id);
     let mut records = Vec::new();
-    for (name, topic) in state.topics() {
+    for (name, topic) in state.topics_affected_by(configs) {
         let wanted = parsed(changed.value(Resource::Topic, name, MIN_ISR), default);
         if wanted == of_topic(state, context, topic.id) {
             continue;

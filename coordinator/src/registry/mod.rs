@@ -22,8 +22,10 @@ pub mod marks;
 pub mod min_isr;
 pub mod offline;
 pub mod offsets;
+mod persistent;
 pub mod placement;
 pub mod plans;
+pub(crate) mod positions;
 pub mod producer_ids;
 mod quotas;
 pub mod reassignment;
@@ -53,7 +55,7 @@ use context::Context;
 use hash::StateHash;
 use state::{ReplayError, State};
 
-/// The state, and the hash by which nodes compare theirs.
+/// The state, and the hash by which nodes compare theirs. A clone is cheap, and shares memory with the original.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Machine {
     state: State,

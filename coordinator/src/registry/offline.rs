@@ -1,5 +1,7 @@
 //! Replicas whose log directory failed under a broker that lives on (REPLICATION B3, G2).
 
+use std::collections::BTreeSet;
+
 use thalweg_model::NodeId;
 use thalweg_proto::v1::{Record, TakeOffline};
 
@@ -17,13 +19,11 @@ pub fn take(state: &State, context: &Context, command: &TakeOffline) -> (Outcome
         return (Outcome::Refused(refused), Vec::new());
     }
     let mut records = Vec::new();
-    for (topic, index, partition) in state.partitions().filter(|(_, _, partition)| partition.replicas.contains(&id)) {
-        let is_named = || {
-            let mut topics = command.topics.iter();
-            topics.any(|named| topic_id(&named.topic_id) == Ok(topic) && named.partitions.contains(&index))
-        };
+    let topics = command.topics.iter().filter_map(|named| Some((topic_id(&named.topic_id).ok()?, &named.partitions)));
+    let named: BTreeSet<_> = topics.flat_map(|(topic, all)| all.iter().map(move |index| (topic, *index))).collect();
+    for (topic, index, partition) in state.partitions_on(id) {
         let is_known = !partition.isr.contains(&id) && !partition.elr.contains(&id) && partition.lost.contains(&id);
-        if is_known || !(command.all || is_named()) {
+        if is_known || !(command.all || named.contains(&(topic, index))) {
             continue;
         }
         let is_eligible = |other| other != id && state.is_eligible(other);

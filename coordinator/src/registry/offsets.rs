@@ -111,6 +111,10 @@ pub fn expire(state: &State, context: &Context, command: &ExpireOffsets) -> (Out
             false => committed.committed_at_ms.max(group.changed_at_ms),
         };
         let is_old = |from: i64| context.time.0.saturating_sub(from) >= command.retention_ms;
+        // Retention starts no earlier than the departure of the last member.
+        if !group.protocol_type.is_empty() && !is_old(group.changed_at_ms) {
+            continue;
+        }
         let mut kept = 0;
         for (topic, partitions) in state.offsets_of(group_id).into_iter().flatten() {
             for (partition, committed) in partitions {
@@ -193,7 +197,7 @@ pub fn check_member(stored: Option<&GroupRecord>, commit: &GroupCommit) -> Resul
         return Ok(());
     }
     if commit.member_id.is_empty() || find_member(group, &commit.member_id).is_none() {
-        let message = format!("group '{id}' has members, and '{}' is none of them", commit.member_id);
+        let message = format!("group '{id:.255}' has members, and '{:.255}' is none of them", commit.member_id);
         return Err(error(ErrorCode::UnknownMemberId, message));
     }
     if commit.generation_id != group.generation_id && !mutant!("commit-generation") {

@@ -94,8 +94,7 @@ fn loss_record(topic: TopicId, index: i32, partition: &Partition) -> Record {
 
 /// Whether the cluster can do without this broker's disks: each of its partitions has another replica that may lead.
 pub(super) fn are_all_replaceable(state: &State, id: NodeId) -> bool {
-    let mut hosted =
-        state.partitions().map(|(_, _, partition)| partition).filter(|p| p.replicas.contains(&id)).peekable();
+    let mut hosted = state.partitions_on(id).map(|(_, _, partition)| partition).peekable();
     hosted.peek().is_some()
         && hosted.all(|partition| partition.isr.iter().chain(&partition.elr).any(|other| *other != id))
 }

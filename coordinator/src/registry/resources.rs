@@ -37,7 +37,7 @@ pub(crate) fn report(state: &State, context: &Context, command: &ReportResources
     let stalled: BTreeSet<(TopicId, i32)> =
         named.flat_map(|(topic, named)| named.partitions.iter().map(move |index| (topic, *index))).collect();
     let has_room = |other| other != id && state.is_eligible(other) && !has_shortage(state, other);
-    for (topic, index, partition) in state.partitions().filter(|(_, _, partition)| partition.isr.contains(&id)) {
+    for (topic, index, partition) in state.partitions_on(id).filter(|(_, _, partition)| partition.isr.contains(&id)) {
         let rules = rules(state, context, topic, partition, &has_room);
         let next = relieved(partition, id, stalled.contains(&(topic, index)), rules);
         records.extend(changed(topic, index, partition, next));
@@ -84,7 +84,7 @@ pub(super) struct ReplicaCounts(BTreeMap<NodeId, u64>);
 
 impl ReplicaCounts {
     pub fn of(state: &State) -> ReplicaCounts {
-        ReplicaCounts(count(state.partitions().flat_map(|(_, _, partition)| &partition.replicas)))
+        ReplicaCounts(state.brokers().map(|(id, _)| (id, state.replica_count(id) as u64)).collect())
     }
 
     /// Counts the replicas of new partitions.

@@ -1,48 +1,60 @@
 //! Everything that survives: the sum of all records.
 
+mod offsets;
+mod partitions;
+mod records;
+#[cfg(test)]
+mod tests;
+mod topics;
+
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_model::{NodeId, TopicId};
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    AcceptedLossRecord, BrokerRecord, ClusterRecord, ConfigRecord, CoordinatorRecord, FeatureRecord, GroupRecord,
-    NodeIdsRecord, OffsetRecord, PartitionRecord, PlanRecord, ProducerIdsRecord, Record, RecoveryRecord,
-    RevocationRecord, TokenRecord, TopicRecord,
+    BrokerRecord, ConfigRecord, CoordinatorRecord, GroupRecord, NodeIdsRecord, PartitionRecord, PlanRecord, Record,
+    RecoveryRecord, TokenRecord, TopicRecord,
 };
 
+use self::offsets::OffsetTable;
+use self::partitions::PartitionTable;
+pub use self::records::is_fed;
+use self::topics::TopicTable;
 use super::consumers::ConsumerGroups;
 use super::deleted_topics::DeletedTopics;
 use super::election::Partition;
+use super::persistent::{Map, shrink, upsert};
 use super::security::Security;
 use super::shares::table::ShareTable;
 use super::transactions::Transactions;
 
 /// The registries. Only [`State::replay`] changes them, so records are all that a copy needs.
+///
+/// The cost of a clone does not depend on the size of the cluster. Long queries read a clone, so that no change waits for them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
     cluster_id: Option<String>,
     features: BTreeMap<String, u32>,
-    brokers: BTreeMap<NodeId, BrokerRecord>,
-    topics: BTreeMap<String, Topic>,
-    topic_names: BTreeMap<TopicId, String>,
-    partitions: BTreeMap<(TopicId, i32), Partition>,
-    accepted_losses: BTreeMap<(TopicId, i32), AcceptedLossRecord>,
-    configs: BTreeMap<(i32, String), BTreeMap<String, String>>,
-    groups: BTreeMap<String, GroupRecord>,
+    brokers: Map<NodeId, BrokerRecord>,
+    topics: TopicTable,
+    partitions: PartitionTable,
+    configs: Map<(i32, String), BTreeMap<String, String>>,
+    groups: Map<String, GroupRecord>,
     pub(crate) consumers: ConsumerGroups,
-    offsets: BTreeMap<String, GroupOffsets>,
+    offsets: OffsetTable,
     next_producer_id: i64,
-    coordinators: BTreeMap<u64, CoordinatorRecord>,
-    plan: Option<PlanRecord>,
-    tokens: BTreeMap<String, TokenRecord>,
-    revocations: BTreeMap<String, i64>,
+    coordinators: Map<u64, CoordinatorRecord>,
+    plan: Option<Arc<PlanRecord>>,
+    tokens: Map<String, TokenRecord>,
+    revocations: Arc<BTreeMap<String, i64>>,
     node_ids: NodeIdsRecord,
     recovery: Option<RecoveryRecord>,
     pub(crate) shares: ShareTable,
     transactions: Transactions,
-    pub(super) security: Security,
+    pub(super) security: Arc<Security>,
     pub(super) deleted_topics: DeletedTopics,
 }
 
@@ -114,32 +126,7 @@ impl State {
 
     /// The moves under way that belong together.
     pub fn plan(&self) -> Option<&PlanRecord> {
-        self.plan.as_ref()
-    }
-
-    pub fn topic(&self, name: &str) -> Option<&Topic> {
-        self.topics.get(name)
-    }
-
-    pub fn topic_name(&self, id: TopicId) -> Option<&str> {
-        self.topic_names.get(&id).map(String::as_str)
-    }
-
-    pub fn topics(&self) -> impl Iterator<Item = (&str, &Topic)> {
-        self.topics.iter().map(|(name, topic)| (name.as_str(), topic))
-    }
-
-    /// A topic's partitions in order.
-    pub fn partitions_of(&self, topic: TopicId) -> impl Iterator<Item = (i32, &Partition)> {
-        self.partitions.range((topic, 0)..=(topic, i32::MAX)).map(|((_, index), partition)| (*index, partition))
-    }
-
-    pub fn partitions(&self) -> impl Iterator<Item = (TopicId, i32, &Partition)> {
-        self.partitions.iter().map(|((topic, index), partition)| (*topic, *index, partition))
-    }
-
-    pub fn partition(&self, topic: TopicId, index: i32) -> Option<&Partition> {
-        self.partitions.get(&(topic, index))
+        self.plan.as_deref()
     }
 
     /// What is set on a resource; `None` if nothing is.
@@ -155,20 +142,12 @@ impl State {
         self.groups.iter().map(|(id, group)| (id.as_str(), group))
     }
 
+    pub(crate) fn group_count(&self) -> usize {
+        self.groups.size()
+    }
+
     pub(crate) fn has_share_group(&self, id: &str) -> bool {
         self.shares.group(id).is_some()
-    }
-
-    pub fn offsets_of(&self, group: &str) -> Option<&GroupOffsets> {
-        self.offsets.get(group)
-    }
-
-    pub fn offset(&self, group: &str, topic: &str, partition: i32) -> Option<&CommittedOffset> {
-        self.offsets.get(group)?.get(topic)?.get(&partition)
-    }
-
-    pub fn offsets(&self) -> impl Iterator<Item = (&str, &GroupOffsets)> {
-        self.offsets.iter().map(|(group, offsets)| (group.as_str(), offsets))
     }
 
     pub fn transactions(&self) -> &Transactions {
@@ -235,53 +214,46 @@ impl State {
                 self.features.insert(feature.name.clone(), feature.level);
             }
             Kind::Broker(broker) => {
-                self.brokers.insert(NodeId(broker.id), broker.clone());
+                self.brokers.insert_mut(NodeId(broker.id), broker.clone());
             }
             Kind::BrokerRemoved(removed) => {
-                self.brokers.remove(&NodeId(removed.id));
+                self.brokers.remove_mut(&NodeId(removed.id));
             }
             Kind::Topic(topic) => self.replay_topic(topic)?,
             Kind::TopicRemoved(removed) => {
                 let id = topic_id(&removed.topic_id)?;
-                self.topics.remove(&removed.name);
-                self.topic_names.remove(&id);
-                let gone: Vec<i32> = self.partitions_of(id).map(|(index, _)| index).collect();
-                for index in gone {
-                    self.partitions.remove(&(id, index));
-                    self.accepted_losses.remove(&(id, index));
-                }
+                self.topics.remove(&removed.name, id);
+                self.partitions.remove_topic(id);
             }
             Kind::Partition(partition) => {
                 let id = topic_id(&partition.topic_id)?;
-                self.partitions.insert((id, partition.partition), Partition::from_record(partition));
+                self.partitions.insert(id, partition.partition, Partition::from_record(partition));
             }
-            Kind::AcceptedLoss(loss) => {
-                self.accepted_losses.insert((topic_id(&loss.topic_id)?, loss.partition), loss.clone());
-            }
+            Kind::AcceptedLoss(loss) => self.partitions.accept_loss(topic_id(&loss.topic_id)?, loss),
             Kind::Config(config) => self.replay_config(config)?,
             Kind::ProducerIds(ids) => self.next_producer_id = ids.next_producer_id,
             Kind::Group(group) => {
-                self.groups.insert(group.group_id.clone(), group.clone());
+                self.groups.insert_mut(group.group_id.clone(), group.clone());
             }
             Kind::GroupRemoved(removed) => {
-                self.groups.remove(&removed.group_id);
+                self.groups.remove_mut(&removed.group_id);
             }
             Kind::ConsumerGroup(record) => self.consumers.replay_group(record),
             Kind::ConsumerMember(record) => self.consumers.replay_member(record),
             Kind::ConsumerSubscription(record) => self.consumers.replay_subscription(record),
-            Kind::Offset(offset) => self.replay_offset(offset),
+            Kind::Offset(offset) => self.offsets.insert(offset),
             Kind::Coordinator(node) => {
-                self.coordinators.insert(node.id, node.clone());
+                self.coordinators.insert_mut(node.id, node.clone());
             }
-            Kind::Plan(plan) => self.plan = Some(plan.clone()),
+            Kind::Plan(plan) => self.plan = Some(Arc::new(plan.clone())),
             Kind::PlanRemoved(removed) => {
                 self.plan.take_if(|plan| plan.id == removed.id);
             }
             Kind::Token(token) => {
-                self.tokens.insert(token.id.clone(), token.clone());
+                self.tokens.insert_mut(token.id.clone(), token.clone());
             }
             Kind::TokenRemoved(removed) => {
-                self.tokens.remove(&removed.id);
+                self.tokens.remove_mut(&removed.id);
             }
             Kind::Recovery(recovery) => self.recovery = Some(recovery.clone()),
             Kind::ShareGroup(record) => self.shares.replay_group(record),
@@ -291,17 +263,17 @@ impl State {
             Kind::TransactionalIdRemoved(removed) => self.transactions.remove_id(&removed.transactional_id),
             Kind::TransactionPartition(record) => self.transactions.replay_partition(record)?,
             Kind::StagedOffset(record) => self.transactions.replay_staged(record)?,
-            Kind::Acl(record) => self.security.replay_acl(record)?,
-            Kind::ScramCredential(record) => self.security.replay_credential(record),
-            Kind::Quota(record) => self.security.quotas.replay(record)?,
-            Kind::DecoyKey(record) => self.security.decoy_key = Some(record.clone()),
+            Kind::Acl(record) => Arc::make_mut(&mut self.security).replay_acl(record)?,
+            Kind::ScramCredential(record) => Arc::make_mut(&mut self.security).replay_credential(record),
+            Kind::Quota(record) => Arc::make_mut(&mut self.security).quotas.replay(record)?,
+            Kind::DecoyKey(record) => Arc::make_mut(&mut self.security).decoy_key = Some(record.clone()),
             Kind::Revocation(record) => {
-                self.revocations.insert(record.role.clone(), record.enrolled_until_ms);
+                Arc::make_mut(&mut self.revocations).insert(record.role.clone(), record.enrolled_until_ms);
             }
             Kind::DeletedTopic(record) => self.deleted_topics.replay(record)?,
             Kind::NodeIds(ids) => self.node_ids = *ids,
             Kind::OffsetRemoved(removed) => {
-                remove_offset(&mut self.offsets, &removed.group_id, &removed.topic, removed.partition);
+                self.offsets.remove(&removed.group_id, &removed.topic, removed.partition);
             }
         }
         Ok(())
@@ -309,7 +281,6 @@ impl State {
 
     fn replay_topic(&mut self, topic: &TopicRecord) -> Result<(), ReplayError> {
         let id = topic_id(&topic.topic_id)?;
-        self.topic_names.insert(id, topic.name.clone());
         let stored = Topic {
             id,
             internal: topic.internal,
@@ -317,7 +288,8 @@ impl State {
             grows: topic.grows,
             flushed_index: topic.flushed_index,
         };
-        self.topics.insert(topic.name.clone(), stored);
+        self.topics.insert(&topic.name, stored);
+        self.partitions.set_growing(id, topic.grows);
         Ok(())
     }
 
@@ -326,132 +298,14 @@ impl State {
         let key = (config.resource, config.name.clone());
         match &config.value {
             Some(value) => {
-                self.configs.entry(key).or_default().insert(config.key.clone(), value.clone());
+                drop(upsert(&mut self.configs, &key, |values| values.insert(config.key.clone(), value.clone())))
             }
-            None => {
-                if let Some(values) = self.configs.get_mut(&key) {
-                    values.remove(&config.key);
-                    if values.is_empty() {
-                        self.configs.remove(&key);
-                    }
-                }
-            }
+            None => shrink(&mut self.configs, &key, |values| {
+                values.remove(&config.key);
+                values.is_empty()
+            }),
         }
         Ok(())
-    }
-
-    fn replay_offset(&mut self, offset: &OffsetRecord) {
-        let committed = CommittedOffset {
-            topic_id: offset.topic_id.clone(),
-            offset: offset.offset,
-            leader_epoch: offset.leader_epoch,
-            metadata: offset.metadata.clone(),
-            committed_at_ms: offset.committed_at_ms,
-        };
-        // Most commits hit an entry that exists; then no key is copied.
-        let known = self.offsets.get_mut(&offset.group_id).and_then(|topics| topics.get_mut(&offset.topic));
-        match known {
-            Some(partitions) => partitions.insert(offset.partition, committed),
-            None => {
-                let topics = self.offsets.entry(offset.group_id.clone()).or_default();
-                topics.entry(offset.topic.clone()).or_default().insert(offset.partition, committed)
-            }
-        };
-    }
-
-    /// Every record that the state consists of, in a fixed order. Replaying them into an empty state gives an equal one.
-    pub fn records(&self) -> impl Iterator<Item = Record> {
-        // Without `..`, so that a new table cannot be missing from snapshots and backups.
-        let State {
-            cluster_id,
-            features,
-            brokers,
-            topics,
-            partitions,
-            accepted_losses,
-            groups,
-            consumers,
-            next_producer_id,
-            coordinators,
-            plan,
-            tokens,
-            revocations,
-            node_ids,
-            recovery,
-            shares,
-            transactions,
-            security,
-            deleted_topics,
-            topic_names: _,
-            configs: _,
-            offsets: _,
-        } = self;
-        let cluster = cluster_id.iter().map(|id| Kind::Cluster(ClusterRecord { cluster_id: id.clone() }));
-        let features =
-            features.iter().map(|(name, level)| Kind::Feature(FeatureRecord { name: name.clone(), level: *level }));
-        let brokers = brokers.values().map(|broker| Kind::Broker(broker.clone()));
-        let topics = topics.iter().map(|(name, topic)| Kind::Topic(topic.to_record(name)));
-        let partitions =
-            partitions.iter().map(|((id, index), partition)| Kind::Partition(partition.to_record(&id.0, *index)));
-        let ids = (*next_producer_id > 0)
-            .then_some(Kind::ProducerIds(ProducerIdsRecord { next_producer_id: *next_producer_id }));
-        let groups = groups.values().map(|group| Kind::Group(group.clone()));
-        cluster
-            .chain(features)
-            .chain(brokers)
-            .chain(topics)
-            .chain(partitions)
-            .chain(accepted_losses.values().cloned().map(Kind::AcceptedLoss))
-            .chain(self.config_records())
-            .chain(ids)
-            .chain(groups)
-            .chain(consumers.records())
-            .chain(self.offset_records())
-            .chain(coordinators.values().map(|node| Kind::Coordinator(node.clone())))
-            .chain(plan.iter().cloned().map(Kind::Plan))
-            .chain(tokens.values().cloned().map(Kind::Token))
-            .chain((*node_ids != NodeIdsRecord::default()).then_some(Kind::NodeIds(*node_ids)))
-            .chain(recovery.iter().cloned().map(Kind::Recovery))
-            .chain(shares.records())
-            .chain(transactions.records())
-            .chain(security.records())
-            .chain(deleted_topics.records())
-            .chain(revocations.iter().map(|(role, until_ms)| {
-                Kind::Revocation(RevocationRecord { role: role.clone(), enrolled_until_ms: *until_ms })
-            }))
-            .map(|kind| Record { kind: Some(kind) })
-    }
-
-    pub(super) fn config_records(&self) -> impl Iterator<Item = Kind> {
-        self.configs.iter().flat_map(|((resource, name), values)| {
-            values.iter().map(move |(key, value)| {
-                Kind::Config(ConfigRecord {
-                    resource: *resource,
-                    name: name.clone(),
-                    key: key.clone(),
-                    value: Some(value.clone()),
-                })
-            })
-        })
-    }
-
-    fn offset_records(&self) -> impl Iterator<Item = Kind> {
-        self.offsets.iter().flat_map(|(group, topics)| {
-            topics.iter().flat_map(move |(topic, partitions)| {
-                partitions.iter().map(move |(partition, committed)| {
-                    Kind::Offset(OffsetRecord {
-                        group_id: group.clone(),
-                        topic: topic.clone(),
-                        topic_id: committed.topic_id.clone(),
-                        partition: *partition,
-                        offset: committed.offset,
-                        leader_epoch: committed.leader_epoch,
-                        metadata: committed.metadata.clone(),
-                        committed_at_ms: committed.committed_at_ms,
-                    })
-                })
-            })
-        })
     }
 }
 
@@ -465,54 +319,6 @@ impl Topic {
             grows: self.grows,
             flushed_index: self.flushed_index,
         }
-    }
-}
-
-/// Whether brokers keep records of this kind (the F marks of record.proto).
-pub fn is_fed(record: &Record) -> bool {
-    match &record.kind {
-        Some(
-            Kind::Cluster(_)
-            | Kind::Feature(_)
-            | Kind::Broker(_)
-            | Kind::BrokerRemoved(_)
-            | Kind::Topic(_)
-            | Kind::TopicRemoved(_)
-            | Kind::DeletedTopic(_)
-            | Kind::Partition(_)
-            | Kind::AcceptedLoss(_)
-            | Kind::Acl(_)
-            | Kind::Quota(_)
-            | Kind::ScramCredential(_)
-            | Kind::DecoyKey(_)
-            | Kind::Revocation(_)
-            | Kind::Config(_)
-            | Kind::Plan(_)
-            | Kind::PlanRemoved(_),
-        ) => true,
-        Some(
-            Kind::ProducerIds(_)
-            | Kind::Group(_)
-            | Kind::GroupRemoved(_)
-            | Kind::ConsumerGroup(_)
-            | Kind::ConsumerMember(_)
-            | Kind::ConsumerSubscription(_)
-            | Kind::Offset(_)
-            | Kind::OffsetRemoved(_)
-            | Kind::Coordinator(_)
-            | Kind::Token(_)
-            | Kind::TokenRemoved(_)
-            | Kind::TransactionalId(_)
-            | Kind::TransactionalIdRemoved(_)
-            | Kind::TransactionPartition(_)
-            | Kind::ShareGroup(_)
-            | Kind::ShareMember(_)
-            | Kind::SharePartition(_)
-            | Kind::StagedOffset(_)
-            | Kind::Recovery(_)
-            | Kind::NodeIds(_),
-        )
-        | None => false,
     }
 }
 
@@ -530,17 +336,4 @@ pub fn id_bytes(id: TopicId) -> Bytes {
 pub fn partition_record(topic: TopicId, index: i32, partition: &Partition) -> Record {
     let record: PartitionRecord = partition.to_record(&topic.0, index);
     Record { kind: Some(Kind::Partition(record)) }
-}
-
-fn remove_offset(offsets: &mut BTreeMap<String, GroupOffsets>, group: &str, topic: &str, partition: i32) {
-    let Some(topics) = offsets.get_mut(group) else { return };
-    if let Some(partitions) = topics.get_mut(topic) {
-        partitions.remove(&partition);
-        if partitions.is_empty() {
-            topics.remove(topic);
-        }
-    }
-    if topics.is_empty() {
-        offsets.remove(group);
-    }
 }

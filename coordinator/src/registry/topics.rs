@@ -31,7 +31,8 @@ pub fn create(
     }
     let mut seed = context.seed;
     let mut counts = ReplicaCounts::of(state);
-    let mut created: BTreeSet<&str> = BTreeSet::new();
+    // By name, with '_' for each '.'.
+    let mut created: BTreeMap<String, &str> = BTreeMap::new();
     let mut results = Vec::with_capacity(topics.len());
     let mut records = Vec::new();
     for topic in topics {
@@ -44,7 +45,7 @@ pub fn create(
         };
         match result {
             Ok(placed) => {
-                created.insert(&topic.name);
+                created.insert(topic.name.replace('.', "_"), &topic.name);
                 results.push(CreatedTopic {
                     name: topic.name.clone(),
                     error: Some(ok()),
@@ -168,7 +169,7 @@ impl Placed {
 
 fn plan(
     state: &State,
-    created: &BTreeSet<&str>,
+    created: &BTreeMap<String, &str>,
     topic: &NewTopic,
     partitions_max: i32,
     seed: &mut Seed,
@@ -288,8 +289,8 @@ fn find<'a>(state: &'a State, topic: &'a TopicRef) -> Result<(&'a str, TopicId),
 
 fn removal(state: &State, name: &str, id: TopicId) -> Vec<Record> {
     let mut records = Vec::new();
-    for (group, topics) in state.offsets() {
-        for partition in topics.get(name).into_iter().flat_map(BTreeMap::keys) {
+    for (group, offsets) in state.offsets_in(name) {
+        for partition in offsets.keys() {
             let removed = OffsetRemoved { group_id: group.to_owned(), topic: name.to_owned(), partition: *partition };
             records.push(Record { kind: Some(Kind::OffsetRemoved(removed)) });
         }
@@ -447,13 +448,8 @@ fn on_live(state: &State, replicas: &[NodeId], min_isr: i32) -> Partition {
 }
 
 /// The topic whose name equals this one once '.' and '_' are one; Kafka refuses such a pair, too.
-fn colliding<'a>(state: &'a State, created: &'a BTreeSet<&str>, name: &str) -> Option<&'a str> {
-    if !name.contains(['.', '_']) {
-        return None;
-    }
-    let wanted = name.replace('.', "_");
-    let names = state.topics().map(|(other, _)| other).chain(created.iter().copied());
-    names.filter(|other| other.len() == name.len()).find(|other| other.replace('.', "_") == wanted)
+fn colliding<'a>(state: &'a State, created: &'a BTreeMap<String, &str>, name: &str) -> Option<&'a str> {
+    state.colliding_topic(name).or_else(|| created.get(&name.replace('.', "_")).copied())
 }
 
 fn is_internal(name: &str) -> bool {

@@ -289,7 +289,7 @@ impl Session {
 
     fn is_needed(&self, machine: &Machine, id: NodeId) -> bool {
         let (state, context) = (machine.state(), self.context(machine));
-        state.partitions().any(|(topic, _, partition)| needs(state, &context, topic, partition, id))
+        state.partitions_on(id).any(|(topic, _, partition)| needs(state, &context, topic, partition, id))
     }
 
     pub(super) fn connection_lost(&mut self, life: Life) {

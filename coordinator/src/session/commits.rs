@@ -40,7 +40,9 @@ impl Session {
         let mut proposed = Vec::new();
         for (position, mut commit) in request.groups.into_iter().enumerate() {
             if let Err(refused) = self.check_commit(now, state, &commit) {
-                parts.push(vec![Some(refused); commit.offsets.len()]);
+                // Only the first carries the message, which may quote long ids.
+                let rest = std::iter::repeat(KafkaError { code: refused.code, message: String::new() });
+                parts.push(std::iter::once(refused).chain(rest).take(commit.offsets.len()).map(Some).collect());
                 continue;
             }
             let known = self.remove_oversized(&mut commit);
@@ -95,7 +97,9 @@ impl Session {
         out: &mut Vec<Effect>,
     ) {
         let DeleteOffsetsRequest { group_id, topics } = request;
-        if let Err(refused) = check_size(&group_id, topics.iter().map(|topic| topic.partitions.len()).sum()) {
+        let longest = topics.iter().map(|topic| &topic.topic).chain([&group_id]).max_by_key(|name| name.len());
+        let count = topics.iter().map(|topic| topic.partitions.len()).sum();
+        if let Err(refused) = check_size(longest.unwrap_or(&group_id), count) {
             let answer = DeleteOffsetsResponse { error: Some(refused), offsets: Vec::new() };
             return out.push(Effect::Reply(ticket, Reply::DeleteOffsets(answer)));
         }
@@ -266,14 +270,15 @@ impl Session {
     }
 }
 
-/// Every offset's record holds a copy of the group id, so a small request could exhaust the memory of all coordinators.
-fn check_size(group_id: &str, offset_count: usize) -> Result<(), KafkaError> {
-    if group_id.len().saturating_mul(offset_count) <= GROUP_ID_COPIES_BYTES_MAX {
+/// Every offset's record holds a copy of the group id and the topic name, so a small request could exhaust the memory of all
+/// coordinators.
+fn check_size(name: &str, offset_count: usize) -> Result<(), KafkaError> {
+    if name.len().saturating_mul(offset_count) <= GROUP_ID_COPIES_BYTES_MAX {
         return Ok(());
     }
     Err(error(
         ErrorCode::InvalidCommitOffsetSize,
-        "too many partitions for a group id of this length; split the request",
+        "too many partitions for a group id or topic name of this length; split the request",
     ))
 }
 

@@ -401,7 +401,7 @@ impl Group {
                 None => return Err(self.unknown(id)),
                 Some(current) if current != id => {
                     let message =
-                        format!("instance '{instance}' of group '{}' is now another member than '{id}'", self.id);
+                        format!("instance '{instance}' of group '{:.255}' is now another member than '{id}'", self.id);
                     return Err(error(ErrorCode::FencedInstanceId, message));
                 }
                 Some(_) => {}
@@ -421,7 +421,7 @@ impl Group {
     }
 
     fn unknown(&self, id: &str) -> KafkaError {
-        error(ErrorCode::UnknownMemberId, format!("group '{}' has no member '{id}'; join it again", self.id))
+        error(ErrorCode::UnknownMemberId, format!("group '{:.255}' has no member '{id:.255}'; join it again", self.id))
     }
 
     fn rebalancing(&self) -> KafkaError {

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::v1::{
-    DescribeRequest, DescribeResponse, DescribedGroup, DescribedMember, GroupCommit, GroupRecord, JoinRequest,
-    KafkaError, LeaveResponse, LeftMember, ListRequest, ListResponse, ListedGroup, MemberHeartbeat,
+    DescribedGroup, DescribedMember, GroupCommit, GroupRecord, JoinRequest, KafkaError, LeaveResponse, LeftMember,
+    MemberHeartbeat,
 };
 
 use super::group::{Cx, Group, GroupCall, GroupEffect, refused_join, refused_sync};
 use super::journal::{Journals, Note};
 use super::{Effect, Purpose, Reply, Session, Ticket};
-use crate::registry::consumers::{PROTOCOL_TYPE, check_not_share, unknown_member};
+use crate::registry::consumers::{check_not_share, unknown_member};
 use crate::registry::state::State;
 use crate::registry::{Machine, Outcome, error, offsets, ok};
 use crate::settings::CoordinatorSettings;
@@ -82,6 +82,10 @@ impl Groups {
 
     pub fn get(&self, id: &str) -> Option<&Group> {
         self.groups.get(id)
+    }
+
+    pub fn ids(&self) -> impl Iterator<Item = &str> {
+        self.groups.keys().map(String::as_str)
     }
 
     pub fn journals(&self) -> &Journals {
@@ -278,45 +282,15 @@ impl Session {
         }
     }
 
-    pub(super) fn describe(&self, state: &State, request: &DescribeRequest) -> DescribeResponse {
-        let groups = request.group_ids.iter();
-        let described = groups.map(|id| match (self.groups.get(id), state.group(id)) {
+    pub(crate) fn describe_group(&self, state: &State, id: &str) -> DescribedGroup {
+        match (self.groups.get(id), state.group(id)) {
             _ if self.is_consumer_group(state, id) || state.has_share_group(id) => {
                 described_dead(id, format!("group '{id}' is not a classic group"))
             }
             (Some(group), stored) if group.has_members() || stored.is_none() => described(id, group),
             (_, Some(stored)) => described_empty(id, stored),
             (_, None) => described_dead(id, format!("there is no group '{id}'")),
-        });
-        DescribeResponse { groups: described.collect() }
-    }
-
-    pub(super) fn list(&self, state: &State, request: &ListRequest) -> ListResponse {
-        let mut groups = Vec::new();
-        let stored = state.groups().map(|(id, stored)| (id, Some(stored)));
-        let only_here =
-            self.groups.groups.keys().map(|id| (id.as_str(), None)).filter(|(id, _)| state.group(id).is_none());
-        for (id, stored) in stored.chain(only_here) {
-            let here = self.groups.get(id);
-            let name = self.consumers.state_name(id).or(here.map(Group::state_name)).unwrap_or("Empty");
-            let group_type = if self.is_consumer_group(state, id) { PROTOCOL_TYPE } else { CLASSIC };
-            let protocol = stored.map(|stored| stored.protocol_type.as_str());
-            let protocol = here.and_then(Group::protocol_type).or(protocol).unwrap_or_default();
-            let matches = |wanted: &[String], own: &str| {
-                wanted.is_empty() || wanted.iter().any(|one| one.eq_ignore_ascii_case(own))
-            };
-            if matches(&request.states, name) && matches(&request.types, group_type) {
-                groups.push(ListedGroup {
-                    group_id: id.to_owned(),
-                    protocol_type: protocol.to_owned(),
-                    state: name.to_owned(),
-                    group_type: group_type.to_owned(),
-                });
-            }
         }
-        groups.extend(super::shares::list(state, request));
-        groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-        ListResponse { error: Some(ok()), groups }
     }
 }
 
@@ -366,5 +340,3 @@ fn described_empty(id: &str, stored: &GroupRecord) -> DescribedGroup {
         ..DescribedGroup::default()
     }
 }
-
-const CLASSIC: &str = "classic";

@@ -38,11 +38,8 @@ impl Session {
         }
         self.growth.next_look = Some(now.plus_ms(LOOK_INTERVAL_MS));
         let state = machine.state();
-        let is_known = state.feature_level(features::VERSION) >= features::LEVEL_OF_CLUSTER_KEYS;
-        if !is_known || state.plan().is_some() || !configs::grows_replicas(state) {
-            return;
-        }
-        let steps = steps(state, self.settings.default_replication_factor);
+        let Some(factor) = self.missing_factor(state) else { return };
+        let steps = steps(state, factor);
         if steps.is_empty() {
             return;
         }
@@ -53,10 +50,24 @@ impl Session {
         self.growth.begun.clone_from(&steps);
         self.propose(Purpose::Unwatched, Kind::StartPlan(StartPlan { steps }), out);
     }
+
+    /// Whether the next tick plans, which reads every partition.
+    pub(super) fn plans_growth(&self, now: MonoTime, state: &State) -> bool {
+        self.growth.next_look.is_some_and(|due| due <= now) && self.missing_factor(state).is_some()
+    }
+
+    /// The number of replicas that topics can grow to now, if a partition has fewer.
+    fn missing_factor(&self, state: &State) -> Option<usize> {
+        let is_known = state.feature_level(features::VERSION) >= features::LEVEL_OF_CLUSTER_KEYS;
+        let open = state.brokers().filter(|(id, _)| state.takes_replicas(*id)).count();
+        let factor = usize::try_from(self.settings.default_replication_factor).unwrap_or(1).min(open);
+        (is_known && state.plan().is_none() && configs::grows_replicas(state) && state.can_grow_to(factor))
+            .then_some(factor)
+    }
 }
 
-/// What the topics lack that are to grow to `factor` replicas, as far as there are brokers.
-fn steps(state: &State, factor: i32) -> Vec<PlanStep> {
+/// What the topics lack that are to grow to `wanted` replicas.
+fn steps(state: &State, wanted: usize) -> Vec<PlanStep> {
     let mut picture = Picture::default();
     for (id, broker) in state.brokers() {
         picture.brokers.push(BrokerPicture {
@@ -67,8 +78,6 @@ fn steps(state: &State, factor: i32) -> Vec<PlanStep> {
             is_leaving: false,
         });
     }
-    let open = picture.brokers.iter().filter(|broker| broker.is_open).count();
-    let wanted = usize::try_from(factor).unwrap_or(1).min(open);
     let mut places = Vec::new();
     for (name, topic) in state.topics() {
         for (index, partition) in state.partitions_of(topic.id) {
@@ -83,9 +92,6 @@ fn steps(state: &State, factor: i32) -> Vec<PlanStep> {
                 is_busy: partition.is_moving() || partition.replicas.is_empty(),
             });
         }
-    }
-    if picture.partitions.iter().all(|partition| partition.is_busy || partition.factor <= partition.replicas.len()) {
-        return Vec::new();
     }
     let step = |planned: planner::Move| {
         let (name, id, partition) = places[planned.partition];

@@ -11,6 +11,8 @@ mod groups;
 mod growth;
 mod journal;
 mod levels;
+mod listing;
+mod long_steps;
 mod markers;
 mod plans;
 mod progress;
@@ -354,7 +356,9 @@ impl Session {
             }
             Call::ConsumerHeartbeats(request) => self.consumer_heartbeats(now, machine, ticket, request, out),
             Call::DescribeConsumers(request) => {
-                out.push(Effect::Reply(ticket, self.describe_consumers(now, machine.state(), request)))
+                let ids = request.group_ids.iter();
+                let groups = ids.map(|id| self.describe_consumer_group(now, machine.state(), id)).collect();
+                out.push(Effect::Reply(ticket, Reply::DescribeConsumers(v1::DescribeConsumersResponse { groups })));
             }
             Call::RebalanceConsumers(request) => self.rebalance_consumers(now, machine, ticket, &request, out),
             Call::ReportLoad(report) => out.push(Effect::Reply(ticket, self.report_load(now, &report))),
@@ -362,11 +366,11 @@ impl Session {
             Call::Delete(request) => self.delete_groups(machine.state(), ticket, request, out),
             Call::DeleteOffsets(request) => self.delete_offsets(machine.state(), ticket, request, out),
             Call::Describe(request) => {
-                let answer = self.describe(machine.state(), &request);
-                out.push(Effect::Reply(ticket, Reply::Describe(answer)));
+                let groups = request.group_ids.iter().map(|id| self.describe_group(machine.state(), id)).collect();
+                out.push(Effect::Reply(ticket, Reply::Describe(v1::DescribeResponse { groups })));
             }
             Call::List(request) => {
-                let answer = self.list(machine.state(), &request);
+                let answer = self.live_groups().list(machine.state(), &request);
                 out.push(Effect::Reply(ticket, Reply::List(answer)));
             }
             Call::Explain(request) => {

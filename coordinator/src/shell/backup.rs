@@ -2,6 +2,7 @@
 
 use std::io::{self, Read};
 
+use bytes::{BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
 use prost::Message;
 use thalweg_model::Timestamp;
@@ -125,19 +126,27 @@ impl Registries {
         registries::describe(&self.state)
     }
 
-    pub(super) fn to_backup(&self) -> io::Result<Vec<u8>> {
+    /// A backup file in parts of `part_bytes`; the last may be shorter.
+    pub(super) fn to_backup(&self, part_bytes: usize) -> impl Iterator<Item = io::Result<Bytes>> {
         let header = BackupHeader {
             index: self.source.index,
             term: self.source.term,
             created_at_ms: self.source.time.map_or(0, |time| time.0),
             record_count: self.state.records().count() as u64,
         };
-        let mut file = MAGIC.to_vec();
-        write_frame(&mut file, &header.encode_to_vec())?;
-        for record in self.state.records() {
-            write_frame(&mut file, &record.encode_to_vec())?;
-        }
-        Ok(file)
+        let records = self.state.records().map(|record| record.encode_to_vec());
+        let mut frames = std::iter::once(header.encode_to_vec()).chain(records);
+        let mut unsent = BytesMut::from(MAGIC);
+        std::iter::from_fn(move || {
+            while unsent.len() < part_bytes
+                && let Some(frame) = frames.next()
+            {
+                if let Err(cause) = write_frame(&mut (&mut unsent).writer(), &frame) {
+                    return Some(Err(cause));
+                }
+            }
+            (!unsent.is_empty()).then(|| Ok(unsent.split_to(part_bytes.min(unsent.len())).freeze()))
+        })
     }
 
     fn checked(state: State, source: Source) -> io::Result<Registries> {
@@ -169,7 +178,7 @@ mod tests {
     #[test]
     fn a_backup_reads_back_and_any_cut_or_flipped_bit_is_refused() {
         let registries = Registries::from_broker("cluster".into(), 1).unwrap();
-        let whole = registries.to_backup().unwrap();
+        let whole = registries.to_backup(7).flat_map(Result::unwrap).collect::<Vec<u8>>();
         assert_eq!(Registries::from_backup(&whole[..]).unwrap().state, registries.state);
         for bit in 0..whole.len() * 8 {
             let mut damaged = whole.clone();

@@ -27,7 +27,7 @@ use super::raft::state_machine::Shared;
 use super::raft::types::{Answers, CoordinatorNode};
 use crate::error::ProposeError;
 use crate::metrics::CoordinatorMetrics;
-use crate::registry::{configs, features};
+use crate::registry::{Machine, configs, features};
 use crate::session::{Call, Effect, Event, Life, ProposalId, Reply, Session, Ticket, command};
 use crate::settings::CoordinatorSettings;
 
@@ -40,6 +40,9 @@ struct Asked {
 
 type Answer = Result<Reply, ProposeError>;
 
+/// A read of the session and the registries between two steps.
+type Read = Box<dyn FnOnce(&Session, &Machine) + Send>;
+
 /// The way to the present leader's sessions, if this node leads.
 #[derive(Clone)]
 pub struct Sessions {
@@ -51,6 +54,7 @@ pub struct Sessions {
 struct Entrance {
     calls: mpsc::Sender<Asked>,
     notices: mpsc::UnboundedSender<Event>,
+    reads: mpsc::Sender<Read>,
 }
 
 impl Sessions {
@@ -75,6 +79,20 @@ impl Sessions {
             Err(_) if can_be_repeated => Err(ProposeError::NotLeader { leader: None }),
             Err(_) => Err(ProposeError::Unknown),
         }
+    }
+
+    /// Reads the session between two of its steps. Calls wait meanwhile, so a long query is split into several reads. The
+    /// caller confirms the leadership first.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Session, &Machine) -> T + Send + 'static,
+    ) -> Result<T, ProposeError> {
+        let not_leader = || ProposeError::NotLeader { leader: None };
+        let entrance = self.entrance.borrow().clone().ok_or_else(not_leader)?;
+        let (reply, answer) = oneshot::channel();
+        let read: Read = Box::new(move |session, machine| drop(reply.send(read(session, machine))));
+        entrance.reads.send(read).await.map_err(|_| not_leader())?;
+        answer.await.map_err(|_| not_leader())
     }
 
     /// Tells the sessions of something that nobody waits for an answer to. Nothing happens if this node does not lead.
@@ -173,6 +191,7 @@ impl LeaderRunner {
             let Some(term) = led else { return };
             let (calls, mut asked) = mpsc::channel(CALLS_MAX);
             let (notices, mut noticed) = mpsc::unbounded_channel();
+            let (reads, pending_reads) = mpsc::channel(READS_AT_ONCE);
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
@@ -181,7 +200,7 @@ impl LeaderRunner {
             }
             info!(term, "leading the coordinators");
             self.metrics.is_leader.store(1, Ordering::Relaxed);
-            opener.send_replace(Some(Entrance { calls, notices }));
+            opener.send_replace(Some(Entrance { calls, notices, reads }));
             let delay_ms = self.settings.coordinator_replacement_delay_ms;
             let staffing = Staffing::new(self.node_id, self.members.clone(), delay_ms);
             let raft_goes_on = tokio::select! {
@@ -191,7 +210,7 @@ impl LeaderRunner {
                     warn!(term, "leading the coordinators no more");
                     raft_goes_on
                 }
-                () = self.lead(term, &mut asked, &mut noticed) => true,
+                () = self.lead(term, &mut asked, &mut noticed, pending_reads) => true,
                 () = staffing.run() => true,
                 () = retirement::run(&self.members) => true,
             };
@@ -265,7 +284,13 @@ impl LeaderRunner {
         levels.min().unwrap_or(self.members.levels.max)
     }
 
-    async fn lead(&self, term: u64, asked: &mut mpsc::Receiver<Asked>, noticed: &mut mpsc::UnboundedReceiver<Event>) {
+    async fn lead(
+        &self,
+        term: u64,
+        asked: &mut mpsc::Receiver<Asked>,
+        noticed: &mut mpsc::UnboundedReceiver<Event>,
+        mut pending_reads: mpsc::Receiver<Read>,
+    ) {
         let mut session =
             blocking(|| Session::restore(self.settings.clone(), &self.shared.machine(), self.clock.mono()));
         let mut replies: BTreeMap<Ticket, oneshot::Sender<Answer>> = BTreeMap::new();
@@ -273,6 +298,7 @@ impl LeaderRunner {
         let mut probes: FuturesUnordered<BoxFuture<'_, Option<Life>>> = FuturesUnordered::new();
         let mut calls = Vec::new();
         let mut events = Vec::new();
+        let mut reads = Vec::new();
         loop {
             let timer = self.until(&session);
             tokio::select! {
@@ -333,11 +359,13 @@ impl LeaderRunner {
                     }
                 }
                 () = tokio::time::sleep(timer) => events.push(Event::Tick),
+                Some(read) = pending_reads.recv() => reads.push(read),
             }
             let (mut proposals, mut commands) = (Vec::new(), Vec::new());
             let is_busy = replies.len().max(events.len()) > QUICK_STEP_MAX;
             let mut paced = Vec::new();
-            for effect in blocking_if(is_busy, || self.step(&mut session, &mut events)) {
+            let is_long = is_busy || session.may_take_long(self.clock.mono(), self.shared.machine().state(), &events);
+            for effect in blocking_if(is_long, || self.step(&mut session, &mut events)) {
                 match effect {
                     Effect::Reply(ticket, reply @ (Reply::Join(_) | Reply::Sync(_) | Reply::Leave(_))) if is_busy => {
                         paced.extend(replies.remove(&ticket).map(|waiting| (waiting, reply)));
@@ -362,6 +390,12 @@ impl LeaderRunner {
             if !commands.is_empty() {
                 let batcher = &self.batcher;
                 proposed.push(Box::pin(async move { (proposals, batcher.propose_all(commands).await) }));
+            }
+            // A few reads follow every step, so that neither calls nor reads can starve the others.
+            reads.extend(std::iter::from_fn(|| pending_reads.try_recv().ok()).take(READS_AT_ONCE));
+            if !reads.is_empty() {
+                let view = self.shared.view();
+                blocking(|| reads.drain(..).for_each(|read| read(&session, &view)));
             }
         }
     }
@@ -436,6 +470,7 @@ impl LeaderRunner {
 const CALLS_MAX: usize = 65_536;
 /// With more events or waiting calls than this, a step of the session leaves the runtime's thread.
 const QUICK_STEP_MAX: usize = 256;
+const READS_AT_ONCE: usize = 16;
 const REPLIES_AT_ONCE: usize = 16;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PREPARE_INTERVAL: Duration = Duration::from_millis(100);

@@ -6,17 +6,15 @@ use thalweg_model::TopicId;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{ShareGroupRecord, ShareKey, ShareMemberRecord, SharePartitionRecord};
 
-fn upsert<R>(map: &mut BTreeMap<String, ShareGroup>, key: &str, change: impl FnOnce(&mut ShareGroup) -> R) -> R {
-    change(map.entry(key.to_owned()).or_default())
-}
+use crate::registry::persistent::{Map, Set, upsert};
 use crate::registry::state::{ReplayError, topic_id};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ShareTable {
-    groups: BTreeMap<String, ShareGroup>,
-    ids_with_members: BTreeSet<String>,
+    groups: Map<String, ShareGroup>,
+    ids_with_members: Set<String>,
     /// Each topic with the groups that have a partition of it.
-    ids_by_topic: BTreeSet<(TopicId, String)>,
+    ids_by_topic: Set<(TopicId, String)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -55,7 +53,7 @@ impl ShareTable {
     /// A group is removed after its members and partitions.
     pub fn replay_group(&mut self, record: &ShareGroupRecord) {
         if record.removed {
-            self.groups.remove(&record.group_id);
+            self.groups.remove_mut(&record.group_id);
         } else {
             upsert(&mut self.groups, &record.group_id, |group| {
                 (group.epoch, group.empty_since_ms, group.is_overdue) =
@@ -74,9 +72,9 @@ impl ShareTable {
             group.members.is_empty()
         });
         if is_empty {
-            self.ids_with_members.remove(&record.group_id);
+            self.ids_with_members.remove_mut(&record.group_id);
         } else {
-            self.ids_with_members.insert(record.group_id.clone());
+            self.ids_with_members.insert_mut(record.group_id.clone());
         }
     }
 
@@ -87,10 +85,10 @@ impl ShareTable {
             if record.removed {
                 group.partitions.remove(&(topic, key.partition));
                 if group.partitions_of(topic).next().is_none() {
-                    self.ids_by_topic.remove(&(topic, key.group_id.clone()));
+                    self.ids_by_topic.remove_mut(&(topic, key.group_id.clone()));
                 }
             } else if group.partitions.insert((topic, key.partition), record.clone()).is_none() {
-                self.ids_by_topic.insert((topic, key.group_id.clone()));
+                self.ids_by_topic.insert_mut((topic, key.group_id.clone()));
             }
         });
         Ok(())

@@ -1,10 +1,11 @@
 //! Consumer offsets that open transactions will commit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{OffsetRecord, Record, StagedOffsetRecord};
 
+use crate::registry::persistent::{Map, Set, shrink, upsert};
 use crate::registry::state::ReplayError;
 
 /// Group, topic, partition.
@@ -13,8 +14,8 @@ type OffsetKey = (String, String, i32);
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct StagedOffsets {
     /// The inner key is the producer id. Invariant: no inner map is empty.
-    offsets: BTreeMap<OffsetKey, BTreeMap<i64, Box<Staged>>>,
-    by_producer: BTreeSet<(i64, OffsetKey)>,
+    offsets: Map<OffsetKey, BTreeMap<i64, Box<Staged>>>,
+    by_producer: Set<(i64, OffsetKey)>,
     text_bytes: usize,
 }
 
@@ -49,7 +50,7 @@ impl StagedOffsets {
     }
 
     pub fn count(&self) -> usize {
-        self.by_producer.len()
+        self.by_producer.size()
     }
 
     pub fn text_bytes(&self) -> usize {
@@ -77,19 +78,17 @@ impl StagedOffsets {
     pub fn replay(&mut self, record: &StagedOffsetRecord) -> Result<(), ReplayError> {
         let offset = record.offset.as_ref().ok_or(ReplayError::UnknownKind)?;
         let key = (offset.group_id.clone(), offset.topic.clone(), offset.partition);
-        let producers = self.offsets.entry(key.clone()).or_default();
-        if let Some(old) = producers.remove(&record.producer_id) {
-            self.text_bytes -= text_bytes(&old.offset);
-        }
+        shrink(&mut self.offsets, &key, |producers| {
+            self.text_bytes -= producers.remove(&record.producer_id).map_or(0, |old| text_bytes(&old.offset));
+            producers.is_empty()
+        });
         if record.removed {
-            if producers.is_empty() {
-                self.offsets.remove(&key);
-            }
-            self.by_producer.remove(&(record.producer_id, key));
+            self.by_producer.remove_mut(&(record.producer_id, key));
         } else {
-            producers.insert(record.producer_id, Box::new(Staged { offset: offset.clone(), order: record.order }));
+            let staged = Box::new(Staged { offset: offset.clone(), order: record.order });
+            upsert(&mut self.offsets, &key, |producers| producers.insert(record.producer_id, staged));
             self.text_bytes += text_bytes(offset);
-            self.by_producer.insert((record.producer_id, key));
+            self.by_producer.insert_mut((record.producer_id, key));
         }
         Ok(())
     }

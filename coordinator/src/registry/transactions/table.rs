@@ -1,6 +1,5 @@
 //! The stored state of transactions, with its indexes.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use thalweg_model::TopicId;
@@ -9,6 +8,7 @@ use thalweg_proto::v1::transactional_id_record::Phase;
 use thalweg_proto::v1::{StagedOffsetRecord, TransactionPartitionRecord, TransactionalIdRecord};
 
 use super::staged::StagedOffsets;
+use crate::registry::persistent::{Map, Set};
 use crate::registry::state::{ReplayError, id_bytes, topic_id};
 
 /// A topic and a partition index.
@@ -16,12 +16,12 @@ pub(crate) type PartitionKey = (TopicId, i32);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Transactions {
-    ids: BTreeMap<String, TransactionalIdRecord>,
+    ids: Map<String, TransactionalIdRecord>,
     /// By the current producer id and by that of the latest transaction.
-    ids_by_producer: BTreeMap<i64, String>,
+    ids_by_producer: Map<i64, String>,
     id_bytes: usize,
     phase_counts: [usize; 6],
-    partitions: BTreeSet<(i64, PartitionKey)>,
+    partitions: Set<(i64, PartitionKey)>,
     staged: StagedOffsets,
 }
 
@@ -39,7 +39,9 @@ impl Transactions {
     }
 
     pub(super) fn after(&self, transactional_id: &str) -> impl Iterator<Item = &TransactionalIdRecord> {
-        self.ids.range::<str, _>((Bound::Excluded(transactional_id), Bound::Unbounded)).map(|(_, record)| record)
+        self.ids
+            .range::<String, _>((Bound::Excluded(transactional_id.to_owned()), Bound::Unbounded))
+            .map(|(_, record)| record)
     }
 
     /// Sorted. May include partitions of deleted topics.
@@ -57,7 +59,7 @@ impl Transactions {
     }
 
     pub(crate) fn id_count(&self) -> usize {
-        self.ids.len()
+        self.ids.size()
     }
 
     pub(super) fn id_bytes(&self) -> usize {
@@ -70,7 +72,7 @@ impl Transactions {
 
     /// Partitions and staged offsets of all transactions.
     pub(crate) fn item_count(&self) -> usize {
-        self.partitions.len() + self.staged.count()
+        self.partitions.size() + self.staged.count()
     }
 
     pub(crate) fn replay_id(&mut self, record: &TransactionalIdRecord) {
@@ -79,26 +81,29 @@ impl Transactions {
         self.id_bytes += id.len();
         self.phase_counts[record.phase() as usize] += 1;
         for producer_id in producer_ids(record) {
-            self.ids_by_producer.entry(producer_id).or_insert_with(|| id.clone());
+            if !self.ids_by_producer.contains_key(&producer_id) {
+                self.ids_by_producer.insert_mut(producer_id, id.clone());
+            }
         }
-        self.ids.insert(id.clone(), record.clone());
+        self.ids.insert_mut(id.clone(), record.clone());
     }
 
     pub(crate) fn remove_id(&mut self, transactional_id: &str) {
-        let Some(record) = self.ids.remove(transactional_id) else { return };
+        let Some(record) = self.ids.get(transactional_id) else { return };
         self.id_bytes -= transactional_id.len();
         self.phase_counts[record.phase() as usize] -= 1;
-        for producer_id in producer_ids(&record) {
-            self.ids_by_producer.remove(&producer_id);
+        for producer_id in producer_ids(record) {
+            self.ids_by_producer.remove_mut(&producer_id);
         }
+        self.ids.remove_mut(transactional_id);
     }
 
     pub(crate) fn replay_partition(&mut self, record: &TransactionPartitionRecord) -> Result<(), ReplayError> {
         let entry = (record.producer_id, (topic_id(&record.topic_id)?, record.partition));
         if record.removed {
-            self.partitions.remove(&entry);
+            self.partitions.remove_mut(&entry);
         } else {
-            self.partitions.insert(entry);
+            self.partitions.insert_mut(entry);
         }
         Ok(())
     }

@@ -3,9 +3,8 @@
 use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::LEVEL_OF_ASSIGNMENT;
 use thalweg_proto::v1::{
-    ConsumerHeartbeat, ConsumerHeartbeatResult, ConsumerHeartbeatResults, ConsumerHeartbeats, DescribeConsumersRequest,
-    DescribeConsumersResponse, DescribedConsumerGroup, KafkaError, LoadReport, MemberHeartbeat,
-    RebalanceConsumersRequest, RebalanceConsumersResponse,
+    ConsumerHeartbeat, ConsumerHeartbeatResult, ConsumerHeartbeatResults, ConsumerHeartbeats, DescribedConsumerGroup,
+    KafkaError, LoadReport, MemberHeartbeat, RebalanceConsumersRequest, RebalanceConsumersResponse,
 };
 
 use super::Held;
@@ -129,18 +128,16 @@ impl Session {
         }
     }
 
-    pub(in crate::session) fn describe_consumers(
-        &self,
-        now: MonoTime,
-        state: &State,
-        request: DescribeConsumersRequest,
-    ) -> Reply {
-        let groups = request.group_ids.into_iter().map(|id| match self.consumers.live.get(&id) {
+    pub(crate) fn describe_consumer_group(&self, now: MonoTime, state: &State, id: &str) -> DescribedConsumerGroup {
+        match self.consumers.live.get(id) {
             Some(live) => live.group.describe(),
-            None if self.is_consumer_group(state, &id) => Group::restore(state, &id, now).describe(),
-            None => DescribedConsumerGroup { error: Some(not_found(state, &id)), group_id: id, ..Default::default() },
-        });
-        Reply::DescribeConsumers(DescribeConsumersResponse { groups: groups.collect() })
+            None if self.is_consumer_group(state, id) => Group::restore(state, id, now).describe(),
+            None => DescribedConsumerGroup {
+                error: Some(not_found(state, id)),
+                group_id: id.to_owned(),
+                ..Default::default()
+            },
+        }
     }
 
     pub(in crate::session) fn rebalance_consumers(

@@ -72,6 +72,10 @@ impl Consumers {
         self.live.len()
     }
 
+    pub fn ids(&self) -> impl Iterator<Item = &str> {
+        self.live.keys().map(String::as_str)
+    }
+
     pub fn next_deadline(&self) -> Option<MonoTime> {
         self.due.first().map(|(due, _)| *due)
     }

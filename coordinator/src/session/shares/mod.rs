@@ -11,8 +11,8 @@ use thalweg_model::{ErrorCode, MonoTime, TopicId};
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::{
-    DescribedShareGroup, DescribedShareMember, KafkaError, ListRequest, ListedGroup, ShareCommand, ShareGroupUpdate,
-    ShareHeartbeatRequest, ShareHeartbeatResponse, TopicPartitions,
+    DescribedShareGroup, DescribedShareMember, KafkaError, ShareCommand, ShareGroupUpdate, ShareHeartbeatRequest,
+    ShareHeartbeatResponse, TopicPartitions,
 };
 
 use super::{Effect, Purpose, Reply, Session, Ticket};
@@ -269,19 +269,6 @@ impl Session {
     }
 }
 
-pub(super) fn list(state: &State, request: &ListRequest) -> impl Iterator<Item = ListedGroup> {
-    let matches = |wanted: &[String], own| wanted.is_empty() || wanted.iter().any(|one| one.eq_ignore_ascii_case(own));
-    let groups = state.shares.groups();
-    let groups =
-        groups.filter(move |(_, group)| matches(&request.types, SHARE) && matches(&request.states, group.state_name()));
-    groups.map(|(id, group)| ListedGroup {
-        group_id: id.clone(),
-        protocol_type: SHARE.to_owned(),
-        state: group.state_name().to_owned(),
-        group_type: SHARE.to_owned(),
-    })
-}
-
 fn command(update: ShareGroupUpdate) -> Kind {
     Kind::Share(ShareCommand { action: Some(Action::Update(update)) })
 }
@@ -293,4 +280,3 @@ fn unknown_member() -> KafkaError {
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 const EXPIRY_INTERVAL_MS: u64 = 500;
-const SHARE: &str = "share";

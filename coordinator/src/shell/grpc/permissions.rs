@@ -17,6 +17,7 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Raft", &["Append", "Vote", "TransferLeader", "InstallSnapshot"], COORDINATOR),
     ("Raft", &["Identify"], COORDINATOR | ADMIN),
     ("Group", &["Commit", "Heartbeat", "Join", "Sync", "Leave", "FetchOffsets", "Describe", "List", "Explain", "Delete", "DeleteOffsets"], BROKER),
+    ("Lags", &["FetchPositions"], BROKER),
     ("ConsumerGroups", &["Heartbeat", "Describe", "Rebalance", "ReportLoad"], BROKER),
     ("Shares", &["Heartbeat", "Describe", "Read", "Claim", "Write", "ListPendingDeadLetters", "Reset"], BROKER),
     ("Shares", &["ListOverdue", "ReportDrained"], BROKER),

@@ -1,12 +1,13 @@
 //! What brokers follow: committed records as one stream, from an index on.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use prost::Message;
 use thalweg_proto::v1::{FeedItem, Record};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
+use super::blocking::blocking_if;
 use crate::registry::state::{State, is_fed};
 
 /// Keeps recent items and hands new ones to subscribers.
@@ -15,15 +16,17 @@ use crate::registry::state::{State, is_fed};
 pub struct Feed {
     inner: Mutex<Inner>,
     limits: FeedLimits,
+    /// Wakes the cursors. Its value counts the cuts.
+    changed: watch::Sender<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct FeedLimits {
-    /// Items kept for subscribers that come back.
+    /// Items kept for subscribers that are behind.
     pub items_max: usize,
-    /// Bytes of such items.
+    /// Bytes of such items. Brokers get a larger entry as part of a new image.
     pub bytes_max: usize,
-    /// Items that may wait for one subscriber.
+    /// Items that may wait in one [`Subscription`].
     pub queue_max: usize,
 }
 
@@ -43,8 +46,18 @@ struct Inner {
 }
 
 struct Kept {
-    item: FeedItem,
+    item: Arc<FeedItem>,
     bytes: usize,
+}
+
+/// A broker's place in the feed. All cursors read the same kept items, so a subscriber adds no work to applying an entry.
+pub(crate) struct Cursor {
+    /// The subscriber has every item up to here.
+    index: u64,
+    /// The last entry applied when it subscribed.
+    applied_index: u64,
+    cut_count: u64,
+    changed: watch::Receiver<u64>,
 }
 
 /// What a subscriber gets: first `start`, then what `live` gives, without a gap. `live` ends when it is cut off.
@@ -58,7 +71,7 @@ impl Feed {
     pub fn new(index: u64, limits: FeedLimits) -> Feed {
         let inner =
             Inner { recent: VecDeque::new(), bytes: 0, floor: index, subscribers: Vec::new(), is_closed: false };
-        Feed { inner: Mutex::new(inner), limits }
+        Feed { inner: Mutex::new(inner), limits, changed: watch::Sender::new(0) }
     }
 
     /// Passes on the records of one entry. Called in order of entries, while nobody can read the state.
@@ -72,30 +85,73 @@ impl Feed {
         inner.subscribers.retain(|subscriber| subscriber.try_send(item.clone()).is_ok());
         let bytes = item.encoded_len();
         inner.bytes += bytes;
-        inner.recent.push_back(Kept { item, bytes });
+        inner.recent.push_back(Kept { item: Arc::new(item), bytes });
         while inner.recent.len() > self.limits.items_max || inner.bytes > self.limits.bytes_max {
             let Some(oldest) = inner.recent.pop_front() else { break };
             inner.bytes -= oldest.bytes;
             inner.floor = oldest.item.index;
         }
+        self.changed.send_modify(|_| {});
     }
 
-    /// Subscribes from `from_index` on, or from an image if that is not at hand. The caller keeps the state from changing.
+    /// A cursor after `from_index`, if the later items are at hand. Otherwise the flag is set: the cursor stands at `index`,
+    /// the last entry applied, and the subscriber first needs the [`image`] of that entry.
+    pub(crate) fn cursor(&self, index: u64, from_index: u64) -> (Cursor, bool) {
+        let needs_image = !self.inner.lock().unwrap_or_else(PoisonError::into_inner).has_items(from_index, index);
+        let changed = self.changed.subscribe();
+        let cut_count = *changed.borrow();
+        let start = if needs_image { index } else { from_index };
+        (Cursor { index: start, applied_index: index, cut_count, changed }, needs_image)
+    }
+
+    /// Waits for the cursor's next item. `None` once that item is no longer kept, or the feed was cut and nothing is left.
+    pub(crate) async fn next(&self, cursor: &mut Cursor) -> Option<FeedItem> {
+        loop {
+            let is_cut = *cursor.changed.borrow_and_update() != cursor.cut_count;
+            let (next, is_closed) = {
+                let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+                if cursor.index < inner.floor {
+                    return None;
+                }
+                let next = inner.recent.get(inner.recent.partition_point(|kept| kept.item.index <= cursor.index));
+                (next.map(|kept| (Arc::clone(&kept.item), kept.bytes)), inner.is_closed)
+            };
+            let item = match next {
+                Some((item, bytes)) => blocking_if(bytes > QUICK_BYTES_MAX, || FeedItem::clone(&item)),
+                // Entries without records for brokers count too: an earlier leader may have named their index.
+                None if cursor.index < cursor.applied_index => {
+                    FeedItem { index: cursor.applied_index, ..FeedItem::default() }
+                }
+                None if is_cut || is_closed => return None,
+                None => {
+                    cursor.changed.changed().await.ok()?;
+                    continue;
+                }
+            };
+            cursor.index = item.index;
+            // A long backlog must not keep the runtime's thread.
+            tokio::task::yield_now().await;
+            return Some(item);
+        }
+    }
+
+    /// Subscribes within this process, from `from_index` on, or from an image if that is not at hand. The caller keeps the state
+    /// from changing.
     ///
     /// `index` is that of the last entry applied here. What a subscriber has of another node ends at an entry that this node
     /// need not have fed, so any index up to it will do.
     pub fn subscribe(&self, state: &State, index: u64, from_index: u64) -> Subscription {
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        let start = if from_index > 0 && (inner.floor..=index).contains(&from_index) {
+        let start = if inner.has_items(from_index, index) {
             let newer = inner.recent.iter().filter(|kept| kept.item.index > from_index);
-            let mut items: Vec<FeedItem> = newer.map(|kept| kept.item.clone()).collect();
+            let mut items: Vec<FeedItem> = newer.map(|kept| FeedItem::clone(&kept.item)).collect();
             // Entries that brokers need nothing of count too: what an earlier leader said to be at some index is known then.
             if items.last().map_or(from_index, |item| item.index) < index {
                 items.push(FeedItem { index, ..FeedItem::default() });
             }
             items
         } else {
-            image(state, index)
+            image(state, index).collect()
         };
         let (sender, live) = mpsc::channel(self.limits.queue_max);
         inner.subscribers.retain(|subscriber| !subscriber.is_closed());
@@ -114,6 +170,7 @@ impl Feed {
             inner.bytes = 0;
             inner.floor = index;
         }
+        self.changed.send_modify(|cut_count| *cut_count += 1);
     }
 
     /// Ends every subscription, those to come too: the node stops.
@@ -121,36 +178,46 @@ impl Feed {
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         inner.subscribers.clear();
         inner.is_closed = true;
+        self.changed.send_modify(|_| {});
     }
 
     pub fn subscriber_count(&self) -> usize {
         let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        inner.subscribers.iter().filter(|subscriber| !subscriber.is_closed()).count()
+        inner.subscribers.iter().filter(|subscriber| !subscriber.is_closed()).count() + self.changed.receiver_count()
     }
 }
 
-/// The whole state in items of bounded size.
-fn image(state: &State, index: u64) -> Vec<FeedItem> {
-    let mut items = vec![FeedItem { index, image_start: true, ..FeedItem::default() }];
-    let mut bytes = 0;
-    for record in state.records().filter(is_fed) {
-        let length = record.encoded_len();
-        if bytes > 0 && bytes + length > IMAGE_ITEM_BYTES {
-            items.push(FeedItem { index, ..FeedItem::default() });
-            bytes = 0;
-        }
-        bytes += length;
-        if let Some(last) = items.last_mut() {
-            last.records.push(record);
-        }
+impl Inner {
+    /// Whether all items after `from_index` are kept. `index` is the last entry applied.
+    fn has_items(&self, from_index: u64, index: u64) -> bool {
+        from_index > 0 && (self.floor..=index).contains(&from_index)
     }
-    if let Some(last) = items.last_mut() {
-        last.image_complete = true;
-    }
-    items
+}
+
+/// The state in items of at most [`IMAGE_ITEM_BYTES`]. A larger record is an item of its own.
+pub(crate) fn image(state: &State, index: u64) -> impl Iterator<Item = FeedItem> {
+    let mut records = state.fed_records().map(|record| (record.encoded_len(), record)).peekable();
+    let (mut is_first, mut is_complete) = (true, false);
+    std::iter::from_fn(move || {
+        if is_complete {
+            return None;
+        }
+        let mut item = FeedItem { index, image_start: std::mem::take(&mut is_first), ..FeedItem::default() };
+        let mut bytes = 0;
+        while let Some((length, record)) =
+            records.next_if(|(length, _)| bytes == 0 || bytes + length <= IMAGE_ITEM_BYTES)
+        {
+            bytes += length;
+            item.records.push(record);
+        }
+        is_complete = records.peek().is_none();
+        Some(FeedItem { image_complete: is_complete, ..item })
+    })
 }
 
 const IMAGE_ITEM_BYTES: usize = 1 << 20;
+/// An item of this size is copied within a millisecond.
+const QUICK_BYTES_MAX: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests {
@@ -188,6 +255,23 @@ mod tests {
             let start = feed.subscribe(&state, 4, from).start;
             assert_eq!(start.first().is_some_and(|item| item.image_start), image, "from {from}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_cursor_reads_each_item_once_and_ends_at_a_cut_or_a_gap() {
+        let feed = Feed::new(1, FeedLimits { items_max: 2, ..FeedLimits::default() });
+        feed.publish(2, &record());
+        let [(mut slow, _), (mut quick, needs_image)] = [(); 2].map(|()| feed.cursor(3, 1));
+        assert!(!needs_image);
+        let mut next = async || feed.next(&mut quick).await.map(|item| (item.index, item.records.len()));
+        assert_eq!([next().await, next().await], [Some((2, 1)), Some((3, 0))]);
+        let (waited, ()) = tokio::join!(next(), async { feed.publish(4, &record()) });
+        assert_eq!(waited, Some((4, 1)));
+        feed.publish(5, &record());
+        assert_eq!(feed.next(&mut slow).await, None);
+        assert!(feed.cursor(5, 1).1);
+        feed.cut(None);
+        assert_eq!([next().await, next().await], [Some((5, 1)), None]);
     }
 
     #[test]

@@ -12,6 +12,7 @@ pub mod network;
 pub mod newest_snapshot;
 pub mod pending_offsets;
 pub mod proposer;
+pub mod query_pool;
 pub mod queued_store;
 pub mod rpc_codec;
 pub mod snapshot;

@@ -17,6 +17,7 @@ use super::feed::{Feed, FeedLimits};
 use super::identity::Positions;
 use super::newest_snapshot::NewestSnapshot;
 use super::pending_offsets::Unwritten;
+use super::query_pool::QueryPool;
 use super::types::{Answers, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use super::{codec, snapshot};
 use crate::metrics::TransactionMetrics;
@@ -31,12 +32,18 @@ pub struct Shared {
     machine: RwLock<Machine>,
     pub feed: Feed,
     pub(crate) transaction_metrics: TransactionMetrics,
+    pub(crate) queries: QueryPool,
 }
 
 impl Shared {
     /// Short reads only: applying waits for them.
     pub fn machine(&self) -> RwLockReadGuard<'_, Machine> {
         self.machine.try_read().or_else(|_| blocking(|| self.machine.read())).unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The registries as of now, for a long read. Later entries neither change the view nor wait for it.
+    pub(crate) fn view(&self) -> Machine {
+        self.machine().clone()
     }
 }
 
@@ -76,6 +83,7 @@ impl StateMachine {
                 machine: RwLock::new(machine),
                 feed,
                 transaction_metrics: TransactionMetrics::default(),
+                queries: QueryPool::default(),
             }),
             generation,
             applied: applied.last_applied.as_ref().map(codec::log_id_from),
@@ -233,9 +241,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let store = Arc::clone(&self.store);
         tokio::task::spawn_blocking(move || store.sync()).await.map_err(io::Error::other)??;
         self.positions.set_recovery_index(state.recovery_index());
-        let mut machine = self.shared.machine.write().unwrap_or_else(PoisonError::into_inner);
-        *machine = Machine::restored(state, progress_from(&applied));
-        self.shared.feed.cut(Some(machine.feed_index()));
+        blocking(|| {
+            let mut machine = self.shared.machine.write().unwrap_or_else(PoisonError::into_inner);
+            let replaced = std::mem::replace(&mut *machine, Machine::restored(state, progress_from(&applied)));
+            self.shared.feed.cut(Some(machine.feed_index()));
+            // Freeing a large state takes long.
+            drop(machine);
+            drop(replaced);
+        });
         Ok(())
     }
 

@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch, refusal};
 use crate::registry::context::{Context, Seed};
-use crate::registry::{Outcome, decide, error, ok, topics};
+use crate::registry::{Machine, Outcome, decide, error, ok, topics};
 use crate::session::{Call, Reply};
 use crate::shell::grpc::access::{Caller, require_coordinator};
 use crate::shell::membership::contact::Contact;
@@ -274,16 +274,22 @@ impl Services {
             let settled = self.propose(kind).await?;
             return Ok((settled.outcome, settled.feed_index));
         }
-        self.barrier().await?;
-        let machine = self.shared.machine();
-        let context = Context {
-            index: machine.progress().next_index,
-            time: Timestamp(0),
-            seed: Seed::new(0, 0),
-            default_min_isr: self.settings.default_min_isr,
+        // Brokers and coordinators validate an empty request to learn the leader and the feed's index.
+        let row_count = match &kind {
+            Kind::AlterConfigs(command) if command.resources.is_empty() => 0,
+            Kind::CreateTopics(command) if command.topics.is_empty() => 0,
+            _ => usize::MAX,
         };
-        let (outcome, _) = decide(machine.state(), &context, &kind);
-        Ok((outcome, machine.feed_index()))
+        let validate = |machine: &Machine| {
+            let context = Context {
+                index: machine.progress().next_index,
+                time: Timestamp(0),
+                seed: Seed::new(0, 0),
+                default_min_isr: self.settings.default_min_isr,
+            };
+            (decide(machine.state(), &context, &kind).0, machine.feed_index())
+        };
+        self.sized_query(|_| row_count, validate).await
     }
 
     /// With this cluster's defaults where the caller left counts open.

@@ -2,13 +2,14 @@
 
 use thalweg_proto::v1::consumer_groups_server::ConsumerGroups;
 use thalweg_proto::v1::{
-    ConsumerHeartbeatResults, ConsumerHeartbeats, DescribeConsumersRequest, DescribeConsumersResponse, LoadReport,
-    LoadReportResponse, RebalanceConsumersRequest, RebalanceConsumersResponse,
+    ConsumerHeartbeatResults, ConsumerHeartbeats, DescribeConsumersRequest, DescribeConsumersResponse,
+    DescribedConsumerGroup, LoadReport, LoadReportResponse, RebalanceConsumersRequest, RebalanceConsumersResponse,
 };
 use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch};
-use crate::session::{Call, Reply};
+use crate::registry::state::State;
+use crate::session::{Call, Reply, Session};
 use crate::shell::grpc::access::require_broker;
 
 #[tonic::async_trait]
@@ -27,10 +28,12 @@ impl ConsumerGroups for Services {
         &self,
         request: Request<DescribeConsumersRequest>,
     ) -> Result<Response<DescribeConsumersResponse>, Status> {
-        match self.ask(Call::DescribeConsumers(request.into_inner())).await? {
-            Reply::DescribeConsumers(response) => Ok(Response::new(response)),
-            _ => Err(mismatch("Describe")),
-        }
+        let now = self.clock.mono();
+        let describe =
+            move |session: &Session, state: &State, id: &str| session.describe_consumer_group(now, state, id);
+        let refused = |group_id, error| DescribedConsumerGroup { group_id, error: Some(error), ..Default::default() };
+        let groups = self.describe_each(request.into_inner().group_ids, describe, refused).await?;
+        Ok(Response::new(DescribeConsumersResponse { groups }))
     }
 
     async fn rebalance(

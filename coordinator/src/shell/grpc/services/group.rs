@@ -4,16 +4,18 @@ use thalweg_model::ErrorCode;
 use thalweg_proto::v1::group_server::Group;
 use thalweg_proto::v1::{
     CommitRequest, CommitResponse, DeleteOffsetsRequest, DeleteOffsetsResponse, DeleteRequest, DeleteResponse,
-    DescribeRequest, DescribeResponse, ExplainRequest, ExplainResponse, FetchGroupOffsets, FetchOffsetsRequest,
-    FetchOffsetsResponse, FetchedGroup, FetchedOffset, HeartbeatRequest, HeartbeatResponse, JoinRequest, JoinResponse,
-    LeaveRequest, LeaveResponse, ListRequest, ListResponse, SyncRequest, SyncResponse,
+    DescribeRequest, DescribeResponse, DescribedGroup, ExplainRequest, ExplainResponse, FetchGroupOffsets,
+    FetchOffsetsRequest, FetchOffsetsResponse, FetchedGroup, FetchedOffset, HeartbeatRequest, HeartbeatResponse,
+    JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, ListRequest, ListResponse, SyncRequest, SyncResponse,
 };
 use tonic::{Request, Response, Status};
 
+use super::queries::{Budget, QUICK_ROWS_MAX};
 use super::{Services, mismatch};
 use crate::registry::state::{CommittedOffset, State};
 use crate::registry::{consumers, error, offsets, ok};
-use crate::session::{Call, Reply};
+use crate::session::{Call, Reply, Session};
+use crate::shell::raft::blocking::blocking;
 
 #[tonic::async_trait]
 impl Group for Services {
@@ -57,29 +59,35 @@ impl Group for Services {
         &self,
         request: Request<FetchOffsetsRequest>,
     ) -> Result<Response<FetchOffsetsResponse>, Status> {
-        // Else a consumer could be sent back behind what it has committed (REPLICATION Q2).
-        self.barrier().await?;
-        let machine = self.shared.machine();
-        let groups = request.get_ref().groups.iter();
-        let mut groups: Vec<_> = groups.map(|wanted| fetch(machine.state(), wanted)).collect();
-        if request.get_ref().require_stable {
-            groups.iter_mut().for_each(|group| hide_unstable(machine.state(), group));
-        }
-        Ok(Response::new(FetchOffsetsResponse { groups }))
+        let FetchOffsetsRequest { groups, require_stable } = request.into_inner();
+        let rows = |state: &State| row_count(state, &groups);
+        // The query's barrier keeps a consumer from being sent back behind what it has committed (REPLICATION Q2).
+        let fetched = self.sized_query(rows, |machine| {
+            let mut budget = Budget::default();
+            groups.iter().map(|wanted| fetch(machine.state(), wanted, require_stable, &mut budget)).collect()
+        });
+        Ok(Response::new(FetchOffsetsResponse { groups: fetched.await? }))
     }
 
     async fn describe(&self, request: Request<DescribeRequest>) -> Result<Response<DescribeResponse>, Status> {
-        match self.ask(Call::Describe(request.into_inner())).await? {
-            Reply::Describe(answer) => Ok(Response::new(answer)),
-            _ => Err(mismatch("Describe")),
-        }
+        let refused = |group_id, error| DescribedGroup { group_id, error: Some(error), ..Default::default() };
+        let groups = self.describe_each(request.into_inner().group_ids, Session::describe_group, refused).await?;
+        Ok(Response::new(DescribeResponse { groups }))
     }
 
     async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListResponse>, Status> {
-        match self.ask(Call::List(request.into_inner())).await? {
-            Reply::List(answer) => Ok(Response::new(answer)),
-            _ => Err(mismatch("List")),
-        }
+        self.barrier().await?;
+        let _slot = self.shared.queries.slot().await;
+        let read = self.sessions.read(|session, machine| (session.live_groups(), machine.clone()));
+        let (live, view) = read.await.map_err(|cause| self.status(cause))?;
+        Ok(Response::new(blocking(move || {
+            let (listed, mut budget) = (live.list(view.state(), &request.into_inner()), Budget::default());
+            if listed.groups.iter().all(|group| budget.take(group)) {
+                listed
+            } else {
+                ListResponse { error: Some(Budget::refusal()), groups: Vec::new() }
+            }
+        })))
     }
 
     async fn explain(&self, request: Request<ExplainRequest>) -> Result<Response<ExplainResponse>, Status> {
@@ -107,36 +115,46 @@ impl Group for Services {
     }
 }
 
-fn fetch(state: &State, wanted: &FetchGroupOffsets) -> FetchedGroup {
-    if let Err(refused) = consumers::check_fetch(state, wanted) {
-        return FetchedGroup { group_id: wanted.group_id.clone(), error: Some(refused), offsets: Vec::new() };
-    }
-    let offsets = if wanted.all {
-        let topics = state.offsets_of(&wanted.group_id).into_iter().flatten();
-        topics
-            .flat_map(|(topic, partitions)| {
-                partitions.iter().map(|(partition, committed)| fetched(topic, *partition, Some(committed)))
-            })
-            .collect()
-    } else {
-        let topics = wanted.topics.iter();
-        topics
-            .flat_map(|topic| {
-                topic.partitions.iter().map(|partition| {
-                    fetched(&topic.topic, *partition, state.offset(&wanted.group_id, &topic.topic, *partition))
-                })
-            })
-            .collect()
-    };
-    FetchedGroup { group_id: wanted.group_id.clone(), error: Some(ok()), offsets }
+/// The offsets that a request reads, with a row for each group and topic. Counting stops above [`QUICK_ROWS_MAX`].
+fn row_count(state: &State, groups: &[FetchGroupOffsets]) -> usize {
+    let counts = groups.iter().flat_map(|wanted| {
+        let stored = state.offsets_of(&wanted.group_id).filter(|_| wanted.all).into_iter().flatten();
+        let named = wanted.topics.iter().map(|topic| topic.partitions.len());
+        stored.map(|(_, partitions)| partitions.len()).chain(named).chain([0])
+    });
+    counts.take(QUICK_ROWS_MAX + 1).map(|count| count + 1).sum()
 }
 
-fn hide_unstable(state: &State, group: &mut FetchedGroup) {
-    for offset in &mut group.offsets {
-        if offsets::is_unstable(state, &group.group_id, &offset.topic, offset.partition) {
+fn fetch(state: &State, wanted: &FetchGroupOffsets, require_stable: bool, budget: &mut Budget) -> FetchedGroup {
+    let id = &wanted.group_id;
+    let stored = state.offsets_of(id);
+    let row = |(topic, partition, committed): (&String, &i32, Option<&CommittedOffset>)| {
+        let row = if require_stable && offsets::is_unstable(state, id, topic, *partition) {
             let unstable = error(ErrorCode::UnstableOffsetCommit, "an open transaction may change this offset; retry");
-            *offset = FetchedOffset { error: Some(unstable), ..fetched(&offset.topic, offset.partition, None) };
+            FetchedOffset { error: Some(unstable), ..fetched(topic, *partition, None) }
+        } else {
+            fetched(topic, *partition, committed)
+        };
+        if budget.take(&row) { Ok(row) } else { Err(Budget::refusal()) }
+    };
+    let offsets = consumers::check_fetch(state, wanted).and_then(|()| {
+        if wanted.all {
+            let topics = stored.into_iter().flatten();
+            topics
+                .flat_map(|(topic, all)| all.iter().map(move |(index, one)| (topic, index, Some(one))))
+                .map(row)
+                .collect()
+        } else {
+            let named = wanted.topics.iter().flat_map(|named| {
+                let all = stored.and_then(|topics| topics.get(&named.topic));
+                named.partitions.iter().map(move |index| (&named.topic, index, all.and_then(|all| all.get(index))))
+            });
+            named.map(row).collect()
         }
+    });
+    match offsets {
+        Ok(offsets) => FetchedGroup { group_id: id.clone(), error: Some(ok()), offsets },
+        Err(refused) => FetchedGroup { group_id: id.clone(), error: Some(refused), offsets: Vec::new() },
     }
 }
 

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
-use bytes::Bytes;
-use futures_util::stream::{self, BoxStream, StreamExt};
+use futures_util::stream::{BoxStream, StreamExt};
 use openraft::async_runtime::WatchReceiver;
 use thalweg_model::TopicId;
 use thalweg_proto::v1::command::Kind;
@@ -24,6 +23,7 @@ use crate::registry::recovery::{Source, must_report};
 use crate::registry::state::State;
 use crate::shell::backup::Registries;
 use crate::shell::grpc::access::require_broker;
+use crate::shell::raft::blocking::blocking_if;
 use crate::shell::raft::network::PART_BYTES;
 
 pub struct RecoveryService {
@@ -64,19 +64,12 @@ impl Recovery for RecoveryService {
 
     async fn backup(&self, _request: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
         self.services.barrier().await?;
-        let services = self.services.clone();
-        let encode = move || {
-            let term = services.raft.metrics().borrow_watched().current_term;
-            let machine = services.shared.machine();
-            let (state, index) = (machine.state().clone(), machine.progress().next_index.saturating_sub(1));
-            drop(machine);
-            Registries { state, source: Source { index, term, time: Some(services.clock.wall()) } }.to_backup()
-        };
-        let file = tokio::task::spawn_blocking(encode).await.map_err(|cause| Status::internal(cause.to_string()))??;
-        let file = Bytes::from(file);
-        let parts: Vec<BackupPart> =
-            file.chunks(PART_BYTES).map(|part| BackupPart { bytes: file.slice_ref(part) }).collect();
-        Ok(Response::new(stream::iter(parts).map(Ok).boxed()))
+        let Services { raft, shared, clock, .. } = &self.services;
+        let (term, view) = (raft.metrics().borrow_watched().current_term, shared.view());
+        let source = Source { index: view.progress().next_index.saturating_sub(1), term, time: Some(clock.wall()) };
+        let registries = Registries { state: view.state().clone(), source };
+        let parts = shared.queries.stream(registries, |registries| Box::new(registries.to_backup(PART_BYTES)));
+        Ok(Response::new(parts.map(|part| Ok(BackupPart { bytes: part? })).boxed()))
     }
 
     async fn report_logs(&self, request: Request<ReportLogsRequest>) -> Result<Response<ReportLogsResponse>, Status> {
@@ -86,13 +79,12 @@ impl Recovery for RecoveryService {
         let report = report.unwrap_or_default();
         let broker = report.broker.as_ref().ok_or_else(|| Status::invalid_argument("the report names no broker"))?;
         self.services.barrier().await?;
-        let mut response = ReportLogsResponse::default();
-        let command = {
-            let machine = self.services.shared.machine();
-            let state = machine.state();
-            // Registration refuses a broker of another cluster, with the reason.
-            let is_foreign = !broker.cluster_id.is_empty() && Some(broker.cluster_id.as_str()) != state.cluster_id();
-            response.done = is_foreign || !must_report(state, broker);
+        let view = self.services.shared.view();
+        let state = view.state();
+        // Registration refuses a broker of another cluster, with the reason.
+        let is_foreign = !broker.cluster_id.is_empty() && Some(broker.cluster_id.as_str()) != state.cluster_id();
+        let mut response = ReportLogsResponse { done: is_foreign || !must_report(state, broker), ..Default::default() };
+        let command = blocking_if(complete, || {
             if response.done || !complete {
                 None
             } else if state.recovery().is_some_and(|recovery| recovery.pending) {
@@ -101,7 +93,7 @@ impl Recovery for RecoveryService {
                 response.set_aside = superseded(state, &report);
                 response.set_aside.is_empty().then(|| AdoptLogs { reports: vec![report], catalog: None })
             }
-        };
+        });
         if let Some(command) = command {
             let raise = former_level(self.services.shared.machine().state(), &command);
             if let Some(raise) = raise

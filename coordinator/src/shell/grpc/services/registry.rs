@@ -1,6 +1,7 @@
 //! What brokers call: registration, heartbeats, the feed, producer ids.
 
 use std::pin::Pin;
+use std::sync::Arc;
 
 use futures_util::stream::{self, Stream, StreamExt};
 use thalweg_model::NodeId;
@@ -12,7 +13,6 @@ use thalweg_proto::v1::{
     BrokerHeartbeatResponse, FeedItem, FeedRequest, RegisterBrokerRequest, RegisterBrokerResponse,
     ReportUnreachableRequest, ReportUnreachableResponse,
 };
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch, refusal};
@@ -20,6 +20,7 @@ use crate::registry::Outcome;
 use crate::session::{Call, Life, Reply};
 use crate::shell::grpc::access::require_broker;
 use crate::shell::grpc::connections::Connection;
+use crate::shell::raft::feed;
 
 #[tonic::async_trait]
 impl Registry for Services {
@@ -69,7 +70,7 @@ impl Registry for Services {
         require_broker(&request, request.get_ref().broker_id)?;
         self.barrier().await?;
         let FeedRequest { from_index, cluster_id, broker_epoch, .. } = request.into_inner();
-        let subscription = {
+        let (cursor, image) = {
             let machine = self.shared.machine();
             let applied = machine.progress().next_index.saturating_sub(1);
             check_past(machine.state().cluster_id().unwrap_or_default(), applied, &cluster_id, from_index)?;
@@ -77,10 +78,17 @@ impl Registry for Services {
             if u64::try_from(broker_epoch).is_ok_and(|epoch| epoch < machine.state().recovery_index()) {
                 return Err(Status::failed_precondition(thalweg_proto::RESTART_AFTER_RECOVERY));
             }
-            self.shared.feed.subscribe(machine.state(), applied, from_index)
+            let (cursor, needs_image) = self.shared.feed.cursor(applied, from_index);
+            let image = needs_image.then(|| {
+                self.shared.queries.stream(machine.clone(), move |view| Box::new(feed::image(view.state(), applied)))
+            });
+            (cursor, image)
         };
-        let items = stream::iter(subscription.start).chain(ReceiverStream::new(subscription.live));
-        Ok(Response::new(Box::pin(items.map(Ok))))
+        let live = stream::unfold((Arc::clone(&self.shared), cursor), |(shared, mut cursor)| async move {
+            let item = shared.feed.next(&mut cursor).await?;
+            Some((item, (shared, cursor)))
+        });
+        Ok(Response::new(Box::pin(stream::iter(image).flatten().chain(live.fuse()).map(Ok))))
     }
 
     async fn allocate_producer_ids(

@@ -12,6 +12,7 @@ use thalweg_proto::v1::{
 use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch, refusal};
+use crate::registry::state::State;
 use crate::registry::{Outcome, shares};
 use crate::session::{Call, Reply};
 use crate::shell::grpc::access::require_broker;
@@ -35,16 +36,17 @@ impl Shares for Services {
     }
 
     async fn read(&self, request: Request<ShareGroupRequest>) -> Answer<ShareResults> {
-        self.barrier().await?;
-        let machine = self.shared.machine();
-        Ok(Response::new(match shares::find(machine.state(), &request.get_ref().group_id) {
+        let id = &request.get_ref().group_id;
+        let rows = |state: &State| state.shares.group(id).map_or(0, |group| group.partitions.len());
+        let results = self.sized_query(rows, |machine| match shares::find(machine.state(), id) {
             Ok(group) => {
                 let results =
                     group.partitions.values().map(|one| ShareResult { error: None, partition: Some(one.clone()) });
                 ShareResults { error: None, results: results.collect() }
             }
             Err(refused) => ShareResults { error: Some(refused), results: Vec::new() },
-        }))
+        });
+        Ok(Response::new(results.await?))
     }
 
     async fn claim(&self, request: Request<ShareClaims>) -> Answer<ShareResults> {
@@ -63,16 +65,15 @@ impl Shares for Services {
         request: Request<PendingDeadLettersRequest>,
     ) -> Answer<PendingDeadLetters> {
         require_broker(&request, request.get_ref().leader_id)?;
-        self.barrier().await?;
-        let keys = shares::pending_dead_letters(self.shared.machine().state(), NodeId(request.get_ref().leader_id));
+        let leader = NodeId(request.get_ref().leader_id);
+        let keys = self.query(|machine| shares::pending_dead_letters(machine.state(), leader)).await?;
         Ok(Response::new(PendingDeadLetters { error: None, keys }))
     }
 
     async fn list_overdue(&self, request: Request<OverdueRequest>) -> Answer<ShareResults> {
         require_broker(&request, request.get_ref().leader_id)?;
         let leader = NodeId(request.get_ref().leader_id);
-        self.barrier().await?;
-        let results = shares::expiry::overdue(self.shared.machine().state(), leader);
+        let results = self.query(|machine| shares::expiry::overdue(machine.state(), leader)).await?;
         Ok(Response::new(ShareResults { error: None, results }))
     }
 

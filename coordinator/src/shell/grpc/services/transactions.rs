@@ -19,7 +19,6 @@ use crate::registry::Outcome;
 use crate::registry::transactions::queries;
 use crate::session::{Call, Reply};
 use crate::shell::grpc::access::require_broker;
-use crate::shell::raft::blocking::blocking;
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -84,22 +83,23 @@ impl Transactions for Services {
         &self,
         request: Request<ResolveTransactionsRequest>,
     ) -> Answer<ResolveTransactionsResponse> {
-        // An outdated state would not have a transaction that has just started, and would abort it.
-        self.barrier().await?;
-        let machine = self.shared.machine();
-        let resolved = request.get_ref().transactions.iter().map(|open| queries::resolve(machine.state(), open));
-        Ok(Response::new(ResolveTransactionsResponse { transactions: resolved.collect() }))
+        let open = &request.get_ref().transactions;
+        // The query's barrier matters: an outdated state would lack a transaction that has just started, and would abort it.
+        let resolved = self.sized_query(
+            |_| open.len(),
+            |machine| open.iter().map(|open| queries::resolve(machine.state(), open)).collect(),
+        );
+        Ok(Response::new(ResolveTransactionsResponse { transactions: resolved.await? }))
     }
 
     async fn describe_transactions(
         &self,
         request: Request<DescribeTransactionsRequest>,
     ) -> Answer<DescribeTransactionsResponse> {
-        self.barrier().await?;
-        blocking(|| {
+        self.query(|machine| {
             let (mut transactions, mut bytes) = (Vec::new(), 0);
             for id in &request.get_ref().transactional_ids {
-                let described = queries::describe(self.shared.machine().state(), id);
+                let described = queries::describe(machine.state(), id);
                 bytes += described.encoded_len();
                 if bytes > DESCRIBED_BYTES_MAX {
                     return Err(Status::invalid_argument(
@@ -110,13 +110,13 @@ impl Transactions for Services {
             }
             Ok(Response::new(DescribeTransactionsResponse { transactions }))
         })
+        .await?
     }
 
     async fn list_transactions(&self, request: Request<ListTransactionsRequest>) -> Answer<ListTransactionsResponse> {
-        self.barrier().await?;
-        Ok(Response::new(blocking(|| {
-            queries::list(self.shared.machine().state(), request.get_ref(), self.clock.bounds().latest)
-        })))
+        let listed =
+            self.query(|machine| queries::list(machine.state(), request.get_ref(), self.clock.bounds().latest));
+        Ok(Response::new(listed.await?))
     }
 }
 

@@ -1,0 +1,89 @@
+//! The committed offsets, by group and by topic.
+
+use std::collections::BTreeMap;
+
+use thalweg_proto::v1::OffsetRecord;
+use thalweg_proto::v1::record::Kind;
+
+use super::{CommittedOffset, GroupOffsets, State};
+use crate::registry::persistent::{Map, Set, shrink, upsert};
+
+/// Invariant: no inner collection is empty.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct OffsetTable {
+    by_group: Map<String, GroupOffsets>,
+    groups_by_topic: Map<String, Set<String>>,
+}
+
+impl State {
+    pub fn offsets_of(&self, group: &str) -> Option<&GroupOffsets> {
+        self.offsets.by_group.get(group)
+    }
+
+    pub fn offset(&self, group: &str, topic: &str, partition: i32) -> Option<&CommittedOffset> {
+        self.offsets_of(group)?.get(topic)?.get(&partition)
+    }
+
+    pub fn offsets(&self) -> impl Iterator<Item = (&str, &GroupOffsets)> {
+        self.offsets.by_group.iter().map(|(group, offsets)| (group.as_str(), offsets))
+    }
+
+    /// The offsets in one topic, in order of group id.
+    pub(crate) fn offsets_in<'a>(
+        &'a self,
+        topic: &'a str,
+    ) -> impl Iterator<Item = (&'a str, &'a BTreeMap<i32, CommittedOffset>)> {
+        let groups = self.offsets.groups_by_topic.get(topic).into_iter().flatten();
+        groups.filter_map(move |group| Some((group.as_str(), self.offsets_of(group)?.get(topic)?)))
+    }
+}
+
+impl OffsetTable {
+    pub fn insert(&mut self, offset: &OffsetRecord) {
+        let committed = CommittedOffset {
+            topic_id: offset.topic_id.clone(),
+            offset: offset.offset,
+            leader_epoch: offset.leader_epoch,
+            metadata: offset.metadata.clone(),
+            committed_at_ms: offset.committed_at_ms,
+        };
+        upsert(&mut self.by_group, &offset.group_id, |topics| {
+            // Most commits hit an entry that exists; then no key is copied.
+            if let Some(partitions) = topics.get_mut(&offset.topic) {
+                partitions.insert(offset.partition, committed);
+            } else {
+                topics.insert(offset.topic.clone(), BTreeMap::from([(offset.partition, committed)]));
+                upsert(&mut self.groups_by_topic, &offset.topic, |groups| groups.insert_mut(offset.group_id.clone()));
+            }
+        });
+    }
+
+    pub fn remove(&mut self, group: &str, topic: &str, partition: i32) {
+        shrink(&mut self.by_group, group, |topics| {
+            if topics.get_mut(topic).is_some_and(|all| all.remove(&partition).is_some() && all.is_empty()) {
+                topics.remove(topic);
+                shrink(&mut self.groups_by_topic, topic, |groups| groups.remove_mut(group) && groups.is_empty());
+            }
+            topics.is_empty()
+        });
+    }
+
+    pub fn records(&self) -> impl Iterator<Item = Kind> {
+        self.by_group.iter().flat_map(|(group, topics)| {
+            topics.iter().flat_map(move |(topic, partitions)| {
+                partitions.iter().map(move |(partition, committed)| {
+                    Kind::Offset(OffsetRecord {
+                        group_id: group.clone(),
+                        topic: topic.clone(),
+                        topic_id: committed.topic_id.clone(),
+                        partition: *partition,
+                        offset: committed.offset,
+                        leader_epoch: committed.leader_epoch,
+                        metadata: committed.metadata.clone(),
+                        committed_at_ms: committed.committed_at_ms,
+                    })
+                })
+            })
+        })
+    }
+}
