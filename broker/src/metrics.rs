@@ -73,6 +73,7 @@ pub struct Metrics {
     pub(crate) hanging_transactions_ended: Counter,
     pub(crate) oldest_open_transaction_seconds: Gauge,
     pub fenced: Gauge,
+    pub(crate) metadata_lag_seconds: Gauge,
     pub(crate) resource_shortage: Gauge,
 }
 
@@ -199,6 +200,11 @@ impl Metrics {
                 "age of the oldest open transaction in partitions led here",
             ),
             fenced: gauge(r, "fenced", "1 while this broker may not lead"),
+            metadata_lag_seconds: gauge(
+                r,
+                "metadata_lag_seconds",
+                "Age of the oldest metadata change that this broker lacks",
+            ),
             resource_shortage: gauge(
                 r,
                 "resource_shortage",

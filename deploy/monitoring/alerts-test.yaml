@@ -77,3 +77,14 @@ tests:
       - expr: count(ALERTS{alertname="ThalwegVoterSilent", alertstate="firing"})
         eval_time: 3m
         exp_samples: [{labels: "{}", value: 1}]
+  - name: a broker whose metadata stays behind is reported before it stops serving
+    interval: 1m
+    input_series:
+      - {series: thalweg_metadata_lag_seconds, values: 40 0 60 120 180}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ThalwegMetadataBehind", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="ThalwegMetadataBehind", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: "{}", value: 1}]

@@ -50,6 +50,14 @@ groups:
         for: 2m
         labels:
           severity: critical
+      - alert: ThalwegMetadataBehind
+        annotations:
+          remedy: see the node's log, its disks and its network path to the coordinators; restart it if the lag grows
+          summary: the metadata of {{ $labels.instance }} is {{ $value }} s behind; at metadata.max.lag.ms it stops serving
+        expr: thalweg_metadata_lag_seconds > 30
+        for: 1m
+        labels:
+          severity: critical
       - alert: ThalwegNoCoordinatorLeads
         annotations:
           remedy: start coordinators until more than half of them run

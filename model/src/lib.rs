@@ -8,6 +8,7 @@ pub mod epoch;
 pub mod error_code;
 pub mod ids;
 pub mod invariant;
+pub mod limits;
 pub mod mutant;
 pub mod offset;
 pub mod partition;

@@ -2,7 +2,7 @@
 
 mod unsupported;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
@@ -179,7 +179,24 @@ pub fn key(name: &str) -> Option<&'static ConfigKey> {
 
 /// The known key that a mistyped one most likely means.
 pub fn nearest_key(name: &str) -> &'static str {
+    // Longer than any key. The search costs about a thousand steps for each byte.
+    let name = crate::limits::prefix(name, 48);
     KEYS.iter().map(|key| key.name).min_by_key(|known| edit_distance(name, known)).unwrap_or("retention.ms")
+}
+
+/// A list after APPEND or SUBTRACT of the items of `change` (KIP-339). APPEND skips items that the list has.
+pub fn edited_list(before: &str, change: &str, append: bool) -> String {
+    fn items(text: &str) -> impl Iterator<Item = &str> {
+        text.split(',').map(str::trim).filter(|item| !item.is_empty())
+    }
+    let list: Vec<&str> = if append {
+        let mut known: BTreeSet<&str> = items(before).collect();
+        items(before).chain(items(change).filter(|item| known.insert(item))).collect()
+    } else {
+        let removed: BTreeSet<&str> = items(change).collect();
+        items(before).filter(|item| !removed.contains(item)).collect()
+    };
+    list.join(",")
 }
 
 /// Why a topic's configuration is refused.
@@ -193,10 +210,10 @@ impl fmt::Display for TopicConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             TopicConfigError::UnknownKey { key, nearest } => {
-                write!(f, "unknown topic configuration '{key}'; did you mean '{nearest}'?")
+                write!(f, "unknown topic configuration '{key:.1000}'; did you mean '{nearest}'?")
             }
             TopicConfigError::InvalidValue { key, value, expected } => {
-                write!(f, "invalid value '{value}' for {key}: expected {expected}")
+                write!(f, "invalid value '{value:.1000}' for {key}: expected {expected}")
             }
         }
     }
@@ -443,6 +460,14 @@ mod tests {
                 other => panic!("{key}={value}: {other:?}"),
             }
         }
+    }
+
+    /// Stored Raft entries are applied with this function, so its results must not change.
+    #[test]
+    fn lists_grow_without_new_repeats_and_shrink() {
+        assert_eq!(edited_list("b, a,,b", "c,a, c ,d", true), "b,a,b,c,d");
+        assert_eq!(edited_list("b, a,,b,c,c", "b,x", false), "a,c,c");
+        assert_eq!(edited_list("", "a", false), "");
     }
 
     #[test]

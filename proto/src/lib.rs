@@ -81,7 +81,7 @@ pub const OWN_PRODUCER_ID_MIN: i64 = 1 << 40;
 pub const SKIPPED_PRODUCER_ID_COUNT: i32 = 1 << 30;
 
 /// The most ACLs or credentials that one request changes.
-pub const SECURITY_CHANGES_MAX: usize = 10_000;
+pub const SECURITY_CHANGES_MAX: usize = thalweg_model::limits::CHANGES_MAX;
 
 /// The refusal for a broker process that started before the registries were recovered. A node restarts when it gets it.
 pub const RESTART_AFTER_RECOVERY: &str = "the registries were recovered; the broker must restart and report its logs";

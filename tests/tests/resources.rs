@@ -146,12 +146,16 @@ fn requests_with_20_000_short_names_are_answered() {
     let new =
         |name| CreatableTopic::default().with_name(topic_name(name)).with_num_partitions(1).with_replication_factor(1);
     let request = CreateTopicsRequest::default().with_topics(names.iter().copied().map(new).collect());
-    let created = conn.call(4, &request.with_validate_only(true)).topics;
-    assert_eq!(created.iter().filter(|topic| matches!(topic.error_code, 0 | 37)).count(), names.len());
+    let mut request = request.with_validate_only(true);
+    assert_eq!(conn.call(4, &request).topics.iter().filter(|topic| topic.error_code == 44).count(), names.len());
+    request.topics.truncate(10_000);
+    assert_eq!(conn.call(4, &request).topics.iter().filter(|topic| matches!(topic.error_code, 0 | 37)).count(), 10_000);
 
     let topics = names.iter().map(|name| DeleteTopicState::default().with_name(Some(topic_name(name))));
-    let request = DeleteTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(60_000);
-    assert_eq!(conn.call(6, &request).responses.iter().filter(|topic| topic.error_code == 3).count(), names.len());
+    let mut request = DeleteTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(60_000);
+    assert_eq!(conn.call(6, &request).responses.iter().filter(|topic| topic.error_code == 44).count(), names.len());
+    request.topics.truncate(10_000);
+    assert_eq!(conn.call(6, &request).responses.iter().filter(|topic| topic.error_code == 3).count(), 10_000);
 
     let resource = |name| DescribeConfigsResource::default().with_resource_type(2).with_resource_name(text(name));
     let request = DescribeConfigsRequest::default().with_resources(names.iter().copied().map(resource).collect());

@@ -2,7 +2,8 @@
 //! ISRs and its coordinator has caught up.
 //!
 //! A node only waits for leaders that exist, and serves while it waits, so a cold start cannot deadlock. Once it has caught
-//! up it stays ready; otherwise a load peak could take every node out of a load balancer at once.
+//! up it stays ready; otherwise a load peak could take every node out of a load balancer at once. The exception is a broker
+//! that has stopped serving because its metadata is too old.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -53,6 +54,9 @@ impl CatchUpGate {
     /// # Errors
     /// What the node still waits for.
     pub fn check(&self, broker: Option<&Services>) -> Result<(), String> {
+        if let Some(lag) = broker.map(Services::metadata_lag).filter(|lag| lag.has_stopped) {
+            return Err(format!("not serving: its metadata is {} s behind the coordinators'", lag.lag_ms / 1_000));
+        }
         if let Some(broker) = broker.filter(|_| !self.has_been_in_sync.load(Ordering::Relaxed)) {
             let CatchUp { replica_count, behind_count, leaderless_count } =
                 CatchUp::of(&broker.image(), broker.node_id());

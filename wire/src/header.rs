@@ -1,6 +1,7 @@
 //! Request and response headers: what stands between the frame's size and the body.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use thalweg_model::limits::{STRING_BYTES_MAX, prefix};
 use thiserror::Error;
 
 use crate::api::ApiKey;
@@ -132,7 +133,8 @@ fn read_client_id(reader: &mut Reader) -> Result<Option<String>, DecodeError> {
     reader.enter("client_id");
     let length = reader.i16()?;
     match usize::try_from(length) {
-        Ok(length) => Ok(Some(String::from_utf8_lossy(reader.slice(length)?).into_owned())),
+        // A replaced byte takes three.
+        Ok(length) => Ok(Some(prefix(&String::from_utf8_lossy(reader.slice(length)?), STRING_BYTES_MAX).to_owned())),
         Err(_) if length == -1 => Ok(None),
         Err(_) => Err(reader.error(DecodeErrorKind::NegativeLength { length: i64::from(length) })),
     }

@@ -56,6 +56,19 @@ pub struct BrokerHealth {
     pub strays: Vec<Stray>,
 }
 
+/// How far a broker's metadata is behind the coordinators'.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct MetadataLag {
+    /// Since the broker heard of the oldest change that it lacks.
+    pub lag_ms: u64,
+    /// The lag has reached a tenth of `metadata.max.lag.ms`.
+    pub is_behind: bool,
+    /// The lag has reached `metadata.max.lag.ms`, and the broker serves no client until it has caught up.
+    pub has_stopped: bool,
+}
+
 /// A partition directory that was set aside.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
@@ -98,3 +111,5 @@ pub const KIND_QUORUM: i8 = 30;
 pub const KIND_BROKER: i8 = 31;
 /// The Inspect kind that deletes the [`Stray`] whose name is the subject.
 pub const KIND_DELETE_STRAY: i8 = 32;
+/// The Inspect kind that returns a [`MetadataLag`].
+pub const KIND_METADATA_LAG: i8 = 33;

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_model::NodeId;
+use thalweg_model::limits::STRING_BYTES_MAX;
 use thalweg_wire::codec::Reader;
 use thalweg_wire::header::{EncodeFrameError, RequestHeader};
-use thalweg_wire::{ApiKey, DecodeError, Message, header};
+use thalweg_wire::inspect::InspectKind;
+use thalweg_wire::{ApiKey, DecodeError, Message, compaction, header};
 use thalweg_world::send::Part;
 use thiserror::Error;
 
@@ -94,6 +96,7 @@ impl RequestContext {
     pub(crate) fn decode<M: Message>(&self, body: &Bytes) -> Result<M, CloseReason> {
         let mut reader = Reader::with_memory_limit(body.clone(), decoded_bytes_max(body.len()))
             .with_flattened_limit(FLATTENED_BYTES_MAX)
+            .with_string_limit(string_bytes_max(M::KEY, body))
             .with_lossy_strings();
         M::decode(&mut reader, self.version()).map_err(|source| CloseReason::Malformed {
             api: self.header.api_key,
@@ -102,15 +105,26 @@ impl RequestContext {
         })
     }
 
-    pub(crate) fn encode<M: Message>(&self, response: &M) -> Result<Reply, CloseReason> {
-        self.encode_in(response, self.version())
-    }
-
-    pub(super) fn encode_in<M: Message>(&self, response: &M, version: i16) -> Result<Reply, CloseReason> {
+    pub(crate) fn encode<M: Message>(&self, mut response: M) -> Result<Reply, CloseReason> {
+        response.shorten_fields();
         let mut out = BytesMut::new();
-        header::encode_response(&mut out, version, self.header.correlation_id, response)
+        header::encode_response(&mut out, self.version(), self.header.correlation_id, &response)
             .map_err(|source| CloseReason::Unwritable { api: self.header.api_key, source })?;
         Ok(Reply::Frame(out.freeze()))
+    }
+}
+
+/// The kind of an Inspect request, which is the first byte of its body.
+pub(super) fn inspect_kind(body: &[u8]) -> Option<i8> {
+    body.first().map(|kind| i8::from_be_bytes([*kind]))
+}
+
+/// Two documents of Inspect list partitions. The second is parsed before the caller is authorized.
+fn string_bytes_max(key: ApiKey, body: &[u8]) -> usize {
+    match inspect_kind(body).filter(|_| key == ApiKey::Inspect) {
+        Some(kind) if InspectKind::from_code(kind) == Some(InspectKind::Order) => 64 << 20,
+        Some(compaction::INSPECT_KIND) => 4 << 20,
+        Some(_) | None => STRING_BYTES_MAX,
     }
 }
 

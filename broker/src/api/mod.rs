@@ -21,6 +21,7 @@ mod re2;
 mod sasl;
 pub(crate) mod services;
 pub(crate) mod shares;
+mod staleness;
 #[cfg(test)]
 pub(crate) mod testing;
 mod topic_ids;
@@ -62,6 +63,9 @@ macro_rules! handlers {
             body: &Bytes,
             muted_until: Option<Instant>,
         ) -> Result<Reply, CloseReason> {
+            if services.feed_lag.refuses(cx.header.api_key, body) {
+                return Err(CloseReason::NotServed { api: cx.header.api_key });
+            }
             if topic_ids::applies(cx) {
                 return Box::pin(topic_ids::answer(services, cx, body, muted_until)).await;
             }
@@ -73,12 +77,12 @@ macro_rules! handlers {
                     let mut request = cx.decode::<messages::$request>(body)?;
                     let admitted = match access::guard::begin(services, cx, &mut request) {
                         ControlFlow::Continue(admitted) => admitted,
-                        ControlFlow::Break(denial) => return cx.encode(&quotas::throttled(denial, muted_until)),
+                        ControlFlow::Break(denial) => return cx.encode(quotas::throttled(denial, muted_until)),
                     };
                     // Boxed, so that a connection does not carry the largest of all handlers' states.
                     let mut response = Box::pin($($module)::+::handle(services, cx, request)).await;
                     access::guard::finish(services, cx, admitted, &mut response);
-                    cx.encode(&quotas::throttled(response, muted_until))
+                    cx.encode(quotas::throttled(response, muted_until))
                 })+
                 api => Err(CloseReason::NotServed { api }),
             }

@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use thalweg_wire::clocks::ClockReport;
+use thalweg_wire::health::MetadataLag;
 use thalweg_wire::inspect::ClientReport;
 use thalweg_world::Clock;
 
@@ -14,6 +15,7 @@ use super::connection_registry::ConnectionRegistry;
 use super::data::fetch_sessions::SharedSessions;
 use super::groups::patterns::Patterns;
 use super::quotas::SharedBuckets;
+use super::staleness::SharedFeedLag;
 use crate::cluster::consumer_client::ConsumerCalls;
 use crate::cluster::context::ClusterContext;
 use crate::cluster::group_client::GroupCalls;
@@ -33,6 +35,7 @@ pub struct Services {
     pub(super) quota_buckets: SharedBuckets,
     pub(super) authorizer: Authorizer,
     pub(super) denial_limit: DenialLimit,
+    pub(crate) feed_lag: SharedFeedLag,
     pub groups: GroupCalls,
     pub(crate) queues: Queues,
     pub(crate) consumers: ConsumerCalls,
@@ -55,6 +58,11 @@ impl Services {
         *self.clock_report.lock().unwrap_or_else(PoisonError::into_inner) = Some(report);
     }
 
+    /// How far this broker's metadata is behind the coordinators'.
+    pub fn metadata_lag(&self) -> MetadataLag {
+        self.feed_lag.report()
+    }
+
     pub(crate) fn clock_report(&self) -> Option<ClockReport> {
         self.clock_report.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -69,6 +77,7 @@ impl Services {
             authorizer: Authorizer::new(&manager.config.properties),
             quota_buckets: SharedBuckets::new(&manager.config.properties),
             denial_limit: DenialLimit::default(),
+            feed_lag: SharedFeedLag::new(manager.config.properties.millis("metadata.max.lag.ms")),
             consumers: ConsumerCalls::new(Arc::clone(&manager.coordinators)),
             patterns: Patterns::default(),
             fetch_sessions,

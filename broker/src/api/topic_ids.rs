@@ -50,7 +50,7 @@ pub(super) async fn answer(
             }
             let mut response = guarded(services, cx, request, |request| $handle(services, cx, request)).await;
             restore!(response.topics);
-            cx.encode(&quotas::throttled(response, muted_until))
+            cx.encode(quotas::throttled(response, muted_until))
         }};
     }
     match cx.header.api_key {
@@ -66,7 +66,7 @@ pub(super) async fn answer(
             for group in &mut response.groups {
                 restore!(group.topics);
             }
-            cx.encode(&quotas::throttled(response, muted_until))
+            cx.encode(quotas::throttled(response, muted_until))
         }
         api => Err(CloseReason::NotServed { api }),
     }

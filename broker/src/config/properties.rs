@@ -443,6 +443,7 @@ pub const PROPERTIES: &[Property] = &[
     other("max.connections.per.ip.overrides", Text, "", Broker, "a list of IP:COUNT that replaces max.connections.per.ip for these addresses"),
     number("max.incremental.fetch.session.cache.slots", Int, "1000", 0, Broker, "the most fetch sessions kept (KIP-227)"),
     number("message.max.bytes", Int, "1048588", 0, TopicDefault("max.message.bytes"), "the largest batch accepted, as sent"),
+    number("metadata.max.lag.ms", Int, "300000", 1_000, Broker, "a broker whose metadata is this far behind the coordinators' stops serving; at a tenth of it, health fails"),
     number("min.insync.replicas", Int, "1", 1, TopicDefault("min.insync.replicas"), "fewer in-sync replicas than this refuse acks=all; the file counts at the cluster's first start only, later changes are AlterConfigs on all brokers or on a topic"),
     other("node.authentication", Text, "auto", Broker, "whether nodes must prove their identity to each other: off, optional, required, or auto for required once the node has a CA"),
     number("node.certificate.lifetime.ms", Long, "7776000000", 3_000, Broker, "validity of the node certificates that this node issues; they are renewed after a third of it"),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thalweg_model::NodeId;
+use thalweg_model::limits::prefix;
 use thalweg_proto::v1::{Assignor, ConfigRecord, ConsumerSettings};
 
 use super::image::{ConfigScope, Image};
@@ -71,6 +72,7 @@ impl<'a> GroupConfig<'a> {
     /// Checks a new value of a group key. `None` is a deletion.
     pub fn check_value(&self, key: &str, value: Option<&str>) -> Result<(), String> {
         let Some(definition) = groups::definition(key) else {
+            let key = prefix(key, KEY_BYTES_MAX);
             let nearest = groups::keys().max_by_key(|known| properties::likeness(key, known)).unwrap_or_default();
             return Err(format!("unknown group configuration '{key}'; did you mean '{nearest}'?"));
         };
@@ -124,3 +126,6 @@ impl Image {
         }
     }
 }
+
+/// Longer than any key. The search for a similar key looks no further.
+pub(crate) const KEY_BYTES_MAX: usize = 80;

@@ -28,6 +28,7 @@ pub mod catch_up;
 pub(crate) mod client_strain;
 pub mod clients;
 pub mod delayed;
+pub(crate) mod feed_lag;
 pub mod fetch_session;
 pub mod follower;
 pub mod follower_session;

@@ -268,7 +268,7 @@ impl<'a> Login<'a> {
         let chosen = offered.iter().copied().find(|mechanism| mechanism.name() == wanted);
         let code = if chosen.is_some() { ErrorCode::None } else { ErrorCode::UnsupportedSaslMechanism };
         let mechanisms = offered.iter().map(ToString::to_string).collect();
-        self.send(cx.encode(&SaslHandshakeResponse { error_code: code.code(), mechanisms })?).await?;
+        self.send(cx.encode(SaslHandshakeResponse { error_code: code.code(), mechanisms })?).await?;
         self.session.mechanism = chosen;
         chosen.ok_or(LoginError::Refused("the client's SASL mechanism is not offered on this connection"))
     }
@@ -281,7 +281,7 @@ impl<'a> Login<'a> {
     ) -> Result<(Option<RequestContext>, Bytes), LoginError> {
         let (cx, body) = self.request(frame, ApiKey::SaslAuthenticate)?;
         let token = cx.decode::<SaslAuthenticateRequest>(&body)?.auth_bytes;
-        self.refusal = Some(cx.encode(&SaslAuthenticateResponse {
+        self.refusal = Some(cx.encode(SaslAuthenticateResponse {
             error_code: ErrorCode::SaslAuthenticationFailed.code(),
             error_message: Some(format!("Authentication failed: invalid credentials with SASL mechanism {mechanism}")),
             ..Default::default()
@@ -308,7 +308,7 @@ impl<'a> Login<'a> {
     ) -> Result<(), LoginError> {
         self.refusal = None;
         let reply = match cx {
-            Some(cx) => cx.encode(&SaslAuthenticateResponse {
+            Some(cx) => cx.encode(SaslAuthenticateResponse {
                 auth_bytes: token.into(),
                 session_lifetime_ms: lifetime_ms,
                 ..Default::default()

@@ -1,5 +1,6 @@
 //! The broker's lifecycle: recovery, registration, the metadata feed, heartbeats and controlled shutdown.
 
+mod feed_watch;
 mod registration;
 
 use std::collections::BTreeMap;
@@ -239,8 +240,10 @@ impl BrokerLifecycle {
             if is_withdrawn && !was_withdrawn {
                 error!("a disk has not ended a flush for replica.lag.time.max.ms; others are to lead until it does");
             }
-            let intent = if is_withdrawn { HeartbeatIntent::Withdraw } else { HeartbeatIntent::Serve };
+            let wants_fence = is_withdrawn || self.services.feed_lag.has_stopped();
+            let intent = if wants_fence { HeartbeatIntent::Withdraw } else { HeartbeatIntent::Serve };
             let answer = self.heartbeat(epoch, &dirs, intent).await;
+            feed_watch::update(&self.services, answer.as_ref().ok().map(|answer| answer.feed_index));
             let unfenced = match &answer {
                 Ok(answer) => !answer.fenced && self.broker_epoch() == Some(epoch),
                 Err(error) => {
@@ -262,7 +265,7 @@ impl BrokerLifecycle {
             }
             self.services.metrics.fenced.set(i64::from(!unfenced));
             // Until ready, soon again: being let in is all that is missing. And when nobody answered: the lease runs.
-            let is_well = answer.is_ok() && (unfenced || is_withdrawn) && self.ready.borrow().is_ready();
+            let is_well = answer.is_ok() && (unfenced || wants_fence) && self.ready.borrow().is_ready();
             let pause = if is_well { interval } else { interval.min(FENCED_PAUSE) };
             tokio::time::sleep(pause).await;
         }
@@ -334,7 +337,7 @@ impl BrokerLifecycle {
         });
         let answer = call.await?;
         let verdict = match kafka_code(answer.error.as_ref()) {
-            ErrorCode::None if answer.fenced => HeartbeatAnswer::Fenced,
+            ErrorCode::None if answer.fenced || self.services.feed_lag.has_stopped() => HeartbeatAnswer::Fenced,
             ErrorCode::None => HeartbeatAnswer::Granted { lease_ms: answer.lease_ms },
             // Registering finds out why.
             ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => HeartbeatAnswer::StaleBrokerEpoch,

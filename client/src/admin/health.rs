@@ -6,7 +6,9 @@ use serde::de::DeserializeOwned;
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::clocks::{self, ClockReport};
 use thalweg_wire::exposure::{self, ExposureReport};
-use thalweg_wire::health::{BrokerHealth, KIND_BROKER, KIND_DELETE_STRAY, KIND_QUORUM, QuorumReport};
+use thalweg_wire::health::{
+    BrokerHealth, KIND_BROKER, KIND_DELETE_STRAY, KIND_METADATA_LAG, KIND_QUORUM, MetadataLag, QuorumReport,
+};
 use thalweg_wire::messages::InspectRequest;
 
 use super::Admin;
@@ -27,6 +29,14 @@ impl Admin {
     /// The broker does not respond.
     pub async fn broker_health(&self, node: NodeId) -> Result<Option<BrokerHealth>> {
         self.health_report(node, KIND_BROKER, Duration::ZERO).await
+    }
+
+    /// How far a broker's metadata is behind the coordinators'. A broker that has stopped serving for that reason still responds.
+    ///
+    /// # Errors
+    /// The broker does not respond.
+    pub async fn metadata_lag(&self, node: NodeId) -> Result<Option<MetadataLag>> {
+        self.health_report(node, KIND_METADATA_LAG, Duration::ZERO).await
     }
 
     /// The open ports and the certificates of a broker's node.

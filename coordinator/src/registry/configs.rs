@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_model::topic_config::{ConfigType, key};
+use thalweg_model::limits::{CHANGES_MAX, STRING_BYTES_MAX};
+use thalweg_model::topic_config::{ConfigType, edited_list, key};
 use thalweg_model::{Durability, ErrorCode, TopicConfig};
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::config_change::Op;
@@ -15,7 +16,7 @@ use super::context::Context;
 use super::durability::{self, DURABILITY};
 use super::min_isr::{self, MIN_ISR};
 use super::state::State;
-use super::{error, features, ok, topic_values};
+use super::{Outcome, error, features, limits, ok, topic_values};
 
 /// What is set on a topic; `None` if nothing is.
 pub fn of_topic<'a>(state: &'a State, name: &str) -> Option<&'a BTreeMap<String, String>> {
@@ -65,26 +66,74 @@ impl<'a> Changed<'a> {
 pub fn alter(state: &State, context: &Context, resources: &[ConfigResource]) -> (Vec<AlteredConfig>, Vec<Record>) {
     let mut results = Vec::with_capacity(resources.len());
     let mut records = Vec::new();
-    for resource in resources {
-        let same = |other: &&ConfigResource| other.kind == resource.kind && other.name == resource.name;
-        let result = if resources.iter().filter(same).count() > 1 {
-            Err(error(ErrorCode::InvalidRequest, format!("'{}' is named more than once", resource.name)))
-        } else {
-            alter_one(state, resource)
-        };
-        let outcome = match result {
-            Ok(changes) => {
-                records.extend(changes);
-                ok()
-            }
-            Err(refused) => refused,
-        };
-        results.push(AlteredConfig { kind: resource.kind, name: resource.name.clone(), error: Some(outcome) });
+    for (resource, result) in alter_each(state, resources) {
+        results.push(altered(resource, result.map(|changes| records.extend(changes))));
     }
     let consequences =
         [min_isr::consequences(state, context, &records), durability::consequences(state, context, &records)];
     records.extend(consequences.into_iter().flatten());
     (results, records)
+}
+
+/// Tries the changes before they are proposed. Returns the outcome if every resource is refused.
+///
+/// # Errors
+/// The request exceeds a limit, and is refused as a whole.
+pub(super) fn precheck(state: &State, resources: &[ConfigResource]) -> Result<Option<Outcome>, KafkaError> {
+    let (mut refusals, mut record_count, mut usage) = (Vec::new(), 0, state.usage());
+    for (resource, result) in alter_each(state, resources) {
+        match result {
+            Ok(records) => {
+                check_lengths(state, &records)?;
+                record_count += records.len();
+                usage = records.iter().flat_map(|record| &record.kind).fold(usage, |sum, kind| sum.with(state, kind));
+            }
+            Err(refused) => refusals.push(altered(resource, Err(refused))),
+        }
+        limits::check_count(record_count + refusals.len(), CHANGES_MAX, "changed or invalid settings")?;
+    }
+    state.usage().check(usage)?;
+    Ok((!refusals.is_empty() && refusals.len() == resources.len()).then_some(Outcome::AlteredConfigs(refusals)))
+}
+
+fn alter_each<'a>(
+    state: &State,
+    resources: &'a [ConfigResource],
+) -> impl Iterator<Item = (&'a ConfigResource, Result<Vec<Record>, KafkaError>)> {
+    let mut mentions: BTreeMap<(i32, &str), usize> = BTreeMap::new();
+    for resource in resources {
+        *mentions.entry((resource.kind, &resource.name)).or_default() += 1;
+    }
+    resources.iter().map(move |resource| {
+        let result = if mentions.get(&(resource.kind, resource.name.as_str())) == Some(&1) {
+            alter_one(state, resource)
+        } else {
+            Err(error(ErrorCode::InvalidRequest, format!("'{}' is named more than once", resource.name)))
+        };
+        (resource, result)
+    })
+}
+
+fn altered(resource: &ConfigResource, result: Result<(), KafkaError>) -> AlteredConfig {
+    AlteredConfig { kind: resource.kind, name: resource.name.clone(), error: Some(result.err().unwrap_or_else(ok)) }
+}
+
+/// Refuses a list that APPEND makes too long for a response. A longer one that an earlier release stored may shrink.
+fn check_lengths(state: &State, records: &[Record]) -> Result<(), KafkaError> {
+    for record in records {
+        let Some(record::Kind::Config(config @ ConfigRecord { name, key, value: Some(value), .. })) = &record.kind
+        else {
+            continue;
+        };
+        limits::check_strings([name])?;
+        let stored = state.config(config.resource(), name).and_then(|set| set.get(key));
+        if value.len() > STRING_BYTES_MAX.max(stored.map_or(0, String::len)) {
+            let message =
+                format!("{key} of '{name}' would have {} bytes, and the limit is {STRING_BYTES_MAX}", value.len());
+            return Err(error(ErrorCode::InvalidConfig, message));
+        }
+    }
+    Ok(())
 }
 
 fn alter_one(state: &State, request: &ConfigResource) -> Result<Vec<Record>, KafkaError> {
@@ -118,7 +167,12 @@ fn alter_one(state: &State, request: &ConfigResource) -> Result<Vec<Record>, Kaf
             min_isr::check(config.min_insync_replicas, replication_factor(state, &request.name))?;
         }
     }
-    Ok(differences(resource, &request.name, before, &after))
+    let records = differences(resource, &request.name, before, &after);
+    // The leader's precheck does not see other APPENDs that are in progress.
+    if state.feature_level(features::VERSION) >= LEVEL_OF_BOUNDED_LISTS {
+        check_lengths(state, &records)?;
+    }
+    Ok(records)
 }
 
 /// What the coordinators' leader itself goes by is the cluster's, not a broker's, and one of few values.
@@ -249,7 +303,7 @@ fn apply(resource: Resource, change: &ConfigChange, after: &mut BTreeMap<String,
         Op::Append | Op::Subtract => {
             let default = list_default(resource, name)?;
             let before = after.get(name).map_or(default, String::as_str);
-            let list = edited(before, value()?, op == Op::Append);
+            let list = edited_list(before, value()?, op == Op::Append);
             after.insert(name.clone(), list);
         }
     }
@@ -268,20 +322,6 @@ fn list_default(resource: Resource, name: &str) -> Result<&'static str, KafkaErr
         }
         None => Err(error(ErrorCode::InvalidConfig, format!("unknown topic configuration '{name}'"))),
     }
-}
-
-fn edited(before: &str, change: &str, append: bool) -> String {
-    let items = |text: &str| -> Vec<String> {
-        text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
-    };
-    let mut list = items(before);
-    for item in items(change) {
-        list.retain(|other| append || *other != item);
-        if append && !list.contains(&item) {
-            list.push(item);
-        }
-    }
-    list.join(",")
 }
 
 fn differences(
@@ -314,3 +354,4 @@ const KIND_TOPIC: i32 = 2;
 pub const KIND_BROKER: i32 = 4;
 const KIND_GROUP: i32 = 32;
 const KEY_LENGTH_MAX: usize = 249;
+const LEVEL_OF_BOUNDED_LISTS: u32 = 12;

@@ -18,6 +18,7 @@ pub mod hash;
 pub mod isr;
 pub mod keys;
 pub mod leaders;
+pub(crate) mod limits;
 pub mod marks;
 pub mod min_isr;
 pub mod offline;
@@ -40,6 +41,7 @@ pub mod tokens;
 mod topic_values;
 pub mod topics;
 pub mod transactions;
+pub(crate) mod usage;
 
 use prost::Message;
 use thalweg_model::invariant::InvariantId;

@@ -14,7 +14,7 @@ use thalweg_proto::v1::{
 
 use super::quotas::Quotas;
 use super::state::ReplayError;
-use super::{Outcome, error};
+use super::{Outcome, error, limits};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Security {
@@ -55,15 +55,13 @@ impl Security {
     }
 
     pub fn decide(&self, request: &AlterSecurityRequest) -> (Outcome, Vec<Record>) {
-        let decided = match &request.change {
+        let decided = check_count(change_count(request)).and_then(|()| match &request.change {
             Some(Change::CreateAcls(change)) => self.create_acls(&change.acls),
             Some(Change::DeleteAcls(change)) => self.delete_acls(&change.filters),
             Some(Change::AlterUsers(change)) => self.alter_users(change),
-            Some(Change::AlterQuotas(change)) => {
-                check_count(change.quotas.len()).and_then(|()| Ok((Vec::new(), self.quotas.alter(&change.quotas)?)))
-            }
+            Some(Change::AlterQuotas(change)) => Ok((Vec::new(), self.quotas.alter(&change.quotas)?)),
             None => Err(error(ErrorCode::InvalidRequest, "no request")),
-        };
+        });
         match decided {
             Ok((results, kinds)) => {
                 (Outcome::AlteredSecurity(results), kinds.into_iter().map(|kind| Record { kind: Some(kind) }).collect())
@@ -73,7 +71,6 @@ impl Security {
     }
 
     fn create_acls(&self, records: &[AclRecord]) -> Decided {
-        check_count(records.len())?;
         let mut added = BTreeSet::new();
         let mut create = |record: &AclRecord| -> Result<(), KafkaError> {
             let acl = record.to_acl().ok_or_else(unknown_number)?;
@@ -93,7 +90,6 @@ impl Security {
     }
 
     fn delete_acls(&self, filters: &[v1::AclFilter]) -> Decided {
-        check_count(filters.len())?;
         let (mut results, mut removed) = (Vec::new(), BTreeSet::new());
         let (mut examined_count, mut matched_count) = (0, 0);
         for filter in filters {
@@ -137,7 +133,6 @@ impl Security {
     }
 
     fn alter_users(&self, change: &AlterUsers) -> Decided {
-        check_count(change.users.iter().map(|user| user.credentials.len().max(1)).sum())?;
         let (mut results, mut kinds, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
         let mut count = self.credentials.len();
         for user in &change.users {
@@ -185,6 +180,16 @@ pub(super) fn level(request: &AlterSecurityRequest) -> u32 {
     }
 }
 
+pub(super) fn change_count(request: &AlterSecurityRequest) -> usize {
+    match &request.change {
+        Some(Change::CreateAcls(change)) => change.acls.len(),
+        Some(Change::DeleteAcls(change)) => change.filters.len(),
+        Some(Change::AlterUsers(change)) => change.users.iter().map(|user| user.credentials.len().max(1)).sum(),
+        Some(Change::AlterQuotas(change)) => change.quotas.len(),
+        None => 0,
+    }
+}
+
 fn is_acceptable(credential: &ScramCredentialRecord) -> bool {
     let ScramCredentialRecord { user, salt, stored_key, server_key, removed, .. } = credential;
     (1..=FIELD_BYTES_MAX).contains(&user.len())
@@ -207,10 +212,7 @@ fn unknown_number() -> KafkaError {
 }
 
 fn check_count(count: usize) -> Result<(), KafkaError> {
-    if count <= SECURITY_CHANGES_MAX {
-        return Ok(());
-    }
-    Err(error(ErrorCode::PolicyViolation, format!("a request makes at most {SECURITY_CHANGES_MAX} changes; split it")))
+    limits::check_count(count, SECURITY_CHANGES_MAX, "changes")
 }
 
 /// All of them fit into one feed message, even with the longest names.

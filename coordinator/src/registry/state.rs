@@ -30,6 +30,7 @@ use super::persistent::{Map, shrink, upsert};
 use super::security::Security;
 use super::shares::table::ShareTable;
 use super::transactions::Transactions;
+use super::usage::Usage;
 
 /// The registries. Only [`State::replay`] changes them, so records are all that a copy needs.
 ///
@@ -56,6 +57,7 @@ pub struct State {
     transactions: Transactions,
     pub(super) security: Arc<Security>,
     pub(super) deleted_topics: DeletedTopics,
+    usage: Usage,
 }
 
 /// A group's offsets by topic and partition.
@@ -146,6 +148,10 @@ impl State {
         self.groups.size()
     }
 
+    pub(crate) fn usage(&self) -> Usage {
+        self.usage
+    }
+
     pub(crate) fn has_share_group(&self, id: &str) -> bool {
         self.shares.group(id).is_some()
     }
@@ -208,6 +214,7 @@ impl State {
     /// # Errors
     /// A record that no version of this program wrote: the store is damaged, or newer than the program.
     pub fn replay(&mut self, record: &Record) -> Result<(), ReplayError> {
+        self.usage = record.kind.iter().fold(self.usage, |usage, kind| usage.with(self, kind));
         match record.kind.as_ref().ok_or(ReplayError::UnknownKind)? {
             Kind::Cluster(cluster) => self.cluster_id = Some(cluster.cluster_id.clone()),
             Kind::Feature(feature) => {

@@ -256,6 +256,7 @@ impl Session {
             fenced: stored.is_none_or(|stored| stored.fenced),
             may_shut_down,
             lease_ms: self.settings.broker_lease_ms,
+            feed_index: machine.feed_index(),
         };
         out.push(Effect::Reply(ticket, Reply::BrokerHeartbeat(answer)));
         // It stops now. Its session need not run out first.

@@ -1,5 +1,6 @@
 //! Calls on many groups at once: commits, deletions; and the expiry of offsets.
 
+use thalweg_model::limits::STRING_BYTES_MAX;
 use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::v1;
 use thalweg_proto::v1::command::Kind;
@@ -13,7 +14,7 @@ use super::brokers::refusal;
 use super::{Effect, Purpose, Reply, Session, Ticket};
 use crate::registry::consumers::PROTOCOL_TYPE;
 use crate::registry::state::State;
-use crate::registry::{Outcome, error, features, ok};
+use crate::registry::{Outcome, error, features, limits, ok};
 
 /// An answer whose parts come one by one.
 pub(super) struct Gathered {
@@ -208,6 +209,7 @@ impl Session {
             return Err(error(ErrorCode::InvalidGroupId, "a group id cannot be empty; set group.id"));
         }
         check_size(&commit.group_id, commit.offsets.len())?;
+        limits::check_commit(state, commit)?;
         self.consumers.check_commit(state, commit).unwrap_or_else(|| self.groups.check_commit(now, state, commit))
     }
 
@@ -220,7 +222,7 @@ impl Session {
     }
 
     fn oversized(&self, metadata: &str) -> Option<KafkaError> {
-        let max = self.settings.offset_metadata_max_bytes;
+        let max = self.settings.offset_metadata_max_bytes.min(STRING_BYTES_MAX);
         (metadata.len() > max).then(|| {
             let message = format!(
                 "the metadata has {} bytes; at most {max} are kept (offset.metadata.max.bytes)",

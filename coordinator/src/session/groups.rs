@@ -13,7 +13,7 @@ use super::journal::{Journals, Note};
 use super::{Effect, Purpose, Reply, Session, Ticket};
 use crate::registry::consumers::{check_not_share, unknown_member};
 use crate::registry::state::State;
-use crate::registry::{Machine, Outcome, error, offsets, ok};
+use crate::registry::{Machine, Outcome, error, limits, offsets, ok};
 use crate::settings::CoordinatorSettings;
 
 /// Groups without members, pending members or waiting calls are not here; the registries know all of them.
@@ -229,6 +229,7 @@ impl Session {
         if request.group_id.is_empty() {
             return Err(no_group_id());
         }
+        limits::check_join(state, request)?;
         check_not_share(state, &request.group_id)
             .map_err(|refused| error(ErrorCode::InconsistentGroupProtocol, refused.message))?;
         let (min, max) = (self.settings.group_min_session_timeout_ms, self.settings.group_max_session_timeout_ms);

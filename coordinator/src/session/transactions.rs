@@ -15,7 +15,7 @@ use super::markers::Markers;
 use super::{Effect, Purpose, Reply, Session, Ticket};
 use crate::registry::state::State;
 use crate::registry::transactions::{self, is_ending, is_open, key_of, must_wait};
-use crate::registry::{Machine, Outcome, error, features};
+use crate::registry::{Machine, Outcome, error, features, limits};
 
 #[derive(Default)]
 pub(super) struct TransactionSessions {
@@ -123,6 +123,7 @@ impl Session {
                 if transactions::current(state, producer).is_ok() {
                     self.check_staging_member(state, commit)?;
                 }
+                limits::check_commit(state, commit)?;
                 Ok(self.remove_oversized(commit))
             }
             _ => Ok(Vec::new()),

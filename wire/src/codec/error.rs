@@ -26,7 +26,8 @@ pub enum DecodeErrorKind {
     UnexpectedNull,
     #[error("negative length {length}")]
     NegativeLength { length: i64 },
-    #[error("an array of {count} elements in {remaining} remaining bytes")]
+    /// An array or a string is longer than the rest of the message or than its limit. `remaining` is the lower of the two.
+    #[error("a length of {count} where at most {remaining} is allowed")]
     TooManyElements { count: u64, remaining: usize },
     #[error("{count} tagged fields; at most {max} are allowed")]
     TooManyTags { count: u32, max: u32 },
@@ -49,6 +50,6 @@ pub enum DecodeErrorKind {
 pub enum EncodeError {
     #[error("{} has no version {version} here", api.name())]
     UnsupportedVersion { api: ApiKey, version: i16 },
-    #[error("{length} bytes or elements do not fit the version's length field")]
+    #[error("{length} bytes or elements do not fit the field; a string has at most 32767 bytes")]
     TooLong { length: usize },
 }

@@ -2,6 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use thalweg_model::TopicId;
+use thalweg_model::limits::{STRING_BYTES_MAX, prefix};
 
 use super::schema::{FieldSpec, Kind};
 use super::writer::{array_count, raw_bytes, string};
@@ -29,6 +30,10 @@ pub trait Field: Sized {
 
     /// For tests that walk the schema.
     fn kind() -> Kind;
+
+    /// Shortens each string that is too long to be written. For responses, where a message may quote a name of the full length,
+    /// and where a value may have been stored before there was a limit.
+    fn shorten_strings(&mut self) {}
 }
 
 /// A type with a null on the wire.
@@ -71,6 +76,9 @@ pub trait Structure: Sized + Default {
     fn throttle_time_ms_mut(&mut self) -> Option<&mut i32> {
         None
     }
+
+    /// [`Field::shorten_strings`] on each field.
+    fn shorten_fields(&mut self) {}
 
     /// Reads the section of tagged fields; skips what is unknown.
     ///
@@ -169,6 +177,12 @@ impl Field for String {
     fn kind() -> Kind {
         Kind::String
     }
+
+    fn shorten_strings(&mut self) {
+        if self.len() > STRING_BYTES_MAX {
+            self.truncate(prefix(self, STRING_BYTES_MAX).len());
+        }
+    }
 }
 
 impl Nullable for String {
@@ -223,6 +237,10 @@ impl<T: Field> Field for Vec<T> {
     fn kind() -> Kind {
         Kind::Array(Box::new(T::kind()))
     }
+
+    fn shorten_strings(&mut self) {
+        self.iter_mut().for_each(T::shorten_strings);
+    }
 }
 
 impl<T: Field> Nullable for Vec<T> {
@@ -254,6 +272,10 @@ impl<T: Nullable> Field for Option<T> {
 
     fn kind() -> Kind {
         T::kind()
+    }
+
+    fn shorten_strings(&mut self) {
+        self.iter_mut().for_each(T::shorten_strings);
     }
 }
 

@@ -84,8 +84,12 @@ macro_rules! structure {
             ) -> Result<(), $crate::codec::EncodeError> {
                 $(unless_tagged! { $($tag)?;
                     if ($versions).contains(&cx.version) {
-                        let nullable = field_nullable!(cx.version $(, $null)?);
-                        $crate::codec::Field::write(&self.$field, out, cx, nullable)?;
+                        if_document! { $field {
+                            $crate::codec::raw_bytes(out, Some(self.$field.as_bytes()), cx.flexible)?;
+                        } else {
+                            let nullable = field_nullable!(cx.version $(, $null)?);
+                            $crate::codec::Field::write(&self.$field, out, cx, nullable)?;
+                        }}
                     }
                 })*
                 self.write_tags(out, cx)
@@ -108,6 +112,10 @@ macro_rules! structure {
             }
 
             $(throttle_accessor! { $field })*
+
+            fn shorten_fields(&mut self) {
+                $(if_document! { $field {} else { $crate::codec::Field::shorten_strings(&mut self.$field); } })*
+            }
 
             fn fields() -> Vec<$crate::codec::FieldSpec> {
                 vec![$($crate::codec::FieldSpec {
@@ -140,6 +148,10 @@ macro_rules! structure {
 
             fn kind() -> $crate::codec::Kind {
                 $crate::codec::Kind::Structure(<Self as $crate::codec::Structure>::fields)
+            }
+
+            fn shorten_strings(&mut self) {
+                $crate::codec::Structure::shorten_fields(self);
             }
         }
 
@@ -185,6 +197,13 @@ macro_rules! throttle_accessor {
         }
     };
     ($other:ident) => {};
+}
+
+/// Chooses the first block for the two fields of Inspect that hold JSON, which may be longer than other strings.
+macro_rules! if_document {
+    (subject { $($then:tt)* } else $otherwise:tt) => { $($then)* };
+    (document { $($then:tt)* } else $otherwise:tt) => { $($then)* };
+    ($other:ident $then:tt else { $($otherwise:tt)* }) => { $($otherwise)* };
 }
 
 macro_rules! field_default {

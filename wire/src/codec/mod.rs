@@ -6,6 +6,7 @@
 //! - a field outside the version is not on the wire and has its default after reading;
 //! - a tagged field is written only if it differs from its default (traps in docs/COMPAT.md: old clients break
 //!   on the others);
+//! - a string has at most 32,767 bytes in every version, except for the documents of Inspect;
 //! - reading never allocates more than [`Reader`]'s memory limit allows, whatever the counts claim.
 
 mod error;
@@ -22,7 +23,7 @@ pub(crate) use field::{read_nullable_structure, write_nullable_structure};
 pub use reader::Reader;
 pub use schema::{FieldSpec, Kind, Versions};
 pub use writer::TagWriter;
-pub(crate) use writer::{array_count, put_uvarint, string};
+pub(crate) use writer::{array_count, put_uvarint, raw_bytes, string};
 
 use std::ops::RangeInclusive;
 

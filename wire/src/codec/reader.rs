@@ -1,6 +1,7 @@
 //! A bounded cursor over one message.
 
 use bytes::Bytes;
+use thalweg_model::limits::STRING_BYTES_MAX;
 
 use super::{DecodeError, DecodeErrorKind};
 
@@ -20,6 +21,7 @@ pub struct Reader {
     flattened_left: usize,
     /// The longest name so far in the structs that enclose the position.
     name_len: usize,
+    string_bytes_max: usize,
 }
 
 impl Reader {
@@ -41,6 +43,7 @@ impl Reader {
             is_lossy: false,
             flattened_left: usize::MAX,
             name_len: NAME_LEN_MIN,
+            string_bytes_max: usize::MAX,
         }
     }
 
@@ -54,6 +57,12 @@ impl Reader {
     #[must_use]
     pub fn with_flattened_limit(self, bytes: usize) -> Reader {
         Reader { flattened_left: bytes, ..self }
+    }
+
+    /// Refuses longer strings. Without this a flexible version may carry any length, as responses of older brokers do.
+    #[must_use]
+    pub fn with_string_limit(self, bytes: usize) -> Reader {
+        Reader { string_bytes_max: bytes, ..self }
     }
 
     pub fn position(&self) -> usize {
@@ -146,23 +155,28 @@ impl Reader {
     pub fn count(&mut self, flexible: bool) -> Result<Option<usize>, DecodeError> {
         let Some(count) = self.length(flexible, Reader::i32)? else { return Ok(None) };
         // Every element takes at least one byte on the wire.
-        if count > self.remaining() || count > ELEMENTS_MAX {
-            let kind = DecodeErrorKind::TooManyElements { count: count as u64, remaining: self.remaining() };
-            return Err(self.error(kind));
-        }
+        self.check_length(count, self.remaining().min(ELEMENTS_MAX))?;
         Ok(Some(count))
+    }
+
+    fn check_length(&self, length: usize, max: usize) -> Result<(), DecodeError> {
+        if length > max {
+            return Err(self.error(DecodeErrorKind::TooManyElements { count: length as u64, remaining: max }));
+        }
+        Ok(())
     }
 
     /// Takes `length` bytes as UTF-8.
     pub fn string(&mut self, length: usize) -> Result<String, DecodeError> {
         self.need(length)?;
+        self.check_length(length, self.string_bytes_max)?;
         self.charge(length)?;
         // A pattern may be long, and is not copied for each partition.
         if length > self.name_len && self.field != "subscribed_topic_regex" {
             self.name_len = length;
         }
         // A replaced byte takes three, and the result must still fit the 16-bit length of a response's string.
-        let may_replace = self.is_lossy && length <= i16::MAX as usize / 3;
+        let may_replace = self.is_lossy && length <= STRING_BYTES_MAX / 3;
         let bytes = self.slice(length)?;
         match std::str::from_utf8(bytes) {
             Ok(text) => Ok(text.to_owned()),

@@ -1,6 +1,7 @@
 //! Writes lengths, counts and tagged fields.
 
 use bytes::{BufMut, BytesMut};
+use thalweg_model::limits::STRING_BYTES_MAX;
 
 use super::{Context, EncodeError, Field};
 
@@ -64,6 +65,7 @@ pub(crate) fn string(out: &mut BytesMut, text: Option<&str>, flexible: bool) -> 
     let length = text.map(str::len);
     match (length, flexible) {
         (None, true) => put_uvarint(out, 0),
+        (Some(length), true) if length > STRING_BYTES_MAX => return Err(EncodeError::TooLong { length }),
         (Some(length), true) => put_uvarint(out, compact(length)?),
         (None, false) => out.put_i16(-1),
         (Some(length), false) => out.put_i16(i16::try_from(length).map_err(|_| EncodeError::TooLong { length })?),

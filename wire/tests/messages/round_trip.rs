@@ -1,8 +1,10 @@
 //! Every message in every version, against samples written from its declaration.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use thalweg_wire::DecodeErrorKind;
-use thalweg_wire::messages::{TranscodeError, all};
+use thalweg_wire::codec::{Message, Structure};
+use thalweg_wire::messages::describe_configs::{DescribeConfigsResourceResult, DescribeConfigsResult};
+use thalweg_wire::messages::{DescribeConfigsResponse, InspectResponse, TranscodeError, all};
 
 use crate::support::{Form, Number, Sample, every_version, sample};
 
@@ -130,4 +132,23 @@ fn replaced(bytes: &[u8], number: Number, with: Vec<u8>) -> Vec<u8> {
         _ => with.len(),
     };
     [&bytes[..number.position], &with, &bytes[number.position + length..]].concat()
+}
+
+/// An earlier release stored settings of any length.
+#[test]
+fn a_string_that_no_client_could_read_is_not_written_until_it_is_shortened() {
+    let configs = vec![DescribeConfigsResourceResult { value: Some("é".repeat(20_000)), ..Default::default() }];
+    let results = vec![DescribeConfigsResult { configs, ..Default::default() }];
+    let mut response = DescribeConfigsResponse { results, ..Default::default() };
+    let is_written = |response: &DescribeConfigsResponse| {
+        [1, 4].map(|version| response.encode(&mut BytesMut::new(), version).is_ok())
+    };
+    assert_eq!(is_written(&response), [false, false]);
+    response.shorten_fields();
+    assert_eq!(is_written(&response), [true, true]);
+    assert_eq!(response.results[0].configs[0].value, Some("é".repeat(16_383)));
+
+    let mut report = InspectResponse { document: "x".repeat(40_000), ..Default::default() };
+    report.shorten_fields();
+    assert!(report.document.len() == 40_000 && report.encode(&mut BytesMut::new(), 0).is_ok());
 }

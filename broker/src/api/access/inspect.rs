@@ -67,7 +67,9 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, ResourceType, Str
         (None, group_rebalance::KIND_PLAN) => ("group-plan", ResourceType::Group, subject.clone()),
         (None, group_rebalance::KIND_APPLY) => ("group-rebalance", ResourceType::Group, subject.clone()),
         (None, health::KIND_QUORUM) => on_cluster("quorum"),
-        (None, health::KIND_BROKER | thalweg_wire::clocks::INSPECT_KIND) => on_cluster("health"),
+        (None, health::KIND_BROKER | health::KIND_METADATA_LAG | thalweg_wire::clocks::INSPECT_KIND) => {
+            on_cluster("health")
+        }
         (None, health::KIND_DELETE_STRAY) => on_cluster("delete-stray"),
         (None, thalweg_wire::access::INSPECT_KIND) => on_cluster("access"),
         (None, thalweg_wire::exposure::INSPECT_KIND) => on_cluster("exposure"),

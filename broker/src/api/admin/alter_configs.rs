@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 
 use thalweg_model::ErrorCode;
+use thalweg_model::limits::CHANGES_MAX;
 use thalweg_proto::v1;
 use thalweg_wire::messages::alter_configs::{AlterConfigsResource, AlterConfigsResourceResponse};
 use thalweg_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
@@ -18,11 +19,8 @@ use crate::api::services::Services;
 use crate::config::properties::warn_if_ignored;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
-    let checked = request.resources.into_iter().map(|resource| {
-        let id = (resource.resource_type, resource.resource_name.clone());
-        (id, replacement(services, resource))
-    });
-    let outcomes = alter(services, checked.collect(), request.validate_only).await;
+    let named = request.resources.into_iter().map(|one| ((one.resource_type, one.resource_name.clone()), one));
+    let outcomes = alter(services, named.collect(), |one| replacement(services, one), request.validate_only).await;
     let responses = outcomes.into_iter().map(|outcome| AlterConfigsResourceResponse {
         error_code: outcome.error_code,
         error_message: outcome.error_message,
@@ -49,6 +47,41 @@ fn replacement(services: &Services, resource: AlterConfigsResource) -> Result<v1
     })
 }
 
+/// The type and the name.
+type ResourceId = (i8, String);
+type Checked = Result<v1::ConfigResource, Refusal>;
+
+fn check_each<R>(
+    services: &Services,
+    named: Vec<(ResourceId, R)>,
+    check: impl Fn(R) -> Checked,
+) -> Vec<(ResourceId, Checked)> {
+    // The coordinators would not see that a resource is named twice if this broker refuses one of the two.
+    let mut mentions: HashMap<ResourceId, usize> = HashMap::new();
+    for (id, _) in &named {
+        *mentions.entry(id.clone()).or_default() += 1;
+    }
+    // A refusal costs a search for a similar key.
+    let mut refusal_count = 0;
+    let checked = named.into_iter().map(|(id, resource)| {
+        let result = if mentions.get(&id) != Some(&1) {
+            Err((ErrorCode::InvalidRequest, format!("'{}' is named more than once", id.1)))
+        } else if refusal_count >= CHANGES_MAX {
+            Err((ErrorCode::PolicyViolation, format!("the request has {CHANGES_MAX} invalid resources; correct them")))
+        } else {
+            check(resource).and_then(|mut resource| {
+                if id.0 == KIND_GROUP {
+                    super::group_configs::check(services, &mut resource)?;
+                }
+                Ok(resource)
+            })
+        };
+        refusal_count += usize::from(result.is_err());
+        (id, result)
+    });
+    checked.collect()
+}
+
 /// What became of one resource.
 pub(super) struct Outcome {
     pub error_code: i16,
@@ -59,26 +92,13 @@ pub(super) struct Outcome {
 }
 
 /// Has the coordinators make those changes that passed this broker's checks; one outcome for each, in order.
-pub(super) async fn alter(
+pub(super) async fn alter<R>(
     services: &Services,
-    mut checked: Vec<((i8, String), Result<v1::ConfigResource, Refusal>)>,
+    named: Vec<(ResourceId, R)>,
+    check: impl Fn(R) -> Checked,
     validate_only: bool,
 ) -> Vec<Outcome> {
-    // The coordinators would not see that a resource is named twice if this broker refuses one of the two.
-    let mut mentions: HashMap<(i8, String), usize> = HashMap::new();
-    for (id, _) in &checked {
-        *mentions.entry(id.clone()).or_default() += 1;
-    }
-    for (id, resource) in checked.iter_mut().filter(|(id, _)| mentions.get(id) != Some(&1)) {
-        *resource = Err((ErrorCode::InvalidRequest, format!("'{}' is named more than once", id.1)));
-    }
-    for (_, result) in checked.iter_mut().filter(|((kind, _), _)| *kind == KIND_GROUP) {
-        if let Ok(resource) = result
-            && let Err(refusal) = super::group_configs::check(services, resource)
-        {
-            *result = Err(refusal);
-        }
-    }
+    let checked = check_each(services, named, check);
     let resources: Vec<_> = checked.iter().filter_map(|(_, resource)| resource.as_ref().ok().cloned()).collect();
     let count = resources.len();
     let altered = if resources.is_empty() {

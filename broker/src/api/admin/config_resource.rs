@@ -1,9 +1,11 @@
 //! What can be configured, and what of it a client may change while the broker runs.
 
+use thalweg_model::limits::prefix;
 use thalweg_model::{ErrorCode, NodeId};
 
 use crate::api::admin_calls::Refusal;
 use crate::config::properties::{self, PropertyError, Scope};
+use crate::machine::group_config::KEY_BYTES_MAX;
 use crate::machine::image::{ConfigScope, Image};
 
 /// Kafka's number of topics as configurable resources.
@@ -39,7 +41,7 @@ pub fn check_broker_value(scope: &ConfigScope, key: &str, value: Option<&str>) -
                 format!("{key} is read only at start; set {name}, in milliseconds ({unit_ms} times the number)");
             return Err((ErrorCode::InvalidConfig, message));
         }
-        let nearest = properties::nearest_property(key);
+        let nearest = properties::nearest_property(prefix(key, KEY_BYTES_MAX));
         let error = PropertyError::UnknownKey { key: key.to_owned(), nearest };
         return Err((ErrorCode::InvalidConfig, error.to_string()));
     };
@@ -78,24 +80,6 @@ pub fn broker_list<'a>(
     Ok(set.map_or_else(|| properties.text(key).map_or("", |(text, _)| text), String::as_str))
 }
 
-/// A list with items added at its end, or taken out.
-pub fn edited_list(before: &str, change: &str, append: bool) -> String {
-    let items = |text: &str| -> Vec<String> {
-        text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
-    };
-    let (mut list, change) = (items(before), items(change));
-    if append {
-        for item in change {
-            if !list.contains(&item) {
-                list.push(item);
-            }
-        }
-    } else {
-        list.retain(|item| !change.contains(item));
-    }
-    list.join(",")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -130,12 +114,5 @@ mod tests {
         for name in ["4", "x", "03x"] {
             assert_eq!(broker_scope(name, NodeId(3)).unwrap_err().0, ErrorCode::InvalidRequest, "{name}");
         }
-    }
-
-    #[test]
-    fn lists_grow_without_repeats_and_shrink() {
-        assert_eq!(edited_list("delete", "compact,delete", true), "delete,compact");
-        assert_eq!(edited_list("compact, delete", "delete", false), "compact");
-        assert_eq!(edited_list("", "delete", false), "");
     }
 }

@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_model::limits::CHANGES_MAX;
 use thalweg_model::topic_config::{self, ConfigKey, ConfigType};
 use thalweg_model::{ErrorCode, NodeId, TopicName};
 use thalweg_wire::messages::describe_configs::{
@@ -42,7 +43,26 @@ pub async fn handle(
     let mut seen = BTreeSet::new();
     let once =
         request.resources.into_iter().filter(|asked| seen.insert((asked.resource_type, asked.resource_name.clone())));
-    DescribeConfigsResponse { results: once.map(|asked| view.answer(asked)).collect(), ..Default::default() }
+    // Any name of a group has a configuration, so the cluster's size does not bound those.
+    let mut unbounded_count = 0;
+    let results = once.map(|asked| {
+        let is_bounded = match asked.resource_type {
+            KIND_GROUP => image.group_configs.contains_key(&asked.resource_name),
+            kind => kind != KIND_BROKER,
+        };
+        unbounded_count += usize::from(!is_bounded);
+        if is_bounded || unbounded_count <= CHANGES_MAX {
+            return view.answer(asked);
+        }
+        DescribeConfigsResult {
+            error_code: ErrorCode::PolicyViolation.code(),
+            error_message: Some(format!("a request takes at most {CHANGES_MAX} groups without settings; split it")),
+            resource_type: asked.resource_type,
+            resource_name: asked.resource_name,
+            configs: Vec::new(),
+        }
+    });
+    DescribeConfigsResponse { results: results.collect(), ..Default::default() }
 }
 
 /// Every key of a topic that sets `overrides`, without synonyms or documentation. The topic need not exist.
@@ -108,6 +128,7 @@ impl View<'_> {
             Err((code, message)) => (code, Some(message), Vec::new()),
         };
         if let Some(keys) = asked.configuration_keys.filter(|keys| !keys.is_empty()) {
+            let keys = BTreeSet::from_iter(keys);
             configs.retain(|config| keys.contains(&config.name));
         }
         DescribeConfigsResult {

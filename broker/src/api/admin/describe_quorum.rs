@@ -24,14 +24,16 @@ pub async fn handle(services: &Services, _: &RequestContext, request: DescribeQu
 }
 
 fn answer(known: &v1::DescribeCoordinatorsResponse, topics: &[DescribeQuorumTopic]) -> DescribeQuorumResponse {
+    // The quorum is described once, however often the request names it.
+    let mut described = Some(quorum(known));
     let topics = topics.iter().map(|topic| QuorumTopic {
         topic_name: topic.topic_name.clone(),
         partitions: topic
             .partitions
             .iter()
-            .map(|partition| match (topic.topic_name.as_str(), partition.partition_index) {
-                (METADATA_TOPIC, 0) => quorum(known),
-                (_, partition_index) => unknown(partition_index),
+            .filter_map(|partition| match (topic.topic_name.as_str(), partition.partition_index) {
+                (METADATA_TOPIC, 0) => described.take(),
+                (_, partition_index) => Some(unknown(partition_index)),
             })
             .collect(),
     });

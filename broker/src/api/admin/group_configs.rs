@@ -1,12 +1,14 @@
 //! Checks changes of a group's configuration. The group need not exist.
 
 use thalweg_model::ErrorCode;
+use thalweg_model::limits::{STRING_BYTES_MAX, prefix};
 use thalweg_proto::v1::config_change::Op;
 use thalweg_proto::{LEVEL_OF_ASSIGNMENT, v1};
 
 use crate::api::admin_calls::Refusal;
 use crate::api::services::Services;
 use crate::machine::group_config::GroupConfig;
+use crate::machine::image::Image;
 
 /// Also trims the values, as Kafka does.
 pub(super) fn check(services: &Services, resource: &mut v1::ConfigResource) -> Result<(), Refusal> {
@@ -16,6 +18,9 @@ pub(super) fn check(services: &Services, resource: &mut v1::ConfigResource) -> R
         return Err((ErrorCode::InvalidRequest, message.to_owned()));
     }
     check_name(&resource.name)?;
+    if let Some(name) = overlong_name(&image, &resource.name) {
+        resource.name = name.to_owned();
+    }
     let invalid = |message| (ErrorCode::InvalidConfig, message);
     let config = GroupConfig::new(&image, &services.config.properties, services.node_id(), &resource.name);
     let kept = image.group_configs.get(&resource.name).filter(|_| !resource.replace_all);
@@ -34,6 +39,17 @@ pub(super) fn check(services: &Services, resource: &mut v1::ConfigResource) -> R
     config.check_combination(&own).map_err(invalid)
 }
 
+/// The group that ListConfigResources shows as `shown`, if an earlier release stored its configuration under a name that is too
+/// long for a request. Without this, nobody could delete that configuration.
+fn overlong_name<'a>(image: &'a Image, shown: &str) -> Option<&'a str> {
+    // A shortened name ends before a character of up to four bytes.
+    if shown.len() + 4 <= STRING_BYTES_MAX {
+        return None;
+    }
+    let (name, _) = image.group_configs.range(shown.to_owned()..).next()?;
+    (prefix(name, STRING_BYTES_MAX) == shown).then_some(name.as_str())
+}
+
 pub(super) fn check_name(group_id: &str) -> Result<(), Refusal> {
     if group_id.is_empty() {
         return Err((
@@ -42,4 +58,22 @@ pub(super) fn check_name(group_id: &str) -> Result<(), Refusal> {
         ));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_proto::v1::config_record::Resource;
+
+    use super::*;
+    use crate::api::testing;
+    use crate::machine::image::ImageBuilder;
+
+    #[test]
+    fn a_name_that_is_too_long_for_a_request_is_found_as_it_is_shown() {
+        let (name, mut records) = ("é".repeat(20_000), Vec::new());
+        testing::set_config(&mut records, Resource::Group, &name, "consumer.assignor", "range");
+        let image = testing::changed(ImageBuilder::default(), records);
+        assert_eq!(overlong_name(&image, prefix(&name, STRING_BYTES_MAX)), Some(name.as_str()));
+        assert_eq!(overlong_name(&image, prefix(&name, STRING_BYTES_MAX - 2)), None);
+    }
 }

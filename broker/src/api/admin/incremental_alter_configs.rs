@@ -2,7 +2,10 @@
 //!
 //! What is not named stays. Errors as for AlterConfigs; APPEND and SUBTRACT of what is no list are 40.
 
-use thalweg_model::{ErrorCode, topic_config};
+use std::collections::HashSet;
+
+use thalweg_model::ErrorCode;
+use thalweg_model::topic_config::{self, edited_list};
 use thalweg_proto::{LEVEL_OF_COMPACTION, v1};
 use thalweg_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, AlterableConfig,
@@ -11,7 +14,7 @@ use thalweg_wire::messages::{IncrementalAlterConfigsRequest, IncrementalAlterCon
 use v1::config_change::Op;
 
 use super::alter_configs::alter;
-use super::config_resource::{KIND_BROKER, broker_list, broker_scope, check_broker_value, edited_list};
+use super::config_resource::{KIND_BROKER, broker_list, broker_scope, check_broker_value};
 use crate::api::admin_calls::Refusal;
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
@@ -28,11 +31,9 @@ pub async fn handle(
         resource.configs.iter().any(|config| matches!(config.config_operation, OPERATION_APPEND | OPERATION_SUBTRACT))
     };
     let is_current = if request.resources.iter().any(edits_list) { services.catch_up.require().await } else { Ok(()) };
-    let checked = request.resources.into_iter().map(|resource| {
-        let id = (resource.resource_type, resource.resource_name.clone());
-        (id, is_current.clone().and_then(|()| changes(services, resource)))
-    });
-    let outcomes = alter(services, checked.collect(), request.validate_only).await;
+    let named = request.resources.into_iter().map(|one| ((one.resource_type, one.resource_name.clone()), one));
+    let check = |resource| is_current.clone().and_then(|()| changes(services, resource));
+    let outcomes = alter(services, named.collect(), check, request.validate_only).await;
     let responses = outcomes.into_iter().map(|outcome| AlterConfigsResourceResponse {
         error_code: outcome.error_code,
         error_message: outcome.error_message,
@@ -43,6 +44,7 @@ pub async fn handle(
 }
 
 fn changes(services: &Services, resource: AlterConfigsResource) -> Result<v1::ConfigResource, Refusal> {
+    check_distinct(&resource.configs)?;
     let configs = resource.configs.into_iter();
     let changes: Vec<v1::ConfigChange> = if resource.resource_type == KIND_BROKER {
         let scope = broker_scope(&resource.resource_name, services.node_id())?;
@@ -59,6 +61,14 @@ fn changes(services: &Services, resource: AlterConfigsResource) -> Result<v1::Co
         changes,
         replace_all: false,
     })
+}
+
+/// Each edit of a list costs the list's length, so a repeated key is refused before any is computed.
+fn check_distinct(configs: &[AlterableConfig]) -> Result<(), Refusal> {
+    let mut seen = HashSet::new();
+    let repeated = configs.iter().find(|config| !seen.insert(&config.name));
+    repeated
+        .map_or(Ok(()), |config| Err((ErrorCode::InvalidRequest, format!("{} is changed more than once", config.name))))
 }
 
 /// MirrorMaker deletes every key that is at its default in the source cluster. If no topic here can have the key, there is nothing

@@ -75,6 +75,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
         }
         None if request.kind == health::KIND_QUORUM => Ok(json!(inspect_health::quorum(services).await)),
         None if request.kind == health::KIND_BROKER => Ok(json!(inspect_health::broker(services).await)),
+        None if request.kind == health::KIND_METADATA_LAG => Ok(json!(services.metadata_lag())),
         None if request.kind == health::KIND_DELETE_STRAY => inspect_health::delete_stray(services, request.subject)
             .await
             .map(|()| json!({}))

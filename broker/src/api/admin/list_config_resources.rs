@@ -4,6 +4,8 @@
 //! all of them; kinds without any resource here (loggers, client metrics) list nothing, unknown ones are 35. Groups are listed if
 //! they have values of their own.
 
+use std::collections::BTreeSet;
+
 use thalweg_model::ErrorCode;
 use thalweg_wire::messages::list_config_resources::ConfigResource;
 use thalweg_wire::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
@@ -26,6 +28,7 @@ fn answer(image: &Image, kinds: &[i8]) -> ListConfigResourcesResponse {
     if kinds.iter().any(|kind| !KINDS.contains(kind)) {
         return ListConfigResourcesResponse { error_code: ErrorCode::UnsupportedVersion.code(), ..Default::default() };
     }
+    let kinds = BTreeSet::from_iter(kinds);
     let wants = |kind: i8| kinds.is_empty() || kinds.contains(&kind);
     let resource = |resource_type: i8, resource_name: String| ConfigResource { resource_name, resource_type };
     let topics = image.topics().filter(|_| wants(KIND_TOPIC)).map(|topic| resource(KIND_TOPIC, topic.name.to_string()));

@@ -2,7 +2,7 @@
 //!
 //! Topics null asks for all of them. What does not exist or does not move is left out.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::NodeId;
 use thalweg_wire::messages::list_partition_reassignments::{OngoingPartitionReassignment, OngoingTopicReassignment};
@@ -28,8 +28,12 @@ fn moving(image: &Image, request: &ListPartitionReassignmentsRequest) -> Vec<Ong
     match &request.topics {
         None => image.topics().filter_map(|topic| of_topic(topic, |_| true)).collect(),
         Some(named) => {
+            let mut asked: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+            for topic in named {
+                asked.entry(&topic.name).or_default().extend(&topic.partition_indexes);
+            }
             let of_named = named.iter().filter_map(|named| {
-                let indexes: BTreeSet<i32> = named.partition_indexes.iter().copied().collect();
+                let indexes = asked.remove(named.name.as_str())?;
                 of_topic(image.topic(&named.name)?, |index| indexes.contains(&index))
             });
             of_named.collect()

@@ -45,8 +45,9 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataR
         }
         Some(topics) if names_by_id_too_early(cx.version(), &topics) => topics.into_iter().map(refused).collect(),
         Some(topics) => {
-            let may_create =
-                request.allow_auto_topic_creation && services.config.properties.boolean("auto.create.topics.enable");
+            let may_create = request.allow_auto_topic_creation
+                && services.config.properties.boolean("auto.create.topics.enable")
+                && !services.feed_lag.has_stopped();
             let failed = if may_create { create_missing(services, access, &topics).await } else { BTreeMap::new() };
             let (image, next_image) = (services.image(), services.next_image());
             // Each topic once, as Kafka does: else a small request could ask for a response of any size.

@@ -1,5 +1,7 @@
 //! DeleteGroups (key 42, versions 0-3): removes empty groups with their offsets. Not empty: 68; unknown: 69.
 
+use std::collections::HashSet;
+
 use thalweg_proto::v1;
 use thalweg_wire::messages::delete_groups::DeletableGroupResult;
 use thalweg_wire::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
@@ -8,7 +10,10 @@ use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
 
-pub async fn handle(services: &Services, _: &RequestContext, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+pub async fn handle(services: &Services, _: &RequestContext, mut request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+    // Each mention would become a command in the Raft log.
+    let mut seen = HashSet::new();
+    request.groups_names.retain(|id| seen.insert(id.clone()));
     if request.groups_names.is_empty() {
         return DeleteGroupsResponse::default();
     }

@@ -41,6 +41,7 @@ impl State {
             security,
             deleted_topics,
             configs: _,
+            usage: _,
         } = self;
         let cluster = cluster_id.iter().map(|id| Kind::Cluster(ClusterRecord { cluster_id: id.clone() }));
         let features =

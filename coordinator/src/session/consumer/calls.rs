@@ -11,7 +11,7 @@ use super::Held;
 use super::group::{Cx, Group};
 use crate::registry::consumers::{PROTOCOL_TYPE, check_not_share, unknown_member};
 use crate::registry::state::State;
-use crate::registry::{Machine, error, features};
+use crate::registry::{Machine, error, features, limits};
 use crate::session::group::GroupCall;
 use crate::session::{Effect, Reply, Session, Ticket};
 
@@ -31,11 +31,12 @@ impl Session {
         for mut heartbeat in request.members {
             let id = std::mem::take(&mut heartbeat.group_id);
             self.refresh_consumers(now, machine.state(), &id);
-            let result = match self.consumers.open(now, machine, &id) {
+            let checked = limits::check_consumer(machine.state(), &id, &heartbeat);
+            let result = checked.and_then(|()| match self.consumers.open(now, machine, &id) {
                 Some((live, _)) if live.is_downgrading => Err(busy(&id)),
                 Some((live, cx)) => live.group.heartbeat(&cx, heartbeat),
                 None => self.first_heartbeat(now, machine, &id, heartbeat, out),
-            };
+            });
             results.push(
                 result.unwrap_or_else(|refused| ConsumerHeartbeatResult { error: Some(refused), ..Default::default() }),
             );

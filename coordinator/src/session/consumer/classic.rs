@@ -17,7 +17,7 @@ use super::group::{Cx, Group};
 use super::member::{Member, Tp, exists, to_sets};
 use crate::registry::consumers::{PROTOCOL_TYPE, unknown_member};
 use crate::registry::state::State;
-use crate::registry::{error, ok};
+use crate::registry::{error, limits, ok};
 use crate::session::group::{GroupCall, MEMBER_ID_REQUIRED_SINCE, refused_join, refused_sync};
 use crate::session::journal::Departure;
 use crate::session::{Reply, subscription};
@@ -122,7 +122,7 @@ impl Group {
         let instance = joiner.profile.instance_id.as_deref();
         let mut id = request.member_id;
         if id.is_empty() {
-            id = format!("{}-{fresh_id}", instance.unwrap_or(&joiner.profile.client_id));
+            id = limits::member_id(instance.unwrap_or(&joiner.profile.client_id), fresh_id);
             if instance.is_none() && request.api_version >= MEMBER_ID_REQUIRED_SINCE {
                 self.pending.insert(id.clone(), cx.now.plus_ms(request.session_timeout_ms.unsigned_abs().into()));
                 return Ok(refused_join(&id, error(ErrorCode::MemberIdRequired, "join again with this member id")));

@@ -12,7 +12,7 @@ use super::{
     refused_join, refused_sync,
 };
 use crate::registry::consumers::PROTOCOL_TYPE;
-use crate::registry::{error, ok};
+use crate::registry::{error, limits, ok};
 use crate::session::journal::{Note, Who};
 use crate::session::{Reply, Ticket, subscription};
 
@@ -75,14 +75,14 @@ impl Group {
 
     pub(super) fn join_as_new(&mut self, cx: &mut Cx<'_>, ticket: Ticket, request: JoinRequest, fresh_id: &str) {
         if let Some(instance) = &request.instance_id {
-            let id = format!("{instance}-{fresh_id}");
+            let id = limits::member_id(instance, fresh_id);
             match self.instances.get(instance).cloned() {
                 Some(old) => self.replace(cx, ticket, &old, id, request),
                 None => self.add(cx, ticket, id, request),
             }
             return;
         }
-        let id = format!("{}-{fresh_id}", request.client_id);
+        let id = limits::member_id(&request.client_id, fresh_id);
         if request.api_version >= MEMBER_ID_REQUIRED_SINCE {
             let timeout = u64::try_from(request.session_timeout_ms).unwrap_or(0);
             self.pending.insert(id.clone(), cx.now.plus_ms(timeout));

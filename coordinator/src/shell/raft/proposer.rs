@@ -16,7 +16,7 @@ use rand::RngExt;
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::transaction_command::Action;
-use thalweg_proto::v1::{Command, CommandBatch};
+use thalweg_proto::v1::{Command, CommandBatch, KafkaError};
 use thalweg_world::Clock;
 use tokio::sync::{mpsc, oneshot};
 
@@ -26,7 +26,7 @@ use super::timers::election_timeout;
 use super::types::{Answers, Commands, TypeConfig};
 use crate::error::ProposeError;
 use crate::metrics::CoordinatorMetrics;
-use crate::registry::{Outcome, error};
+use crate::registry::{Outcome, error, limits};
 use crate::timing::append_timeout;
 
 pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
@@ -131,13 +131,15 @@ impl Batcher {
     pub async fn propose_all(&self, commands: Vec<Command>) -> Result<Answers, ProposeError> {
         let mut all = Answers::default();
         let mut parts = Vec::new();
-        for (commands, bytes) in split(commands) {
+        for piece in split(commands) {
             let (done, settled) = oneshot::channel();
-            if bytes > COMMAND_BYTES_MAX {
-                // `split` puts a command of this size into a piece of its own.
-                drop(done.send(Ok(too_large(bytes))));
-            } else {
-                self.queue.send(Waiting { commands, bytes, done }).await.map_err(|_| ProposeError::Stopped)?;
+            match piece {
+                Ok((commands, bytes)) => {
+                    self.queue.send(Waiting { commands, bytes, done }).await.map_err(|_| ProposeError::Stopped)?;
+                }
+                Err(refused) => {
+                    drop(done.send(Ok(Answers { outcomes: vec![Outcome::Refused(refused)], feed_index: 0 })))
+                }
             }
             parts.push(settled);
         }
@@ -154,18 +156,28 @@ impl Batcher {
     }
 }
 
-fn too_large(bytes: usize) -> Answers {
-    let message = format!("the change takes {bytes} bytes, and the limit is {COMMAND_BYTES_MAX}; split the request");
-    Answers { outcomes: vec![Outcome::Refused(error(ErrorCode::InvalidRequest, message))], feed_index: 0 }
+fn check(command: &Command, bytes: usize) -> Result<(), KafkaError> {
+    if bytes > COMMAND_BYTES_MAX {
+        let message =
+            format!("the change takes {bytes} bytes, and the limit is {COMMAND_BYTES_MAX}; split the request");
+        return Err(error(ErrorCode::InvalidRequest, message));
+    }
+    command.kind.iter().try_for_each(limits::check)
 }
 
-/// Pieces that fit into an entry each, with their encoded length.
-fn split(commands: Vec<Command>) -> Vec<(Vec<Command>, usize)> {
-    let mut pieces: Vec<(Vec<Command>, usize)> = Vec::with_capacity(1);
+/// Commands that fit into one entry, with their encoded length, or the refusal of one command.
+type Piece = Result<(Vec<Command>, usize), KafkaError>;
+
+fn split(commands: Vec<Command>) -> Vec<Piece> {
+    let mut pieces: Vec<Piece> = Vec::with_capacity(1);
     for command in commands {
         let length = command.encoded_len();
+        if let Err(refused) = check(&command, length) {
+            pieces.push(Err(refused));
+            continue;
+        }
         match pieces.last_mut() {
-            Some((piece, bytes))
+            Some(Ok((piece, bytes)))
                 if piece.len() < COMMANDS_MAX
                     && *bytes + length <= BYTES_MAX
                     && expires(piece.first()) == expires(Some(&command)) =>
@@ -173,7 +185,7 @@ fn split(commands: Vec<Command>) -> Vec<(Vec<Command>, usize)> {
                 piece.push(command);
                 *bytes += length;
             }
-            Some(_) | None => pieces.push((vec![command], length)),
+            Some(_) | None => pieces.push(Ok((vec![command], length))),
         }
     }
     pieces

@@ -142,6 +142,14 @@ pub const ALERTS: &[Alert] = &[
         remedy: "thalweg coordinator list; the network between the two, the coordinators' logs",
     },
     Alert {
+        name: "ThalwegMetadataBehind",
+        expression: "thalweg_metadata_lag_seconds > 30",
+        lasting: "1m",
+        severity: "critical",
+        summary: "the metadata of {{ $labels.instance }} is {{ $value }} s behind; at metadata.max.lag.ms it stops serving",
+        remedy: "see the node's log, its disks and its network path to the coordinators; restart it if the lag grows",
+    },
+    Alert {
         name: "ThalwegNoCoordinatorLeads",
         // With every coordinator down there is no series to sum.
         expression: "(sum(thalweg_coordinator_leader) or vector(0)) < 1",

@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch, refusal};
 use crate::registry::context::{Context, Seed};
-use crate::registry::{Machine, Outcome, decide, error, ok, topics};
+use crate::registry::{Machine, Outcome, decide, error, limits, ok, topics};
 use crate::session::{Call, Reply};
 use crate::shell::grpc::access::{Caller, require_coordinator};
 use crate::shell::membership::contact::Contact;
@@ -270,6 +270,16 @@ impl Services {
 
     /// The outcome of a command: applied, or only thought through.
     async fn decided(&self, kind: Kind, validate_only: bool) -> Result<(Outcome, u64), Status> {
+        // Configurations are tried first, and that needs a current state. The other checks are quick.
+        let precheck = |machine: &Machine| Some((limits::precheck(machine.state(), &kind)?, machine.feed_index()));
+        let refused = match &kind {
+            Kind::AlterConfigs(command) if command.resources.is_empty() => None,
+            Kind::AlterConfigs(command) => self.sized_query(|_| limits::row_count(command), precheck).await?,
+            _ => precheck(&self.shared.machine()),
+        };
+        if let Some(refused) = refused {
+            return Ok(refused);
+        }
         if !validate_only {
             let settled = self.propose(kind).await?;
             return Ok((settled.outcome, settled.feed_index));

@@ -68,6 +68,22 @@ fn remedy_for_dead(id: NodeId, cluster: &Metadata, commands: &Commands) -> Strin
     format!("start broker {id}, or read its log if it runs; if it is gone for good: {if_lost}")
 }
 
+/// Fails for a broker that is far behind the feed. Also returns whether the broker has stopped serving.
+///
+/// `None` if the broker is current or does not respond; [`examine`] reports the latter.
+pub async fn metadata_lag(admin: &Admin, id: NodeId) -> Option<(Check, bool)> {
+    let lag =
+        tokio::time::timeout(LAG_TIMEOUT, admin.metadata_lag(id)).await.ok()?.ok()?.filter(|lag| lag.is_behind)?;
+    let seconds = lag.lag_ms / 1_000;
+    let effect = if lag.has_stopped { "serves no client" } else { "enforces ACLs and settings that may be outdated" };
+    let check = Check::new("the broker's metadata is current", format!("broker {id}: {seconds} s behind")).failing(
+        format!("broker {id} has metadata that is {seconds} s behind the coordinators', and {effect}"),
+        "read its log, and check its disks and its network path to the coordinators; restart it if the lag grows"
+            .to_owned(),
+    );
+    Some((check, lag.has_stopped))
+}
+
 /// The checks that need a response from the broker itself.
 pub async fn examine(admin: &Admin, id: NodeId, commands: &Commands) -> Examination {
     let mut found = Examination::default();
@@ -152,5 +168,7 @@ fn disk(id: NodeId, dir: &LogDir, reserve_bytes: u64, commands: &Commands) -> Ch
 }
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Short, because it comes before the other checks and delays the report of a broker that hangs.
+const LAG_TIMEOUT: Duration = Duration::from_secs(2);
 /// Below this share of the volume a disk counts as nearly full.
 const FREE_PERCENT_MIN: u64 = 5;

@@ -122,6 +122,12 @@ impl Health {
 /// No broker answers.
 pub async fn examine(admin: &Admin, commands: &Commands) -> Result<Examination, Failure> {
     let cluster = admin.cluster().await?;
+    let lags = join_all(cluster.brokers.keys().map(|id| brokers::metadata_lag(admin, *id))).await;
+    let (lags, has_stopped): (Vec<Check>, Vec<bool>) = lags.into_iter().flatten().unzip();
+    if has_stopped.contains(&true) {
+        // That broker refuses the other requests, and the list of brokers may be its own outdated one.
+        return Ok(Examination { checks: lags, warnings: Vec::new() });
+    }
     let names = cluster.topics.keys().map(String::as_str);
     let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await?;
     let mut found = Examination::default();
@@ -131,6 +137,7 @@ pub async fn examine(admin: &Admin, commands: &Commands) -> Result<Examination, 
         Err(ClientError::UnsupportedApi { .. }) => {}
         report => found.checks.push(brokers::registered(&report?.brokers, &cluster, commands)),
     }
+    found.checks.extend(lags);
     let brokers = join_all(cluster.brokers.keys().map(|id| brokers::examine(admin, *id, commands)));
     let (brokers, clocks) = tokio::join!(brokers, clocks::examine(admin, &cluster, commands));
     for one in brokers.into_iter().chain([clocks]) {

@@ -1,0 +1,52 @@
+//! Keeps a broker whose metadata is far out of date from serving under old ACLs.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use thalweg_wire::ApiKey;
+use thalweg_wire::health::{KIND_METADATA_LAG, MetadataLag};
+
+use crate::machine::feed_lag::{FeedLag, FeedState};
+
+pub(crate) struct SharedFeedLag {
+    machine: Mutex<FeedLag>,
+    /// A copy of the machine's state that requests read without the lock.
+    has_stopped: AtomicBool,
+}
+
+impl SharedFeedLag {
+    pub fn new(limit: Duration) -> SharedFeedLag {
+        SharedFeedLag { machine: Mutex::new(FeedLag::new(limit)), has_stopped: AtomicBool::new(false) }
+    }
+
+    pub fn update<T>(&self, update: impl FnOnce(&mut FeedLag) -> T) -> T {
+        let mut machine = self.machine.lock().unwrap_or_else(PoisonError::into_inner);
+        let result = update(&mut machine);
+        self.has_stopped.store(machine.state() == FeedState::Stopped, Ordering::Relaxed);
+        result
+    }
+
+    pub fn has_stopped(&self) -> bool {
+        self.has_stopped.load(Ordering::Relaxed)
+    }
+
+    /// Whether the connection must be closed. Clients then retry on another broker, while an authorization error would stop them.
+    ///
+    /// A client can still log in, find the other brokers, and ask why. Produce and Fetch are refused for lack of a lease.
+    pub fn refuses(&self, key: ApiKey, body: &[u8]) -> bool {
+        use ApiKey::*;
+        self.has_stopped()
+            && !matches!(key, ApiVersions | SaslHandshake | SaslAuthenticate | Metadata | FindCoordinator)
+            && (key != Inspect || super::context::inspect_kind(body) != Some(KIND_METADATA_LAG))
+    }
+
+    pub fn report(&self) -> MetadataLag {
+        let (lag, state) = self.update(|machine| (machine.lag(), machine.state()));
+        let mut report = MetadataLag::default();
+        report.lag_ms = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);
+        report.is_behind = state != FeedState::Current;
+        report.has_stopped = state == FeedState::Stopped;
+        report
+    }
+}

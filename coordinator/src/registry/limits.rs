@@ -1,0 +1,252 @@
+//! What the leader refuses before Raft, so that no entry is too costly to apply or too large to deliver.
+//!
+//! These checks do not run when an entry is applied. They hold at every feature level, and changing one needs no new level.
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+use thalweg_model::ErrorCode;
+use thalweg_model::limits::{CHANGES_MAX, STRING_BYTES_MAX};
+use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::share_command::Action as ShareAction;
+use thalweg_proto::v1::transaction_command::Action;
+use thalweg_proto::v1::{
+    AlterConfigs, ConfigResource, ConsumerHeartbeat, GroupCommit, GrowTopic, JoinRequest, KafkaError, NewTopic,
+    RegisterBrokerRequest,
+};
+
+use super::state::State;
+use super::{Outcome, configs, error, security};
+
+type Checked = Result<(), KafkaError>;
+
+/// The limits that hold in any state. The proposer applies them to every command.
+///
+/// Commands that repeat what is stored have none here: an earlier release may have stored more, and that must still expire.
+pub(crate) fn check(kind: &Kind) -> Checked {
+    match kind {
+        Kind::CreateTopics(command) => {
+            check_admin(command, command.topics.len(), "topics")?;
+            check_new_topics(&command.topics, command.partitions_max)
+        }
+        Kind::DeleteTopics(command) => check_admin(command, command.topics.len(), "topics"),
+        Kind::CreatePartitions(command) => check_admin(command, command.topics.len(), "topics"),
+        Kind::AlterConfigs(command) => check_settings(&command.resources),
+        Kind::AlterSecurity(request) => check_admin(request, security::change_count(request), "changes"),
+        Kind::ElectLeaders(request) => {
+            check_bytes(request, ADMIN_BYTES_MAX)?;
+            check_count(request.topics.iter().map(|topic| topic.partitions.len()).sum(), PARTITIONS_MAX, "partitions")
+        }
+        Kind::AlterReassignments(request) => {
+            check_bytes(request, ADMIN_BYTES_MAX)?;
+            check_count(request.partitions.len(), PARTITIONS_MAX, "partitions")
+        }
+        Kind::StartPlan(command) => check_bytes(command, ADMIN_BYTES_MAX),
+        Kind::RegisterBroker(command) => command.request.iter().try_for_each(check_registration),
+        Kind::CreateToken(command) => check_bytes(command, SMALL_BYTES_MAX),
+        Kind::RevokeToken(command) => check_bytes(command, SMALL_BYTES_MAX),
+        Kind::AdmitNode(command) => check_bytes(command, SMALL_BYTES_MAX),
+        Kind::OfferCoordinator(command) => check_bytes(command, SMALL_BYTES_MAX),
+        Kind::RevokeCertificates(command) => check_bytes(command, SMALL_BYTES_MAX),
+        Kind::Transaction(command) => match &command.action {
+            Some(Action::Add(request)) => check_strings(&request.group_id),
+            _ => Ok(()),
+        },
+        Kind::Share(command) => match &command.action {
+            Some(ShareAction::Update(update)) => update.member.iter().try_for_each(|member| {
+                let names = [&member.member_id, &member.client_id, &member.client_host];
+                check_strings(names.into_iter().chain(&member.rack).chain(&member.topics))
+            }),
+            _ => Ok(()),
+        },
+        // The session checks these with `check_join`, `check_consumer` and `check_commit`.
+        Kind::SaveGeneration(_)
+        | Kind::SaveAssignment(_)
+        | Kind::ReplaceMember(_)
+        | Kind::ChangeConsumerGroup(_)
+        | Kind::CommitOffsets(_)
+        // These store nothing whose length a caller chooses, or the registry bounds it.
+        | Kind::InitCluster(_)
+        | Kind::VerifyHash(_)
+        | Kind::RaiseLevel(_)
+        | Kind::FenceBroker(_)
+        | Kind::UnfenceBroker(_)
+        | Kind::BeginShutdown(_)
+        | Kind::MarkBroker(_)
+        | Kind::MarkSynced(_)
+        | Kind::UnregisterBroker(_)
+        | Kind::ReportResources(_)
+        | Kind::TakeOffline(_)
+        | Kind::AlterIsr(_)
+        | Kind::WithdrawReplicas(_)
+        | Kind::ElectReplica(_)
+        | Kind::EndPlan(_)
+        | Kind::AllocateProducerIds(_)
+        | Kind::AdmitCoordinator(_)
+        | Kind::ReadmitCoordinator(_)
+        | Kind::RetireCoordinator(_)
+        | Kind::DeleteGroup(_)
+        | Kind::DeleteOffsets(_)
+        | Kind::ExpireOffsets(_)
+        | Kind::ExpireUnsubscribed(_)
+        // A recovery must take whatever the brokers have.
+        | Kind::AdoptLogs(_) => Ok(()),
+    }
+}
+
+/// The outcome of an administrative command that is not to be proposed; `None` if it is. Includes [`check`].
+pub(crate) fn precheck(state: &State, kind: &Kind) -> Option<Outcome> {
+    let checked = check(kind).and_then(|()| match kind {
+        Kind::AlterConfigs(command) => configs::precheck(state, &command.resources),
+        Kind::CreateTopics(command) => check_room_for_settings(state, &command.topics).map(|()| None),
+        Kind::CreatePartitions(command) => check_growth(state, &command.topics, command.partitions_max).map(|()| None),
+        _ => Ok(None),
+    });
+    checked.unwrap_or_else(|refused| Some(Outcome::Refused(refused)))
+}
+
+/// What [`precheck`] costs, in rows of a query. Checking one topic's settings costs about as much as reading a hundred.
+pub(crate) fn row_count(command: &AlterConfigs) -> usize {
+    100 * command.resources.len() + command.encoded_len() / 16
+}
+
+pub(crate) fn check_join(state: &State, request: &JoinRequest) -> Checked {
+    check_count(request.protocols.len(), PROTOCOLS_MAX, "protocols")?;
+    let names = [&request.protocol_type, &request.client_id, &request.client_host];
+    let protocols = request.protocols.iter().map(|protocol| &protocol.name);
+    check_strings(names.into_iter().chain(&request.instance_id).chain(protocols))?;
+    check_group(state, &request.group_id)
+}
+
+pub(crate) fn check_consumer(state: &State, group_id: &str, request: &ConsumerHeartbeat) -> Checked {
+    let names = [&request.member_id, &request.client_id, &request.client_host].into_iter();
+    let topics = request.topics.iter().flat_map(|topics| &topics.names);
+    let pattern = request.pattern.iter().map(|resolved| &resolved.pattern);
+    check_strings(names.chain(&request.instance_id).chain(&request.rack).chain(topics).chain(pattern))?;
+    check_group(state, group_id)
+}
+
+pub(crate) fn check_commit(state: &State, commit: &GroupCommit) -> Checked {
+    check_group(state, &commit.group_id)?;
+    state.usage().check_metadata(state, commit)
+}
+
+/// The id that a classic member is given: its name, shortened if the id would not fit a string, and `fresh_id`.
+pub(crate) fn member_id(name: &str, fresh_id: &str) -> String {
+    format!("{}-{fresh_id}", thalweg_model::limits::prefix(name, STRING_BYTES_MAX - 1 - fresh_id.len()))
+}
+
+pub(super) fn check_count(count: usize, max: usize, items: &str) -> Checked {
+    if count <= max {
+        return Ok(());
+    }
+    Err(error(ErrorCode::PolicyViolation, format!("a request takes at most {max} {items}; split it")))
+}
+
+pub(super) fn check_strings<'a>(texts: impl IntoIterator<Item = &'a String>) -> Checked {
+    texts.into_iter().try_for_each(|text| check_string(text))
+}
+
+fn check_string(text: &str) -> Checked {
+    if text.len() <= STRING_BYTES_MAX {
+        return Ok(());
+    }
+    let message = format!("'{text:.40}...' has {} bytes, and the limit is {STRING_BYTES_MAX}", text.len());
+    Err(error(ErrorCode::InvalidRequest, message))
+}
+
+fn check_bytes(command: &impl Message, max: usize) -> Checked {
+    let bytes = command.encoded_len();
+    if bytes <= max {
+        return Ok(());
+    }
+    Err(error(ErrorCode::PolicyViolation, format!("the request takes {bytes} bytes, and the limit is {max}; split it")))
+}
+
+fn check_admin(command: &impl Message, count: usize, items: &str) -> Checked {
+    check_count(count, CHANGES_MAX, items)?;
+    check_bytes(command, ADMIN_BYTES_MAX)
+}
+
+fn check_group(state: &State, id: &str) -> Checked {
+    check_string(id)?;
+    // The limit is rarely reached, so most requests need no lookup.
+    let has_room = state.usage().check(state.usage().with_group(id));
+    has_room.or_else(|refused| state.group(id).map(drop).ok_or(refused))
+}
+
+fn check_new_topics(topics: &[NewTopic], per_topic_max: i32) -> Checked {
+    let settings = topics.iter().flat_map(|topic| &topic.configs);
+    check_strings(settings.flat_map(|entry| std::iter::once(&entry.key).chain(&entry.value)))?;
+    let count = |topic: &NewTopic| topic.assignments.len().max(usize::try_from(topic.partitions).unwrap_or(0));
+    check_new_partitions(topics.iter().map(count), per_topic_max)
+}
+
+fn check_growth(state: &State, topics: &[GrowTopic], per_topic_max: i32) -> Checked {
+    // The registry refuses a topic that is named twice, so counting its partitions once is enough.
+    let wanted: BTreeMap<&str, i32> = topics.iter().map(|topic| (topic.name.as_str(), topic.partitions)).collect();
+    let added = wanted.into_iter().filter_map(|(name, count)| {
+        usize::try_from(count).ok()?.checked_sub(state.partitions_of(state.topic(name)?.id).count())
+    });
+    check_new_partitions(added, per_topic_max)
+}
+
+/// A topic above `per_topic_max` does not count: the registry refuses it with an error of its own.
+fn check_new_partitions(counts: impl Iterator<Item = usize>, per_topic_max: i32) -> Checked {
+    let per_topic_max = usize::try_from(per_topic_max).unwrap_or(0);
+    let total = counts.filter(|count| *count <= per_topic_max).sum();
+    check_count(total, PARTITIONS_MAX.max(per_topic_max), "new partitions")
+}
+
+fn check_room_for_settings(state: &State, topics: &[NewTopic]) -> Checked {
+    let mut after = state.usage();
+    for topic in topics.iter().filter(|topic| state.topic(&topic.name).is_none()) {
+        for entry in &topic.configs {
+            after = after.with_setting(&topic.name, &entry.key, entry.value());
+        }
+    }
+    state.usage().check(after)
+}
+
+/// Names may be longer than a string, so that what an earlier release stored under such a name can be deleted.
+fn check_settings(resources: &[ConfigResource]) -> Checked {
+    check_count(resources.len(), RESOURCES_MAX, "resources")?;
+    let mut bytes = 0;
+    for resource in resources {
+        for change in &resource.changes {
+            check_strings(&change.value)?;
+            // Each record repeats the name.
+            bytes += resource.name.len() + change.encoded_len() + 2;
+        }
+    }
+    check_count(bytes, SETTINGS_BYTES_MAX, "bytes of settings")
+}
+
+/// Every broker gets the registration, and Metadata shows its addresses and rack.
+fn check_registration(request: &RegisterBrokerRequest) -> Checked {
+    let endpoint_bytes: usize = request.endpoints.iter().map(|endpoint| endpoint.encoded_len() + 2).sum();
+    let texts = [request.rack(), &request.version, &request.boot_id];
+    let bytes = endpoint_bytes + texts.map(str::len).iter().sum::<usize>() + request.process_id.len();
+    check_strings(request.endpoints.iter().map(|endpoint| &endpoint.host).chain(&request.rack))
+        .map_err(|refused| error(ErrorCode::InvalidRegistration, refused.message))?;
+    if bytes <= REGISTRATION_BYTES_MAX && request.log_dirs.len() <= LOG_DIRS_MAX {
+        return Ok(());
+    }
+    let message =
+        format!("a broker has at most {LOG_DIRS_MAX} log directories, and {REGISTRATION_BYTES_MAX} bytes of addresses");
+    Err(error(ErrorCode::InvalidRegistration, message))
+}
+
+/// Ten times Kafka's limit, because one topic may have this many.
+const PARTITIONS_MAX: usize = 100_000;
+/// Tools such as MirrorMaker name every topic in one request. Only settings that change count against [`CHANGES_MAX`].
+const RESOURCES_MAX: usize = 100_000;
+const SETTINGS_BYTES_MAX: usize = 64 << 20;
+const ADMIN_BYTES_MAX: usize = 32 << 20;
+/// Of commands that hold only ids, hashes and an address.
+const SMALL_BYTES_MAX: usize = 4 << 10;
+/// A listener on all interfaces has an endpoint for each.
+const REGISTRATION_BYTES_MAX: usize = 1 << 20;
+const LOG_DIRS_MAX: usize = 1_000;
+/// The election of a protocol compares each member's list with the others'. Clients offer up to four.
+const PROTOCOLS_MAX: usize = 100;
