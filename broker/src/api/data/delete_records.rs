@@ -5,6 +5,8 @@
 //!
 //! The response also waits for the in-sync followers, so that a failover does not bring the records back.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,11 +37,28 @@ pub async fn handle(services: &Services, _: &RequestContext, request: DeleteReco
     }
     let mut results = Vec::with_capacity(asked.len());
     for chunk in asked.chunks(IN_FLIGHT_MAX) {
-        let deletions = chunk.iter().map(|(topic, partition)| async move {
+        let moves = chunk.iter().map(|(topic, partition)| async move {
             is_current?;
-            delete(services, topic, partition, deadline).await
+            move_start(services, topic, partition).await
         });
-        let outcomes = join_all(deletions).await;
+        let moved = join_all(moves).await;
+        // A checkpoint holds every log of its directory, so it is written once for all of them.
+        let mut checkpoints = BTreeMap::new();
+        for (partition, _) in moved.iter().flatten() {
+            if let Entry::Vacant(entry) = checkpoints.entry(partition.dir.clone()) {
+                entry.insert(services.checkpoint_log_starts(&partition.dir).await);
+            }
+        }
+        let checkpoints = &checkpoints;
+        let outcomes = join_all(moved.into_iter().map(|moved| async move {
+            let (partition, start) = moved?;
+            checkpoints[&partition.dir]?;
+            if services.image().level() >= LEVEL_OF_REPORTED_LOG_START {
+                wait_for_followers(services, &partition, start, deadline).await?;
+            }
+            Ok(start)
+        }))
+        .await;
         results.extend(chunk.iter().zip(outcomes).map(|((_, partition), outcome)| result_of(partition, outcome)));
     }
     let mut results = results.into_iter();
@@ -65,12 +84,12 @@ fn result_of(partition: &DeleteRecordsPartition, outcome: Result<Offset, ErrorCo
     }
 }
 
-async fn delete(
+/// Returns the partition and its new log start offset, which is not durable yet.
+async fn move_start(
     services: &Services,
     topic: &str,
     asked: &DeleteRecordsPartition,
-    deadline: Instant,
-) -> Result<Offset, ErrorCode> {
+) -> Result<(Arc<Partition>, Offset), ErrorCode> {
     let partition = crate::api::leader(services, topic, asked.partition_index, LeaderEpoch::NONE)?;
     let policy = partition.config().cleanup_policy;
     if policy.compact && !policy.delete {
@@ -88,11 +107,7 @@ async fn delete(
         Ok(start)
     });
     let start = moved.await.map_err(|_| ErrorCode::NotLeaderOrFollower)??;
-    services.checkpoint_log_starts(&partition.dir).await?;
-    if services.image().level() >= LEVEL_OF_REPORTED_LOG_START {
-        wait_for_followers(services, &partition, start, deadline).await?;
-    }
-    Ok(start)
+    Ok((partition, start))
 }
 
 async fn wait_for_followers(
