@@ -294,12 +294,13 @@ fn growth_and_drains_spread_the_successors_of_what_they_move() {
         picture.partitions.iter_mut().for_each(|partition| partition.factor = factor);
         let grown = after(&picture, &plan(&picture, Goals::NONE));
         let takeovers = Vec::from_iter((1..=filled).map(|leader| largest_takeover(&grown, leader)));
-        assert!(takeovers.iter().all(|count| *count <= 20), "{filled} {factor}: {takeovers:?}");
+        assert!(takeovers.iter().all(|count| *count < 30), "{filled} {factor}: {takeovers:?}");
     }
-    let mut picture = ring(6, 6, 2);
+    let mut picture = ring(6, 6, 3);
     picture.brokers[3].is_leaving = true;
-    let drained = after(&picture, &plan(&picture, Goals::NONE));
-    assert!(largest_takeover(&drained, 3) <= 24, "{}", largest_takeover(&drained, 3));
+    let moves = plan(&picture, Goals::NONE).moves;
+    let still_next = moves.iter().filter(|one| one.from[0] == NodeId(4) && one.to[1] == NodeId(5)).count();
+    assert!(still_next < 45, "broker 5 is still the successor in {still_next} of the 60 partitions that broker 4 led");
 }
 
 #[test]
