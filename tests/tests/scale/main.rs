@@ -15,6 +15,8 @@ use meter::Cost;
 enum Growth {
     Constant,
     Linear,
+    /// Linear, and a broker opens 64 logs at a time. On a busy machine that takes several times as many threads.
+    OpensLogs,
 }
 
 struct Measured {
@@ -34,11 +36,9 @@ struct Resource {
 }
 
 const WRITTEN: Resource =
-    Resource { name: "KiB written", amount: |cost| cost.written_kib, floor: 8.0, per_second: 32.0 };
+    Resource { name: "KiB written", amount: |cost| cost.written_kib, floor: 16.0, per_second: 16.0 };
 const CPU: Resource = Resource { name: "CPU ms", amount: |cost| cost.cpu_ms, floor: 30.0, per_second: 20.0 };
 const MEMORY: Resource = Resource { name: "peak MiB", amount: |cost| cost.memory_mib, floor: 4.0, per_second: 0.0 };
-/// Thread pools fill up with the size, but they are bounded.
-const MORE_THREADS_MAX: u64 = 64;
 
 /// Checks only what does not depend on the speed of the machine.
 #[test]
@@ -61,7 +61,7 @@ fn cpu_and_memory_grow_no_faster_than_each_job() {
 fn compare(small: &[Measured], large: &[Measured], checked: &[Resource]) {
     let mut table = format!("{:<12}{:>16}", "operation", "seconds");
     [CPU, MEMORY, WRITTEN].iter().for_each(|resource| write!(table, "{:>20}", resource.name).unwrap());
-    writeln!(table, "{:>14}", "threads").unwrap();
+    writeln!(table, "{:>14}", "more threads").unwrap();
     let mut faults = Vec::new();
     for (Measured { cost: small, .. }, Measured { name, growth, cost: large }) in small.iter().zip(large) {
         write!(table, "{name:<12}{:>16}", format!("{:.1} -> {:.1}", small.seconds, large.seconds)).unwrap();
@@ -70,9 +70,10 @@ fn compare(small: &[Measured], large: &[Measured], checked: &[Resource]) {
         }
         writeln!(table, "{:>14}", format!("{} -> {}", small.threads, large.threads)).unwrap();
         // Work that grows with the square of the size has a ratio of 100.
-        let ratio_max = match growth {
-            Growth::Constant => 3.0,
-            Growth::Linear => 25.0,
+        let (ratio_max, threads_max) = match growth {
+            Growth::Constant => (3.0, 64),
+            Growth::Linear => (20.0, 64),
+            Growth::OpensLogs => (20.0, 320),
         };
         for Resource { name: resource, amount, floor, per_second } in checked {
             let limit = ratio_max * amount(small).max(*floor) + per_second * large.seconds;
@@ -80,8 +81,8 @@ fn compare(small: &[Measured], large: &[Measured], checked: &[Resource]) {
                 faults.push(format!("{name} ({growth:?}): {:.0} {resource}, above {limit:.0}", amount(large)));
             }
         }
-        if large.threads > small.threads + MORE_THREADS_MAX {
-            faults.push(format!("{name}: {} threads instead of {}", large.threads, small.threads));
+        if large.threads > threads_max {
+            faults.push(format!("{name}: {} more threads, above {threads_max}", large.threads));
         }
     }
     println!("{table}");

@@ -16,7 +16,7 @@ pub struct Cost {
     pub written_kib: f64,
     /// The highest rise of one node's resident memory.
     pub memory_mib: f64,
-    /// The most that one node had.
+    /// The highest rise of one node's thread count.
     pub threads: u64,
 }
 
@@ -28,10 +28,12 @@ pub fn measure(cluster: &mut Cluster, operation: impl FnOnce(&mut Cluster)) -> C
     let before = BTreeMap::from_iter(pids.iter().map(|pid| (*pid, Reading::of(*pid))));
     let started = Instant::now();
     let (running, ended) = mpsc::channel::<()>();
+    let at_first = before.clone();
     let sampler = thread::spawn(move || {
+        let rise = |(pid, first): (&u32, &Reading)| field(*pid, "status", "Threads:")?.checked_sub(first.threads);
         let mut most = 0;
         while ended.recv_timeout(Duration::from_millis(10)) == Err(RecvTimeoutError::Timeout) {
-            most = pids.iter().filter_map(|pid| field(*pid, "status", "Threads:")).fold(most, u64::max);
+            most = at_first.iter().filter_map(rise).fold(most, u64::max);
         }
         most
     });
@@ -43,7 +45,7 @@ pub fn measure(cluster: &mut Cluster, operation: impl FnOnce(&mut Cluster)) -> C
         cost.cpu_ms += (after.cpu_ms - before.cpu_ms) as f64;
         cost.written_kib += (after.written_bytes - before.written_bytes) as f64 / 1024.0;
         cost.memory_mib = cost.memory_mib.max(after.peak_kib.saturating_sub(before.peak_kib) as f64 / 1024.0);
-        cost.threads = cost.threads.max(after.threads);
+        cost.threads = cost.threads.max(after.threads.saturating_sub(before.threads));
     }
     Cost { seconds: started.elapsed().as_secs_f64(), ..cost }
 }

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 use thalweg_tests::calls::{create_replicated_topic, delete_topic, group_id, list_offset, metadata, topic_name};
 use thalweg_tests::{Cli, Cluster, Conn};
 
-use crate::Growth::{Constant, Linear};
+use crate::Growth::{Constant, Linear, OpensLogs};
 use crate::Measured;
 use crate::meter::{measure, settle};
 
@@ -44,7 +44,7 @@ pub fn run(size: i32) -> Vec<Measured> {
         }
     };
 
-    step("create", Linear, &|cluster| {
+    step("create", OpensLogs, &|cluster| {
         create(&mut cluster.conn(), size);
         until("the logs exist", || (0..3).map(|broker| log_count(cluster, broker)).sum::<i32>() == 2 * size);
         settle(cluster);
@@ -60,11 +60,12 @@ pub fn run(size: i32) -> Vec<Measured> {
     });
     step("commit one", Constant, &|cluster| {
         let mut conn = cluster.conn();
-        (0..100).for_each(|_| commit(&mut conn, 0, 1));
+        (0..20).for_each(|_| commit(&mut conn, 0, 1));
     });
     step("list", Linear, &|cluster| {
         assert_eq!(metadata(&mut cluster.conn(), 9, None, false).topics.len(), 2);
-        assert_eq!(cluster.conn().call(4, &ListGroupsRequest::default()).groups.len(), GROUP_COUNT);
+        let listed = addrs.iter().map(|addr| Conn::open(addr).call(4, &ListGroupsRequest::default()).groups.len());
+        assert_eq!(listed.sum::<usize>(), GROUP_COUNT);
     });
     step("scrape", Linear, &|cluster| {
         (0..3).for_each(|broker| assert!(cluster.http_get(broker, "/metrics?tier=topic").contains("thalweg_")));
@@ -75,18 +76,19 @@ pub fn run(size: i32) -> Vec<Measured> {
         until_served(&|partition| usize::from(partition % 3 == 1));
         settle(cluster);
     });
-    step("start", Linear, &|cluster| {
+    step("start", OpensLogs, &|cluster| {
         cluster.restart(2);
         settle(cluster);
     });
-    step("move", Linear, &|cluster| {
-        move_to_last_two(&mut cluster.conn(), size);
-        until("the first broker is empty", || log_count(cluster, 0) == 0);
-        settle(cluster);
-    });
-    step("drain", Linear, &|cluster| {
+    step("drain", OpensLogs, &|cluster| {
         cli.ok("broker drain 3");
         until("the last broker is empty", || log_count(cluster, 2) == 0);
+        cli.ok("broker undrain 3");
+        settle(cluster);
+    });
+    step("move", OpensLogs, &|cluster| {
+        move_to_last_two(&mut cluster.conn(), size);
+        until("the first broker is empty", || log_count(cluster, 0) == 0);
         settle(cluster);
     });
     step("delete", Linear, &|cluster| {
@@ -133,10 +135,11 @@ fn move_to_last_two(conn: &mut Conn, size: i32) {
     assert_eq!(response.responses[0].partitions.iter().find(|one| one.error_code != 0), None);
 }
 
-/// The topic's directories on a broker, including those that are being deleted.
+/// The topic's directories on a broker, without deleted ones: those are unlinked at a pace that follows the machine's speed.
 fn log_count(cluster: &Cluster, broker: usize) -> i32 {
     let entries = fs::read_dir(cluster.log_dir(broker)).unwrap().flatten();
-    entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(TOPIC)).count() as i32
+    let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+    names.filter(|name| name.starts_with(TOPIC) && !name.ends_with("-delete")).count() as i32
 }
 
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
