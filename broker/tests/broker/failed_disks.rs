@@ -127,9 +127,17 @@ async fn a_damaged_log_does_not_outlive_its_topic() {
     let topics = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 30_000, ..Default::default() };
     assert_eq!(client.call(5, &topics).await.responses[0].error_code, 0);
     client.topic("t").await;
-    assert_eq!(client.produce(&produce("t", -1, batch(&["c"]))).await, (ErrorCode::None, 0));
+    // The damaged log is deleted in the background, and the new one waits for that.
+    let produced = async {
+        loop {
+            if let (ErrorCode::None, offset) = client.produce(&produce("t", -1, batch(&["c"]))).await {
+                return offset;
+            }
+        }
+    };
+    assert_eq!(tokio::time::timeout(std::time::Duration::from_secs(60), produced).await, Ok(0));
     let names = disk.list(Path::new("/data")).unwrap();
-    assert!(names.iter().any(|entry| entry.name.ends_with("-stray")), "{names:?}");
+    assert!(!names.iter().any(|entry| entry.name.ends_with("-stray")), "{names:?}");
 }
 
 /// Gives every leaderless partition of a topic to whoever is left.
