@@ -5,6 +5,7 @@ mod durability;
 mod failed_disks;
 mod full_disk;
 mod hanging_disk;
+mod lag;
 mod large_records;
 mod leadership;
 mod refusals;

@@ -194,9 +194,9 @@ impl Inner {
     }
 }
 
-/// The state in items of at most [`IMAGE_ITEM_BYTES`]. A larger record is an item of its own.
+/// The state in items that take about [`IMAGE_ITEM_BYTES`] of memory. A larger record is an item of its own.
 pub(crate) fn image(state: &State, index: u64) -> impl Iterator<Item = FeedItem> {
-    let mut records = state.fed_records().map(|record| (record.encoded_len(), record)).peekable();
+    let mut records = state.fed_records().map(|record| (size_of::<Record>() + record.encoded_len(), record)).peekable();
     let (mut is_first, mut is_complete) = (true, false);
     std::iter::from_fn(move || {
         if is_complete {
