@@ -110,6 +110,8 @@ impl Client {
 }
 
 /// An owned partition stays or is revoked. Any other goes to a random member.
+///
+/// A member claims by name, so after a topic was created again two can claim one partition. Both lose it, as with Kafka's assignor.
 fn assign(members: &[JoinedMember], coordinator: &Coordinator, rng: &mut Rng) -> Vec<SyncAssignment> {
     let mut shares: Vec<_> =
         members.iter().map(|member| decode(&member.metadata[SUBSCRIPTION_START.len()..], coordinator.topics)).collect();
@@ -118,6 +120,10 @@ fn assign(members: &[JoinedMember], coordinator: &Coordinator, rng: &mut Rng) ->
         share.retain(|tp| existing.contains(tp));
     }
     for tp in existing.into_iter().filter(|_| !members.is_empty()) {
+        if shares.iter().filter(|share| share.contains(&tp)).count() > 1 {
+            shares.iter_mut().for_each(|share| share.retain(|owned| *owned != tp));
+            continue;
+        }
         match shares.iter().position(|share| share.contains(&tp)) {
             Some(owner) => coordinator.now_ms < FAULTS_END_MS && rng.chance(80) && shares[owner].remove(&tp),
             None => shares[rng.index(members.len())].insert(tp),
