@@ -183,6 +183,7 @@ fn a_replay_opens_no_trimmed_transaction_whose_marker_has_expired() {
     replica.append(marker(1, 0, true));
     replica.write("b");
     replica.roll();
+    replica.log.mark_log_start().unwrap();
     replica.log.advance_log_start(Offset(1)).unwrap();
     for ms in [0, 1 << 40] {
         replica.log.expire_producers(MonoTime::ZERO.plus_ms(ms));
