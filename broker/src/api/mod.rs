@@ -28,12 +28,14 @@ mod topic_ids;
 mod transactions;
 
 use std::ops::ControlFlow;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_model::{ErrorCode, LeaderEpoch, PartitionIndex};
 use thalweg_wire::{ApiKey, messages};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 
 pub(crate) use access::audit::DenialLimit;
@@ -66,6 +68,19 @@ macro_rules! handlers {
             if services.feed_lag.refuses(cx.header.api_key, body) {
                 return Err(CloseReason::NotServed { api: cx.header.api_key });
             }
+            // The bytes of JoinGroup and SyncGroup are only passed on.
+            if body.len() >= LONG_REQUEST_BYTES && !ends_with_input(cx.header.api_key) {
+                return off_network_thread(Box::pin(dispatch(services, cx, body, muted_until))).await;
+            }
+            dispatch(services, cx, body, muted_until).await
+        }
+
+        async fn dispatch(
+            services: &Services,
+            cx: &RequestContext,
+            body: &Bytes,
+            muted_until: Option<Instant>,
+        ) -> Result<Reply, CloseReason> {
             if topic_ids::applies(cx) {
                 return Box::pin(topic_ids::answer(services, cx, body, muted_until)).await;
             }
@@ -159,6 +174,14 @@ handlers! {
     Inspect => admin::inspect(InspectRequest);
 }
 
+/// Hands the thread's other tasks to another thread during each poll, so that the broker's heartbeats do not wait for `answer`.
+async fn off_network_thread<F: Future + Unpin>(mut answer: F) -> F::Output {
+    if Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
+        return answer.await;
+    }
+    std::future::poll_fn(|context| tokio::task::block_in_place(|| Pin::new(&mut answer).poll(context))).await
+}
+
 /// The partition by name, if this broker may answer for it as the leader.
 ///
 /// # Errors
@@ -202,5 +225,7 @@ pub fn ends_with_input(key: ApiKey) -> bool {
     matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ShareFetch)
 }
 
+/// Some 10,000 names.
+const LONG_REQUEST_BYTES: usize = 128 << 10;
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
 const PATIENCE_MAX: Duration = Duration::from_secs(60);
