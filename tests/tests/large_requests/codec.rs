@@ -128,8 +128,10 @@ impl<'a> Encoder<'a> {
             let (mut element, variable) = (self.out.split_off(start), self.variable.take());
             for number in 0..count {
                 match variable {
-                    Some((Some(at), _)) => write_digits(&mut element[at..at + SUFFIX.len()], number),
-                    Some((None, Some(at))) => element[at..at + 4].copy_from_slice(&(number as i32).to_be_bytes()),
+                    Some((Some(at), _)) => write_digits(&mut element[at - start..][..SUFFIX.len()], number),
+                    Some((None, Some(at))) => {
+                        element[at - start..][..4].copy_from_slice(&(number as i32).to_be_bytes())
+                    }
                     Some((None, None)) | None => {}
                 }
                 self.out.extend_from_slice(&element);

@@ -37,7 +37,8 @@ fn every_string_is_served_or_refused_and_whatever_is_stored_can_be_listed() {
                     {
                         return Err(Fault::Other(format!("the response's {field} is too long for Kafka's clients")));
                     }
-                    server.check()?;
+                    server.check_lease()?;
+                    server.check_listings()?;
                     Ok((cost, unit * 5 * scale() as u32))
                 }));
             }
@@ -55,14 +56,16 @@ fn the_cost_of_every_array_is_linear() {
     for key in apis() {
         for case in cases(key, *key.accepted_versions().unwrap().end(), true, &mut servers[0]) {
             let count = case.element_count * scale();
+            // A listing costs more in a large cluster, whatever the request has. This comes first, because the work for an
+            // inflated request can go on after its response.
+            let plain = case.send(&mut servers[1], None, Duration::MAX).map_or(Duration::ZERO, |(_, cost)| cost);
             for inflation in [Inflation::Copies, Inflation::Distinct] {
                 findings.extend(case.run(&mut servers, &format!("{:?}", inflation(count)), |[small, large]| {
                     let (_, tenth) = case.send(small, Some(inflation(count / 10)), unit * BUSY_UNITS)?;
-                    let allowed = unit + tenth * 30;
+                    let allowed = unit + tenth * 30 + plain * 2;
                     let (_, cost) = case.send(large, Some(inflation(count)), allowed + unit * BUSY_UNITS)?;
-                    // A listing costs more in a large cluster, whatever the request has.
-                    let plain = if cost > allowed { case.send(large, None, Duration::MAX)?.1 } else { Duration::ZERO };
-                    Ok((cost, allowed + plain * 2))
+                    large.check_lease()?;
+                    Ok((cost, allowed))
                 }));
             }
         }

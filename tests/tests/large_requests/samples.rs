@@ -187,6 +187,8 @@ pub fn samples(key: ApiKey, server: &mut Server) -> Vec<Sample> {
             new(json!({"group_ids": [name]})).elements(1_000)
         }
         ShareFetch | ShareAcknowledge => {
+            // A connection may hold only a few share sessions.
+            server.reconnect();
             server.ok(ShareGroupHeartbeat, worker(&name));
             let request = |partition| json!({"group_id": name, "member_id": "m", "topics": [{"topic_id": id, "partitions": [partition]}]});
             server.ok(ShareFetch, request(json!({})));
@@ -246,12 +248,11 @@ fn questions(topic_id: &Value) -> Vec<Sample> {
     names.map(question).collect()
 }
 
-/// In the oldest versions that list everything. ListOffsets succeeds only while the broker holds its lease.
-pub fn listings() -> [(ApiKey, i16, Value); 10] {
+/// In the oldest versions that list everything.
+pub fn listings() -> [(ApiKey, i16, Value); 9] {
     let resources =
         [(2, "t"), (4, ""), (32, GROUP)].map(|(kind, name)| json!({"resource_type": kind, "resource_name": name}));
     [
-        (ListOffsets, 1, json!({"replica_id": -1, "topics": [{"name": "t", "partitions": [{"timestamp": -1}]}]})),
         (Metadata, 1, json!({})),
         (ListGroups, 0, json!({})),
         (OffsetFetch, 2, json!({"group_id": GROUP})),

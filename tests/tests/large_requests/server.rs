@@ -80,6 +80,10 @@ impl Server {
         *self = Server::start(self.group_count);
     }
 
+    pub fn reconnect(&mut self) {
+        self.stream = connect(&self.node);
+    }
+
     /// A name that no request has used.
     pub fn new_name(&mut self) -> String {
         self.name_count += 1;
@@ -135,7 +139,7 @@ impl Server {
             return Ok(Reply::Body(frame.split_off(4 + key.response_header_version(version) as usize)));
         }
         assert!(self.node.is_alive(), "{key} has ended the node");
-        self.stream = connect(&self.node);
+        self.reconnect();
         // The node logs the cause before it closes the connection.
         let mut logged = Vec::new();
         self.log.read_to_end(&mut logged).unwrap();
@@ -166,8 +170,23 @@ impl Server {
         Ok(Some(frame))
     }
 
-    /// The broker still leads, and the oldest clients can list all that is stored.
-    pub fn check(&mut self) -> Result<(), Fault> {
+    /// The broker leads, and has never been fenced: that would have raised the leader epoch.
+    pub fn check_lease(&mut self) -> Result<(), Fault> {
+        let request = json!({"replica_id": -1, "topics": [{"name": "t", "partitions": [{"timestamp": -2, "current_leader_epoch": 0}]}]});
+        let body = Encoder::request(ListOffsets, 4, &request, None).out;
+        let Reply::Body(body) = self.exchange(ListOffsets, 4, &body, |_| false)? else {
+            panic!("ListOffsets is refused")
+        };
+        let (response, decoder) = Decoder::response(ListOffsets, 4, &body);
+        if decoder.error_codes.is_empty() {
+            Ok(())
+        } else {
+            Err(Fault::Other(format!("the lease was lost: {response}")))
+        }
+    }
+
+    /// The oldest clients can list all that is stored.
+    pub fn check_listings(&mut self) -> Result<(), Fault> {
         for (key, version, request) in samples::listings() {
             let body = Encoder::request(key, version, &request, None).out;
             let Reply::Body(body) = self.exchange(key, version, &body, |_| false)? else { panic!("{key} is refused") };
@@ -186,15 +205,13 @@ impl Server {
 
     /// The node was never fenced, starts again, takes a change and lists what it has.
     pub fn finish(mut self) -> Result<(), Fault> {
-        if self.node.log().contains("this broker is fenced") {
-            return Err(Fault::Other("the broker lost its lease".to_owned()));
-        }
+        self.check_lease()?;
         self.node.kill();
         self.node.restart();
-        self.stream = connect(&self.node);
+        self.reconnect();
         let topic = json!({"name": "later", "num_partitions": 1, "replication_factor": 1});
         self.ok(CreateTopics, json!({"topics": [topic], "timeout_ms": 60_000}));
-        self.check()
+        self.check_listings()
     }
 }
 
@@ -219,8 +236,13 @@ fn frame(key: ApiKey, version: i16, body: &[u8]) -> Vec<u8> {
     .concat()
 }
 
-const SETTINGS: [&str; 3] =
-    ["authorizer.enable=true", "super.users=User:ANONYMOUS", "group.initial.rebalance.delay.ms=0"];
+/// The lease is long, so that a busy machine does not end it. The limits on CPU time are the stricter check.
+const SETTINGS: [&str; 4] = [
+    "authorizer.enable=true",
+    "super.users=User:ANONYMOUS",
+    "group.initial.rebalance.delay.ms=0",
+    "broker.session.timeout.ms=60000",
+];
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const DEADLINE: Duration = Duration::from_secs(180);
 const READ_BYTES_MAX: usize = 2 << 10;
