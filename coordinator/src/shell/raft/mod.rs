@@ -5,6 +5,7 @@ pub mod blocking;
 pub mod callers;
 pub mod codec;
 pub mod entry_cache;
+mod entry_time;
 pub mod feed;
 pub mod identity;
 pub mod log_store;

@@ -15,12 +15,12 @@ use prost::Message;
 use rand::RngExt;
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1::command::Kind;
-use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::{Command, CommandBatch, KafkaError};
 use thalweg_world::Clock;
 use tokio::sync::{mpsc, oneshot};
 
 use super::blocking::blocking_if;
+use super::entry_time::EntryTime;
 use super::state_machine::StateMachine;
 use super::timers::election_timeout;
 use super::types::{Answers, Commands, TypeConfig};
@@ -180,7 +180,7 @@ fn split(commands: Vec<Command>) -> Vec<Piece> {
             Some(Ok((piece, bytes)))
                 if piece.len() < COMMANDS_MAX
                     && *bytes + length <= BYTES_MAX
-                    && expires(piece.first()) == expires(Some(&command)) =>
+                    && EntryTime::of(piece.first()) == EntryTime::of(Some(&command)) =>
             {
                 piece.push(command);
                 *bytes += length;
@@ -261,7 +261,7 @@ impl Draft {
     fn add(&mut self, next: Waiting) -> Option<Waiting> {
         if self.bytes + next.bytes > BYTES_MAX
             || self.commands.len() + next.commands.len() > COMMANDS_MAX
-            || expires(self.commands.first()) != expires(next.commands.first())
+            || EntryTime::of(self.commands.first()) != EntryTime::of(next.commands.first())
         {
             return Some(next);
         }
@@ -275,22 +275,8 @@ impl Draft {
 /// The only places where a command meets a clock and chance (REPLICATION R3).
 fn stamp(commands: Vec<Command>, clock: &Clock, default_min_isr: i32) -> CommandBatch {
     let mut rng = rand::rng();
-    let bounds = clock.bounds();
-    let time = if expires(commands.first()) { bounds.earliest } else { bounds.latest };
+    let time = EntryTime::of(commands.first()).within(clock.bounds());
     CommandBatch { time_ms: time.0, seed_high: rng.random(), seed_low: rng.random(), default_min_isr, commands }
-}
-
-/// Whether the command removes or refuses something for its age. An entry has one time, so it holds only such commands or
-/// none of them (REPLICATION W4).
-fn expires(command: Option<&Command>) -> bool {
-    match command.and_then(|command| command.kind.as_ref()) {
-        Some(Kind::ExpireOffsets(_) | Kind::ExpireUnsubscribed(_) | Kind::CreateToken(_) | Kind::AdmitNode(_)) => true,
-        Some(Kind::Transaction(command)) => matches!(command.action, Some(Action::Expire(_))),
-        Some(Kind::Share(command)) => {
-            matches!(command.action, Some(thalweg_proto::v1::share_command::Action::Expire(_)))
-        }
-        Some(_) | None => false,
-    }
 }
 
 async fn write(raft: &Raft, commands: Commands) -> Result<Answers, ProposeError> {
