@@ -4,7 +4,7 @@
 //! records. `topic-catalog` is a CRC-32C followed by a `Catalog` message.
 //!
 //! From level 12 a large catalog continues in `topic-catalog.changes`, until that has grown to the same size. Each frame there is a
-//! length, a CRC-32C and a `Catalog` of what has changed. Its CRC continues the one before it, starting with that of
+//! length, a CRC-32C and a message with what has changed. Its CRC continues the one before it, starting with that of
 //! `topic-catalog`, so the frames of another catalog never apply.
 
 mod contents;
@@ -72,17 +72,17 @@ fn read_one(disk: &dyn Disk, dir: &Path) -> Option<Catalog> {
 }
 
 /// Continues `crc`.
-fn encode(catalog: &Catalog, crc: &mut u32) -> Vec<u8> {
+fn encode(catalog: &impl Message, crc: &mut u32) -> Vec<u8> {
     let message = catalog.encode_to_vec();
     *crc = crc32c::crc32c_append(*crc, &message);
     [&crc.to_be_bytes()[..], &message].concat()
 }
 
 /// Continues `crc`.
-fn decode(bytes: &[u8], crc: &mut u32) -> Option<Catalog> {
+fn decode<T: Message + Default>(bytes: &[u8], crc: &mut u32) -> Option<T> {
     let (stored, message) = bytes.split_first_chunk()?;
     *crc = crc32c::crc32c_append(*crc, message);
-    (u32::from_be_bytes(*stored) == *crc).then(|| Catalog::decode(message).ok())?
+    (u32::from_be_bytes(*stored) == *crc).then(|| T::decode(message).ok())?
 }
 
 /// Keeps the files of one log directory.
@@ -163,4 +163,4 @@ const FILE: &str = "topic-catalog";
 const CHANGES_FILE: &str = "topic-catalog.changes";
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A catalog up to this size stays one file: rewriting it costs little more than the sync.
-const SMALL_BYTES: u64 = 32 << 10;
+const SMALL_BYTES: u64 = 4 << 10;

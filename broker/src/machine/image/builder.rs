@@ -188,9 +188,10 @@ impl ImageBuilder {
         let is_assigned_alike = |old: &PartitionImage| {
             (&old.replicas, &old.adding, &old.removing) == (&new.replicas, &new.adding, &new.removing)
         };
-        if !topic.partitions.get(&index).is_some_and(is_assigned_alike) {
-            touched.edits.insert(Edit::Topic(topic.id));
-        }
+        touched.edits.extend(match topic.partitions.get(&index) {
+            None => Some(Edit::Topic(topic.id)),
+            Some(old) => (!is_assigned_alike(old)).then_some(Edit::Partition(topic.id, index)),
+        });
         Arc::make_mut(topic).partitions.insert(index, new);
         touched.changes.partitions.insert((name, index));
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rpds::RedBlackTreeMapSync;
-use thalweg_model::TopicId;
+use thalweg_model::{PartitionIndex, TopicId};
 
 use super::ConfigScope;
 
@@ -12,8 +12,10 @@ use super::ConfigScope;
 pub(crate) enum Edit {
     /// The feature level, or the set of brokers.
     Cluster,
-    /// A topic was created or deleted, or its replicas changed.
+    /// A topic was created or deleted, or got more partitions.
     Topic(TopicId),
+    /// The replicas of an existing partition changed.
+    Partition(TopicId, PartitionIndex),
     /// With the key.
     Config(ConfigScope, String),
     /// The group id and the key.

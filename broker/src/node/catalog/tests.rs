@@ -58,6 +58,8 @@ fn one_of_each_change() -> Vec<Vec<Kind>> {
     let mut changes = vec![
         topic(20, 1, 1),
         topic(20, 2, 2),
+        // Moves one partition of a thousand.
+        topic(5, 500, 2).split_off(500),
         vec![Kind::TopicRemoved(v1::TopicRemoved { name: "t1".into(), topic_id: vec![1; 16].into() })],
         vec![Kind::Topic(v1::TopicRecord { name: "t2".into(), topic_id: vec![21; 16].into(), ..Default::default() })],
         vec![Kind::Broker(v1::BrokerRecord { id: 4, ..Default::default() })],

@@ -160,7 +160,9 @@ pub async fn watch(admin: &Admin, steps: &[PlanStep]) -> Result<(), Failure> {
             }
             return ended(&come);
         }
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        // Each look reads the placement of the whole cluster.
+        let partition_count: usize = report.topics.iter().map(|topic| topic.partitions.len()).sum();
+        tokio::time::sleep(Duration::from_millis(partition_count as u64).clamp(LOOK_INTERVAL, LOOK_INTERVAL_MAX)).await;
     }
 }
 
@@ -176,6 +178,7 @@ fn ended(come: &Come) -> Result<(), Failure> {
 }
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const TOLD_EVERY_S: u64 = 10;
 const BAR_WIDTH: usize = 24;
