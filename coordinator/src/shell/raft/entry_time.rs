@@ -47,7 +47,11 @@ mod tests {
     fn a_new_node_dates_a_token_by_its_clock_and_expires_nothing() {
         let times = |kind| {
             let time = EntryTime::of(Some(&command(kind)));
-            [0, 5].map(|earliest| time.within(TimeBounds { earliest: Timestamp(earliest), latest: Timestamp(9) }).0)
+            [0, 5].map(|earliest| {
+                let mut bounds = TimeBounds::exact(Timestamp(9));
+                bounds.earliest = Timestamp(earliest);
+                time.within(bounds).0
+            })
         };
         assert_eq!(times(Kind::CreateToken(Default::default())), [9, 5]);
         assert_eq!(times(Kind::ExpireOffsets(Default::default())), [0, 5]);
