@@ -14,6 +14,7 @@ use futures_util::future::OptionFuture;
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_security::subject::Subject;
 use thalweg_wire::ApiKey;
+use thalweg_wire::frame::FrameError;
 use thalweg_wire::header::{self, RequestError, RequestHeader};
 use thalweg_world::send::{Part, Sent};
 use thiserror::Error;
@@ -70,6 +71,8 @@ enum Ended {
     Close(#[from] CloseReason),
     #[error("the client took nothing of its answer for {} s", .0.as_secs())]
     Stalled(Duration),
+    #[error("{0} by socket.request.max.bytes, whose default follows node.memory.bytes")]
+    TooLarge(FrameError),
     #[error("no request for {} s", .0.as_secs())]
     Idle(Duration),
     #[error("the client left while it was waiting")]
@@ -92,6 +95,7 @@ impl From<InputError> for Ended {
     fn from(error: InputError) -> Ended {
         match error {
             InputError::Io(error) if error.kind() == io::ErrorKind::OutOfMemory => Ended::Reclaimed,
+            InputError::Frame(error @ FrameError::TooLarge { .. }) => Ended::TooLarge(error),
             other => Ended::Input(other),
         }
     }
