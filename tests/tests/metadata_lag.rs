@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use kafka_protocol::messages::ListGroupsRequest;
-use thalweg_tests::calls::{create_topic, metadata, produce};
-use thalweg_tests::{Batch, Cli, Cluster, Conn};
+use kafka_protocol::messages::{ListGroupsRequest, MetadataRequest};
+use thalweg_tests::calls::{create_topic, produce};
+use thalweg_tests::{Batch, Cli, Cluster};
 
 #[test]
 fn a_broker_that_is_far_behind_says_so_stops_serving_and_comes_back() {
@@ -33,7 +33,10 @@ fn a_broker_that_is_far_behind_says_so_stops_serving_and_comes_back() {
     let mut conn = cluster.conn();
     conn.send(0, &ListGroupsRequest::default());
     conn.expect_closed();
-    assert_eq!(metadata(&mut Conn::open(&cluster.addrs()), 9, Some(&["new"]), true).topics[0].error_code, 3);
+    // A client that got Metadata here would never look for the new leaders elsewhere.
+    let mut conn = cluster.conn();
+    conn.send(9, &MetadataRequest::default());
+    conn.expect_closed();
     let health = cli.run("cluster health --timeout 60");
     assert!(health.code == 1 && health.err.contains("serves no client"), "{}", health.err);
     assert!(lag_seconds(http) >= 3 && log(&config).contains("older than metadata.max.lag.ms"));

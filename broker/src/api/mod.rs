@@ -65,7 +65,7 @@ macro_rules! handlers {
             body: &Bytes,
             muted_until: Option<Instant>,
         ) -> Result<Reply, CloseReason> {
-            if services.feed_lag.refuses(cx.header.api_key, body) {
+            if services.feed_lag.refuses(cx, body) {
                 return Err(CloseReason::NotServed { api: cx.header.api_key });
             }
             // The bytes of JoinGroup and SyncGroup are only passed on.

@@ -4,9 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use thalweg_wire::ApiKey;
 use thalweg_wire::health::{KIND_METADATA_LAG, MetadataLag};
+use thalweg_wire::messages::MetadataRequest;
 
+use super::context::{RequestContext, inspect_kind};
 use crate::machine::feed_lag::{FeedLag, FeedState};
 
 pub(crate) struct SharedFeedLag {
@@ -33,12 +36,19 @@ impl SharedFeedLag {
 
     /// Whether the connection must be closed. Clients then retry on another broker, while an authorization error would stop them.
     ///
-    /// A client can still log in, find the other brokers, and ask why. Produce and Fetch are refused for lack of a lease.
-    pub fn refuses(&self, key: ApiKey, body: &[u8]) -> bool {
-        use ApiKey::*;
+    /// A client keeps asking a broker that answers Metadata, so only the command line gets that, in order to ask for the lag. Produce and
+    /// Fetch are refused for lack of a lease.
+    pub fn refuses(&self, cx: &RequestContext, body: &Bytes) -> bool {
+        let names_no_topic = |request: MetadataRequest| request.topics.is_none_or(|topics| topics.is_empty());
         self.has_stopped()
-            && !matches!(key, ApiVersions | SaslHandshake | SaslAuthenticate | Metadata | FindCoordinator)
-            && (key != Inspect || super::context::inspect_kind(body) != Some(KIND_METADATA_LAG))
+            && !match cx.header.api_key {
+                ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => true,
+                ApiKey::Metadata => {
+                    cx.header.client_id.as_deref() == Some(OWN_CLIENT_ID) && cx.decode(body).is_ok_and(names_no_topic)
+                }
+                ApiKey::Inspect => inspect_kind(body) == Some(KIND_METADATA_LAG),
+                _ => false,
+            }
     }
 
     pub fn report(&self) -> MetadataLag {
@@ -50,3 +60,6 @@ impl SharedFeedLag {
         report
     }
 }
+
+/// The default of the command line and the Rust client.
+const OWN_CLIENT_ID: &str = "thalweg";
