@@ -73,7 +73,7 @@ dist: $(RELEASE_BUILD)
 	deploy/dist "$(RELEASE_BIN)" "$(TARGET)/dist"
 
 test-install: quick
-	tests/packages "$(THALWEG_BIN)"
+	tests/releases/packages "$(THALWEG_BIN)"
 
 # What a developer runs while working. The tests of whole nodes run the binary that was built last.
 test-fast: packages
@@ -83,12 +83,12 @@ test-fast: packages
 test: test-packages quick
 	cargo test --workspace
 	tests/clients/run --light -j3
-	tests/real-work --lines $(REAL_WORK_LINES)
-	tests/export --records $(EXPORT_RECORDS) || [ $$? = 77 ]
+	tests/compat/real-work --lines $(REAL_WORK_LINES)
+	tests/cli/export-under-kills --records $(EXPORT_RECORDS) || [ $$? = 77 ]
 
 # Apache Kafka's own classes read our segments, indexes and messages. Needs a JDK of at least 17 and Maven.
 test-kafka:
-	tests/interop/dump-log-segments
+	tests/compat/dump-log-segments
 	wire/tests/kafka/check
 
 # Clients whose package manager is missing are reported as not run.
@@ -103,17 +103,17 @@ compat-full: test-packages quick
 	tests/clients/secured || [ $$? = 77 ]
 	tests/clients/oauth-quotas || [ $$? = 77 ]
 	tests/clients/groups || [ $$? = 77 ]
-	tests/suites/run
-	tests/oracle/run || [ $$? = 77 ]
-	tests/oracle/run --authorizer || [ $$? = 77 ]
+	tests/compat/suites/run
+	tests/compat/oracle/run || [ $$? = 77 ]
+	tests/compat/oracle/run --authorizer || [ $$? = 77 ]
 
 # Needs a JDK of at least 17 and Maven.
 apps: test-packages quick
-	tests/apps/run $(APPS)
+	tests/compat/apps/run $(APPS)
 
 lint: test-packages
 	.ci/lint-scripts
-	tests/citations
+	tests/tidy/citations
 
 verify: rocksdb lint
 	cargo fmt --all --check
@@ -144,33 +144,33 @@ chaos-operations: all-packages quick
 	tests/chaos/power-cut --cuts $(POWER_CUTS)
 	tests/chaos/transactions --cuts 2 --gap 1 --transactions 200
 	tests/chaos/accidents --count $(ACCIDENTS) --seed $(ACCIDENT_SEED) || [ $$? = 77 ]
-	tests/rolling --rounds $(ROLLING_ROUNDS)
+	tests/chaos/rolling --rounds $(ROLLING_ROUNDS)
 
 # Too long for CI.
 chaos-full: chaos test-jobs
-	tests/moves --megabytes $(MOVES_MEGABYTES)
-	tests/moves --megabytes $(MOVES_MEGABYTES) --kill
+	tests/chaos/moves --megabytes $(MOVES_MEGABYTES)
+	tests/chaos/moves --megabytes $(MOVES_MEGABYTES) --kill
 
 accidents: all-packages quick
 	tests/chaos/accidents --count 200 --seed $(ACCIDENT_SEED)
 
 # Passes JOBS (1000000) jobs through a share group of 20 workers while workers and nodes are killed.
 test-jobs: quick
-	cargo test -p thalweg-tests --test share_groups jobs:: -- --ignored --nocapture
+	cargo test -p thalweg-tests --test groups share::jobs:: -- --ignored --nocapture
 
 # `make test` runs each procedure of docs/RECOVERY.md on one kind of cluster; this runs it on all three.
 .PHONY: test-recovery
 test-recovery: quick
-	cargo test -p thalweg-tests --test recovery procedures:: -- --include-ignored
+	cargo test -p thalweg-tests --test cluster recovery::procedures:: -- --include-ignored
 
 # `make test` runs a smaller form that compares only bytes written and threads.
 .PHONY: scale
 scale: quick
-	cargo test -p thalweg-tests --test scale -- --ignored --nocapture
+	cargo test -p thalweg-tests --test limits scale:: -- --ignored --nocapture
 
 # Builds the earlier releases from the git history, once.
 test-upgrade: test-packages quick
-	tests/upgrade
+	tests/releases/upgrade
 
 # These need Chromium and chromedriver.
 .PHONY: test-console bench-console

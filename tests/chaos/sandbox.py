@@ -60,7 +60,7 @@ def build():
     way out. Not left to cargo alone: it would build half the world anew for the other features of fewer crates."""
     if os.environ.get("CHAOS_BIN_DIR"):
         return
-    sources = [path for folder in ("tests/chaos/src", "tests/crashfs/src", "client/src") for path in (ROOT / folder).rglob("*.rs")]
+    sources = [path for folder in ("tests/chaos/src", "tests/chaos/crashfs/src", "client/src") for path in (ROOT / folder).rglob("*.rs")]
     newest = max(path.stat().st_mtime for path in sources)
     if all(Path(ours(name)).exists() and Path(ours(name)).stat().st_mtime > newest for name in OURS):
         return

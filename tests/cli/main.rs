@@ -1,0 +1,10 @@
+//! The command line, and the client library that it is built on.
+
+mod basics;
+mod destructive;
+mod export;
+mod input;
+mod library;
+mod library_examples;
+mod library_transactions;
+mod verbs;

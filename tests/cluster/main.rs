@@ -1,0 +1,10 @@
+//! Clusters of real nodes: replication, joining, moves, health and recovery.
+
+mod coordinator_liveness;
+mod health;
+mod joining;
+mod metadata_lag;
+mod metrics;
+mod moves;
+mod recovery;
+mod replication;

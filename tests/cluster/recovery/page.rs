@@ -1,0 +1,101 @@
+//! Reads the commands out of docs/RECOVERY.md, and runs them in a shell.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::{Command, Stdio};
+use std::{env, fs};
+
+use thalweg_tests::cli::Ran;
+use thalweg_tests::node::binary;
+
+use crate::recovery::nodes::Nodes;
+
+/// The text under one heading, up to the next heading of any rank.
+pub struct Section {
+    pub heading: String,
+    pub prose: String,
+    /// Every line of a code block, and every code span that starts with `thalweg `.
+    pub commands: BTreeSet<String>,
+    unused: RefCell<BTreeSet<String>>,
+    values: BTreeMap<&'static str, String>,
+}
+
+impl Section {
+    pub fn all() -> Vec<Section> {
+        let package = env::var("CARGO_MANIFEST_DIR").expect("cargo runs the test");
+        let page = format!("\n{}", fs::read_to_string(format!("{package}/../docs/RECOVERY.md")).unwrap());
+        page.split("\n#").skip(1).map(Section::parse).collect()
+    }
+
+    fn parse(text: &str) -> Section {
+        let (heading, body) = text.split_once('\n').unwrap();
+        let prose: String = body.split("```").step_by(2).collect();
+        let lines = body.split("```").skip(1).step_by(2).flat_map(|block| block.lines().skip(1));
+        let lines = lines.map(|line| line.split(" # ").next().unwrap());
+        let spans =
+            prose.split('`').skip(1).step_by(2).filter(|span| span.split_whitespace().next() == Some("thalweg"));
+        let commands = lines.chain(spans).map(|command| Vec::from_iter(command.split_whitespace()).join(" "));
+        let commands: BTreeSet<String> = commands.filter(|command| !command.is_empty()).collect();
+        let heading = heading.trim_start_matches(['#', ' ']).to_owned();
+        Section { heading, prose, unused: RefCell::new(commands.clone()), commands, values: BTreeMap::new() }
+    }
+
+    /// Gives a word in capitals its value.
+    pub fn set(&mut self, placeholder: &'static str, value: impl Into<String>) {
+        self.values.insert(placeholder, value.into());
+    }
+
+    /// Runs the shortest command that contains `words`, in the nodes' directory. If it asks first, runs it again with `--yes`.
+    pub fn run(&self, nodes: &Nodes, words: &str) -> Ran {
+        let command =
+            self.commands.iter().filter(|command| command.contains(words)).min_by_key(|command| command.len());
+        let command = command.unwrap_or_else(|| panic!("'{}' has no command with '{words}'", self.heading));
+        self.unused.borrow_mut().remove(command);
+        let line = Vec::from_iter(command.split(' ').map(|word| self.filled(word))).join(" ");
+        let ran = shell(nodes, &line);
+        if ran.err.contains("add --yes") { shell(nodes, &format!("{line} --yes")) } else { ran }
+    }
+
+    #[track_caller]
+    pub fn ok(&self, nodes: &Nodes, words: &str) -> Ran {
+        let ran = self.run(nodes, words);
+        assert_eq!(ran.code, 0, "{words}: {ran:?}");
+        ran
+    }
+
+    /// Repeats the command until it exits with `code`.
+    #[allow(clippy::print_stdout, reason = "the output explains a timeout")]
+    pub fn until(&self, nodes: &mut Nodes, words: &str, code: i32) {
+        let last = RefCell::new(String::new());
+        nodes.until(&format!("exit code {code} of {words}"), |nodes| {
+            let ran = self.run(nodes, words);
+            if ran.code != code && last.replace(format!("{ran:?}")) != format!("{ran:?}") {
+                println!("{words}: {ran:?}");
+            }
+            ran.code == code
+        });
+    }
+
+    pub fn assert_all_ran(&self) {
+        assert_eq!(*self.unused.borrow(), BTreeSet::new(), "commands of '{}' that its test does not run", self.heading);
+    }
+
+    fn filled(&self, word: &str) -> String {
+        let is_placeholder = |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_uppercase() || c == ':');
+        let parts = word.split('/').map(|part| match self.values.get(part) {
+            Some(value) => format!("'{value}'"),
+            None if is_placeholder(part) => panic!("the test of '{}' has no value for {part}", self.heading),
+            None => part.to_owned(),
+        });
+        Vec::from_iter(parts).join("/")
+    }
+}
+
+fn shell(nodes: &Nodes, line: &str) -> Ran {
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", &format!("thalweg() {{ \"$PROGRAM\" \"$@\"; }}; {line}")]).current_dir(nodes.dir.path());
+    shell.env_clear().env("PROGRAM", fs::canonicalize(binary()).unwrap()).env("HOME", nodes.cli().home());
+    let output = shell.stdin(Stdio::null()).output().unwrap();
+    let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    Ran { code: output.status.code().unwrap(), out, err }
+}

@@ -1,0 +1,8 @@
+//! Bad input, large requests, scarce resources, and growth.
+
+mod bad_input;
+mod large_requests;
+mod memory_budget;
+mod open_files;
+mod resources;
+mod scale;

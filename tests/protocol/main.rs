@@ -1,0 +1,10 @@
+//! The Kafka protocol, request by request. Most tests also run against Apache Kafka with `BROKERS=host:port`.
+
+mod connection;
+mod fetch;
+mod listeners;
+mod migration;
+mod offsets;
+mod produce;
+mod topics;
+mod transactions;

@@ -1,0 +1,3 @@
+//! Data that earlier releases wrote.
+
+mod data;

@@ -1,0 +1,180 @@
+use std::thread;
+use std::time::Duration;
+
+use kafka_protocol::messages::{
+    ApiVersionsRequest, MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+};
+use kafka_protocol::protocol::StrBytes;
+use thalweg_client::{Client, ClientConfig, SaslMechanism, ScramMechanism, Security};
+use thalweg_security::Secret;
+use thalweg_security::sasl::ClientExchange;
+use thalweg_tests::{Cli, Conn, ErrorCode};
+
+use crate::authentication::fixture::{PASSWORD, Secured};
+
+pub fn handshake(conn: &mut Conn, version: i16, mechanism: &'static str) -> i16 {
+    conn.call(version, &SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism))).error_code
+}
+
+pub fn authenticate(conn: &mut Conn, token: &[u8]) -> SaslAuthenticateResponse {
+    conn.call(2, &SaslAuthenticateRequest::default().with_auth_bytes(token.to_vec().into()))
+}
+
+/// Returns the last response and the tokens that were sent.
+pub fn log_in(
+    conn: &mut Conn,
+    mechanism: SaslMechanism,
+    user: &str,
+    password: &str,
+) -> (SaslAuthenticateResponse, Vec<Vec<u8>>) {
+    assert_eq!(handshake(conn, 1, mechanism.name()), 0);
+    let (mut exchange, first) = ClientExchange::start(mechanism, user, &Secret::new(password.into()), "c".into());
+    let mut tokens = vec![first];
+    loop {
+        let response = authenticate(conn, tokens.last().unwrap());
+        match (response.error_code == 0).then(|| exchange.step(&response.auth_bytes).unwrap()).flatten() {
+            Some(next) => tokens.push(next),
+            None => return (response, tokens),
+        }
+    }
+}
+
+pub fn is_served(conn: &mut Conn) -> bool {
+    conn.send(1, &MetadataRequest::default());
+    conn.receive_frame().is_some()
+}
+
+#[test]
+fn a_wrong_password_an_unknown_user_and_a_replay_get_the_same_refusal() {
+    let mut secured = Secured::start(&[]);
+    let refusal = |mechanism, user| {
+        let mut conn = Conn::open(&secured.sasl);
+        let (response, tokens) = log_in(&mut conn, mechanism, user, "mistyped");
+        assert_eq!(response.error_code, FAILED);
+        conn.expect_closed();
+        (response, tokens.len())
+    };
+    for mechanism in [SCRAM, SaslMechanism::Plain] {
+        assert_eq!(refusal(mechanism, "orders"), refusal(mechanism, "unknown\nforged line"));
+    }
+    let (accepted, tokens) = log_in(&mut Conn::open(&secured.sasl), SCRAM, "orders", PASSWORD);
+    assert_eq!(accepted.error_code, 0);
+    let mut conn = Conn::open(&secured.sasl);
+    handshake(&mut conn, 1, SCRAM.name());
+    authenticate(&mut conn, &tokens[0]);
+    assert_eq!(authenticate(&mut conn, &tokens[1]), refusal(SCRAM, "orders").0);
+    for cause in ["wrong password", "has no credential", "another exchange"] {
+        secured.until_logged(cause);
+    }
+    assert!(["mistyped", PASSWORD, "\nforged"].iter().all(|text| !secured.node.log().contains(text)));
+
+    let decoy_salt = || {
+        let mut conn = Conn::open(&secured.sasl);
+        handshake(&mut conn, 1, SCRAM.name());
+        let challenge = authenticate(&mut conn, b"n,,n=unknown,r=c").auth_bytes;
+        challenge.split(|byte| *byte == b',').nth(1).unwrap().to_vec()
+    };
+    let before = decoy_salt();
+    secured.node.stop();
+    secured.node.restart();
+    assert_eq!(decoy_salt(), before);
+}
+
+#[test]
+fn before_a_login_only_small_login_requests_are_served() {
+    let secured = Secured::start(&["listener.name.sasl_plaintext.sasl.enabled.mechanisms=SCRAM-SHA-256"]);
+    for step_count in 0..3 {
+        let mut conn = Conn::open(&secured.sasl);
+        assert_eq!(conn.call(0, &ApiVersionsRequest::default()).error_code, 0);
+        if step_count > 0 {
+            assert_eq!(handshake(&mut conn, 1, SCRAM.name()), 0);
+        }
+        if step_count > 1 {
+            assert_eq!(authenticate(&mut conn, b"n,,n=orders,r=c").error_code, 0);
+        }
+        assert!(!is_served(&mut conn));
+    }
+    let mut conn = Conn::open(&secured.sasl);
+    conn.send_bytes(&16_385_i32.to_be_bytes());
+    conn.expect_closed();
+    secured.until_logged("at most 16384");
+
+    let mut conn = Conn::open(&secured.sasl);
+    assert_eq!(handshake(&mut conn, 1, "PLAIN"), ErrorCode::UnsupportedSaslMechanism.code());
+    conn.expect_closed();
+    assert_eq!(handshake(&mut secured.node.conn(), 1, "PLAIN"), ErrorCode::IllegalSaslState.code());
+}
+
+#[test]
+fn a_stalled_login_is_closed() {
+    let secured = Secured::start(&["connection.authentication.timeout.ms=100"]);
+    for (address, bytes) in [(&secured.sasl, &b""[..]), (&secured.sasl, b"\0\0\0\x20\0"), (&secured.ssl, b"\x16\x03")] {
+        let mut conn = Conn::open(address);
+        conn.send_bytes_anyway(bytes);
+        conn.expect_closed();
+    }
+    assert_eq!(secured.node.log().matches("no login within").count(), 3);
+}
+
+/// Half of 120 connections, divided among three listeners, and half of that for one address.
+#[test]
+fn unfinished_logins_leave_connections_for_others() {
+    let overrides = "max.connections.per.ip.overrides=127.0.0.1:40,[::1]:1";
+    let secured = Secured::start(&["max.connections=120", "max.connections.per.ip=0", overrides]);
+    let mut waiting: Vec<Conn> = (0..10).map(|_| Conn::open(&secured.sasl)).collect();
+    Conn::open(&secured.sasl).expect_closed();
+    assert!(is_served(&mut secured.node.conn()));
+    log_in(&mut waiting[9], SCRAM, "orders", PASSWORD);
+    assert!(is_served(&mut waiting[9]));
+    assert_eq!(handshake(&mut Conn::open(&secured.sasl), 1, "PLAIN"), 0);
+}
+
+#[test]
+fn handshake_version_0_is_followed_by_bare_tokens() {
+    let secured = Secured::start(&[]);
+    for password in [PASSWORD, "mistyped"] {
+        let mut conn = Conn::open(&secured.sasl);
+        assert_eq!(handshake(&mut conn, 0, SCRAM.name()), 0);
+        let (mut exchange, first) = ClientExchange::start(SCRAM, "orders", &Secret::new(password.into()), "c".into());
+        conn.send_frame(&first);
+        let proof = exchange.step(&conn.receive_frame().unwrap()).unwrap().unwrap();
+        conn.send_frame(&proof);
+        let is_proven = conn.receive_frame().is_some_and(|last| exchange.step(&last) == Ok(None));
+        assert_eq!(is_proven && is_served(&mut conn), password == PASSWORD);
+    }
+}
+
+#[test]
+fn an_expired_session_serves_only_a_new_login_of_the_same_user() {
+    let secured = Secured::start(&["connections.max.reauth.ms=3000"]);
+    secured.create_user("billing");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let [kept, deleted] = ["orders", "billing"].map(|user| {
+        let security = Security::default().sasl(SCRAM, user, PASSWORD);
+        runtime.block_on(Client::connect_secure(ClientConfig::new(&secured.sasl), security)).unwrap()
+    });
+    assert!(!format!("{kept:?}").contains(PASSWORD));
+    let [mut expired, mut renamed, mut downgraded] = [(); 3].map(|()| {
+        let mut conn = Conn::open(&secured.sasl);
+        assert_eq!(log_in(&mut conn, SCRAM, "orders", PASSWORD).0.session_lifetime_ms, 3_000);
+        conn
+    });
+    assert_eq!(log_in(&mut renamed, SCRAM, "billing", PASSWORD).0.error_code, FAILED);
+    renamed.expect_closed();
+    assert_eq!(handshake(&mut downgraded, 1, "PLAIN"), ErrorCode::UnsupportedSaslMechanism.code());
+    Cli::at(secured.node.addr()).ok("user delete billing --yes");
+    thread::sleep(Duration::from_secs(3));
+
+    assert!(!is_served(&mut expired));
+    runtime.block_on(kept.fetch_all_metadata()).unwrap();
+    let is_renewal = |line: &str| line.contains(r#"event="login" "#) && line.contains("is_renewal=true");
+    assert!(secured.node.log().lines().any(is_renewal));
+    // On the open connection, then on a new one.
+    for _ in 0..2 {
+        let error = runtime.block_on(deleted.fetch_all_metadata()).unwrap_err();
+        assert_eq!(error.code(), Some(ErrorCode::SaslAuthenticationFailed), "{error}");
+    }
+}
+
+const SCRAM: SaslMechanism = SaslMechanism::Scram(ScramMechanism::Sha256);
+const FAILED: i16 = ErrorCode::SaslAuthenticationFailed as i16;

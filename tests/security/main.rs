@@ -1,0 +1,6 @@
+//! TLS, logins, ACLs, quotas and node identity.
+
+mod acls;
+mod authentication;
+mod identity;
+mod secured;

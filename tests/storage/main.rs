@@ -1,0 +1,7 @@
+//! Logs on real nodes: compaction, the journal, damage, full disks and wrong clocks.
+
+mod clocks;
+mod compaction;
+mod damaged_replicas;
+mod full_disk;
+mod journal;
