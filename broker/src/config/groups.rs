@@ -70,8 +70,8 @@ const INHERITED_KEYS: &[&str] = &[
 
 #[rustfmt::skip]
 const OWN_KEYS: &[Property] = &[
-    own("consumer.assignor", ConfigType::String, "", "uniform, range or load, whatever the members ask for"),
-    own("errors.deadletterqueue.copy.record.enable", ConfigType::Boolean, "false", "dead letters include the record's key and value"),
+    own("consumer.assignor", ConfigType::String, "", "uniform, range or load; overrides the members' choice"),
+    own("errors.deadletterqueue.copy.record.enable", ConfigType::Boolean, "false", "dead letters include the record's key, value and headers"),
     own("errors.deadletterqueue.topic.name", ConfigType::String, "", "the topic for records that were rejected or ran out of deliveries"),
     own("share.auto.offset.reset", ConfigType::String, "latest", "where a share group starts: earliest, latest or by_duration:PT2H"),
     own("share.isolation.level", ConfigType::String, "read_uncommitted", "read_committed skips aborted transactions and waits for open ones"),
