@@ -21,16 +21,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let producer =
         Producer::new(&client, ProducerConfig { compression: Compression::Lz4, ..ProducerConfig::default() })?;
     let mut deliveries = Vec::new();
-    // Blocking is well here: the producer sends on other threads of the runtime.
+    // Blocking is safe here, because the producer runs on other threads.
     for line in std::io::stdin().lines() {
         let line = line?;
         let key = line.split_whitespace().next().unwrap_or_default().to_owned();
-        // Waits only while the buffer of the producer is full, so nothing here can run away from the broker.
+        // `send` waits only for the topic's metadata and for room in the producer's buffer.
         deliveries.push(producer.send(ProducerRecord::new(&topic).key(key).value(line)).await?);
     }
     let mut written: BTreeMap<i32, u64> = BTreeMap::new();
     for delivery in deliveries {
-        // An error says of this one record why it was not written; retries are over by then.
+        // An error is final: the producer has already retried.
         *written.entry(delivery.wait().await?.partition).or_default() += 1;
     }
     producer.close().await;

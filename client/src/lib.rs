@@ -61,7 +61,7 @@
 //!
 //! [`Consumer::with_protocol`] lets the coordinator assign partitions. [`ShareConsumer`] reads a topic as a queue.
 //!
-//! Whole programs are in `examples/`: `write_lines`, `work_in_group`, `copy_exactly_once` and `look_after_topic`.
+//! Whole programs are in `examples/`: `write_lines`, `work_in_group`, `work_on_queue`, `copy_exactly_once` and `look_after_topic`.
 
 mod backoff;
 mod client;

@@ -1,24 +1,29 @@
 //! The examples of the client library do what they say, as programs, one after the other.
 
-use std::env;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
+use std::{env, fs};
 
+use rustix::process::{Pid, Signal, kill_process};
 use thalweg_tests::{Cli, target, unique};
 
-/// Runs an example against `broker` with `input` as its stdin, and gives what it printed.
-fn example(name: &str, broker: &str, arguments: &[&str], input: &str) -> String {
+fn start(name: &str, broker: &str, arguments: &[&str]) -> Child {
     let test = env::current_exe().expect("a test has a path");
     let program =
         test.parent().and_then(Path::parent).expect("tests lie in target/<profile>/deps").join("examples").join(name);
-    let mut child = Command::new(&program)
+    Command::new(&program)
         .arg(broker)
         .args(arguments)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .unwrap_or_else(|error| panic!("{}: {error}; `cargo build -p thalweg-client --examples`", program.display()));
+        .unwrap_or_else(|error| panic!("{}: {error}; `cargo build -p thalweg-client --examples`", program.display()))
+}
+
+/// Runs an example against `broker` with `input` as its stdin, and gives what it printed.
+fn example(name: &str, broker: &str, arguments: &[&str], input: &str) -> String {
+    let mut child = start(name, broker, arguments);
     child.stdin.take().expect("stdin is piped").write_all(input.as_bytes()).expect("the example reads");
     let output = child.wait_with_output().expect("it was started here");
     assert!(output.status.success(), "{name}: {}", output.status);
@@ -70,4 +75,43 @@ fn lines_are_copied_exactly_once() {
         assert_eq!(printed, "copied 2 records\n");
     }
     assert_eq!(cli.ok(&format!("topic consume {output} --committed -c 4")).out, "a\nb\nc\nd\n");
+}
+
+/// Goal: the worker accepts valid jobs, rejects the others and stops cleanly. Method: the first job is not text.
+#[test]
+fn a_queue_worker_finishes_its_jobs_and_stops_at_an_interrupt() {
+    let target = target();
+    let (topic, group) = (unique("mail"), unique("mailers"));
+    let cli = Cli::at(target.addr());
+    cli.ok(&format!("topic create {topic} -p 1"));
+    cli.ok(&format!("topic create dlq.{topic} -c errors.deadletterqueue.group.enable=true"));
+    cli.ok(&format!(
+        "group alter {group} --set share.auto.offset.reset=earliest --set errors.deadletterqueue.topic.name=dlq.{topic}"
+    ));
+    cli.ok_with(&format!("topic produce {topic}"), b"\xff\na\nb\n");
+
+    let mut worker = start("work_on_queue", target.addr(), &[&topic, &group]);
+    let mut lines = BufReader::new(worker.stdout.take().unwrap()).lines();
+    let printed = Vec::from_iter(lines.by_ref().take(2).map(Result::unwrap));
+    kill_process(Pid::from_child(&worker), Signal::INT).unwrap();
+    assert!(worker.wait().unwrap().success());
+
+    assert_eq!(printed, ["a", "b"]);
+    assert_eq!(cli.ok(&format!("topic consume {topic} -G {group} --share -e")).out, "");
+    assert_eq!(cli.ok(&format!("topic consume dlq.{topic} -c 1")).out.lines().count(), 1);
+}
+
+/// Goal: the code in the manual compiles and works. Method: each block is an excerpt of an example that the tests above run.
+#[test]
+fn the_code_in_the_manual_comes_from_the_examples() {
+    let root = Path::new(&env::var("CARGO_MANIFEST_DIR").expect("cargo runs the test")).join("..");
+    let unindented = |code: &str| Vec::from_iter(code.lines().map(str::trim_start)).join("\n");
+    let examples = fs::read_dir(root.join("client/examples")).unwrap();
+    let examples = Vec::from_iter(examples.map(|file| unindented(&fs::read_to_string(file.unwrap().path()).unwrap())));
+    let page = fs::read_to_string(root.join("docs/RUST-CLIENT.md")).unwrap();
+    let blocks = Vec::from_iter(page.split("```rust\n").skip(1).map(|rest| rest.split_once("```").unwrap().0));
+    assert!(!blocks.is_empty());
+    for block in blocks {
+        assert!(examples.iter().any(|example| example.contains(&unindented(block))), "no example has:\n{block}");
+    }
 }
