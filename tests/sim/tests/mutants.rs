@@ -1,4 +1,4 @@
-//! The simulator sees: each of these deleted rules is noticed. docs/SIMULATION.md has the whole table.
+//! The simulator detects each of these mutants. docs/SIMULATION.md names those that it does not detect.
 #![cfg(feature = "mutants")]
 
 use thalweg_sim::run::run_seeds;
