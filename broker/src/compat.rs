@@ -13,7 +13,7 @@ pub mod api {
     pub use crate::api::admin::{
         alter_configs, alter_partition_reassignments, alter_replica_log_dirs, create_partitions, create_topics,
         delete_topics, describe_cluster, describe_configs, describe_log_dirs, describe_quorum,
-        describe_topic_partitions, elect_leaders, incremental_alter_configs, inspect, list_config_resources,
+        describe_topic_partitions, elect_leaders, incremental_alter_configs, list_config_resources,
         list_partition_reassignments, unregister_broker, update_features,
     };
     pub use crate::api::data::{

@@ -16,6 +16,7 @@ pub(crate) mod data;
 mod documented;
 mod group_gateway;
 pub(crate) mod groups;
+pub mod inspect;
 pub(crate) mod quotas;
 mod re2;
 mod sasl;
@@ -171,7 +172,7 @@ handlers! {
     AlterClientQuotas => admin::alter_client_quotas(AlterClientQuotasRequest);
     DescribeUserScramCredentials => admin::describe_user_scram_credentials(DescribeUserScramCredentialsRequest);
     AlterUserScramCredentials => admin::alter_user_scram_credentials(AlterUserScramCredentialsRequest);
-    Inspect => admin::inspect(InspectRequest);
+    Inspect => inspect(InspectRequest);
 }
 
 /// Hands the thread's other tasks to another thread during each poll, so that the broker's heartbeats do not wait for `answer`.

@@ -10,10 +10,10 @@ use thalweg_wire::inspect::ClientReport;
 use thalweg_world::Clock;
 
 use super::access::audit::DenialLimit;
-use super::admin::inspect_history::SharedHistory;
 use super::connection_registry::ConnectionRegistry;
 use super::data::fetch_sessions::SharedSessions;
 use super::groups::patterns::Patterns;
+use super::inspect::history::SharedHistory;
 use super::quotas::SharedBuckets;
 use super::staleness::SharedFeedLag;
 use crate::cluster::consumer_client::ConsumerCalls;
@@ -122,7 +122,7 @@ impl HasReplicaManager for Services {
     }
 }
 
-/// The clients that have connected, for [`super::admin::inspect`].
+/// The clients that have connected, for [`super::inspect`].
 #[derive(Debug, Default)]
 pub struct SeenClients(Mutex<ClientKinds>);
 

@@ -4,13 +4,22 @@
 //!
 //! Listed to our own client only, so that no Kafka client meets a key that it does not know.
 
+mod access;
+mod compaction;
+mod group_rebalance;
+mod health;
+pub(super) mod history;
+mod node;
+mod placement;
+mod replicas;
+
 use serde_json::json;
 use thalweg_model::{ErrorCode, Timestamp};
 use thalweg_proto::v1;
 use thalweg_storage::retention::{DeleteReason, KeepReason, SegmentAge, Verdict};
 use thalweg_storage::{LogConfig, LogError};
 use thalweg_wire::group_rebalance::{KIND_APPLY, KIND_PLAN};
-use thalweg_wire::health;
+use thalweg_wire::health::{KIND_BROKER, KIND_DELETE_STRAY, KIND_METADATA_LAG, KIND_QUORUM};
 use thalweg_wire::history::{KIND_LAG_HISTORY, KIND_LAGS, KIND_THROUGHPUT};
 use thalweg_wire::inspect::{
     CauseReport, GroupReport, InspectKind, MemberReport, MoveReport, PartitionReport, PartitionTraffic, ProgressReport,
@@ -18,7 +27,6 @@ use thalweg_wire::inspect::{
 };
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
 
-use super::{inspect_health, inspect_node, inspect_placement};
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
@@ -36,23 +44,19 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
             json!(report)
         }),
         Some(InspectKind::Topic) => topic(services, &request.subject).await.map(|report| json!(report)),
-        Some(InspectKind::Placement) => Ok(json!(inspect_placement::report(services))),
-        Some(InspectKind::Order) => inspect_placement::carry_out(services, &request.subject)
+        Some(InspectKind::Placement) => Ok(json!(placement::report(services))),
+        Some(InspectKind::Order) => placement::carry_out(services, &request.subject)
             .await
             .map(|()| json!({}))
             .map_err(|(code, message)| (code, Some(message))),
         None if request.kind == thalweg_wire::replicas::INSPECT_KIND => {
-            super::inspect_replicas::handle(services, &request.subject)
-                .await
-                .map_err(|(code, message)| (code, Some(message)))
+            replicas::handle(services, &request.subject).await.map_err(|(code, message)| (code, Some(message)))
         }
         None if request.kind == thalweg_wire::compaction::INSPECT_KIND => {
-            super::inspect_compaction::handle(services, &request.subject)
-                .await
-                .map_err(|(code, message)| (code, Some(message)))
+            compaction::handle(services, &request.subject).await.map_err(|(code, message)| (code, Some(message)))
         }
         None if request.kind == thalweg_wire::access::INSPECT_KIND => {
-            super::inspect_access::explain(services, cx, &request.subject).ok_or((ErrorCode::InvalidRequest, None))
+            access::explain(services, cx, &request.subject).ok_or((ErrorCode::InvalidRequest, None))
         }
         None if request.kind == thalweg_wire::exposure::INSPECT_KIND => {
             let report = services.exposure.get().map(|exposure| json!(exposure.report(services.clock.wall())));
@@ -63,20 +67,20 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
             reports.map(|reports| json!(reports)).map_err(|(code, message)| (code, Some(message)))
         }
         None if matches!(request.kind, KIND_PLAN | KIND_APPLY) => {
-            super::inspect_group_rebalance::handle(services, cx, request).await.map(|plan| json!(plan))
+            group_rebalance::handle(services, cx, request).await.map(|plan| json!(plan))
         }
         Some(InspectKind::Traffic) => Ok(json!(traffic(services))),
         None if matches!(request.kind, KIND_THROUGHPUT | KIND_LAG_HISTORY | KIND_LAGS) => {
-            super::inspect_history::handle(services, cx, &request).await.map_err(|code| (code, None))
+            history::handle(services, cx, &request).await.map_err(|code| (code, None))
         }
-        Some(InspectKind::Node) => Ok(json!(inspect_node::report(services, cx))),
+        Some(InspectKind::Node) => Ok(json!(node::report(services, cx))),
         None if request.kind == thalweg_wire::clocks::INSPECT_KIND => {
             services.clock_report().map(|report| json!(report)).ok_or((ErrorCode::InvalidRequest, None))
         }
-        None if request.kind == health::KIND_QUORUM => Ok(json!(inspect_health::quorum(services).await)),
-        None if request.kind == health::KIND_BROKER => Ok(json!(inspect_health::broker(services).await)),
-        None if request.kind == health::KIND_METADATA_LAG => Ok(json!(services.metadata_lag())),
-        None if request.kind == health::KIND_DELETE_STRAY => inspect_health::delete_stray(services, request.subject)
+        None if request.kind == KIND_QUORUM => Ok(json!(health::quorum(services).await)),
+        None if request.kind == KIND_BROKER => Ok(json!(health::broker(services).await)),
+        None if request.kind == KIND_METADATA_LAG => Ok(json!(services.metadata_lag())),
+        None if request.kind == KIND_DELETE_STRAY => health::delete_stray(services, request.subject)
             .await
             .map(|()| json!({}))
             .map_err(|(code, message)| (code, Some(message))),
