@@ -28,7 +28,7 @@ pub mod api {
 }
 
 pub mod shell {
-    pub use crate::api::data::fetch_sessions as sessions;
+    pub use crate::api::state::fetch_sessions as sessions;
     pub use crate::cluster::call_batcher as batcher;
     pub use crate::cluster::group_client as group_calls;
     pub use crate::cluster::producer_ids;
@@ -50,9 +50,9 @@ pub mod shell {
     pub use crate::transport::peer;
     pub use crate::transport::request_budget as budget;
     pub mod arrivals {
-        pub use crate::api::connection_registry::ConnectionRegistry as Arrivals;
-        pub use crate::api::connection_registry::RegisteredConnection as Arrived;
-        pub use crate::api::connection_registry::*;
+        pub use crate::api::state::connection_registry::ConnectionRegistry as Arrivals;
+        pub use crate::api::state::connection_registry::RegisteredConnection as Arrived;
+        pub use crate::api::state::connection_registry::*;
     }
     pub mod coordinators {
         pub use crate::cluster::coordinator_client::CoordinatorClient as Coordinators;

@@ -9,7 +9,6 @@ mod admin_calls;
 pub mod api_versions;
 mod authorized_operations;
 pub(crate) mod caller;
-pub(crate) mod connection_registry;
 pub mod context;
 pub(crate) mod data;
 #[cfg(test)]
@@ -22,7 +21,7 @@ mod re2;
 mod sasl;
 pub(crate) mod services;
 pub(crate) mod shares;
-mod staleness;
+pub(crate) mod state;
 #[cfg(test)]
 pub(crate) mod testing;
 mod topic_ids;
@@ -39,9 +38,9 @@ use thalweg_wire::{ApiKey, messages};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 
-pub(crate) use access::audit::DenialLimit;
 pub(crate) use access::http::HttpRoute;
 pub use context::{CloseReason, ConnectionInfo, Reply, RequestContext};
+pub(crate) use state::denial_limit::DenialLimit;
 
 #[doc(hidden)]
 pub use crate::compat::api::*;

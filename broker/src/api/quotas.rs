@@ -1,6 +1,5 @@
-//! This broker's use of the client quotas, behind one lock that only clients with a quota take.
+//! Charges requests to the client quotas, and tells clients how long to pause.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use thalweg_model::quota::QuotaKey;
@@ -10,21 +9,7 @@ use tracing::debug;
 
 use super::context::RequestContext;
 use super::services::Services;
-use crate::config::Properties;
 use crate::machine::quota::{Limit, QuotaBuckets};
-
-pub(super) struct SharedBuckets(Mutex<QuotaBuckets>);
-
-impl SharedBuckets {
-    pub fn new(properties: &Properties) -> SharedBuckets {
-        let window = Duration::from_secs(properties.number("quota.window.size.seconds").unsigned_abs());
-        SharedBuckets(Mutex::new(QuotaBuckets::new(window, &rand::random())))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, QuotaBuckets> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// Counts `amount`, in bytes or seconds, and returns how long the client must pause. `None` if it has no such quota.
 pub fn charge(services: &Services, cx: &RequestContext, key: QuotaKey, amount: f64) -> Option<Duration> {

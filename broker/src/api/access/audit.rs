@@ -1,11 +1,9 @@
 //! The audit log of denials and administrative changes. It never holds credentials or configuration values.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 
+use thalweg_model::ErrorCode;
 use thalweg_model::acl::ResourceType;
-use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::SECURITY_CHANGES_MAX;
 use thalweg_wire::{Request, messages};
 use tracing::{field, info};
@@ -13,34 +11,6 @@ use tracing::{field, info};
 use super::{Access, inspect};
 use crate::api::admin::{create_acls, delete_acls};
 use crate::machine::image::Image;
-
-/// Limits the logged denials, so that a client without permissions cannot fill the disk.
-#[derive(Debug, Default)]
-pub struct DenialLimit(Mutex<Window>);
-
-#[derive(Debug, Default)]
-struct Window {
-    start: Option<MonoTime>,
-    logged_count: u32,
-    skipped_count: u64,
-}
-
-impl DenialLimit {
-    /// If this denial is to be logged, the number of those skipped before it.
-    pub fn admit(&self, now: MonoTime) -> Option<u64> {
-        let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if window.start.is_none_or(|start| now.since(start) >= WINDOW) {
-            window.start = Some(now);
-            window.logged_count = 0;
-        }
-        if window.logged_count == DENIALS_PER_WINDOW {
-            window.skipped_count += 1;
-            return None;
-        }
-        window.logged_count += 1;
-        Some(std::mem::take(&mut window.skipped_count))
-    }
-}
 
 macro_rules! audit {
     ($access:ident, $event:literal, $($fields:tt)+) => {
@@ -208,6 +178,4 @@ fn config_change<'a>(kind: i8, name: &str, keys: impl Iterator<Item = &'a String
     format!("{resource_type} {name}: {}", keys.map(String::as_str).collect::<Vec<_>>().join(", "))
 }
 
-const WINDOW: Duration = Duration::from_secs(60);
-const DENIALS_PER_WINDOW: u32 = 1_000;
 const TEXT_CHARS_MAX: usize = 1_200;

@@ -12,7 +12,7 @@
 //!   serve consumers up to their own high watermark; what they do not have yet is error 78, and the consumer asks the leader.
 //! - Whose last record is of an epoch that ended earlier here hears where it ended (KIP-320).
 
-pub(super) mod watch;
+mod watch;
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -3,7 +3,6 @@
 pub mod delete_records;
 pub mod describe_producers;
 pub mod fetch;
-pub mod fetch_sessions;
 pub mod init_producer_id;
 pub mod list_offsets;
 pub mod metadata;

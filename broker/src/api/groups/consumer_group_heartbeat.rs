@@ -12,12 +12,12 @@ use thalweg_proto::{LEVEL_OF_ASSIGNMENT, v1};
 use thalweg_wire::messages::consumer_group_heartbeat::{Assignment, TopicPartitions};
 use thalweg_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
-use super::patterns::Catalog;
 use crate::api::access::Access;
 use crate::api::admin_calls::Refusal;
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
+use crate::api::state::patterns::Catalog;
 use crate::machine::group_config::GroupConfig;
 
 pub async fn handle(

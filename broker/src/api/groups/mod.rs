@@ -13,5 +13,4 @@ mod mentions;
 pub mod offset_commit;
 pub mod offset_delete;
 pub mod offset_fetch;
-pub(crate) mod patterns;
 pub mod sync_group;

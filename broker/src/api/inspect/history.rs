@@ -1,6 +1,5 @@
 //! Inspect: throughput and group lag over time.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -9,28 +8,13 @@ use thalweg_model::acl::ResourceType;
 use thalweg_wire::ApiKey;
 use thalweg_wire::history::{KIND_LAGS, KIND_THROUGHPUT};
 use thalweg_wire::messages::InspectRequest;
-use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::api::access::Access;
 use crate::api::access::table::Action;
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
-use crate::machine::history::{GroupTopic, History};
-
-/// Shared with the task that takes the samples.
-#[derive(Debug, Default)]
-pub struct SharedHistory {
-    history: Mutex<History>,
-    pub lag_requested: Notify,
-    pub lag_measured_at: watch::Sender<Option<Instant>>,
-}
-
-impl SharedHistory {
-    pub fn lock(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+use crate::machine::history::GroupTopic;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: &InspectRequest) -> Result<Value, ErrorCode> {
     let shared = &services.history;

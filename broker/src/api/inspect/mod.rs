@@ -8,7 +8,7 @@ mod access;
 mod compaction;
 mod group_rebalance;
 mod health;
-pub(super) mod history;
+mod history;
 mod node;
 mod placement;
 mod replicas;

@@ -19,7 +19,7 @@ pub(crate) struct Patterns {
 
 /// The topic names and ACLs that a pattern's matches depend on.
 #[derive(Default)]
-pub(super) struct Catalog {
+pub(in crate::api) struct Catalog {
     pub version: u64,
     names: Arc<TopicNames>,
     acls: Arc<AclIndex>,
@@ -36,7 +36,7 @@ impl Default for Patterns {
 }
 
 impl Patterns {
-    pub(super) fn catalog(&self, image: &Image) -> Arc<Catalog> {
+    pub(in crate::api) fn catalog(&self, image: &Image) -> Arc<Catalog> {
         let mut catalog = lock(&self.catalog);
         if !Arc::ptr_eq(&catalog.names, &image.names) || !Arc::ptr_eq(&catalog.acls, &image.acls) {
             let (names, acls) = (Arc::clone(&image.names), Arc::clone(&image.acls));
@@ -45,7 +45,7 @@ impl Patterns {
         Arc::clone(&catalog)
     }
 
-    pub(super) async fn matches(&self, catalog: &Catalog, pattern: &str) -> Matches {
+    pub(in crate::api) async fn matches(&self, catalog: &Catalog, pattern: &str) -> Matches {
         if pattern.len() > PATTERN_BYTES_MAX {
             return Err(format!("it has {} bytes, and the limit is {PATTERN_BYTES_MAX}", pattern.len()));
         }

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use thalweg_model::ErrorCode;
 
-use super::fetch::watch::SessionWatch;
+use super::session_watch::SessionWatch;
 use crate::cluster::context::ClusterContext;
 use crate::machine::fetch_session::{Answered, FetchPlan, FetchSessions, PartitionKey, SessionRequest};
 
@@ -31,7 +31,7 @@ impl SharedSessions {
         plan
     }
 
-    pub(super) fn resume(&self, cluster: &ClusterContext, request: SessionRequest) -> Result<(), ErrorCode> {
+    pub(in crate::api) fn resume(&self, cluster: &ClusterContext, request: SessionRequest) -> Result<(), ErrorCode> {
         let mut sessions = lock(&self.sessions);
         let resumed = sessions.resume(cluster.clock.mono(), request);
         self.note_count(cluster, &sessions);
@@ -46,11 +46,11 @@ impl SharedSessions {
         }
     }
 
-    pub(super) fn keys(&self, id: i32) -> Vec<PartitionKey> {
+    pub(in crate::api) fn keys(&self, id: i32) -> Vec<PartitionKey> {
         lock(&self.sessions).keys(id)
     }
 
-    pub(super) fn plan<'a>(
+    pub(in crate::api) fn plan<'a>(
         &self,
         id: i32,
         keys: impl Iterator<Item = (&'a PartitionKey, usize)>,
@@ -58,11 +58,11 @@ impl SharedSessions {
         lock(&self.sessions).plan(id, keys)
     }
 
-    pub(super) fn take_watch(&self, id: i32) -> Option<SessionWatch> {
+    pub(in crate::api) fn take_watch(&self, id: i32) -> Option<SessionWatch> {
         lock(&self.watches).remove(&id)
     }
 
-    pub(super) fn keep_watch(&self, id: i32, watch: SessionWatch) {
+    pub(in crate::api) fn keep_watch(&self, id: i32, watch: SessionWatch) {
         lock(&self.watches).insert(id, watch);
     }
 

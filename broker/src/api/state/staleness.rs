@@ -9,7 +9,7 @@ use thalweg_wire::ApiKey;
 use thalweg_wire::health::{KIND_METADATA_LAG, MetadataLag};
 use thalweg_wire::messages::MetadataRequest;
 
-use super::context::{RequestContext, inspect_kind};
+use crate::api::context::{RequestContext, inspect_kind};
 use crate::machine::feed_lag::{FeedLag, FeedState};
 
 pub(crate) struct SharedFeedLag {

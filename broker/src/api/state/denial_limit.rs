@@ -1,0 +1,37 @@
+//! The rate limit on denials in the audit log.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use thalweg_model::MonoTime;
+
+/// Limits the logged denials, so that a client without permissions cannot fill the disk.
+#[derive(Debug, Default)]
+pub struct DenialLimit(Mutex<Window>);
+
+#[derive(Debug, Default)]
+struct Window {
+    start: Option<MonoTime>,
+    logged_count: u32,
+    skipped_count: u64,
+}
+
+impl DenialLimit {
+    /// If this denial is to be logged, the number of those skipped before it.
+    pub fn admit(&self, now: MonoTime) -> Option<u64> {
+        let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if window.start.is_none_or(|start| now.since(start) >= WINDOW) {
+            window.start = Some(now);
+            window.logged_count = 0;
+        }
+        if window.logged_count == DENIALS_PER_WINDOW {
+            window.skipped_count += 1;
+            return None;
+        }
+        window.logged_count += 1;
+        Some(std::mem::take(&mut window.skipped_count))
+    }
+}
+
+const WINDOW: Duration = Duration::from_secs(60);
+const DENIALS_PER_WINDOW: u32 = 1_000;

@@ -1,0 +1,22 @@
+//! Samples of throughput and group lag.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+use crate::machine::history::History;
+
+/// Shared with the task that takes the samples.
+#[derive(Debug, Default)]
+pub struct SharedHistory {
+    history: Mutex<History>,
+    pub lag_requested: Notify,
+    pub lag_measured_at: watch::Sender<Option<Instant>>,
+}
+
+impl SharedHistory {
+    pub fn lock(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,10 @@
+//! The parts of [`crate::Services`] that requests keep between them. None of them knows a handler.
+
+pub mod connection_registry;
+pub mod denial_limit;
+pub mod fetch_sessions;
+pub mod history;
+pub mod patterns;
+pub mod quota_buckets;
+pub mod session_watch;
+pub mod staleness;

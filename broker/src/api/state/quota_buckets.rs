@@ -1,0 +1,20 @@
+//! This broker's use of the client quotas, behind one lock that only clients with a quota take.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use crate::config::Properties;
+use crate::machine::quota::QuotaBuckets;
+
+pub struct SharedBuckets(Mutex<QuotaBuckets>);
+
+impl SharedBuckets {
+    pub fn new(properties: &Properties) -> SharedBuckets {
+        let window = Duration::from_secs(properties.number("quota.window.size.seconds").unsigned_abs());
+        SharedBuckets(Mutex::new(QuotaBuckets::new(window, &rand::random())))
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, QuotaBuckets> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
