@@ -133,6 +133,13 @@ where
     })
 }
 
+/// How long a client's timeout lets an admin call take.
+pub(super) fn patience(timeout_ms: i32) -> Duration {
+    Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0)).clamp(PATIENCE_MIN, PATIENCE_MAX)
+}
+
+const PATIENCE_MIN: Duration = Duration::from_secs(1);
+const PATIENCE_MAX: Duration = Duration::from_secs(60);
 const PATIENCE: Duration = Duration::from_secs(10);
 const CALL_MAX: Duration = Duration::from_secs(30);
 pub(super) const ANSWER_BYTES_MAX: usize = 64 << 20;

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use thalweg_model::NodeId;
 use thalweg_model::limits::STRING_BYTES_MAX;
 use thalweg_wire::codec::Reader;
 use thalweg_wire::header::{EncodeFrameError, RequestHeader};
@@ -13,10 +12,7 @@ use thalweg_wire::{ApiKey, DecodeError, Message, compaction, header};
 use thalweg_world::send::Part;
 use thiserror::Error;
 
-use super::services::Services;
-use crate::config::{Advertised, ListenerConfig};
-use crate::machine::addresses::Arrival;
-use crate::machine::image::BrokerImage;
+use crate::config::ListenerConfig;
 
 /// One request.
 #[derive(Clone, Debug)]
@@ -32,19 +28,6 @@ pub struct ConnectionInfo {
     /// Our end, as the client reached it.
     pub local: SocketAddr,
     pub listener: Arc<ListenerConfig>,
-}
-
-impl ConnectionInfo {
-    /// Where whoever came this way is told that a broker is; `None` if it has no such listener.
-    pub fn told(&self, services: &Services, id: NodeId, broker: &BrokerImage) -> Option<Advertised> {
-        let ConnectionInfo { peer, local, listener } = self;
-        if id == services.node_id() {
-            return Some(listener.told(peer.ip(), *local));
-        }
-        let arrival = Arrival { listener: &listener.name, from: &[peer.ip()], to: &[local.ip()] };
-        let endpoint = arrival.choose(broker)?;
-        Some(Advertised { host: endpoint.host.clone(), port: endpoint.port })
-    }
 }
 
 /// What goes back.
@@ -85,12 +68,6 @@ impl RequestContext {
     /// As Kafka shows hosts of members: `/127.0.0.1`.
     pub fn client_host(&self) -> String {
         format!("/{}", self.connection.peer.ip().to_canonical())
-    }
-
-    /// Where clients of this request's listener reach a broker; `None` if it has no such listener.
-    pub fn address_of(&self, services: &Services, id: NodeId, broker: &BrokerImage) -> Option<(String, u16)> {
-        let Advertised { host, port } = self.connection.told(services, id, broker)?;
-        Some((host, port))
     }
 
     pub(crate) fn decode<M: Message>(&self, body: &Bytes) -> Result<M, CloseReason> {

@@ -2,13 +2,19 @@
 //!
 //! A handler is `async fn handle(&Services, &RequestContext, XRequest) -> XResponse`; a line in the table below makes it
 //! served and advertised. Produce and Fetch stand apart: one answers in two phases, the other with files.
+//!
+//! Each part uses only those after it: the handlers (`inspect`, `admin`, `shares`, `data`, `transactions`, `groups`), `access`,
+//! the helpers that handlers share, `services`, `state`, `context`. `tests/tidy` enforces the order.
 
 mod access;
+mod acl_records;
+mod addresses;
 pub(crate) mod admin;
 mod admin_calls;
 pub mod api_versions;
 mod authorized_operations;
 pub(crate) mod caller;
+mod config_resource;
 pub mod context;
 pub(crate) mod data;
 #[cfg(test)]
@@ -29,11 +35,8 @@ mod transactions;
 
 use std::ops::ControlFlow;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_model::{ErrorCode, LeaderEpoch, PartitionIndex};
 use thalweg_wire::{ApiKey, messages};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
@@ -46,7 +49,6 @@ pub(crate) use state::denial_limit::DenialLimit;
 pub use crate::compat::api::*;
 
 use crate::api::services::Services;
-use crate::partition::partitions::Partition;
 
 macro_rules! handlers {
     ($($key:ident => $($module:ident)::+($request:ident);)+) => {
@@ -182,27 +184,6 @@ async fn off_network_thread<F: Future + Unpin>(mut answer: F) -> F::Output {
     std::future::poll_fn(|context| tokio::task::block_in_place(|| Pin::new(&mut answer).poll(context))).await
 }
 
-/// The partition by name, if this broker may answer for it as the leader.
-///
-/// # Errors
-/// Unknown 3, elsewhere or fenced 6, offline 56, another epoch 74 or 75.
-pub(crate) fn leader(
-    services: &Services,
-    topic: &str,
-    index: i32,
-    epoch: LeaderEpoch,
-) -> Result<Arc<Partition>, ErrorCode> {
-    let index = PartitionIndex(index);
-    let Some(partition) = services.partitions.partition(topic, index) else {
-        return Err(services.absent(topic, index));
-    };
-    if !services.may_lead() {
-        return Err(ErrorCode::NotLeaderOrFollower);
-    }
-    partition.check_leader(epoch)?;
-    Ok(partition)
-}
-
 /// Whether a request first waits for the metadata that was committed before it. All do, except those of producers and consumers,
 /// which retry and must not wait for the coordinators.
 fn prefers_current_metadata(key: ApiKey) -> bool {
@@ -215,11 +196,6 @@ fn prefers_current_metadata(key: ApiKey) -> bool {
     !(connects || reads || is_member || is_worker || writes)
 }
 
-/// How long a client's timeout lets an admin call take.
-pub(crate) fn patience(timeout_ms: i32) -> Duration {
-    Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0)).clamp(PATIENCE_MIN, PATIENCE_MAX)
-}
-
 /// Whether a request waits for others for so long that it must not outlive its client: end of input cancels it.
 pub fn ends_with_input(key: ApiKey) -> bool {
     matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ShareFetch)
@@ -227,5 +203,3 @@ pub fn ends_with_input(key: ApiKey) -> bool {
 
 /// Some 10,000 names.
 const LONG_REQUEST_BYTES: usize = 128 << 10;
-const PATIENCE_MIN: Duration = Duration::from_secs(1);
-const PATIENCE_MAX: Duration = Duration::from_secs(60);

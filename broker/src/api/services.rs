@@ -4,6 +4,7 @@ use std::io;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use thalweg_model::{ErrorCode, LeaderEpoch, PartitionIndex};
 use thalweg_wire::clocks::ClockReport;
 use thalweg_wire::health::MetadataLag;
 use thalweg_wire::inspect::ClientReport;
@@ -26,6 +27,7 @@ use crate::machine::authorizer::Authorizer;
 use crate::machine::clients::ClientKinds;
 use crate::metrics::Metrics;
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
+use crate::partition::partitions::Partition;
 use crate::share::queues::Queues;
 use crate::transport::certificates::Certificates;
 
@@ -99,6 +101,27 @@ impl Services {
             let certificates = Arc::clone(certificates);
             exposure.observe(move || certificates.statuses());
         }
+    }
+
+    /// The partition by name, if this broker may answer for it as the leader.
+    ///
+    /// # Errors
+    /// Unknown 3, elsewhere or fenced 6, offline 56, another epoch 74 or 75.
+    pub(super) fn led_partition(
+        &self,
+        topic: &str,
+        index: i32,
+        epoch: LeaderEpoch,
+    ) -> Result<Arc<Partition>, ErrorCode> {
+        let index = PartitionIndex(index);
+        let Some(partition) = self.partitions.partition(topic, index) else {
+            return Err(self.absent(topic, index));
+        };
+        if !self.may_lead() {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        partition.check_leader(epoch)?;
+        Ok(partition)
     }
 
     /// Whether clients or other nodes refuse new connections with this broker because one of its certificates has expired.

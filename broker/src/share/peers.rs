@@ -70,6 +70,8 @@ async fn connect(cluster: &ClusterContext, broker: NodeId) -> CallResult<Peer> {
 }
 
 pub const CLIENT_ID: &str = "thalweg-share";
+/// The Inspect kind with which a broker asks another for the partitions that it leads.
+pub const KIND_OF_LEADER: i8 = 120;
 const IDLE_COUNT_MAX: usize = 32;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -32,7 +32,7 @@ use thalweg_wire::messages::{
 use super::Access;
 use super::guard::{Admission, Guarded, each, guard_whole, whole};
 use super::table::Action;
-use crate::api::admin::config_resource::{KIND_GROUP, KIND_TOPIC};
+use crate::api::config_resource::{KIND_GROUP, KIND_TOPIC};
 
 guard_whole! {
     AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse + error_message:

@@ -9,7 +9,7 @@ use thalweg_wire::{Request, messages};
 use tracing::{field, info};
 
 use super::{Access, inspect};
-use crate::api::admin::{create_acls, delete_acls};
+use crate::api::acl_records;
 use crate::machine::image::Image;
 
 macro_rules! audit {
@@ -144,10 +144,10 @@ audited! {
         |response| response.results.iter().map(|result| result.error_code).chain([response.error_code]);
     UnregisterBrokerRequest: |request, _| [format!("broker {}", request.broker_id)], |response| [response.error_code];
     CreateAclsRequest:
-        |request, _| request.creations.iter().filter_map(|one| Some(create_acls::forwarded(one).to_acl()?.to_string())),
+        |request, _| request.creations.iter().filter_map(|one| Some(acl_records::record(one).to_acl()?.to_string())),
         |response| response.results.iter().map(|result| result.error_code);
     DeleteAclsRequest:
-        |request, _| request.filters.iter().filter_map(|one| delete_acls::forwarded(one).to_filter().map(debug)),
+        |request, _| request.filters.iter().filter_map(|one| acl_records::filter(one).to_filter().map(debug)),
         |response| response.filter_results.iter().map(|result| result.error_code);
     AlterUserScramCredentialsRequest:
         |request, _| request.deletions.iter().map(|one| format!("delete mechanism {} of {}", one.mechanism, one.name))

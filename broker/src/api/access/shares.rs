@@ -24,8 +24,7 @@ use thalweg_wire::messages::{
 
 use super::Access;
 use super::guard::{Admission, Guarded, each, guard_whole, whole};
-use crate::api::shares::dead_letters;
-use crate::share::peers;
+use crate::share::{dead_letter_topic, peers};
 
 guard_whole! {
     ShareFetchRequest => ShareFetchResponse + error_message: Group, |request| request.group_id.as_deref().unwrap_or_default();
@@ -37,7 +36,7 @@ impl Access<'_> {
     /// A broker needs a follower's permission, not an ACL, to write to a dead-letter topic.
     pub fn produce_denial(&self, topic: &str) -> Option<ErrorCode> {
         if self.cx.client_id() == peers::CLIENT_ID
-            && dead_letters::is_enabled(&self.image, topic)
+            && dead_letter_topic::is_enabled(&self.image, topic)
             && self.follower_denial().is_none()
         {
             return None;

@@ -11,8 +11,8 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::alter_configs::{AlterConfigsResource, AlterConfigsResourceResponse};
 use thalweg_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use super::config_resource::{KIND_BROKER, KIND_GROUP, broker_scope, check_broker_value};
 use crate::api::admin_calls::{self, Refusal};
+use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, broker_scope, check_broker_value};
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;

@@ -2,33 +2,21 @@
 
 use thalweg_proto::v1;
 use thalweg_proto::v1::alter_security_request::Change;
-use thalweg_wire::messages::create_acls::{AclCreation, AclCreationResult};
+use thalweg_wire::messages::create_acls::AclCreationResult;
 use thalweg_wire::messages::{CreateAclsRequest, CreateAclsResponse};
 
 use super::security_calls::alter;
+use crate::api::acl_records;
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
-    let acls = request.creations.iter().map(forwarded).collect();
+    let acls = request.creations.iter().map(acl_records::record).collect();
     let results = alter(services, Change::CreateAcls(v1::CreateAcls { acls })).await;
     let results = results.iter().map(|result| {
         let (code, error_message) = code_and_message(result.error.as_ref());
         AclCreationResult { error_code: code.code(), error_message }
     });
     CreateAclsResponse { results: results.collect(), ..Default::default() }
-}
-
-pub fn forwarded(creation: &AclCreation) -> v1::AclRecord {
-    v1::AclRecord {
-        resource_type: creation.resource_type.into(),
-        name: creation.resource_name.clone(),
-        pattern: creation.resource_pattern_type.into(),
-        principal: creation.principal.clone(),
-        host: creation.host.clone(),
-        operation: creation.operation.into(),
-        permission: creation.permission_type.into(),
-        removed: false,
-    }
 }

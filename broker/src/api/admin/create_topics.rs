@@ -14,7 +14,7 @@ use thalweg_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig
 use thalweg_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use super::describe_configs::topic_entries;
-use crate::api::admin_calls::ANSWER_BYTES_MAX;
+use crate::api::admin_calls::{self, ANSWER_BYTES_MAX};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
@@ -70,7 +70,7 @@ async fn create(
         validate_only,
         timeout_ms,
     };
-    let patience = crate::api::patience(timeout_ms);
+    let patience = admin_calls::patience(timeout_ms);
     let call = services.coordinators.call(patience, |channel| {
         let request = request.clone();
         let mut client = AdminClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);

@@ -3,16 +3,17 @@
 use thalweg_model::acl::Acl;
 use thalweg_proto::v1;
 use thalweg_proto::v1::alter_security_request::Change;
-use thalweg_wire::messages::delete_acls::{DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl};
+use thalweg_wire::messages::delete_acls::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use thalweg_wire::messages::{DeleteAclsRequest, DeleteAclsResponse};
 
 use super::security_calls::alter;
+use crate::api::acl_records;
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: DeleteAclsRequest) -> DeleteAclsResponse {
-    let filters = request.filters.iter().map(forwarded).collect();
+    let filters = request.filters.iter().map(acl_records::filter).collect();
     let results = alter(services, Change::DeleteAcls(v1::DeleteAcls { filters })).await;
     let results = results.iter().map(|result| {
         let (code, error_message) = code_and_message(result.error.as_ref());
@@ -20,18 +21,6 @@ pub async fn handle(services: &Services, _: &RequestContext, request: DeleteAcls
         DeleteAclsFilterResult { error_code: code.code(), error_message, matching_acls }
     });
     DeleteAclsResponse { filter_results: results.collect(), ..Default::default() }
-}
-
-pub fn forwarded(filter: &DeleteAclsFilter) -> v1::AclFilter {
-    v1::AclFilter {
-        resource_type: filter.resource_type_filter.into(),
-        name: filter.resource_name_filter.clone(),
-        pattern: filter.pattern_type_filter.into(),
-        principal: filter.principal_filter.clone(),
-        host: filter.host_filter.clone(),
-        operation: filter.operation.into(),
-        permission: filter.permission_type.into(),
-    }
 }
 
 fn deleted(acl: Acl) -> DeleteAclsMatchingAcl {

@@ -12,7 +12,7 @@ use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_wire::messages::delete_topics::{DeletableTopicResult, DeleteTopicState};
 use thalweg_wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
-use crate::api::admin_calls::ANSWER_BYTES_MAX;
+use crate::api::admin_calls::{self, ANSWER_BYTES_MAX};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
@@ -39,7 +39,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: DeleteTop
         names_one && mentions.get(&identity(topic)) == Some(&1)
     };
     let (valid, invalid): (Vec<&DeleteTopicState>, Vec<&DeleteTopicState>) = asked.iter().partition(is_valid);
-    let mut responses = delete(services, &valid, crate::api::patience(request.timeout_ms)).await;
+    let mut responses = delete(services, &valid, admin_calls::patience(request.timeout_ms)).await;
     // One result per topic, with the name and the id if the request gave both.
     let mut refused = BTreeMap::new();
     for topic in invalid {

@@ -16,8 +16,8 @@ use thalweg_wire::messages::describe_configs::{
 };
 use thalweg_wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
-use super::config_resource::{KIND_BROKER, KIND_GROUP, KIND_TOPIC, broker_scope};
 use crate::api::admin_calls::Refusal;
+use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_TOPIC, broker_scope};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::config::groups;

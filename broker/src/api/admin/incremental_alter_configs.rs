@@ -14,8 +14,8 @@ use thalweg_wire::messages::{IncrementalAlterConfigsRequest, IncrementalAlterCon
 use v1::config_change::Op;
 
 use super::alter_configs::alter;
-use super::config_resource::{KIND_BROKER, broker_list, broker_scope, check_broker_value};
 use crate::api::admin_calls::Refusal;
+use crate::api::config_resource::{KIND_BROKER, broker_list, broker_scope, check_broker_value};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::config::Properties;

@@ -90,7 +90,7 @@ async fn move_start(
     topic: &str,
     asked: &DeleteRecordsPartition,
 ) -> Result<(Arc<Partition>, Offset), ErrorCode> {
-    let partition = crate::api::leader(services, topic, asked.partition_index, LeaderEpoch::NONE)?;
+    let partition = services.led_partition(topic, asked.partition_index, LeaderEpoch::NONE)?;
     let policy = partition.config().cleanup_policy;
     if policy.compact && !policy.delete {
         return Err(ErrorCode::PolicyViolation);

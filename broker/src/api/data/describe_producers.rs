@@ -42,7 +42,7 @@ pub async fn handle(
 }
 
 async fn producers(services: &Services, topic: &str, index: i32) -> Result<Vec<ProducerState>, ErrorCode> {
-    let partition = crate::api::leader(services, topic, index, LeaderEpoch::NONE)?;
+    let partition = services.led_partition(topic, index, LeaderEpoch::NONE)?;
     let known = services.workers().ask(&partition, |writer| writer.log().producer_state()).await;
     let known = known.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
     Ok(known.iter().map(state).collect())

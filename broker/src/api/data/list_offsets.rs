@@ -57,8 +57,7 @@ async fn find(
     asked: &ListOffsetsPartition,
     committed_only: bool,
 ) -> Result<Option<TimestampOffset>, ErrorCode> {
-    let partition =
-        crate::api::leader(services, topic, asked.partition_index, LeaderEpoch(asked.current_leader_epoch))?;
+    let partition = services.led_partition(topic, asked.partition_index, LeaderEpoch(asked.current_leader_epoch))?;
     let what = What::of(asked.timestamp, version)?;
     let visible = partition.visible();
     let bound = if committed_only { visible.last_stable_offset } else { visible.high_watermark };

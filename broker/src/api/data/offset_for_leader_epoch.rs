@@ -39,7 +39,7 @@ fn look(
     asked: &OffsetForLeaderPartition,
 ) -> Result<(LeaderEpoch, Offset), ErrorCode> {
     let current = LeaderEpoch(asked.current_leader_epoch);
-    let partition = crate::api::leader(services, topic, asked.partition, current)?;
+    let partition = services.led_partition(topic, asked.partition, current)?;
     let leads_in = partition.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
     let asked = LeaderEpoch(asked.leader_epoch);
     let unknown = (LeaderEpoch::NONE, Offset::NONE);

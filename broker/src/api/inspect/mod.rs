@@ -34,6 +34,7 @@ use crate::api::services::Services;
 use crate::api::shares::reports;
 use crate::partition::partitions::Partition;
 use crate::partition::writer::PartitionWriter;
+use crate::share::peers::KIND_OF_LEADER;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRequest) -> InspectResponse {
     let answer = match InspectKind::from_code(request.kind) {
@@ -62,7 +63,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
             let report = services.exposure.get().map(|exposure| json!(exposure.report(services.clock.wall())));
             report.ok_or((ErrorCode::InvalidRequest, None))
         }
-        None if matches!(request.kind, thalweg_wire::queues::INSPECT_KIND | reports::KIND_OF_LEADER) => {
+        None if matches!(request.kind, thalweg_wire::queues::INSPECT_KIND | KIND_OF_LEADER) => {
             let reports = reports::inspect(services, cx, &request).await;
             reports.map(|reports| json!(reports)).map_err(|(code, message)| (code, Some(message)))
         }

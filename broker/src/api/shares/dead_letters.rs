@@ -19,10 +19,11 @@ use tracing::warn;
 use crate::api::data::produce;
 use crate::api::services::Services;
 use crate::cluster::rpc::{in_time, kafka_code};
-use crate::machine::image::{ConfigScope, Image};
+use crate::machine::image::Image;
 use crate::machine::share_partition::DeadLetter;
 use crate::partition::ack::{Acks, AppendOutcome};
 use crate::partition::worker::{Append, RequiredAcks};
+use crate::share::dead_letter_topic::{ENABLE_KEY, is_enabled};
 use crate::share::log_reader::{self, ReadRequest};
 use crate::share::queue::{Queue, with_config};
 use crate::transport::request_budget::BudgetShare;
@@ -52,11 +53,6 @@ pub async fn write_all(services: &Services, queue: &Arc<Queue>, permits: &Semaph
             }
         }
     }
-}
-
-pub fn is_enabled(image: &Image, topic: &str) -> bool {
-    let overrides = image.overrides(&ConfigScope::Topic(topic.to_owned()));
-    overrides.get(ENABLE_KEY).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
 /// Writes the first of `letters` as one batch. Returns their number.
@@ -250,7 +246,6 @@ async fn send(
 }
 
 pub const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
-const ENABLE_KEY: &str = "errors.deadletterqueue.group.enable";
 const PRODUCE_VERSION: i16 = 11;
 const LETTERS_PER_BATCH_MAX: usize = 1_000;
 const BATCH_BYTES_MAX: usize = 512 << 10;

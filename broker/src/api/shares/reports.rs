@@ -19,6 +19,7 @@ use crate::cluster::share_client::{self, Failure};
 use crate::machine::share_partition::SharePartition;
 use crate::partition::unread::{FirstUnread, first_unread};
 use crate::share::log_reader::readable_end;
+use crate::share::peers::KIND_OF_LEADER;
 use crate::share::queues::led_partition;
 use crate::share::{queue, store};
 
@@ -121,6 +122,3 @@ pub async fn local_reports(services: &Services, group: &str) -> Result<Vec<(Queu
     }
     Ok(reports)
 }
-
-/// The Inspect kind with which a broker asks another for the partitions that it leads.
-pub const KIND_OF_LEADER: i8 = 120;

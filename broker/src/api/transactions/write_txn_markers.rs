@@ -59,7 +59,7 @@ impl Abort<'_> {
         if self.marker.transaction_result || self.marker.producer_id < 0 || self.marker.producer_epoch < 0 {
             return Err(ErrorCode::InvalidRequest);
         }
-        let partition = crate::api::leader(self.services, topic, index, LeaderEpoch::NONE)?;
+        let partition = self.services.led_partition(topic, index, LeaderEpoch::NONE)?;
         if let Some(open) = self.open_in(&partition).await?
             && let Some(written) = hanging_txns::resolve(self.services, &[(Arc::clone(&partition), open)]).await?.pop()
         {
