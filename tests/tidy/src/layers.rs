@@ -36,7 +36,7 @@ fn first_segments(path: &str) -> Vec<&str> {
 }
 
 /// A folder, the path of its module, and its layers from the top. A layer also lists the names that re-export it.
-const LAYERS: [(&str, &str, &[&str]); 2] = [
+const LAYERS: [(&str, &str, &[&str]); 3] = [
     (
         "broker/src/",
         "crate::",
@@ -52,6 +52,30 @@ const LAYERS: [(&str, &str, &[&str]); 2] = [
             "transport",
             "machine",
             "config metrics error readiness",
+        ],
+    ),
+    (
+        "broker/src/api/",
+        "crate::api::",
+        &[
+            // ApiVersions lists the table of handlers, in which it has a line itself.
+            "api_versions documented is_served answer answer_throttled ends_with_input",
+            "topic_ids sasl",
+            "inspect",
+            "admin",
+            "shares",
+            "data",
+            "transactions",
+            "groups",
+            "access HttpRoute",
+            "config_resource",
+            "admin_calls",
+            "acl_records addresses authorized_operations group_gateway quotas",
+            "testing",
+            "services",
+            "state DenialLimit",
+            "caller re2",
+            "context CloseReason ConnectionInfo Reply RequestContext",
         ],
     ),
     (
@@ -79,6 +103,8 @@ mod tests {
             assert_eq!(count("broker/src/partition/reader.rs", text), 1, "{text}");
         }
         assert_eq!(count("coordinator/src/shell/raft/mod.rs", "use super::grpc;"), 1);
+        assert_eq!(count("broker/src/api/access/audit.rs", "use crate::api::admin::create_acls;"), 1);
+        assert_eq!(count("broker/src/api/services.rs", "use super::access::audit;"), 1);
     }
 
     #[test]
