@@ -394,6 +394,28 @@ fn idle_partitions_of_a_session_report_records_trims_and_deletion() {
     assert_ne!(gone.responses[0].partitions[0].error_code, 0);
 }
 
+/// Kafka bounds only the number of sessions.
+#[test]
+fn a_client_whose_session_grows_too_large_starts_over_and_is_served_without_one() {
+    let target = target();
+    if target.is_kafka() {
+        return;
+    }
+    let mut conn = target.conn();
+    let topic = target.topic(&mut conn);
+    append(&mut conn, &topic, Batch::values(&["a"]).encode());
+    let full = Fetch { session_epoch: 0, ..Fetch::default() };
+    let session_id = full.call(&mut conn, &topic, &[(0, 0)]).session_id;
+    assert_ne!(session_id, 0);
+    let all: Vec<_> = (0..=100_000).map(|index| (index, 0)).collect();
+    let next = Fetch { session_id, session_epoch: 1, ..Fetch::default() };
+    let grown = conn.call(12, &next.request(&topic, Uuid::nil(), &all[1..]));
+    assert_eq!(grown.error_code, code(ErrorCode::FetchSessionIdNotFound));
+    let served = conn.call(12, &full.request(&topic, Uuid::nil(), &all));
+    assert_eq!((served.error_code, served.session_id), (0, 0));
+    assert_eq!(values(&served), ["a"]);
+}
+
 fn none_added(fetch: &Fetch) -> FetchRequest {
     fetch.request("", Uuid::nil(), &[]).with_topics(vec![])
 }

@@ -5,6 +5,9 @@
 //! - `0`: the session named ends; a new one begins if there is room, with every partition of the request.
 //! - as expected: partitions are added, changed and forgotten; the epoch moves on. A session left without partitions ends.
 //! - anything else: an error, the session stays as it is.
+//!
+//! The partitions of one session and of all sessions are bounded. A full fetch above a bound is served without a session. A
+//! session that grows above one ends like an evicted one, so its client starts over with a full fetch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +20,16 @@ pub struct FetchSessions {
     sessions: BTreeMap<i32, Session>,
     /// Invariant: holds `(last_used, id)` of each session.
     by_last_use: BTreeSet<(MonoTime, i32)>,
+    /// Of all sessions.
+    partition_count: usize,
+    limits: PartitionLimits,
+    ended_count: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct PartitionLimits {
+    per_session: usize,
+    total: usize,
 }
 
 /// Which topic a fetch means: by name up to version 12, by id from version 13.
@@ -98,7 +111,14 @@ struct Cached {
 
 impl FetchSessions {
     pub fn new(slots: usize) -> FetchSessions {
-        FetchSessions { slots, sessions: BTreeMap::new(), by_last_use: BTreeSet::new() }
+        FetchSessions {
+            slots,
+            sessions: BTreeMap::new(),
+            by_last_use: BTreeSet::new(),
+            partition_count: 0,
+            limits: PARTITION_LIMITS,
+            ended_count: 0,
+        }
     }
 
     pub fn session_count(&self) -> usize {
@@ -127,8 +147,8 @@ impl FetchSessions {
         }
         let id = request.session_id;
         self.resume(now, request)?;
-        let wanted = self.sessions.get(&id).into_iter().flat_map(|session| session.turns.values());
-        Ok(self.incremental_plan(id, wanted.map(|cached| cached.wanted.clone()).collect()))
+        let all = |session: &Session| session.turns.values().map(|cached| cached.wanted.clone()).collect();
+        Ok(self.incremental_plan(id, self.sessions.get(&id).map(all).unwrap_or_default()))
     }
 
     /// As [`FetchSessions::begin`] for an incremental request, without making a plan.
@@ -144,9 +164,16 @@ impl FetchSessions {
         self.by_last_use.remove(&(session.last_used, id));
         session.last_used = now;
         self.by_last_use.insert((now, id));
+        let size_before = session.turns.len();
         session.update(request.wanted, &request.forgotten);
         session.epoch = next_epoch(session.epoch);
-        if session.turns.is_empty() {
+        let size = session.turns.len();
+        self.partition_count = self.partition_count - size_before + size;
+        if size > self.limits.per_session || self.partition_count > self.limits.total {
+            self.end(id);
+            return Err(ErrorCode::FetchSessionIdNotFound);
+        }
+        if size == 0 {
             self.end(id);
         }
         Ok(())
@@ -154,6 +181,16 @@ impl FetchSessions {
 
     pub(crate) fn contains(&self, id: i32) -> bool {
         self.sessions.contains_key(&id)
+    }
+
+    /// The number of partitions in a session; 0 if it has ended.
+    pub(crate) fn size(&self, id: i32) -> usize {
+        self.sessions.get(&id).map_or(0, |session| session.turns.len())
+    }
+
+    /// Rises whenever a session ends.
+    pub(crate) fn ended_count(&self) -> u64 {
+        self.ended_count
     }
 
     pub(crate) fn keys(&self, id: i32) -> Vec<PartitionKey> {
@@ -192,7 +229,7 @@ impl FetchSessions {
     }
 
     fn open(&mut self, now: MonoTime, by_topic_id: bool, wanted: &[Wanted], fresh_id: &mut impl FnMut() -> i32) -> i32 {
-        if self.sessions.len() >= self.slots && !self.evict(now, wanted.len()) {
+        if !self.make_room(now, wanted.len()) {
             return NO_SESSION;
         }
         // Ids are random, so a few tries find a free one; without one the fetch simply stands alone.
@@ -208,6 +245,7 @@ impl FetchSessions {
             next_turn: 0,
         };
         session.update(wanted.to_vec(), &[]);
+        self.partition_count += session.turns.len();
         self.sessions.insert(id, session);
         self.by_last_use.insert((now, id));
         id
@@ -216,21 +254,40 @@ impl FetchSessions {
     pub(crate) fn end(&mut self, id: i32) {
         if let Some(session) = self.sessions.remove(&id) {
             self.by_last_use.remove(&(session.last_used, id));
+            self.partition_count -= session.turns.len();
+            self.ended_count += 1;
         }
     }
 
-    /// Makes room: the session idle for longest if that is long enough, else an old one that saves less than the new one.
-    fn evict(&mut self, now: MonoTime, size: usize) -> bool {
-        let Some((last_used, idlest)) = self.by_last_use.first().copied() else { return false };
-        if now.since(last_used).as_millis() >= EVICTION_MS {
-            self.end(idlest);
-            return true;
+    /// Whether a new session of `size` partitions fits. Only idle sessions are evicted for the sake of their partitions.
+    fn make_room(&mut self, now: MonoTime, size: usize) -> bool {
+        if size > self.limits.per_session {
+            return false;
         }
+        while self.partition_count + size > self.limits.total {
+            if !self.evict_idle(now) {
+                return false;
+            }
+        }
+        self.sessions.len() < self.slots || self.evict_idle(now) || self.evict_smaller(now, size)
+    }
+
+    /// Ends the session that has been idle for longest, if that is long enough.
+    fn evict_idle(&mut self, now: MonoTime) -> bool {
+        let Some((last_used, idlest)) = self.by_last_use.first().copied() else { return false };
+        let is_idle = now.since(last_used).as_millis() >= EVICTION_MS;
+        if is_idle {
+            self.end(idlest);
+        }
+        is_idle
+    }
+
+    /// Ends an old session that saves less than a new one of `size` partitions.
+    fn evict_smaller(&mut self, now: MonoTime, size: usize) -> bool {
         let old = self.by_last_use.iter().filter(|(_, id)| {
             self.sessions.get(id).is_some_and(|session| now.since(session.created).as_millis() >= EVICTION_MS)
         });
-        let size_of = |id: i32| self.sessions.get(&id).map_or(0, |session| session.turns.len());
-        match old.map(|(_, id)| (size_of(*id), *id)).min() {
+        match old.map(|(_, id)| (self.size(*id), *id)).min() {
             Some((smallest, id)) if smallest < size => {
                 self.end(id);
                 true
@@ -305,6 +362,8 @@ const EPOCH_FINAL: i32 = -1;
 /// Kafka's `min.incremental.fetch.session.eviction.ms`.
 const EVICTION_MS: u128 = 120_000;
 const ID_TRIES: usize = 8;
+/// The total allows 1,000 partitions in each of the default 1,000 slots.
+const PARTITION_LIMITS: PartitionLimits = PartitionLimits { per_session: 100_000, total: 1_000_000 };
 
 #[cfg(test)]
 mod tests {
@@ -441,6 +500,44 @@ mod tests {
         sessions.begin(at(239_000), request(8, 1, vec![]), || 9).unwrap();
         assert_eq!(sessions.begin(at(240_001), request(0, 0, one()), || 9).unwrap().session_id, 0);
         assert_eq!(sessions.begin(at(359_000), request(0, 0, one()), || 9).unwrap().session_id, 9);
+    }
+
+    /// At most 3 partitions in a session, and 5 in all.
+    fn bounded() -> FetchSessions {
+        FetchSessions { limits: PartitionLimits { per_session: 3, total: 5 }, ..FetchSessions::new(10) }
+    }
+
+    fn partitions(indexes: std::ops::Range<i32>) -> Vec<Wanted> {
+        indexes.map(|partition| wanted("t", partition, 0)).collect()
+    }
+
+    #[test]
+    fn a_full_fetch_above_a_bound_is_served_without_a_session() {
+        let mut sessions = bounded();
+        let mut open = |ms, count, id| {
+            let plan = sessions.begin(at(ms), request(0, 0, partitions(0..count)), || id).unwrap();
+            assert_eq!(plan.wanted, partitions(0..count));
+            plan.session_id
+        };
+        assert_eq!(open(0, 4, 7), 0);
+        assert_eq!(open(0, 3, 7), 7);
+        assert_eq!(open(1, 3, 8), 0);
+        assert_eq!(open(1, 2, 8), 8);
+        assert_eq!(open(119_999, 1, 9), 0);
+        assert_eq!(open(120_000, 3, 9), 9, "an idle session makes room");
+        assert_eq!([7, 8, 9].map(|id| sessions.size(id)), [0, 2, 3]);
+    }
+
+    #[test]
+    fn a_session_that_grows_above_a_bound_ends_and_frees_its_room() {
+        let mut sessions = bounded();
+        opened(&mut sessions, 3);
+        sessions.begin(at(0), request(0, 0, partitions(0..2)), || 8).unwrap();
+        let mut resume = |request| sessions.resume(at(1), request);
+        assert_eq!(resume(SessionRequest { forgotten: vec![key("t", 0)], ..request(7, 1, partitions(3..4)) }), Ok(()));
+        assert_eq!(resume(request(8, 1, partitions(2..3))), Err(ErrorCode::FetchSessionIdNotFound), "6 in all");
+        assert_eq!(resume(request(7, 2, partitions(4..5))), Err(ErrorCode::FetchSessionIdNotFound), "4 in one");
+        assert_eq!((sessions.session_count(), sessions.partition_count), (0, 0));
     }
 
     #[test]

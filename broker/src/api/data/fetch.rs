@@ -117,7 +117,7 @@ fn authorize(services: &Services, cx: &RequestContext, session_id: i32, reader: 
     if let Some(access) = Access::of(services, cx)
         && reader.refuse(|topic| access.fetch_denial(topic)) > REFUSED_IN_SESSION_MAX
     {
-        services.fetch_sessions.end(session_id);
+        services.fetch_sessions.end(services, session_id);
     }
 }
 

@@ -25,25 +25,27 @@ impl SharedSessions {
     /// # Errors
     /// As [`FetchSessions::begin`].
     pub fn begin(&self, cluster: &ClusterContext, request: SessionRequest) -> Result<FetchPlan, ErrorCode> {
-        let mut sessions = lock(&self.sessions);
-        let plan = sessions.begin(cluster.clock.mono(), request, || rand::random_range(1..=i32::MAX));
-        self.note_count(cluster, &sessions);
-        plan
+        // The watch misses this request, and may be larger than the session that it leaves.
+        drop(self.take_watch(request.session_id));
+        self.change(cluster, |sessions| {
+            sessions.begin(cluster.clock.mono(), request, || rand::random_range(1..=i32::MAX))
+        })
     }
 
     pub(in crate::api) fn resume(&self, cluster: &ClusterContext, request: SessionRequest) -> Result<(), ErrorCode> {
-        let mut sessions = lock(&self.sessions);
-        let resumed = sessions.resume(cluster.clock.mono(), request);
-        self.note_count(cluster, &sessions);
-        resumed
+        self.change(cluster, |sessions| sessions.resume(cluster.clock.mono(), request))
     }
 
-    fn note_count(&self, cluster: &ClusterContext, sessions: &FetchSessions) {
+    /// Also drops the watches of the sessions that `change` ends.
+    fn change<T>(&self, cluster: &ClusterContext, change: impl FnOnce(&mut FetchSessions) -> T) -> T {
+        let mut sessions = lock(&self.sessions);
+        let ended_count = sessions.ended_count();
+        let result = change(&mut sessions);
         cluster.metrics.fetch_sessions.set(i64::try_from(sessions.session_count()).unwrap_or(i64::MAX));
-        let mut watches = lock(&self.watches);
-        if watches.len() > sessions.session_count() {
-            watches.retain(|id, _| sessions.contains(*id));
+        if sessions.ended_count() != ended_count {
+            lock(&self.watches).retain(|id, _| sessions.contains(*id));
         }
+        result
     }
 
     pub(in crate::api) fn keys(&self, id: i32) -> Vec<PartitionKey> {
@@ -63,11 +65,15 @@ impl SharedSessions {
     }
 
     pub(in crate::api) fn keep_watch(&self, id: i32, watch: SessionWatch) {
-        lock(&self.watches).insert(id, watch);
+        let sessions = lock(&self.sessions);
+        // Another request may have shrunk or ended the session meanwhile.
+        if sessions.contains(id) && sessions.size(id) == watch.size() {
+            lock(&self.watches).insert(id, watch);
+        }
     }
 
-    pub(crate) fn end(&self, session_id: i32) {
-        lock(&self.sessions).end(session_id);
+    pub(crate) fn end(&self, cluster: &ClusterContext, session_id: i32) {
+        self.change(cluster, |sessions| sessions.end(session_id));
     }
 
     pub fn finish(&self, plan: &FetchPlan, answers: &[Answered]) -> Vec<bool> {

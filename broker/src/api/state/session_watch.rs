@@ -74,6 +74,10 @@ impl SessionWatch {
         }
     }
 
+    pub fn size(&self) -> usize {
+        self.slots.len()
+    }
+
     /// The partitions to read, with their slots.
     pub fn active(&self) -> impl Iterator<Item = (&PartitionKey, usize)> {
         self.active.iter().map(|slot| (&self.slots[*slot].key, *slot))
