@@ -115,6 +115,15 @@ impl FollowerSession {
         Ok(begun)
     }
 
+    /// Drops a partition that is answered with an error. Like any answered one, it waits to be named again, so the session
+    /// need not keep partitions that the leader does not have.
+    pub(crate) fn failed(&mut self, slot: Slot) {
+        self.looked(slot, Looked::Answered);
+        if let Some(asked) = self.slots.remove(&slot) {
+            self.slot_of.remove(&(asked.topic_id, asked.partition));
+        }
+    }
+
     /// Whose session it is.
     pub fn follower(&self) -> Option<FollowerId> {
         self.follower
@@ -244,6 +253,18 @@ mod tests {
         assert_eq!(session.begin(foreign), Err(ErrorCode::FetchSessionIdNotFound));
         let again = session.begin(request(0, &[(1, 5)], &[])).unwrap();
         assert_eq!((again.gone, partitions(&session)), (first.named, vec![1]));
+    }
+
+    #[test]
+    fn a_failed_partition_is_not_kept_and_may_be_named_again() {
+        let mut session = FollowerSession::default();
+        let slot = session.begin(request(0, &[(0, 5)], &[])).unwrap().named[0];
+        session.failed(slot);
+        session.told(slot);
+        assert!(session.slots.is_empty() && session.slot_of.is_empty() && session.look.is_empty());
+        assert_eq!(session.begin(request(1, &[], &[0])).unwrap(), Begun::default());
+        session.begin(request(2, &[(0, 5)], &[])).unwrap();
+        assert_eq!(partitions(&session), [0]);
     }
 
     #[test]

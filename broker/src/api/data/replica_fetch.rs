@@ -250,7 +250,12 @@ impl FollowerConnection {
                 continue;
             };
             let (answered, outcome) = place.answer(&asked, share);
-            self.session.looked(slot, outcome);
+            if answered.data.error_code == 0 {
+                self.session.looked(slot, outcome);
+            } else {
+                self.session.failed(slot);
+                self.places.remove(&slot);
+            }
             topics.entry(asked.topic_id.0).or_default().push(answered);
         }
         let topic = |(id, partitions)| FetchAnswerTopic { topic: String::new(), topic_id: TopicId(id), partitions };
