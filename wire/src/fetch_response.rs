@@ -67,7 +67,10 @@ pub fn encode_fetch_response<T>(
     if !FetchResponseBody::VERSIONS.contains(&version) {
         return Err(EncodeError::UnsupportedVersion { api: ApiKey::Fetch, version });
     }
-    let mut writer = Writer { cx: FetchResponseBody::context(version), done: Vec::new(), bytes: BytesMut::new() };
+    // All pieces between the holes are cut from one buffer, which rarely has to grow.
+    let entries: usize = answer.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
+    let bytes = BytesMut::with_capacity((1 + entries) * ENTRY_BYTES);
+    let mut writer = Writer { cx: FetchResponseBody::context(version), done: Vec::new(), bytes };
     writer.bytes.put_i32(0); // the frame's size, known at the end
     encode_response_header(&mut writer.bytes, ApiKey::Fetch, version, correlation_id);
     writer.answer(answer)?;
@@ -174,6 +177,8 @@ fn part_bytes<T>(part: &Part<T>) -> usize {
 }
 
 const SIZE_BYTES: usize = 4;
+/// Enough for the header, for a topic with an id, or for a partition without tags or aborted transactions.
+const ENTRY_BYTES: usize = 48;
 
 #[cfg(test)]
 mod tests {

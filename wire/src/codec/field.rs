@@ -100,9 +100,7 @@ pub trait Structure: Sized + Default {
     /// As [`Field::write`].
     fn write_tags(&self, out: &mut BytesMut, cx: Context) -> Result<(), EncodeError> {
         if cx.flexible {
-            let mut tags = TagWriter::default();
-            self.collect_tags(&mut tags, cx)?;
-            tags.finish(out);
+            TagWriter::append_to(out, |tags| self.collect_tags(tags, cx))?;
         }
         Ok(())
     }
