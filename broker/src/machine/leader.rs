@@ -207,8 +207,8 @@ impl Leader {
         let counted = |id: NodeId| {
             if id == self.node { Some(own) } else { self.followers.get(&id)?.fetched.map(|fetched| fetched.counted) }
         };
-        // A member that was not heard of in this epoch holds the watermark where it is.
-        self.isr.maximal().map(counted).collect::<Option<Vec<Offset>>>()?.into_iter().min()
+        // A member that was not heard of in this epoch holds the watermark where it is: `None` orders below every offset.
+        self.isr.maximal().map(counted).min()?
     }
 
     /// Whether every follower in the maximal ISR has reported a log start of at least `offset`.

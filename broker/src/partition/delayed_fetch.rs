@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
+use smallvec::SmallVec;
 
 /// One parked fetch. Told by any of its partitions, which it knows by its own numbers.
 #[derive(Debug, Default)]
@@ -47,10 +48,14 @@ impl FetchWaiters {
         if self.count.load(Ordering::SeqCst) == 0 {
             return;
         }
-        let told = {
+        let told: SmallVec<[_; PARKED_USUAL]> = {
             let mut parked = self.parked.lock().expect("no code panics while it holds this lock");
             self.count.store(0, Ordering::SeqCst);
-            std::mem::take(&mut *parked)
+            match parked.capacity() <= PARKED_USUAL {
+                // The list keeps its memory: the same consumers park here again.
+                true => parked.drain(..).collect(),
+                false => SmallVec::from_vec(std::mem::take(&mut *parked)),
+            }
         };
         for (index, wait) in told {
             wait.tell(index);
@@ -101,6 +106,8 @@ impl Drop for DelayedFetch {
         self.0.over.store(true, Ordering::Relaxed);
     }
 }
+
+const PARKED_USUAL: usize = 16;
 
 #[cfg(test)]
 mod tests {

@@ -103,7 +103,7 @@ impl Workers {
     fn append_inline(&self, mut left: Vec<Append>) -> Vec<(&Arc<WorkerHandle>, Vec<Append>)> {
         let mut queued = Vec::new();
         while let Some(worker) = left.first().map(|append| append.partition.worker) {
-            let appends: Vec<Append> = left.extract_if(.., |append| append.partition.worker == worker).collect();
+            let appends = extract(&mut left, |append| append.partition.worker == worker);
             let handle = &self.handles[worker];
             let bytes: usize = appends.iter().map(|append| append.batch.len()).sum();
             let written = match bytes <= WRITTEN_HERE_MAX {
@@ -272,6 +272,17 @@ impl Workers {
             }
         }
     }
+}
+
+/// Takes the matching items out of `items` with at most one allocation.
+fn extract<T>(items: &mut Vec<T>, matches: impl Fn(&T) -> bool) -> Vec<T> {
+    let count = items.iter().filter(|item| matches(item)).count();
+    if count == items.len() {
+        return std::mem::take(items);
+    }
+    let mut taken = Vec::with_capacity(count);
+    taken.extend(items.extract_if(.., |item| matches(item)));
+    taken
 }
 
 struct Worker {

@@ -91,6 +91,8 @@ pub fn start(
     let count: usize = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     let (acks, mut duties) = Acks::new(count);
     let memory = Arc::new(memory);
+    appends.reserve(count.min(RESERVED_APPENDS_MAX));
+    let now = services.clock.bounds().latest;
     let mut topics = Vec::with_capacity(request.topic_data.len());
     let mut seen: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
     let access = Access::of(services, &cx);
@@ -117,7 +119,7 @@ pub fn start(
                 (None, _) => Err(AppendOutcome::failed(ErrorCode::InvalidRequiredAcks)),
                 (Some(_), None) => Err(AppendOutcome::failed(services.absent(&topic.name, PartitionIndex(data.index)))),
                 (Some(required), Some(partition)) => {
-                    check(services, cx.version(), partition, data.records).and_then(|(batch, header)| {
+                    check(now, cx.version(), partition, data.records).and_then(|(batch, header)| {
                         ack.transactional = transaction.write_of(&header, cx.version())?;
                         // A commit must not include records that a new leader lacks.
                         let is_raised = header.is_transactional() && required == RequiredAcks::Leader;
@@ -236,14 +238,13 @@ impl PendingProduce {
 
 /// Validates one batch by its topic's rules; returns it with the header that the producer sent.
 pub(crate) fn check(
-    services: &Services,
+    now: Timestamp,
     version: i16,
     partition: &Partition,
     batch: Option<Bytes>,
 ) -> Result<(Bytes, BatchHeader), AppendOutcome> {
     partition.check_leader(LeaderEpoch::NONE).map_err(AppendOutcome::failed)?;
     let config = partition.config();
-    let now = services.clock.bounds().latest;
     let mut batch = batch.unwrap_or_default();
     let rules = rules(&config, version, now);
     let checked = check_produced(&batch, &rules).map_err(refused)?;
@@ -371,5 +372,7 @@ impl Leaders<'_> {
     }
 }
 
+/// A larger request may consist of partitions that are refused.
+const RESERVED_APPENDS_MAX: usize = 1_024;
 const LEADER_VERSION_MIN: i16 = 10;
 const TOPIC_ID_VERSION_MIN: i16 = 13;

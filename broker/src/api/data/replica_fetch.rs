@@ -32,7 +32,7 @@ use crate::machine::leader::{FetchVerdict, FollowerId};
 use crate::partition::delayed_fetch::DelayedFetch;
 use crate::partition::error_map;
 use crate::partition::follower_watch::FollowerWatch;
-use crate::partition::partitions::Partition;
+use crate::partition::partitions::{LocalTopic, Partition};
 use crate::partition::reader;
 
 /// What a connection remembers of the follower at its other end.
@@ -157,7 +157,7 @@ impl FollowerConnection {
         self.session.follower()
     }
 
-    /// Lets the owners of the named partitions check and note the positions.
+    /// Lets the owners of the named partitions check and note the positions. Returns those that were not accepted.
     async fn note(
         &mut self,
         services: &Services,
@@ -165,10 +165,15 @@ impl FollowerConnection {
         named: &[Slot],
     ) -> BTreeMap<Slot, Result<FetchVerdict, ErrorCode>> {
         let mut verdicts = BTreeMap::new();
-        let (mut slots, mut asked) = (Vec::new(), Vec::new());
+        let (mut slots, mut asked) = (Vec::with_capacity(named.len()), Vec::with_capacity(named.len()));
+        let mut topic: Option<Arc<LocalTopic>> = None;
         for slot in named {
             let Some(position) = self.session.asked(*slot).copied() else { continue };
-            match self.find(services, *slot, &position) {
+            // A request lists the partitions of a topic together.
+            if topic.as_ref().is_none_or(|topic| topic.id != position.topic_id) {
+                topic = services.partitions.topic_by_id(position.topic_id);
+            }
+            match self.find(services, topic.as_deref(), *slot, &position) {
                 Ok(partition) => {
                     slots.push(*slot);
                     asked.push((partition, position.position));
@@ -181,14 +186,22 @@ impl FollowerConnection {
             writer.follower_fetched(now, follower, &position)
         });
         for (slot, answer) in slots.into_iter().zip(answers.await) {
-            verdicts.insert(slot, answer.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)));
+            let verdict = answer.unwrap_or(Err(ErrorCode::NotLeaderOrFollower));
+            if verdict != Ok(FetchVerdict::Accepted) {
+                verdicts.insert(slot, verdict);
+            }
         }
         verdicts
     }
 
     /// The partition behind a slot, looked up once; the interest in it stands from then on.
-    fn find(&mut self, services: &Services, slot: Slot, asked: &Asked) -> Result<Arc<Partition>, ErrorCode> {
-        let local = services.partitions.topic_by_id(asked.topic_id);
+    fn find(
+        &mut self,
+        services: &Services,
+        local: Option<&LocalTopic>,
+        slot: Slot,
+        asked: &Asked,
+    ) -> Result<Arc<Partition>, ErrorCode> {
         let now = local.and_then(|topic| topic.partition(asked.partition).map(Arc::clone));
         let known = self.places.get(&slot).and_then(|place| place.partition.as_ref().ok());
         if let (Some(known), Some(now)) = (known, &now)

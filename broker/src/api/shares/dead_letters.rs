@@ -215,7 +215,8 @@ fn add(batch: &mut RecordBatchBuilder, now: Timestamp, queue: &Queue, letter: &D
 /// `None` if the partition is not here.
 async fn append(services: &Services, topic: &str, index: PartitionIndex, batch: Bytes) -> Option<AppendOutcome> {
     let partition = services.partitions.partition(topic, index)?;
-    let (batch, header) = match produce::check(services, PRODUCE_VERSION, &partition, Some(batch)) {
+    let (batch, header) = match produce::check(services.clock.bounds().latest, PRODUCE_VERSION, &partition, Some(batch))
+    {
         Ok(checked) => checked,
         Err(outcome) => return Some(outcome),
     };

@@ -1,5 +1,6 @@
 //! A leader's appends, from its inbox to the acknowledgements that wait.
 
+use smallvec::SmallVec;
 use thalweg_model::{ErrorCode, LeaderEpoch};
 use thalweg_storage::{AppendError, AppendInfo, AppendOrigin};
 
@@ -25,28 +26,32 @@ impl PartitionWriter {
         if self.involves_transactions(&appends) {
             self.write_gated(appends, epoch, moment, &mut written);
         } else {
-            self.write_run(appends, epoch, moment, &mut written);
+            self.write_run(&mut appends, epoch, moment, &mut written);
+            // Its memory serves the next batch, until a tick finds it empty.
+            self.inbox = appends;
         }
         self.advance();
         self.partition.followers.tell();
         written
     }
 
+    /// Leaves `appends` empty.
     pub(super) fn write_run(
         &mut self,
-        appends: Vec<Append>,
+        appends: &mut Vec<Append>,
         epoch: LeaderEpoch,
         moment: Moment,
         written: &mut Written,
     ) {
-        let batches: Vec<&[u8]> = appends.iter().map(|append| &append.batch[..]).collect();
+        let batches: SmallVec<[&[u8]; 8]> = appends.iter().map(|append| &append.batch[..]).collect();
         let results = self.log.append_many(&batches, moment.wall, epoch, AppendOrigin::Client);
+        drop(batches);
         let had_unflushed = self.unflushed() > 0;
         self.replica.appended(moment.mono, self.partition.view().log_end_offset());
         if !had_unflushed && self.unflushed() > 0 {
             self.flush_due = self.due_after(moment.mono);
         }
-        for (append, result) in appends.into_iter().zip(results) {
+        for (append, result) in appends.drain(..).zip(results) {
             if result.as_ref().is_ok_and(|info| !info.duplicate) {
                 written.bytes += append.batch.len() as u64;
                 written.records += u64::from(append.record_count.unsigned_abs());

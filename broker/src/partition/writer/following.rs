@@ -1,6 +1,7 @@
 //! What the owner of a log does while another broker leads: copies its records.
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 use thalweg_model::{LeaderEpoch, Offset};
 use thalweg_storage::{AppendError, AppendOrigin};
 use thalweg_wire::batch::{BatchHeader, Batches};
@@ -135,7 +136,8 @@ impl PartitionWriter {
         let moment = self.env.clock.bounds().latest;
         let had_unflushed = self.unflushed() > 0;
         let mut refused = None;
-        let batches: Vec<&[u8]> = Batches::new(records).map_while(Result::ok).map(|(_, batch)| batch).collect();
+        let batches: SmallVec<[&[u8]; 8]> =
+            Batches::new(records).map_while(Result::ok).map(|(_, batch)| batch).collect();
         if !batches.is_empty() {
             let results = self.log.append_many(&batches, moment, LeaderEpoch::NONE, AppendOrigin::Replica);
             refused = results.into_iter().find_map(Result::err);

@@ -52,7 +52,7 @@ impl PartitionWriter {
         for append in appends {
             let producer_id = producer_of(&append);
             if changed.contains(&producer_id) {
-                self.write_run(std::mem::take(&mut run), epoch, moment, written);
+                self.write_run(&mut run, epoch, moment, written);
                 changed.clear();
             }
             if let Err(error) = self.log.restore_producers() {
@@ -81,7 +81,7 @@ impl PartitionWriter {
                 Err((code, message)) => append.ack.answer(AppendOutcome::failed_because(code, message.to_owned())),
             }
         }
-        self.write_run(run, epoch, moment, written);
+        self.write_run(&mut run, epoch, moment, written);
     }
 
     pub(super) fn appended_transactional(&mut self, write: &TxnWrite) {
