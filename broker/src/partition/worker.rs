@@ -16,8 +16,8 @@ use tracing::error;
 use super::flusher::{Flushers, grouped};
 use super::isr_queue::ProposalSender;
 use super::partitions::Partition;
-use super::worker_state::{Message, Question, WorkerHandle, WorkerState};
-use super::writer::PartitionWriter;
+use super::worker_state::{Message, WorkerHandle, WorkerState};
+use super::writer::{Fetched, PartitionWriter};
 use crate::cluster::lease::LeaseCell;
 use crate::machine::image::Image;
 use crate::metrics::Metrics;
@@ -157,22 +157,22 @@ impl Workers {
 
     /// As [`Workers::ask`], without waiting for it.
     pub fn tell(&self, partition: &Arc<Partition>, order: impl FnOnce(&mut PartitionWriter) + Send + 'static) {
-        self.handles[partition.worker].mailbox.send(Message::Ask(vec![(partition.number, Box::new(order))]));
+        self.handles[partition.worker].mailbox.send(Message::Ask(partition.number, Box::new(order)));
     }
 
-    /// As [`Workers::tell`] for many partitions. If the tasks `are_short`, those of a sleeping worker run on the calling thread.
-    pub(crate) fn tell_each(&self, mut left: Vec<(Arc<Partition>, Question)>, are_short: bool) {
+    /// Passes a leader's response to the writers, with one message per worker. If the work `is_short`, that of a sleeping
+    /// worker runs on the calling thread.
+    pub(crate) fn apply_fetched(&self, mut left: Vec<(Arc<Partition>, Fetched)>, is_short: bool) {
         grouped(|| {
             while let Some(worker) = left.first().map(|(partition, _)| partition.worker) {
-                let own = left.extract_if(.., |(partition, _)| partition.worker == worker);
-                let tasks = Message::Ask(own.map(|(partition, task)| (partition.number, task)).collect());
+                let message = Message::Fetched(extract(&mut left, |(partition, _)| partition.worker == worker));
                 let handle = &self.handles[worker];
-                let done = match are_short {
-                    true => self.inline_permits.receive(tasks, |tasks| handle.try_control(tasks)),
-                    false => Err(tasks),
+                let done = match is_short {
+                    true => self.inline_permits.receive(message, |message| handle.try_control(message)),
+                    false => Err(message),
                 };
-                if let Err(tasks) = done {
-                    handle.mailbox.send(tasks);
+                if let Err(message) = done {
+                    handle.mailbox.send(message);
                 }
             }
         });

@@ -14,7 +14,7 @@ use super::flusher::{Flush, FlushOwner};
 use super::mailbox::Mailbox;
 use super::partitions::Partition;
 use super::worker::WorkerEnv;
-use super::writer::{Append, Moment, PartitionWriter};
+use super::writer::{Append, Fetched, Moment, PartitionWriter};
 
 /// A worker's state and its mailbox.
 ///
@@ -35,7 +35,7 @@ pub(super) struct WorkerState {
     due: BTreeSet<(MonoTime, u64)>,
 }
 
-pub(crate) type Question = Box<dyn FnOnce(&mut PartitionWriter) + Send>;
+pub(super) type Question = Box<dyn FnOnce(&mut PartitionWriter) + Send>;
 pub(super) type WithWriters = Box<dyn FnOnce(&mut Writers) + Send>;
 pub(super) type Writers = HashMap<u64, Box<PartitionWriter>, BuildHasherDefault<NumberHasher>>;
 
@@ -63,7 +63,9 @@ pub(super) enum Message {
     Flushed(Vec<(u64, FlushOutcome)>),
     Take(Box<PartitionWriter>),
     /// By partition number.
-    Ask(Vec<(u64, Question)>),
+    Ask(u64, Question),
+    /// This worker's part of a leader's response.
+    Fetched(Vec<(Arc<Partition>, Fetched)>),
     /// Looks at any of a worker's logs; does not write to them.
     WithWriters(WithWriters),
     /// By partition number.
@@ -166,13 +168,13 @@ impl WorkerState {
         }
     }
 
-    pub fn run_each(&mut self, tasks: Vec<(u64, Question)>, handle: &Arc<WorkerHandle>) {
+    fn apply_fetched(&mut self, response: Vec<(Arc<Partition>, Fetched)>, handle: &Arc<WorkerHandle>) {
         let now = self.now();
-        for (number, task) in tasks {
-            if let Some(writer) = self.writers.get_mut(&number) {
-                task(writer);
+        for (partition, fetched) in response {
+            if let Some(writer) = self.writer(&partition) {
+                writer.apply_fetched(fetched);
             }
-            self.after(number, now, handle);
+            self.after(partition.number, now, handle);
         }
     }
 
@@ -182,7 +184,14 @@ impl WorkerState {
             Message::Take(writer) => {
                 self.writers.insert(writer.partition().number, writer);
             }
-            Message::Ask(tasks) => self.run_each(tasks, handle),
+            Message::Ask(number, question) => {
+                let now = self.now();
+                if let Some(writer) = self.writers.get_mut(&number) {
+                    question(writer);
+                }
+                self.after(number, now, handle);
+            }
+            Message::Fetched(response) => self.apply_fetched(response, handle),
             Message::WithWriters(task) => task(&mut self.writers),
             Message::Release(numbers, sender) => {
                 let released =

@@ -32,6 +32,7 @@ mod testing;
 mod transactions;
 
 pub use following::Copied;
+pub(crate) use following::Fetched;
 
 /// A validated batch on its way into a log.
 #[derive(Debug)]

@@ -34,8 +34,7 @@ use crate::partition::fetch_link::Event;
 use crate::partition::fetch_link::{FetchCompletion, FetchLink, Next};
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
 use crate::partition::partitions::Partition;
-use crate::partition::worker_state::Question;
-use crate::partition::writer::{Copied, PartitionWriter};
+use crate::partition::writer::{Copied, Fetched, PartitionWriter};
 use crate::transport::peer::{Peer, PeerError};
 
 /// The fetchers of this broker, one per leader that it has ever followed.
@@ -326,14 +325,16 @@ impl ReplicaFetcher {
             code => return Err(FetchError::Refused(code.unwrap_or(ErrorCode::UnknownServerError))),
         }
         self.is_leader_strained = response.throttle_time_ms > 0;
-        let mut bytes = 0;
-        let mut tasks = Vec::new();
+        let parts = || response.responses.iter().flat_map(|topic| &topic.partitions);
+        let bytes: usize = parts().map(|data| data.records.as_ref().map_or(0, Bytes::len)).sum();
+        // Behind a full answer there is more at once.
+        let is_full = bytes >= self.manager.config.properties.size("replica.fetch.max.bytes") / 2;
+        let mut tasks = Vec::with_capacity(parts().count());
         // Truncating a log or moving its start waits for the disk.
         let mut are_appends = true;
         for topic in response.responses {
             for data in topic.partitions {
                 let here = data.records.as_ref().map_or(0, Bytes::len);
-                bytes += here;
                 let key = (topic.topic_id, PartitionIndex(data.partition_index));
                 if let Some((partition, id, position)) = self.entries.answered(key, sent.request) {
                     // One that has nothing left to copy is about to be in sync.
@@ -346,14 +347,12 @@ impl ReplicaFetcher {
                     are_appends &= data.error_code == 0
                         && data.diverging_epoch.end_offset < 0
                         && data.log_start_offset <= position.log_start_offset.0;
-                    tasks.extend(self.task(&partition, id, position, data).map(|task| (partition, task)));
+                    tasks.extend(self.task(&partition, id, position, data, is_full).map(|task| (partition, task)));
                 }
             }
         }
         self.manager.metrics.replicated_bytes.inc_by(bytes as u64);
-        // Behind a full answer there is more at once.
-        let is_full = bytes >= self.manager.config.properties.size("replica.fetch.max.bytes") / 2;
-        self.manager.workers().tell_each(tasks, are_appends && !is_full);
+        self.manager.workers().apply_fetched(tasks, are_appends && !is_full);
         self.hold = (bytes > 0 && !is_full).then(|| Instant::now() + HOLD_MAX);
         Ok(())
     }
@@ -365,7 +364,8 @@ impl ReplicaFetcher {
         id: FetchId,
         position: FetchPosition,
         data: PartitionData,
-    ) -> Option<Question> {
+        is_full: bool,
+    ) -> Option<Fetched> {
         let high_watermark = Offset(data.high_watermark);
         let log_start_offset = Offset(data.log_start_offset);
         let records = data.records.unwrap_or_default();
@@ -377,13 +377,14 @@ impl ReplicaFetcher {
             let end = EpochEnd { epoch, end_offset: Offset(data.diverging_epoch.end_offset) };
             FetchAnswer::Diverging { end, log_start_offset }
         } else if records.is_empty() {
-            return Some(Box::new(move |writer| writer.marks_heard(id, high_watermark, log_start_offset)));
+            return Some(Fetched::Marks { id, high_watermark, log_start_offset });
         } else {
             FetchAnswer::Records { high_watermark, log_start_offset }
         };
         let mark = RemovalMark { removed_offset: Offset(data.snapshot_id.end_offset), version: data.snapshot_id.epoch };
         let may_have_gaps = mark.removed_offset >= Offset::ZERO || partition.config().cleanup_policy.compact;
         let records = match checked(&records, &position, may_have_gaps) {
+            Ok(len) if !is_full => records.slice(..len),
             // Copied, so that the next answer has this one's memory: without it three replicas take a tenth less a second.
             Ok(len) => Bytes::copy_from_slice(&records[..len]),
             Err(reason) => {
@@ -394,8 +395,7 @@ impl ReplicaFetcher {
         };
         self.entries.in_hand(partition.number);
         let duty = FetchCompletion { link: self.link.clone(), number: partition.number, id, is_done: false };
-        let copied = Copied { answer, records, duty };
-        Some(Box::new(move |writer| writer.apply_fetch(copied, mark)))
+        Some(Fetched::Answer(Copied { answer, records, duty }, mark))
     }
 
     fn disconnect(&mut self) {

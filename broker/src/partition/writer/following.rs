@@ -22,7 +22,28 @@ pub struct Copied {
     pub duty: FetchCompletion,
 }
 
+/// One partition's part of a leader's response.
+#[derive(Debug)]
+pub(crate) enum Fetched {
+    /// See [`PartitionWriter::marks_heard`].
+    Marks {
+        id: FetchId,
+        high_watermark: Offset,
+        log_start_offset: Offset,
+    },
+    Answer(Copied, RemovalMark),
+}
+
 impl PartitionWriter {
+    pub(crate) fn apply_fetched(&mut self, fetched: Fetched) {
+        match fetched {
+            Fetched::Marks { id, high_watermark, log_start_offset } => {
+                self.marks_heard(id, high_watermark, log_start_offset)
+            }
+            Fetched::Answer(copied, mark) => self.apply_fetch(copied, mark),
+        }
+    }
+
     /// Follows through `link` from now on.
     pub(super) fn follow(&mut self, link: FetchLink) {
         self.unfollow();
@@ -77,7 +98,7 @@ impl PartitionWriter {
     }
 
     /// As [`PartitionWriter::fetch_answered`], with the mark that a leader sends for a compacted log.
-    pub(crate) fn apply_fetch(&mut self, copied: Copied, mark: RemovalMark) {
+    fn apply_fetch(&mut self, copied: Copied, mark: RemovalMark) {
         let Copied { answer, records, duty } = copied;
         let view = self.partition.view();
         let log_start_offset = view.log_start_offset();
