@@ -9,6 +9,7 @@ use futures_util::task::AtomicWaker;
 use thalweg_model::{ErrorCode, Offset, Timestamp};
 
 use super::txn_write::TxnWrite;
+use super::wakeups;
 
 /// What becomes of one partition's batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,7 +105,7 @@ impl Acks {
             }
         }
         if self.left.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.waker.wake();
+            wakeups::wake(&self.waker);
         }
     }
 }

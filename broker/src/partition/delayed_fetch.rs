@@ -7,6 +7,8 @@ use std::task::{Context, Poll};
 use futures_util::task::AtomicWaker;
 use smallvec::SmallVec;
 
+use super::wakeups;
+
 /// One parked fetch. Told by any of its partitions, which it knows by its own numbers.
 #[derive(Debug, Default)]
 pub struct FetchWait {
@@ -66,7 +68,7 @@ impl FetchWaiters {
 impl FetchWait {
     pub(crate) fn tell(&self, index: usize) {
         self.told.lock().expect("no code panics while it holds this lock").push(index);
-        self.waker.wake();
+        wakeups::wake(&self.waker);
     }
 }
 

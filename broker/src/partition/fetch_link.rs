@@ -1,15 +1,29 @@
 //! Messages from partition writers to a replica fetcher.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 
-use tokio::sync::mpsc;
+use futures_util::task::AtomicWaker;
 
 use super::partitions::Partition;
+use super::wakeups;
 use crate::machine::follower::{FetchId, FetchPosition};
 
 /// The way from owners of logs to a fetcher.
 #[derive(Clone, Debug)]
-pub struct FetchLink(pub(crate) mpsc::UnboundedSender<Event>);
+pub struct FetchLink(Arc<Queue>);
+
+/// The fetcher's end of a [`FetchLink`]. Events are dropped once it is gone.
+#[derive(Debug)]
+pub(crate) struct Events(Arc<Queue>);
+
+/// Unlike a channel, it lets a writer that reports many partitions wake the fetcher once: see [`wakeups`].
+#[derive(Debug)]
+struct Queue {
+    /// `None` after the fetcher has ended.
+    events: Mutex<Option<Vec<Event>>>,
+    waker: AtomicWaker,
+}
 
 /// What is asked after an answer was carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +54,44 @@ pub(crate) enum Event {
     Done(u64, Next),
 }
 
+impl Queue {
+    fn events(&self) -> MutexGuard<'_, Option<Vec<Event>>> {
+        self.events.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Events {
+    pub fn new() -> Events {
+        Events(Arc::new(Queue { events: Mutex::new(Some(Vec::new())), waker: AtomicWaker::new() }))
+    }
+
+    pub fn link(&self) -> FetchLink {
+        FetchLink(Arc::clone(&self.0))
+    }
+
+    /// Swaps all events into `taken`, which must be empty.
+    pub fn take(&self, taken: &mut Vec<Event>) {
+        if let Some(events) = self.0.events().as_mut() {
+            std::mem::swap(events, taken);
+        }
+    }
+
+    /// Resolves when there is an event to take.
+    pub async fn arrived(&self) {
+        std::future::poll_fn(|context| {
+            self.0.waker.register(context.waker());
+            if self.0.events().as_ref().is_none_or(Vec::is_empty) { Poll::Pending } else { Poll::Ready(()) }
+        })
+        .await;
+    }
+}
+
+impl Drop for Events {
+    fn drop(&mut self) {
+        self.0.events().take();
+    }
+}
+
 impl FetchLink {
     /// The partition is to be fetched from this position; the same id again: it reports more.
     pub fn ask(&self, partition: &Arc<Partition>, id: FetchId, position: FetchPosition) {
@@ -51,8 +103,10 @@ impl FetchLink {
     }
 
     fn send(&self, event: Event) {
-        // Fails only when the broker goes down.
-        let _ = self.0.send(event);
+        if let Some(events) = self.0.events().as_mut() {
+            events.push(event);
+        }
+        wakeups::wake(&self.0.waker);
     }
 }
 

@@ -21,6 +21,7 @@ pub mod resources;
 pub mod scrubber;
 pub(crate) mod txn_write;
 pub(crate) mod unread;
+mod wakeups;
 pub mod worker;
 pub mod worker_state;
 pub mod writer;

@@ -16,6 +16,7 @@ use tracing::error;
 use super::flusher::{Flushers, grouped};
 use super::isr_queue::ProposalSender;
 use super::partitions::Partition;
+use super::wakeups;
 use super::worker_state::{Message, WorkerHandle, WorkerState};
 use super::writer::{Fetched, PartitionWriter};
 use crate::cluster::lease::LeaseCell;
@@ -94,7 +95,7 @@ impl Workers {
     ///
     /// They are written here and now if the worker sleeps: waking it, and being woken by it, would take longer.
     pub async fn append(&self, appends: Vec<Append>) {
-        for (handle, appends) in grouped(|| self.append_inline(appends)) {
+        for (handle, appends) in wakeups::deferred(|| grouped(|| self.append_inline(appends))) {
             handle.mailbox.send_bounded(Message::Append(appends)).await;
         }
     }
@@ -208,7 +209,7 @@ impl Workers {
             let task = Message::WithWriters(Box::new(move |writers| {
                 let answer =
                     |(index, number, asked): (usize, u64, Q)| Some((index, question(writers.get_mut(&number)?, asked)));
-                let answers: Vec<(usize, T)> = share.into_iter().filter_map(answer).collect();
+                let answers: Vec<(usize, T)> = wakeups::deferred(|| share.into_iter().filter_map(answer).collect());
                 // Nobody waits any more: as good as answered.
                 let _ = sender.send(answers);
             }));
@@ -324,7 +325,7 @@ impl Worker {
         }
         handle.mailbox.made_room(appends);
         state.settle(handle);
-        state.flushed(flushed, handle);
+        wakeups::deferred(|| state.flushed(flushed, handle));
         let now = state.now();
         state.flush_due(now, handle);
         stop

@@ -13,6 +13,7 @@ use super::ack::AppendOutcome;
 use super::flusher::{Flush, FlushOwner};
 use super::mailbox::Mailbox;
 use super::partitions::Partition;
+use super::wakeups;
 use super::worker::WorkerEnv;
 use super::writer::{Append, Fetched, Moment, PartitionWriter};
 
@@ -104,10 +105,12 @@ impl WorkerHandle {
             Ok(_) | Err(TryLockError::WouldBlock | TryLockError::Poisoned(_)) => return Err(work),
         };
         let due = state.due.first().map(|(due, _)| *due);
-        act(&mut state, work);
-        state.settle(self);
-        let sooner = state.due.first().is_some_and(|(now, _)| due.is_none_or(|due| *now < due));
-        drop(state);
+        // The lock is released before the wake-ups, so that the woken tasks can work inline too.
+        let sooner = wakeups::deferred(move || {
+            act(&mut state, work);
+            state.settle(self);
+            state.due.first().is_some_and(|(now, _)| due.is_none_or(|due| *now < due))
+        });
         if sooner {
             // It sleeps until a later moment.
             self.mailbox.nudge();
@@ -191,7 +194,7 @@ impl WorkerState {
                 }
                 self.after(number, now, handle);
             }
-            Message::Fetched(response) => self.apply_fetched(response, handle),
+            Message::Fetched(response) => wakeups::deferred(|| self.apply_fetched(response, handle)),
             Message::WithWriters(task) => task(&mut self.writers),
             Message::Release(numbers, sender) => {
                 let released =

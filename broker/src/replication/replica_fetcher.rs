@@ -18,7 +18,6 @@ use thalweg_wire::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic, 
 use thalweg_wire::messages::{FetchRequest, FetchResponse};
 use thalweg_wire::{ApiKey, DecodeError, Message, header};
 use thiserror::Error;
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -30,7 +29,7 @@ use crate::cluster::unreachable;
 use crate::machine::follower::{EpochEnd, FetchAnswer, FetchId, FetchPosition};
 use crate::machine::move_pace::{AnswerTimes, MovePace};
 use crate::machine::tombstones::RemovalMark;
-use crate::partition::fetch_link::Event;
+use crate::partition::fetch_link::{Event, Events};
 use crate::partition::fetch_link::{FetchCompletion, FetchLink, Next};
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
 use crate::partition::partitions::Partition;
@@ -49,7 +48,7 @@ struct ReplicaFetcher {
     leader: NodeId,
     manager: Arc<ReplicaManager>,
     link: FetchLink,
-    events: mpsc::UnboundedReceiver<Event>,
+    events: Events,
     entries: Entries,
     peer: Option<Peer>,
     /// Of the next request; 0 starts a session.
@@ -107,8 +106,8 @@ impl ReplicaFetcherManager {
     pub fn link(&mut self, leader: NodeId) -> FetchLink {
         let (manager, tasks, stop) = (&self.manager, &self.tasks, &self.stop);
         let start = || {
-            let (sender, events) = mpsc::unbounded_channel();
-            let link = FetchLink(sender);
+            let events = Events::new();
+            let link = events.link();
             let fetcher = ReplicaFetcher::new(leader, Arc::clone(manager), link.clone(), events);
             let stop = stop.clone();
             tasks.spawn(async move {
@@ -124,12 +123,7 @@ impl ReplicaFetcherManager {
 }
 
 impl ReplicaFetcher {
-    fn new(
-        leader: NodeId,
-        manager: Arc<ReplicaManager>,
-        link: FetchLink,
-        events: mpsc::UnboundedReceiver<Event>,
-    ) -> ReplicaFetcher {
+    fn new(leader: NodeId, manager: Arc<ReplicaManager>, link: FetchLink, events: Events) -> ReplicaFetcher {
         ReplicaFetcher {
             leader,
             link,
@@ -180,8 +174,10 @@ impl ReplicaFetcher {
 
     /// Goes on until the connection is of no use.
     async fn work(&mut self, backoff: &mut Duration) -> Result<std::convert::Infallible, FetchError> {
+        let mut events = Vec::new();
         loop {
-            while let Ok(event) = self.events.try_recv() {
+            self.events.take(&mut events);
+            for event in events.drain(..) {
                 self.on(event);
             }
             self.wake();
@@ -202,10 +198,7 @@ impl ReplicaFetcher {
             let may_take = !self.in_flight.is_empty() && self.entries.nothing_in_hand();
             tokio::select! {
                 biased;
-                event = self.events.recv() => match event {
-                    Some(event) => self.on(event),
-                    None => std::future::pending().await,
-                },
+                () = self.events.arrived() => {}
                 frame = next_frame(&mut self.peer), if may_take => {
                     self.take(frame?)?;
                     *backoff = BACKOFF_FIRST;
