@@ -1,35 +1,10 @@
 //! The one binary: a node of either role, and every verb that talks to one.
 
-mod cgroup;
+mod admin;
 mod cli;
-mod clock_watch;
-mod config;
+mod common;
 mod console;
-mod coordinator_dir;
-mod dev;
-mod environment;
-mod exposure;
-mod first_user;
-mod http;
-mod http_security;
-mod identity;
-mod joining;
-mod kafka_dir;
-mod memory;
-mod metrics;
 mod node;
-mod readiness;
-mod rebuild;
-mod recall;
-mod reserve;
-mod shortage;
-mod shutdown;
-mod spellings;
-mod telemetry;
-mod text;
-mod text_file;
-mod usage;
-mod values;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -38,8 +13,12 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::config::{NodeConfig, Overrides};
-use crate::node::StopWith;
+use crate::cli::dev;
+use crate::cli::parser::{environment, spellings, usage};
+use crate::node::config::{self, NodeConfig, Overrides};
+use crate::node::data_dir::kafka;
+use crate::node::process::logging;
+use crate::node::startup::{self, StopWith};
 
 #[derive(Parser)]
 #[command(name = "thalweg", version, about = "A distributed log that Kafka clients use", max_term_width = 120)]
@@ -81,7 +60,7 @@ fn main() -> ExitCode {
     let outcome = match arguments.command {
         Command::Dev(dev) => {
             if let Some(warning) = environment::unread_variables(&Arguments::command(), "dev") {
-                telemetry::pass_on(&format!("warning: {warning}"));
+                logging::pass_on(&format!("warning: {warning}"));
             }
             dev::run(&dev)
         }
@@ -91,7 +70,7 @@ fn main() -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            telemetry::complain(&error);
+            logging::complain(&error);
             ExitCode::FAILURE
         }
     }
@@ -99,11 +78,11 @@ fn main() -> ExitCode {
 
 fn run_start(arguments: StartArguments) -> Result<()> {
     if arguments.print_config {
-        telemetry::say(&config::commented_defaults());
+        logging::say(&config::commented_defaults());
         return Ok(());
     }
     let (config, import) = NodeConfig::load(arguments.config.as_deref(), arguments.overrides)?;
-    telemetry::start(config.log.format, &config.log.level)?;
+    logging::start(config.log.format, &config.log.level)?;
     for warning in import.warnings.iter().chain(&environment::unread_variables(&Arguments::command(), "start")) {
         tracing::warn!("{warning}");
     }
@@ -111,11 +90,11 @@ fn run_start(arguments: StartArguments) -> Result<()> {
         tracing::info!("this node is configured through KAFKA_* variables");
     }
     config.check_settings(&import.not_needed)?;
-    kafka_dir::refuse_for_node(&config)?;
+    kafka::refuse_for_node(&config)?;
     import.remember(&config.data_dir)?;
     let stop_with = if arguments.stop_with_parent { StopWith::Parent } else { StopWith::Signals };
-    node::run(config, stop_with, |node| {
+    startup::run(config, stop_with, |node| {
         let listening: Vec<String> = node.addresses().iter().map(ToString::to_string).collect();
-        telemetry::say(&format!("thalweg {} ready, listening on {}", env!("CARGO_PKG_VERSION"), listening.join(", ")));
+        logging::say(&format!("thalweg {} ready, listening on {}", env!("CARGO_PKG_VERSION"), listening.join(", ")));
     })
 }

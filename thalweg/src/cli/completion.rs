@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::Args;
 use clap_complete::Shell;
 
-use super::failure::Failure;
+use crate::admin::failure::Failure;
 
 #[derive(Debug, Args)]
 #[command(after_help = "For bash: `source <(thalweg completion bash)`; for zsh and fish see their folders for\n\

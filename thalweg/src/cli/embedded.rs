@@ -6,8 +6,8 @@ use clap::Parser;
 use serde_json::Value;
 use thalweg_client::Client;
 
-use super::failure::Failure;
-use super::{Command, acl, broker, cluster, group, rebalance, topic, txn, user};
+use crate::admin::failure::Failure;
+use crate::cli::{Command, acl, broker, cluster, group, rebalance, topic, txn, user};
 
 /// What a command would have printed.
 #[derive(Debug, Default)]

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::failure::Failure;
-use super::output::print_line;
+use crate::admin::failure::Failure;
+use crate::cli::shared::output::print_line;
 
 #[derive(Debug, Args)]
 #[command(after_help = "The exit code is 0 once the node serves requests and has caught up after its start.")]

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::failure::Failure;
+use crate::admin::failure::Failure;
 
 #[derive(Debug, Args)]
 pub struct Man {

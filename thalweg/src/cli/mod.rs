@@ -7,50 +7,34 @@ mod acl;
 pub mod broker;
 pub mod cluster;
 mod completion;
-mod configs;
-mod confirm;
-mod connect;
 mod coordinator;
-mod coordinators;
-mod credentials;
-mod denial;
+pub mod dev;
 mod doctor;
-mod drain;
 pub mod embedded;
-mod export;
-pub mod failure;
+pub mod export;
 mod generate;
-pub mod group;
+mod group;
 mod health;
 mod log;
 mod man;
-mod output;
+pub mod parser;
 mod partition;
 mod perf;
-pub mod place;
 mod profile;
 mod quota;
-pub mod rebalance;
-mod recover;
-mod revoke;
-mod safe_to_restart;
+mod rebalance;
 pub mod security;
-mod select;
-mod stop;
-mod strays;
-pub mod suggest;
-pub mod time;
+pub mod shared;
 mod top;
-pub mod topic;
-mod traffic;
-mod txn;
+mod topic;
+pub mod txn;
 mod user;
 
 use std::process::ExitCode;
 
 use clap::Subcommand;
 
-use failure::Failure;
+use crate::admin::failure::Failure;
 
 /// The first word.
 #[derive(Debug, Subcommand)]

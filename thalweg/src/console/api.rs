@@ -1,7 +1,6 @@
 //! The routes under `/api/v1`. Most run the command of the same name.
 
 use axum::http::{Method, StatusCode};
-use clap::ValueEnum;
 use futures_util::future::LocalBoxFuture;
 use serde_json::Value;
 
@@ -9,8 +8,8 @@ use self::Part::{Always, DryRun, Json, Operand, Repeated, Switch};
 use super::call::{Call, Reply};
 use super::error::{ApiError, Result};
 use super::{records, reports};
+use crate::admin::rebalance::plan::{DEFAULT_GOALS, Goal, PlanFile, preview};
 use crate::cli::embedded::Embedded;
-use crate::cli::rebalance::{self, Goal, PlanFile};
 
 pub struct Route {
     method: Method,
@@ -38,47 +37,6 @@ enum Part {
     /// The command has `--dry-run`. Without it, a dry run only parses the command.
     DryRun,
 }
-
-static ROUTES: [Route; 30] = [
-    command(Method::GET, "cluster/health", &[Json]),
-    function(Method::GET, "cluster/brokers", |call| Box::pin(reports::brokers(call))),
-    function(Method::GET, "cluster/coordinators", |call| Box::pin(reports::coordinators(call))),
-    function(Method::GET, "cluster/throughput", |call| Box::pin(reports::throughput(call))),
-    command(Method::GET, "topic/list", &[Switch("internal"), Json]),
-    function(Method::GET, "topic/usage", |call| Box::pin(reports::topic_usage(call))),
-    command(Method::GET, "topic/describe", &[Operand("topic"), Json]),
-    command(Method::GET, "topic/why-kept", &[Operand("topic"), Json]),
-    function(Method::POST, "topic/consume", |call| Box::pin(records::consume(call))),
-    function(Method::POST, "topic/produce", |call| Box::pin(records::produce(call))),
-    command(
-        Method::POST,
-        "topic/create",
-        &[Operand("topic"), Repeated("partitions"), Repeated("replicas"), Repeated("config"), Json],
-    ),
-    command(Method::POST, "topic/alter", &[Operand("topic"), Repeated("set"), Repeated("unset")]),
-    command(Method::POST, "topic/delete", &[Operand("topic")]),
-    command(Method::GET, "group/list", &[Json]),
-    function(Method::GET, "group/lags", |call| Box::pin(reports::group_lags(call))),
-    function(Method::GET, "group/lag-history", |call| Box::pin(reports::lag_history(call))),
-    function(Method::GET, "group/queue-problems", |call| Box::pin(reports::queue_problems(call))),
-    command(Method::GET, "group/describe", &[Operand("group"), Json]),
-    command(Method::GET, "group/explain", &[Operand("group"), Repeated("count"), Json]),
-    command(
-        Method::POST,
-        "group/seek",
-        &[Operand("group"), Repeated("to"), Repeated("topic"), Switch("live"), Switch("share"), DryRun, Json],
-    ),
-    function(Method::GET, "rebalance/plan", |call| Box::pin(plan(call))),
-    function(Method::POST, "rebalance/apply", |call| Box::pin(apply(call))),
-    command(Method::GET, "rebalance/status", &[Json]),
-    command(Method::POST, "rebalance/cancel", &[]),
-    command(Method::POST, "broker/drain", &[Operand("broker"), Always("--no-wait")]),
-    command(Method::POST, "broker/undrain", &[Operand("broker")]),
-    command(Method::GET, "txn/list", &[Json]),
-    command(Method::GET, "txn/describe", &[Operand("id"), Json]),
-    command(Method::GET, "user/list", &[Json]),
-    command(Method::GET, "acl/list", &[Json]),
-];
 
 const fn command(method: Method, path: &'static str, parts: &'static [Part]) -> Route {
     Route { method, path, handler: Handler::Command(parts) }
@@ -143,12 +101,12 @@ async fn plan(call: &mut Call) -> Result<Reply> {
     let (mut line, default) = match drain {
         Some(_) if names.is_some() => return Err(ApiError::invalid("give either goals or drain")),
         Some(broker) => (call.command("broker/drain", Some(broker.to_string())), Vec::new()),
-        None => (call.command("rebalance/plan", None), rebalance::DEFAULT_GOALS.to_vec()),
+        None => (call.command("rebalance/plan", None), DEFAULT_GOALS.to_vec()),
     };
     line.option("--goals", &names);
     let goal = |name| Goal::from_str(name, true).map_err(|_| ApiError::invalid(format!("unknown goal {name:?}")));
     let goals = names.as_ref().map_or(Ok(default), |names| names.split(',').map(goal).collect())?;
-    Ok(line.reply(rebalance::preview(&call.link.client.admin(), &goals, drain).await?, Vec::new()))
+    Ok(line.reply(preview(&call.link.client.admin(), &goals, drain).await?, Vec::new()))
 }
 
 async fn apply(call: &mut Call) -> Result<Reply> {
@@ -163,6 +121,47 @@ async fn apply(call: &mut Call) -> Result<Reply> {
     line.switch("--no-wait", true);
     Ok(line.reply(Value::Null, Vec::new()))
 }
+
+static ROUTES: [Route; 30] = [
+    command(Method::GET, "cluster/health", &[Json]),
+    function(Method::GET, "cluster/brokers", |call| Box::pin(reports::brokers(call))),
+    function(Method::GET, "cluster/coordinators", |call| Box::pin(reports::coordinators(call))),
+    function(Method::GET, "cluster/throughput", |call| Box::pin(reports::throughput(call))),
+    command(Method::GET, "topic/list", &[Switch("internal"), Json]),
+    function(Method::GET, "topic/usage", |call| Box::pin(reports::topic_usage(call))),
+    command(Method::GET, "topic/describe", &[Operand("topic"), Json]),
+    command(Method::GET, "topic/why-kept", &[Operand("topic"), Json]),
+    function(Method::POST, "topic/consume", |call| Box::pin(records::consume(call))),
+    function(Method::POST, "topic/produce", |call| Box::pin(records::produce(call))),
+    command(
+        Method::POST,
+        "topic/create",
+        &[Operand("topic"), Repeated("partitions"), Repeated("replicas"), Repeated("config"), Json],
+    ),
+    command(Method::POST, "topic/alter", &[Operand("topic"), Repeated("set"), Repeated("unset")]),
+    command(Method::POST, "topic/delete", &[Operand("topic")]),
+    command(Method::GET, "group/list", &[Json]),
+    function(Method::GET, "group/lags", |call| Box::pin(reports::group_lags(call))),
+    function(Method::GET, "group/lag-history", |call| Box::pin(reports::lag_history(call))),
+    function(Method::GET, "group/queue-problems", |call| Box::pin(reports::queue_problems(call))),
+    command(Method::GET, "group/describe", &[Operand("group"), Json]),
+    command(Method::GET, "group/explain", &[Operand("group"), Repeated("count"), Json]),
+    command(
+        Method::POST,
+        "group/seek",
+        &[Operand("group"), Repeated("to"), Repeated("topic"), Switch("live"), Switch("share"), DryRun, Json],
+    ),
+    function(Method::GET, "rebalance/plan", |call| Box::pin(plan(call))),
+    function(Method::POST, "rebalance/apply", |call| Box::pin(apply(call))),
+    command(Method::GET, "rebalance/status", &[Json]),
+    command(Method::POST, "rebalance/cancel", &[]),
+    command(Method::POST, "broker/drain", &[Operand("broker"), Always("--no-wait")]),
+    command(Method::POST, "broker/undrain", &[Operand("broker")]),
+    command(Method::GET, "txn/list", &[Json]),
+    command(Method::GET, "txn/describe", &[Operand("id"), Json]),
+    command(Method::GET, "user/list", &[Json]),
+    command(Method::GET, "acl/list", &[Json]),
+];
 
 #[cfg(test)]
 mod tests {

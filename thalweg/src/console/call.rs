@@ -13,8 +13,8 @@ use serde_json::{Map, Value};
 use super::error::{ApiError, Result};
 use super::guard;
 use super::sessions::Link;
-use crate::cli::suggest::Commands;
-use crate::text::shell_word;
+use crate::admin::commands::Commands;
+use crate::common::text::shell_word;
 
 pub struct Call {
     pub link: Link,

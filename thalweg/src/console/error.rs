@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use thalweg_client::{ClientError, ErrorCode};
 
-use crate::cli::failure::Failure;
+use crate::admin::failure::Failure;
 
 pub type Result<T> = std::result::Result<T, ApiError>;
 

@@ -11,7 +11,6 @@ mod guard;
 mod records;
 mod reports;
 mod sessions;
-mod settings;
 mod upstream;
 
 use std::net::SocketAddr;
@@ -35,10 +34,9 @@ use tracing::{info, warn};
 use self::call::{Call, Input};
 use self::error::{ApiError, Result};
 use self::sessions::{Link, Sessions};
-pub use self::settings::ConsoleSection;
-use self::settings::Mode;
 use self::upstream::Upstream;
-use crate::config::NodeConfig;
+use crate::node::config::NodeConfig;
+use crate::node::config::console::{ConsoleSection, Mode};
 
 struct Console {
     settings: ConsoleSection,

@@ -14,9 +14,9 @@ use thalweg_wire::history::{GroupLag, ThroughputSample};
 
 use super::call::{Call, Reply};
 use super::error::{ApiError, Result};
+use crate::admin::group::problems;
+use crate::admin::health::quorum::survey_quorum;
 use crate::cli::broker::log_dir_value;
-use crate::cli::cluster::survey_quorum;
-use crate::cli::group;
 
 /// Unlike `broker list`, includes the brokers that are down.
 pub async fn brokers(call: &mut Call) -> Result<Reply> {
@@ -129,7 +129,7 @@ pub async fn lag_history(call: &mut Call) -> Result<Reply> {
 pub async fn queue_problems(call: &mut Call) -> Result<Reply> {
     let only = call.parameters.text("group")?;
     call.parameters.finish()?;
-    let problems = group::queue_problems(&call.link.client.admin(), only.as_deref(), &call.commands()).await;
+    let problems = problems::queue_problems(&call.link.client.admin(), only.as_deref(), &call.commands()).await;
     Ok(Reply { data: json!(problems), ..Reply::default() })
 }
 

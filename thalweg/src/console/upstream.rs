@@ -14,8 +14,8 @@ use thalweg_coordinator::Coordinator;
 use thalweg_proto::v1::Endpoint;
 
 use super::error::{ApiError, Result};
-use crate::config::NodeConfig;
-use crate::identity;
+use crate::node::config::NodeConfig;
+use crate::node::identity;
 
 pub enum Upstream {
     Own(OwnListener),

@@ -13,11 +13,11 @@ use thalweg_proto::v1::recovery_client::RecoveryClient;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
-use crate::cli::confirm::Confirm;
-use crate::cli::coordinators::{Connect, in_time};
-use crate::cli::failure::Failure;
-use crate::cli::output;
-use crate::cli::recover::summary;
+use crate::admin::failure::Failure;
+use crate::cli::shared::confirm::Confirm;
+use crate::cli::shared::connection::coordinators::{Connect, in_time};
+use crate::cli::shared::output;
+use crate::cli::shared::stopped_node::summary;
 
 #[derive(Debug, Args)]
 pub struct Backup {

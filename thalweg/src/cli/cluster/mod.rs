@@ -1,9 +1,8 @@
 //! `thalweg cluster`: the whole of it.
 
+pub mod accept_clocks;
 mod backup;
-mod clocks;
-mod config;
-mod health;
+pub mod config;
 mod info;
 mod restart;
 mod token;
@@ -11,10 +10,8 @@ mod upgrade;
 
 use clap::Subcommand;
 
-pub use config::known as known_broker;
-pub use health::{Check, examine, replacement, survey_quorum};
-
-use super::failure::Failure;
+use crate::admin::failure::Failure;
+use crate::admin::health;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
@@ -27,9 +24,9 @@ pub enum ClusterCommand {
     /// Write the registries of a running cluster to a file: topics, configuration, committed offsets
     Backup(backup::Backup),
     /// Make this stopped node the only coordinator, with the registries of a backup
-    Restore(Box<super::recover::Restore>),
+    Restore(Box<crate::cli::shared::stopped_node::Restore>),
     /// Trust the clocks that jumped or restarted, so that data expires by them again
-    AcceptClocks(clocks::AcceptClocks),
+    AcceptClocks(accept_clocks::AcceptClocks),
     /// Show and change broker settings and topic defaults
     #[command(subcommand)]
     Config(config::ConfigCommand),

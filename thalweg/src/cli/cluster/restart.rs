@@ -7,11 +7,11 @@ use clap::Args;
 use thalweg_client::admin::Admin;
 use thalweg_model::NodeId;
 
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::note;
-use crate::cli::safe_to_restart::{SmallQuorum, reasons};
-use crate::dev::control;
+use crate::admin::failure::Failure;
+use crate::cli::broker::safe_to_restart::{SmallQuorum, reasons};
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::dev_control;
+use crate::cli::shared::output::note;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Only for a cluster of `thalweg dev`. Restart other nodes with their service manager; see\n\
@@ -24,7 +24,7 @@ pub struct Restart {
     #[arg(long, env = "THALWEG_DATA_DIR", default_value = "./thalweg-data")]
     data_dir: PathBuf,
     /// How long to wait until a broker is safe to restart, in seconds or as 5m
-    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::values::seconds)]
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::common::values::seconds)]
     patience: u64,
     #[command(flatten)]
     connection: Connection,
@@ -33,7 +33,7 @@ pub struct Restart {
 impl Restart {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
-        let nodes = control::nodes(&self.data_dir);
+        let nodes = dev_control::nodes(&self.data_dir);
         if nodes.is_empty() {
             let place = self.data_dir.display();
             return Err(Failure::not_found(format!(
@@ -44,7 +44,7 @@ impl Restart {
             self.until_spared(&admin, NodeId(i32::from(node))).await?;
             let directory = self.data_dir.clone();
             // It waits for another process: not on a thread of the runtime.
-            let restarted = tokio::task::spawn_blocking(move || control::restart(&directory, node)).await;
+            let restarted = tokio::task::spawn_blocking(move || dev_control::restart(&directory, node)).await;
             let took = restarted
                 .map_err(|error| Failure::failed(error.to_string()))?
                 .map_err(|error| Failure::failed(format!("{error:#}")))?;

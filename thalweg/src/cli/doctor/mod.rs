@@ -1,12 +1,5 @@
 //! `thalweg doctor`: looks at everything that goes wrong often, and says what to do.
 
-mod clients;
-mod findings;
-mod listeners;
-mod queues;
-mod security;
-mod transactions;
-
 use std::time::Instant;
 
 use clap::{Args, Subcommand};
@@ -14,12 +7,14 @@ use serde_json::json;
 use thalweg_client::admin::Admin;
 use thalweg_client::{BrokerInfo, Client, ClientError, Metadata};
 
-use super::cluster::{Check, examine};
-use super::connect::{Commands, Connection};
-use super::failure::Failure;
-use super::output::{Output, Table, note, print_value};
-use super::time;
-use findings::{Finding, Level};
+use crate::admin::commands::Commands;
+use crate::admin::doctor::findings::{self, Finding, Level};
+use crate::admin::doctor::{listeners, queues, security, transactions};
+use crate::admin::failure::Failure;
+use crate::admin::health::{Check, examine};
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, Table, note, print_value};
+use crate::common::time;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Connects to every broker at its advertised address. The exit code is 0 if no check fails.")]

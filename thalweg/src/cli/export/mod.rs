@@ -6,11 +6,10 @@
 //! recognises by its name.
 
 mod files;
-mod ownership;
 mod parquet_rows;
 mod partition;
 mod progress;
-mod range;
+pub mod range;
 mod rows;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -26,20 +25,19 @@ use thalweg_client::{Client, ClientError, Isolation};
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
 use tokio::task::JoinSet;
 
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{note, print_line};
-use crate::cli::place::{Logs, Place};
-use crate::cli::select::{Selection, existing};
-use crate::cli::stop::Stop;
-use crate::cli::time;
-use crate::text::{last_argument, shell_word};
-use crate::values;
-use files::{Covered, Folder};
-pub use ownership::GroupHistory;
-use partition::Exporting;
-use progress::{Counts, Progress};
-use range::{Known, Task, Wanted, task};
+use self::files::{Covered, Folder};
+use self::partition::Exporting;
+use self::progress::{Counts, Progress};
+use self::range::{Known, Task, Wanted, task};
+use crate::admin::failure::Failure;
+use crate::admin::group::history::{self, GroupHistory};
+use crate::admin::position::{Logs, Place};
+use crate::admin::selection::{Selection, existing};
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{note, print_line};
+use crate::cli::shared::stop::Stop;
+use crate::common::text::{last_argument, shell_word};
+use crate::common::{time, values};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Repeat the command to resume an interrupted export, or to export the records written since\n\
@@ -108,7 +106,8 @@ impl Export {
         let client = self.connection.open().await?;
         let admin = client.admin();
         let partitions = existing(&admin, &self.topics).await?;
-        super::group::refuse_share_id(&admin, &self.group, "an export needs a --group of its own").await?;
+        crate::admin::group::intent::refuse_share_id(&admin, &self.group, "an export needs a --group of its own")
+            .await?;
         let had_members = self.refuse_members(&admin).await?;
         let at_dir = |error: std::io::Error| Failure::failed(format!("{}: {error}", self.dir.display()));
         let folder = Folder::open(&self.dir).map_err(at_dir)?;
@@ -232,7 +231,7 @@ impl Export {
         // A file's name may have been seen before it was durable.
         folder.sync()?;
         let is_changed = |task: &&Task| !task.found.is_empty() || (task.is_new && task.at.0 < task.begun.to);
-        let is_adopted = |tp: &TopicPartition| committed.get(tp).is_some_and(|offset| !ownership::is_exported(offset));
+        let is_adopted = |tp: &TopicPartition| committed.get(tp).is_some_and(|offset| !history::is_exported(offset));
         let changed: Vec<(&TopicPartition, Offset, String)> = tasks
             .iter()
             .filter(|(tp, task)| is_changed(task) || is_adopted(tp))

@@ -14,8 +14,8 @@ use super::files::{Covered, Folder, Unfinished};
 use super::progress::Counts;
 use super::range::Task;
 use super::rows::Rows;
-use crate::cli::failure::Failure;
-use crate::cli::output::print_line;
+use crate::admin::failure::Failure;
+use crate::cli::shared::output::print_line;
 
 /// What all partitions of an export share.
 #[derive(Clone)]

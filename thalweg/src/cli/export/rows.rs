@@ -8,7 +8,7 @@ use thalweg_model::TopicPartition;
 
 use super::Format;
 use super::parquet_rows::ParquetRows;
-use crate::cli::topic::print::{Printed, Printer};
+use crate::cli::shared::record_format::{Printed, Printer};
 
 /// A file under way, of one partition.
 pub enum Rows {

@@ -6,8 +6,8 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 
 use self::list::{ALERTS, Alert, Kind, PANELS, Panel};
-use super::failure::Failure;
-use super::output::{print_line, yaml};
+use crate::admin::failure::Failure;
+use crate::cli::shared::output::{print_line, yaml};
 
 #[derive(Debug, Subcommand)]
 pub enum GenerateCommand {

@@ -4,11 +4,11 @@ use clap::Args;
 use thalweg_client::ClientError;
 use thalweg_client::admin::{Admin, ConfigChange, ConfigResource};
 
-use crate::cli::configs::{Changes, config_value, print_configs};
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, note, print_value};
-use crate::text::{last_argument, shell_word};
+use crate::admin::failure::Failure;
+use crate::cli::shared::configs::{Changes, config_value, print_configs};
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, note, print_value};
+use crate::common::text::{last_argument, shell_word};
 
 #[derive(Debug, Args)]
 pub struct Config {

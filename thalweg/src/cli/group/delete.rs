@@ -4,10 +4,10 @@ use clap::Args;
 use thalweg_client::ClientError;
 use thalweg_model::ErrorCode;
 
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::note;
-use crate::text::{last_argument, shell_word};
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::note;
+use crate::common::text::{last_argument, shell_word};
 
 #[derive(Debug, Args)]
 pub struct Delete {

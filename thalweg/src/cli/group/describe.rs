@@ -9,13 +9,13 @@ use thalweg_client::consumer::{CommittedOffset, topic_partition};
 use thalweg_client::{Client, ClientError};
 use thalweg_model::TopicPartition;
 
-use super::lag::{self, Lag};
-use super::progress::Progress;
-use super::queues::{self, Queues};
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, grouped, list, print_line, print_value};
-use crate::cli::time;
+use crate::admin::failure::Failure;
+use crate::admin::group::lag::{self, Lag};
+use crate::admin::group::progress::Progress;
+use crate::admin::group::queues::{self, Queues};
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, Table, grouped, list, print_line, print_value};
+use crate::common::time;
 
 #[derive(Debug, Args)]
 #[command(after_help = "LAG counts unread records. TIME-LAG is the age of the first unread record.")]

@@ -5,11 +5,11 @@ use serde_json::json;
 use thalweg_client::admin::GroupKind;
 use thalweg_client::admin::report::{CauseReport, GroupReport, MemberReport, RebalanceReport};
 
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, list, note, print_line, print_value};
-use crate::cli::time;
-use crate::text::{printable, shell_word};
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, Table, list, note, print_line, print_value};
+use crate::common::text::{printable, shell_word};
+use crate::common::time;
 
 #[derive(Debug, Args)]
 #[command(after_help = "The leading coordinator keeps a group's last 20 rebalances in memory. A failover clears\n\

@@ -4,9 +4,9 @@ use clap::Args;
 use serde_json::json;
 use thalweg_client::admin::GroupListing;
 
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Format, Output, Table, print_value};
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Format, Output, Table, print_value};
 
 #[derive(Debug, Args)]
 pub struct List {

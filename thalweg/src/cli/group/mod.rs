@@ -4,23 +4,14 @@ mod config;
 mod delete;
 mod describe;
 mod explain;
-mod intent;
-mod lag;
 mod list;
 mod offset_delete;
-mod problems;
-mod progress;
-mod queues;
 mod rebalance;
 mod seek;
 
 use clap::Subcommand;
 
-pub use intent::refuse_share_id;
-pub use problems::queue_problems;
-pub use progress::Progress;
-
-use super::failure::Failure;
+use crate::admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {

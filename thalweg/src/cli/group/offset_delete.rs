@@ -5,11 +5,11 @@ use thalweg_client::ClientError;
 use thalweg_client::admin::GroupKind;
 use thalweg_model::{ErrorCode, TopicPartition};
 
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::note;
-use crate::cli::select::{Selection, among};
-use crate::text::shell_word;
+use crate::admin::failure::Failure;
+use crate::admin::selection::{Selection, among};
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::note;
+use crate::common::text::shell_word;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Consumers then start at the position that their auto.offset.reset selects.")]

@@ -5,10 +5,10 @@ use serde_json::json;
 use thalweg_client::admin::GroupKind;
 use thalweg_client::admin::group_rebalance::GroupPlan;
 
-use crate::cli::connect::{Connection, shell_word};
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, bytes, list, note, print_line, print_value};
-use crate::text::last_argument;
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, Table, bytes, list, note, print_line, print_value};
+use crate::common::text::{last_argument, shell_word};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Load is the bytes per second that producers write to a member's partitions. Only the\n\

@@ -9,16 +9,16 @@ use thalweg_client::consumer::CommittedOffset;
 use thalweg_client::{Client, ClientError, Isolation};
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
 
-use super::intent::Intent;
-use super::progress::Progress;
-use crate::cli::connect::Connection;
-use crate::cli::export::GroupHistory;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, note, print_value};
-use crate::cli::place::{Logs, Place};
-use crate::cli::select::{Selection, existing};
-use crate::cli::time;
-use crate::text::{last_argument, printable, shell_word};
+use crate::admin::failure::Failure;
+use crate::admin::group::history::GroupHistory;
+use crate::admin::group::intent::Intent;
+use crate::admin::group::progress::Progress;
+use crate::admin::position::{Logs, Place};
+use crate::admin::selection::{Selection, existing};
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, Table, note, print_value};
+use crate::common::text::{last_argument, printable, shell_word};
+use crate::common::time;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Without --topic, resets every partition with a committed offset. A position outside the log\n\

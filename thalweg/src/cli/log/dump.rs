@@ -11,7 +11,7 @@ use thalweg_wire::records::{ControlRecord, Record, Records};
 use super::dump_json;
 use super::files::{base_offset, index_entries, number, read_small, time_entries, with_extension};
 use super::segment::{FoundBatch, SegmentFile, Step, UNPACKED_BYTES_MAX};
-use crate::cli::failure::Failure;
+use crate::admin::failure::Failure;
 
 #[derive(Debug, Args)]
 pub struct Dump {

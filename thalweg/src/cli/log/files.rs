@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use crate::cli::failure::Failure;
+use crate::admin::failure::Failure;
 
 /// An entry of an `.index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

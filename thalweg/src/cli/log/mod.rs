@@ -8,7 +8,7 @@ mod verify;
 
 use clap::Subcommand;
 
-use super::failure::Failure;
+use crate::admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {

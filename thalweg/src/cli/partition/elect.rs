@@ -7,11 +7,11 @@ use thalweg_model::{ErrorCode, NodeId, TopicPartition};
 use thalweg_wire::replicas::ReplicaExtent;
 
 use super::{POLL_INTERVAL, offset_range};
-use crate::cli::confirm::Confirm;
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, list, note, print_line, print_value};
-use crate::cli::select::{Selection, existing};
+use crate::admin::failure::Failure;
+use crate::admin::selection::{Selection, existing};
+use crate::cli::shared::confirm::Confirm;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, Table, list, note, print_line, print_value};
 
 #[derive(Debug, Args)]
 pub struct Elect {

@@ -3,11 +3,11 @@
 use clap::Args;
 use thalweg_model::NodeId;
 
-use crate::cli::confirm::Confirm;
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{note, print_line};
-use crate::cli::select::{Selection, existing};
+use crate::admin::failure::Failure;
+use crate::admin::selection::{Selection, existing};
+use crate::cli::shared::confirm::Confirm;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{note, print_line};
 
 #[derive(Debug, Args)]
 pub struct Rebuild {

@@ -8,10 +8,10 @@ use thalweg_client::{Consumer, ConsumerConfig, Isolation, OffsetSpec, StartAt};
 use thalweg_model::{Offset, TopicPartition};
 
 use super::summary::{Latencies, Summary};
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::Output;
-use crate::cli::stop::Stop;
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::Output;
+use crate::cli::shared::stop::Stop;
 
 #[derive(Debug, Args)]
 #[command(
@@ -47,7 +47,7 @@ impl Consume {
             return Err(Failure::failed(format!(
                 "topic {} is empty; fill it with `thalweg perf produce {}`",
                 self.topic,
-                crate::text::last_argument(&self.topic)
+                crate::common::text::last_argument(&self.topic)
             )));
         }
         let mut consumer = Consumer::new(&client, ConsumerConfig::default())?;

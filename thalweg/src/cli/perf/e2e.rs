@@ -13,10 +13,10 @@ use tokio::sync::mpsc;
 use super::pace::Pace;
 use super::produce::values;
 use super::summary::{Latencies, Summary};
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::Output;
-use crate::cli::topic::AcksName;
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::Output;
+use crate::cli::topic::produce::AcksName;
 
 #[derive(Debug, Args)]
 #[command(
@@ -29,7 +29,7 @@ pub struct EndToEnd {
     #[arg(short = 'n', long, visible_alias = "num-records", default_value_t = 1_000, value_name = "N")]
     records: u64,
     /// Size of each value, such as 100 or 1KiB
-    #[arg(short, long, visible_alias = "record-size", default_value_t = 1_024, value_name = "SIZE", value_parser = crate::values::bytes::<usize>)]
+    #[arg(short, long, visible_alias = "record-size", default_value_t = 1_024, value_name = "SIZE", value_parser = crate::common::values::bytes::<usize>)]
     size: usize,
     /// Records per second
     #[arg(short, long, default_value_t = 200, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]

@@ -8,7 +8,7 @@ mod summary;
 
 use clap::Subcommand;
 
-use super::failure::Failure;
+use crate::admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
 pub enum PerfCommand {

@@ -11,11 +11,11 @@ use tokio::sync::mpsc;
 
 use super::pace::Pace;
 use super::summary::{Latencies, Summary};
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::Output;
-use crate::cli::stop::Stop;
-use crate::cli::topic::{AcksName, CodecName};
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::Output;
+use crate::cli::shared::stop::Stop;
+use crate::cli::topic::produce::{AcksName, CodecName};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Values are random, incompressible bytes. Creates the topic if needed.")]
@@ -25,7 +25,7 @@ pub struct Produce {
     #[arg(short = 'n', long, visible_alias = "num-records", default_value_t = 100_000, value_name = "N")]
     records: u64,
     /// Size of each value, such as 100 or 1KiB
-    #[arg(short, long, visible_alias = "record-size", default_value_t = 1_024, value_name = "SIZE", value_parser = crate::values::bytes::<usize>)]
+    #[arg(short, long, visible_alias = "record-size", default_value_t = 1_024, value_name = "SIZE", value_parser = crate::common::values::bytes::<usize>)]
     size: usize,
     /// Records per second; 0 or -1 for no limit
     #[arg(short, long, visible_alias = "throughput", default_value_t = 0, value_name = "N")]
@@ -40,10 +40,10 @@ pub struct Produce {
     #[arg(long, value_enum, allow_negative_numbers = true, default_value_t = AcksName::All)]
     acks: AcksName,
     /// How long a batch waits for more records, in milliseconds
-    #[arg(long, default_value_t = 5, value_name = "DURATION", value_parser = crate::values::millis)]
+    #[arg(long, default_value_t = 5, value_name = "DURATION", value_parser = crate::common::values::millis)]
     linger: u64,
     /// Maximum batch size
-    #[arg(long, default_value_t = 16 << 10, value_name = "SIZE", value_parser = crate::values::bytes::<usize>)]
+    #[arg(long, default_value_t = 16 << 10, value_name = "SIZE", value_parser = crate::common::values::bytes::<usize>)]
     batch_bytes: usize,
     #[command(flatten)]
     connection: Connection,

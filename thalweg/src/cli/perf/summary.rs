@@ -5,8 +5,8 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde_json::json;
 
-use crate::cli::failure::Failure;
-use crate::cli::output::{Format, Table, bytes, grouped, print_line, print_value};
+use crate::admin::failure::Failure;
+use crate::cli::shared::output::{Format, Table, bytes, grouped, print_line, print_value};
 
 /// Latencies in microseconds, up to a minute, with three digits.
 #[derive(Debug)]

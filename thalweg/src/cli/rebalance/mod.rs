@@ -1,9 +1,5 @@
 //! `thalweg rebalance`: what should lie elsewhere, shown first, then carried out by the coordinators.
 
-mod plan;
-mod situation;
-mod watch;
-
 use std::fs;
 use std::path::PathBuf;
 
@@ -11,14 +7,14 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use thalweg_client::admin::placement::Order;
 
-use super::connect::Connection;
-use super::failure::Failure;
-use super::output::{Output, Table, bytes, list, note, print_line, print_value};
-use crate::text::last_argument;
-use crate::text_file;
-pub use plan::{DEFAULT_GOALS, Goal, PlanFile, made, preview};
-pub use situation::Situation;
-pub use watch::{Show, progress_of, watch};
+use crate::admin::failure::Failure;
+use crate::admin::rebalance::plan::{self, DEFAULT_GOALS, PlanFile};
+use crate::admin::rebalance::situation::Situation;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, Table, bytes, list, note, print_line, print_value};
+use crate::cli::shared::watch_plan::{Show, progress_of, watch};
+use crate::common::text::last_argument;
+use crate::common::text_file;
 
 #[derive(Debug, Subcommand)]
 pub enum RebalanceCommand {

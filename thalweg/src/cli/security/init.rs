@@ -5,8 +5,9 @@ use std::net::Ipv6Addr;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 
-use super::{Location, SecurityDir, parse_host};
+use super::{Location, parse_host};
 use crate::cli::profile::{self, Profiles};
+use crate::cli::shared::security_dir::SecurityDir;
 
 #[derive(Debug, Args)]
 pub struct Init {

@@ -6,8 +6,8 @@ use anyhow::{Result, bail};
 use clap::{ArgGroup, Args};
 use thalweg_security::subject::Subject;
 
-use super::directory::{DAY, LIFETIME_DAYS};
-use super::{Location, SecurityDir, parse_host};
+use super::{Location, parse_host};
+use crate::cli::shared::security_dir::{DAY, LIFETIME_DAYS, SecurityDir};
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("holder").required(true).multiple(true)))]

@@ -1,9 +1,9 @@
 //! `thalweg security`: a cluster's CA, its certificates and its first administrator.
 
-mod directory;
 mod init;
 mod issue;
 mod reset_password;
+mod revoke;
 mod rotate;
 
 use std::path::{Path, PathBuf};
@@ -12,9 +12,7 @@ use anyhow::anyhow;
 use clap::{Args, Subcommand};
 use thalweg_security::Secret;
 
-pub use directory::SecurityDir;
-
-use super::failure::Failure;
+use crate::admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
 pub enum SecurityCommand {
@@ -28,7 +26,7 @@ pub enum SecurityCommand {
     /// Replace the CA in three steps, without a restart
     RotateCa(rotate::RotateCa),
     /// Lock out a broker or an administrator
-    Revoke(Box<super::revoke::Revoke>),
+    Revoke(Box<revoke::Revoke>),
     /// Set a user's password without logging in; a random one is printed unless you give one
     ///
     /// This is the way back when no administrator can log in. It creates the user if necessary. It uses the gRPC port, so give
@@ -51,13 +49,18 @@ pub async fn run(command: SecurityCommand) -> Result<(), Failure> {
         SecurityCommand::Revoke(verb) => return verb.run().await,
         SecurityCommand::ResetPassword(verb) => return verb.run().await,
     };
-    report.map_err(|error| Failure::failed(format!("{error:#}")))?.lines().try_for_each(super::output::print_line)
+    report
+        .map_err(|error| Failure::failed(format!("{error:#}")))?
+        .lines()
+        .try_for_each(crate::cli::shared::output::print_line)
 }
 
 /// # Errors
 /// The file does not hold one line of text.
 pub fn read_password(path: &Path) -> anyhow::Result<Secret> {
-    super::credentials::password_in(path).map(Secret::new).map_err(|failure| anyhow!("{}", failure.message()))
+    crate::cli::shared::connection::credentials::password_in(path)
+        .map(Secret::new)
+        .map_err(|failure| anyhow!("{}", failure.message()))
 }
 
 fn parse_host(text: &str) -> Result<String, String> {

@@ -6,11 +6,11 @@ use thalweg_proto::v1::security_client::SecurityClient;
 use thalweg_proto::v1::{AlterSecurityRequest, AlterUsers, DecoyKeyRecord, ScramCredentialRecord, UserChange};
 use thalweg_security::scram::{Credential, Mechanism, random_salt, salted_password};
 
-use crate::cli::coordinators::{Connect, in_time, told};
-use crate::cli::failure::Failure;
-use crate::cli::output::note;
-use crate::cli::txn::quoted;
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::coordinators::{Connect, in_time, told};
+use crate::cli::shared::output::note;
 use crate::cli::user::NewPassword;
+use crate::common::text::shell_word;
 
 #[derive(Debug, Args)]
 pub struct ResetPassword {
@@ -38,7 +38,7 @@ impl ResetPassword {
         let response = coordinators.call(alter).await?;
         told(response.error)?;
         response.results.into_iter().try_for_each(|result| told(result.error))?;
-        note(&format!("set the password of user {}", quoted(&self.new.name)));
+        note(&format!("set the password of user {}", shell_word(&self.new.name)));
         self.new.show_if_generated(&password)
     }
 

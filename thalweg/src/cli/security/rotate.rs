@@ -5,7 +5,8 @@ use std::fs;
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 
-use super::{Location, SecurityDir};
+use super::Location;
+use crate::cli::shared::security_dir::SecurityDir;
 
 #[derive(Debug, Args)]
 pub struct RotateCa {

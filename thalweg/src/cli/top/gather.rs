@@ -9,10 +9,10 @@ use thalweg_client::{Client, ClientError, Isolation, Metadata, OffsetSpec};
 use thalweg_model::{Offset, TopicPartition};
 
 use super::state::{GroupRow, Picture, TopicRow};
-use crate::cli::cluster::examine;
-use crate::cli::connect::Commands;
-use crate::cli::failure::Failure;
-use crate::cli::group::Progress;
+use crate::admin::commands::Commands;
+use crate::admin::failure::Failure;
+use crate::admin::group::progress::Progress;
+use crate::admin::health::examine;
 
 /// Holds the last look's counts.
 pub struct Gatherer {

@@ -12,19 +12,19 @@ use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
 use tokio::sync::mpsc;
 
-use super::connect::Connection;
-use super::failure::Failure;
-use super::output::print_line;
-use super::stop::Stop;
-use gather::Gatherer;
-use state::{Key, View};
+use self::gather::Gatherer;
+use self::state::{Key, View};
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::print_line;
+use crate::cli::shared::stop::Stop;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Keys: q quits, Tab switches between topics and groups, arrows scroll, s changes the sort\n\
                         order.")]
 pub struct Top {
     /// Refresh interval, in seconds or as 500ms
-    #[arg(short, long, default_value = "2s", value_name = "DURATION", value_parser = crate::values::timeout)]
+    #[arg(short, long, default_value = "2s", value_name = "DURATION", value_parser = crate::common::values::timeout)]
     interval: Duration,
     /// Print one snapshot and exit; the default if stdout is not a terminal
     #[arg(long)]

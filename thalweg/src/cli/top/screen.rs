@@ -1,18 +1,17 @@
 //! The picture on a terminal.
 
-use ratatui::Frame;
-use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Cell, Paragraph, Row, Table};
+use ratatui::{Frame, Terminal};
 
 use super::state::{GroupRow, Pane, TopicRow, View};
-use crate::cli::failure::Failure;
-use crate::cli::output::{bytes, grouped};
-use crate::cli::time;
-use crate::text::printable;
+use crate::admin::failure::Failure;
+use crate::cli::shared::output::{bytes, grouped};
+use crate::common::text::printable;
+use crate::common::time;
 
 /// Draws everything.
 pub fn draw(frame: &mut Frame, view: &View) {

@@ -2,9 +2,9 @@
 
 use clap::Args;
 
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::note;
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::note;
 
 #[derive(Debug, Args)]
 #[command(after_help = "A key may then map to another partition, which breaks its ordering with earlier records.\n\

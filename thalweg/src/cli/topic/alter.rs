@@ -3,10 +3,10 @@
 use clap::Args;
 use thalweg_client::admin::ConfigResource;
 
-use crate::cli::configs::{Changes, warn_of_ignored_changes};
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::note;
+use crate::admin::failure::Failure;
+use crate::cli::shared::configs::{Changes, warn_of_ignored_changes};
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::note;
 
 #[derive(Debug, Args)]
 pub struct Alter {

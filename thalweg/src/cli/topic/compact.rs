@@ -11,11 +11,11 @@ use thalweg_client::{ClientError, Isolation};
 use thalweg_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicPartition};
 use thalweg_wire::compaction::ReplicaCompaction;
 
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, bytes, print_value};
-use crate::cli::select::{Selection, existing};
-use crate::cli::suggest;
+use crate::admin::commands;
+use crate::admin::failure::Failure;
+use crate::admin::selection::{Selection, existing};
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, Table, bytes, print_value};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Closes the active segment of every replica, compacts the log whatever its dirty ratio, and\n\
@@ -93,7 +93,7 @@ impl Compact {
                 cleaned_offset.map_or("-".to_owned(), |offset| offset.to_string()),
                 target.bytes_before.map_or("-".to_owned(), bytes),
                 bytes_after.map_or("-".to_owned(), bytes),
-                suggest::complete(&result.join("; ")),
+                commands::complete(&result.join("; ")),
             ]);
         }
         if self.output.format.is_data() { print_value(self.output.format, &entries.into()) } else { table.print() }

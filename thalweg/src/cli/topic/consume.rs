@@ -14,14 +14,14 @@ use thalweg_client::{
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
 
 use super::consume_share::Worker;
-use super::print::{Printed, Printer};
 use super::start::StartPoint;
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::group::refuse_share_id;
-use crate::cli::output::{grouped, note};
-use crate::cli::stop::Stop;
-use crate::text::shell_word;
+use crate::admin::failure::Failure;
+use crate::admin::group::intent::refuse_share_id;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{grouped, note};
+use crate::cli::shared::record_format::{Printed, Printer};
+use crate::cli::shared::stop::Stop;
+use crate::common::text::shell_word;
 
 #[derive(Debug, Args)]
 #[command(

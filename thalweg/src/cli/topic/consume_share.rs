@@ -7,14 +7,14 @@ use thalweg_client::admin::{ConfigChange, ConfigEntry, ConfigResource, ConfigSou
 use thalweg_client::{Acknowledge, Client, ShareConfig, ShareConsumer, ShareRecord, TopicInfo};
 use thalweg_model::ErrorCode;
 
-use super::print::{Printed, Printer};
 use super::start::StartPoint;
-use crate::cli::connect::{Commands, shell_word};
-use crate::cli::failure::Failure;
-use crate::cli::group::Progress;
-use crate::cli::output::note;
-use crate::cli::stop::Stop;
-use crate::text::last_argument;
+use crate::admin::commands::Commands;
+use crate::admin::failure::Failure;
+use crate::admin::group::progress::Progress;
+use crate::cli::shared::output::note;
+use crate::cli::shared::record_format::{Printed, Printer};
+use crate::cli::shared::stop::Stop;
+use crate::common::text::{last_argument, shell_word};
 
 pub(super) struct Worker<'a> {
     pub(super) client: &'a Client,

@@ -5,11 +5,11 @@ use serde_json::json;
 use thalweg_client::{ClientError, NewTopic};
 use thalweg_model::ErrorCode;
 
-use crate::cli::configs::{setting, warn_if_ignored};
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Format, Output, Table, note, print_value};
-use crate::text::last_argument;
+use crate::admin::failure::Failure;
+use crate::cli::shared::configs::{setting, warn_if_ignored};
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Format, Output, Table, note, print_value};
+use crate::common::text::last_argument;
 
 #[derive(Debug, Args)]
 pub struct Create {

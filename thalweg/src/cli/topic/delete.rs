@@ -3,9 +3,9 @@
 use clap::Args;
 use thalweg_client::ClientError;
 
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::note;
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::note;
 
 #[derive(Debug, Args)]
 pub struct Delete {

@@ -9,10 +9,10 @@ use thalweg_client::admin::{Admin, ConfigEntry, ConfigResource};
 use thalweg_client::{Isolation, PartitionInfo, TopicInfo};
 use thalweg_model::{ErrorCode, Offset};
 
-use crate::cli::configs::{config_value, print_configs};
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, list, note, print_line, print_value};
+use crate::admin::failure::Failure;
+use crate::cli::shared::configs::{config_value, print_configs};
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, Table, list, note, print_line, print_value};
 
 #[derive(Debug, Args)]
 pub struct Describe {

@@ -6,8 +6,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use crate::cli::failure::Failure;
-use crate::cli::output::note;
+use crate::admin::failure::Failure;
+use crate::cli::shared::output::note;
 
 /// Lines in chunks. An error is about the line after the last one received.
 pub type Lines = mpsc::Receiver<Result<Vec<Bytes>, Failure>>;

@@ -7,11 +7,11 @@ mod consume;
 mod consume_share;
 mod create;
 mod delete;
+mod denial;
 mod describe;
 mod lines;
 mod list;
-pub mod print;
-mod produce;
+pub mod produce;
 mod start;
 mod trim;
 mod why_kept;
@@ -19,11 +19,8 @@ mod why_kept;
 use clap::Subcommand;
 use thalweg_model::acl::Operation;
 
-pub use print::{as_base64, as_text};
-pub use produce::{AcksName, CodecName};
-
-use super::denial::explained;
-use super::failure::Failure;
+use self::denial::explained;
+use crate::admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
 pub enum TopicCommand {

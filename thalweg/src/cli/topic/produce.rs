@@ -14,10 +14,10 @@ use tokio::sync::mpsc;
 
 use super::key_value;
 use super::lines::{LineSplitter, Lines};
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{grouped, note};
-use crate::cli::stop::Stop;
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{grouped, note};
+use crate::cli::shared::stop::Stop;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Each line is one record. All bytes except the newline are sent unchanged, unless --strip is\n\
@@ -58,10 +58,10 @@ pub struct Produce {
     #[arg(long)]
     no_create: bool,
     /// How long a batch waits for more records, in milliseconds or as 1s [default: 5]
-    #[arg(long, value_name = "DURATION", value_parser = crate::values::millis)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::common::values::millis)]
     linger: Option<u64>,
     /// Maximum size of a line; the topic's max.message.bytes must allow it
-    #[arg(long, default_value = "1MiB", value_name = "SIZE", value_parser = crate::values::bytes::<usize>)]
+    #[arg(long, default_value = "1MiB", value_name = "SIZE", value_parser = crate::common::values::bytes::<usize>)]
     max_record_bytes: usize,
     /// Print the number of records at the end
     #[arg(short, long)]
@@ -140,7 +140,7 @@ impl Produce {
     pub async fn run(mut self) -> Result<(), Failure> {
         let acks = self.acks.or(self.connection.take_property("acks", |text| AcksName::from_str(text, true))?);
         let codec = self.connection.take_property("compression.type", |text| CodecName::from_str(text, true))?;
-        let linger = self.linger.or(self.connection.take_property("linger.ms", crate::values::millis)?);
+        let linger = self.linger.or(self.connection.take_property("linger.ms", crate::common::values::millis)?);
         self.connection
             .take_property::<()>("transactional.id", |_| Err("this command does not use transactions".into()))?;
         let input = self.open_input()?;
@@ -279,7 +279,7 @@ impl Produce {
             ErrorCode::MessageTooLarge => Some(format!(
                 "{error}; raise the limit with `thalweg topic alter --set max.message.bytes={} {}`",
                 self.max_record_bytes.saturating_add(REQUEST_OVERHEAD_BYTES).min(i32::MAX as usize),
-                crate::text::last_argument(&self.topic)
+                crate::common::text::last_argument(&self.topic)
             )),
             _ => None,
         }
@@ -374,7 +374,7 @@ fn split_key(line: Bytes, delimiter: Option<&[u8]>) -> (Option<Bytes>, Bytes) {
 }
 
 /// `\t`, `\n`, `\r`, `\0`, `\\` and `\xFF` as in a shell's `$''`.
-pub(super) fn unescape(text: &str) -> Vec<u8> {
+pub fn unescape(text: &str) -> Vec<u8> {
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());
     let mut i = 0;

@@ -7,10 +7,10 @@ use std::str::FromStr;
 use thalweg_client::{OffsetSpec, StartAt};
 use thalweg_model::{Offset, Timestamp, TopicPartition};
 
-use crate::cli::failure::Failure;
-use crate::cli::output::note;
-use crate::cli::place::{Place, as_time};
-use crate::cli::time;
+use crate::admin::failure::Failure;
+use crate::admin::position::{Place, as_time};
+use crate::cli::shared::output::note;
+use crate::common::time;
 
 /// `-o`: a place in every partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,12 +7,12 @@ use serde_json::json;
 use thalweg_client::Isolation;
 use thalweg_model::{Offset, TopicPartition};
 
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, note, print_value};
-use crate::cli::place::{Logs, Place};
-use crate::cli::select::{Selection, existing};
-use crate::cli::time;
+use crate::admin::failure::Failure;
+use crate::admin::position::{Logs, Place};
+use crate::admin::selection::{Selection, existing};
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, Table, note, print_value};
+use crate::common::time;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Permanently deletes every record before a position. Disk space is freed in whole segments.\n\

@@ -10,10 +10,11 @@ use thalweg_client::admin::report::{PartitionReport, SegmentReport, TopicReport}
 use thalweg_model::{ErrorCode, NodeId, Timestamp};
 use thalweg_wire::compaction::ReplicaCompaction;
 
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, bytes, note, print_line, print_value};
-use crate::cli::{suggest, time};
+use crate::admin::commands;
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, Table, bytes, note, print_line, print_value};
+use crate::common::time;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Retention deletes whole segments, oldest first. For a compacted topic, this also shows the\n\
@@ -81,7 +82,7 @@ fn print_compaction(replicas: &[ReplicaCompaction]) -> Result<(), Failure> {
             replica.cleaned_offset.to_string(),
             bytes(replica.dirty_bytes),
             replica.waits_for.clone(),
-            suggest::complete(&why.join("; ")),
+            commands::complete(&why.join("; ")),
         ]);
     }
     print_line("")?;
@@ -114,7 +115,7 @@ fn row(partition: &PartitionReport, segment: &SegmentReport, is_wide: bool) -> V
         when(segment.newest_ms),
         held_by,
         when(segment.until_ms),
-        suggest::complete(&why),
+        commands::complete(&why),
     ];
     if is_wide {
         row.extend(

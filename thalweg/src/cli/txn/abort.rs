@@ -4,12 +4,13 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 
-use super::{find, is_open, open_ms, quoted};
-use crate::cli::confirm::Confirm;
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, note, print_value};
-use crate::cli::time;
+use super::{find, is_open, open_ms};
+use crate::admin::failure::Failure;
+use crate::cli::shared::confirm::Confirm;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, note, print_value};
+use crate::common::text::shell_word;
+use crate::common::time;
 
 #[derive(Debug, Args)]
 pub struct Abort {
@@ -28,7 +29,7 @@ impl Abort {
         let admin = self.connection.open().await?.admin();
         let commands = self.connection.commands();
         let transaction = find(&admin, &self.id, &commands).await?;
-        let (id, state) = (quoted(&self.id), &transaction.state);
+        let (id, state) = (shell_word(&self.id), &transaction.state);
         if !is_open(state) {
             return Err(Failure::failed(format!("{id} has no open transaction ({state}); nothing was changed")));
         }

@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 use thalweg_client::admin::TransactionDescription;
 use thalweg_model::TopicPartition;
 
-use super::{abort_command, find, open_in, open_ms, quoted, timeout_ms};
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, list, note, print_line, print_value};
-use crate::cli::time;
+use super::{abort_command, find, open_in, open_ms, timeout_ms};
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, Table, list, note, print_line, print_value};
+use crate::common::text::shell_word;
+use crate::common::time;
 
 #[derive(Debug, Args)]
 pub struct Describe {
@@ -83,7 +84,7 @@ impl Described {
         let transaction = &self.transaction;
         let mut table = Table::new(&["TRANSACTIONAL-ID", "STATE", "PRODUCER-ID", "EPOCH", "OPEN-FOR", "TIMEOUT"]);
         table.row(vec![
-            quoted(&transaction.transactional_id),
+            shell_word(&transaction.transactional_id),
             transaction.state.clone(),
             transaction.producer_id.0.to_string(),
             transaction.producer_epoch.0.to_string(),

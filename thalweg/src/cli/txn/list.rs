@@ -4,10 +4,11 @@ use clap::Args;
 use serde_json::json;
 use thalweg_client::admin::TransactionListing;
 
-use super::{is_open, quoted};
-use crate::cli::connect::Connection;
-use crate::cli::failure::Failure;
-use crate::cli::output::{Output, Table, print_value};
+use super::is_open;
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, Table, print_value};
+use crate::common::text::shell_word;
 
 #[derive(Debug, Args)]
 pub struct List {
@@ -40,7 +41,7 @@ impl List {
         }
         let mut table = Table::new(&["TRANSACTIONAL-ID", "STATE", "PRODUCER-ID"]);
         for listing in listings {
-            table.row(vec![quoted(&listing.transactional_id), listing.state, listing.producer_id.0.to_string()]);
+            table.row(vec![shell_word(&listing.transactional_id), listing.state, listing.producer_id.0.to_string()]);
         }
         table.print()
     }

@@ -13,10 +13,9 @@ use thalweg_client::consumer::topic_partition;
 use thalweg_client::{ClientError, Metadata};
 use thalweg_model::{ErrorCode, NodeId, Timestamp, TopicPartition};
 
-use super::connect::Commands;
-use super::failure::Failure;
-use crate::text::last_argument;
-pub use crate::text::shell_word as quoted;
+use crate::admin::commands::Commands;
+use crate::admin::failure::Failure;
+use crate::common::text::{last_argument, shell_word};
 
 #[derive(Debug, Subcommand)]
 pub enum TxnCommand {
@@ -40,7 +39,7 @@ async fn find(admin: &Admin, id: &str, commands: &Commands) -> Result<Transactio
     match admin.describe_transaction(id).await {
         Err(ClientError::Broker { code: ErrorCode::TransactionalIdNotFound, .. }) => Err(Failure::not_found(format!(
             "transactional id {} does not exist; see {}",
-            quoted(id),
+            shell_word(id),
             commands.line("txn list")
         ))),
         result => Ok(result?),

@@ -17,9 +17,9 @@ use self::page::{Direction, Page};
 use self::scan::Scan;
 use super::call::{Call, CommandLine, Reply};
 use super::error::{ApiError, Result};
-use crate::cli::place::{Logs, Place};
-use crate::cli::time;
-use crate::text::shell_word;
+use crate::admin::position::{Logs, Place};
+use crate::common::text::shell_word;
+use crate::common::time;
 
 /// An offset for each partition.
 type Cursor = BTreeMap<i32, i64>;

@@ -8,7 +8,7 @@ use thalweg_model::{NodeId, Offset, TopicPartition};
 use thalweg_wire::compaction::ReplicaCompaction;
 
 use super::Comparison;
-use crate::cli::output::list;
+use crate::cli::shared::output::list;
 
 impl Comparison {
     pub(super) async fn is_compacted(&self, admin: &Admin, tp: &TopicPartition) -> bool {

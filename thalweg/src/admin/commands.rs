@@ -1,0 +1,140 @@
+//! Commands in messages. They carry connection flags, so that they work when pasted.
+
+use std::sync::OnceLock;
+
+/// Formats commands for one cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Commands {
+    /// Each flag follows a space.
+    flags: String,
+    /// Further flags for the commands in [`USE_GRPC`].
+    grpc_flags: String,
+}
+
+impl Commands {
+    pub fn new(flags: String) -> Commands {
+        Commands { flags, grpc_flags: String::new() }
+    }
+
+    #[must_use]
+    pub fn with_grpc_flags(self, grpc_flags: String) -> Commands {
+        Commands { grpc_flags, ..self }
+    }
+
+    fn flags_of(&self, words: &str) -> String {
+        let uses_grpc = USE_GRPC.iter().any(|command| words.starts_with(command));
+        format!("{}{}", self.flags, if uses_grpc { &self.grpc_flags } else { "" })
+    }
+
+    /// `thalweg`, `words` and the connection flags, in backticks.
+    pub fn line(&self, words: &str) -> String {
+        let separator = words.find(" -- ").filter(|at| !words[..*at].contains(['\'', '"']));
+        let (head, tail) = words.split_at(separator.unwrap_or(words.len()));
+        format!("`thalweg {head}{}{tail}`", self.flags_of(words))
+    }
+
+    /// Makes [`complete`] use these flags for the rest of the process.
+    pub fn install(self) {
+        CURRENT.get_or_init(|| self);
+    }
+
+    pub fn complete(&self, message: &str) -> String {
+        if !message.contains('`')
+            && let Some((text, words)) = message.rsplit_once(": thalweg ")
+            && words.chars().all(|c| c.is_ascii_alphanumeric() || " -_.=".contains(c))
+            && (self.flags_of(words).is_empty() || self.is_missing_from(words))
+        {
+            return format!("{text}: {}", self.line(words));
+        }
+        let mut parts = message.split("`thalweg ");
+        let mut completed = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            completed += &match part.split_once('`') {
+                Some((words, rest)) if self.is_missing_from(words) => self.line(words) + rest,
+                _ => format!("`thalweg {part}"),
+            };
+        }
+        completed
+    }
+
+    fn is_missing_from(&self, words: &str) -> bool {
+        let has_target =
+            [self.flags_of(words).as_str(), " -b ", " --profile ", " --help"].iter().any(|flag| words.contains(flag));
+        !has_target && !OFFLINE.iter().any(|command| words.starts_with(command))
+    }
+}
+
+/// Adds the connection flags to the commands in a message, including those that a broker suggests. A command is in
+/// backticks, or ends the message after a colon.
+pub fn complete(message: &str) -> String {
+    CURRENT.get().map_or_else(|| message.to_owned(), |commands| commands.complete(message))
+}
+
+static CURRENT: OnceLock<Commands> = OnceLock::new();
+
+const USE_GRPC: &[&str] = &[
+    "coordinator",
+    "cluster token",
+    "cluster upgrade",
+    "cluster backup",
+    "cluster accept-clocks",
+    "security revoke",
+    "security reset-password",
+];
+
+/// Commands without connection flags.
+const OFFLINE: &[&str] = &[
+    "dev",
+    "start",
+    "health",
+    "log",
+    "profile",
+    "generate",
+    "completion",
+    "man",
+    "security init",
+    "security issue",
+    "security rotate-ca",
+    "coordinator recover",
+    "cluster restore",
+];
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    #[test]
+    fn flags_are_added_once() {
+        let commands = Commands::new(" -b a:1".to_owned());
+        for (message, completed) in [
+            ("`thalweg topic list` or `thalweg dev`.", "`thalweg topic list -b a:1` or `thalweg dev`."),
+            ("run: thalweg cluster upgrade finalize", "run: `thalweg cluster upgrade finalize -b a:1`"),
+            ("`thalweg group describe -- -x`", "`thalweg group describe -b a:1 -- -x`"),
+            ("`thalweg group describe 'a -- b'`", "`thalweg group describe 'a -- b' -b a:1`"),
+        ] {
+            assert_eq!(commands.complete(message), completed);
+            assert_eq!(commands.complete(completed), completed);
+        }
+    }
+
+    #[test]
+    fn a_command_at_the_end_gets_backticks_without_flags_too() {
+        assert_eq!(Commands::default().complete("run: thalweg txn list"), "run: `thalweg txn list`");
+    }
+
+    #[test]
+    fn flags_are_added_to_exactly_the_commands_that_take_them() {
+        let grammar = crate::Arguments::command();
+        let mut left: Vec<_> = grammar.get_subcommands().map(|noun| (noun.get_name().to_owned(), noun)).collect();
+        while let Some((words, command)) = left.pop() {
+            left.extend(command.get_subcommands().map(|verb| (format!("{words} {}", verb.get_name()), verb)));
+            let has = |id: &str| command.get_arguments().any(|arg| arg.get_id() == id);
+            let line = Commands::default().with_grpc_flags(" --grpc".to_owned()).line(&words);
+            assert!(!has("timeout") || line.contains("--grpc") == has("coordinators"), "{words}");
+            let is_completed = Commands::new(" -b a:1".to_owned()).is_missing_from(&words);
+            assert!(command.has_subcommands() || is_completed == (has("command_config") && has("profile")), "{words}");
+        }
+    }
+}

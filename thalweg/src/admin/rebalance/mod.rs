@@ -1,0 +1,4 @@
+//! Plans that move replicas and leaders.
+
+pub mod plan;
+pub mod situation;

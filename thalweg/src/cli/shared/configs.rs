@@ -1,0 +1,104 @@
+//! Configurations as flags and as tables.
+
+use clap::Args;
+use serde_json::{Value, json};
+use thalweg_client::admin::{ConfigChange, ConfigEntry, ConfigSource};
+use thalweg_model::topic_config;
+
+use super::output::{Table, note};
+use crate::admin::failure::Failure;
+use crate::common::text::without_secret;
+use crate::common::values;
+
+/// At least one change of a configuration.
+#[derive(Debug, Args)]
+#[group(required = true, multiple = true)]
+pub struct Changes {
+    /// Set a value, such as retention.ms=7d; may be repeated
+    #[arg(short = 'c', long = "set", visible_aliases = ["config", "topic-config"], alias = "add-config", value_parser = setting, value_name = "KEY=VALUE")]
+    set: Vec<(String, String)>,
+    /// Reset a key to its default; may be repeated
+    #[arg(long, aliases = ["delete", "delete-config"], value_name = "KEY")]
+    unset: Vec<String>,
+    /// Add to a list, such as cleanup.policy=compact; may be repeated
+    #[arg(long, value_parser = list_item, value_name = "KEY=VALUE")]
+    append: Vec<(String, String)>,
+    /// Remove from a list; may be repeated
+    #[arg(long, value_parser = list_item, value_name = "KEY=VALUE")]
+    subtract: Vec<(String, String)>,
+}
+
+impl Changes {
+    pub fn list(&self) -> Vec<ConfigChange> {
+        let pair = |make: fn(String, String) -> ConfigChange| {
+            move |(key, value): &(String, String)| make(key.clone(), value.clone())
+        };
+        let set = self.set.iter().map(pair(ConfigChange::Set));
+        let unset = self.unset.iter().cloned().map(ConfigChange::Delete);
+        let append = self.append.iter().map(pair(ConfigChange::Append));
+        let subtract = self.subtract.iter().map(pair(ConfigChange::Subtract));
+        set.chain(unset).chain(append).chain(subtract).collect()
+    }
+}
+
+/// Splits `key=value` and converts a duration or a size to the key's unit.
+pub fn setting(text: &str) -> Result<(String, String), String> {
+    let (key, value) = values::split_setting(text)?;
+    // Kafka's --add-config needs brackets around a list.
+    let value = value.strip_prefix('[').and_then(|list| list.strip_suffix(']')).unwrap_or(value);
+    // Kafka's --add-config takes `a=1,b=2`. Here a comma belongs to the value.
+    let remedy = if value.contains('=') { "; repeat the flag for each setting" } else { "" };
+    let converted = values::config_value(key, value).map_err(|cause| without_secret(cause, value) + remedy)?;
+    Ok((key.to_owned(), converted))
+}
+
+fn list_item(text: &str) -> Result<(String, String), String> {
+    values::split_setting(text).map(|(key, value)| (key.to_owned(), value.to_owned()))
+}
+
+/// Prints a warning if the cluster accepts this value without effect.
+pub fn warn_if_ignored(key: &str, value: &str) {
+    if let Some(reason) = topic_config::why_ignored(key, value) {
+        note(&format!("warning: {key}={value} has no effect: {reason}"));
+    }
+}
+
+/// [`warn_if_ignored`] for each value that the changes add.
+pub fn warn_of_ignored_changes(changes: &[ConfigChange]) {
+    for change in changes {
+        if let ConfigChange::Set(key, value) | ConfigChange::Append(key, value) = change {
+            warn_if_ignored(key, value);
+        }
+    }
+}
+
+/// The settings as a table: all of them, or those that are not at their default.
+pub fn print_configs(configs: &[ConfigEntry], all: bool) -> Result<(), Failure> {
+    let mut table = Table::new(&["CONFIG", "VALUE", "SOURCE"]);
+    let mut hidden_count = 0;
+    for entry in configs {
+        if !all && entry.source == ConfigSource::Default {
+            hidden_count += 1;
+            continue;
+        }
+        let value = entry.value.clone().unwrap_or_else(|| "(hidden)".to_owned());
+        table.row(vec![entry.name.clone(), value, entry.source.name().to_owned()]);
+    }
+    if hidden_count > 0 {
+        table.row(vec![format!("({hidden_count} at their default; -a shows them)")]);
+    }
+    table.print()?;
+    for entry in configs {
+        warn_if_ignored(&entry.name, entry.value.as_deref().unwrap_or_default());
+    }
+    Ok(())
+}
+
+pub fn config_value(entry: &ConfigEntry) -> Value {
+    json!({
+        "name": entry.name,
+        "value": entry.value,
+        "source": entry.source.name(),
+        "read_only": entry.is_read_only,
+    })
+}

@@ -1,0 +1,34 @@
+//! Asks before a command may lose data.
+
+use std::io::{self, BufRead, IsTerminal, Read};
+
+use clap::Args;
+
+use super::output;
+use crate::admin::failure::Failure;
+
+#[derive(Debug, Args)]
+pub struct Confirm {
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+}
+
+impl Confirm {
+    /// # Errors
+    /// The answer is not `yes`, or there is no terminal to ask on.
+    pub fn ask(&self) -> Result<(), Failure> {
+        if self.yes {
+            return Ok(());
+        }
+        if !io::stdin().is_terminal() {
+            return Err(Failure::usage("nothing was changed; run this in a terminal, or add --yes"));
+        }
+        output::note("Type yes to continue:");
+        let mut answer = String::new();
+        io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer)?;
+        if answer.trim() == "yes" { Ok(()) } else { Err(Failure::failed("nothing was changed")) }
+    }
+}
+
+const ANSWER_BYTES_MAX: u64 = 256;

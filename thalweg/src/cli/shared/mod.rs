@@ -1,0 +1,12 @@
+//! Connections, output, prompts and options that several nouns use.
+
+pub mod configs;
+pub mod confirm;
+pub mod connection;
+pub mod dev_control;
+pub mod output;
+pub mod record_format;
+pub mod security_dir;
+pub mod stop;
+pub mod stopped_node;
+pub mod watch_plan;

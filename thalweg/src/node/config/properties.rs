@@ -1,0 +1,83 @@
+//! Reads broker properties from `--set` and from files.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, anyhow, bail};
+use thalweg_broker::config::Properties;
+
+use super::kafka::keys::{Support, matches_any, support};
+use crate::common::text::without_secret;
+use crate::common::values;
+
+/// Splits `a.b=1 c.d=2`. White space separates two pairs only before a dotted name with `=`, so values may have spaces.
+pub fn pairs(texts: &[String]) -> Result<Vec<(String, String)>> {
+    let starts_pair = |word: &str| {
+        let key = word.split_once('=').map_or("", |(key, _)| key);
+        key.contains('.') && key.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+    };
+    let mut pairs = Vec::new();
+    for text in texts {
+        let words: Vec<&str> = text.trim().split_inclusive(char::is_whitespace).collect();
+        for pair in words.chunk_by(|_, next| !starts_pair(next)).map(<[&str]>::concat) {
+            let (key, value) =
+                values::split_setting(&pair).map_err(|cause| anyhow!("{cause}, as in --set num.partitions=4"))?;
+            pairs.push((key.to_owned(), value.trim().to_owned()));
+        }
+    }
+    Ok(pairs)
+}
+
+/// Converts units and paths, and skips Kafka's properties that are not needed.
+///
+/// # Errors
+/// Lists every property that is unknown, invalid or refused.
+pub fn parse(texts: &BTreeMap<String, String>) -> Result<Properties> {
+    let mut properties = Properties::default();
+    let problems: Vec<String> = texts
+        .iter()
+        .filter_map(|(key, value)| set(&mut properties, key, value).err().map(|cause| without_secret(cause, value)))
+        .collect();
+    match problems.as_slice() {
+        [] => Ok(properties),
+        [problem] => bail!("{problem}"),
+        _ => bail!("{} settings cannot be used:\n  {}", problems.len(), problems.join("\n  ")),
+    }
+}
+
+/// Explains a Kafka setting that Thalweg does not have. `None` for its own properties and for unknown keys.
+pub fn why_not_a_property(key: &str, value: &str) -> Option<String> {
+    match support(key, value) {
+        Support::NotNeeded => {
+            Some(format!("{key} is a Kafka setting that is not needed here and would have no effect; leave it out"))
+        }
+        Support::Layout(flag) => Some(format!("{key} cannot be set as a property; use {flag} of `thalweg start`")),
+        Support::Refused(reason) => Some(format!("{key} is not supported: {reason}")),
+        Support::Supported | Support::Unknown => None,
+    }
+}
+
+fn set(properties: &mut Properties, key: &str, value: &str) -> Result<(), String> {
+    let value = match support(key, value) {
+        Support::NotNeeded => return Ok(()),
+        Support::Layout(_) | Support::Refused(_) => return Err(why_not_a_property(key, value).unwrap_or_default()),
+        Support::Unknown => value.to_owned(),
+        Support::Supported if matches_any("*.location *.file *.dir", key) => {
+            values::path(value.into())?.display().to_string()
+        }
+        Support::Supported => values::config_value(key, value)?,
+    };
+    properties.set(key, &value).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spaces_separate_pairs_and_stay_in_values() {
+        let text = " a.b=1  log.retention.bytes=1 GiB\nsuper.users=User:CN=a  b, OU=c ";
+        let pairs: Vec<_> =
+            pairs(&[text.to_owned()]).unwrap().iter().map(|(key, value)| format!("{key}|{value}")).collect();
+        assert_eq!(pairs, ["a.b|1", "log.retention.bytes|1 GiB", "super.users|User:CN=a  b, OU=c"]);
+    }
+}

@@ -1,0 +1,74 @@
+//! Keeps `/health/ready` at 503 after a start until the next node may be stopped: this node's replicas are back in their
+//! ISRs and its coordinator has caught up.
+//!
+//! A node only waits for leaders that exist, and serves while it waits, so a cold start cannot deadlock. Once it has caught
+//! up it stays ready; otherwise a load peak could take every node out of a load balancer at once. The exception is a broker
+//! that has stopped serving because its metadata is too old.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use thalweg_broker::machine::catch_up::CatchUp;
+use thalweg_broker::{Services, quorum_probe};
+use thalweg_coordinator::Coordinator;
+use thalweg_wire::health::MemberState;
+
+use crate::node::config::NodeConfig;
+
+#[derive(Debug, Default)]
+pub struct CatchUpGate {
+    has_been_in_sync: AtomicBool,
+    is_coordinator_behind: Arc<AtomicBool>,
+}
+
+impl CatchUpGate {
+    /// For a node that runs a coordinator. Its task ends once that has caught up, or with the runtime.
+    pub fn with_coordinator(coordinator: &Coordinator, config: &NodeConfig) -> CatchUpGate {
+        let gate = CatchUpGate::default();
+        if coordinator.metrics().contact().is_only_voter() {
+            return gate;
+        }
+        let (tls, config) = (config.tls.clone(), &config.coordinator);
+        // A coordinator whose store is being rebuilt knows no members yet.
+        let peers = config.parsed_peers().unwrap_or_default().into_iter().map(|peer| peer.address);
+        let seeds: Vec<String> = peers.chain([coordinator.local_addr().to_string()]).collect();
+        let (is_behind, id) = (Arc::clone(&gate.is_coordinator_behind), config.number());
+        is_behind.store(true, Ordering::Relaxed);
+        tokio::spawn(async move {
+            loop {
+                let report = quorum_probe::survey_with_tls(seeds.clone(), "", tls.as_ref()).await;
+                if report.leader.is_none() || report.member(id).is_none_or(|own| own.state == MemberState::Ok) {
+                    break;
+                }
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+            is_behind.store(false, Ordering::Relaxed);
+        });
+        gate
+    }
+
+    /// `broker` must have registered.
+    ///
+    /// # Errors
+    /// What the node still waits for.
+    pub fn check(&self, broker: Option<&Services>) -> Result<(), String> {
+        if let Some(lag) = broker.map(Services::metadata_lag).filter(|lag| lag.has_stopped) {
+            return Err(format!("not serving: its metadata is {} s behind the coordinators'", lag.lag_ms / 1_000));
+        }
+        if let Some(broker) = broker.filter(|_| !self.has_been_in_sync.load(Ordering::Relaxed)) {
+            let CatchUp { replica_count, behind_count, leaderless_count } =
+                CatchUp::of(&broker.image(), broker.node_id());
+            if behind_count > 0 {
+                return Err(format!("catching up: {behind_count} of {replica_count} replicas are not in sync"));
+            }
+            self.has_been_in_sync.fetch_or(leaderless_count == 0, Ordering::Relaxed);
+        }
+        if self.is_coordinator_behind.load(Ordering::Relaxed) {
+            return Err("catching up: the coordinator is not in sync with a leader".to_owned());
+        }
+        Ok(())
+    }
+}
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);

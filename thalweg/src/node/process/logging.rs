@@ -1,0 +1,134 @@
+//! Sets up the log on standard error.
+
+use std::io::{self, IsTerminal, Write};
+
+use anyhow::{Context, Result};
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
+
+use crate::common::text::{hide_passwords, printable, printable_lines};
+use crate::node::config::LogFormat;
+
+/// Sends logs to standard error. `level` is a level or a filter such as `info,thalweg_broker=debug`.
+///
+/// # Errors
+/// A filter that cannot be read; the configuration's fault.
+pub fn start(format: LogFormat, level: &str) -> Result<()> {
+    let (filter, unknown) = directives(level);
+    let filter = EnvFilter::try_new(filter).with_context(|| format!("invalid log.level '{level}'; {LEVELS}"))?;
+    let logs = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
+    // A failed write would be reported with `eprintln!`, which panics if standard error is a file on a full disk.
+    let logs = logs.log_internal_errors(false);
+    match format {
+        LogFormat::Text => logs.with_ansi(io::stderr().is_terminal()).fmt_fields(EscapedFields).init(),
+        LogFormat::Json => logs.json().flatten_event(true).init(),
+    }
+    for word in unknown {
+        tracing::warn!("'{word}' in log.level is not a level or a module of Thalweg; {LEVELS}");
+    }
+    Ok(())
+}
+
+/// Returns the filter and its unknown words. `EnvFilter` takes any word for a module and turns all others off, so a
+/// filter with an unknown word gets the default level.
+fn directives(level: &str) -> (String, Vec<&str>) {
+    let words = level.split(',').map(str::trim).filter(|word| !word.is_empty());
+    let mut words: Vec<String> = words
+        .map(|word| match word.rsplit_once('=') {
+            Some((module, level)) => format!("{module}={}", level_name(level)),
+            None => level_name(word).to_owned(),
+        })
+        .collect();
+    let is_level = |word: &str| level_name(word).parse::<LevelFilter>().is_ok();
+    let has_level = words.iter().any(|word| is_level(word));
+    let is_known = |word: &str| {
+        is_level(word) || (has_level && word.contains('=')) || MODULES.iter().any(|name| word.starts_with(name))
+    };
+    let unknown: Vec<&str> =
+        level.split(',').map(str::trim).filter(|word| !word.is_empty() && !is_known(word)).collect();
+    if words.is_empty() || (!unknown.is_empty() && !has_level) {
+        words.insert(0, crate::node::config::LogSection::default().level);
+    }
+    (words.join(","), unknown)
+}
+
+/// Accepts the level names of Log4j, Python and syslog.
+fn level_name(word: &str) -> &str {
+    match word.to_ascii_lowercase().as_str() {
+        "warning" => "warn",
+        "err" | "fatal" | "critical" => "error",
+        "none" => "off",
+        _ => word,
+    }
+}
+
+/// Keeps each entry on one line, whatever names clients choose.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&printable(&text))
+    }
+}
+
+/// One message to standard output, flushed, so that whoever started the process sees it at once.
+pub fn say(text: &str) {
+    let mut out = io::stdout().lock();
+    // A reader that has gone away is no reason to stop serving.
+    let _ = writeln!(out, "{text}").and_then(|()| out.flush());
+}
+
+/// A line of another process's log.
+pub fn pass_on(line: &str) {
+    let _ = writeln!(io::stderr(), "{line}");
+}
+
+/// The reason why the process ends, as one line with its causes.
+pub fn complain(error: &anyhow::Error) {
+    let _ = writeln!(io::stderr(), "thalweg: {}", printable_lines(&hide_passwords(&one_line(error))));
+}
+
+/// Many errors quote their cause themselves; it is not said twice.
+fn one_line(error: &anyhow::Error) -> String {
+    let mut line = error.to_string();
+    for cause in error.chain().skip(1).map(ToString::to_string) {
+        if !line.contains(&cause) {
+            line = format!("{line}: {cause}");
+        }
+    }
+    line
+}
+
+const LEVELS: &str = "use error, warn, info, debug, trace, or a filter such as info,thalweg_broker=debug";
+const MODULES: [&str; 4] = ["thalweg", "openraft", "audit", "quota"];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_misspelled_level_does_not_turn_the_log_off() {
+        assert_eq!(directives("WARNING, audit=fatal"), ("warn,audit=error".to_owned(), vec![]));
+        assert_eq!(directives("verbose"), ("info,openraft=error,verbose".to_owned(), vec!["verbose"]));
+        assert_eq!(directives("thalweg_broker").0, "thalweg_broker");
+    }
+
+    #[test]
+    fn a_filter_for_an_unknown_module_does_not_turn_the_log_off() {
+        assert_eq!(directives("kafka=DEBUG"), ("info,openraft=error,kafka=DEBUG".to_owned(), vec!["kafka=DEBUG"]));
+        for filter in ["warn,h2=debug", "quota=debug"] {
+            assert_eq!(directives(filter), (filter.to_owned(), vec![]));
+        }
+    }
+
+    #[test]
+    fn a_cause_is_said_once() {
+        let cause = io::Error::other("the disk is full");
+        let error = anyhow::Error::new(cause).context("writing a: the disk is full").context("cannot start");
+        assert_eq!(one_line(&error), "cannot start: writing a: the disk is full");
+    }
+}

@@ -1,0 +1,5 @@
+//! The process of a node: its log, memory and signals.
+
+pub mod logging;
+pub mod memory;
+pub mod shutdown;

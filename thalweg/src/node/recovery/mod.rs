@@ -1,0 +1,4 @@
+//! Brings back a coordinator whose store is damaged, outdated or lost.
+
+pub mod rebuild;
+pub mod recall;
