@@ -17,8 +17,9 @@ use crate::cli::dev;
 use crate::cli::parser::{environment, spellings, usage};
 use crate::node::config::{self, NodeConfig, Overrides};
 use crate::node::data_dir::kafka;
-use crate::node::process::logging;
-use crate::node::startup::{self, StopWith};
+use crate::node::process::parent::StopWith;
+use crate::node::process::{logging, stdio};
+use crate::node::startup;
 
 #[derive(Parser)]
 #[command(name = "thalweg", version, about = "A distributed log that Kafka clients use", max_term_width = 120)]
@@ -60,7 +61,7 @@ fn main() -> ExitCode {
     let outcome = match arguments.command {
         Command::Dev(dev) => {
             if let Some(warning) = environment::unread_variables(&Arguments::command(), "dev") {
-                logging::pass_on(&format!("warning: {warning}"));
+                stdio::pass_on(&format!("warning: {warning}"));
             }
             dev::run(&dev)
         }
@@ -70,7 +71,7 @@ fn main() -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            logging::complain(&error);
+            stdio::complain(&error);
             ExitCode::FAILURE
         }
     }
@@ -78,7 +79,7 @@ fn main() -> ExitCode {
 
 fn run_start(arguments: StartArguments) -> Result<()> {
     if arguments.print_config {
-        logging::say(&config::commented_defaults());
+        stdio::say(&config::commented_defaults());
         return Ok(());
     }
     let (config, import) = NodeConfig::load(arguments.config.as_deref(), arguments.overrides)?;
@@ -95,6 +96,6 @@ fn run_start(arguments: StartArguments) -> Result<()> {
     let stop_with = if arguments.stop_with_parent { StopWith::Parent } else { StopWith::Signals };
     startup::run(config, stop_with, |node| {
         let listening: Vec<String> = node.addresses().iter().map(ToString::to_string).collect();
-        logging::say(&format!("thalweg {} ready, listening on {}", env!("CARGO_PKG_VERSION"), listening.join(", ")));
+        stdio::say(&format!("thalweg {} ready, listening on {}", env!("CARGO_PKG_VERSION"), listening.join(", ")));
     })
 }

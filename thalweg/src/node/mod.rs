@@ -7,7 +7,7 @@ pub mod config;
 pub mod data_dir;
 mod http;
 pub mod identity;
-pub mod joining;
+mod joining;
 pub mod process;
 pub mod recovery;
 pub mod startup;

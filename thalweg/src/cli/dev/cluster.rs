@@ -19,7 +19,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{DEV_PROPERTIES, DevArguments, secure};
 use crate::cli::shared::dev_control::{self, Asked};
 use crate::node::config::Listen;
-use crate::node::process::logging;
+use crate::node::process::stdio;
 
 /// One node's addresses and files.
 struct Place {
@@ -101,7 +101,7 @@ fn attend(
                 }
                 ready += 1;
                 if ready == nodes.len() {
-                    logging::say(&banner(places, arguments, started));
+                    stdio::say(&banner(places, arguments, started));
                 }
             }
             News::Asked(asked) => match restart(nodes, &asked, restarting.is_some(), ready) {
@@ -124,7 +124,7 @@ fn attend(
                     }
                 }
                 ended += 1;
-                logging::say(&format!("node {number} {how}; {} of {} still run", nodes.len() - ended, nodes.len()));
+                stdio::say(&format!("node {number} {how}; {} of {} still run", nodes.len() - ended, nodes.len()));
                 if ended == nodes.len() {
                     bail!("every node has ended");
                 }
@@ -296,7 +296,7 @@ impl Node {
             // What it says goes on with the number of who says it.
             thread::spawn(move || {
                 for line in BufReader::new(said).lines().map_while(Result::ok) {
-                    logging::pass_on(&format!("{number} | {line}"));
+                    stdio::pass_on(&format!("{number} | {line}"));
                 }
             });
         }

@@ -9,12 +9,13 @@ use std::time::Instant;
 
 use anyhow::Result;
 
+use crate::node::config::join::JoinArguments;
 use crate::node::config::{
     Advertise, BrokerSection, CoordinatorSection, HttpSection, Listen, LogSection, NodeConfig, Role,
 };
-use crate::node::joining::JoinArguments;
-use crate::node::process::logging;
-use crate::node::startup::{self, Node, StopWith};
+use crate::node::process::parent::StopWith;
+use crate::node::process::{logging, stdio};
+use crate::node::startup::{self, Node};
 
 #[derive(Clone, clap::Args)]
 pub struct DevArguments {
@@ -88,7 +89,7 @@ pub fn run(arguments: &DevArguments) -> Result<()> {
     config.set_properties(&arguments.set)?;
     logging::start(config.log.format, &config.log.level)?;
     config.check_settings(&[])?;
-    startup::run(config, StopWith::Signals, |node| logging::say(&banner(node, arguments, started)))
+    startup::run(config, StopWith::Signals, |node| stdio::say(&banner(node, arguments, started)))
 }
 
 fn banner(node: &Node, arguments: &DevArguments, started: Instant) -> String {

@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use super::DevArguments;
 use crate::cli::security::ADMIN;
 use crate::cli::shared::security_dir::SecurityDir;
-use crate::node::process::logging;
+use crate::node::process::stdio;
 
 /// With `--secure`, creates the missing files and puts their properties before those of `--set`.
 ///
@@ -47,7 +47,7 @@ fn settings(arguments: &DevArguments, brokers: &str, http: SocketAddr) -> Result
     let flags = match dir.save_profile(PROFILE, brokers, false) {
         Ok(()) => format!("--profile {PROFILE}"),
         Err(error) => {
-            logging::complain(&error.context("no profile was saved"));
+            stdio::complain(&error.context("no profile was saved"));
             format!("-b {brokers}{}", dir.flags())
         }
     };

@@ -1,7 +1,6 @@
 //! Rules for all flags and environment variables.
 
 use std::any::TypeId;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -10,18 +9,12 @@ use clap::{Arg, Command};
 
 use crate::common::values;
 use crate::node::config;
+use crate::node::config::environment::{is_service_link, variables};
 
 /// Treats empty variables as unset, and reads every path and listen address with [`values`].
 pub fn prepare(command: Command) -> Command {
     let is_empty = |name: &std::ffi::OsStr| std::env::var(name).is_ok_and(|value| value.trim().is_empty());
     with_shared_parsers(forget(command, &is_empty))
-}
-
-/// The variables that are not empty.
-pub fn variables() -> BTreeMap<String, String> {
-    let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
-    let all = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-    all.filter(|(_, value)| !value.trim().is_empty()).collect()
 }
 
 /// A warning about variables that look like node settings and that `verb` does not read.
@@ -39,11 +32,6 @@ pub fn unread_variables(grammar: &Command, verb: &str) -> Option<String> {
     }
     (!names.is_empty())
         .then(|| format!("ignoring {}; `thalweg {verb} --help` lists the variables that apply", names.join(", ")))
-}
-
-/// Whether Kubernetes or Docker set the variable to describe a service, such as `KAFKA_PORT=tcp://10.0.0.1:9092`.
-pub fn is_service_link(name: &str, value: &str) -> bool {
-    value.starts_with("tcp://") || ["_SERVICE_HOST", "_SERVICE_PORT", "_PORT_"].iter().any(|part| name.contains(part))
 }
 
 fn with_shared_parsers(command: Command) -> Command {

@@ -17,10 +17,10 @@ use super::confirm::Confirm;
 use super::output::{list, note};
 use crate::admin::failure::Failure;
 use crate::common::time;
-use crate::node::config::{NodeConfig, Overrides, Role};
+use crate::node::config::{self, NodeConfig, Overrides, Role};
 use crate::node::data_dir::coordinator::CoordinatorDir;
 use crate::node::recovery::rebuild;
-use crate::node::{identity, startup};
+use crate::node::{data_dir, identity};
 
 #[derive(Debug, Args)]
 pub struct Recover {
@@ -204,12 +204,12 @@ impl Target {
 impl StoppedNode {
     fn open(mut config: NodeConfig) -> Result<StoppedNode, Failure> {
         crate::node::data_dir::kafka::refuse_for_node(&config).map_err(failed)?;
-        let lock = startup::lock_data_dir(&config.data_dir).map_err(failed)?;
+        let lock = data_dir::lock_data_dir(&config.data_dir).map_err(failed)?;
         let dir = CoordinatorDir::new(&config.data_dir);
         let store = dir.salvage();
         let stored_id = store.as_ref().ok().and_then(|store| stored_node_id(store));
         config.coordinator.id = config.coordinator.id.or(stored_id);
-        let broker = stored_identity(&RealDisk, &startup::log_dirs(&config)).map_err(failed)?;
+        let broker = stored_identity(&RealDisk, &config::log_dirs(&config)).map_err(failed)?;
         Ok(StoppedNode { config, dir, store, broker, _lock: lock })
     }
 

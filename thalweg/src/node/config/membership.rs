@@ -2,20 +2,12 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
+use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail};
 use serde::{Deserialize, Serialize};
 use thalweg_coordinator::CoordinatorPeer;
-use thalweg_node_tls::NodeTls;
-use thalweg_proto::v1::DescribeCoordinatorsRequest;
-use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_world::disk::create_dir_durable;
-use tokio::time::sleep;
-use tonic::transport::Endpoint;
-use tracing::warn;
 
 use super::{NodeConfig, Role};
 
@@ -117,63 +109,14 @@ impl Membership {
         Ok(())
     }
 
-    fn peers(&self) -> impl Iterator<Item = CoordinatorPeer> + '_ {
+    pub fn peers(&self) -> impl Iterator<Item = CoordinatorPeer> + '_ {
         self.coordinators.iter().filter_map(|peer| peer.parse().ok())
-    }
-
-    /// With the coordinators as one of them knows them now; `None` if none answers.
-    async fn look(&self, tls: Option<&Arc<NodeTls>>) -> Option<Membership> {
-        for peer in self.peers() {
-            let Ok(endpoint) = Endpoint::from_shared(format!("http://{}", peer.address)) else { continue };
-            let mut client =
-                AdminClient::new(thalweg_node_tls::channel(endpoint.connect_timeout(CONNECT_TIMEOUT), tls));
-            let mut call = tonic::Request::new(DescribeCoordinatorsRequest {});
-            call.set_timeout(CALL_TIMEOUT);
-            let Ok(answer) = client.describe_coordinators(call).await else { continue };
-            let answer = answer.into_inner();
-            // One that is spare itself knows nobody.
-            let coordinators: Vec<String> = answer
-                .nodes
-                .iter()
-                .filter(|node| !node.spare)
-                .map(|node| CoordinatorPeer { id: node.id, address: node.address.clone() }.to_string())
-                .collect();
-            if answer.cluster_id == self.cluster_id && !coordinators.is_empty() {
-                return Some(Membership { coordinators, ..self.clone() });
-            }
-        }
-        None
-    }
-}
-
-/// Keeps up with who coordinates, so that a node finds them when all that it was told of are gone: those that run now hear
-/// it through `learn`, later starts from `node.toml`. Never returns.
-pub async fn follow_coordinators(data_dir: PathBuf, tls: Option<Arc<NodeTls>>, learn: impl Fn(Vec<String>)) {
-    loop {
-        match Membership::load(&data_dir) {
-            Ok(Some(known)) => {
-                if let Some(now) = known.look(tls.as_ref()).await {
-                    learn(now.peers().map(|peer| peer.address).collect());
-                    if now != known
-                        && let Err(error) = now.store(&data_dir)
-                    {
-                        warn!("{error:#}");
-                    }
-                }
-            }
-            Ok(None) => return,
-            Err(error) => warn!("{error:#}"),
-        }
-        sleep(FOLLOW_INTERVAL).await;
     }
 }
 
 const FILE: &str = "node.toml";
 const HEADING: &str = "# Which node of which cluster this is, as it was told when it joined. Kept by the node; belongs to this data\n\
                        # directory for ever.\n";
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-const FOLLOW_INTERVAL: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 pub mod tests {

@@ -2,14 +2,16 @@
 
 pub mod cgroup;
 pub mod console;
+pub mod environment;
+pub mod join;
 mod kafka;
 mod listeners;
 pub mod membership;
 mod overrides;
 mod properties;
+mod sections;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -18,20 +20,21 @@ use serde::Deserialize;
 use thalweg_broker::ListenerConfig;
 use thalweg_broker::config::Properties;
 use thalweg_broker::config::security::Protocol;
-use thalweg_coordinator::CoordinatorPeer;
 use thalweg_node_tls::{Mode, NodeTls};
 
+use self::environment::variables;
+use self::join::JoinArguments;
 pub use self::kafka::Variables;
 use self::kafka::keys::{Support, support};
 use self::kafka::{ConfigFile, Import, Settings};
 pub use self::listeners::{Advertise, Listen};
 use self::membership::Membership;
 pub use self::overrides::Overrides;
+use self::properties::flatten;
 pub use self::properties::{pairs as property_pairs, why_not_a_property};
-use crate::cli::parser::environment;
+pub use self::sections::{BrokerSection, CoordinatorSection, HttpSection, LogFormat, LogSection};
 use crate::common::text::may_hold_secret;
 use crate::common::{text_file, values};
-use crate::node::joining::JoinArguments;
 
 /// A node's configuration; each field's meaning and default stand in [`commented_defaults`].
 #[derive(Clone, Debug, Deserialize)]
@@ -72,51 +75,6 @@ pub enum Role {
     Coordinator,
 }
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct BrokerSection {
-    pub id: Option<i32>,
-    #[serde(deserialize_with = "listeners::words")]
-    pub listen: Vec<Listen>,
-    #[serde(deserialize_with = "listeners::words")]
-    pub advertised: Vec<Advertise>,
-    pub inter_broker_listener: Option<String>,
-    pub log_dirs: Vec<PathBuf>,
-    pub rack: Option<String>,
-    pub coordinators: Vec<String>,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct CoordinatorSection {
-    pub id: Option<u64>,
-    #[serde(deserialize_with = "listeners::address")]
-    pub listen: SocketAddr,
-    pub advertised: Option<String>,
-    pub peers: Vec<String>,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct HttpSection {
-    #[serde(deserialize_with = "listeners::address")]
-    pub listen: SocketAddr,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct LogSection {
-    pub level: String,
-    pub format: LogFormat,
-}
-
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, clap::ValueEnum)]
-#[serde(rename_all = "lowercase")]
-pub enum LogFormat {
-    Text,
-    Json,
-}
-
 impl NodeConfig {
     /// The file's words, if there is one, under those of flags and variables.
     ///
@@ -131,7 +89,7 @@ impl NodeConfig {
     pub fn load(path: Option<&Path>, mut overrides: Overrides) -> Result<(NodeConfig, Import)> {
         let named = || path.map(|path| path.display().to_string()).unwrap_or_default();
         let (mut config, file) = NodeConfig::read_file(path).with_context(|| format!("cannot read {}", named()))?;
-        let import = kafka::import(file, &environment::variables(), &mut overrides, &mut config)?;
+        let import = kafka::import(file, &variables(), &mut overrides, &mut config)?;
         overrides.apply(&mut config)?;
         for dir in config.broker.log_dirs.iter_mut().chain([&mut config.data_dir]).chain(&mut config.console.ca) {
             *dir = values::path(std::mem::take(dir)).map_err(|cause| anyhow!(cause))?;
@@ -275,181 +233,26 @@ impl NodeConfig {
     }
 }
 
-impl CoordinatorSection {
-    /// Its number among coordinators: the first, unless somebody said otherwise.
-    pub fn number(&self) -> u64 {
-        self.id.unwrap_or(1)
-    }
-
-    /// The coordinators that this node forms a cluster with or joins.
-    ///
-    /// # Errors
-    /// One that is not `id@host:port`; the file's fault.
-    pub fn parsed_peers(&self) -> Result<Vec<CoordinatorPeer>> {
-        let parse = |text: &String| text.parse().map_err(|cause| anyhow!("coordinator.peers: {cause}"));
-        self.peers.iter().map(parse).collect()
-    }
-
-    fn check(&self) -> Result<()> {
-        if self.id == Some(0) {
-            bail!("coordinator.id must be 1 or more");
-        }
-        if let Some(advertised) = &self.advertised
-            && format!("1@{advertised}").parse::<CoordinatorPeer>().is_err()
-        {
-            bail!("coordinator.advertised must be host:port, such as a.example:9093, not '{advertised}'");
-        }
-        let peers = self.parsed_peers()?;
-        let ids: BTreeSet<u64> = peers.iter().map(|peer| peer.id).collect();
-        if ids.len() < peers.len() {
-            bail!("coordinator.peers names an id twice; each coordinator has its own");
-        }
-        let addresses: BTreeSet<&str> = peers.iter().map(|peer| peer.address.as_str()).collect();
-        if addresses.len() < peers.len() {
-            bail!("coordinator.peers names an address twice");
-        }
-        Ok(())
-    }
-}
-
-/// TOML reads `num.partitions = 4` as a table `num` with a key `partitions`; Kafka's names are the dotted whole.
-fn flatten<'a>(
-    prefix: &str,
-    table: impl IntoIterator<Item = (&'a String, &'a toml::Value)>,
-    texts: &mut BTreeMap<String, String>,
-) -> Result<()> {
-    for (key, value) in table {
-        let name = if prefix.is_empty() { key.clone() } else { format!("{prefix}.{key}") };
-        let text = match value {
-            toml::Value::Table(inner) => {
-                flatten(&name, inner, texts)?;
-                continue;
-            }
-            toml::Value::String(text) => text.clone(),
-            toml::Value::Integer(number) => number.to_string(),
-            toml::Value::Float(number) => number.to_string(),
-            toml::Value::Boolean(truth) => truth.to_string(),
-            toml::Value::Array(items) => {
-                let words: Option<Vec<&str>> = items.iter().map(toml::Value::as_str).collect();
-                words.with_context(|| format!("properties.{name}: a list may contain only strings"))?.join(",")
-            }
-            toml::Value::Datetime(_) => bail!("properties.{name}: a date is not a valid value"),
-        };
-        texts.insert(name, text);
-    }
-    Ok(())
-}
-
 fn default_roles() -> Vec<Role> {
     vec![Role::Broker, Role::Coordinator]
 }
 
-impl Default for BrokerSection {
-    fn default() -> BrokerSection {
-        BrokerSection {
-            id: None,
-            listen: vec![loopback(9092).into()],
-            advertised: Vec::new(),
-            inter_broker_listener: None,
-            log_dirs: Vec::new(),
-            rack: None,
-            coordinators: Vec::new(),
-        }
-    }
-}
-
-impl Default for CoordinatorSection {
-    fn default() -> CoordinatorSection {
-        CoordinatorSection { id: None, listen: loopback(9093), advertised: None, peers: Vec::new() }
-    }
-}
-
-impl Default for HttpSection {
-    fn default() -> HttpSection {
-        HttpSection { listen: loopback(9644) }
-    }
-}
-
-impl Default for LogSection {
-    fn default() -> LogSection {
-        LogSection { level: "info,openraft=error".to_owned(), format: LogFormat::Text }
-    }
-}
-
-fn loopback(port: u16) -> SocketAddr {
-    SocketAddr::from(([127, 0, 0, 1], port))
-}
-
 /// A configuration file with every key, its default and its meaning.
 pub fn commented_defaults() -> String {
-    DEFAULTS.trim_end().to_owned()
+    include_str!("defaults.toml").trim_end().to_owned()
 }
 
-const DEFAULTS: &str = r#"# The data directory: logs under logs/, the coordinator's registries under coordinator/.
-data_dir = "/var/lib/thalweg"
-
-# broker, coordinator, or both.
-roles = ["broker", "coordinator"]
-
-[broker]
-# The broker id. Unset: assigned by the coordinators and stored in the log directories.
-# id = 1
-# Kafka listeners. Name them if there are several: ["internal://0.0.0.0:9092", "host://0.0.0.0:19092"].
-listen = ["127.0.0.1:9092"]
-# Advertised addresses, for all clients of a listener or for one network: ["host://localhost:19092",
-# "internal@10.0.0.0/8://broker-1.example:9092"]. Unset: the address that the client connected to, and the other
-# brokers' addresses in the same network.
-advertised = []
-# The listener for replication; without node identity it must be PLAINTEXT. Unset: the first suitable one.
-# inter_broker_listener = "internal"
-# Folders for partition logs, one per disk. Empty: data_dir/logs.
-log_dirs = []
-# The failure domain, such as a zone.
-# rack = "a"
-# The coordinators' gRPC addresses. Empty with the role coordinator: this node's own and its peers'.
-coordinators = []
-
-[coordinator]
-# The coordinator id, from 1. It is bound to the data directory.
-# Unset: 1, or the id assigned on joining.
-# id = 1
-# gRPC, for brokers and other coordinators.
-listen = "127.0.0.1:9093"
-# The advertised gRPC address. Unset: as coordinator.peers names this node, or the address that it listens on; listening on all
-# addresses, the one that leads to the other coordinators, or this machine's first.
-# advertised = "a.example:9093"
-# The initial coordinators, including this node; use the same list everywhere. The cluster forms once all of them run.
-# To join a running cluster, list some of its members. Empty: a cluster of one.
-# Such as ["1@a.example:9093", "2@b.example:9093", "3@c.example:9093"].
-peers = []
-
-[http]
-# /metrics, /health/live, /health/ready.
-listen = "127.0.0.1:9644"
-
-[console]
-# The web console on the HTTP port: on, off, or auto (on for a loopback address, or with both HTTPS and a login).
-# mode = "auto"
-# Host names that browsers may use, besides localhost and IP addresses.
-hosts = []
-# The Kafka listener that it connects to, and the CA of that listener's certificates.
-# listener = "SASL_SSL"
-# ca = "ca.pem"
-
-[log]
-# error, warn, info, debug, trace, or a filter such as "info,thalweg_broker=debug".
-level = "info,openraft=error"
-# text for people, json for machines.
-format = "text"
-
-# Broker properties under Kafka's names, such as:
-[properties]
-# num.partitions = 1
-# auto.create.topics.enable = true
-"#;
+pub fn log_dirs(config: &NodeConfig) -> Vec<PathBuf> {
+    match config.broker.log_dirs.as_slice() {
+        [] => vec![config.data_dir.join("logs")],
+        dirs => dirs.to_vec(),
+    }
+}
 
 #[cfg(test)]
 mod tests {
+    use thalweg_coordinator::CoordinatorPeer;
+
     use super::*;
 
     fn checked(text: &str) -> Result<NodeConfig> {

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use anyhow::Result;
 use thalweg_coordinator::CoordinatorPeer;
 
+use super::join::JoinArguments;
 use super::listeners::{Advertise, Listen};
 use super::{LogFormat, NodeConfig, Role};
-use crate::node::joining::JoinArguments;
 
 /// Each is a key of the file; what is not given leaves the file's value.
 #[derive(Clone, Debug, Default, clap::Args)]

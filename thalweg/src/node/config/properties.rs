@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use thalweg_broker::config::Properties;
 
 use super::kafka::keys::{Support, matches_any, support};
@@ -67,6 +67,34 @@ fn set(properties: &mut Properties, key: &str, value: &str) -> Result<(), String
         Support::Supported => values::config_value(key, value)?,
     };
     properties.set(key, &value).map_err(|error| error.to_string())
+}
+
+/// TOML reads `num.partitions = 4` as a table `num` with a key `partitions`; Kafka's names are the dotted whole.
+pub fn flatten<'a>(
+    prefix: &str,
+    table: impl IntoIterator<Item = (&'a String, &'a toml::Value)>,
+    texts: &mut BTreeMap<String, String>,
+) -> Result<()> {
+    for (key, value) in table {
+        let name = if prefix.is_empty() { key.clone() } else { format!("{prefix}.{key}") };
+        let text = match value {
+            toml::Value::Table(inner) => {
+                flatten(&name, inner, texts)?;
+                continue;
+            }
+            toml::Value::String(text) => text.clone(),
+            toml::Value::Integer(number) => number.to_string(),
+            toml::Value::Float(number) => number.to_string(),
+            toml::Value::Boolean(truth) => truth.to_string(),
+            toml::Value::Array(items) => {
+                let words: Option<Vec<&str>> = items.iter().map(toml::Value::as_str).collect();
+                words.with_context(|| format!("properties.{name}: a list may contain only strings"))?.join(",")
+            }
+            toml::Value::Datetime(_) => bail!("properties.{name}: a date is not a valid value"),
+        };
+        texts.insert(name, text);
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use crate::node::config::NodeConfig;
 /// Checks the data directory and the log directories. To be called before anything is written.
 pub fn refuse_for_node(config: &NodeConfig) -> Result<()> {
     refuse(&config.data_dir)?;
-    crate::node::startup::log_dirs(config).iter().try_for_each(|dir| refuse(dir))
+    crate::node::config::log_dirs(config).iter().try_for_each(|dir| refuse(dir))
 }
 
 /// Fails if `dir` is Kafka's or lies inside a directory of Kafka's, unless a node has already run there.

@@ -3,3 +3,44 @@
 pub mod coordinator;
 pub mod kafka;
 pub mod reserve;
+
+use std::fs::{File, TryLockError};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail};
+use thalweg_world::disk::create_dir_durable;
+
+/// Held for the life of the process; the kernel lets go of it however the process ends.
+pub fn lock_data_dir(path: &Path) -> Result<File> {
+    create_dir_durable(path).with_context(|| format!("cannot make the data directory {}", path.display()))?;
+    let lock_path: PathBuf = path.join(".lock");
+    let lock = File::options()
+        .create(true)
+        .truncate(false)
+        .write(true)
+        .open(&lock_path)
+        .with_context(|| format!("cannot write to the data directory {}", path.display()))?;
+    match lock.try_lock() {
+        Ok(()) => Ok(lock),
+        Err(TryLockError::WouldBlock) => bail!(
+            "another thalweg process uses the data directory {}; stop it, or choose another directory",
+            path.display()
+        ),
+        Err(TryLockError::Error(error)) => Err(error).with_context(|| format!("cannot lock {}", lock_path.display())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_data_directory_has_one_user_at_a_time() {
+        let folder = tempfile::tempdir().unwrap();
+        let held = lock_data_dir(folder.path()).unwrap();
+        let refused = lock_data_dir(folder.path()).unwrap_err().to_string();
+        assert!(refused.contains("another thalweg process"), "{refused}");
+        drop(held);
+        lock_data_dir(folder.path()).unwrap();
+    }
+}

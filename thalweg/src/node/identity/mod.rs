@@ -140,7 +140,7 @@ pub fn tls_if_admin(ca: &Path, files: &Identity) -> Result<Option<Arc<NodeTls>>>
 
 /// The certificate names the broker, so the coordinators cannot assign the id at registration.
 fn broker_id(config: &NodeConfig, files: &Files) -> Result<i32> {
-    let stored = thalweg_broker::stored_identity(&RealDisk, &crate::node::startup::log_dirs(config))?;
+    let stored = thalweg_broker::stored_identity(&RealDisk, &crate::node::config::log_dirs(config))?;
     let founds_alone = config.has_role(Role::Coordinator)
         && config.coordinator.parsed_peers()?.iter().all(|peer| peer.id == config.coordinator.number())
         && !CoordinatorDir::new(&config.data_dir).store_path().exists();

@@ -3,6 +3,7 @@
 //! A coordinator checks the token and assigns the node's ids. The node stores them in `node.toml`, so later starts need no token.
 
 mod ask;
+pub mod follow;
 
 use std::fs;
 use std::io::ErrorKind;
@@ -17,24 +18,10 @@ use thalweg_node_tls::Mode;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
+use crate::node::config::join::JoinArguments;
 use crate::node::config::membership::Membership;
 use crate::node::config::{NodeConfig, Role};
 use crate::node::identity;
-
-/// Whom to ask, and what to show.
-#[derive(Clone, Debug, Default, clap::Args)]
-pub struct JoinArguments {
-    /// Join a running cluster through one of its coordinators (default port 9093). The first start needs --token or
-    /// --token-file
-    #[arg(long, env = "THALWEG_JOIN", value_name = "HOST[:PORT]", value_parser = join_address)]
-    pub join: Option<String>,
-    /// A token from `thalweg cluster token create`
-    #[arg(long, env = "THALWEG_JOIN_TOKEN", value_name = "TOKEN", hide_env_values = true)]
-    pub token: Option<String>,
-    /// A file with the token; the node waits for it to appear
-    #[arg(long, env = "THALWEG_JOIN_TOKEN_FILE", value_name = "FILE", conflicts_with = "token")]
-    pub token_file: Option<PathBuf>,
-}
 
 /// What lets the node in, or where it will stand.
 enum Given<'a> {
@@ -137,7 +124,7 @@ fn check_is_new(config: &NodeConfig) -> Result<()> {
         bail!("coordinator.peers is for clusters with a static member list; leave it out together with --join");
     }
     let stores = [config.data_dir.join("coordinator")].into_iter();
-    let metas = crate::node::startup::log_dirs(config).into_iter().map(|dir| dir.join("meta.properties"));
+    let metas = crate::node::config::log_dirs(config).into_iter().map(|dir| dir.join("meta.properties"));
     let found: Vec<PathBuf> = stores.chain(metas).filter(|path| path.exists()).collect();
     let Some(found) = found.first() else { return Ok(()) };
     let cluster = cluster_of(found).map(|id| format!(", of cluster {id}")).unwrap_or_default();
@@ -195,21 +182,6 @@ pub fn local_address(to: &str) -> Option<IpAddr> {
     })
 }
 
-/// `HOST` or `HOST:PORT`; an IPv6 address with a port in brackets.
-fn join_address(text: &str) -> Result<String, String> {
-    if let Ok(address) = text.parse::<Ipv6Addr>() {
-        return Ok(format!("[{address}]:{PORT}"));
-    }
-    let is_host = |host: &str| !host.is_empty() && !host.contains(['/', '@', ' ', ',']);
-    let bracketed = text.starts_with('[') && text.ends_with(']');
-    match text.rsplit_once(':').filter(|_| !bracketed) {
-        None if is_host(text) => Ok(format!("{text}:{PORT}")),
-        Some((host, port)) if is_host(host) && port.parse::<u16>().is_ok_and(|port| port > 0) => Ok(text.to_owned()),
-        None | Some(_) => Err("it is HOST or HOST:PORT of one coordinator, such as a.example:9093".to_owned()),
-    }
-}
-
-const PORT: u16 = 9093;
 /// Whoever starts this node again has more.
 const TOKEN_PATIENCE: Duration = Duration::from_secs(60);
 const TOKEN_INTERVAL: Duration = Duration::from_millis(200);
@@ -263,22 +235,6 @@ mod tests {
         if local_address("192.0.2.1:9093").is_some_and(|local| !local.is_loopback()) {
             let message = check_listeners(&config, "192.0.2.1:9093", None).unwrap_err().to_string();
             assert!(message.contains("--listen 0.0.0.0:9092"), "{message}");
-        }
-    }
-
-    #[test]
-    fn a_coordinator_is_named_with_or_without_its_port() {
-        for (text, address) in [
-            ("a.example", "a.example:9093"),
-            ("a:1", "a:1"),
-            ("::1", "[::1]:9093"),
-            ("[::1]:7", "[::1]:7"),
-            ("[::1]", "[::1]:9093"),
-        ] {
-            assert_eq!(join_address(text).as_deref(), Ok(address));
-        }
-        for wrong in ["", ":9093", "a:0", "a:x", "a:99999", "http://a:1", "1@a:1", "a,b"] {
-            assert!(join_address(wrong).unwrap_err().contains("HOST:PORT"), "{wrong}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Sets up the log on standard error.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 
 use anyhow::{Context, Result};
 use tracing_subscriber::EnvFilter;
@@ -8,7 +8,7 @@ use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
-use crate::common::text::{hide_passwords, printable, printable_lines};
+use crate::common::text::printable;
 use crate::node::config::LogFormat;
 
 /// Sends logs to standard error. `level` is a level or a filter such as `info,thalweg_broker=debug`.
@@ -75,34 +75,6 @@ impl<'w> FormatFields<'w> for EscapedFields {
     }
 }
 
-/// One message to standard output, flushed, so that whoever started the process sees it at once.
-pub fn say(text: &str) {
-    let mut out = io::stdout().lock();
-    // A reader that has gone away is no reason to stop serving.
-    let _ = writeln!(out, "{text}").and_then(|()| out.flush());
-}
-
-/// A line of another process's log.
-pub fn pass_on(line: &str) {
-    let _ = writeln!(io::stderr(), "{line}");
-}
-
-/// The reason why the process ends, as one line with its causes.
-pub fn complain(error: &anyhow::Error) {
-    let _ = writeln!(io::stderr(), "thalweg: {}", printable_lines(&hide_passwords(&one_line(error))));
-}
-
-/// Many errors quote their cause themselves; it is not said twice.
-fn one_line(error: &anyhow::Error) -> String {
-    let mut line = error.to_string();
-    for cause in error.chain().skip(1).map(ToString::to_string) {
-        if !line.contains(&cause) {
-            line = format!("{line}: {cause}");
-        }
-    }
-    line
-}
-
 const LEVELS: &str = "use error, warn, info, debug, trace, or a filter such as info,thalweg_broker=debug";
 const MODULES: [&str; 4] = ["thalweg", "openraft", "audit", "quota"];
 
@@ -123,12 +95,5 @@ mod tests {
         for filter in ["warn,h2=debug", "quota=debug"] {
             assert_eq!(directives(filter), (filter.to_owned(), vec![]));
         }
-    }
-
-    #[test]
-    fn a_cause_is_said_once() {
-        let cause = io::Error::other("the disk is full");
-        let error = anyhow::Error::new(cause).context("writing a: the disk is full").context("cannot start");
-        assert_eq!(one_line(&error), "cannot start: writing a: the disk is full");
     }
 }

@@ -2,4 +2,6 @@
 
 pub mod logging;
 pub mod memory;
+pub mod parent;
 pub mod shutdown;
+pub mod stdio;

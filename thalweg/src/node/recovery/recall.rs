@@ -125,7 +125,7 @@ pub fn resume(config: &NodeConfig) -> Result<()> {
             format!("cannot read {}; delete it, and this node's cluster recalls it again", path.display())
         })?,
     };
-    let log_dirs = if config.has_role(Role::Broker) { crate::node::startup::log_dirs(config) } else { Vec::new() };
+    let log_dirs = if config.has_role(Role::Broker) { crate::node::config::log_dirs(config) } else { Vec::new() };
     if recalled.has_topics || log_dirs.iter().any(|dir| may_have_partitions(dir)) {
         let outside = log_dirs.iter().filter(|dir| !dir.starts_with(&config.data_dir));
         let dirs: Vec<String> =

@@ -1,39 +1,38 @@
 //! Starts the roles of a node, serves until a signal or a failure, and stops them in order.
 
 mod first_user;
+mod roles;
 mod shortage;
 
-use std::fs::{File, TryLockError};
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use futures_util::{FutureExt, TryFutureExt};
 use thalweg_broker::config::Properties;
-use thalweg_broker::{Broker, BrokerConfig, Readiness};
+use thalweg_broker::{Broker, Readiness};
+use thalweg_coordinator::Coordinator;
 use thalweg_coordinator::store::ReopeningStore;
-use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined, RaftTiming};
-use thalweg_model::{NodeId, TopicId};
 use thalweg_world::Clock;
 use thalweg_world::descriptors::Budget;
-use thalweg_world::disk::create_dir_durable;
 use tokio::runtime::{self, Runtime};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use tracing::{info, warn};
+use tracing::info;
 
+use self::roles::{broker_config, cluster_id, start_coordinator};
 use crate::node::clock_watch::ClockWatch;
-use crate::node::config::{CoordinatorSection, NodeConfig, Role, membership};
+use crate::node::config::{NodeConfig, Role, log_dirs};
 use crate::node::data_dir::coordinator::CoordinatorDir;
-use crate::node::data_dir::reserve;
+use crate::node::data_dir::{lock_data_dir, reserve};
 use crate::node::http::metrics::Exposition;
 use crate::node::http::security::HttpSettings;
 use crate::node::http::{self, exposure};
-use crate::node::joining;
+use crate::node::joining::{self, follow};
 use crate::node::process::memory;
+use crate::node::process::parent::StopWith;
 use crate::node::process::shutdown::{Shutdown, Stage};
 use crate::node::recovery::{rebuild, recall};
 
@@ -55,32 +54,6 @@ impl Node {
 
     pub fn http_address(&self) -> SocketAddr {
         self.http_address
-    }
-}
-
-/// What stops a node, besides SIGINT and SIGTERM.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StopWith {
-    Signals,
-    /// The end of standard input: whoever started the node has ended, in whatever way.
-    Parent,
-}
-
-impl StopWith {
-    async fn happened(self) {
-        if self == StopWith::Signals {
-            return std::future::pending().await;
-        }
-        let (ended, end) = oneshot::channel();
-        // A read that blocks must not keep the process, so it is not the runtime's.
-        let reader = std::thread::Builder::new().name("parent".to_owned()).spawn(move || {
-            let read = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());
-            drop(ended.send(read));
-        });
-        match reader {
-            Ok(_) => drop(end.await),
-            Err(error) => warn!(%error, "cannot watch over the process that started this one"),
-        }
     }
 }
 
@@ -197,7 +170,7 @@ async fn serve(
             }
         };
         // Ends with the runtime; what it writes is whole at any time.
-        tokio::spawn(membership::follow_coordinators(config.data_dir.clone(), config.tls.clone(), learn));
+        tokio::spawn(follow::follow_coordinators(config.data_dir.clone(), config.tls.clone(), learn));
     }
     let stop = CancellationToken::new();
     let exposition = Exposition::new(
@@ -283,128 +256,6 @@ async fn coordinator_failed(config: &NodeConfig, coordinator: Option<&Coordinato
     }
 }
 
-async fn start_coordinator(
-    config: &NodeConfig,
-    store: ReopeningStore,
-    properties: &Properties,
-    clock: Clock,
-) -> Result<Coordinator> {
-    let timing = RaftTiming::new(
-        properties.millis("coordinator.heartbeat.interval.ms"),
-        properties.millis("coordinator.election.timeout.ms"),
-    )?;
-    let (section, tls) = (&config.coordinator, config.tls.clone());
-    let peers = section.parsed_peers()?;
-    let config = CoordinatorConfig {
-        node_id: section.number(),
-        listen: section.listen,
-        advertised: section.advertised.clone().or_else(|| reachable_at(section, &peers)),
-        peers,
-        joined: config.joined.clone().map(|cluster_id| Joined { cluster_id }),
-        settings: coordinator_settings(properties),
-        ..CoordinatorConfig::default()
-    };
-    Ok(Coordinator::start_guarded(config, timing, Arc::new(store), clock, tls).await?)
-}
-
-/// Of a coordinator that listens on every address and is not told which one leads to it: the one that leads to the others, or,
-/// alone, this machine's first.
-fn reachable_at(section: &CoordinatorSection, peers: &[CoordinatorPeer]) -> Option<String> {
-    let is_named = peers.iter().any(|peer| peer.id == section.number());
-    if is_named || !section.listen.ip().is_unspecified() {
-        return None;
-    }
-    let towards = peers.iter().find_map(|peer| joining::local_address(&peer.address));
-    let first = || thalweg_broker::interfaces().first().map(|interface| interface.address);
-    let address = towards.or_else(first)?;
-    Some(SocketAddr::new(address, section.listen.port()).to_string())
-}
-
-fn coordinator_settings(properties: &Properties) -> CoordinatorSettings {
-    // The table bounds each of these; the conversions only name the type.
-    let int = |name| i32::try_from(properties.number(name)).unwrap_or(i32::MAX);
-    let unsigned = |name| u32::try_from(properties.number(name)).unwrap_or(u32::MAX);
-    CoordinatorSettings {
-        default_partitions: int("num.partitions"),
-        default_replication_factor: int("default.replication.factor"),
-        default_factor_bends: properties.text("default.replication.factor").is_some_and(|(_, is_given)| !is_given),
-        default_min_isr: int("min.insync.replicas"),
-        default_durability: properties
-            .text("log.durability")
-            .and_then(|(text, _)| text.parse().ok())
-            .unwrap_or_default(),
-        broker_lease_ms: unsigned("broker.session.timeout.ms"),
-        broker_heartbeat_interval_ms: unsigned("broker.heartbeat.interval.ms"),
-        group_initial_rebalance_delay_ms: unsigned("group.initial.rebalance.delay.ms"),
-        group_min_session_timeout_ms: int("group.min.session.timeout.ms"),
-        group_max_session_timeout_ms: int("group.max.session.timeout.ms"),
-        group_max_size: properties.size("group.max.size"),
-        offset_metadata_max_bytes: properties.size("offset.metadata.max.bytes"),
-        offsets_retention_ms: properties.number("offsets.retention.minutes").saturating_mul(60_000),
-        offsets_retention_check_interval_ms: unsigned("offsets.retention.check.interval.ms"),
-        coordinator_replacement_delay_ms: properties.number("coordinator.replacement.delay.ms").unsigned_abs(),
-        ..CoordinatorSettings::default()
-    }
-}
-
-/// The cluster in which a broker with new directories registers. Without a sender or an id: any.
-fn cluster_id(config: &NodeConfig, coordinator: Option<&Coordinator>) -> watch::Receiver<Option<TopicId>> {
-    match coordinator.filter(|_| config.broker.coordinators.is_empty()) {
-        Some(own) => own.cluster_id(),
-        None => watch::channel(config.joined.as_deref().and_then(TopicId::from_base64)).1,
-    }
-}
-
-fn broker_config(
-    config: &NodeConfig,
-    properties: Properties,
-    coordinator: Option<&Coordinator>,
-) -> Result<BrokerConfig> {
-    let coordinators = match (config.broker.coordinators.as_slice(), coordinator) {
-        ([], Some(own)) => {
-            let peers = config.coordinator.parsed_peers()?.into_iter();
-            let others = peers.filter(|peer| peer.id != config.coordinator.number()).map(|peer| peer.address);
-            std::iter::once(own.local_addr().to_string()).chain(others).collect()
-        }
-        (others, _) => others.to_vec(),
-    };
-    Ok(BrokerConfig {
-        broker_id: config.broker.id.map(NodeId),
-        rack: config.broker.rack.clone(),
-        coordinators,
-        log_dirs: log_dirs(config),
-        listeners: config.ordered_listeners(&properties)?,
-        properties,
-    })
-}
-
-pub(crate) fn log_dirs(config: &NodeConfig) -> Vec<PathBuf> {
-    match config.broker.log_dirs.as_slice() {
-        [] => vec![config.data_dir.join("logs")],
-        dirs => dirs.to_vec(),
-    }
-}
-
-/// Held for the life of the process; the kernel lets go of it however the process ends.
-pub(crate) fn lock_data_dir(path: &Path) -> Result<File> {
-    create_dir_durable(path).with_context(|| format!("cannot make the data directory {}", path.display()))?;
-    let lock_path: PathBuf = path.join(".lock");
-    let lock = File::options()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(&lock_path)
-        .with_context(|| format!("cannot write to the data directory {}", path.display()))?;
-    match lock.try_lock() {
-        Ok(()) => Ok(lock),
-        Err(TryLockError::WouldBlock) => bail!(
-            "another thalweg process uses the data directory {}; stop it, or choose another directory",
-            path.display()
-        ),
-        Err(TryLockError::Error(error)) => Err(error).with_context(|| format!("cannot lock {}", lock_path.display())),
-    }
-}
-
 fn runtime(name: &'static str, threads: Option<usize>) -> Result<Runtime> {
     let mut builder = runtime::Builder::new_multi_thread();
     if let Some(threads) = threads {
@@ -413,19 +264,4 @@ fn runtime(name: &'static str, threads: Option<usize>) -> Result<Runtime> {
     // Each keeps a stack and freed memory of its own.
     builder.thread_keep_alive(Duration::from_secs(1));
     builder.enable_all().thread_name(name).build().context("threads cannot be started; raise the limit on processes")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_data_directory_has_one_user_at_a_time() {
-        let folder = tempfile::tempdir().unwrap();
-        let held = lock_data_dir(folder.path()).unwrap();
-        let refused = lock_data_dir(folder.path()).unwrap_err().to_string();
-        assert!(refused.contains("another thalweg process"), "{refused}");
-        drop(held);
-        lock_data_dir(folder.path()).unwrap();
-    }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Settings;
 use super::keys::{Support, matches_any, support};
-use crate::cli::parser::environment::is_service_link;
+use crate::node::config::environment::is_service_link;
 
 #[derive(Default)]
 pub struct Variables {

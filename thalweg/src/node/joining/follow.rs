@@ -1,0 +1,64 @@
+//! Keeps a joined node's list of coordinators current.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_coordinator::CoordinatorPeer;
+use thalweg_node_tls::NodeTls;
+use thalweg_proto::v1::DescribeCoordinatorsRequest;
+use thalweg_proto::v1::admin_client::AdminClient;
+use tokio::time::sleep;
+use tonic::transport::Endpoint;
+use tracing::warn;
+
+use crate::node::config::membership::Membership;
+
+/// Keeps up with who coordinates, so that a node finds them when all that it was told of are gone: those that run now hear
+/// it through `learn`, later starts from `node.toml`. Never returns.
+pub async fn follow_coordinators(data_dir: PathBuf, tls: Option<Arc<NodeTls>>, learn: impl Fn(Vec<String>)) {
+    loop {
+        match Membership::load(&data_dir) {
+            Ok(Some(known)) => {
+                if let Some(now) = refreshed(&known, tls.as_ref()).await {
+                    learn(now.peers().map(|peer| peer.address).collect());
+                    if now != known
+                        && let Err(error) = now.store(&data_dir)
+                    {
+                        warn!("{error:#}");
+                    }
+                }
+            }
+            Ok(None) => return,
+            Err(error) => warn!("{error:#}"),
+        }
+        sleep(FOLLOW_INTERVAL).await;
+    }
+}
+
+/// With the coordinators as one of them knows them now; `None` if none answers.
+async fn refreshed(known: &Membership, tls: Option<&Arc<NodeTls>>) -> Option<Membership> {
+    for peer in known.peers() {
+        let Ok(endpoint) = Endpoint::from_shared(format!("http://{}", peer.address)) else { continue };
+        let mut client = AdminClient::new(thalweg_node_tls::channel(endpoint.connect_timeout(CONNECT_TIMEOUT), tls));
+        let mut call = tonic::Request::new(DescribeCoordinatorsRequest {});
+        call.set_timeout(CALL_TIMEOUT);
+        let Ok(answer) = client.describe_coordinators(call).await else { continue };
+        let answer = answer.into_inner();
+        // One that is spare itself knows nobody.
+        let coordinators: Vec<String> = answer
+            .nodes
+            .iter()
+            .filter(|node| !node.spare)
+            .map(|node| CoordinatorPeer { id: node.id, address: node.address.clone() }.to_string())
+            .collect();
+        if answer.cluster_id == known.cluster_id && !coordinators.is_empty() {
+            return Some(Membership { coordinators, ..known.clone() });
+        }
+    }
+    None
+}
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(10);

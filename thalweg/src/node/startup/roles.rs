@@ -1,0 +1,111 @@
+//! Translates a node's configuration into that of its coordinator and its broker.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use anyhow::Result;
+use thalweg_broker::BrokerConfig;
+use thalweg_broker::config::Properties;
+use thalweg_coordinator::store::ReopeningStore;
+use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorPeer, CoordinatorSettings, Joined, RaftTiming};
+use thalweg_model::{NodeId, TopicId};
+use thalweg_world::Clock;
+use tokio::sync::watch;
+
+use crate::node::config::{CoordinatorSection, NodeConfig, log_dirs};
+use crate::node::joining;
+
+pub async fn start_coordinator(
+    config: &NodeConfig,
+    store: ReopeningStore,
+    properties: &Properties,
+    clock: Clock,
+) -> Result<Coordinator> {
+    let timing = RaftTiming::new(
+        properties.millis("coordinator.heartbeat.interval.ms"),
+        properties.millis("coordinator.election.timeout.ms"),
+    )?;
+    let (section, tls) = (&config.coordinator, config.tls.clone());
+    let peers = section.parsed_peers()?;
+    let config = CoordinatorConfig {
+        node_id: section.number(),
+        listen: section.listen,
+        advertised: section.advertised.clone().or_else(|| reachable_at(section, &peers)),
+        peers,
+        joined: config.joined.clone().map(|cluster_id| Joined { cluster_id }),
+        settings: coordinator_settings(properties),
+        ..CoordinatorConfig::default()
+    };
+    Ok(Coordinator::start_guarded(config, timing, Arc::new(store), clock, tls).await?)
+}
+
+/// Of a coordinator that listens on every address and is not told which one leads to it: the one that leads to the others, or,
+/// alone, this machine's first.
+fn reachable_at(section: &CoordinatorSection, peers: &[CoordinatorPeer]) -> Option<String> {
+    let is_named = peers.iter().any(|peer| peer.id == section.number());
+    if is_named || !section.listen.ip().is_unspecified() {
+        return None;
+    }
+    let towards = peers.iter().find_map(|peer| joining::local_address(&peer.address));
+    let first = || thalweg_broker::interfaces().first().map(|interface| interface.address);
+    let address = towards.or_else(first)?;
+    Some(SocketAddr::new(address, section.listen.port()).to_string())
+}
+
+fn coordinator_settings(properties: &Properties) -> CoordinatorSettings {
+    // The table bounds each of these; the conversions only name the type.
+    let int = |name| i32::try_from(properties.number(name)).unwrap_or(i32::MAX);
+    let unsigned = |name| u32::try_from(properties.number(name)).unwrap_or(u32::MAX);
+    CoordinatorSettings {
+        default_partitions: int("num.partitions"),
+        default_replication_factor: int("default.replication.factor"),
+        default_factor_bends: properties.text("default.replication.factor").is_some_and(|(_, is_given)| !is_given),
+        default_min_isr: int("min.insync.replicas"),
+        default_durability: properties
+            .text("log.durability")
+            .and_then(|(text, _)| text.parse().ok())
+            .unwrap_or_default(),
+        broker_lease_ms: unsigned("broker.session.timeout.ms"),
+        broker_heartbeat_interval_ms: unsigned("broker.heartbeat.interval.ms"),
+        group_initial_rebalance_delay_ms: unsigned("group.initial.rebalance.delay.ms"),
+        group_min_session_timeout_ms: int("group.min.session.timeout.ms"),
+        group_max_session_timeout_ms: int("group.max.session.timeout.ms"),
+        group_max_size: properties.size("group.max.size"),
+        offset_metadata_max_bytes: properties.size("offset.metadata.max.bytes"),
+        offsets_retention_ms: properties.number("offsets.retention.minutes").saturating_mul(60_000),
+        offsets_retention_check_interval_ms: unsigned("offsets.retention.check.interval.ms"),
+        coordinator_replacement_delay_ms: properties.number("coordinator.replacement.delay.ms").unsigned_abs(),
+        ..CoordinatorSettings::default()
+    }
+}
+
+/// The cluster in which a broker with new directories registers. Without a sender or an id: any.
+pub fn cluster_id(config: &NodeConfig, coordinator: Option<&Coordinator>) -> watch::Receiver<Option<TopicId>> {
+    match coordinator.filter(|_| config.broker.coordinators.is_empty()) {
+        Some(own) => own.cluster_id(),
+        None => watch::channel(config.joined.as_deref().and_then(TopicId::from_base64)).1,
+    }
+}
+
+pub fn broker_config(
+    config: &NodeConfig,
+    properties: Properties,
+    coordinator: Option<&Coordinator>,
+) -> Result<BrokerConfig> {
+    let coordinators = match (config.broker.coordinators.as_slice(), coordinator) {
+        ([], Some(own)) => {
+            let peers = config.coordinator.parsed_peers()?.into_iter();
+            let others = peers.filter(|peer| peer.id != config.coordinator.number()).map(|peer| peer.address);
+            std::iter::once(own.local_addr().to_string()).chain(others).collect()
+        }
+        (others, _) => others.to_vec(),
+    };
+    Ok(BrokerConfig {
+        broker_id: config.broker.id.map(NodeId),
+        rack: config.broker.rack.clone(),
+        coordinators,
+        log_dirs: log_dirs(config),
+        listeners: config.ordered_listeners(&properties)?,
+        properties,
+    })
+}
