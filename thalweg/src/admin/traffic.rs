@@ -7,7 +7,8 @@ use thalweg_client::admin::Admin;
 use thalweg_model::{ErrorCode, NodeId};
 
 use crate::admin::failure::Failure;
-use crate::cli::shared::output::{bytes, note};
+use crate::cli::shared::output::note;
+use crate::common::format::bytes;
 
 /// Of partitions that somebody uses, by topic and number.
 #[derive(Debug, Default)]

@@ -1,5 +1,6 @@
 //! Text, values and small files, for every other part.
 
+pub mod format;
 pub mod text;
 pub mod text_file;
 pub mod time;

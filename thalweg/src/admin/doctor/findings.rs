@@ -8,7 +8,7 @@ use thalweg_model::Timestamp;
 
 use super::clients;
 use crate::admin::commands::Commands;
-use crate::cli::shared::output::bytes;
+use crate::common::format::bytes;
 use crate::common::time;
 
 /// One thing that was looked at.

@@ -9,7 +9,7 @@ use thalweg_client::admin::{Admin, GroupKind, GroupListing, QueueReport};
 use tokio::time::timeout;
 
 use crate::admin::commands::Commands;
-use crate::cli::shared::output::grouped;
+use crate::common::format::grouped;
 use crate::common::text::{last_argument, printable, shell_word};
 use crate::common::time;
 

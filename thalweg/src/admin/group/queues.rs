@@ -8,7 +8,8 @@ use thalweg_model::TopicPartition;
 
 use super::lag::Lag;
 use crate::admin::failure::Failure;
-use crate::cli::shared::output::{Table, grouped, list, note};
+use crate::cli::shared::output::{Table, note};
+use crate::common::format::{grouped, list};
 use crate::common::time;
 
 pub type Queues = BTreeMap<TopicPartition, QueueReport>;

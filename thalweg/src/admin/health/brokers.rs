@@ -9,7 +9,7 @@ use thalweg_model::NodeId;
 
 use super::{Check, Examination, Fault, replicas};
 use crate::admin::commands::Commands;
-use crate::cli::shared::output::bytes;
+use crate::common::format::bytes;
 
 pub fn controller(cluster: &Metadata, commands: &Commands) -> Check {
     let name = "a controller leads";

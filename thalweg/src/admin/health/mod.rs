@@ -6,7 +6,6 @@ mod partitions;
 pub mod quorum;
 mod replicas;
 
-use clap::Args;
 use futures_util::future::join_all;
 use serde_json::json;
 use thalweg_client::ClientError;
@@ -15,16 +14,6 @@ use thalweg_client::admin::Admin;
 use self::quorum::survey_quorum;
 use crate::admin::commands::Commands;
 use crate::admin::failure::Failure;
-use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, print_value};
-
-#[derive(Debug, Args)]
-pub struct Health {
-    #[command(flatten)]
-    connection: Connection,
-    #[command(flatten)]
-    output: Output,
-}
 
 /// One condition that should hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,35 +73,6 @@ impl Examination {
             "checks": self.checks.iter().map(check).collect::<Vec<_>>(),
             "warnings": self.warnings.iter().map(warning).collect::<Vec<_>>(),
         })
-    }
-
-    pub fn table(&self) -> Table {
-        let mut table = Table::new(&["", "CHECK"]);
-        for check in self.checks.iter().filter(|check| check.fault.is_none()) {
-            table.row(vec!["ok".to_owned(), format!("{}: {}", check.name, check.detail)]);
-        }
-        let faults = self.checks.iter().filter_map(|check| Some(("BAD", check.fault.as_ref()?)));
-        for (mark, fault) in self.warnings.iter().map(|fault| ("warn", fault)).chain(faults) {
-            table.row(vec![mark.to_owned(), fault.problem.clone()]);
-            table.row(vec![String::new(), format!("-> {}", fault.remedy)]);
-        }
-        table
-    }
-}
-
-impl Health {
-    pub async fn run(self) -> Result<(), Failure> {
-        let admin = self.connection.open().await?.admin();
-        let found = examine(&admin, &self.connection.commands()).await?;
-        if self.output.format.is_data() {
-            print_value(self.output.format, &found.value())?;
-        } else {
-            found.table().print()?;
-        }
-        match found.problems().as_slice() {
-            [] => Ok(()),
-            problems => Err(Failure::failed(format!("the cluster is not healthy: {}", problems.join("; ")))),
-        }
     }
 }
 

@@ -11,7 +11,8 @@ use thalweg_coordinator::planner::{self, Goals};
 
 use super::situation::Situation;
 use crate::admin::failure::Failure;
-use crate::cli::shared::output::{Table, bytes, list, print_line};
+use crate::cli::shared::output::{Table, print_line};
+use crate::common::format::{bytes, list};
 
 /// What apply takes. A key that is not known is an error: whoever wrote it meant something.
 #[derive(Debug, Deserialize, Serialize)]

@@ -4,7 +4,6 @@ use clap::Args;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::{Order, PlacementReport};
 use thalweg_coordinator::planner::Goals;
-use thalweg_model::NodeId;
 
 use crate::admin::failure::Failure;
 use crate::admin::rebalance::plan::made;
@@ -20,15 +19,6 @@ pub struct Drain {
     /// Return as soon as the moves have started
     #[arg(long)]
     no_wait: bool,
-    #[command(flatten)]
-    connection: Connection,
-}
-
-/// A broker by its number.
-#[derive(Debug, Args)]
-pub struct OneBroker {
-    #[arg(value_name = "BROKER")]
-    id: i32,
     #[command(flatten)]
     connection: Connection,
 }
@@ -87,46 +77,13 @@ impl Drain {
     }
 }
 
-impl OneBroker {
-    pub async fn undrain(self) -> Result<(), Failure> {
-        let admin = self.connection.open().await?.admin();
-        let report = admin.placement().await?;
-        known(&report, self.id)?;
-        let is_leaving = |from: &[i32], to: &[i32]| from.contains(&self.id) && !to.contains(&self.id);
-        if let Some(plan) = report.plan.filter(|plan| plan.steps.iter().any(|step| is_leaving(&step.from, &step.to))) {
-            admin.order(&Order::End { id: plan.id, cancel: true }).await?;
-            note("cancelled the remaining moves; replicas that have moved stay on their new brokers");
-        }
-        admin.order(&Order::Mark { broker: self.id, cordoned: None, draining: Some(false) }).await?;
-        note(&format!("broker {} accepts replicas again; to move some back, run `thalweg rebalance plan`", self.id));
-        Ok(())
-    }
-
-    pub async fn cordon(self, cordoned: bool) -> Result<(), Failure> {
-        let admin = self.connection.open().await?.admin();
-        known(&admin.placement().await?, self.id)?;
-        admin.order(&Order::Mark { broker: self.id, cordoned: Some(cordoned), draining: None }).await?;
-        let given = if cordoned { "no new replicas and keeps its current ones" } else { "new replicas again" };
-        note(&format!("broker {} gets {given}", self.id));
-        Ok(())
-    }
-
-    pub async fn remove(self) -> Result<(), Failure> {
-        let admin = self.connection.open().await?.admin();
-        known(&admin.placement().await?, self.id)?;
-        admin.unregister_broker(NodeId(self.id)).await?;
-        note(&format!("removed broker {}", self.id));
-        Ok(())
-    }
-}
-
 /// The first few names.
 fn some(names: &[String]) -> String {
     let shown = names.iter().take(10).map(String::as_str).collect::<Vec<_>>().join(", ");
     if names.len() > 10 { format!("{shown} and {} more", names.len() - 10) } else { shown }
 }
 
-fn known(report: &PlacementReport, id: i32) -> Result<(), Failure> {
+pub fn known(report: &PlacementReport, id: i32) -> Result<(), Failure> {
     if report.brokers.iter().any(|broker| broker.id == id) {
         return Ok(());
     }

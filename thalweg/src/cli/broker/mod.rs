@@ -1,65 +1,44 @@
 //! `thalweg broker`.
 
+mod cordon;
+mod describe;
 mod drain;
+mod list;
+mod remove;
 pub mod safe_to_restart;
 mod strays;
+mod undrain;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use thalweg_client::admin::{Admin, ConfigEntry, ConfigResource, LogDir};
+use thalweg_client::admin::{Admin, LogDir};
 use thalweg_client::{BrokerInfo, Metadata, PartitionInfo};
-use thalweg_model::NodeId;
 
 use self::safe_to_restart::SafeToRestart;
 use self::strays::Strays;
 use crate::admin::failure::Failure;
-use crate::admin::traffic::Traffic;
-use crate::cli::cluster::config::known;
-use crate::cli::shared::configs::{config_value, print_configs};
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, bytes, note, print_line, print_value};
 
 #[derive(Debug, Subcommand)]
 pub enum BrokerCommand {
     /// List brokers with their replica counts and sizes
-    List(List),
+    List(list::List),
     /// Show a broker's partitions, disks and configuration
-    Describe(Describe),
+    Describe(describe::Describe),
     /// Move all replicas off a broker and assign it no new ones
     Drain(drain::Drain),
     /// Stop draining
-    Undrain(drain::OneBroker),
+    Undrain(OneBroker),
     /// Assign no new replicas to a broker; it keeps its current ones
-    Cordon(drain::OneBroker),
+    Cordon(OneBroker),
     /// Allow new replicas on a broker again
-    Uncordon(drain::OneBroker),
+    Uncordon(OneBroker),
     /// Unregister a broker that is empty and stopped
-    Remove(drain::OneBroker),
+    Remove(OneBroker),
     /// Check that a broker can restart without an outage
     SafeToRestart(SafeToRestart),
     /// List or delete logs that a broker has set aside because no partition uses them
     Strays(Strays),
-}
-
-#[derive(Debug, Args)]
-pub struct List {
-    #[command(flatten)]
-    connection: Connection,
-    #[command(flatten)]
-    output: Output,
-}
-
-#[derive(Debug, Args)]
-pub struct Describe {
-    #[arg(required = true, value_name = "BROKER")]
-    ids: Vec<i32>,
-    /// Show every setting, not only those that differ from the default (as --format wide does)
-    #[arg(short = 'a', long)]
-    all_configs: bool,
-    #[command(flatten)]
-    connection: Connection,
-    #[command(flatten)]
-    output: Output,
 }
 
 /// What is shown of a broker.
@@ -77,81 +56,12 @@ pub async fn run(command: BrokerCommand) -> Result<(), Failure> {
         BrokerCommand::List(verb) => verb.run().await,
         BrokerCommand::Describe(verb) => verb.run().await,
         BrokerCommand::Drain(verb) => verb.run().await,
-        BrokerCommand::Undrain(verb) => verb.undrain().await,
-        BrokerCommand::Cordon(verb) => verb.cordon(true).await,
-        BrokerCommand::Uncordon(verb) => verb.cordon(false).await,
-        BrokerCommand::Remove(verb) => verb.remove().await,
+        BrokerCommand::Undrain(verb) => undrain::run(verb).await,
+        BrokerCommand::Cordon(verb) => cordon::run(verb, true).await,
+        BrokerCommand::Uncordon(verb) => cordon::run(verb, false).await,
+        BrokerCommand::Remove(verb) => remove::run(verb).await,
         BrokerCommand::Strays(verb) => verb.run().await,
         BrokerCommand::SafeToRestart(verb) => verb.run().await,
-    }
-}
-
-impl List {
-    async fn run(self) -> Result<(), Failure> {
-        let admin = self.connection.open().await?.admin();
-        let cluster = admin.cluster().await?;
-        // Apache Kafka has no such report.
-        for fenced in admin.explain_any_broker().await.unwrap_or_default().brokers.iter().filter(|one| one.is_fenced) {
-            let health = self.connection.commands().line("cluster health");
-            note(&format!("broker {} is down or fenced and is not listed; see {health}", fenced.node_id));
-        }
-        let mut brokers = Vec::new();
-        for broker in cluster.brokers.values() {
-            brokers.push(Described::ask(&admin, &cluster, broker).await?);
-        }
-        if self.output.format.is_data() {
-            return print_value(self.output.format, &brokers.iter().map(Described::value).collect());
-        }
-        let mut headings = vec!["BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "SIZE"];
-        if self.output.format.is_wide() {
-            headings.extend(["OUT-OF-SYNC", "FREE", "IN", "OUT"]);
-        }
-        headings.push("");
-        let mut table = Table::new(&headings);
-        for found in &brokers {
-            let mut row = vec![
-                found.broker.node.to_string(),
-                found.broker.address(),
-                found.broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
-                found.leader_count.to_string(),
-                found.replica_count.to_string(),
-                bytes(found.dirs.iter().map(LogDir::size_bytes).sum()),
-            ];
-            if self.output.format.is_wide() {
-                let free: Option<u64> = found.dirs.iter().map(|dir| dir.usable_bytes).sum();
-                row.extend([found.out_of_sync_count.to_string(), free.map_or("-".to_owned(), bytes)]);
-                row.extend(Traffic::ask(&admin, std::iter::once(found.broker.node)).await?.sum().cells());
-            }
-            row.push(if found.is_controller { "controller" } else { "" }.to_owned());
-            table.row(row);
-        }
-        table.print()
-    }
-}
-
-impl Describe {
-    async fn run(self) -> Result<(), Failure> {
-        let client = self.connection.open().await?;
-        let admin = client.admin();
-        let cluster = admin.cluster().await?;
-        let mut values = Vec::new();
-        for (i, id) in self.ids.iter().enumerate() {
-            let node = known(&client, NodeId(*id))?;
-            let Some(broker) = cluster.brokers.get(&node) else { continue };
-            let found = Described::ask(&admin, &cluster, broker).await?;
-            let configs = admin.describe_configs(&ConfigResource::Broker(node)).await?;
-            if self.output.format.is_data() {
-                let mut value = found.value();
-                value["configs"] = configs.iter().map(config_value).collect();
-                values.push(value);
-                continue;
-            }
-            if i > 0 {
-                print_line("")?;
-            }
-            found.print(&configs, self.all_configs || self.output.format.is_wide())?;
-        }
-        if self.output.format.is_data() { print_value(self.output.format, &values.into()) } else { Ok(()) }
     }
 }
 
@@ -169,32 +79,6 @@ impl Described {
             dirs: admin.log_dirs(node).await?,
             broker: broker.clone(),
         })
-    }
-
-    fn print(&self, configs: &[ConfigEntry], all_configs: bool) -> Result<(), Failure> {
-        let mut summary = Table::new(&["BROKER", &self.broker.node.to_string()]);
-        summary.row(vec!["address".into(), self.broker.address()]);
-        summary.row(vec!["rack".into(), self.broker.rack.clone().unwrap_or_else(|| "-".to_owned())]);
-        summary.row(vec!["controller".into(), if self.is_controller { "yes" } else { "no" }.into()]);
-        summary.row(vec!["leads".into(), format!("{} partition(s)", self.leader_count)]);
-        summary.row(vec!["replicas".into(), self.replica_count.to_string()]);
-        summary.row(vec!["out of sync".into(), self.out_of_sync_count.to_string()]);
-        summary.print()?;
-        print_line("")?;
-        let mut table = Table::new(&["LOG-DIR", "PARTITIONS", "SIZE", "FREE", "OF", "STATE"]);
-        for dir in &self.dirs {
-            table.row(vec![
-                dir.path.clone(),
-                dir.partitions.len().to_string(),
-                bytes(dir.size_bytes()),
-                dir.usable_bytes.map_or("-".to_owned(), bytes),
-                dir.total_bytes.map_or("-".to_owned(), bytes),
-                dir.error.as_ref().map_or("online".to_owned(), ToString::to_string),
-            ]);
-        }
-        table.print()?;
-        print_line("")?;
-        print_configs(configs, all_configs)
     }
 
     fn value(&self) -> Value {
@@ -221,4 +105,13 @@ pub fn log_dir_value(dir: &LogDir) -> Value {
         "usable_bytes": dir.usable_bytes,
         "total_bytes": dir.total_bytes,
     })
+}
+
+/// A broker by its number.
+#[derive(Debug, Args)]
+pub struct OneBroker {
+    #[arg(value_name = "BROKER")]
+    id: i32,
+    #[command(flatten)]
+    connection: Connection,
 }

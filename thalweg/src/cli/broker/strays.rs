@@ -8,7 +8,8 @@ use thalweg_wire::health::Stray;
 use crate::admin::failure::Failure;
 use crate::cli::cluster::config::known;
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, bytes, note, print_value};
+use crate::cli::shared::output::{Output, Table, note, print_value};
+use crate::common::format::bytes;
 use crate::common::text::shell_word;
 
 #[derive(Debug, Args)]

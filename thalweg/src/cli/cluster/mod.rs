@@ -3,28 +3,30 @@
 pub mod accept_clocks;
 mod backup;
 pub mod config;
+mod health;
 mod info;
 mod restart;
+mod restore;
 mod token;
 mod upgrade;
 
 use clap::Subcommand;
 
+use self::health::Health;
 use crate::admin::failure::Failure;
-use crate::admin::health;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
     /// Show the cluster's id, brokers and counts
     Info(info::Info),
     /// Check partitions, brokers, disks and coordinators; exit code 1 if a check fails
-    Health(health::Health),
+    Health(Health),
     /// Restart the nodes of a development cluster one at a time
     Restart(restart::Restart),
     /// Write the registries of a running cluster to a file: topics, configuration, committed offsets
     Backup(backup::Backup),
     /// Make this stopped node the only coordinator, with the registries of a backup
-    Restore(Box<crate::cli::shared::stopped_node::Restore>),
+    Restore(Box<restore::Restore>),
     /// Trust the clocks that jumped or restarted, so that data expires by them again
     AcceptClocks(accept_clocks::AcceptClocks),
     /// Show and change broker settings and topic defaults

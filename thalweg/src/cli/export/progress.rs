@@ -4,7 +4,8 @@ use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::cli::shared::output::{bytes, grouped, note};
+use crate::cli::shared::output::note;
+use crate::common::format::{bytes, grouped};
 use crate::common::time::span;
 
 /// Counts of one run; partitions add to them from their own tasks.

@@ -1,14 +1,12 @@
-//! `thalweg group config` and `thalweg group alter`.
+//! `thalweg group config`.
 
 use clap::Args;
-use thalweg_client::ClientError;
-use thalweg_client::admin::{Admin, ConfigChange, ConfigResource};
+use thalweg_client::admin::ConfigResource;
 
 use crate::admin::failure::Failure;
-use crate::cli::shared::configs::{Changes, config_value, print_configs};
+use crate::cli::shared::configs::{config_value, print_configs};
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, note, print_value};
-use crate::common::text::{last_argument, shell_word};
+use crate::cli::shared::output::{Output, print_value};
 
 #[derive(Debug, Args)]
 pub struct Config {
@@ -23,22 +21,6 @@ pub struct Config {
     output: Output,
 }
 
-#[derive(Debug, Args)]
-#[command(after_help = "The group need not exist yet. `thalweg group config GROUP --all` lists the keys.")]
-#[command(mut_arg("set", |arg| arg.help("Set a value, such as share.auto.offset.reset=earliest; may be repeated")))]
-#[command(mut_arg("append", |arg| arg.hide(true)), mut_arg("subtract", |arg| arg.hide(true)))]
-pub struct Alter {
-    /// The group id
-    group: String,
-    #[command(flatten)]
-    changes: Changes,
-    /// Check the values and change nothing
-    #[arg(short = 'n', long)]
-    dry_run: bool,
-    #[command(flatten)]
-    connection: Connection,
-}
-
 impl Config {
     pub async fn run(self) -> Result<(), Failure> {
         let configs =
@@ -47,45 +29,5 @@ impl Config {
             return print_value(self.output.format, &configs.iter().map(config_value).collect());
         }
         print_configs(&configs, self.all || self.output.format.is_wide())
-    }
-}
-
-impl Alter {
-    pub async fn run(self) -> Result<(), Failure> {
-        let admin = self.connection.open().await?.admin();
-        admin.alter_configs(&ConfigResource::Group(self.group.clone()), &self.changes.list(), self.dry_run).await?;
-        note(&format!("{} group {}", if self.dry_run { "could alter" } else { "altered" }, shell_word(&self.group)));
-        for change in self.changes.list() {
-            match change {
-                ConfigChange::Set(key, value) if key == "share.auto.offset.reset" => {
-                    self.suggest_seek(&admin, &value).await
-                }
-                ConfigChange::Set(key, topic) if key == "errors.deadletterqueue.topic.name" && !topic.is_empty() => {
-                    self.warn_if_missing(&admin, &topic).await
-                }
-                _ => {}
-            }
-        }
-        Ok(())
-    }
-
-    async fn suggest_seek(&self, admin: &Admin, reset: &str) {
-        if admin.share_offsets(&self.group).await.is_ok_and(|offsets| !offsets.is_empty()) {
-            let position = if matches!(reset, "earliest" | "latest") { reset } else { "AGE" };
-            let seek =
-                self.connection.commands().line(&format!("group seek --to {position} {}", last_argument(&self.group)));
-            note(&format!("the group keeps its current offsets; to move them, stop the workers and run {seek}"));
-        }
-    }
-
-    async fn warn_if_missing(&self, admin: &Admin, topic: &str) {
-        if matches!(admin.topic(topic).await, Err(ClientError::UnknownTopic { .. })) {
-            let create = format!("topic create -c errors.deadletterqueue.group.enable=true {}", last_argument(topic));
-            note(&format!(
-                "warning: topic {} does not exist; unless the brokers create it, dead letters wait until you run {}",
-                shell_word(topic),
-                self.connection.commands().line(&create)
-            ));
-        }
     }
 }

@@ -14,7 +14,8 @@ use crate::admin::group::lag::{self, Lag};
 use crate::admin::group::progress::Progress;
 use crate::admin::group::queues::{self, Queues};
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, grouped, list, print_line, print_value};
+use crate::cli::shared::output::{Output, Table, print_line, print_value};
+use crate::common::format::{grouped, list};
 use crate::common::time;
 
 #[derive(Debug, Args)]

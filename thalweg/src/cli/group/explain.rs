@@ -7,7 +7,8 @@ use thalweg_client::admin::report::{CauseReport, GroupReport, MemberReport, Reba
 
 use crate::admin::failure::Failure;
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, list, note, print_line, print_value};
+use crate::cli::shared::output::{Output, Table, note, print_line, print_value};
+use crate::common::format::list;
 use crate::common::text::{printable, shell_word};
 use crate::common::time;
 

@@ -1,5 +1,6 @@
 //! `thalweg group`: classic, consumer and share groups.
 
+mod alter;
 mod config;
 mod delete;
 mod describe;
@@ -29,7 +30,7 @@ pub enum GroupCommand {
     /// Show a group's configuration
     Config(config::Config),
     /// Change a group's configuration
-    Alter(config::Alter),
+    Alter(alter::Alter),
     /// Delete groups without members, with their offsets
     Delete(delete::Delete),
     /// Delete a group's stored offsets of some topics or partitions

@@ -7,7 +7,8 @@ use thalweg_client::admin::group_rebalance::GroupPlan;
 
 use crate::admin::failure::Failure;
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, bytes, list, note, print_line, print_value};
+use crate::cli::shared::output::{Output, Table, note, print_line, print_value};
+use crate::common::format::{bytes, list};
 use crate::common::text::{last_argument, shell_word};
 
 #[derive(Debug, Args)]

@@ -8,7 +8,7 @@ use thalweg_wire::records::{ControlRecord, Record, Records};
 
 use super::segment::{FoundBatch, UNPACKED_BYTES_MAX};
 use crate::admin::failure::Failure;
-use crate::cli::shared::record_format::{as_base64, as_text};
+use crate::common::text::{as_base64, as_text};
 
 /// A batch, with its records if they are wanted.
 pub fn print_batch(out: &mut impl Write, batch: &FoundBatch, with_records: bool) -> Result<(), Failure> {

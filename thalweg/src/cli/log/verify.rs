@@ -13,7 +13,8 @@ use thalweg_wire::records::Records;
 use super::files::{IndexEntry, TimeEntry, base_offset, index_entries, read_small, time_entries, with_extension};
 use super::segment::{FoundBatch, SegmentFile, Step, UNPACKED_BYTES_MAX};
 use crate::admin::failure::Failure;
-use crate::cli::shared::output::{Format, Output, Table, grouped, note, print_line, print_value};
+use crate::cli::shared::output::{Format, Output, Table, note, print_line, print_value};
+use crate::common::format::grouped;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Checks checksums, records, offsets, leader epochs and index entries. On a running node, the\n\

@@ -11,7 +11,8 @@ use crate::admin::failure::Failure;
 use crate::admin::selection::{Selection, existing};
 use crate::cli::shared::confirm::Confirm;
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, list, note, print_line, print_value};
+use crate::cli::shared::output::{Output, Table, note, print_line, print_value};
+use crate::common::format::list;
 
 #[derive(Debug, Args)]
 pub struct Elect {

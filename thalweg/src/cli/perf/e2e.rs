@@ -16,7 +16,7 @@ use super::summary::{Latencies, Summary};
 use crate::admin::failure::Failure;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::Output;
-use crate::cli::topic::produce::AcksName;
+use crate::cli::shared::producer_options::AcksName;
 
 #[derive(Debug, Args)]
 #[command(

@@ -14,8 +14,8 @@ use super::summary::{Latencies, Summary};
 use crate::admin::failure::Failure;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::Output;
+use crate::cli::shared::producer_options::{AcksName, CodecName};
 use crate::cli::shared::stop::Stop;
-use crate::cli::topic::produce::{AcksName, CodecName};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Values are random, incompressible bytes. Creates the topic if needed.")]

@@ -6,7 +6,8 @@ use hdrhistogram::Histogram;
 use serde_json::json;
 
 use crate::admin::failure::Failure;
-use crate::cli::shared::output::{Format, Table, bytes, grouped, print_line, print_value};
+use crate::cli::shared::output::{Format, Table, print_line, print_value};
+use crate::common::format::{bytes, grouped};
 
 /// Latencies in microseconds, up to a minute, with three digits.
 #[derive(Debug)]

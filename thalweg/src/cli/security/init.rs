@@ -6,7 +6,7 @@ use anyhow::{Result, anyhow, bail};
 use clap::Args;
 
 use super::{Location, parse_host};
-use crate::cli::profile::{self, Profiles};
+use crate::cli::shared::connection::profiles::{self, Profiles};
 use crate::cli::shared::security_dir::SecurityDir;
 
 #[derive(Debug, Args)]
@@ -78,7 +78,7 @@ impl Init {
 
     /// Fails if the name is invalid or belongs to another cluster.
     fn has_profile(&self, dir: &SecurityDir) -> Result<bool> {
-        let profiles = profile::check_name(&self.profile).and_then(|()| Profiles::read());
+        let profiles = profiles::check_name(&self.profile).and_then(|()| Profiles::read());
         let profiles = profiles.map_err(|failure| anyhow!("{}", failure.message()))?;
         let Ok(Some((name, profile))) = profiles.find(Some(&self.profile)) else { return Ok(false) };
         if profile.security.as_ref().is_none_or(|security| security.flags() != dir.flags()) {

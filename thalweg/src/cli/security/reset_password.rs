@@ -8,8 +8,8 @@ use thalweg_security::scram::{Credential, Mechanism, random_salt, salted_passwor
 
 use crate::admin::failure::Failure;
 use crate::cli::shared::connection::coordinators::{Connect, in_time, told};
+use crate::cli::shared::new_password::NewPassword;
 use crate::cli::shared::output::note;
-use crate::cli::user::NewPassword;
 use crate::common::text::shell_word;
 
 #[derive(Debug, Args)]

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use serde::Serialize;
 use thalweg_client::RecordHeaders;
 
-use crate::cli::topic::produce::unescape;
+use crate::common::text::{as_base64, as_text, unescape};
 
 /// A record to print.
 pub struct Printed<'a> {
@@ -182,27 +182,6 @@ fn print_json(out: &mut impl Write, record: &Printed) -> io::Result<()> {
     out.write_all(b"\n")
 }
 
-pub fn as_text(bytes: Option<&[u8]>) -> Option<&str> {
-    bytes.and_then(|bytes| std::str::from_utf8(bytes).ok())
-}
-
-pub fn as_base64(bytes: Option<&[u8]>) -> Option<String> {
-    bytes.filter(|bytes| std::str::from_utf8(bytes).is_err()).map(base64)
-}
-
-fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let bits = chunk.iter().enumerate().fold(0u32, |bits, (i, byte)| bits | u32::from(*byte) << (16 - 8 * i));
-        for i in 0..4 {
-            let digit = DIGITS[(bits >> (18 - 6 * i)) as usize & 63];
-            text.push(if i <= chunk.len() { char::from(digit) } else { '=' });
-        }
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -245,12 +224,5 @@ mod tests {
         );
         let out = String::from_utf8(printed("json", Some(b""), Some(b"\xff\xfe"))).unwrap();
         assert!(out.contains("\"key\":\"\"") && out.contains("\"payload\":null,\"payload_base64\":\"//4=\""), "{out}");
-    }
-
-    #[test]
-    fn base64_is_the_standard_one() {
-        for (bytes, text) in [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foobar", "Zm9vYmFy")] {
-            assert_eq!(base64(bytes.as_bytes()), text);
-        }
     }
 }

@@ -10,7 +10,7 @@ use thalweg_security::authority::{Authority, write_private};
 use thalweg_security::subject::Subject;
 
 use super::connection::credentials::Credentials;
-use crate::cli::profile::Profiles;
+use super::connection::profiles::Profiles;
 use crate::cli::security::{ADMIN, read_password};
 use crate::common::text::shell_word;
 

@@ -14,8 +14,9 @@ use thalweg_coordinator::{CoordinatorPeer, MemStore, stored_node_id};
 use thalweg_world::disk::RealDisk;
 
 use super::confirm::Confirm;
-use super::output::{list, note};
+use super::output::note;
 use crate::admin::failure::Failure;
+use crate::common::format::list;
 use crate::common::time;
 use crate::node::config::{self, NodeConfig, Overrides, Role};
 use crate::node::data_dir::coordinator::CoordinatorDir;
@@ -23,21 +24,7 @@ use crate::node::recovery::rebuild;
 use crate::node::{data_dir, identity};
 
 #[derive(Debug, Args)]
-pub struct Recover {
-    #[command(flatten)]
-    target: Target,
-}
-
-#[derive(Debug, Args)]
-pub struct Restore {
-    /// A file that `thalweg cluster backup` wrote
-    file: PathBuf,
-    #[command(flatten)]
-    target: Target,
-}
-
-#[derive(Debug, Args)]
-struct Target {
+pub struct Target {
     /// The node's configuration file
     #[arg(long, env = "THALWEG_CONFIG")]
     config: Option<PathBuf>,
@@ -62,51 +49,16 @@ struct Target {
 }
 
 /// A node whose data directory is locked.
-struct StoppedNode {
+pub struct StoppedNode {
     config: NodeConfig,
     dir: CoordinatorDir,
     store: io::Result<MemStore>,
-    broker: Option<Identity>,
+    pub broker: Option<Identity>,
     _lock: File,
 }
 
-impl Recover {
-    pub async fn run(self) -> Result<(), Failure> {
-        let config = self.target.config()?;
-        if !config.data_dir.is_dir() {
-            return Err(Failure::not_found(format!("there is no data directory {}", config.data_dir.display())));
-        }
-        let node = StoppedNode::open(config)?;
-        self.target.replace_store(&node, &node.best_registries()?).await
-    }
-}
-
-impl Restore {
-    pub async fn run(self) -> Result<(), Failure> {
-        let backup = File::open(&self.file).and_then(|file| Registries::from_backup(BufReader::new(file)));
-        let backup = backup.map_err(|cause| Failure::from(cause).at(&self.file.display().to_string()))?;
-        let node = StoppedNode::open(self.target.config()?)?;
-        let stored = node.stored_registries().ok();
-        let stored_cluster = stored.as_ref().and_then(|stored| stored.state().cluster_id());
-        let cluster = node.broker.as_ref().map(|broker| broker.cluster_id.as_str()).or(stored_cluster);
-        let backup_cluster = backup.state().cluster_id().unwrap_or_default();
-        if let Some(cluster) = cluster.filter(|cluster| *cluster != backup_cluster) {
-            return Err(Failure::failed(format!(
-                "the backup is of cluster {backup_cluster} and this node belongs to cluster {cluster}; use a backup of that \
-                 cluster, or an empty data directory"
-            )));
-        }
-        if stored_cluster == Some(backup_cluster)
-            && stored.as_ref().is_some_and(|stored| stored.index() > backup.index())
-        {
-            note("This node's own store is newer than the backup: `thalweg coordinator recover` would lose less.");
-        }
-        self.target.replace_store(&node, &backup).await
-    }
-}
-
 impl Target {
-    fn config(&self) -> Result<NodeConfig, Failure> {
+    pub fn config(&self) -> Result<NodeConfig, Failure> {
         let overrides = Overrides {
             data_dir: self.data_dir.clone(),
             coordinator_id: self.coordinator_id,
@@ -121,7 +73,7 @@ impl Target {
         Ok(config)
     }
 
-    async fn replace_store(&self, node: &StoppedNode, registries: &Registries) -> Result<(), Failure> {
+    pub async fn replace_store(&self, node: &StoppedNode, registries: &Registries) -> Result<(), Failure> {
         let tls = match &self.identity_dir {
             Some(dir) => Some(identity::admin_tls(dir).map_err(failed)?),
             // None is needed if the other coordinators are down.
@@ -202,7 +154,7 @@ impl Target {
 }
 
 impl StoppedNode {
-    fn open(mut config: NodeConfig) -> Result<StoppedNode, Failure> {
+    pub fn open(mut config: NodeConfig) -> Result<StoppedNode, Failure> {
         crate::node::data_dir::kafka::refuse_for_node(&config).map_err(failed)?;
         let lock = data_dir::lock_data_dir(&config.data_dir).map_err(failed)?;
         let dir = CoordinatorDir::new(&config.data_dir);
@@ -213,12 +165,12 @@ impl StoppedNode {
         Ok(StoppedNode { config, dir, store, broker, _lock: lock })
     }
 
-    fn stored_registries(&self) -> io::Result<Registries> {
+    pub fn stored_registries(&self) -> io::Result<Registries> {
         Registries::from_store(self.store.as_ref().map_err(|cause| io::Error::new(cause.kind(), cause.to_string()))?)
     }
 
     /// The store or the snapshot, whichever goes further; without either, only what the brokers know.
-    fn best_registries(&self) -> Result<Registries, Failure> {
+    pub fn best_registries(&self) -> Result<Registries, Failure> {
         let stored = match self.stored_registries() {
             Err(cause) if matches!(cause.kind(), ErrorKind::InvalidData | ErrorKind::NotFound) => {
                 note(&format!("The coordinator's store cannot be read: {cause}"));

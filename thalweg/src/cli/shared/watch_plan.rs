@@ -8,9 +8,10 @@ use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::{PlacementReport, PlanStep, StepProgress};
 use thalweg_model::NodeId;
 
-use super::output::{bytes, note};
+use super::output::note;
 use crate::admin::failure::Failure;
 use crate::admin::rebalance::plan::duration;
+use crate::common::format::bytes;
 
 /// Counts of moves, and bytes.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use ratatui::{Frame, Terminal};
 
 use super::state::{GroupRow, Pane, TopicRow, View};
 use crate::admin::failure::Failure;
-use crate::cli::shared::output::{bytes, grouped};
+use crate::common::format::{bytes, grouped};
 use crate::common::text::printable;
 use crate::common::time;
 

@@ -15,7 +15,8 @@ use crate::admin::commands;
 use crate::admin::failure::Failure;
 use crate::admin::selection::{Selection, existing};
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, bytes, print_value};
+use crate::cli::shared::output::{Output, Table, print_value};
+use crate::common::format::bytes;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Closes the active segment of every replica, compacts the log whatever its dirty ratio, and\n\

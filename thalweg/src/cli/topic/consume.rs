@@ -18,9 +18,10 @@ use super::start::StartPoint;
 use crate::admin::failure::Failure;
 use crate::admin::group::intent::refuse_share_id;
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{grouped, note};
+use crate::cli::shared::output::note;
 use crate::cli::shared::record_format::{Printed, Printer};
 use crate::cli::shared::stop::Stop;
+use crate::common::format::grouped;
 use crate::common::text::shell_word;
 
 #[derive(Debug, Args)]

@@ -12,7 +12,8 @@ use thalweg_model::{ErrorCode, Offset};
 use crate::admin::failure::Failure;
 use crate::cli::shared::configs::{config_value, print_configs};
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, list, note, print_line, print_value};
+use crate::cli::shared::output::{Output, Table, note, print_line, print_value};
+use crate::common::format::list;
 
 #[derive(Debug, Args)]
 pub struct Describe {

@@ -11,7 +11,7 @@ mod denial;
 mod describe;
 mod lines;
 mod list;
-pub mod produce;
+mod produce;
 mod start;
 mod trim;
 mod why_kept;

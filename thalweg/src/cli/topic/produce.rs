@@ -6,9 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
-use thalweg_client::{
-    Acks, Client, ClientError, Compression, Delivery, Header, Producer, ProducerConfig, ProducerRecord,
-};
+use thalweg_client::{Acks, Client, ClientError, Delivery, Header, Producer, ProducerConfig, ProducerRecord};
 use thalweg_model::ErrorCode;
 use tokio::sync::mpsc;
 
@@ -16,8 +14,11 @@ use super::key_value;
 use super::lines::{LineSplitter, Lines};
 use crate::admin::failure::Failure;
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{grouped, note};
+use crate::cli::shared::output::note;
+use crate::cli::shared::producer_options::{AcksName, CodecName};
 use crate::cli::shared::stop::Stop;
+use crate::common::format::grouped;
+use crate::common::text::unescape;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Each line is one record. All bytes except the newline are sent unchanged, unless --strip is\n\
@@ -68,47 +69,6 @@ pub struct Produce {
     verbose: bool,
     #[command(flatten)]
     pub(super) connection: Connection,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub enum CodecName {
-    None,
-    Gzip,
-    Snappy,
-    Lz4,
-    Zstd,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum AcksName {
-    #[value(alias = "-1")]
-    All,
-    #[value(name = "1", alias = "leader")]
-    Leader,
-    #[value(name = "0", alias = "none")]
-    None,
-}
-
-impl AcksName {
-    pub fn acks(self) -> Acks {
-        match self {
-            AcksName::All => Acks::All,
-            AcksName::Leader => Acks::Leader,
-            AcksName::None => Acks::None,
-        }
-    }
-}
-
-impl CodecName {
-    pub fn compression(self) -> Compression {
-        match self {
-            CodecName::None => Compression::None,
-            CodecName::Gzip => Compression::Gzip,
-            CodecName::Snappy => Compression::Snappy,
-            CodecName::Lz4 => Compression::Lz4,
-            CodecName::Zstd => Compression::Zstd,
-        }
-    }
 }
 
 /// What ended the input before its time.
@@ -373,28 +333,6 @@ fn split_key(line: Bytes, delimiter: Option<&[u8]>) -> (Option<Bytes>, Bytes) {
     }
 }
 
-/// `\t`, `\n`, `\r`, `\0`, `\\` and `\xFF` as in a shell's `$''`.
-pub fn unescape(text: &str) -> Vec<u8> {
-    let bytes = text.as_bytes();
-    let mut out = Vec::with_capacity(bytes.len());
-    let mut i = 0;
-    while let Some(byte) = bytes.get(i) {
-        let hex = || u8::from_str_radix(text.get(i + 2..i + 4)?, 16).ok();
-        let (value, length) = match (byte, bytes.get(i + 1)) {
-            (b'\\', Some(b't')) => (b'\t', 2),
-            (b'\\', Some(b'n')) => (b'\n', 2),
-            (b'\\', Some(b'r')) => (b'\r', 2),
-            (b'\\', Some(b'0')) => (0, 2),
-            (b'\\', Some(b'\\')) => (b'\\', 2),
-            (b'\\', Some(b'x')) => hex().map_or((b'\\', 1), |value| (value, 4)),
-            _ => (*byte, 1),
-        };
-        out.push(value);
-        i += length;
-    }
-    out
-}
-
 /// What a batch and a request add to a record.
 const REQUEST_OVERHEAD_BYTES: usize = 1_024;
 /// Records whose acknowledgement nobody has looked at yet.
@@ -413,11 +351,5 @@ mod tests {
         assert_eq!(split("no key", ":"), (None, "no key".into()));
         assert_eq!(split("k::v", "::"), (Some("k".into()), "v".into()));
         assert_eq!(split("k", ""), (None, "k".into()));
-    }
-
-    #[test]
-    fn escapes_are_read_and_others_are_left() {
-        assert_eq!(unescape(r"\t\x1f\\\q\xz"), b"\t\x1f\\\\q\\xz");
-        assert_eq!(unescape("\u{e9}\\n"), "\u{e9}\n".as_bytes());
     }
 }

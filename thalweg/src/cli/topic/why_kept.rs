@@ -13,7 +13,8 @@ use thalweg_wire::compaction::ReplicaCompaction;
 use crate::admin::commands;
 use crate::admin::failure::Failure;
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, bytes, note, print_line, print_value};
+use crate::cli::shared::output::{Output, Table, note, print_line, print_value};
+use crate::common::format::bytes;
 use crate::common::time;
 
 #[derive(Debug, Args)]

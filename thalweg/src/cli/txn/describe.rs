@@ -11,7 +11,8 @@ use thalweg_model::TopicPartition;
 use super::{abort_command, find, open_in, open_ms, timeout_ms};
 use crate::admin::failure::Failure;
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, list, note, print_line, print_value};
+use crate::cli::shared::output::{Output, Table, note, print_line, print_value};
+use crate::common::format::list;
 use crate::common::text::shell_word;
 use crate::common::time;
 

@@ -10,7 +10,7 @@ use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Consumer, Offset, Record, StartAt};
 
 use super::page::{Direction, Found, Page};
-use crate::cli::shared::record_format::{as_base64, as_text};
+use crate::common::text::{as_base64, as_text};
 use crate::console::error::{ApiError, Result};
 
 pub struct Scan {

@@ -8,7 +8,7 @@ use thalweg_model::{NodeId, Offset, TopicPartition};
 use thalweg_wire::compaction::ReplicaCompaction;
 
 use super::Comparison;
-use crate::cli::shared::output::list;
+use crate::common::format::list;
 
 impl Comparison {
     pub(super) async fn is_compacted(&self, admin: &Admin, tp: &TopicPartition) -> bool {

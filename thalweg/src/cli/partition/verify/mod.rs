@@ -16,7 +16,8 @@ use crate::admin::commands;
 use crate::admin::failure::Failure;
 use crate::admin::selection::{Selection, existing};
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, bytes, list, print_value};
+use crate::cli::shared::output::{Output, Table, print_value};
+use crate::common::format::{bytes, list};
 
 #[derive(Debug, Args)]
 pub struct Verify {

@@ -2,6 +2,7 @@
 
 pub mod coordinators;
 pub mod credentials;
+pub mod profiles;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -11,9 +12,9 @@ use thalweg_client::{Client, ClientConfig, ClientError, Identity, Security};
 
 use self::credentials::Credentials;
 use self::credentials::properties::ClientProperties;
+use self::profiles::Profiles;
 use crate::admin::commands::Commands;
 use crate::admin::failure::Failure;
-use crate::cli::profile::Profiles;
 use crate::common::text::shell_word;
 use crate::common::values;
 

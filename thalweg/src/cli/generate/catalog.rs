@@ -1,4 +1,4 @@
-//! The one list: what a dashboard shows, and what somebody is woken for.
+//! The panels of the dashboard and the alerts.
 
 /// A picture of the dashboard.
 pub struct Panel {

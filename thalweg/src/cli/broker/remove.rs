@@ -1,0 +1,16 @@
+//! `thalweg broker remove`.
+
+use thalweg_model::NodeId;
+
+use super::OneBroker;
+use super::drain::known;
+use crate::admin::failure::Failure;
+use crate::cli::shared::output::note;
+
+pub async fn run(broker: OneBroker) -> Result<(), Failure> {
+    let admin = broker.connection.open().await?.admin();
+    known(&admin.placement().await?, broker.id)?;
+    admin.unregister_broker(NodeId(broker.id)).await?;
+    note(&format!("removed broker {}", broker.id));
+    Ok(())
+}

@@ -1,0 +1,33 @@
+//! `thalweg cluster config list`.
+
+use clap::Args;
+
+use super::configs;
+use crate::admin::failure::Failure;
+use crate::cli::shared::configs::{config_value, print_configs};
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, print_value};
+
+#[derive(Debug, Args)]
+pub struct List {
+    /// The broker to query [default: the controller]
+    #[arg(long, value_name = "ID")]
+    broker: Option<i32>,
+    /// Include default values
+    #[arg(short = 'a', long)]
+    all: bool,
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl List {
+    pub async fn run(self) -> Result<(), Failure> {
+        let configs = configs(&self.connection.open().await?, self.broker).await?;
+        if self.output.format.is_data() {
+            return print_value(self.output.format, &configs.iter().map(config_value).collect());
+        }
+        print_configs(&configs, self.all || self.output.format.is_wide())
+    }
+}

@@ -1,0 +1,45 @@
+//! `thalweg cluster health`.
+
+use clap::Args;
+
+use crate::admin::failure::Failure;
+use crate::admin::health::{Examination, examine};
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{Output, Table, print_value};
+
+#[derive(Debug, Args)]
+pub struct Health {
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl Health {
+    pub async fn run(self) -> Result<(), Failure> {
+        let admin = self.connection.open().await?.admin();
+        let found = examine(&admin, &self.connection.commands()).await?;
+        if self.output.format.is_data() {
+            print_value(self.output.format, &found.value())?;
+        } else {
+            table(&found).print()?;
+        }
+        match found.problems().as_slice() {
+            [] => Ok(()),
+            problems => Err(Failure::failed(format!("the cluster is not healthy: {}", problems.join("; ")))),
+        }
+    }
+}
+
+fn table(found: &Examination) -> Table {
+    let mut table = Table::new(&["", "CHECK"]);
+    for check in found.checks.iter().filter(|check| check.fault.is_none()) {
+        table.row(vec!["ok".to_owned(), format!("{}: {}", check.name, check.detail)]);
+    }
+    let faults = found.checks.iter().filter_map(|check| Some(("BAD", check.fault.as_ref()?)));
+    for (mark, fault) in found.warnings.iter().map(|fault| ("warn", fault)).chain(faults) {
+        table.row(vec![mark.to_owned(), fault.problem.clone()]);
+        table.row(vec![String::new(), format!("-> {}", fault.remedy)]);
+    }
+    table
+}

@@ -1,0 +1,31 @@
+//! `thalweg coordinator transfer`.
+
+use clap::Args;
+use thalweg_proto::v1::TransferLeaderRequest;
+use thalweg_proto::v1::admin_client::AdminClient;
+
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::coordinators::{Connect, in_time, told};
+use crate::cli::shared::output;
+
+#[derive(Debug, Args)]
+pub struct Transfer {
+    /// The new leader [default: the most up-to-date voter]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    id: Option<u64>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+impl Transfer {
+    pub async fn run(self) -> Result<(), Failure> {
+        let to = self.id.unwrap_or(0);
+        let transfer = |channel| async move {
+            AdminClient::new(channel).transfer_leader(in_time(TransferLeaderRequest { to })).await
+        };
+        let answer = self.connect.find().await?.call(transfer).await?;
+        told(answer.error)?;
+        output::note(&format!("coordinator {} leads", answer.leader));
+        Ok(())
+    }
+}

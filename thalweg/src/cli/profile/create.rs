@@ -1,0 +1,58 @@
+//! `thalweg profile create`.
+
+use clap::Args;
+
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::credentials::Credentials;
+use crate::cli::shared::connection::credentials::properties::ClientProperties;
+use crate::cli::shared::connection::profiles::{Profile, Profiles, check_name, profile_path};
+use crate::cli::shared::output::note;
+use crate::common::values;
+
+#[derive(Debug, Args)]
+pub struct Create {
+    /// 1 to 64 of a-z, A-Z, 0-9, '_', '-'
+    name: String,
+    /// Broker addresses, host:port, comma-separated
+    #[arg(
+        short = 'b',
+        long,
+        visible_alias = "bootstrap-server",
+        value_name = "ADDRESSES",
+        required_unless_present = "command_config"
+    )]
+    brokers: Option<String>,
+    /// Copy bootstrap.servers, TLS and SASL settings from a client.properties file
+    #[arg(short = 'F', long, value_name = "FILE", value_parser = ClientProperties::read)]
+    command_config: Option<ClientProperties>,
+    /// Request timeout, in seconds or as 2m
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| values::seconds(text).and_then(values::positive))]
+    timeout: Option<u64>,
+    /// Overwrite an existing profile of this name
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    credentials: Credentials,
+}
+
+impl Create {
+    pub fn run(self) -> Result<(), Failure> {
+        check_name(&self.name)?;
+        let mut profiles = Profiles::read()?;
+        if profiles.profiles.contains_key(&self.name) && !self.replace {
+            let name = &self.name;
+            return Err(Failure::failed(format!("profile {name} exists already; --replace changes it")));
+        }
+        let path = profile_path()?;
+        let file = self.command_config.unwrap_or_default();
+        file.note_unused();
+        let brokers = self.brokers.or(file.brokers);
+        let brokers = brokers.ok_or_else(|| Failure::usage("the file has no bootstrap.servers; add -b HOST:PORT"))?;
+        let security = self.credentials.or(file.credentials).for_protocols(&[file.protocol])?.for_profile()?;
+        profiles.profiles.insert(self.name.clone(), Profile { brokers, timeout: self.timeout, security });
+        profiles.current = Some(self.name.clone());
+        profiles.write(&path)?;
+        note(&format!("profile {} is in use now; saved in {}", self.name, path.display()));
+        Ok(())
+    }
+}

@@ -1,0 +1,47 @@
+//! `thalweg quota list`.
+
+use clap::Args;
+use serde_json::{Value, json};
+use thalweg_client::admin::quota::QuotaKey;
+
+use super::entity::DEFAULT;
+use super::shown;
+use crate::admin::failure::Failure;
+use crate::cli::shared::connection::Connection;
+use crate::cli::shared::output::{self, Output, Table};
+use crate::common::text::shell_word;
+
+#[derive(Debug, Args)]
+pub struct List {
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl List {
+    pub async fn run(self) -> Result<(), Failure> {
+        let quotas = self.connection.open().await?.admin().quotas().await?;
+        // Descending order is the order of precedence.
+        let quotas = quotas.iter().rev();
+        if self.output.format.is_data() {
+            let entries = quotas.map(|(entity, values)| {
+                let parts: Value = entity.parts().collect();
+                let values = values.iter().map(|(key, value)| match key {
+                    QuotaKey::RequestPercentage => (key.name(), json!(value)),
+                    QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate => (key.name(), json!(*value as u64)),
+                });
+                values.chain([("entity", parts)]).collect::<Value>()
+            });
+            return output::print_value(self.output.format, &entries.collect());
+        }
+        let mut table = Table::new(&["USER", "CLIENT-ID", "PRODUCE", "FETCH", "REQUEST-TIME"]);
+        for (entity, values) in quotas {
+            let names = [&entity.user, &entity.client_id]
+                .map(|part| Some(part.as_ref()?.name().map_or(DEFAULT.to_owned(), shell_word)));
+            let limits = QuotaKey::ALL.map(|key| Some(shown(key, *values.get(&key)?)));
+            table.row(names.into_iter().chain(limits).map(|cell| cell.unwrap_or_else(|| "-".to_owned())).collect());
+        }
+        table.print()
+    }
+}

@@ -1,0 +1,95 @@
+//! The options that give a user's new password.
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Read};
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::output;
+use crate::admin::failure::Failure;
+use crate::common::text::shell_word;
+
+#[derive(Debug, Args)]
+pub struct NewPassword {
+    /// The login name; ACLs refer to it as User:NAME
+    pub name: String,
+    /// Read the password from standard input
+    #[arg(long, conflicts_with = "password_file")]
+    password_stdin: bool,
+    /// Read the password from this file
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// Rounds of password hashing
+    #[arg(long, default_value_t = 4_096, value_parser = clap::value_parser!(u16).range(4_096..=16_384))]
+    pub iterations: u16,
+}
+
+impl NewPassword {
+    /// # Errors
+    /// No new user may have this name.
+    pub fn check_name(&self) -> Result<(), Failure> {
+        if self.name.starts_with("User:") || ["*", "ANONYMOUS"].contains(&self.name.as_str()) {
+            let name = shell_word(&self.name);
+            return Err(Failure::usage(format!("{name} has a meaning in ACLs; use a plain name such as alice")));
+        }
+        Ok(())
+    }
+
+    pub fn read_or_generate(&self) -> Result<String, Failure> {
+        Ok(self.given_password()?.unwrap_or_else(|| uuid::Uuid::new_v4().simple().to_string()))
+    }
+
+    pub fn show_if_generated(&self, password: &str) -> Result<(), Failure> {
+        if self.password_stdin || self.password_file.is_some() {
+            return Ok(());
+        }
+        output::note("The password is shown only once:");
+        output::print_line(password)
+    }
+
+    fn given_password(&self) -> Result<Option<String>, Failure> {
+        if let Some(path) = &self.password_file {
+            let read = File::open(path).map_err(Failure::from).and_then(read_password);
+            return read.map(Some).map_err(|failure| failure.at(&path.display().to_string()));
+        }
+        if self.password_stdin && io::stdin().is_terminal() {
+            return Err(Failure::usage("a terminal would show the password; pipe it in, or use --password-file"));
+        }
+        self.password_stdin.then(|| read_password(io::stdin())).transpose()
+    }
+}
+
+/// Ignores a byte order mark and the line ending.
+fn read_password(source: impl Read) -> Result<String, Failure> {
+    let mut bytes = Vec::new();
+    source.take(4 * PASSWORD_BYTES_MAX as u64).read_to_end(&mut bytes)?;
+    let text = crate::common::text_file::decode(&bytes).unwrap_or_default();
+    let password = text.trim_end_matches(['\r', '\n']);
+    if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) || password.contains(char::is_control) {
+        return Err(Failure::usage(format!(
+            "a password is one line of UTF-8 text with 1 to {PASSWORD_BYTES_MAX} bytes"
+        )));
+    }
+    super::connection::credentials::note_outer_spaces(password);
+    Ok(password.to_owned())
+}
+
+const PASSWORD_BYTES_MAX: usize = 1_024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_utf16_password_is_read_whole_or_refused() {
+        let read = |password: &str| {
+            let text = format!("\u{feff}{password}\r\n");
+            let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            read_password(bytes.as_slice()).ok()
+        };
+        let longest = "a".repeat(PASSWORD_BYTES_MAX);
+        assert_eq!(read(&longest.repeat(3)), None);
+        assert_eq!(read(&longest), Some(longest));
+    }
+}
