@@ -1,7 +1,5 @@
 //! Commands in messages. They carry connection flags, so that they work when pasted.
 
-use std::sync::OnceLock;
-
 /// Formats commands for one cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Commands {
@@ -33,11 +31,7 @@ impl Commands {
         format!("`thalweg {head}{}{tail}`", self.flags_of(words))
     }
 
-    /// Makes [`complete`] use these flags for the rest of the process.
-    pub fn install(self) {
-        CURRENT.get_or_init(|| self);
-    }
-
+    /// Adds the flags to the commands in a message. A command is in backticks, or ends the message after a colon.
     pub fn complete(&self, message: &str) -> String {
         if !message.contains('`')
             && let Some((text, words)) = message.rsplit_once(": thalweg ")
@@ -63,14 +57,6 @@ impl Commands {
         !has_target && !OFFLINE.iter().any(|command| words.starts_with(command))
     }
 }
-
-/// Adds the connection flags to the commands in a message, including those that a broker suggests. A command is in
-/// backticks, or ends the message after a colon.
-pub fn complete(message: &str) -> String {
-    CURRENT.get().map_or_else(|| message.to_owned(), |commands| commands.complete(message))
-}
-
-static CURRENT: OnceLock<Commands> = OnceLock::new();
 
 const USE_GRPC: &[&str] = &[
     "coordinator",
@@ -101,8 +87,6 @@ const OFFLINE: &[&str] = &[
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]
@@ -122,19 +106,5 @@ mod tests {
     #[test]
     fn a_command_at_the_end_gets_backticks_without_flags_too() {
         assert_eq!(Commands::default().complete("run: thalweg txn list"), "run: `thalweg txn list`");
-    }
-
-    #[test]
-    fn flags_are_added_to_exactly_the_commands_that_take_them() {
-        let grammar = crate::Arguments::command();
-        let mut left: Vec<_> = grammar.get_subcommands().map(|noun| (noun.get_name().to_owned(), noun)).collect();
-        while let Some((words, command)) = left.pop() {
-            left.extend(command.get_subcommands().map(|verb| (format!("{words} {}", verb.get_name()), verb)));
-            let has = |id: &str| command.get_arguments().any(|arg| arg.get_id() == id);
-            let line = Commands::default().with_grpc_flags(" --grpc".to_owned()).line(&words);
-            assert!(!has("timeout") || line.contains("--grpc") == has("coordinators"), "{words}");
-            let is_completed = Commands::new(" -b a:1".to_owned()).is_missing_from(&words);
-            assert!(command.has_subcommands() || is_completed == (has("command_config") && has("profile")), "{words}");
-        }
     }
 }

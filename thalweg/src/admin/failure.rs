@@ -5,8 +5,8 @@ use std::io;
 use thalweg_client::ClientError;
 use thalweg_model::ErrorCode;
 
-use crate::cli::shared::output::note;
-use crate::common::text::{hide_passwords, last_argument, printable};
+use crate::admin::commands::Commands;
+use crate::common::text::{last_argument, printable};
 
 /// A message for people and an exit code for scripts.
 #[derive(Debug)]
@@ -73,6 +73,11 @@ impl Failure {
         Failure { message: format!("{place}: {}", self.message), ..self }
     }
 
+    #[must_use]
+    pub fn with_error_code(self, code: ErrorCode) -> Failure {
+        Failure { error_code: Some(code), ..self }
+    }
+
     pub fn code(&self) -> u8 {
         self.code
     }
@@ -84,13 +89,6 @@ impl Failure {
 
     pub fn message(&self) -> &str {
         &self.message
-    }
-
-    /// One line on stderr.
-    pub fn complain(&self) {
-        if !self.message.is_empty() {
-            note(&format!("thalweg: {}", hide_passwords(&self.message)));
-        }
     }
 }
 
@@ -127,8 +125,8 @@ impl From<ClientError> for Failure {
                 subject,
                 detail: Some(detail),
             } => {
-                let failure =
-                    Failure::failed(format!("{} ({})", crate::admin::commands::complete(detail), code.name()));
+                // A command at the end of the reason needs backticks before the code is appended.
+                let failure = Failure::failed(format!("{} ({})", Commands::default().complete(detail), code.name()));
                 if detail.starts_with(&format!("{subject} ")) { failure } else { failure.at(subject) }
             }
             ClientError::TimedOut { what, address, after } => Failure::failed(format!(
@@ -155,4 +153,9 @@ impl From<serde_json::Error> for Failure {
     fn from(error: serde_json::Error) -> Failure {
         Failure::from(io::Error::from(error))
     }
+}
+
+/// Whether the broker refused the login or denied the operation.
+pub fn is_denial(code: ErrorCode) -> bool {
+    code == ErrorCode::SaslAuthenticationFailed || code.name().ends_with("AUTHORIZATION_FAILED")
 }

@@ -1,11 +1,21 @@
 //! Operations on a cluster for the command line and the console: typed input, typed reports, no printing.
 
+pub mod acl;
+pub mod broker;
 pub mod commands;
+pub mod configs;
 pub mod doctor;
 pub mod failure;
+pub mod figures;
 pub mod group;
 pub mod health;
 pub mod position;
 pub mod rebalance;
 pub mod selection;
+pub mod topic;
 pub mod traffic;
+pub mod txn;
+pub mod user;
+
+/// Messages for people that accompany a result. An operation that fails keeps those that it has added.
+pub type Notes = Vec<String>;

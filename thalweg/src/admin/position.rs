@@ -11,7 +11,7 @@ use crate::common::{time, values};
 
 /// The value of `--to`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum Position {
     Earliest,
     Latest,
     At(Offset),
@@ -22,10 +22,10 @@ pub enum Place {
     Ago(i64),
 }
 
-impl FromStr for Place {
+impl FromStr for Position {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Place, String> {
+    fn from_str(text: &str) -> Result<Position, String> {
         let unknown = || {
             format!(
                 "'{text}' is not a position; use earliest, latest, an offset (123, -10), a time (2026-01-31T12:00, \
@@ -33,8 +33,8 @@ impl FromStr for Place {
             )
         };
         match text.to_ascii_lowercase().as_str() {
-            "earliest" | "beginning" | "start" | "oldest" => return Ok(Place::Earliest),
-            "latest" | "end" | "newest" => return Ok(Place::Latest),
+            "earliest" | "beginning" | "start" | "oldest" => return Ok(Position::Earliest),
+            "latest" | "end" | "newest" => return Ok(Position::Latest),
             _ => {}
         }
         if let Some(time) = text.strip_prefix('@') {
@@ -42,39 +42,39 @@ impl FromStr for Place {
             if let Some(ms) = as_ms.filter(|ms| plausible_ms(time::now()).contains(ms)) {
                 return Err(format!("@ takes milliseconds, and {time} looks like seconds; for that time use @{ms}"));
             }
-            let ago = time.strip_prefix('-').and_then(values::duration_ms).map(Place::Ago);
-            return ago.or_else(|| time::parse(time).map(Place::Time)).ok_or_else(unknown);
+            let ago = time.strip_prefix('-').and_then(values::duration_ms).map(Position::Ago);
+            return ago.or_else(|| time::parse(time).map(Position::Time)).ok_or_else(unknown);
         }
         if text.starts_with(['+', '-']) {
-            return text.parse().map(Place::By).map_err(|_| unknown());
+            return text.parse().map(Position::By).map_err(|_| unknown());
         }
         if let Ok(offset) = text.parse::<i64>() {
-            return Ok(Place::At(Offset(offset)));
+            return Ok(Position::At(Offset(offset)));
         }
-        let ago = values::duration_ms(text.trim_end_matches(" ago")).map(Place::Ago);
-        ago.or_else(|| time::parse(text).map(Place::Time)).ok_or_else(unknown)
+        let ago = values::duration_ms(text.trim_end_matches(" ago")).map(Position::Ago);
+        ago.or_else(|| time::parse(text).map(Position::Time)).ok_or_else(unknown)
     }
 }
 
-/// What is known of some logs for finding one place in each.
+/// The offsets that resolve one position in each of several partitions.
 #[derive(Debug)]
-pub struct Logs {
-    place: Place,
+pub struct LogOffsets {
+    position: Position,
     starts: BTreeMap<TopicPartition, ListedOffset>,
     ends: BTreeMap<TopicPartition, ListedOffset>,
-    /// Only for a place in time.
+    /// Only for a position in time.
     at_time: BTreeMap<TopicPartition, ListedOffset>,
 }
 
-impl Logs {
+impl LogOffsets {
     /// # Errors
     /// A partition whose leader does not answer.
     pub async fn ask(
         client: &Client,
         partitions: &BTreeSet<TopicPartition>,
-        place: Place,
+        position: Position,
         isolation: Isolation,
-    ) -> Result<Logs, Failure> {
+    ) -> Result<LogOffsets, Failure> {
         let ask = |spec: OffsetSpec| {
             let specs: BTreeMap<TopicPartition, OffsetSpec> = partitions.iter().map(|tp| (tp.clone(), spec)).collect();
             async move { client.list_offsets(&specs, isolation).await }
@@ -82,12 +82,12 @@ impl Logs {
         // Read the end first. Else: 1. no record is as new as the time; 2. records are appended; 3. the end, which then
         // stands for the time, lies after them; 4. a trim deletes records that are newer than the time.
         let ends = ask(OffsetSpec::Latest).await?;
-        let at_time = match place {
-            Place::Time(time) => ask(OffsetSpec::AtTime(time)).await?,
-            Place::Ago(ms) => ask(OffsetSpec::AtTime(Timestamp(time::now().0.saturating_sub(ms).max(0)))).await?,
-            Place::Earliest | Place::Latest | Place::At(_) | Place::By(_) => BTreeMap::new(),
+        let at_time = match position {
+            Position::Time(time) => ask(OffsetSpec::AtTime(time)).await?,
+            Position::Ago(ms) => ask(OffsetSpec::AtTime(Timestamp(time::now().0.saturating_sub(ms).max(0)))).await?,
+            Position::Earliest | Position::Latest | Position::At(_) | Position::By(_) => BTreeMap::new(),
         };
-        Ok(Logs { place, starts: ask(OffsetSpec::Earliest).await?, ends, at_time })
+        Ok(LogOffsets { position, starts: ask(OffsetSpec::Earliest).await?, ends, at_time })
     }
 
     /// The first readable offset.
@@ -100,32 +100,39 @@ impl Logs {
         Some(self.ends.get(tp)?.offset)
     }
 
-    /// The place, within the log. `None` if it counts from `from` and that is not known, or the log is not.
+    /// The position, within the log. `None` if it counts from `from` and that is not known, or the log is not.
     pub fn resolve(&self, tp: &TopicPartition, from: Option<Offset>) -> Option<Offset> {
         let (start, end) = (self.start(tp)?, self.end(tp)?);
-        let wanted = match self.place {
-            Place::Earliest => start,
-            Place::Latest => end,
-            Place::At(offset) => offset,
-            Place::By(count) => Offset(from?.0.saturating_add(count)),
+        let wanted = match self.position {
+            Position::Earliest => start,
+            Position::Latest => end,
+            Position::At(offset) => offset,
+            Position::By(count) => Offset(from?.0.saturating_add(count)),
             // Nothing is as late as that: what comes next is.
-            Place::Time(_) | Place::Ago(_) => {
+            Position::Time(_) | Position::Ago(_) => {
                 self.at_time.get(tp).map(|found| found.offset).filter(|offset| *offset >= Offset::ZERO).unwrap_or(end)
             }
         };
         Some(wanted.max(start).min(end))
     }
 
-    /// Whether [`Logs::resolve`] has to cut the place back to the log end. A past time never counts as beyond the end.
+    /// Whether [`LogOffsets::resolve`] has to cut the position back to the log end. A past time never counts as beyond the end.
     pub fn beyond_end(&self, tp: &TopicPartition, from: Option<Offset>, now: Timestamp) -> Option<BeyondEnd> {
         let end = self.end(tp)?;
-        let (what, time_meant) = match self.place {
-            Place::At(offset) if offset > end => (format!("offset {offset}"), as_time(offset.0, now)),
-            Place::By(count) if from?.0.saturating_add(count) > end.0 => (format!("offset {}{count:+}", from?), None),
-            Place::Time(at) if at > now && self.resolve(tp, from) == Some(end) => {
+        let (what, time_meant) = match self.position {
+            Position::At(offset) if offset > end => (format!("offset {offset}"), as_time(offset.0, now)),
+            Position::By(count) if from?.0.saturating_add(count) > end.0 => {
+                (format!("offset {}{count:+}", from?), None)
+            }
+            Position::Time(at) if at > now && self.resolve(tp, from) == Some(end) => {
                 (format!("a time {} in the future (times are UTC)", time::span(at.0 - now.0)), None)
             }
-            Place::Earliest | Place::Latest | Place::At(_) | Place::By(_) | Place::Time(_) | Place::Ago(_) => {
+            Position::Earliest
+            | Position::Latest
+            | Position::At(_)
+            | Position::By(_)
+            | Position::Time(_)
+            | Position::Ago(_) => {
                 return None;
             }
         };
@@ -133,7 +140,7 @@ impl Logs {
     }
 }
 
-/// A place after the last record of a partition.
+/// A position after the last record of a partition.
 #[derive(Debug)]
 pub struct BeyondEnd {
     pub problem: String,
@@ -178,37 +185,37 @@ mod tests {
             let (timestamp, leader_epoch) = (Timestamp::NONE, thalweg_model::LeaderEpoch(0));
             [(tp.clone(), ListedOffset { offset: Offset(offset), timestamp, leader_epoch })].into()
         };
-        let to = |place, from: Option<i64>, at_time| {
-            let logs = Logs { place, starts: listed(10), ends: listed(20), at_time: listed(at_time) };
+        let to = |position, from: Option<i64>, at_time| {
+            let logs = LogOffsets { position, starts: listed(10), ends: listed(20), at_time: listed(at_time) };
             logs.resolve(&tp, from.map(Offset)).map(|offset| offset.0)
         };
-        assert_eq!(to(Place::At(Offset(5)), None, -1), Some(10));
-        assert_eq!(to(Place::By(i64::MAX), Some(15), -1), Some(20));
-        assert_eq!(to(Place::By(-3), Some(15), -1), Some(12));
-        assert_eq!(to(Place::By(1), None, -1), None);
-        assert_eq!(to(Place::Ago(1), None, -1), Some(20), "later than every record");
-        assert_eq!(to(Place::Ago(1), None, 13), Some(13));
+        assert_eq!(to(Position::At(Offset(5)), None, -1), Some(10));
+        assert_eq!(to(Position::By(i64::MAX), Some(15), -1), Some(20));
+        assert_eq!(to(Position::By(-3), Some(15), -1), Some(12));
+        assert_eq!(to(Position::By(1), None, -1), None);
+        assert_eq!(to(Position::Ago(1), None, -1), Some(20), "later than every record");
+        assert_eq!(to(Position::Ago(1), None, 13), Some(13));
     }
 
     #[test]
     fn places_are_read() {
-        for (text, place) in [
-            ("earliest", Place::Earliest),
-            ("end", Place::Latest),
-            ("123", Place::At(Offset(123))),
-            ("-10", Place::By(-10)),
-            ("+10", Place::By(10)),
-            ("@5", Place::Time(Timestamp(5))),
-            ("1970-01-02", Place::Time(Timestamp(86_400_000))),
-            ("@-1m", Place::Ago(60_000)),
-            ("2 minutes ago", Place::Ago(120_000)),
-            ("90s", Place::Ago(90_000)),
-            ("2d", Place::Ago(172_800_000)),
+        for (text, position) in [
+            ("earliest", Position::Earliest),
+            ("end", Position::Latest),
+            ("123", Position::At(Offset(123))),
+            ("-10", Position::By(-10)),
+            ("+10", Position::By(10)),
+            ("@5", Position::Time(Timestamp(5))),
+            ("1970-01-02", Position::Time(Timestamp(86_400_000))),
+            ("@-1m", Position::Ago(60_000)),
+            ("2 minutes ago", Position::Ago(120_000)),
+            ("90s", Position::Ago(90_000)),
+            ("2d", Position::Ago(172_800_000)),
         ] {
-            assert_eq!(text.parse(), Ok(place), "{text}");
+            assert_eq!(text.parse(), Ok(position), "{text}");
         }
         for text in ["", "x", "-", "1.5", "5y", "@", "-1h"] {
-            assert!(text.parse::<Place>().unwrap_err().contains("earliest"), "{text}");
+            assert!(text.parse::<Position>().unwrap_err().contains("earliest"), "{text}");
         }
     }
 }

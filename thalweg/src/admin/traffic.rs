@@ -6,8 +6,8 @@ use thalweg_client::ClientError;
 use thalweg_client::admin::Admin;
 use thalweg_model::{ErrorCode, NodeId};
 
+use crate::admin::Notes;
 use crate::admin::failure::Failure;
-use crate::cli::shared::output::note;
 use crate::common::format::bytes;
 
 /// Of partitions that somebody uses, by topic and number.
@@ -26,14 +26,18 @@ impl Traffic {
     ///
     /// # Errors
     /// A broker that does not answer.
-    pub async fn ask(admin: &Admin, brokers: impl Iterator<Item = NodeId>) -> Result<Traffic, Failure> {
+    pub async fn ask(
+        admin: &Admin,
+        brokers: impl Iterator<Item = NodeId>,
+        notes: &mut Notes,
+    ) -> Result<Traffic, Failure> {
         let mut traffic = Traffic::default();
         for broker in brokers {
             let report = match admin.traffic(broker).await {
                 Err(
                     ClientError::UnsupportedApi { .. } | ClientError::Broker { code: ErrorCode::InvalidRequest, .. },
                 ) => {
-                    note(&format!("broker {broker} does not measure its traffic"));
+                    notes.push(format!("broker {broker} does not measure its traffic"));
                     continue;
                 }
                 report => report?,

@@ -1,44 +1,59 @@
-//! The verbs: what people and scripts type at a cluster, and at files on disk.
+//! The command line: a folder for each noun and a file for each verb. Nouns use `shared`, never each other.
 //!
 //! Data goes to stdout, everything else to stderr. Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found,
 //! 4 no cluster there, 130 interrupted before the end.
 
 mod acl;
-pub mod broker;
-pub mod cluster;
+mod broker;
+mod cluster;
 mod completion;
 mod coordinator;
-pub mod dev;
+mod dev;
 mod doctor;
-pub mod embedded;
-pub mod export;
+mod export;
 mod generate;
 mod group;
 mod health;
 mod log;
 mod man;
-pub mod parser;
+mod parser;
 mod partition;
 mod perf;
 mod profile;
 mod quota;
 mod rebalance;
-pub mod security;
-pub mod shared;
+mod security;
+mod shared;
+mod start;
 mod top;
 mod topic;
-pub mod txn;
+mod txn;
 mod user;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::Subcommand;
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use self::parser::{environment, spellings, usage};
+use self::shared::output::note;
 use crate::admin::failure::Failure;
+use crate::common::text::hide_passwords;
+use crate::node::process::stdio::one_line;
 
-/// The first word.
-#[derive(Debug, Subcommand)]
-pub enum Command {
+#[derive(Parser)]
+#[command(name = "thalweg", version, about = "A distributed log that Kafka clients use", max_term_width = 120)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Run a development node on this machine, with no setup
+    Dev(Box<dev::DevArguments>),
+    /// Run a node from a configuration file, flags and environment variables
+    Start(Box<start::StartArguments>),
     /// Manage topics, and produce and consume records
     #[command(subcommand)]
     Topic(topic::TopicCommand),
@@ -101,19 +116,29 @@ pub enum Command {
     Man(man::Man),
 }
 
-/// Carries out a verb to its end. `whole` is the command line's grammar.
-pub fn run(command: Command, whole: impl FnOnce() -> clap::Command) -> ExitCode {
-    match carry_out(command, whole) {
+/// Parses the process's arguments and runs the command.
+pub fn main() -> ExitCode {
+    let words: Vec<OsString> = std::env::args_os().collect();
+    let arguments = spellings::parse(environment::prepare(Arguments::command()), &words)
+        .and_then(|matches| Arguments::from_arg_matches(&matches))
+        .unwrap_or_else(|error| usage::without_secrets(error, &words).exit());
+    match run(arguments.command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
-            failure.complain();
+            if !failure.message().is_empty() {
+                note(&format!("thalweg: {}", hide_passwords(failure.message())));
+            }
             ExitCode::from(failure.code())
         }
     }
 }
 
-fn carry_out(command: Command, whole: impl FnOnce() -> clap::Command) -> Result<(), Failure> {
+fn run(command: Command) -> Result<(), Failure> {
+    let ignored_variables = |verb| environment::unread_variables(&Arguments::command(), verb);
+    let node_failure = |error| Failure::failed(one_line(&error));
     match command {
+        Command::Dev(verb) => dev::run(&verb, ignored_variables("dev")).map_err(node_failure),
+        Command::Start(verb) => start::run(*verb, ignored_variables("start")).map_err(node_failure),
         Command::Topic(command) => in_runtime(topic::run(command)),
         Command::Group(command) => in_runtime(group::run(command)),
         Command::Txn(command) => in_runtime(txn::run(command)),
@@ -134,8 +159,8 @@ fn carry_out(command: Command, whole: impl FnOnce() -> clap::Command) -> Result<
         Command::Coordinator(command) => in_runtime(coordinator::run(command)),
         Command::Log(command) => log::run(command),
         Command::Profile(command) => profile::run(command),
-        Command::Completion(verb) => verb.run(whole()),
-        Command::Man(verb) => verb.run(whole()),
+        Command::Completion(verb) => verb.run(Arguments::command()),
+        Command::Man(verb) => verb.run(Arguments::command()),
     }
 }
 
@@ -150,15 +175,9 @@ fn in_runtime(verb: impl Future<Output = Result<(), Failure>>) -> Result<(), Fai
 
 #[cfg(test)]
 mod tests {
-    use clap::{CommandFactory, Parser};
 
     use super::*;
-
-    #[derive(Debug, Parser)]
-    struct Arguments {
-        #[command(subcommand)]
-        command: Command,
-    }
+    use crate::admin::commands::Commands;
 
     #[test]
     fn the_arguments_are_consistent() {
@@ -275,6 +294,21 @@ mod tests {
         ] {
             let words = ["thalweg"].into_iter().chain(line.split(' '));
             assert!(Arguments::try_parse_from(words).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn flags_are_added_to_exactly_the_commands_that_take_them() {
+        let grammar = Arguments::command();
+        let mut left: Vec<_> = grammar.get_subcommands().map(|noun| (noun.get_name().to_owned(), noun)).collect();
+        while let Some((words, command)) = left.pop() {
+            left.extend(command.get_subcommands().map(|verb| (format!("{words} {}", verb.get_name()), verb)));
+            let has = |id: &str| command.get_arguments().any(|arg| arg.get_id() == id);
+            let line = Commands::default().with_grpc_flags(" --grpc".to_owned()).line(&words);
+            assert!(!has("timeout") || line.contains("--grpc") == has("coordinators"), "{words}");
+            let is_completed =
+                Commands::new(" -b a:1".to_owned()).complete(&format!("`thalweg {words}`")).contains("-b a:1");
+            assert!(command.has_subcommands() || is_completed == (has("command_config") && has("profile")), "{words}");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Text, values and small files, for every other part.
 
 pub mod format;
+pub mod password_file;
 pub mod text;
 pub mod text_file;
 pub mod time;

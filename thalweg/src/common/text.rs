@@ -1,4 +1,4 @@
-//! Prints text from users and clients so that neither a terminal nor a shell interprets it.
+//! Escapes, quotes and encodes text from users and clients, so that neither a terminal nor a shell interprets it.
 
 use regex::Regex;
 

@@ -1,4 +1,4 @@
-//! One API call: its parameters, its equivalent command and its reply.
+//! One API call: its parameters and its reply.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -9,12 +9,13 @@ use axum::http::{Method, StatusCode, Uri};
 use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Map, Value};
+use thalweg_client::admin::Admin;
 
+use super::command_line::CommandLine;
 use super::error::{ApiError, Result};
 use super::guard;
 use super::sessions::Link;
 use crate::admin::commands::Commands;
-use crate::common::text::shell_word;
 
 pub struct Call {
     pub link: Link,
@@ -33,22 +34,14 @@ pub struct Reply {
 /// From the query of a GET or the body of a POST. Reading one removes it.
 pub struct Parameters(Map<String, Value>);
 
-/// A command line in which no value can be mistaken for a flag.
-#[derive(Clone, Default)]
-pub struct CommandLine {
-    verb: &'static str,
-    operand: Option<String>,
-    options: Vec<String>,
-}
-
 impl Call {
     /// `verb` is a route's path, such as `topic/list`.
-    pub fn command(&self, verb: &'static str, operand: Option<String>) -> CommandLine {
-        let mut line = CommandLine { verb, operand, options: Vec::new() };
-        for (flag, value) in &self.flags {
-            if value.is_empty() { line.switch(flag, true) } else { line.option(flag, Some(value)) }
-        }
-        line
+    pub fn command(&self, verb: &'static str, operand: Option<&str>) -> CommandLine {
+        CommandLine::new(verb, operand, &self.flags)
+    }
+
+    pub fn admin(&self) -> Admin {
+        self.link.client.admin()
     }
 
     /// Adds the connection flags to the commands that a message suggests.
@@ -57,43 +50,7 @@ impl Call {
     }
 
     pub fn commands(&self) -> Commands {
-        let flags = self.command("", None).options.into_iter().map(|word| format!(" {}", shell_word(&word)));
-        Commands::new(flags.collect())
-    }
-}
-
-impl CommandLine {
-    /// Repeats the flag for each value.
-    pub fn option(&mut self, flag: &str, values: impl IntoIterator<Item = impl Display>) {
-        for value in values.into_iter().map(|value| value.to_string()) {
-            match value.starts_with('-') {
-                true => self.options.push(format!("{flag}={value}")),
-                false => self.options.extend([flag.to_owned(), value]),
-            }
-        }
-    }
-
-    pub fn switch(&mut self, flag: &str, is_set: bool) {
-        self.options.extend(is_set.then(|| flag.to_owned()));
-    }
-
-    pub fn words(&self) -> Vec<String> {
-        let (verb, options) = (self.verb.split('/').map(str::to_owned), self.options.iter().cloned());
-        match self.operand.clone() {
-            Some(operand) if operand.starts_with('-') => {
-                verb.chain(options).chain(["--".to_owned(), operand]).collect()
-            }
-            operand => verb.chain(operand).chain(options).collect(),
-        }
-    }
-
-    /// Quoted for a shell.
-    pub fn text(&self) -> String {
-        self.words().iter().fold("thalweg".to_owned(), |text, word| text + " " + &shell_word(word))
-    }
-
-    pub fn reply(&self, data: Value, notes: Vec<String>) -> Reply {
-        Reply { data, command: Some(self.text()), notes }
+        self.command("", None).into_commands()
     }
 }
 
@@ -187,6 +144,12 @@ impl Parameters {
             Value::Array(items) => items.into_iter().map(|item| scalar(name, item)).collect(),
             single => Ok(vec![scalar(name, single)?]),
         }
+    }
+
+    /// Reads `dry_run` and calls [`Parameters::finish`].
+    pub fn finish_with_dry_run(&mut self) -> Result<bool> {
+        let is_dry_run = self.switch("dry_run")?;
+        self.finish().map(|()| is_dry_run)
     }
 
     /// # Errors

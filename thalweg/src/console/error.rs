@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use thalweg_client::{ClientError, ErrorCode};
 
-use crate::admin::failure::Failure;
+use crate::admin::failure::{Failure, is_denial};
 
 pub type Result<T> = std::result::Result<T, ApiError>;
 
@@ -39,7 +39,7 @@ impl From<Failure> for ApiError {
         let status = match (failure.error_code(), failure.code()) {
             (Some(ErrorCode::SaslAuthenticationFailed), _) => StatusCode::UNAUTHORIZED,
             (Some(ErrorCode::SecurityDisabled), _) => StatusCode::NOT_IMPLEMENTED,
-            (Some(code), _) if code.name().ends_with("AUTHORIZATION_FAILED") => StatusCode::FORBIDDEN,
+            (Some(code), _) if is_denial(code) => StatusCode::FORBIDDEN,
             (_, 2) => StatusCode::BAD_REQUEST,
             (_, 3) => StatusCode::NOT_FOUND,
             (_, 4) => StatusCode::SERVICE_UNAVAILABLE,

@@ -3,17 +3,17 @@
 //! The console is a Kafka client of its own node. It uses the credentials of the person who logged in, so the brokers
 //! authorize and audit every request.
 
-mod api;
 mod assets;
 mod call;
+mod command_line;
 mod error;
 mod guard;
-mod records;
-mod reports;
+mod routes;
 mod sessions;
 mod upstream;
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -35,11 +35,23 @@ use self::call::{Call, Input};
 use self::error::{ApiError, Result};
 use self::sessions::{Link, Sessions};
 use self::upstream::Upstream;
-use crate::node::config::NodeConfig;
-use crate::node::config::console::{ConsoleSection, Mode};
+
+pub struct Settings {
+    /// `None`: on if the HTTP address is loopback, or with both HTTPS and a login.
+    pub is_enabled: Option<bool>,
+    pub http_address: SocketAddr,
+    /// Host names that browsers may use, besides localhost and IP addresses.
+    pub hosts: Vec<String>,
+    /// The name of the Kafka listener to connect to.
+    pub listener: Option<String>,
+    /// The CA of that listener's certificates.
+    pub ca: Option<PathBuf>,
+    /// The CA to trust without `ca`; without either, the system's.
+    pub default_ca: Option<PathBuf>,
+}
 
 struct Console {
-    settings: ConsoleSection,
+    settings: Settings,
     is_loopback: bool,
     upstream: Upstream,
     sessions: Mutex<Sessions>,
@@ -52,27 +64,26 @@ struct Console {
 /// # Errors
 /// The `[console]` section is not valid.
 pub fn router(
-    config: &NodeConfig,
+    settings: Settings,
     broker: Option<&Broker>,
     coordinator: Option<&Coordinator>,
     stop: CancellationToken,
 ) -> anyhow::Result<Router> {
-    let settings = config.console.clone();
     let is_name = |host: &str| host.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
     if let Some(host) = settings.hosts.iter().find(|host| !is_name(host)) {
         anyhow::bail!("console.hosts has {host:?}; give a host name without a scheme, port or wildcard");
     }
     let upstream = match (broker, coordinator) {
-        (Some(broker), _) => Upstream::of_broker(config, broker)?,
+        (Some(broker), _) => Upstream::of_broker(&settings, broker)?,
         (None, Some(coordinator)) => Upstream::of_coordinator(coordinator),
         (None, None) => return Ok(Router::new()),
     };
     if broker.is_none() && (settings.listener.is_some() || settings.ca.is_some()) {
         warn!("console.listener and console.ca have no effect on a node without the broker role");
     }
-    let is_loopback = config.http.listen.ip().is_loopback();
-    if settings.mode == Some(Mode::On) && !is_loopback && !upstream.needs_login() {
-        warn!(address = %config.http.listen, "the console has no login: anyone who reaches it can read and delete records");
+    let is_loopback = settings.http_address.ip().is_loopback();
+    if settings.is_enabled == Some(true) && !is_loopback && !upstream.needs_login() {
+        warn!(address = %settings.http_address, "the console has no login: anyone who reaches it can read and delete records");
     }
     let console = Arc::new(Console {
         settings,
@@ -103,7 +114,7 @@ impl Console {
         let (headers, needs_login) = (request.headers(), self.upstream.needs_login());
         let is_https = request.extensions().get::<Scheme>() == Some(&Scheme::HTTPS);
         let is_local = self.is_loopback && !guard::is_proxied(headers);
-        if !self.settings.mode.unwrap_or_default().is_on(is_local || (is_https && needs_login)) {
+        if !self.settings.is_enabled.unwrap_or(is_local || (is_https && needs_login)) {
             let message = "the console is off; read docs/CONSOLE.md, then start the node with --console on";
             return Err(ApiError::new(StatusCode::NOT_FOUND, message));
         }
@@ -131,7 +142,7 @@ impl Console {
             }
             _ => {}
         }
-        let route = api::find(request.method(), path)?;
+        let route = routes::find(request.method(), path)?;
         let has_plan = path == "rebalance/apply";
         let permit = acquire(&self.calls).await?;
         let input = Input::read(request, BODY_BYTES_MAX).await?;

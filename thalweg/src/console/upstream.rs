@@ -13,9 +13,8 @@ use thalweg_client::{Client, ClientConfig, ClientError, ErrorCode, SaslMechanism
 use thalweg_coordinator::Coordinator;
 use thalweg_proto::v1::Endpoint;
 
+use super::Settings;
 use super::error::{ApiError, Result};
-use crate::node::config::NodeConfig;
-use crate::node::identity;
 
 pub enum Upstream {
     Own(OwnListener),
@@ -45,8 +44,8 @@ pub struct Login {
 impl Upstream {
     /// # Errors
     /// The settings name a listener or a CA that does not exist.
-    pub fn of_broker(config: &NodeConfig, broker: &Broker) -> anyhow::Result<Upstream> {
-        let (settings, services) = (&config.console, broker.services());
+    pub fn of_broker(settings: &Settings, broker: &Broker) -> anyhow::Result<Upstream> {
+        let services = broker.services();
         let properties = &services.config.properties;
         let listeners = || services.config.listeners.iter().zip(broker.local_addrs());
         let with = |protocol| listeners().find(|(listener, _)| Protocol::of(properties, &listener.name) == protocol);
@@ -67,20 +66,18 @@ impl Upstream {
             anyhow::ensure!(has_tls, "console.ca is set, but listener {} has no TLS; remove it", listener.name);
             Security::default().tls(Some(ca), None).context("console.ca")?;
         }
-        let trusted = properties.text("ssl.truststore.location").map(|(path, _)| path).filter(|path| !path.is_empty());
-        let keystore = PathBuf::from(properties.text("ssl.keystore.location").unwrap_or_default().0);
-        let trusted = if keystore == identity::certificate_path(config) {
-            Some(identity::Files::of(config)?.provided.join("ca.pem"))
-        } else {
-            trusted.map(PathBuf::from)
-        };
+
         Ok(Upstream::Own(OwnListener {
             services: Arc::clone(services),
             bound: *bound,
             advertised: listener.advertised.clone(),
             has_tls,
             has_sasl: matches!(protocol, Protocol::SaslPlaintext | Protocol::SaslSsl),
-            ca: settings.ca.clone().or(trusted).and_then(|path| std::path::absolute(path).ok()),
+            ca: settings
+                .ca
+                .clone()
+                .or_else(|| settings.default_ca.clone())
+                .and_then(|path| std::path::absolute(path).ok()),
         }))
     }
 

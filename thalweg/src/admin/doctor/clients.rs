@@ -37,7 +37,7 @@ const LIBRDKAFKA: &[Fault] = &[
 ];
 
 /// Which of the clients that have connected are wrong.
-pub fn judge(about: &str, clients: &[ClientReport]) -> Vec<Finding> {
+pub fn of_clients(about: &str, clients: &[ClientReport]) -> Vec<Finding> {
     let mut found = Vec::new();
     for client in clients {
         let Some(version) = librdkafka(client) else { continue };
@@ -85,7 +85,7 @@ mod tests {
 
     fn what(software: &str, version: &str) -> (Level, String) {
         let client = ClientReport { software: software.into(), version: version.into(), connection_count: 1 };
-        let found = judge("b", &[client]);
+        let found = of_clients("b", &[client]);
         (found[0].level, found[0].what.clone())
     }
 

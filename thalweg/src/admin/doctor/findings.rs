@@ -70,16 +70,16 @@ pub fn of_node(
     commands: &Commands,
 ) -> Vec<Finding> {
     let mut found = vec![Finding::good(about, format!("answers at {address}, version {}", report.version))];
-    found.extend(of_listeners(about, report));
+    found.extend(of_listeners(about, report, commands));
     found.push(of_clock(about, report.now_ms, sent_at, round_trip_ms));
     found.extend(of_disks(about, report, commands));
     found.extend(of_limits(about, report));
-    found.extend(clients::judge(about, &report.clients));
+    found.extend(clients::of_clients(about, &report.clients));
     found
 }
 
-fn of_listeners(about: &str, report: &NodeReport) -> Vec<Finding> {
-    let judge = |listener: &thalweg_client::admin::report::ListenerReport| {
+fn of_listeners(about: &str, report: &NodeReport, commands: &Commands) -> Vec<Finding> {
+    let check = |listener: &thalweg_client::admin::report::ListenerReport| {
         let place = format!("listener {} on {}", listener.name, listener.address);
         let is_open = !listener.address.starts_with("127.") && !listener.address.starts_with("[::1]");
         let advertised_loopback =
@@ -88,7 +88,7 @@ fn of_listeners(about: &str, report: &NodeReport) -> Vec<Finding> {
             Some(at) if is_open && advertised_loopback(at) => Finding::bad(
                 about,
                 format!("{place} advertises {at}, which clients on other machines cannot reach"),
-                crate::admin::commands::complete(
+                commands.complete(
                     "change broker.advertised unless clients use port forwarding; see `thalweg doctor listeners`",
                 ),
             ),
@@ -96,7 +96,7 @@ fn of_listeners(about: &str, report: &NodeReport) -> Vec<Finding> {
             None => Finding::good(about, format!("{place} advertises the address that each client connected to")),
         }
     };
-    report.listeners.iter().map(judge).collect()
+    report.listeners.iter().map(check).collect()
 }
 
 fn of_clock(about: &str, broker_ms: i64, sent_at: Timestamp, round_trip_ms: i64) -> Finding {
@@ -115,7 +115,7 @@ fn of_clock(about: &str, broker_ms: i64, sent_at: Timestamp, round_trip_ms: i64)
 fn of_disks(about: &str, report: &NodeReport, commands: &Commands) -> Vec<Finding> {
     let describe = commands.line(&format!("broker describe {}", report.node_id));
     let remedy = format!("add or free space, or lower retention; {describe} shows how much the partitions use");
-    let judge = |dir: &thalweg_client::admin::report::DirReport| {
+    let check = |dir: &thalweg_client::admin::report::DirReport| {
         let free = dir.free_bytes.map(bytes).unwrap_or_default();
         match dir.free_bytes {
             _ if dir.is_offline => Finding::bad(
@@ -133,7 +133,7 @@ fn of_disks(about: &str, report: &NodeReport, commands: &Commands) -> Vec<Findin
             None => Finding::good(about, format!("log directory {} is online", dir.path)),
         }
     };
-    report.log_dirs.iter().map(judge).collect()
+    report.log_dirs.iter().map(check).collect()
 }
 
 fn of_limits(about: &str, report: &NodeReport) -> Option<Finding> {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use clap::Args;
 use futures_util::future::join_all;
 use serde_json::json;
 use thalweg_client::admin::report::{ArrivalReport, EndpointReport, NodeReport};
@@ -11,21 +10,10 @@ use thalweg_client::{Client, ClientConfig, Security};
 use thalweg_model::NodeId;
 
 use crate::admin::failure::Failure;
-use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, note, print_line, print_value};
-
-#[derive(Debug, Args)]
-#[command(after_help = "The exit code is 0 if every advertised address is reachable from this machine.")]
-pub struct Listeners {
-    #[command(flatten)]
-    connection: Connection,
-    #[command(flatten)]
-    output: Output,
-}
 
 /// What became of an attempt to reach a broker where clients are told to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Tried {
+pub enum Attempt {
     Works {
         ms: u128,
     },
@@ -34,50 +22,22 @@ enum Tried {
     Fails(String),
 }
 
-/// What the tables show.
-struct Findings {
-    report: NodeReport,
+/// The advertised addresses, and whether each works from here.
+pub struct Reachability {
+    pub report: NodeReport,
     /// By node and address.
-    tried: BTreeMap<(i32, String), Tried>,
+    pub tried: BTreeMap<(i32, String), Attempt>,
     /// Arrivals at any broker, by the broker that was asked.
-    arrivals: Vec<(i32, ArrivalReport)>,
-    left_out: u64,
-}
-
-impl Listeners {
-    pub async fn run(self) -> Result<(), Failure> {
-        let client = self.connection.open().await?;
-        let admin = client.admin();
-        // Over the connection that stands: what is told may be what does not work.
-        let report = admin.explain_any_broker().await?;
-        let cluster_id = client.metadata().cluster_id.clone();
-        let tried = try_all(&report, cluster_id.as_deref(), client.security()).await;
-        let mut findings = Findings { arrivals: Vec::new(), left_out: 0, report, tried };
-        for node in findings.report.asker.told.iter().map(|told| told.node_id) {
-            let asked = if node == findings.report.node_id {
-                Some(findings.report.clone())
-            } else {
-                // One that cannot be reached shows in the table; whoever came in there is not known.
-                admin.explain_broker(NodeId(node)).await.ok()
-            };
-            let Some(asked) = asked else { continue };
-            findings.left_out += asked.arrivals_left_out;
-            findings.arrivals.extend(asked.arrivals.into_iter().map(|arrival| (node, arrival)));
-        }
-        if self.output.format.is_data() {
-            print_value(self.output.format, &findings.value())?;
-        } else {
-            findings.print()?;
-        }
-        match findings.wrong() {
-            wrong if wrong.is_empty() => Ok(()),
-            wrong => Err(Failure::failed(wrong.join("; "))),
-        }
-    }
+    pub arrivals: Vec<(i32, ArrivalReport)>,
+    pub left_out: u64,
 }
 
 /// Every address of every broker, all at once.
-async fn try_all(report: &NodeReport, cluster_id: Option<&str>, security: &Security) -> BTreeMap<(i32, String), Tried> {
+async fn try_all(
+    report: &NodeReport,
+    cluster_id: Option<&str>,
+    security: &Security,
+) -> BTreeMap<(i32, String), Attempt> {
     let registered = report
         .brokers
         .iter()
@@ -90,7 +50,7 @@ async fn try_all(report: &NodeReport, cluster_id: Option<&str>, security: &Secur
         let tried = match other_listener(report, &address) {
             // Its protocol is not known here, and the credentials were not given for it.
             Some(listener) => match try_one(node, &address, cluster_id, Security::default()).await {
-                Tried::Fails(why) if why.contains("closed by the broker") || why.contains("reset") => Tried::Fails(format!(
+                Attempt::Fails(why) if why.contains("closed by the broker") || why.contains("reset") => Attempt::Fails(format!(
                     "the port is open and refuses PLAINTEXT; if {listener} is secured, check it with -b {address} and its credentials"
                 )),
                 tried => tried,
@@ -110,46 +70,67 @@ fn other_listener<'a>(report: &'a NodeReport, address: &str) -> Option<&'a str> 
     (!is_told && endpoint.listener != report.asker.listener).then_some(endpoint.listener.as_str())
 }
 
-async fn try_one(node: i32, address: &str, cluster_id: Option<&str>, security: Security) -> Tried {
+async fn try_one(node: i32, address: &str, cluster_id: Option<&str>, security: Security) -> Attempt {
     let mut config = ClientConfig::new(address).request_timeout(TRY_TIMEOUT);
     config.connect_timeout = TRY_TIMEOUT;
     let started = Instant::now();
     let client = match Client::connect_secure(config, security).await {
         Ok(client) => client,
-        Err(thalweg_client::ClientError::Unreachable { cause, .. }) => return Tried::Fails(cause.to_string()),
-        Err(error) => return Tried::Fails(error.to_string()),
+        Err(thalweg_client::ClientError::Unreachable { cause, .. }) => return Attempt::Fails(cause.to_string()),
+        Err(error) => return Attempt::Fails(error.to_string()),
     };
     let ms = started.elapsed().as_millis();
     let metadata = client.metadata();
     if metadata.cluster_id.as_deref() != cluster_id {
         let id = metadata.cluster_id.as_deref().unwrap_or("without an id");
-        return Tried::Other(format!("a broker of another cluster answers there ({id})"));
+        return Attempt::Other(format!("a broker of another cluster answers there ({id})"));
     }
     // Whoever answers names itself the controller, if it is live.
     match metadata.controller {
-        Some(NodeId(answered)) if answered != node => Tried::Other(format!("broker {answered} answers there")),
-        Some(_) | None => Tried::Works { ms },
+        Some(NodeId(answered)) if answered != node => Attempt::Other(format!("broker {answered} answers there")),
+        Some(_) | None => Attempt::Works { ms },
     }
 }
 
-impl Findings {
+impl Reachability {
+    pub async fn test(client: &Client) -> Result<Reachability, Failure> {
+        let admin = client.admin();
+        // Uses the open connection, because the advertised address may not work.
+        let report = admin.explain_any_broker().await?;
+        let cluster_id = client.metadata().cluster_id.clone();
+        let tried = try_all(&report, cluster_id.as_deref(), client.security()).await;
+        let mut found = Reachability { arrivals: Vec::new(), left_out: 0, report, tried };
+        for node in found.report.asker.told.iter().map(|told| told.node_id) {
+            let report = if node == found.report.node_id {
+                Some(found.report.clone())
+            } else {
+                // An unreachable broker shows in `tried`; its connections are unknown.
+                admin.explain_broker(NodeId(node)).await.ok()
+            };
+            let Some(report) = report else { continue };
+            found.left_out += report.arrivals_left_out;
+            found.arrivals.extend(report.arrivals.into_iter().map(|arrival| (node, arrival)));
+        }
+        Ok(found)
+    }
+
     /// What keeps this very client from working.
-    fn wrong(&self) -> Vec<String> {
+    pub fn wrong(&self) -> Vec<String> {
         let listener = &self.report.asker.listener;
-        let judge = |told: &thalweg_client::admin::report::ToldReport| match &told.address {
+        let check = |told: &thalweg_client::admin::report::ToldReport| match &told.address {
             None => Some(format!(
                 "broker {} has no listener {listener}, so you cannot reach its partitions; add the listener, or \
                  connect to one that every broker has",
                 told.node_id
             )),
             Some(address) => match self.tried.get(&(told.node_id, address.clone())) {
-                Some(Tried::Works { .. }) | None => None,
-                Some(Tried::Other(who)) => Some(format!(
+                Some(Attempt::Works { .. }) | None => None,
+                Some(Attempt::Other(who)) => Some(format!(
                     "broker {} advertises {address}, but {who}; give each broker an address of its own in \
                      broker.advertised",
                     told.node_id
                 )),
-                Some(Tried::Fails(why)) => Some(format!(
+                Some(Attempt::Fails(why)) => Some(format!(
                     "broker {} advertises {address}, which is not reachable from here ({why}); start it if it \
                      is down, or add a reachable address to its broker.advertised: \
                      \"{listener}@{}://HOST:PORT\"",
@@ -158,51 +139,16 @@ impl Findings {
                 )),
             },
         };
-        self.report.asker.told.iter().filter_map(judge).collect()
+        self.report.asker.told.iter().filter_map(check).collect()
     }
 
-    fn print(&self) -> Result<(), Failure> {
-        let asker = &self.report.asker;
-        print_line(&format!(
-            "connected from {} to {} of broker {}, listener {}\n",
-            asker.from, asker.to, self.report.node_id, asker.listener
-        ))?;
-        let mut table = Table::new(&["BROKER", "LISTENER", "FOR", "ADVERTISED", "FROM HERE"]);
-        for (node, endpoint) in self.endpoints() {
-            let outcome = self.tried.get(&(node, endpoint.address.clone())).map(said).unwrap_or_default();
-            let listener = endpoint.listener.clone();
-            table.row(vec![node.to_string(), listener, self.who(node, endpoint), endpoint.address.clone(), outcome]);
-        }
-        table.print()?;
-        print_line("")?;
-        let mut table = Table::new(&["CLIENT", "CONNECTED TO", "LISTENER", "CONNECTIONS", "ADVERTISED"]);
-        for (node, arrival) in &self.arrivals {
-            let told = arrival
-                .told
-                .iter()
-                .map(|told| format!("{}={}", told.node_id, told.address.as_deref().unwrap_or("nothing")));
-            table.row(vec![
-                arrival.from.clone(),
-                format!("{} (broker {node})", arrival.to),
-                arrival.listener.clone(),
-                arrival.connection_count.to_string(),
-                told.collect::<Vec<_>>().join(" "),
-            ]);
-        }
-        table.print()?;
-        if self.left_out > 0 {
-            note(&format!("{} further kinds of connections are not shown", self.left_out));
-        }
-        Ok(())
-    }
-
-    fn endpoints(&self) -> impl Iterator<Item = (i32, &EndpointReport)> {
+    pub fn endpoints(&self) -> impl Iterator<Item = (i32, &EndpointReport)> {
         let brokers = self.report.brokers.iter();
         brokers.flat_map(|broker| broker.endpoints.iter().map(|endpoint| (broker.node_id, endpoint)))
     }
 
     /// Whom an address is for, given what else the listener has.
-    fn who(&self, node: i32, endpoint: &EndpointReport) -> String {
+    pub fn who(&self, node: i32, endpoint: &EndpointReport) -> String {
         let has_rules = self.endpoints().any(|(other_node, other)| {
             other_node == node && other.listener == endpoint.listener && other.clients.is_some()
         });
@@ -215,7 +161,7 @@ impl Findings {
         }
     }
 
-    fn value(&self) -> serde_json::Value {
+    pub fn to_json(&self) -> serde_json::Value {
         let endpoints = self.endpoints().map(|(node, endpoint)| {
             let outcome = self.tried.get(&(node, endpoint.address.clone()));
             json!({
@@ -224,8 +170,8 @@ impl Findings {
                 "address": endpoint.address,
                 "clients": endpoint.clients,
                 "network": endpoint.network,
-                "works": matches!(outcome, Some(Tried::Works { .. })),
-                "outcome": outcome.map(said),
+                "works": matches!(outcome, Some(Attempt::Works { .. })),
+                "outcome": outcome.map(outcome_text),
             })
         });
         let arrivals = self.arrivals.iter().map(|(node, arrival)| json!({"broker": node, "arrival": arrival}));
@@ -238,11 +184,11 @@ impl Findings {
     }
 }
 
-fn said(tried: &Tried) -> String {
+pub fn outcome_text(tried: &Attempt) -> String {
     match tried {
-        Tried::Works { ms } => format!("works, {ms} ms"),
-        Tried::Other(who) => format!("WRONG: {who}"),
-        Tried::Fails(why) => format!("does not work: {why}"),
+        Attempt::Works { ms } => format!("works, {ms} ms"),
+        Attempt::Other(who) => format!("WRONG: {who}"),
+        Attempt::Fails(why) => format!("does not work: {why}"),
     }
 }
 
@@ -259,7 +205,7 @@ mod tests {
 
     use super::*;
 
-    fn findings(address: Option<&str>, tried: Tried) -> Findings {
+    fn findings(address: Option<&str>, tried: Attempt) -> Reachability {
         let told = ToldReport { node_id: 2, address: address.map(str::to_owned) };
         let asker = ArrivalReport {
             listener: "host".into(),
@@ -276,7 +222,7 @@ mod tests {
         let endpoints =
             vec![endpoint(None, None), endpoint(Some("10.0.0.0/8"), None), endpoint(None, Some("172.16.0.0/12"))];
         let brokers = vec![BrokerReport { node_id: 2, is_fenced: false, endpoints }];
-        Findings {
+        Reachability {
             report: NodeReport { asker, brokers, ..NodeReport::default() },
             tried: [((2, "h:1".to_owned()), tried)].into(),
             arrivals: Vec::new(),
@@ -286,18 +232,18 @@ mod tests {
 
     #[test]
     fn what_keeps_this_client_from_working_is_told_with_the_way_out() {
-        assert!(findings(Some("h:1"), Tried::Works { ms: 1 }).wrong().is_empty());
-        let fails = findings(Some("h:1"), Tried::Fails("refused".into())).wrong();
+        assert!(findings(Some("h:1"), Attempt::Works { ms: 1 }).wrong().is_empty());
+        let fails = findings(Some("h:1"), Attempt::Fails("refused".into())).wrong();
         assert!(fails[0].contains("\"host@203.0.113.9/32://HOST:PORT\""), "{fails:?}");
-        let other = findings(Some("h:1"), Tried::Other("broker 1 answers there".into())).wrong();
+        let other = findings(Some("h:1"), Attempt::Other("broker 1 answers there".into())).wrong();
         assert!(other[0].contains("broker 1 answers there"), "{other:?}");
-        let none = findings(None, Tried::Works { ms: 1 }).wrong();
+        let none = findings(None, Attempt::Works { ms: 1 }).wrong();
         assert!(none[0].contains("no listener host"), "{none:?}");
     }
 
     #[test]
     fn whom_an_address_is_for_is_said() {
-        let findings = findings(None, Tried::Works { ms: 1 });
+        let findings = findings(None, Attempt::Works { ms: 1 });
         let who: Vec<String> = findings.endpoints().map(|(node, endpoint)| findings.who(node, endpoint)).collect();
         assert_eq!(who, ["all others", "clients from 10.0.0.0/8", "others that connect through 172.16.0.0/12"]);
     }

@@ -22,10 +22,13 @@ pub async fn examine(admin: &Admin, node: NodeId, about: &str) -> Vec<Finding> {
         .map(|port| Finding::warning(about, format!("{}: {}", port.address, port.problem), &port.remedy));
     let closed =
         report.open_ports.is_empty().then(|| Finding::good(about, "every port is secured or on loopback".to_owned()));
-    ports.chain(closed).chain(report.certificates.iter().map(|certificate| judge(about, certificate))).collect()
+    ports
+        .chain(closed)
+        .chain(report.certificates.iter().map(|certificate| of_certificate(about, certificate)))
+        .collect()
 }
 
-fn judge(about: &str, certificate: &CertificateReport) -> Finding {
+fn of_certificate(about: &str, certificate: &CertificateReport) -> Finding {
     let file = &certificate.file;
     let (notice_ms, remedy) = match certificate.renewed_lifetime_ms {
         Some(lifetime_ms) => (
@@ -63,7 +66,7 @@ mod tests {
     fn a_short_lived_certificate_warns_only_when_its_renewal_is_late() {
         let level = |days: Option<i64>, lifetime: Option<i64>| {
             let [remaining_ms, renewed_lifetime_ms] = [days, lifetime].map(|days| days.map(|days| days * DAY_MS));
-            judge("", &CertificateReport { file: String::new(), remaining_ms, renewed_lifetime_ms }).level
+            of_certificate("", &CertificateReport { file: String::new(), remaining_ms, renewed_lifetime_ms }).level
         };
         assert_eq!([Some(31), Some(29), Some(-1), None].map(|days| level(days, None)), [Good, Warning, Bad, Bad]);
         assert_eq!([6, 2].map(|days| level(Some(days), Some(9))), [Good, Warning]);

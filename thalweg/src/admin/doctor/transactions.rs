@@ -8,7 +8,7 @@ use thalweg_model::ProducerId;
 
 use super::findings::Finding;
 use crate::admin::commands::Commands;
-use crate::cli::txn::{abort_command, open_in, open_ms, timeout_ms};
+use crate::admin::txn::{abort_command, open_in, open_ms, timeout_ms};
 use crate::common::text::shell_word;
 use crate::common::time;
 
@@ -18,7 +18,7 @@ pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> 
     if open.is_empty() {
         return vec![Finding::good(ABOUT, "no leader reports an open transaction".to_owned())];
     }
-    match judge_all(admin, cluster, open, commands).await {
+    match of_transactions(admin, cluster, open, commands).await {
         Ok(found) if found.is_empty() => {
             vec![Finding::good(ABOUT, format!("none has blocked consumers for more than {}", time::span(OPEN_MS_MAX)))]
         }
@@ -38,7 +38,7 @@ fn oldest_of_each_partition(mut open: Vec<OpenTransaction>) -> Vec<OpenTransacti
     open
 }
 
-async fn judge_all(
+async fn of_transactions(
     admin: &Admin,
     cluster: &Metadata,
     open: Vec<OpenTransaction>,
@@ -55,7 +55,7 @@ async fn judge_all(
         let transaction = admin.describe_transaction(&listing.transactional_id).await?;
         let (own, other): (Vec<_>, Vec<_>) =
             open.into_iter().partition(|open| transaction.partitions.contains(&open.tp));
-        found.extend(judge(&transaction, &own, commands));
+        found.extend(of_transaction(&transaction, &own, commands));
         unknown.extend(other);
     }
     unknown.extend(by_producer.into_values().flatten());
@@ -72,7 +72,11 @@ async fn judge_all(
     Ok(found)
 }
 
-fn judge(transaction: &TransactionDescription, blocked: &[OpenTransaction], commands: &Commands) -> Option<Finding> {
+fn of_transaction(
+    transaction: &TransactionDescription,
+    blocked: &[OpenTransaction],
+    commands: &Commands,
+) -> Option<Finding> {
     let open_ms = open_ms(transaction, time::now()).filter(|ms| *ms > OPEN_MS_MAX && !blocked.is_empty())?;
     let what = format!(
         "the transaction of {} has been open for {} and blocks read_committed consumers of {}",

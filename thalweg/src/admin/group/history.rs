@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_client::consumer::CommittedOffset;
 use thalweg_model::TopicPartition;
 
-use crate::cli::export::range::Begun;
-
 /// What a group's stored state shows about its users.
 #[derive(Debug)]
 pub struct GroupHistory<'a> {
@@ -43,13 +41,15 @@ impl GroupHistory<'_> {
 
 /// Whether an export committed this offset, or the one that a seek replaced with it.
 pub fn is_exported(offset: &CommittedOffset) -> bool {
-    serde_json::from_str::<serde_json::Value>(&offset.metadata).is_ok_and(|value| value.get(Begun::KEY).is_some())
+    serde_json::from_str::<serde_json::Value>(&offset.metadata).is_ok_and(|value| value.get(EXPORT_KEY).is_some())
 }
 
 fn is_marked(offset: &CommittedOffset) -> bool {
     offset.metadata == SEEK_ONLY || is_exported(offset)
 }
 
+/// An export commits its range as JSON under this key.
+pub const EXPORT_KEY: &str = "thalweg-export";
 const EXPORT_WITHOUT_RANGE: &str = r#"{"thalweg-export":null}"#;
 /// Only `group seek` has committed an offset for the partition.
 const SEEK_ONLY: &str = "thalweg-seek";

@@ -10,8 +10,8 @@ use thalweg_client::admin::Admin;
 use thalweg_client::{Client, ClientError, Consumer, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, StartAt};
 use thalweg_model::{ErrorCode, Offset, Timestamp, TopicPartition};
 
+use crate::admin::Notes;
 use crate::admin::failure::Failure;
-use crate::cli::embedded;
 use crate::common::time;
 
 /// What is known of one partition.
@@ -27,6 +27,14 @@ pub struct Lag {
     pub recent_count: i64,
 }
 
+/// How to measure while some partitions have no leader.
+pub enum Leaderless<'a> {
+    /// Waits for leaders or fails, so that a script never gets a total that is too low.
+    Wait,
+    /// Leaves them out with a note, so that the console can show a group during an outage.
+    Skip(&'a mut Notes),
+}
+
 /// The lag of each partition of `partitions`, of which `committed` has stored offsets.
 ///
 /// # Errors
@@ -35,9 +43,19 @@ pub async fn measure(
     client: &Client,
     partitions: &BTreeSet<TopicPartition>,
     committed: &BTreeMap<TopicPartition, Offset>,
+    leaderless: Leaderless<'_>,
 ) -> Result<BTreeMap<TopicPartition, Lag>, Failure> {
     let now = time::now();
-    let present = existing(&client.admin(), partitions).await?;
+    let mut present = existing(&client.admin(), partitions).await?;
+    if let Leaderless::Skip(notes) = leaderless {
+        let (metadata, count) = (client.metadata(), present.len());
+        present.retain(|tp| {
+            metadata.topic(tp.topic.as_str()).and_then(|topic| topic.partition(tp.partition.0)?.leader).is_some()
+        });
+        if present.len() < count {
+            notes.push(format!("{} partition(s) have no leader and are not counted in the lag", count - present.len()));
+        }
+    }
     let ask = |spec| present.iter().map(|tp| (tp.clone(), spec)).collect::<BTreeMap<_, _>>();
     let starts = client.list_offsets(&ask(OffsetSpec::Earliest), Isolation::ReadUncommitted).await?;
     let ends = client.list_offsets(&ask(OffsetSpec::Latest), Isolation::ReadUncommitted).await?;
@@ -127,21 +145,7 @@ async fn existing(admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> Resul
         counts.insert(topic, count);
     }
     let is_there = |tp: &&TopicPartition| counts.get(tp.topic.as_str()).is_some_and(|count| tp.partition.0 < *count);
-    let mut found: BTreeSet<TopicPartition> = partitions.iter().filter(is_there).cloned().collect();
-    // The console must show a group during an outage. A script must wait or fail, and not get a total that is too low.
-    if let Some(client) = embedded::client() {
-        let (metadata, count) = (client.metadata(), found.len());
-        found.retain(|tp| {
-            metadata.topic(tp.topic.as_str()).and_then(|topic| topic.partition(tp.partition.0)?.leader).is_some()
-        });
-        if found.len() < count {
-            embedded::capture_note(&format!(
-                "{} partition(s) have no leader and are not counted in the lag",
-                count - found.len()
-            ));
-        }
-    }
-    Ok(found)
+    Ok(partitions.iter().filter(is_there).cloned().collect())
 }
 
 /// How long until everything is read, in ms: `lag` records, read at one rate while others come at another, both in

@@ -43,7 +43,7 @@ pub async fn queue_problems(admin: &Admin, only: Option<&str>, commands: &Comman
     let (mut examined, mut problems) = (stream::iter(groups).map(examine).buffered(CALLS_MAX), Vec::new());
     while let Some((group, reports)) = examined.next().await {
         match reports {
-            Ok(reports) => problems.extend(judge(&group, &reports, commands)),
+            Ok(reports) => problems.extend(of_group(&group, &reports, commands)),
             // Each further group would wait as long.
             Err(cause) => {
                 let id = &group.group_id;
@@ -68,7 +68,7 @@ async fn in_time<T>(call: impl Future<Output = thalweg_client::Result<Vec<T>>>) 
     }
 }
 
-fn judge(group: &GroupListing, reports: &[QueueReport], commands: &Commands) -> Vec<QueueProblem> {
+fn of_group(group: &GroupListing, reports: &[QueueReport], commands: &Commands) -> Vec<QueueProblem> {
     let (id, mut problems) = (&group.group_id, Vec::new());
     let mut add = |is_stopped, problem: String, remedy| {
         let problem = format!("share group {} {problem}", shell_word(id));
@@ -138,7 +138,7 @@ mod tests {
     fn problems(state: &str, report: Value) -> Vec<(bool, String)> {
         let (group_id, protocol_type, state, kind) = ("g".into(), String::new(), state.into(), String::new());
         let group = GroupListing { group_id, protocol_type, state, kind, coordinator: NodeId(1) };
-        let found = judge(&group, &[serde_json::from_value(report).unwrap()], &Commands::default());
+        let found = of_group(&group, &[serde_json::from_value(report).unwrap()], &Commands::default());
         found.into_iter().map(|one| (one.is_stopped, one.problem)).collect()
     }
 

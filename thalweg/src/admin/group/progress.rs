@@ -7,7 +7,7 @@ use thalweg_client::consumer::{CommittedOffset, topic_partition};
 use thalweg_client::{Client, ClientError};
 use thalweg_model::{LeaderEpoch, Offset, TopicPartition};
 
-use super::lag::{self, Lag};
+use super::lag::{self, Lag, Leaderless};
 use crate::admin::failure::Failure;
 
 #[derive(Default)]
@@ -26,11 +26,12 @@ impl Progress {
         group_id: &str,
         kind: GroupKind,
         mut partitions: BTreeSet<TopicPartition>,
+        leaderless: Leaderless<'_>,
     ) -> Result<Progress, Failure> {
         let mut progress = Progress::stored(&client.admin(), group_id, kind).await?;
         partitions.extend(progress.committed.keys().chain(progress.queues.keys()).cloned());
         let offsets = progress.committed.iter().map(|(tp, committed)| (tp.clone(), committed.offset)).collect();
-        for (tp, measured) in lag::measure(client, &partitions, &offsets).await? {
+        for (tp, measured) in lag::measure(client, &partitions, &offsets, leaderless).await? {
             // A share group may have finished records above its start offset, so the broker's count applies.
             let records = progress.lags.get(&tp).map_or(measured.records, |reported| reported.records);
             progress.lags.insert(tp, Lag { records, ..measured });

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::{Check, Examination, Fault};
 use crate::admin::commands::Commands;
-use crate::cli::cluster::accept_clocks::describe;
+use crate::common::time::span;
 
 /// Empty if no broker reports on clocks. A broker that does not respond fails another check.
 pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Examination {
@@ -40,6 +40,17 @@ pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> 
         found.checks.push(Check::new(NAME, "none has jumped or disagrees".to_owned()));
     }
     found
+}
+
+pub fn describe(doubt: &ClockDoubt) -> String {
+    let (node, by, is_ahead) = (&doubt.node, span(doubt.ahead_ms.saturating_abs()), doubt.ahead_ms > 0);
+    match doubt.cause {
+        DoubtCause::Disagrees => {
+            format!("the clock of {node} is {by} {} other nodes", if is_ahead { "ahead of" } else { "behind" })
+        }
+        DoubtCause::Rebooted => format!("{node} was off for {by} by its own clock, which no other machine confirms"),
+        _ => format!("the clock of {node} jumped {by} {}", if is_ahead { "ahead" } else { "back" }),
+    }
 }
 
 const NAME: &str = "the clocks are steady";

@@ -1,7 +1,7 @@
 //! The health checks of a cluster.
 
 pub mod brokers;
-mod clocks;
+pub mod clocks;
 mod partitions;
 pub mod quorum;
 mod replicas;
@@ -56,7 +56,7 @@ impl Examination {
         self.checks.iter().filter_map(|check| Some(check.fault.as_ref()?.problem.clone())).collect()
     }
 
-    pub fn value(&self) -> serde_json::Value {
+    pub fn to_json(&self) -> serde_json::Value {
         let check = |check: &Check| {
             let (problem, remedy) = check.fault.as_ref().map(|fault| (&fault.problem, &fault.remedy)).unzip();
             json!({

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use thalweg_client::admin::Admin;
@@ -10,9 +9,8 @@ use thalweg_client::admin::placement::{Order, PlanStep};
 use thalweg_coordinator::planner::{self, Goals};
 
 use super::situation::Situation;
+use crate::admin::Notes;
 use crate::admin::failure::Failure;
-use crate::cli::shared::output::{Table, print_line};
-use crate::common::format::{bytes, list};
 
 /// What apply takes. A key that is not known is an error: whoever wrote it meant something.
 #[derive(Debug, Deserialize, Serialize)]
@@ -23,22 +21,31 @@ pub struct PlanFile {
     pub steps: Vec<PlanStep>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
-    /// Replicas of one partition in different racks
     Racks,
-    /// Equal replica counts
     Replicas,
-    /// Equal disk usage
     Bytes,
-    /// Equal traffic
     Traffic,
-    /// Equal leader counts
     Leaders,
 }
 
+impl Goal {
+    pub const ALL: [Goal; 5] = [Goal::Racks, Goal::Replicas, Goal::Bytes, Goal::Traffic, Goal::Leaders];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Goal::Racks => "racks",
+            Goal::Replicas => "replicas",
+            Goal::Bytes => "bytes",
+            Goal::Traffic => "traffic",
+            Goal::Leaders => "leaders",
+        }
+    }
+}
+
 /// Moves, and what cannot move, in words.
-pub struct Made {
+pub struct Moves {
     pub steps: Vec<PlanStep>,
     pub stuck: Vec<String>,
 }
@@ -54,7 +61,7 @@ pub fn goals(wanted: &[Goal]) -> Goals {
 }
 
 /// The moves that bring the cluster nearest to the goals; replicas leave brokers that drain in any case.
-pub fn made(situation: &Situation, goals: Goals, grow_to: usize) -> Made {
+pub fn plan_moves(situation: &Situation, goals: Goals, grow_to: usize) -> Moves {
     let (names, picture) = situation.picture(grow_to);
     let plan = planner::plan(&picture, goals);
     let ids: BTreeMap<&str, &str> =
@@ -83,17 +90,17 @@ pub fn made(situation: &Situation, goals: Goals, grow_to: usize) -> Made {
             None => format!("{topic}-{partition} cannot get another replica: there is no broker that could take it"),
         })
     });
-    Made { steps: steps.collect(), stuck: stuck.collect() }
+    Moves { steps: steps.collect(), stuck: stuck.collect() }
 }
 
-/// A plan with the figures of [`show`], as if broker `drain` were draining. Changes nothing.
-pub async fn preview(admin: &Admin, wanted: &[Goal], drain: Option<i32>) -> Result<Value, Failure> {
-    let mut situation = Situation::look(admin, wanted.contains(&Goal::Traffic)).await?;
+/// A plan with its cost and risk, as if broker `drain` were draining. Changes nothing.
+pub async fn preview(admin: &Admin, wanted: &[Goal], drain: Option<i32>, notes: &mut Notes) -> Result<Value, Failure> {
+    let mut situation = Situation::fetch(admin, wanted.contains(&Goal::Traffic), notes).await?;
     if let Some(id) = drain {
         let broker = situation.report.brokers.iter_mut().find(|broker| broker.id == id);
         broker.ok_or_else(|| Failure::not_found(format!("there is no broker {id}")))?.is_draining = true;
     }
-    let Made { steps, stuck } = made(&situation, goals(wanted), 0);
+    let Moves { steps, stuck } = plan_moves(&situation, goals(wanted), 0);
     let share =
         |[replicas, leaders, bytes]: [u64; 3]| json!({"replicas": replicas, "leaders": leaders, "bytes": bytes});
     let brokers = shares(&situation, &steps).into_iter();
@@ -108,39 +115,8 @@ pub async fn preview(admin: &Admin, wanted: &[Goal], drain: Option<i32>) -> Resu
     }))
 }
 
-/// What moves, what it costs, and how the brokers will stand.
-pub fn show(situation: &Situation, steps: &[PlanStep]) -> Result<(), Failure> {
-    let mut table = Table::new(&["PARTITION", "FROM", "TO", "BYTES", "WHY"]);
-    for step in steps.iter().take(SHOWN_MAX) {
-        table.row(vec![
-            format!("{}-{}", step.topic, step.partition),
-            list(&step.from),
-            list(&step.to),
-            bytes(step.bytes),
-            step.reason.clone(),
-        ]);
-    }
-    table.print()?;
-    if steps.len() > SHOWN_MAX {
-        print_line(&format!("... and {} more, all of them in the file", steps.len() - SHOWN_MAX))?;
-    }
-    print_line("")?;
-    share_table(situation, steps).print()?;
-    print_line("")?;
-    let copied: u64 = steps.iter().map(|step| step.bytes).sum();
-    let count = steps.iter().map(|step| step.newcomers().count()).sum::<usize>();
-    print_line(&format!(
-        "{} partitions change, {count} replicas are copied, {} in all, {} at {}/s for each broker",
-        steps.len(),
-        bytes(copied),
-        duration(seconds(steps, situation.report.move_rate)),
-        bytes(situation.report.move_rate)
-    ))?;
-    print_line(&risk(situation, steps))
-}
-
 /// The time that the broker takes that is given most.
-fn seconds(steps: &[PlanStep], rate: u64) -> u64 {
+pub fn seconds(steps: &[PlanStep], rate: u64) -> u64 {
     let mut given: BTreeMap<i32, u64> = BTreeMap::new();
     for step in steps {
         let count = step.newcomers().count().max(1) as u64;
@@ -150,7 +126,7 @@ fn seconds(steps: &[PlanStep], rate: u64) -> u64 {
 }
 
 /// Moves never take in-sync replicas away before others are there. What lacks some already is a risk all the same.
-fn risk(situation: &Situation, steps: &[PlanStep]) -> String {
+pub fn risk(situation: &Situation, steps: &[PlanStep]) -> String {
     let named: BTreeSet<(&str, i32)> = steps.iter().map(|step| (step.topic.as_str(), step.partition)).collect();
     let mut tight = Vec::new();
     for topic in &situation.report.topics {
@@ -175,7 +151,7 @@ fn risk(situation: &Situation, steps: &[PlanStep]) -> String {
 }
 
 /// Replicas, preferred leaders and bytes of each broker, before and after.
-fn shares(situation: &Situation, steps: &[PlanStep]) -> BTreeMap<i32, [[u64; 3]; 2]> {
+pub fn shares(situation: &Situation, steps: &[PlanStep]) -> BTreeMap<i32, [[u64; 3]; 2]> {
     let moved: BTreeMap<(&str, i32), &PlanStep> =
         steps.iter().map(|step| ((step.topic.as_str(), step.partition), step)).collect();
     let mut shares: BTreeMap<i32, [[u64; 3]; 2]> =
@@ -195,28 +171,6 @@ fn shares(situation: &Situation, steps: &[PlanStep]) -> BTreeMap<i32, [[u64; 3];
         }
     }
     shares
-}
-
-fn share_table(situation: &Situation, steps: &[PlanStep]) -> Table {
-    let mut table = Table::new(&["BROKER", "REPLICAS", "LEADERS", "BYTES"]);
-    for (id, [before, after]) in shares(situation, steps) {
-        let change = |at: usize, text: &dyn Fn(u64) -> String| match before[at] == after[at] {
-            true => text(before[at]),
-            false => format!("{} -> {}", text(before[at]), text(after[at])),
-        };
-        let number = |count: u64| count.to_string();
-        table.row(vec![id.to_string(), change(0, &number), change(1, &number), change(2, &bytes)]);
-    }
-    table
-}
-
-/// `40 s`, `12 min`, `3 h 5 min`.
-pub fn duration(seconds: u64) -> String {
-    match seconds {
-        0..=90 => format!("{seconds} s"),
-        91..=5_400 => format!("{} min", seconds.div_ceil(60)),
-        _ => format!("{} h {} min", seconds / 3_600, seconds % 3_600 / 60),
-    }
 }
 
 impl PlanFile {
@@ -256,16 +210,10 @@ impl PlanFile {
 
 pub const DEFAULT_GOALS: [Goal; 4] = [Goal::Racks, Goal::Replicas, Goal::Bytes, Goal::Leaders];
 const VERSION: u32 = 1;
-const SHOWN_MAX: usize = 40;
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn times_are_told_in_two_figures() {
-        assert_eq!([0, 90, 91, 5_400, 11_100].map(duration), ["0 s", "90 s", "2 min", "90 min", "3 h 5 min"]);
-    }
 
     #[test]
     fn a_broker_takes_the_time_of_all_that_comes_to_it() {

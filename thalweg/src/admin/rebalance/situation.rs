@@ -7,6 +7,7 @@ use thalweg_client::admin::placement::PlacementReport;
 use thalweg_coordinator::planner::{BrokerPicture, PartitionPicture, Picture};
 use thalweg_model::NodeId;
 
+use crate::admin::Notes;
 use crate::admin::failure::Failure;
 use crate::admin::traffic::Traffic;
 
@@ -20,11 +21,11 @@ pub struct Situation {
 
 impl Situation {
     /// With what brokers have measured of traffic, if it is wanted.
-    pub async fn look(admin: &Admin, with_traffic: bool) -> Result<Situation, Failure> {
+    pub async fn fetch(admin: &Admin, with_traffic: bool, notes: &mut Notes) -> Result<Situation, Failure> {
         let report = admin.placement().await?;
         let sizes = sizes(admin, &report).await?;
         let serving = report.brokers.iter().filter(|broker| with_traffic && !broker.is_fenced);
-        let traffic = Traffic::ask(admin, serving.map(|broker| NodeId(broker.id))).await?;
+        let traffic = Traffic::ask(admin, serving.map(|broker| NodeId(broker.id)), notes).await?;
         Ok(Situation { report, sizes, traffic })
     }
 

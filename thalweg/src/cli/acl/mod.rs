@@ -9,6 +9,7 @@ mod options;
 use clap::Subcommand;
 use thalweg_model::acl::Acl;
 
+use crate::admin::acl;
 use crate::admin::failure::Failure;
 use crate::cli::shared::output::{self, Output, Table};
 
@@ -35,18 +36,11 @@ pub async fn run(command: AclCommand) -> Result<(), Failure> {
 }
 
 fn print(acls: &[Acl], output: Output) -> Result<(), Failure> {
-    const KEYS: [&str; 7] = ["principal", "permission", "operation", "resource_type", "name", "pattern", "host"];
-    let rows = acls.iter().map(|acl| {
-        let cells: [&dyn ToString; 7] =
-            [&acl.principal, &acl.permission, &acl.operation, &acl.resource_type, &acl.name, &acl.pattern, &acl.host];
-        cells.map(ToString::to_string)
-    });
     if output.format.is_data() {
-        let entries = rows.map(|row| KEYS.into_iter().zip(row).collect::<serde_json::Value>());
-        return output::print_value(output.format, &entries.collect());
+        return output::print_value(output.format, &acls.iter().map(acl::to_json).collect());
     }
     let mut table = Table::new(&["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"]);
-    for row in rows {
+    for row in acls.iter().map(acl::fields) {
         table.row(row.into());
     }
     table.print()

@@ -3,13 +3,13 @@
 use thalweg_client::admin::placement::Order;
 
 use super::OneBroker;
-use super::drain::known;
+use crate::admin::broker::check_registered;
 use crate::admin::failure::Failure;
 use crate::cli::shared::output::note;
 
 pub async fn run(broker: OneBroker, cordoned: bool) -> Result<(), Failure> {
     let admin = broker.connection.open().await?.admin();
-    known(&admin.placement().await?, broker.id)?;
+    check_registered(&admin.placement().await?, broker.id)?;
     admin.order(&Order::Mark { broker: broker.id, cordoned: Some(cordoned), draining: None }).await?;
     let given = if cordoned { "no new replicas and keeps its current ones" } else { "new replicas again" };
     note(&format!("broker {} gets {given}", broker.id));

@@ -4,10 +4,11 @@ use clap::Args;
 use thalweg_client::admin::{ConfigEntry, ConfigResource};
 use thalweg_model::NodeId;
 
-use super::Described;
+use crate::admin::broker::describe::BrokerDetails;
+use crate::admin::broker::live_broker;
+use crate::admin::configs::config_value;
 use crate::admin::failure::Failure;
-use crate::cli::cluster::config::known;
-use crate::cli::shared::configs::{config_value, print_configs};
+use crate::cli::shared::configs::print_configs;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{Output, Table, print_line, print_value};
 use crate::common::format::bytes;
@@ -32,12 +33,12 @@ impl Describe {
         let cluster = admin.cluster().await?;
         let mut values = Vec::new();
         for (i, id) in self.ids.iter().enumerate() {
-            let node = known(&client, NodeId(*id))?;
+            let node = live_broker(&client, NodeId(*id))?;
             let Some(broker) = cluster.brokers.get(&node) else { continue };
-            let found = Described::ask(&admin, &cluster, broker).await?;
+            let found = BrokerDetails::fetch(&admin, &cluster, broker).await?;
             let configs = admin.describe_configs(&ConfigResource::Broker(node)).await?;
             if self.output.format.is_data() {
-                let mut value = found.value();
+                let mut value = found.to_json();
                 value["configs"] = configs.iter().map(config_value).collect();
                 values.push(value);
                 continue;
@@ -51,7 +52,7 @@ impl Describe {
     }
 }
 
-fn print(details: &Described, configs: &[ConfigEntry], all_configs: bool) -> Result<(), Failure> {
+fn print(details: &BrokerDetails, configs: &[ConfigEntry], all_configs: bool) -> Result<(), Failure> {
     let mut summary = Table::new(&["BROKER", &details.broker.node.to_string()]);
     summary.row(vec!["address".into(), details.broker.address()]);
     summary.row(vec!["rack".into(), details.broker.rack.clone().unwrap_or_else(|| "-".to_owned())]);

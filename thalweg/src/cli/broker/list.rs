@@ -3,11 +3,11 @@
 use clap::Args;
 use thalweg_client::admin::LogDir;
 
-use super::Described;
+use crate::admin::broker::describe::BrokerDetails;
 use crate::admin::failure::Failure;
 use crate::admin::traffic::Traffic;
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, note, print_value};
+use crate::cli::shared::output::{Output, Table, note, print_value, with_notes};
 use crate::common::format::bytes;
 
 #[derive(Debug, Args)]
@@ -29,10 +29,10 @@ impl List {
         }
         let mut brokers = Vec::new();
         for broker in cluster.brokers.values() {
-            brokers.push(Described::ask(&admin, &cluster, broker).await?);
+            brokers.push(BrokerDetails::fetch(&admin, &cluster, broker).await?);
         }
         if self.output.format.is_data() {
-            return print_value(self.output.format, &brokers.iter().map(Described::value).collect());
+            return print_value(self.output.format, &brokers.iter().map(BrokerDetails::to_json).collect());
         }
         let mut headings = vec!["BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "SIZE"];
         if self.output.format.is_wide() {
@@ -52,7 +52,8 @@ impl List {
             if self.output.format.is_wide() {
                 let free: Option<u64> = found.dirs.iter().map(|dir| dir.usable_bytes).sum();
                 row.extend([found.out_of_sync_count.to_string(), free.map_or("-".to_owned(), bytes)]);
-                row.extend(Traffic::ask(&admin, std::iter::once(found.broker.node)).await?.sum().cells());
+                let node = std::iter::once(found.broker.node);
+                row.extend(with_notes(async |notes| Traffic::ask(&admin, node, notes).await).await?.sum().cells());
             }
             row.push(if found.is_controller { "controller" } else { "" }.to_owned());
             table.row(row);

@@ -3,13 +3,13 @@
 use thalweg_model::NodeId;
 
 use super::OneBroker;
-use super::drain::known;
+use crate::admin::broker::check_registered;
 use crate::admin::failure::Failure;
 use crate::cli::shared::output::note;
 
 pub async fn run(broker: OneBroker) -> Result<(), Failure> {
     let admin = broker.connection.open().await?.admin();
-    known(&admin.placement().await?, broker.id)?;
+    check_registered(&admin.placement().await?, broker.id)?;
     admin.unregister_broker(NodeId(broker.id)).await?;
     note(&format!("removed broker {}", broker.id));
     Ok(())

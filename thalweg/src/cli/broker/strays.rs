@@ -5,8 +5,8 @@ use serde_json::json;
 use thalweg_model::NodeId;
 use thalweg_wire::health::Stray;
 
+use crate::admin::broker::live_broker;
 use crate::admin::failure::Failure;
-use crate::cli::cluster::config::known;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{Output, Table, note, print_value};
 use crate::common::format::bytes;
@@ -30,7 +30,7 @@ pub struct Strays {
 impl Strays {
     pub async fn run(self) -> Result<(), Failure> {
         let client = self.connection.open().await?;
-        let (id, admin) = (known(&client, NodeId(self.id))?, client.admin());
+        let (id, admin) = (live_broker(&client, NodeId(self.id))?, client.admin());
         let unsupported = || Failure::failed(format!("broker {id} is not Thalweg, or too old to list stray logs"));
         let strays = admin.broker_health(id).await?.ok_or_else(unsupported)?.strays;
         if self.delete.is_empty() {

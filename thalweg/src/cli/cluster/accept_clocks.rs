@@ -5,14 +5,13 @@ use std::time::Duration;
 use clap::Args;
 use thalweg_proto::v1::clocks_client::ClocksClient;
 use thalweg_proto::v1::{self, AcceptClocksRequest};
-use thalweg_wire::clocks::{ClockDoubt, DoubtCause};
 use tokio::time::{Instant, sleep};
 
 use crate::admin::failure::Failure;
+use crate::admin::health::clocks::describe;
 use crate::cli::shared::confirm::Confirm;
-use crate::cli::shared::connection::coordinators::{Connect, Coordinators, in_time};
+use crate::cli::shared::connection::coordinators::{Connect, Coordinators, with_timeout};
 use crate::cli::shared::output::note;
-use crate::common::time::span;
 use crate::node::clock_watch::document;
 
 #[derive(Debug, Args)]
@@ -52,20 +51,9 @@ impl AcceptClocks {
 /// Returns the clocks that are still in doubt.
 async fn accept(coordinators: &Coordinators, doubts: &[v1::ClockDoubt]) -> Result<Vec<v1::ClockDoubt>, Failure> {
     let call = |channel| async move {
-        ClocksClient::new(channel).accept_clocks(in_time(AcceptClocksRequest { doubts: doubts.to_vec() })).await
+        ClocksClient::new(channel).accept_clocks(with_timeout(AcceptClocksRequest { doubts: doubts.to_vec() })).await
     };
     Ok(coordinators.call(call).await?.doubts)
-}
-
-pub fn describe(doubt: &ClockDoubt) -> String {
-    let (node, by, is_ahead) = (&doubt.node, span(doubt.ahead_ms.saturating_abs()), doubt.ahead_ms > 0);
-    match doubt.cause {
-        DoubtCause::Disagrees => {
-            format!("the clock of {node} is {by} {} other nodes", if is_ahead { "ahead of" } else { "behind" })
-        }
-        DoubtCause::Rebooted => format!("{node} was off for {by} by its own clock, which no other machine confirms"),
-        _ => format!("the clock of {node} jumped {by} {}", if is_ahead { "ahead" } else { "back" }),
-    }
 }
 
 const WAIT_MAX: Duration = Duration::from_secs(30);

@@ -15,7 +15,7 @@ use tonic::{Response, Status};
 
 use crate::admin::failure::Failure;
 use crate::cli::shared::confirm::Confirm;
-use crate::cli::shared::connection::coordinators::{Connect, in_time};
+use crate::cli::shared::connection::coordinators::{Connect, with_timeout};
 use crate::cli::shared::output;
 use crate::cli::shared::stopped_node::summary;
 
@@ -48,7 +48,7 @@ impl Backup {
 }
 
 async fn download(channel: Channel) -> Result<Response<Vec<u8>>, Status> {
-    let mut parts = RecoveryClient::new(channel).backup(in_time(BackupRequest {})).await?.into_inner();
+    let mut parts = RecoveryClient::new(channel).backup(with_timeout(BackupRequest {})).await?.into_inner();
     let mut bytes = Vec::new();
     let stalled = |_| Status::deadline_exceeded("the download has stalled");
     while let Some(part) = tokio::time::timeout(PART_TIMEOUT, parts.message()).await.map_err(stalled)?? {

@@ -20,7 +20,7 @@ impl Health {
         let admin = self.connection.open().await?.admin();
         let found = examine(&admin, &self.connection.commands()).await?;
         if self.output.format.is_data() {
-            print_value(self.output.format, &found.value())?;
+            print_value(self.output.format, &found.to_json())?;
         } else {
             table(&found).print()?;
         }

@@ -1,8 +1,8 @@
-//! `thalweg cluster`: the whole of it.
+//! `thalweg cluster`.
 
-pub mod accept_clocks;
+mod accept_clocks;
 mod backup;
-pub mod config;
+mod config;
 mod health;
 mod info;
 mod restart;

@@ -7,8 +7,8 @@ use clap::Args;
 use thalweg_client::admin::Admin;
 use thalweg_model::NodeId;
 
+use crate::admin::broker::safe_to_restart::{SmallQuorum, reasons};
 use crate::admin::failure::Failure;
-use crate::cli::broker::safe_to_restart::{SmallQuorum, reasons};
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::dev_control;
 use crate::cli::shared::output::note;

@@ -6,7 +6,7 @@ use thalweg_proto::v1::AddCoordinatorRequest;
 use thalweg_proto::v1::admin_client::AdminClient;
 
 use crate::admin::failure::Failure;
-use crate::cli::shared::connection::coordinators::{Connect, in_time, told};
+use crate::cli::shared::connection::coordinators::{Connect, check_error, with_timeout};
 use crate::cli::shared::output;
 
 #[derive(Debug, Args)]
@@ -22,9 +22,9 @@ impl Add {
         let CoordinatorPeer { id, address } = self.coordinator;
         let add = |channel| {
             let request = AddCoordinatorRequest { id, address: address.clone() };
-            async move { AdminClient::new(channel).add_coordinator(in_time(request)).await }
+            async move { AdminClient::new(channel).add_coordinator(with_timeout(request)).await }
         };
-        told(self.connect.find().await?.call(add).await?.error)?;
+        check_error(self.connect.find().await?.call(add).await?.error)?;
         output::note(&format!("coordinator {id} at {address} is now a voter"));
         Ok(())
     }

@@ -8,7 +8,7 @@ use thalweg_proto::v1::{CoordinatorNode, DescribeCoordinatorsRequest};
 use thalweg_wire::health::MemberState;
 
 use crate::admin::failure::Failure;
-use crate::cli::shared::connection::coordinators::{Connect, in_time};
+use crate::cli::shared::connection::coordinators::{Connect, with_timeout};
 use crate::cli::shared::output::{self, Output, Table};
 
 #[derive(Debug, Args)]
@@ -22,7 +22,7 @@ pub struct List {
 impl List {
     pub async fn run(self) -> Result<(), Failure> {
         let describe = |channel| async move {
-            AdminClient::new(channel).describe_coordinators(in_time(DescribeCoordinatorsRequest {})).await
+            AdminClient::new(channel).describe_coordinators(with_timeout(DescribeCoordinatorsRequest {})).await
         };
         let coordinators = self.connect.find().await?;
         // Survey first: it has short timeouts, and shows which coordinator can give the current list.

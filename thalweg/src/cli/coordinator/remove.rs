@@ -5,7 +5,7 @@ use thalweg_proto::v1::RemoveCoordinatorRequest;
 use thalweg_proto::v1::admin_client::AdminClient;
 
 use crate::admin::failure::Failure;
-use crate::cli::shared::connection::coordinators::{Connect, in_time, told};
+use crate::cli::shared::connection::coordinators::{Connect, check_error, with_timeout};
 use crate::cli::shared::output;
 
 #[derive(Debug, Args)]
@@ -20,9 +20,9 @@ impl Remove {
     pub async fn run(self) -> Result<(), Failure> {
         let id = self.id;
         let remove = |channel| async move {
-            AdminClient::new(channel).remove_coordinator(in_time(RemoveCoordinatorRequest { id })).await
+            AdminClient::new(channel).remove_coordinator(with_timeout(RemoveCoordinatorRequest { id })).await
         };
-        told(self.connect.find().await?.call(remove).await?.error)?;
+        check_error(self.connect.find().await?.call(remove).await?.error)?;
         output::note(&format!("coordinator {id} is removed; its id is not used again"));
         Ok(())
     }

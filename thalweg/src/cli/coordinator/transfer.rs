@@ -5,7 +5,7 @@ use thalweg_proto::v1::TransferLeaderRequest;
 use thalweg_proto::v1::admin_client::AdminClient;
 
 use crate::admin::failure::Failure;
-use crate::cli::shared::connection::coordinators::{Connect, in_time, told};
+use crate::cli::shared::connection::coordinators::{Connect, check_error, with_timeout};
 use crate::cli::shared::output;
 
 #[derive(Debug, Args)]
@@ -21,10 +21,10 @@ impl Transfer {
     pub async fn run(self) -> Result<(), Failure> {
         let to = self.id.unwrap_or(0);
         let transfer = |channel| async move {
-            AdminClient::new(channel).transfer_leader(in_time(TransferLeaderRequest { to })).await
+            AdminClient::new(channel).transfer_leader(with_timeout(TransferLeaderRequest { to })).await
         };
         let answer = self.connect.find().await?.call(transfer).await?;
-        told(answer.error)?;
+        check_error(answer.error)?;
         output::note(&format!("coordinator {} leads", answer.leader));
         Ok(())
     }

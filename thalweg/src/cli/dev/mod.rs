@@ -1,4 +1,4 @@
-//! `thalweg dev`: a node, or a few, without set-up.
+//! `thalweg dev`: one node or a small cluster, without setup.
 
 mod cluster;
 mod secure;
@@ -52,7 +52,10 @@ pub struct DevArguments {
 ///
 /// # Errors
 /// What keeps the node from starting, with the way out.
-pub fn run(arguments: &DevArguments) -> Result<()> {
+pub fn run(arguments: &DevArguments, ignored_variables: Option<String>) -> Result<()> {
+    if let Some(warning) = ignored_variables {
+        stdio::pass_on(&format!("warning: {warning}"));
+    }
     let started = Instant::now();
     crate::node::data_dir::kafka::refuse(&arguments.data_dir)?;
     crate::node::data_dir::kafka::refuse(&arguments.data_dir.join("logs"))?;

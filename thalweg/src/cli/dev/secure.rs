@@ -5,9 +5,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use anyhow::{Result, bail};
 
 use super::DevArguments;
-use crate::cli::security::ADMIN;
 use crate::cli::shared::security_dir::SecurityDir;
 use crate::node::process::stdio;
+use crate::node::startup::first_user::ADMIN;
 
 /// With `--secure`, creates the missing files and puts their properties before those of `--set`.
 ///

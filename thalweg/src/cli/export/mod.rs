@@ -9,7 +9,7 @@ mod files;
 mod parquet_rows;
 mod partition;
 mod progress;
-pub mod range;
+mod range;
 mod rows;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -31,7 +31,7 @@ use self::progress::{Counts, Progress};
 use self::range::{Known, Task, Wanted, task};
 use crate::admin::failure::Failure;
 use crate::admin::group::history::{self, GroupHistory};
-use crate::admin::position::{Logs, Place};
+use crate::admin::position::{LogOffsets, Position};
 use crate::admin::selection::{Selection, existing};
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{note, print_line};
@@ -61,10 +61,10 @@ pub struct Export {
     /// The start, if the group has no offset: earliest, an offset, -10 (before the end), a time (2026-01-31T12:00 in
     /// UTC, or @1767225600000) or an age (90s, 7d)
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, default_value = "earliest")]
-    from: Place,
+    from: Position,
     /// The exclusive end: as --from, or +10 (after the start)
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, default_value = "latest")]
-    to: Place,
+    to: Position,
     /// Start a new file at this size, such as 1GB
     #[arg(long, value_name = "SIZE", default_value = "256MiB", value_parser = |text: &str| values::bytes(text).and_then(values::positive))]
     max_file_bytes: u64,
@@ -176,8 +176,8 @@ impl Export {
         partitions: &BTreeSet<TopicPartition>,
         folder: &Folder,
     ) -> Result<BTreeMap<TopicPartition, Task>, Failure> {
-        let from = Logs::ask(client, partitions, self.from, Isolation::ReadCommitted).await?;
-        let to = Logs::ask(client, partitions, self.to, Isolation::ReadCommitted).await?;
+        let from = LogOffsets::ask(client, partitions, self.from, Isolation::ReadCommitted).await?;
+        let to = LogOffsets::ask(client, partitions, self.to, Isolation::ReadCommitted).await?;
         let dir = folder.path().to_string_lossy();
         let mut tasks = BTreeMap::new();
         for tp in partitions {
@@ -200,15 +200,15 @@ impl Export {
         &self,
         tp: &TopicPartition,
         committed: Option<&CommittedOffset>,
-        (from, to): (&Logs, &Logs),
+        (from, to): (&LogOffsets, &LogOffsets),
         files: &[Covered],
         (dir, topic_id): (&str, &str),
     ) -> Result<Task, String> {
         let unknown = || "its leader did not report the start and end offsets".to_owned();
         let (log_start, log_end) = from.start(tp).zip(to.end(tp)).ok_or_else(unknown)?;
         // Backwards counts from the end, forwards from the beginning.
-        let base = |place: Place, start: Offset| match place {
-            Place::By(count) if count < 0 => log_end,
+        let base = |place: Position, start: Offset| match place {
+            Position::By(count) if count < 0 => log_end,
             _ => start,
         };
         let begin = from.resolve(tp, Some(base(self.from, log_start))).ok_or_else(unknown)?;

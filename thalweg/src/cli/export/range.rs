@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use thalweg_model::Offset;
 
 use super::files::Covered;
+use crate::admin::group::history::EXPORT_KEY;
 
 /// What one export of a partition was begun for. The group stores it with each offset, so that whoever goes on after a
 /// crash takes the same range to the same end, even if `--to` means another offset by then.
@@ -61,17 +62,15 @@ pub struct Task {
 }
 
 impl Begun {
-    pub const KEY: &'static str = "thalweg-export";
-
     /// As it is stored beside an offset.
     pub fn to_text(&self) -> String {
-        serde_json::json!({ Begun::KEY: self }).to_string()
+        serde_json::json!({ EXPORT_KEY: self }).to_string()
     }
 
     /// `None` for what is not ours: a consumer's text, or none.
     fn from_text(text: &str) -> Option<Begun> {
         let mut value: serde_json::Value = serde_json::from_str(text).ok()?;
-        serde_json::from_value(value.get_mut(Begun::KEY)?.take()).ok()
+        serde_json::from_value(value.get_mut(EXPORT_KEY)?.take()).ok()
     }
 }
 

@@ -3,8 +3,9 @@
 use clap::Args;
 use thalweg_client::admin::ConfigResource;
 
+use crate::admin::configs::config_value;
 use crate::admin::failure::Failure;
-use crate::cli::shared::configs::{config_value, print_configs};
+use crate::cli::shared::configs::print_configs;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{Output, print_value};
 

@@ -2,10 +2,10 @@
 
 use clap::Args;
 use serde_json::json;
-use thalweg_client::admin::GroupKind;
 use thalweg_client::admin::report::{CauseReport, GroupReport, MemberReport, RebalanceReport};
 
 use crate::admin::failure::Failure;
+use crate::admin::group::explain::{DEFAULT_COUNT, Rebalances, rebalances};
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{Output, Table, note, print_line, print_value};
 use crate::common::format::list;
@@ -18,7 +18,7 @@ use crate::common::time;
 pub struct Explain {
     group: String,
     /// Number of rebalances to show, newest first
-    #[arg(short = 'n', long, default_value_t = 5, value_name = "N")]
+    #[arg(short = 'n', long, default_value_t = DEFAULT_COUNT, value_name = "N")]
     count: usize,
     #[command(flatten)]
     connection: Connection,
@@ -29,9 +29,7 @@ pub struct Explain {
 impl Explain {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
-        let is_share = admin.group_details(&self.group).await.is_ok_and(|group| group.kind == GroupKind::Share);
-        let mut report = if is_share { GroupReport::default() } else { admin.explain_group(&self.group).await? };
-        report.rebalances.truncate(self.count);
+        let Rebalances { is_share, report } = rebalances(&admin, &self.group, self.count).await?;
         if self.output.format.is_data() {
             return print_value(self.output.format, &json!(report));
         }

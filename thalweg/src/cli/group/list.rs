@@ -1,10 +1,9 @@
 //! `thalweg group list`.
 
 use clap::Args;
-use serde_json::json;
-use thalweg_client::admin::GroupListing;
 
 use crate::admin::failure::Failure;
+use crate::admin::group::listing_json;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{Format, Output, Table, print_value};
 
@@ -25,18 +24,7 @@ impl List {
             groups.retain(|group| group.group_id.contains(filter.as_str()));
         }
         match self.output.format {
-            Format::Json | Format::Yaml => {
-                let entry = |group: &GroupListing| {
-                    json!({
-                        "group": group.group_id,
-                        "state": group.state,
-                        "type": group.kind,
-                        "protocol_type": group.protocol_type,
-                        "coordinator": group.coordinator.0,
-                    })
-                };
-                print_value(self.output.format, &groups.iter().map(entry).collect())
-            }
+            Format::Json | Format::Yaml => print_value(self.output.format, &groups.iter().map(listing_json).collect()),
             Format::Table => {
                 let mut table = Table::new(&["GROUP", "STATE"]);
                 for group in groups {

@@ -12,6 +12,7 @@ mod seek;
 
 use clap::Subcommand;
 
+use self::seek::Seek;
 use crate::admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
@@ -24,7 +25,7 @@ pub enum GroupCommand {
     /// Show a group's recent rebalances with their causes, durations and moved partitions
     Explain(explain::Explain),
     /// Reset a group's committed offsets
-    Seek(seek::Seek),
+    Seek(Seek),
     /// Move partitions between a group's members to even out their load
     Rebalance(rebalance::Rebalance),
     /// Show a group's configuration

@@ -11,7 +11,7 @@ use crate::admin::failure::Failure;
 use crate::admin::selection::{Selection, existing};
 use crate::admin::traffic::Traffic;
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, print_value};
+use crate::cli::shared::output::{Output, Table, print_value, with_notes};
 use crate::common::format::list;
 
 #[derive(Debug, Args)]
@@ -68,7 +68,8 @@ impl List {
         if is_wide {
             headings.extend(["IN", "OUT"]);
         }
-        let traffic = Traffic::ask(&admin, cluster.brokers.keys().copied().filter(|_| is_wide)).await?;
+        let brokers = cluster.brokers.keys().copied().filter(|_| is_wide);
+        let traffic = with_notes(async |notes| Traffic::ask(&admin, brokers, notes).await).await?;
         let mut table = Table::new(&headings);
         for (tp, partition, found) in rows {
             let mut row = vec![

@@ -1,4 +1,4 @@
-//! `thalweg rebalance`: what should lie elsewhere, shown first, then carried out by the coordinators.
+//! `thalweg rebalance`: plans that move replicas and leaders.
 
 mod apply;
 mod cancel;

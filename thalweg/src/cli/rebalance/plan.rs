@@ -3,20 +3,24 @@
 use std::fs;
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::builder::PossibleValue;
+use clap::{Args, ValueEnum};
+use thalweg_client::admin::placement::PlanStep;
 
 use crate::admin::failure::Failure;
-use crate::admin::rebalance::plan::{self, DEFAULT_GOALS, PlanFile};
+use crate::admin::rebalance::plan::{self, DEFAULT_GOALS, Goal, PlanFile, risk, seconds, shares};
 use crate::admin::rebalance::situation::Situation;
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, note, print_line, print_value};
+use crate::cli::shared::output::{Output, Table, note, print_line, print_value, with_notes};
+use crate::cli::shared::watch_plan::duration;
+use crate::common::format::{bytes, list};
 use crate::common::text::last_argument;
 
 #[derive(Debug, Args)]
 pub struct Plan {
     /// The goals to balance for
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = DEFAULT_GOALS)]
-    goals: Vec<plan::Goal>,
+    goals: Vec<Goal>,
     /// Raise the replica count of topics to this number, limited by the number of brokers
     #[arg(long, value_name = "REPLICAS", value_parser = clap::value_parser!(u16).range(1..=100))]
     grow_to: Option<u16>,
@@ -32,7 +36,8 @@ pub struct Plan {
 impl Plan {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
-        let situation = Situation::look(&admin, self.goals.contains(&plan::Goal::Traffic)).await?;
+        let with_traffic = self.goals.contains(&Goal::Traffic);
+        let situation = with_notes(async |notes| Situation::fetch(&admin, with_traffic, notes).await).await?;
         if let Some(plan) = &situation.report.plan {
             return Err(Failure::failed(format!(
                 "plan {} is in progress; wait with `thalweg rebalance status --watch`, or run `thalweg rebalance cancel`",
@@ -40,7 +45,7 @@ impl Plan {
             )));
         }
         let grow_to = self.grow_to.map_or(0, usize::from);
-        let made = plan::made(&situation, plan::goals(&self.goals), grow_to);
+        let made = plan::plan_moves(&situation, plan::goals(&self.goals), grow_to);
         let file = PlanFile::new(&situation, made.steps.clone());
         let text = serde_json::to_string_pretty(&file)?;
         fs::write(&self.out, text + "\n")
@@ -55,7 +60,7 @@ impl Plan {
             note("nothing to move: the cluster meets the goals");
             return Ok(());
         }
-        plan::show(&situation, &made.steps)?;
+        show(&situation, &made.steps)?;
         print_line("")?;
         print_line(&format!(
             "wrote {}; apply it with {}",
@@ -64,3 +69,65 @@ impl Plan {
         ))
     }
 }
+
+/// Prints the moves, their cost, and each broker's share before and after.
+fn show(situation: &Situation, steps: &[PlanStep]) -> Result<(), Failure> {
+    let mut table = Table::new(&["PARTITION", "FROM", "TO", "BYTES", "WHY"]);
+    for step in steps.iter().take(SHOWN_MAX) {
+        table.row(vec![
+            format!("{}-{}", step.topic, step.partition),
+            list(&step.from),
+            list(&step.to),
+            bytes(step.bytes),
+            step.reason.clone(),
+        ]);
+    }
+    table.print()?;
+    if steps.len() > SHOWN_MAX {
+        print_line(&format!("... and {} more, all of them in the file", steps.len() - SHOWN_MAX))?;
+    }
+    print_line("")?;
+    share_table(situation, steps).print()?;
+    print_line("")?;
+    let copied: u64 = steps.iter().map(|step| step.bytes).sum();
+    let count = steps.iter().map(|step| step.newcomers().count()).sum::<usize>();
+    print_line(&format!(
+        "{} partitions change, {count} replicas are copied, {} in all, {} at {}/s for each broker",
+        steps.len(),
+        bytes(copied),
+        duration(seconds(steps, situation.report.move_rate)),
+        bytes(situation.report.move_rate)
+    ))?;
+    print_line(&risk(situation, steps))
+}
+
+fn share_table(situation: &Situation, steps: &[PlanStep]) -> Table {
+    let mut table = Table::new(&["BROKER", "REPLICAS", "LEADERS", "BYTES"]);
+    for (id, [before, after]) in shares(situation, steps) {
+        let change = |at: usize, text: &dyn Fn(u64) -> String| match before[at] == after[at] {
+            true => text(before[at]),
+            false => format!("{} -> {}", text(before[at]), text(after[at])),
+        };
+        let number = |count: u64| count.to_string();
+        table.row(vec![id.to_string(), change(0, &number), change(1, &number), change(2, &bytes)]);
+    }
+    table
+}
+
+impl ValueEnum for Goal {
+    fn value_variants<'a>() -> &'a [Goal] {
+        &Goal::ALL
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        Some(PossibleValue::new(self.name()).help(match self {
+            Goal::Racks => "Replicas of one partition in different racks",
+            Goal::Replicas => "Equal replica counts",
+            Goal::Bytes => "Equal disk usage",
+            Goal::Traffic => "Equal traffic",
+            Goal::Leaders => "Equal leader counts",
+        }))
+    }
+}
+
+const SHOWN_MAX: usize = 40;

@@ -1,12 +1,12 @@
 //! `thalweg rebalance status`.
 
 use clap::Args;
-use serde_json::json;
 
 use crate::admin::failure::Failure;
+use crate::admin::rebalance::progress::{progress_of, status_json};
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{Output, Table, note, print_line, print_value};
-use crate::cli::shared::watch_plan::{Show, progress_of, watch};
+use crate::cli::shared::watch_plan::{self, LineOptions, watch};
 use crate::common::format::{bytes, list};
 
 #[derive(Debug, Args)]
@@ -24,27 +24,19 @@ impl Status {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let report = admin.placement().await?;
+        if self.output.format.is_data() && !(self.watch && report.plan.is_some()) {
+            return print_value(self.output.format, &status_json(&admin, &report).await);
+        }
         let Some(plan) = &report.plan else {
-            if self.output.format.is_data() {
-                return print_value(self.output.format, &json!({"plan": null}));
-            }
             note("no plan is in progress");
             return Ok(());
         };
         if self.watch {
             return watch(&admin, &plan.steps).await;
         }
-        let come = progress_of(&admin, &report, &plan.steps).await;
-        if self.output.format.is_data() {
-            let value = json!({
-                "plan": plan.id, "age_ms": plan.age_ms, "moves": plan.steps.len(), "done": come.done, "moving": come.moving,
-                "waiting": come.waiting, "left_out": come.left_out, "bytes": come.bytes, "copied_bytes": come.copied,
-                "steps": plan.steps,
-            });
-            return print_value(self.output.format, &value);
-        }
-        print_line(&format!("plan {}: {}", plan.id, come.line(Show::default())))?;
-        for broker in come.waits_for {
+        let progress = progress_of(&admin, &report, &plan.steps).await;
+        print_line(&format!("plan {}: {}", plan.id, watch_plan::line(&progress, LineOptions::default())))?;
+        for broker in progress.waits_for {
             note(&format!("broker {broker} is down; its moves resume when it returns"));
         }
         if self.output.format.is_wide() {

@@ -6,11 +6,9 @@ mod reset_password;
 mod revoke;
 mod rotate;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::anyhow;
 use clap::{Args, Subcommand};
-use thalweg_security::Secret;
 
 use crate::admin::failure::Failure;
 
@@ -55,18 +53,7 @@ pub async fn run(command: SecurityCommand) -> Result<(), Failure> {
         .try_for_each(crate::cli::shared::output::print_line)
 }
 
-/// # Errors
-/// The file does not hold one line of text.
-pub fn read_password(path: &Path) -> anyhow::Result<Secret> {
-    crate::cli::shared::connection::credentials::password_in(path)
-        .map(Secret::new)
-        .map_err(|failure| anyhow!("{}", failure.message()))
-}
-
 fn parse_host(text: &str) -> Result<String, String> {
     let parsed = tokio_rustls::rustls::pki_types::ServerName::try_from(text);
     parsed.map(|_| text.to_owned()).map_err(|_| "expected a host name or an IP address, without a port".to_owned())
 }
-
-/// The first user, and the name in the first administrator certificate.
-pub const ADMIN: &str = "admin";

@@ -7,7 +7,7 @@ use thalweg_proto::v1::{AlterSecurityRequest, AlterUsers, DecoyKeyRecord, ScramC
 use thalweg_security::scram::{Credential, Mechanism, random_salt, salted_password};
 
 use crate::admin::failure::Failure;
-use crate::cli::shared::connection::coordinators::{Connect, in_time, told};
+use crate::cli::shared::connection::coordinators::{Connect, check_error, with_timeout};
 use crate::cli::shared::new_password::NewPassword;
 use crate::cli::shared::output::note;
 use crate::common::text::shell_word;
@@ -33,11 +33,11 @@ impl ResetPassword {
         let change = Change::AlterUsers(AlterUsers { users: vec![UserChange { credentials }], decoy_key });
         let alter = |channel| {
             let request = AlterSecurityRequest { change: Some(change.clone()) };
-            async move { SecurityClient::new(channel).alter_security(in_time(request)).await }
+            async move { SecurityClient::new(channel).alter_security(with_timeout(request)).await }
         };
         let response = coordinators.call(alter).await?;
-        told(response.error)?;
-        response.results.into_iter().try_for_each(|result| told(result.error))?;
+        check_error(response.error)?;
+        response.results.into_iter().try_for_each(|result| check_error(result.error))?;
         note(&format!("set the password of user {}", shell_word(&self.new.name)));
         self.new.show_if_generated(&password)
     }

@@ -7,7 +7,7 @@ use thalweg_proto::v1::revoke_certificates::Holder;
 
 use crate::admin::failure::Failure;
 use crate::cli::shared::confirm::Confirm;
-use crate::cli::shared::connection::coordinators::{Connect, in_time, told};
+use crate::cli::shared::connection::coordinators::{Connect, check_error, with_timeout};
 use crate::cli::shared::output::note;
 
 #[derive(Debug, Args)]
@@ -36,9 +36,9 @@ impl Revoke {
         self.confirm.ask()?;
         let revoke = |channel| {
             let request = RevokeCertificates { holder: Some(holder.clone()) };
-            async move { CertificatesClient::new(channel).revoke(in_time(request)).await }
+            async move { CertificatesClient::new(channel).revoke(with_timeout(request)).await }
         };
-        told(coordinators.call(revoke).await?.error)?;
+        check_error(coordinators.call(revoke).await?.error)?;
         note("Revoked. For a new certificate, see `thalweg security issue --help`.");
         Ok(())
     }

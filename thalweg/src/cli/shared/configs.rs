@@ -1,13 +1,11 @@
-//! Configurations as flags and as tables.
+//! The flags that change settings, and the table that shows them.
 
 use clap::Args;
-use serde_json::{Value, json};
 use thalweg_client::admin::{ConfigChange, ConfigEntry, ConfigSource};
-use thalweg_model::topic_config;
 
 use super::output::{Table, note};
+use crate::admin::configs::{ignored_warning, ignored_warnings, setting};
 use crate::admin::failure::Failure;
-use crate::common::text::without_secret;
 use crate::common::values;
 
 /// At least one change of a configuration.
@@ -41,35 +39,8 @@ impl Changes {
     }
 }
 
-/// Splits `key=value` and converts a duration or a size to the key's unit.
-pub fn setting(text: &str) -> Result<(String, String), String> {
-    let (key, value) = values::split_setting(text)?;
-    // Kafka's --add-config needs brackets around a list.
-    let value = value.strip_prefix('[').and_then(|list| list.strip_suffix(']')).unwrap_or(value);
-    // Kafka's --add-config takes `a=1,b=2`. Here a comma belongs to the value.
-    let remedy = if value.contains('=') { "; repeat the flag for each setting" } else { "" };
-    let converted = values::config_value(key, value).map_err(|cause| without_secret(cause, value) + remedy)?;
-    Ok((key.to_owned(), converted))
-}
-
 fn list_item(text: &str) -> Result<(String, String), String> {
     values::split_setting(text).map(|(key, value)| (key.to_owned(), value.to_owned()))
-}
-
-/// Prints a warning if the cluster accepts this value without effect.
-pub fn warn_if_ignored(key: &str, value: &str) {
-    if let Some(reason) = topic_config::why_ignored(key, value) {
-        note(&format!("warning: {key}={value} has no effect: {reason}"));
-    }
-}
-
-/// [`warn_if_ignored`] for each value that the changes add.
-pub fn warn_of_ignored_changes(changes: &[ConfigChange]) {
-    for change in changes {
-        if let ConfigChange::Set(key, value) | ConfigChange::Append(key, value) = change {
-            warn_if_ignored(key, value);
-        }
-    }
 }
 
 /// The settings as a table: all of them, or those that are not at their default.
@@ -94,11 +65,10 @@ pub fn print_configs(configs: &[ConfigEntry], all: bool) -> Result<(), Failure> 
     Ok(())
 }
 
-pub fn config_value(entry: &ConfigEntry) -> Value {
-    json!({
-        "name": entry.name,
-        "value": entry.value,
-        "source": entry.source.name(),
-        "read_only": entry.is_read_only,
-    })
+pub fn warn_if_ignored(key: &str, value: &str) {
+    ignored_warning(key, value).iter().for_each(|warning| note(warning));
+}
+
+pub fn warn_of_ignored_changes(changes: &[ConfigChange]) {
+    ignored_warnings(changes).for_each(|warning| note(&warning));
 }

@@ -11,4 +11,5 @@ pub mod record_format;
 pub mod security_dir;
 pub mod stop;
 pub mod stopped_node;
+pub mod suggest;
 pub mod watch_plan;

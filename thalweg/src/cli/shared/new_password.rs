@@ -8,6 +8,7 @@ use clap::Args;
 
 use super::output;
 use crate::admin::failure::Failure;
+use crate::common::password_file::outer_spaces_warning;
 use crate::common::text::shell_word;
 
 #[derive(Debug, Args)]
@@ -71,7 +72,7 @@ fn read_password(source: impl Read) -> Result<String, Failure> {
             "a password is one line of UTF-8 text with 1 to {PASSWORD_BYTES_MAX} bytes"
         )));
     }
-    super::connection::credentials::note_outer_spaces(password);
+    outer_spaces_warning(password).into_iter().for_each(output::note);
     Ok(password.to_owned())
 }
 

@@ -5,7 +5,8 @@ use std::io::{self, Write};
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 
-use crate::admin::commands;
+use super::suggest;
+use crate::admin::Notes;
 use crate::admin::failure::Failure;
 use crate::common::text::{printable, printable_lines};
 
@@ -89,9 +90,6 @@ fn columns(text: &str) -> usize {
 
 /// A value: JSON on one line, or YAML.
 pub fn print_value(format: Format, value: &Value) -> Result<(), Failure> {
-    if crate::cli::embedded::capture_value(value) {
-        return Ok(());
-    }
     let mut out = io::stdout().lock();
     if format == Format::Yaml {
         return Ok(out.write_all(yaml(value)?.as_bytes())?);
@@ -107,19 +105,21 @@ pub fn yaml(value: &Value) -> Result<String, Failure> {
 
 /// A line of data.
 pub fn print_line(line: &str) -> Result<(), Failure> {
-    if crate::cli::embedded::capture_note(line) {
-        return Ok(());
-    }
     Ok(writeln!(io::stdout().lock(), "{}", printable_lines(line))?)
 }
 
 /// A line for people, on stderr.
 pub fn note(line: &str) {
-    if crate::cli::embedded::capture_note(line) {
-        return;
-    }
     // Without a stderr there is nobody to tell.
-    let _ = writeln!(io::stderr(), "{}", printable_lines(&commands::complete(line)));
+    let _ = writeln!(io::stderr(), "{}", printable_lines(&suggest::complete(line)));
+}
+
+/// Runs an operation and prints its notes, whether or not it succeeds.
+pub async fn with_notes<T>(operation: impl AsyncFnOnce(&mut Notes) -> T) -> T {
+    let mut notes = Notes::new();
+    let result = operation(&mut notes).await;
+    notes.iter().for_each(|line| note(line));
+    result
 }
 
 #[cfg(test)]

@@ -9,10 +9,10 @@ use anyhow::{Context, Result, anyhow, bail};
 use thalweg_security::authority::{Authority, write_private};
 use thalweg_security::subject::Subject;
 
-use super::connection::credentials::Credentials;
+use super::connection::credentials::{Credentials, read_password_file};
 use super::connection::profiles::Profiles;
-use crate::cli::security::{ADMIN, read_password};
 use crate::common::text::shell_word;
+use crate::node::startup::first_user::ADMIN;
 
 pub struct SecurityDir {
     /// Absolute.
@@ -54,14 +54,14 @@ impl SecurityDir {
 
     /// The names and contents of files that log in as the administrator.
     pub fn client_files(&self, brokers: &str) -> Result<[(&'static str, String); 2]> {
-        let password = read_password(&self.file(PASSWORD))?;
-        let (password, ca) = (password.expose(), self.file("ca.pem"));
+        let password = read_password_file(&self.file(PASSWORD)).map_err(|failure| anyhow!("{}", failure.message()))?;
+        let ca = self.file("ca.pem");
         let librdkafka = format!(
             "bootstrap.servers={brokers}\nsecurity.protocol=SASL_SSL\nssl.ca.location={}\nsasl.mechanism=SCRAM-SHA-256\n\
              sasl.username={ADMIN}\nsasl.password={password}\n",
             ca.display()
         );
-        Ok([("librdkafka.properties", librdkafka), ("java.properties", self.java_properties(brokers, password))])
+        Ok([("librdkafka.properties", librdkafka), ("java.properties", self.java_properties(brokers, &password))])
     }
 
     pub fn java_properties(&self, brokers: &str, password: &str) -> String {

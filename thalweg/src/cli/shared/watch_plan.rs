@@ -1,120 +1,47 @@
 //! Shows the progress of a rebalance plan.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use thalweg_client::admin::Admin;
-use thalweg_client::admin::placement::{PlacementReport, PlanStep, StepProgress};
-use thalweg_model::NodeId;
+use thalweg_client::admin::placement::PlanStep;
 
 use super::output::note;
 use crate::admin::failure::Failure;
-use crate::admin::rebalance::plan::duration;
+use crate::admin::rebalance::progress::{PlanProgress, progress_of};
 use crate::common::format::bytes;
 
-/// Counts of moves, and bytes.
-#[derive(Debug, Default)]
-pub struct Come {
-    pub done: usize,
-    pub moving: usize,
-    pub waiting: usize,
-    pub left_out: usize,
-    pub bytes: u64,
-    pub copied: u64,
-    /// Brokers that something is to go to and that are not alive.
-    pub waits_for: BTreeSet<i32>,
-}
-
-/// What is known beyond one look.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Show {
+pub struct LineOptions {
     pub bytes_per_second: Option<u64>,
     pub with_bar: bool,
 }
 
-/// How far these moves have come.
-pub async fn progress_of(admin: &Admin, report: &PlacementReport, steps: &[PlanStep]) -> Come {
-    let mut come = Come::default();
-    let mut arriving: BTreeMap<i32, Vec<&PlanStep>> = BTreeMap::new();
-    for step in steps {
-        come.bytes += step.bytes;
-        match step.progress.unwrap_or_else(|| seen(report, step)) {
-            StepProgress::Done => {
-                come.done += 1;
-                come.copied += step.bytes;
-            }
-            StepProgress::Moving => {
-                come.moving += 1;
-                step.newcomers().for_each(|id| arriving.entry(id).or_default().push(step));
-            }
-            StepProgress::Waiting => come.waiting += 1,
-            StepProgress::Overtaken => come.left_out += 1,
-        }
-    }
-    for (id, steps) in arriving {
-        if report.brokers.iter().any(|broker| broker.id == id && broker.is_fenced) {
-            come.waits_for.insert(id);
-            continue;
-        }
-        // A broker that does not answer now has copied as much as before.
-        let Ok(dirs) = admin.log_dirs(NodeId(id)).await else { continue };
-        for step in steps {
-            let here = dirs.iter().flat_map(|dir| &dir.partitions);
-            let size = here
-                .filter(|(tp, _)| tp.topic.as_str() == step.topic && tp.partition.0 == step.partition)
-                .map(|(_, size)| *size)
-                .sum::<u64>();
-            come.copied += size.min(step.bytes / step.newcomers().count().max(1) as u64);
-        }
-    }
-    come
-}
-
-/// As the placement shows it, when no plan says so.
-fn seen(report: &PlacementReport, step: &PlanStep) -> StepProgress {
-    let topic = report.topics.iter().find(|topic| topic.name == step.topic && topic.id == step.topic_id);
-    let index = usize::try_from(step.partition).ok();
-    let Some(partition) = topic.zip(index).and_then(|(topic, index)| topic.partitions.get(index)) else {
-        return StepProgress::Overtaken;
+/// One line for people.
+pub fn line(progress: &PlanProgress, show: LineOptions) -> String {
+    let total = progress.done + progress.moving + progress.waiting + progress.left_out;
+    let by_count = || (progress.done + progress.left_out) as u64 * 100 / total.max(1) as u64;
+    let share = progress.copied.saturating_mul(100).checked_div(progress.bytes).unwrap_or_else(by_count);
+    let bar = if show.with_bar {
+        let filled = usize::try_from(share).unwrap_or(0).min(100) * BAR_WIDTH / 100;
+        format!("[{}{}] ", "#".repeat(filled), ".".repeat(BAR_WIDTH - filled))
+    } else {
+        String::new()
     };
-    let is_moving = !partition.adding.is_empty() || !partition.removing.is_empty();
-    let is_there = partition.replicas.iter().filter(|id| !partition.removing.contains(id)).eq(&step.to);
-    match (is_moving, is_there) {
-        (true, true) => StepProgress::Moving,
-        (false, true) => StepProgress::Done,
-        (false, false) if partition.replicas == step.from => StepProgress::Waiting,
-        (true | false, false) => StepProgress::Overtaken,
-    }
+    let rate = show.bytes_per_second.filter(|rate| *rate > 0).map_or(String::new(), |rate| {
+        let left = progress.bytes.saturating_sub(progress.copied) / rate;
+        format!(", {}/s, {} left", bytes(rate), duration(left))
+    });
+    format!(
+        "{bar}{share} %: {} of {total} moves done, {} in progress, {} of {} copied{rate}",
+        progress.done,
+        progress.moving,
+        bytes(progress.copied),
+        bytes(progress.bytes)
+    )
 }
 
-impl Come {
-    /// One line for people.
-    pub fn line(&self, show: Show) -> String {
-        let total = self.done + self.moving + self.waiting + self.left_out;
-        let by_count = || (self.done + self.left_out) as u64 * 100 / total.max(1) as u64;
-        let share = self.copied.saturating_mul(100).checked_div(self.bytes).unwrap_or_else(by_count);
-        let bar = if show.with_bar {
-            let filled = usize::try_from(share).unwrap_or(0).min(100) * BAR_WIDTH / 100;
-            format!("[{}{}] ", "#".repeat(filled), ".".repeat(BAR_WIDTH - filled))
-        } else {
-            String::new()
-        };
-        let rate = show.bytes_per_second.filter(|rate| *rate > 0).map_or(String::new(), |rate| {
-            let left = self.bytes.saturating_sub(self.copied) / rate;
-            format!(", {}/s, {} left", bytes(rate), duration(left))
-        });
-        format!(
-            "{bar}{share} %: {} of {total} moves done, {} in progress, {} of {} copied{rate}",
-            self.done,
-            self.moving,
-            bytes(self.copied),
-            bytes(self.bytes)
-        )
-    }
-}
-
-/// Shows the way until no plan is under way; then says what was left out.
+/// Prints the progress until the plan ends.
 ///
 /// # Errors
 /// Moves were left out, or no broker answers for long.
@@ -136,30 +63,30 @@ pub async fn watch(admin: &Admin, steps: &[PlanStep]) -> Result<(), Failure> {
             }
         };
         silent_since = None;
-        let come = progress_of(admin, &report, steps).await;
+        let progress = progress_of(admin, &report, steps).await;
         was_seen |= report.plan.is_some();
         // Another broker may not have heard of the plan yet.
         looks_without = if report.plan.is_some() { 0 } else { looks_without + 1 };
         let has_ended = looks_without > 0 && (was_seen || looks_without > 3);
         let now = Instant::now();
         if let Some((then, copied)) = last {
-            let speed = (come.copied.saturating_sub(copied) as f64 / (now - then).as_secs_f64()) as u64;
+            let speed = (progress.copied.saturating_sub(copied) as f64 / (now - then).as_secs_f64()) as u64;
             rate = Some(rate.map_or(speed, |rate| (rate * 3 + speed) / 4));
         }
-        last = Some((now, come.copied));
-        let show = Show { bytes_per_second: rate, with_bar: is_terminal };
+        last = Some((now, progress.copied));
+        let show = LineOptions { bytes_per_second: rate, with_bar: is_terminal };
         if is_terminal {
             // Without a stderr there is nobody to show it to.
-            let _ = write!(io::stderr(), "\r\x1b[K{}", come.line(show));
+            let _ = write!(io::stderr(), "\r\x1b[K{}", line(&progress, show));
         } else if has_ended || now.duration_since(started).as_secs() / TOLD_EVERY_S >= told {
             told = now.duration_since(started).as_secs() / TOLD_EVERY_S + 1;
-            note(&come.line(show));
+            note(&line(&progress, show));
         }
         if has_ended {
             if is_terminal {
                 note("");
             }
-            return ended(&come);
+            return ended(&progress);
         }
         // Each look reads the placement of the whole cluster.
         let partition_count: usize = report.topics.iter().map(|topic| topic.partitions.len()).sum();
@@ -167,8 +94,8 @@ pub async fn watch(admin: &Admin, steps: &[PlanStep]) -> Result<(), Failure> {
     }
 }
 
-fn ended(come: &Come) -> Result<(), Failure> {
-    let left = come.left_out + come.waiting + come.moving;
+fn ended(progress: &PlanProgress) -> Result<(), Failure> {
+    let left = progress.left_out + progress.waiting + progress.moving;
     if left == 0 {
         return Ok(());
     }
@@ -178,8 +105,27 @@ fn ended(come: &Come) -> Result<(), Failure> {
     )))
 }
 
+/// `40 s`, `12 min`, `3 h 5 min`.
+pub fn duration(seconds: u64) -> String {
+    match seconds {
+        0..=90 => format!("{seconds} s"),
+        91..=5_400 => format!("{} min", seconds.div_ceil(60)),
+        _ => format!("{} h {} min", seconds / 3_600, seconds % 3_600 / 60),
+    }
+}
+
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const TOLD_EVERY_S: u64 = 10;
 const BAR_WIDTH: usize = 24;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_told_in_two_figures() {
+        assert_eq!([0, 90, 91, 5_400, 11_100].map(duration), ["0 s", "90 s", "2 min", "90 min", "3 h 5 min"]);
+    }
+}

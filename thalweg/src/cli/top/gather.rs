@@ -11,6 +11,7 @@ use thalweg_model::{Offset, TopicPartition};
 use super::state::{GroupRow, Picture, TopicRow};
 use crate::admin::commands::Commands;
 use crate::admin::failure::Failure;
+use crate::admin::group::lag::Leaderless;
 use crate::admin::group::progress::Progress;
 use crate::admin::health::examine;
 
@@ -129,7 +130,8 @@ impl Gatherer {
             };
             let is_share = listed.kind.eq_ignore_ascii_case(GroupKind::Share.name());
             let kind = if is_share { GroupKind::Share } else { GroupKind::Classic };
-            let Progress { committed, lags, .. } = Progress::measure(&self.client, &id, kind, [].into()).await?;
+            let Progress { committed, lags, .. } =
+                Progress::measure(&self.client, &id, kind, [].into(), Leaderless::Wait).await?;
             let sum: i64 = committed.values().map(|stored| stored.offset.0).sum();
             let before = self.before.as_ref().and_then(|before| Some((before.at, *before.groups.get(&id)?)));
             rows.push(GroupRow {

@@ -1,12 +1,12 @@
 //! `thalweg topic alter`.
 
 use clap::Args;
-use thalweg_client::admin::ConfigResource;
 
 use crate::admin::failure::Failure;
+use crate::admin::topic::change;
 use crate::cli::shared::configs::{Changes, warn_of_ignored_changes};
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::note;
+use crate::cli::shared::output::with_notes;
 
 #[derive(Debug, Args)]
 pub struct Alter {
@@ -26,10 +26,7 @@ impl Alter {
         let changes = self.changes.list();
         let admin = self.connection.open().await?.admin();
         for name in &self.topics {
-            // Says so if there is no such topic.
-            admin.topic(name).await?;
-            admin.alter_configs(&ConfigResource::Topic(name.clone()), &changes, self.dry_run).await?;
-            note(&format!("{} topic {name}", if self.dry_run { "could alter" } else { "altered" }));
+            with_notes(async |notes| change::alter(&admin, name, &changes, self.dry_run, notes).await).await?;
         }
         warn_of_ignored_changes(&changes);
         Ok(())

@@ -11,11 +11,11 @@ use thalweg_client::{ClientError, Isolation};
 use thalweg_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicPartition};
 use thalweg_wire::compaction::ReplicaCompaction;
 
-use crate::admin::commands;
 use crate::admin::failure::Failure;
 use crate::admin::selection::{Selection, existing};
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{Output, Table, print_value};
+use crate::cli::shared::suggest;
 use crate::common::format::bytes;
 
 #[derive(Debug, Args)]
@@ -94,7 +94,7 @@ impl Compact {
                 cleaned_offset.map_or("-".to_owned(), |offset| offset.to_string()),
                 target.bytes_before.map_or("-".to_owned(), bytes),
                 bytes_after.map_or("-".to_owned(), bytes),
-                commands::complete(&result.join("; ")),
+                suggest::complete(&result.join("; ")),
             ]);
         }
         if self.output.format.is_data() { print_value(self.output.format, &entries.into()) } else { table.print() }

@@ -2,14 +2,15 @@
 
 use clap::Args;
 use serde_json::json;
-use thalweg_client::{ClientError, NewTopic};
+use thalweg_client::NewTopic;
 use thalweg_model::ErrorCode;
 
+use crate::admin::configs::setting;
 use crate::admin::failure::Failure;
-use crate::cli::shared::configs::{setting, warn_if_ignored};
+use crate::admin::topic::change;
+use crate::cli::shared::configs::warn_if_ignored;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{Format, Output, Table, note, print_value};
-use crate::common::text::last_argument;
 
 #[derive(Debug, Args)]
 pub struct Create {
@@ -50,39 +51,28 @@ impl Create {
                 validate_only: self.dry_run,
                 ..NewTopic::new(name)
             };
-            let topic = match admin.create_topic(&topic).await {
-                Err(ClientError::Broker { code: ErrorCode::TopicAlreadyExists, .. }) if self.if_not_exists => {
+            let topic = match change::create(&admin, &topic).await {
+                Err(failure) if self.if_not_exists && failure.error_code() == Some(ErrorCode::TopicAlreadyExists) => {
                     note(&format!("topic {name} exists already"));
                     continue;
-                }
-                Err(ClientError::Broker { code: ErrorCode::TopicAlreadyExists, .. }) => {
-                    return Err(Failure::failed(format!(
-                        "topic {name} exists already; see `thalweg topic describe {}`, or use --if-not-exists",
-                        last_argument(name)
-                    )));
                 }
                 result => result?,
             };
             let text = |count: Option<String>| count.unwrap_or_else(|| "-".to_owned());
             table.row(vec![
                 name.clone(),
-                text(topic.partition_count.map(|count| count.to_string())),
-                text(topic.replication_factor.map(|factor| factor.to_string())),
-                topic.id.to_string(),
+                text(topic.partitions.map(|count| count.to_string())),
+                text(topic.replicas.map(|factor| factor.to_string())),
+                topic.id.clone(),
             ]);
-            created.push(json!({
-                "topic": name,
-                "partitions": topic.partition_count,
-                "replicas": topic.replication_factor,
-                "id": topic.id.to_string(),
-            }));
+            created.push(topic);
         }
         self.configs.iter().for_each(|(key, value)| warn_if_ignored(key, value));
         if self.dry_run {
             note("nothing was created: --dry-run");
         }
         match self.output.format {
-            Format::Json | Format::Yaml => print_value(self.output.format, &created.into()),
+            Format::Json | Format::Yaml => print_value(self.output.format, &json!(created)),
             Format::Table | Format::Wide if created.is_empty() => Ok(()),
             Format::Table | Format::Wide => table.print(),
         }

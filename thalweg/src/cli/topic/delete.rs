@@ -1,11 +1,11 @@
 //! `thalweg topic delete`.
 
 use clap::Args;
-use thalweg_client::ClientError;
 
 use crate::admin::failure::Failure;
+use crate::admin::topic::change;
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::note;
+use crate::cli::shared::output::with_notes;
 
 #[derive(Debug, Args)]
 pub struct Delete {
@@ -22,15 +22,7 @@ impl Delete {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         for name in &self.topics {
-            match admin.delete_topic(name).await {
-                Err(ClientError::UnknownTopic { .. }) if self.if_exists => {
-                    note(&format!("topic {name} does not exist"));
-                }
-                result => {
-                    result?;
-                    note(&format!("deleted topic {name}"));
-                }
-            }
+            with_notes(async |notes| change::delete(&admin, name, self.if_exists, notes).await).await?;
         }
         Ok(())
     }

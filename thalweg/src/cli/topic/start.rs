@@ -8,7 +8,7 @@ use thalweg_client::{OffsetSpec, StartAt};
 use thalweg_model::{Offset, Timestamp, TopicPartition};
 
 use crate::admin::failure::Failure;
-use crate::admin::position::{Place, as_time};
+use crate::admin::position::{Position, as_time};
 use crate::cli::shared::output::note;
 use crate::common::time;
 
@@ -35,13 +35,13 @@ impl FromStr for StartPoint {
         // kcat writes a time as s@MILLISECONDS.
         let text = text.strip_prefix('s').filter(|rest| rest.starts_with('@')).unwrap_or(text);
         Ok(match text.parse()? {
-            Place::Earliest => StartPoint::Beginning,
-            Place::Latest => StartPoint::End,
-            Place::At(offset) => StartPoint::At(offset),
-            Place::By(count) if text.starts_with('-') => StartPoint::BeforeEnd(count.saturating_neg()),
-            Place::By(offset) => StartPoint::At(Offset(offset)),
-            Place::Time(time) => StartPoint::Time(time),
-            Place::Ago(ms) => StartPoint::Time(Timestamp(time::now().0.saturating_sub(ms).max(0))),
+            Position::Earliest => StartPoint::Beginning,
+            Position::Latest => StartPoint::End,
+            Position::At(offset) => StartPoint::At(offset),
+            Position::By(count) if text.starts_with('-') => StartPoint::BeforeEnd(count.saturating_neg()),
+            Position::By(offset) => StartPoint::At(Offset(offset)),
+            Position::Time(time) => StartPoint::Time(time),
+            Position::Ago(ms) => StartPoint::Time(Timestamp(time::now().0.saturating_sub(ms).max(0))),
         })
     }
 }

@@ -8,7 +8,7 @@ use thalweg_client::Isolation;
 use thalweg_model::{Offset, TopicPartition};
 
 use crate::admin::failure::Failure;
-use crate::admin::position::{Logs, Place};
+use crate::admin::position::{LogOffsets, Position};
 use crate::admin::selection::{Selection, existing};
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{Output, Table, note, print_value};
@@ -31,7 +31,7 @@ pub struct Trim {
         value_name = "POSITION",
         allow_hyphen_values = true
     )]
-    to: Place,
+    to: Position,
     /// Show the result and delete nothing
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -46,7 +46,7 @@ impl Trim {
         let client = self.connection.open().await?;
         let admin = client.admin();
         let partitions = existing(&admin, &self.topics).await?;
-        let logs = Logs::ask(&client, &partitions, self.to, Isolation::ReadUncommitted).await?;
+        let logs = LogOffsets::ask(&client, &partitions, self.to, Isolation::ReadUncommitted).await?;
         let mut cuts = BTreeMap::new();
         for tp in partitions {
             let start = logs.start(&tp);

@@ -1,19 +1,15 @@
 //! `thalweg topic why-kept`.
 
-use std::collections::BTreeSet;
-
 use clap::Args;
-use futures_util::future::join_all;
-use serde_json::json;
-use thalweg_client::admin::Admin;
 use thalweg_client::admin::report::{PartitionReport, SegmentReport, TopicReport};
-use thalweg_model::{ErrorCode, NodeId, Timestamp};
+use thalweg_model::Timestamp;
 use thalweg_wire::compaction::ReplicaCompaction;
 
-use crate::admin::commands;
 use crate::admin::failure::Failure;
+use crate::admin::topic::retention::Retention;
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::{Output, Table, note, print_line, print_value};
+use crate::cli::shared::output::{Output, Table, note, print_line, print_value, with_notes};
+use crate::cli::shared::suggest;
 use crate::common::format::bytes;
 use crate::common::time;
 
@@ -31,43 +27,16 @@ pub struct WhyKept {
 impl WhyKept {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
-        let report = admin.explain_topic(&self.topic).await?;
-        let replicas = compaction(&admin, &self.topic).await?;
+        let retention = with_notes(async |notes| Retention::fetch(&admin, &self.topic, notes).await).await?;
         if self.output.format.is_data() {
-            let entries = report.partitions.iter().map(|partition| {
-                let mut entry = json!(partition);
-                let own = replicas.iter().filter(|replica| replica.partition == partition.partition);
-                entry["compaction"] = own.map(|replica| json!(replica)).collect();
-                entry
-            });
-            print_value(self.output.format, &entries.collect())?;
+            print_value(self.output.format, &retention.to_json())?;
         } else {
-            print(&report, self.output.format.is_wide())?;
-            print_compaction(&replicas)?;
+            print(&retention.report, self.output.format.is_wide())?;
+            print_compaction(&retention.replicas)?;
         }
-        if report.left_out_count > 0 {
-            note(&format!("{} more segment(s) are not shown", report.left_out_count));
-        }
+        retention.left_out().iter().for_each(|line| note(line));
         Ok(())
     }
-}
-
-/// The compacted replicas on the brokers that respond.
-async fn compaction(admin: &Admin, topic: &str) -> Result<Vec<ReplicaCompaction>, Failure> {
-    let (live, info) = (admin.cluster().await?.brokers, admin.topic(topic).await?);
-    let nodes: BTreeSet<NodeId> = info.partitions.iter().flat_map(|partition| &partition.replicas).copied().collect();
-    let calls = nodes.iter().filter(|node| live.contains_key(node)).map(|node| admin.compaction_status(*node, topic));
-    let mut replicas = Vec::new();
-    for response in join_all(calls).await {
-        match response {
-            Ok(found) => replicas.extend(found),
-            // An earlier release, which has no cleaner.
-            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {}
-            Err(error) => note(&format!("a broker's cleaner is not shown: {error}")),
-        }
-    }
-    replicas.sort_by_key(|replica| (replica.partition, replica.broker));
-    Ok(replicas)
 }
 
 fn print_compaction(replicas: &[ReplicaCompaction]) -> Result<(), Failure> {
@@ -83,7 +52,7 @@ fn print_compaction(replicas: &[ReplicaCompaction]) -> Result<(), Failure> {
             replica.cleaned_offset.to_string(),
             bytes(replica.dirty_bytes),
             replica.waits_for.clone(),
-            commands::complete(&why.join("; ")),
+            suggest::complete(&why.join("; ")),
         ]);
     }
     print_line("")?;
@@ -116,7 +85,7 @@ fn row(partition: &PartitionReport, segment: &SegmentReport, is_wide: bool) -> V
         when(segment.newest_ms),
         held_by,
         when(segment.until_ms),
-        commands::complete(&why),
+        suggest::complete(&why),
     ];
     if is_wide {
         row.extend(

@@ -4,8 +4,8 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 
-use super::{find, is_open, open_ms};
 use crate::admin::failure::Failure;
+use crate::admin::txn::{find, is_open, open_ms};
 use crate::cli::shared::confirm::Confirm;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{Output, note, print_value};

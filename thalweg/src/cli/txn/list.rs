@@ -1,11 +1,9 @@
 //! `thalweg txn list`.
 
 use clap::Args;
-use serde_json::json;
-use thalweg_client::admin::TransactionListing;
 
-use super::is_open;
 use crate::admin::failure::Failure;
+use crate::admin::txn::{is_open, listing_json};
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{Output, Table, print_value};
 use crate::common::text::shell_word;
@@ -30,14 +28,7 @@ impl List {
         listings
             .retain(|listing| listing.transactional_id.contains(&filter) && (!self.open || is_open(&listing.state)));
         if self.output.format.is_data() {
-            let entry = |listing: &TransactionListing| {
-                json!({
-                    "transactional_id": listing.transactional_id,
-                    "state": listing.state,
-                    "producer_id": listing.producer_id.0,
-                })
-            };
-            return print_value(self.output.format, &listings.iter().map(entry).collect());
+            return print_value(self.output.format, &listings.iter().map(listing_json).collect());
         }
         let mut table = Table::new(&["TRANSACTIONAL-ID", "STATE", "PRODUCER-ID"]);
         for listing in listings {

@@ -1,10 +1,9 @@
 //! `thalweg user list`.
 
 use clap::Args;
-use serde_json::json;
-use thalweg_client::admin::User;
 
 use crate::admin::failure::Failure;
+use crate::admin::user;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{self, Output, Table};
 use crate::common::format;
@@ -22,13 +21,7 @@ impl List {
     pub async fn run(self) -> Result<(), Failure> {
         let users = self.connection.open().await?.admin().users().await?;
         if self.output.format.is_data() {
-            let entry = |user: &User| {
-                let credentials = user.credentials.iter();
-                let credentials =
-                    credentials.map(|(kind, count)| json!({ "mechanism": kind.name(), "iterations": count }));
-                json!({ "name": user.name, "credentials": credentials.collect::<Vec<_>>() })
-            };
-            return output::print_value(self.output.format, &users.iter().map(entry).collect());
+            return output::print_value(self.output.format, &users.iter().map(user::to_json).collect());
         }
         let mut table = Table::new(&["USER", "MECHANISMS"]);
         for user in users {

@@ -45,18 +45,21 @@ impl ConsoleSection {
         }
     }
 
+    /// `None` for `auto`.
+    pub fn is_enabled(&self) -> Option<bool> {
+        match self.mode.unwrap_or_default() {
+            Mode::Auto => None,
+            Mode::On => Some(true),
+            Mode::Off => Some(false),
+        }
+    }
+
     /// The console's address for a banner. `is_secured`: it has HTTPS and a login.
     pub fn address(&self, http: std::net::SocketAddr, is_secured: bool) -> String {
-        if !self.mode.unwrap_or_default().is_on(http.ip().is_loopback() || is_secured) {
+        if !self.is_enabled().unwrap_or(http.ip().is_loopback() || is_secured) {
             return "off; --console on turns it on".to_owned();
         }
         let host = if http.ip().is_unspecified() { format!("localhost:{}", http.port()) } else { http.to_string() };
         format!("{}://{host}/", if is_secured { "https" } else { "http" })
-    }
-}
-
-impl Mode {
-    pub fn is_on(self, is_safe: bool) -> bool {
-        self == Mode::On || (self == Mode::Auto && is_safe)
     }
 }

@@ -1,5 +1,6 @@
 //! HTTP for operators: metrics, health and the console.
 
+pub mod console;
 pub mod exposure;
 pub mod metrics;
 mod readiness;

@@ -14,8 +14,8 @@ use tracing::warn;
 
 use crate::node::config::membership::Membership;
 
-/// Keeps up with who coordinates, so that a node finds them when all that it was told of are gone: those that run now hear
-/// it through `learn`, later starts from `node.toml`. Never returns.
+/// Passes the current coordinators to `learn` and stores them in `node.toml`, so that the node finds its cluster after
+/// all the original ones are replaced.
 pub async fn follow_coordinators(data_dir: PathBuf, tls: Option<Arc<NodeTls>>, learn: impl Fn(Vec<String>)) {
     loop {
         match Membership::load(&data_dir) {
@@ -36,7 +36,7 @@ pub async fn follow_coordinators(data_dir: PathBuf, tls: Option<Arc<NodeTls>>, l
     }
 }
 
-/// With the coordinators as one of them knows them now; `None` if none answers.
+/// `known` with the list of the first coordinator that responds.
 async fn refreshed(known: &Membership, tls: Option<&Arc<NodeTls>>) -> Option<Membership> {
     for peer in known.peers() {
         let Ok(endpoint) = Endpoint::from_shared(format!("http://{}", peer.address)) else { continue };
@@ -45,7 +45,7 @@ async fn refreshed(known: &Membership, tls: Option<&Arc<NodeTls>>) -> Option<Mem
         call.set_timeout(CALL_TIMEOUT);
         let Ok(answer) = client.describe_coordinators(call).await else { continue };
         let answer = answer.into_inner();
-        // One that is spare itself knows nobody.
+        // A spare coordinator lists no members.
         let coordinators: Vec<String> = answer
             .nodes
             .iter()

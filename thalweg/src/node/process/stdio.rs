@@ -16,13 +16,13 @@ pub fn pass_on(line: &str) {
     let _ = writeln!(io::stderr(), "{line}");
 }
 
-/// The reason why the process ends, as one line with its causes.
+/// An error with its causes, on one line of standard error.
 pub fn complain(error: &anyhow::Error) {
     let _ = writeln!(io::stderr(), "thalweg: {}", printable_lines(&hide_passwords(&one_line(error))));
 }
 
 /// Many errors quote their cause themselves; it is not said twice.
-fn one_line(error: &anyhow::Error) -> String {
+pub fn one_line(error: &anyhow::Error) -> String {
     let mut line = error.to_string();
     for cause in error.chain().skip(1).map(ToString::to_string) {
         if !line.contains(&cause) {

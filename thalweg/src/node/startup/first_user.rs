@@ -6,9 +6,11 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use thalweg_broker::Broker;
 use thalweg_proto::LEVEL_OF_SECURITY;
+use thalweg_security::Secret;
 use tracing::warn;
 
-use crate::cli::security::{ADMIN, read_password};
+use crate::common::password_file::{outer_spaces_warning, password_in};
+use crate::node::process::stdio;
 
 /// Does nothing once the cluster has had a user, so a restart undoes neither a new password nor a deletion. Below the feature level
 /// of users it returns at once, and creates the user when the level is raised.
@@ -21,7 +23,9 @@ pub async fn create(broker: Option<&Broker>) -> Result<()> {
     if path.is_empty() || services.has_had_users() {
         return Ok(());
     }
-    let password = read_password(path.as_ref()).map_err(|error| anyhow!("{PROPERTY}: {error}"))?;
+    let password = password_in(path.as_ref()).map_err(|error| anyhow!("{PROPERTY}: {error}"))?;
+    outer_spaces_warning(&password).into_iter().for_each(stdio::pass_on);
+    let password = Secret::new(password);
     let is_supported = services.image().level() >= LEVEL_OF_SECURITY;
     let services = Arc::clone(services);
     let creation = async move {
@@ -50,3 +54,6 @@ pub async fn create(broker: Option<&Broker>) -> Result<()> {
 
 const PROPERTY: &str = "security.bootstrap.password.file";
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The first user, and the name in the first administrator certificate.
+pub const ADMIN: &str = "admin";

@@ -1,6 +1,6 @@
 //! Starts the roles of a node, serves until a signal or a failure, and stops them in order.
 
-mod first_user;
+pub mod first_user;
 mod roles;
 mod shortage;
 
@@ -184,7 +184,8 @@ async fn serve(
     .with_coordinator(coordinator, config);
     // Ends with the runtime.
     tokio::spawn(memory::give_back_when_quiet());
-    let console = crate::console::router(config, broker.as_ref(), coordinator, stop.clone())?;
+    let console = http::console::settings(config, &properties)?;
+    let console = crate::console::router(console, broker.as_ref(), coordinator, stop.clone())?;
     let services = broker.as_ref().map(|broker| Arc::clone(broker.services()));
     let security = http_settings.map(|settings| settings.load(&properties, services, &exposure)).transpose()?;
     let http_address = http::start(config.http.listen, Arc::new(exposition), console, stop.clone(), security).await?;

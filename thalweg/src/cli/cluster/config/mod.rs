@@ -9,6 +9,7 @@ use thalweg_client::Client;
 use thalweg_client::admin::{ConfigEntry, ConfigResource};
 use thalweg_model::NodeId;
 
+use crate::admin::broker::live_broker;
 use crate::admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
@@ -32,21 +33,11 @@ pub async fn run(command: ConfigCommand) -> Result<(), Failure> {
 async fn configs(client: &Client, broker: Option<i32>) -> Result<Vec<ConfigEntry>, Failure> {
     let metadata = client.metadata();
     let node = match broker {
-        Some(id) => known(client, NodeId(id))?,
+        Some(id) => live_broker(client, NodeId(id))?,
         None => {
             let any = metadata.controller.or_else(|| metadata.brokers.keys().next().copied());
             any.ok_or_else(|| Failure::failed("the cluster has no live broker; see `thalweg cluster health`"))?
         }
     };
     Ok(client.admin().describe_configs(&ConfigResource::Broker(node)).await?)
-}
-
-/// The broker, if it is there.
-pub fn known(client: &Client, node: NodeId) -> Result<NodeId, Failure> {
-    let metadata = client.metadata();
-    if metadata.brokers.contains_key(&node) {
-        return Ok(node);
-    }
-    let ids: Vec<String> = metadata.brokers.keys().map(ToString::to_string).collect();
-    Err(Failure::not_found(format!("there is no broker {node} online; the live brokers are {}", ids.join(", "))))
 }

@@ -5,9 +5,10 @@ use thalweg_client::ClientError;
 use thalweg_client::admin::{ConfigChange, ConfigResource};
 use thalweg_model::NodeId;
 
-use super::known;
+use crate::admin::broker::live_broker;
+use crate::admin::configs::setting;
 use crate::admin::failure::Failure;
-use crate::cli::shared::configs::{Changes, setting, warn_of_ignored_changes};
+use crate::cli::shared::configs::{Changes, warn_of_ignored_changes};
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::note;
 use crate::node::config::why_not_a_property;
@@ -42,7 +43,7 @@ impl Set {
         }
         let client = self.connection.open().await?;
         let resource = match self.broker {
-            Some(id) => ConfigResource::Broker(known(&client, NodeId(id))?),
+            Some(id) => ConfigResource::Broker(live_broker(&client, NodeId(id))?),
             None => ConfigResource::AllBrokers,
         };
         let altered = client.admin().alter_configs(&resource, &changes, self.dry_run).await;

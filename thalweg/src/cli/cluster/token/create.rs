@@ -14,7 +14,7 @@ use thalweg_proto::v1::{CreateTokenRequest, DescribeCoordinatorsRequest};
 
 use super::lasting;
 use crate::admin::failure::Failure;
-use crate::cli::shared::connection::coordinators::{Connect, Coordinators, in_time, told};
+use crate::cli::shared::connection::coordinators::{Connect, Coordinators, check_error, with_timeout};
 use crate::cli::shared::output::{Output, note, print_line, print_value};
 use crate::common::text::shell_word;
 
@@ -36,11 +36,11 @@ impl Create {
     pub async fn run(self) -> Result<(), Failure> {
         let create = |channel| {
             let request = CreateTokenRequest { ttl_ms: self.expires };
-            async move { NodesClient::new(channel).create_token(in_time(request)).await }
+            async move { NodesClient::new(channel).create_token(with_timeout(request)).await }
         };
         let coordinators = self.connect.find().await?;
         let answer = coordinators.call(create).await?;
-        told(answer.error)?;
+        check_error(answer.error)?;
         if self.output.format.is_data() {
             let value = json!({"token": answer.token, "id": answer.id, "expires_at_ms": answer.expires_at_ms});
             return print_value(self.output.format, &value);
@@ -103,7 +103,7 @@ fn write_whole(path: &Path, token: &str) -> io::Result<()> {
 /// Where other machines reach the coordinator that leads.
 async fn place(coordinators: &Coordinators) -> Result<String, Failure> {
     let describe = |channel| async move {
-        AdminClient::new(channel).describe_coordinators(in_time(DescribeCoordinatorsRequest {})).await
+        AdminClient::new(channel).describe_coordinators(with_timeout(DescribeCoordinatorsRequest {})).await
     };
     let known = coordinators.call(describe).await?;
     Ok(known.nodes.into_iter().find(|node| node.leader).map_or_else(|| "HOST".to_owned(), |node| node.address))

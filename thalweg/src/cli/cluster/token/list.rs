@@ -7,7 +7,7 @@ use thalweg_proto::v1::{ListTokensRequest, TokenInfo};
 
 use super::lasting;
 use crate::admin::failure::Failure;
-use crate::cli::shared::connection::coordinators::{Connect, in_time};
+use crate::cli::shared::connection::coordinators::{Connect, with_timeout};
 use crate::cli::shared::output::{Output, Table, print_value};
 
 #[derive(Debug, Args)]
@@ -20,7 +20,8 @@ pub struct List {
 
 impl List {
     pub async fn run(self) -> Result<(), Failure> {
-        let list = |channel| async move { NodesClient::new(channel).list_tokens(in_time(ListTokensRequest {})).await };
+        let list =
+            |channel| async move { NodesClient::new(channel).list_tokens(with_timeout(ListTokensRequest {})).await };
         let answer = self.connect.find().await?.call(list).await?;
         if self.output.format.is_data() {
             let value = |token: &TokenInfo| {

@@ -5,7 +5,7 @@ use thalweg_proto::v1::RevokeTokenRequest;
 use thalweg_proto::v1::nodes_client::NodesClient;
 
 use crate::admin::failure::Failure;
-use crate::cli::shared::connection::coordinators::{Connect, in_time, told};
+use crate::cli::shared::connection::coordinators::{Connect, check_error, with_timeout};
 use crate::cli::shared::output::note;
 
 #[derive(Debug, Args)]
@@ -20,9 +20,9 @@ impl Revoke {
     pub async fn run(self) -> Result<(), Failure> {
         let revoke = |channel| {
             let request = RevokeTokenRequest { id: self.id.clone() };
-            async move { NodesClient::new(channel).revoke_token(in_time(request)).await }
+            async move { NodesClient::new(channel).revoke_token(with_timeout(request)).await }
         };
-        told(self.connect.find().await?.call(revoke).await?.error)?;
+        check_error(self.connect.find().await?.call(revoke).await?.error)?;
         note(&format!("token {} is revoked", self.id));
         Ok(())
     }

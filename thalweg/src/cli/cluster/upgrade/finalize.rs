@@ -6,7 +6,7 @@ use thalweg_proto::v1::admin_client::AdminClient;
 
 use super::{describe, leader_max};
 use crate::admin::failure::Failure;
-use crate::cli::shared::connection::coordinators::{Connect, in_time, told};
+use crate::cli::shared::connection::coordinators::{Connect, check_error, with_timeout};
 use crate::cli::shared::output::note;
 
 #[derive(Debug, Args)]
@@ -32,9 +32,9 @@ impl Finalize {
         }
         let raise = |channel| {
             let request = RaiseLevelRequest { level, validate_only: self.dry_run };
-            async move { AdminClient::new(channel).raise_level(in_time(request)).await }
+            async move { AdminClient::new(channel).raise_level(with_timeout(request)).await }
         };
-        told(coordinators.call(raise).await?.error)?;
+        check_error(coordinators.call(raise).await?.error)?;
         let from = before.level;
         note(&match self.dry_run {
             true => format!("every node can go from level {from} to {level}"),

@@ -8,7 +8,7 @@ use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::{DescribeLevelsRequest, DescribeLevelsResponse};
 
 use crate::admin::failure::Failure;
-use crate::cli::shared::connection::coordinators::{Coordinators, in_time};
+use crate::cli::shared::connection::coordinators::{Coordinators, with_timeout};
 
 #[derive(Debug, Subcommand)]
 pub enum UpgradeCommand {
@@ -26,8 +26,9 @@ pub async fn run(command: UpgradeCommand) -> Result<(), Failure> {
 }
 
 async fn describe(coordinators: &Coordinators) -> Result<DescribeLevelsResponse, Failure> {
-    let describe =
-        |channel| async move { AdminClient::new(channel).describe_levels(in_time(DescribeLevelsRequest {})).await };
+    let describe = |channel| async move {
+        AdminClient::new(channel).describe_levels(with_timeout(DescribeLevelsRequest {})).await
+    };
     coordinators.call(describe).await
 }
 

@@ -5,10 +5,10 @@ use serde_json::json;
 use thalweg_proto::v1::{DescribeLevelsResponse, NodeLevels};
 
 use super::{describe, leader_max};
-use crate::admin::commands;
 use crate::admin::failure::Failure;
 use crate::cli::shared::connection::coordinators::Connect;
 use crate::cli::shared::output::{Output, Table, print_line, print_value};
+use crate::cli::shared::suggest;
 
 #[derive(Debug, Args)]
 pub struct Status {
@@ -32,7 +32,7 @@ impl Status {
         }
         table.print()?;
         print_line("")?;
-        print_line(&commands::complete(&summary(&known)))
+        print_line(&suggest::complete(&summary(&known)))
     }
 }
 

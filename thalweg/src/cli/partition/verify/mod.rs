@@ -12,11 +12,11 @@ use serde_json::json;
 use thalweg_client::admin::Admin;
 use thalweg_model::{NodeId, Offset, TopicPartition};
 
-use crate::admin::commands;
 use crate::admin::failure::Failure;
 use crate::admin::selection::{Selection, existing};
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{Output, Table, print_value};
+use crate::cli::shared::suggest;
 use crate::common::format::{bytes, list};
 
 #[derive(Debug, Args)]
@@ -101,7 +101,7 @@ impl Verify {
                 if result.problems.is_empty() {
                     "ok".to_owned()
                 } else {
-                    commands::complete(&result.problems.join("; "))
+                    suggest::complete(&result.problems.join("; "))
                 },
             ]);
         }

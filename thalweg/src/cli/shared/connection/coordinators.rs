@@ -17,6 +17,7 @@ use tonic::{Code, Response, Status};
 
 use super::Connection;
 use crate::admin::failure::Failure;
+use crate::cli::shared::suggest;
 use crate::common::text::shell_word;
 use crate::node::identity;
 
@@ -34,7 +35,7 @@ pub struct Connect {
     connection: Connection,
 }
 
-/// Whom to ask first, and who said so.
+/// The addresses to try, in order, and their source.
 #[derive(Debug)]
 pub struct Coordinators {
     addresses: Vec<String>,
@@ -57,7 +58,7 @@ impl Connect {
     /// # Errors
     /// No broker answers, or it knows of no coordinators.
     pub async fn find(&self) -> Result<Coordinators, Failure> {
-        self.connection.commands().with_grpc_flags(self.flags()).install();
+        suggest::install(self.connection.commands().with_grpc_flags(self.flags()));
         let tls = self.admin_tls()?;
         if !self.coordinators.is_empty() {
             return Ok(Coordinators { addresses: self.coordinators.clone(), source: Source::Named, tls });
@@ -161,7 +162,7 @@ impl Coordinators {
             if let Some((_, leader)) = leader.and_then(|leader| leader.split_once('@')) {
                 left.push_front(leader.to_owned());
             }
-            answers.push(format!("{address}: {}", said(&status)));
+            answers.push(format!("{address}: {}", root_cause(&status)));
         }
         if let Some(older) = older {
             let message = format!(
@@ -191,23 +192,22 @@ impl Coordinators {
     }
 }
 
-/// The innermost cause, which is what the machine said.
-fn said(status: &Status) -> String {
+/// The innermost error, such as the operating system's.
+fn root_cause(status: &Status) -> String {
     let innermost = successors(status.source(), |cause: &&(dyn Error + 'static)| (*cause).source()).last();
     innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
 }
 
 /// # Errors
-/// What the coordinators refuse, in their words.
-pub fn told(error: Option<KafkaError>) -> Result<(), Failure> {
+/// The response carries an error.
+pub fn check_error(error: Option<KafkaError>) -> Result<(), Failure> {
     match error {
         Some(error) if error.code != 0 => Err(Failure::failed(error.message)),
         Some(_) | None => Ok(()),
     }
 }
 
-/// A request that is not waited for without end.
-pub fn in_time<T>(message: T) -> tonic::Request<T> {
+pub fn with_timeout<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.set_timeout(CALL_TIMEOUT);
     request

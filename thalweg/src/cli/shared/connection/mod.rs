@@ -13,6 +13,7 @@ use thalweg_client::{Client, ClientConfig, ClientError, Identity, Security};
 use self::credentials::Credentials;
 use self::credentials::properties::ClientProperties;
 use self::profiles::Profiles;
+use super::suggest;
 use crate::admin::commands::Commands;
 use crate::admin::failure::Failure;
 use crate::common::text::shell_word;
@@ -59,11 +60,8 @@ impl Connection {
     /// # Errors
     /// Nobody answers; says which address was tried, for how long, and what to check.
     pub async fn open(&self) -> Result<Client, Failure> {
-        if let Some(client) = crate::cli::embedded::client() {
-            return Ok(client);
-        }
         let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
-        self.commands().install();
+        suggest::install(self.commands());
         let (addresses, _) = split_listener_names(&target.brokers)?;
         let mut file = self.command_config.clone().unwrap_or_default();
         let of_file = file.take("request.timeout.ms", |ms| values::timeout(&format!("{ms}ms")))?;

@@ -11,6 +11,8 @@ use thalweg_security::Secret;
 
 use super::variable;
 use crate::admin::failure::Failure;
+use crate::cli::shared::output::note;
+use crate::common::password_file::{outer_spaces_warning, password_in};
 use crate::common::text::shell_word;
 
 // No flag takes the password, because other users of a machine can read command lines.
@@ -192,7 +194,7 @@ impl Credentials {
             return Ok(security);
         };
         let password = match (&self.sasl_password_file, &self.sasl_password) {
-            (Some(path), _) => password_in(path)?,
+            (Some(path), _) => read_password_file(path)?,
             (None, Some(password)) => password.expose().to_owned(),
             (None, None) => {
                 let remedy = "set THALWEG_SASL_PASSWORD, or give --sasl-password-file";
@@ -282,25 +284,6 @@ fn differ<T: PartialEq>(a: Option<T>, b: Option<T>) -> bool {
     a.zip(b).is_some_and(|(a, b)| a != b)
 }
 
-/// Spaces are legal in a password, but at its ends they are usually a mistake that an editor does not show.
-pub fn note_outer_spaces(password: &str) {
-    if password.trim() != password {
-        crate::cli::shared::output::note("The password begins or ends with white space, which counts as part of it.");
-    }
-}
-
-pub fn password_in(path: &Path) -> Result<String, Failure> {
-    let read = crate::common::text_file::read_at_most(path, PASSWORD_BYTES_MAX);
-    let text = read.map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
-    let (line, rest) = text.split_once('\n').unwrap_or((text.as_str(), ""));
-    let password = line.trim_end_matches('\r');
-    if password.is_empty() || !rest.trim().is_empty() {
-        return Err(Failure::usage(format!("{} must hold a password on one line of at most 8 KiB", path.display())));
-    }
-    note_outer_spaces(password);
-    Ok(password.to_owned())
-}
-
 fn write_password<S: Serializer>(password: &Option<Secret>, to: S) -> Result<S::Ok, S::Error> {
     password.as_ref().map(Secret::expose).serialize(to)
 }
@@ -309,34 +292,21 @@ fn read_password<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Secret>, D
     String::deserialize(from).map(|text| Some(Secret::new(text)))
 }
 
+pub fn read_password_file(path: &Path) -> Result<String, Failure> {
+    let password = password_in(path).map_err(Failure::usage)?;
+    outer_spaces_warning(&password).into_iter().for_each(note);
+    Ok(password)
+}
+
 const HEADING: &str = "TLS and login";
-const PASSWORD_BYTES_MAX: u64 = 8 << 10;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn only_blank_lines_may_follow_a_password() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        for (text, expected) in
-            [("a", Some("a")), ("a\r\n \t\r\n", Some("a")), ("a \n ", Some("a ")), ("a\nb", None), ("\n ", None)]
-        {
-            std::fs::write(file.path(), text).unwrap();
-            assert_eq!(password_in(file.path()).ok().as_deref(), expected, "{text:?}");
-        }
-    }
-
-    #[test]
     fn a_path_in_a_profile_may_start_with_a_tilde() {
         let stored: Credentials = toml::from_str("tls_ca = '~/ca.pem'").unwrap();
         assert_eq!(stored.with_expanded_paths().unwrap().tls_ca, std::env::home_dir().map(|home| home.join("ca.pem")));
-    }
-
-    #[test]
-    fn a_password_file_may_be_utf16() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), b"\xff\xfea\0\r\0\n\0").unwrap();
-        assert_eq!(password_in(file.path()).unwrap(), "a");
     }
 }

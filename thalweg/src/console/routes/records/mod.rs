@@ -6,7 +6,7 @@ mod scan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{
     Client, ClientError, Consumer, ConsumerConfig, Isolation, OffsetReset, Producer, ProducerConfig, ProducerRecord,
@@ -15,11 +15,12 @@ use thalweg_client::{
 
 use self::page::{Direction, Page};
 use self::scan::Scan;
-use super::call::{Call, CommandLine, Reply};
-use super::error::{ApiError, Result};
-use crate::admin::position::{Logs, Place};
+use crate::admin::position::{LogOffsets, Position};
 use crate::common::text::shell_word;
 use crate::common::time;
+use crate::console::call::{Call, Reply};
+use crate::console::command_line::CommandLine;
+use crate::console::error::{ApiError, Result};
 
 /// An offset for each partition.
 type Cursor = BTreeMap<i32, i64>;
@@ -28,7 +29,7 @@ type Cursor = BTreeMap<i32, i64>;
 pub async fn consume(call: &mut Call) -> Result<Reply> {
     let parameters = &mut call.parameters;
     let (topic, partition) = (parameters.required("topic")?, parameters.parsed::<i32>("partition")?);
-    let (from, limit) = (parameters.parsed::<Place>("from")?, parameters.parsed("limit")?.unwrap_or(LIMIT));
+    let (from, limit) = (parameters.parsed::<Position>("from")?, parameters.parsed("limit")?.unwrap_or(LIMIT));
     let (key, contains) = (parameters.text("key")?, parameters.text("contains")?);
     let (mut cursor, mut since) = (read_cursor(parameters.text("cursor")?)?, read_cursor(parameters.text("since")?)?);
     parameters.finish()?;
@@ -37,14 +38,15 @@ pub async fn consume(call: &mut Call) -> Result<Reply> {
     }
     let direction = if from.is_some() { Direction::Forward } else { Direction::Backward };
     let scan = Scan { topic, direction, limit, key, contains: contains.as_deref().map(literal).transpose()? };
-    let mut line = call.command("topic/consume", Some(scan.topic.clone()));
+    let mut line = call.command("topic/consume", Some(&scan.topic));
     line.option("-p", partition);
     line.switch("-e", since.is_empty());
-    let command = consume_command(line, &scan, if since.is_empty() { from } else { Some(Place::Latest) }, contains);
+    let command = consume_command(line, &scan, if since.is_empty() { from } else { Some(Position::Latest) }, contains);
 
     let client = &call.link.client;
     let (partitions, notes) = led_partitions(client, &scan.topic, partition).await?;
-    let logs = Logs::ask(client, &partitions, from.unwrap_or(Place::Earliest), Isolation::ReadUncommitted).await?;
+    let logs =
+        LogOffsets::ask(client, &partitions, from.unwrap_or(Position::Earliest), Isolation::ReadUncommitted).await?;
     let mut unread = BTreeMap::new();
     for tp in &partitions {
         let (index, (Some(log_start), Some(end))) = (tp.partition.0, (logs.start(tp), logs.end(tp))) else { continue };
@@ -115,15 +117,15 @@ fn literal(text: &str) -> Result<regex::bytes::Regex> {
     regex.flatten().ok_or_else(|| ApiError::invalid(format!("contains takes at most {SEARCH_BYTES_MAX} bytes")))
 }
 
-fn consume_command(mut line: CommandLine, scan: &Scan, from: Option<Place>, contains: Option<String>) -> String {
+fn consume_command(mut line: CommandLine, scan: &Scan, from: Option<Position>, contains: Option<String>) -> String {
     let start = match from {
         None if scan.key.is_none() && contains.is_none() => format!("-{}", scan.limit),
-        None | Some(Place::Earliest) => "beginning".to_owned(),
-        Some(Place::Latest | Place::By(0..)) => "end".to_owned(),
-        Some(Place::By(count)) => count.to_string(),
-        Some(Place::At(offset)) => offset.to_string(),
-        Some(Place::Time(time)) => format!("@{}", time.0),
-        Some(Place::Ago(ms)) => format!("@{}", time::now().0.saturating_sub(ms)),
+        None | Some(Position::Earliest) => "beginning".to_owned(),
+        Some(Position::Latest | Position::By(0..)) => "end".to_owned(),
+        Some(Position::By(count)) => count.to_string(),
+        Some(Position::At(offset)) => offset.to_string(),
+        Some(Position::Time(time)) => format!("@{}", time.0),
+        Some(Position::Ago(ms)) => format!("@{}", time::now().0.saturating_sub(ms)),
     };
     line.option("--offset", [start]);
     line.switch("--json", true);
@@ -152,7 +154,7 @@ pub async fn produce(call: &mut Call) -> Result<Reply> {
     if is_tombstone == value.is_some() {
         return Err(ApiError::invalid("give either a value or tombstone"));
     }
-    let mut line = call.command("topic/produce", Some(topic.clone()));
+    let mut line = call.command("topic/produce", Some(&topic));
     line.option("-p", partition);
     line.option("--key", &key);
     line.option("--header", &headers);
@@ -165,7 +167,7 @@ pub async fn produce(call: &mut Call) -> Result<Reply> {
         record = record.header(name, value.to_owned());
     }
     if is_dry_run {
-        return Ok(line.reply(Value::Null, Vec::new()));
+        return Ok(line.reply_empty());
     }
     // The link's metadata may be older than the topic's partition count.
     call.link.client.admin().topic(&record.topic).await?;

@@ -1,0 +1,94 @@
+//! The progress of a running plan.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use thalweg_client::admin::Admin;
+use thalweg_client::admin::placement::{PlacementReport, PlanStep, StepProgress};
+use thalweg_model::NodeId;
+
+/// Counts of moves, and bytes.
+#[derive(Debug, Default)]
+pub struct PlanProgress {
+    pub done: usize,
+    pub moving: usize,
+    pub waiting: usize,
+    pub left_out: usize,
+    pub bytes: u64,
+    pub copied: u64,
+    /// Target brokers that are down.
+    pub waits_for: BTreeSet<i32>,
+}
+
+/// Counts the moves by state, and the bytes copied.
+pub async fn progress_of(admin: &Admin, report: &PlacementReport, steps: &[PlanStep]) -> PlanProgress {
+    let mut progress = PlanProgress::default();
+    let mut arriving: BTreeMap<i32, Vec<&PlanStep>> = BTreeMap::new();
+    for step in steps {
+        progress.bytes += step.bytes;
+        match step.progress.unwrap_or_else(|| seen(report, step)) {
+            StepProgress::Done => {
+                progress.done += 1;
+                progress.copied += step.bytes;
+            }
+            StepProgress::Moving => {
+                progress.moving += 1;
+                step.newcomers().for_each(|id| arriving.entry(id).or_default().push(step));
+            }
+            StepProgress::Waiting => progress.waiting += 1,
+            StepProgress::Overtaken => progress.left_out += 1,
+        }
+    }
+    for (id, steps) in arriving {
+        if report.brokers.iter().any(|broker| broker.id == id && broker.is_fenced) {
+            progress.waits_for.insert(id);
+            continue;
+        }
+        // A broker that does not answer now has copied as much as before.
+        let Ok(dirs) = admin.log_dirs(NodeId(id)).await else { continue };
+        for step in steps {
+            let here = dirs.iter().flat_map(|dir| &dir.partitions);
+            let size = here
+                .filter(|(tp, _)| tp.topic.as_str() == step.topic && tp.partition.0 == step.partition)
+                .map(|(_, size)| *size)
+                .sum::<u64>();
+            progress.copied += size.min(step.bytes / step.newcomers().count().max(1) as u64);
+        }
+    }
+    progress
+}
+
+/// Infers a step's state from the placement.
+fn seen(report: &PlacementReport, step: &PlanStep) -> StepProgress {
+    let topic = report.topics.iter().find(|topic| topic.name == step.topic && topic.id == step.topic_id);
+    let index = usize::try_from(step.partition).ok();
+    let Some(partition) = topic.zip(index).and_then(|(topic, index)| topic.partitions.get(index)) else {
+        return StepProgress::Overtaken;
+    };
+    let is_moving = !partition.adding.is_empty() || !partition.removing.is_empty();
+    let is_there = partition.replicas.iter().filter(|id| !partition.removing.contains(id)).eq(&step.to);
+    match (is_moving, is_there) {
+        (true, true) => StepProgress::Moving,
+        (false, true) => StepProgress::Done,
+        (false, false) if partition.replicas == step.from => StepProgress::Waiting,
+        (true | false, false) => StepProgress::Overtaken,
+    }
+}
+
+/// The running plan of `report` with its progress.
+pub async fn status_json(admin: &Admin, report: &PlacementReport) -> Value {
+    let Some(plan) = &report.plan else { return json!({"plan": null}) };
+    let progress = progress_of(admin, report, &plan.steps).await;
+    json!({
+        "plan": plan.id,
+        "age_ms": plan.age_ms,
+        "moves": plan.steps.len(),
+        "done": progress.done,
+        "moving": progress.moving,
+        "waiting": progress.waiting,
+        "left_out": progress.left_out,
+        "bytes": progress.bytes,
+        "copied_bytes": progress.copied,
+        "steps": plan.steps,
+    })
+}

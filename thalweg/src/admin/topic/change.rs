@@ -1,0 +1,60 @@
+//! Creates, alters and deletes topics.
+
+use serde::Serialize;
+use thalweg_client::admin::{Admin, ConfigChange, ConfigResource};
+use thalweg_client::{ClientError, NewTopic};
+use thalweg_model::ErrorCode;
+
+use crate::admin::Notes;
+use crate::admin::failure::Failure;
+use crate::common::text::last_argument;
+
+#[derive(Debug, Serialize)]
+pub struct Created {
+    pub topic: String,
+    pub partitions: Option<i32>,
+    pub replicas: Option<i16>,
+    pub id: String,
+}
+
+pub async fn create(admin: &Admin, topic: &NewTopic) -> Result<Created, Failure> {
+    let name = topic.name.clone();
+    match admin.create_topic(topic).await {
+        Ok(created) => Ok(Created {
+            topic: name,
+            partitions: created.partition_count,
+            replicas: created.replication_factor,
+            id: created.id.to_string(),
+        }),
+        Err(ClientError::Broker { code: ErrorCode::TopicAlreadyExists, .. }) => {
+            let message = format!(
+                "topic {name} exists already; see `thalweg topic describe {}`, or use --if-not-exists",
+                last_argument(&name)
+            );
+            Err(Failure::failed(message).with_error_code(ErrorCode::TopicAlreadyExists))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub async fn alter(
+    admin: &Admin,
+    name: &str,
+    changes: &[ConfigChange],
+    is_dry_run: bool,
+    notes: &mut Notes,
+) -> Result<(), Failure> {
+    // Fails with the usual message if there is no such topic.
+    admin.topic(name).await?;
+    admin.alter_configs(&ConfigResource::Topic(name.to_owned()), changes, is_dry_run).await?;
+    notes.push(format!("{} topic {name}", if is_dry_run { "could alter" } else { "altered" }));
+    Ok(())
+}
+
+pub async fn delete(admin: &Admin, name: &str, may_be_missing: bool, notes: &mut Notes) -> Result<(), Failure> {
+    notes.push(match admin.delete_topic(name).await {
+        Err(ClientError::UnknownTopic { .. }) if may_be_missing => format!("topic {name} does not exist"),
+        result => result.map(|_| format!("deleted topic {name}"))?,
+    });
+    Ok(())
+}

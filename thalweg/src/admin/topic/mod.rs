@@ -1,0 +1,6 @@
+//! Topics.
+
+pub mod change;
+pub mod describe;
+pub mod list;
+pub mod retention;

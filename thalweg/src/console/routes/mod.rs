@@ -1,0 +1,122 @@
+//! The routes under `/api/v1`, in a file for each noun. A handler parses its parameters, calls `admin` and serializes.
+//!
+//! A route has the name and the JSON of the command that does the same.
+
+mod access;
+mod broker;
+mod cluster;
+mod flags;
+mod group;
+mod rebalance;
+mod records;
+mod topic;
+mod txn;
+
+use axum::http::{Method, StatusCode};
+use futures_util::future::LocalBoxFuture;
+use thalweg_client::Metadata;
+
+use super::call::{Call, Reply};
+use super::error::{ApiError, Result};
+
+pub struct Route {
+    method: Method,
+    path: &'static str,
+    handler: Handler,
+}
+
+type Handler = fn(&mut Call) -> LocalBoxFuture<'_, Result<Reply>>;
+
+impl Route {
+    pub async fn run(&self, call: &mut Call) -> Result<Reply> {
+        match (self.handler)(call).await {
+            Ok(reply) => Ok(Reply { notes: reply.notes.iter().map(|note| call.complete(note)).collect(), ..reply }),
+            Err(error) => Err(ApiError::new(error.status, call.complete(&error.message))),
+        }
+    }
+}
+
+pub fn find(method: &Method, path: &str) -> Result<&'static Route> {
+    match ROUTES.iter().find(|route| route.path == path) {
+        Some(route) if route.method == method => Ok(route),
+        Some(route) => Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, format!("{path} takes {}", route.method))),
+        None => Err(ApiError::new(StatusCode::NOT_FOUND, "no such route; docs/CONSOLE.md lists them")),
+    }
+}
+
+const fn route(method: Method, path: &'static str, handler: Handler) -> Route {
+    Route { method, path, handler }
+}
+
+/// For routes that combine the figures of all brokers.
+async fn live_brokers(call: &Call) -> Result<Metadata> {
+    call.parameters.finish()?;
+    Ok(call.link.client.fetch_brokers().await?)
+}
+
+static ROUTES: [Route; 30] = [
+    route(Method::GET, "cluster/health", |call| Box::pin(cluster::health(call))),
+    route(Method::GET, "cluster/brokers", |call| Box::pin(cluster::brokers(call))),
+    route(Method::GET, "cluster/coordinators", |call| Box::pin(cluster::coordinators(call))),
+    route(Method::GET, "cluster/throughput", |call| Box::pin(cluster::throughput(call))),
+    route(Method::GET, "topic/list", |call| Box::pin(topic::list(call))),
+    route(Method::GET, "topic/usage", |call| Box::pin(topic::usage(call))),
+    route(Method::GET, "topic/describe", |call| Box::pin(topic::describe(call))),
+    route(Method::GET, "topic/why-kept", |call| Box::pin(topic::why_kept(call))),
+    route(Method::POST, "topic/consume", |call| Box::pin(records::consume(call))),
+    route(Method::POST, "topic/produce", |call| Box::pin(records::produce(call))),
+    route(Method::POST, "topic/create", |call| Box::pin(topic::create(call))),
+    route(Method::POST, "topic/alter", |call| Box::pin(topic::alter(call))),
+    route(Method::POST, "topic/delete", |call| Box::pin(topic::delete(call))),
+    route(Method::GET, "group/list", |call| Box::pin(group::list(call))),
+    route(Method::GET, "group/lags", |call| Box::pin(group::lags(call))),
+    route(Method::GET, "group/lag-history", |call| Box::pin(group::lag_history(call))),
+    route(Method::GET, "group/queue-problems", |call| Box::pin(group::queue_problems(call))),
+    route(Method::GET, "group/describe", |call| Box::pin(group::describe(call))),
+    route(Method::GET, "group/explain", |call| Box::pin(group::explain(call))),
+    route(Method::POST, "group/seek", |call| Box::pin(group::seek(call))),
+    route(Method::GET, "rebalance/plan", |call| Box::pin(rebalance::plan(call))),
+    route(Method::POST, "rebalance/apply", |call| Box::pin(rebalance::apply(call))),
+    route(Method::GET, "rebalance/status", |call| Box::pin(rebalance::status(call))),
+    route(Method::POST, "rebalance/cancel", |call| Box::pin(rebalance::cancel(call))),
+    route(Method::POST, "broker/drain", |call| Box::pin(broker::drain(call))),
+    route(Method::POST, "broker/undrain", |call| Box::pin(broker::undrain(call))),
+    route(Method::GET, "txn/list", |call| Box::pin(txn::list(call))),
+    route(Method::GET, "txn/describe", |call| Box::pin(txn::describe(call))),
+    route(Method::GET, "user/list", |call| Box::pin(access::users(call))),
+    route(Method::GET, "acl/list", |call| Box::pin(access::acls(call))),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The names that the handler of `path` reads, from its source.
+    fn parameters_of(path: &str) -> Vec<String> {
+        let read = |file: &str| std::fs::read_to_string(format!("src/console/routes/{file}")).unwrap();
+        let find = |pattern: &str, text: &str| -> Vec<String> {
+            regex::Regex::new(pattern).unwrap().captures_iter(text).map(|found| found[1].to_owned()).collect()
+        };
+        let handler = find(&format!(r#""{path}", \|call\| Box::pin\(([\w:]+)"#), &read("mod.rs")).remove(0);
+        let (module, function) = handler.split_once("::").unwrap();
+        let source = read(&if module == "records" { "records/mod.rs".to_owned() } else { format!("{module}.rs") });
+        let body = find(&format!(r"(?s)pub async fn {function}\((.*?)\n\}}"), &source).remove(0);
+        let mut names = find(r#"parameters\.[\w:<>]+\("(\w+)""#, &body);
+        // The manual describes it once, for every POST.
+        names.retain(|name| name != "dry_run");
+        names
+    }
+
+    #[test]
+    fn every_route_is_documented_with_its_parameters() {
+        assert_eq!(parameters_of("group/seek"), ["group", "to", "topic", "live", "share"]);
+        let manual = include_str!("../../../../docs/CONSOLE.md");
+        for route in &ROUTES {
+            let name = format!("| `{} {}`", route.method, route.path);
+            let row = manual.lines().find(|line| line.starts_with(&name)).unwrap_or_else(|| panic!("no row {name}"));
+            for name in parameters_of(route.path) {
+                assert!(row.contains(&format!("`{name}`")), "{row} lacks {name}");
+            }
+        }
+    }
+}
