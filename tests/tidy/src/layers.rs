@@ -4,39 +4,86 @@
 pub fn check(name: &str, text: &str, breaches: &mut Vec<String>) {
     for (root, prefix, order) in LAYERS {
         let Some(inner) = name.strip_prefix(root) else { continue };
-        let module: Vec<&str> = inner.trim_end_matches(".rs").split('/').filter(|part| *part != "mod").collect();
-        let rank = |name: &str| order.iter().position(|layer| layer.split(' ').any(|one| one == name));
-        let Some(own) = module.first().and_then(|first| rank(first)) else { continue };
+        let prefix: Vec<&str> = prefix.split_terminator("::").collect();
+        let inner = inner.trim_end_matches(".rs").split('/').filter(|part| *part != "mod");
+        let module: Vec<&str> = prefix.iter().copied().chain(inner).collect();
+        let listed = |name: &str| order.iter().position(|layer| layer.split(' ').any(|one| one == name));
+        let rank = |name: &str| listed(name).or(listed(OTHERS));
+        let Some((own, own_rank)) = module.get(prefix.len()).and_then(|own| Some((own, rank(own)?))) else { continue };
         let code = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         let code: Vec<&str> = code.lines().map(|line| line.split("//").next().unwrap_or_default()).collect();
         let code = code.join("\n");
-        for start in [(*prefix).to_owned(), "super::".repeat(module.len())] {
-            for (at, _) in code.match_indices(&start) {
-                for target in first_segments(&code[at + start.len()..]) {
-                    if rank(target).is_some_and(|other| other < own) {
-                        let line = code[..at].matches('\n').count() + 1;
-                        breaches.push(format!("{name}:{line}: {} may not use {target}, which is above it", module[0]));
-                    }
-                }
-            }
+        for (at, path) in paths(&code, &module) {
+            let Some(target) = path.strip_prefix(&prefix[..]).and_then(<[_]>::first) else { continue };
+            let relation = match rank(target) {
+                Some(other) if other < own_rank => "above",
+                Some(other) if target != own && other == own_rank && order[other] == OTHERS => "beside",
+                _ => continue,
+            };
+            let line = code[..at].matches('\n').count() + 1;
+            breaches.push(format!("{name}:{line}: {own} may not use {target}, which is {relation} it"));
         }
     }
 }
 
-/// The first name of a path, or of each path in braces.
-fn first_segments(path: &str) -> Vec<&str> {
-    let paths = match path.strip_prefix('{') {
-        Some(list) => list.split(';').next().unwrap_or_default().split(',').collect(),
-        None => vec![path],
-    };
-    paths
-        .into_iter()
-        .filter_map(|path| path.trim_start().split(|c: char| !c.is_alphanumeric() && c != '_').next())
-        .collect()
+/// The paths in the code of `module` that start with `crate` or `super`, made absolute, each with its position.
+fn paths<'a>(code: &'a str, module: &[&'a str]) -> Vec<(usize, Vec<&'a str>)> {
+    let mut found = Vec::new();
+    for (at, _) in code.match_indices("crate::").chain(code.match_indices("super::")) {
+        let before = code[..at].strip_suffix("self::").unwrap_or(&code[..at]);
+        if !before.ends_with(|c| is_name(c) || c == ':') {
+            expand(&code[at..], module.to_vec(), &mut |path| found.push((at, path)));
+        }
+    }
+    found
 }
 
+/// Reads one path or `use` tree that continues `path`. Returns the text after it.
+fn expand<'a>(mut text: &'a str, mut path: Vec<&'a str>, found: &mut impl FnMut(Vec<&'a str>)) -> &'a str {
+    loop {
+        text = text.trim_start();
+        if let Some(mut list) = text.strip_prefix('{') {
+            loop {
+                // Skips `*` and `as name`.
+                list = expand(list, path.clone(), found).trim_start_matches(|c| c != ',' && c != '}');
+                match list.strip_prefix(',') {
+                    Some(rest) => list = rest,
+                    None => return list.strip_prefix('}').unwrap_or(list),
+                }
+            }
+        }
+        let (segment, rest) = text.split_at(text.find(|c| !is_name(c)).unwrap_or(text.len()));
+        match segment {
+            "" => return rest,
+            "crate" => path.truncate(1),
+            "super" => drop(path.pop()),
+            "self" => {}
+            _ => path.push(segment),
+        }
+        let Some(rest) = rest.strip_prefix("::").filter(|rest| !rest.starts_with(['*', '<'])) else {
+            found(path);
+            return rest;
+        };
+        text = rest;
+    }
+}
+
+fn is_name(character: char) -> bool {
+    character.is_alphanumeric() || character == '_'
+}
+
+/// The layer of all modules that a table does not list. They may not use each other.
+const OTHERS: &str = "*";
+
 /// A folder, the path of its module, and its layers from the top. A layer also lists the names that re-export it.
-const LAYERS: [(&str, &str, &[&str]); 3] = [
+const LAYERS: &[(&str, &str, &[&str])] = &[
+    ("thalweg/src/", "crate::", &["cli", "node", "console", "admin", "common"]),
+    ("thalweg/src/cli/", "crate::cli::", &["parser", OTHERS, "shared"]),
+    (
+        "thalweg/src/node/",
+        "crate::node::",
+        &["startup", "http", "joining", "identity", "recovery", "clock_watch", "data_dir", "process", "config"],
+    ),
     (
         "broker/src/",
         "crate::",
@@ -105,6 +152,31 @@ mod tests {
         assert_eq!(count("coordinator/src/shell/raft/mod.rs", "use super::grpc;"), 1);
         assert_eq!(count("broker/src/api/access/audit.rs", "use crate::api::admin::create_acls;"), 1);
         assert_eq!(count("broker/src/api/services.rs", "use super::access::audit;"), 1);
+    }
+
+    #[test]
+    fn nested_lists_and_relative_paths_are_resolved() {
+        for (text, expected) in [
+            ("use crate::{common::{text, time}, cli::{shared::output}};", 1),
+            ("use crate::{common::{cli, node as other}, admin::*,};", 0),
+            ("use super::{super::{super::{console::*}}};", 1),
+            ("use self::super::super::super::node;", 1),
+            ("use super::super::{cli, node};", 0),
+        ] {
+            assert_eq!(count("thalweg/src/admin/group/lag.rs", text), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn nouns_of_the_command_line_may_not_use_each_other() {
+        for (text, expected) in [
+            ("use crate::{cli::{shared::output, group::list}};", 1),
+            ("super::super::group::list::run();", 1),
+            ("use crate::cli::topic::lines; use super::start; use crate::cli::shared::output;", 0),
+        ] {
+            assert_eq!(count("thalweg/src/cli/topic/list.rs", text), expected, "{text}");
+        }
+        assert_eq!(count("thalweg/src/cli/shared/output.rs", "use crate::cli::topic;"), 1);
     }
 
     #[test]

@@ -94,6 +94,10 @@ const BANNED_IN_PURE: &[(&str, &str)] = &[
     (".await", "machines are synchronous"),
 ];
 
+/// Folders that return values and leave arguments and output to the command line.
+const WITHOUT_TERMINAL: &[&str] = &["thalweg/src/admin/", "thalweg/src/common/", "thalweg/src/console/"];
+const TERMINAL_WORDS: &[&str] = &["clap::", "print!", "println!", "stdin", "stdout", "stderr"];
+
 /// What only one place may name.
 const CONFINED: &[(&str, &str)] = &[
     ("openraft::", "coordinator/"),
@@ -150,6 +154,11 @@ fn check_file(name: &str, text: &str, breaches: &mut Vec<String>) {
                 }
             }
         }
+        if WITHOUT_TERMINAL.iter().any(|folder| name.starts_with(folder)) {
+            for word in TERMINAL_WORDS.iter().filter(|word| line.contains(*word)) {
+                breaches.push(format!("{name}:{}: {word} belongs to thalweg/src/cli", number + 1));
+            }
+        }
         for (word, home) in CONFINED {
             if line.contains(word) && !name.starts_with(home) {
                 breaches.push(format!("{name}:{}: {word} is confined to {home}", number + 1));
@@ -193,6 +202,13 @@ mod tests {
     #[test]
     fn comments_and_tests_may_name_what_is_banned() {
         assert_eq!(breaches("model/src/a.rs", "// HashMap\n#[cfg(test)]\nuse std::collections::HashMap;\n"), [""; 0]);
+    }
+
+    #[test]
+    fn only_the_command_line_parses_arguments_and_prints() {
+        let text = "use clap::Args;\nfn f() { eprintln!(); std::io::stdout(); }\n";
+        assert_eq!(breaches("thalweg/src/admin/txn.rs", text).len(), 3);
+        assert_eq!(breaches("thalweg/src/cli/txn/list.rs", text), [""; 0]);
     }
 
     #[test]
