@@ -60,7 +60,7 @@ impl CoordinatorDir {
         let store: Arc<dyn KvStore> = Arc::new(open_private(&next, &next.join(MARK), FILL_MEMORY_BYTES)?);
         fill(&store)?;
         drop(store);
-        let kept = path.try_exists()?.then(|| self.data_dir.join(format!("{REPLACED}{}", Clock::real().wall().0)));
+        let kept = path.try_exists()?.then(|| self.next_replaced()).transpose()?;
         let rename =
             |from: &Path, to: &Path| fs::rename(from, to).and_then(|()| File::open(&self.data_dir)?.sync_all());
         if let Some(kept) = &kept {
@@ -74,15 +74,29 @@ impl CoordinatorDir {
         Ok(kept)
     }
 
-    /// Keeps three replaced stores: `latest`, the one before it, and the oldest, which predates all attempts at a recovery.
-    fn prune_replaced(&self, latest: &Path) -> io::Result<()> {
-        let mut earlier = Vec::new();
+    /// The number in the name is the wall time in milliseconds, but above that of every earlier store. So the names
+    /// give the order of the replacements, even if the clock is or was wrong.
+    fn next_replaced(&self) -> io::Result<PathBuf> {
+        let least = self.replaced()?.last().map_or(0, |(number, _)| number.saturating_add(1));
+        Ok(self.data_dir.join(format!("{REPLACED}{}", Clock::real().wall().0.max(least))))
+    }
+
+    /// The replaced stores with their numbers, oldest first.
+    fn replaced(&self) -> io::Result<Vec<(i64, PathBuf)>> {
+        let mut stores = Vec::new();
         for entry in fs::read_dir(&self.data_dir)? {
             let path = entry?.path();
-            let time_ms = path.file_name().and_then(|name| name.to_str()?.strip_prefix(REPLACED)?.parse::<i64>().ok());
-            earlier.extend(time_ms.filter(|_| path != latest).map(|time_ms| (time_ms, path)));
+            let number = path.file_name().and_then(|name| name.to_str()?.strip_prefix(REPLACED)?.parse::<i64>().ok());
+            stores.extend(number.map(|number| (number, path)));
         }
-        earlier.sort_unstable();
+        stores.sort_unstable();
+        Ok(stores)
+    }
+
+    /// Keeps three replaced stores: `latest`, the one before it, and the oldest, which predates all attempts at a recovery.
+    fn prune_replaced(&self, latest: &Path) -> io::Result<()> {
+        let mut earlier = self.replaced()?;
+        earlier.retain(|(_, path)| path != latest);
         earlier.pop();
         earlier.iter().skip(1).try_for_each(|(_, path)| fs::remove_dir_all(path))
     }
@@ -132,5 +146,18 @@ mod tests {
         drop(dir.open(FILL_MEMORY_BYTES).unwrap());
         assert!(dir.replace(|_| Ok(())).unwrap().unwrap().exists());
         assert_eq!(suffixes.map(|suffix| named(suffix).exists()), [true, false, false, true, true]);
+    }
+
+    /// Goal: pruning follows the order of the replacements. Method: the first store was replaced in the year 3000.
+    #[test]
+    fn a_clock_that_was_ahead_does_not_change_which_stores_are_kept() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let first = data_dir.path().join(format!("{REPLACED}32503680000000"));
+        fs::create_dir(&first).unwrap();
+        let dir = CoordinatorDir::new(data_dir.path());
+        drop(dir.open(FILL_MEMORY_BYTES).unwrap());
+        let later = [(); 3].map(|()| dir.replace(|_| Ok(())).unwrap().unwrap());
+        assert!(first.exists());
+        assert_eq!(later.map(|path| path.exists()), [false, true, true]);
     }
 }
