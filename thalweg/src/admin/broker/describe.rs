@@ -8,7 +8,7 @@ use crate::admin::failure::Failure;
 
 pub struct BrokerDetails {
     pub broker: BrokerInfo,
-    pub is_controller: bool,
+    is_controller: bool,
     pub leader_count: usize,
     pub replica_count: usize,
     pub out_of_sync_count: usize,

@@ -64,7 +64,7 @@ async fn examine_broker(admin: &Admin, broker: &BrokerInfo, commands: &Commands)
 
 fn of_check(check: Check) -> Finding {
     match check.fault {
-        None => Finding::good("cluster", format!("{}: {}", check.name, check.detail)),
+        None => Finding::good("cluster", check.summary()),
         Some(fault) => Finding::bad("cluster", fault.problem, fault.remedy),
     }
 }

@@ -7,12 +7,12 @@ use thalweg_client::admin::{Admin, LogDir};
 use thalweg_client::{ClientError, Metadata};
 use thalweg_model::NodeId;
 
-use super::{Check, Examination, Fault, replicas};
+use super::{ADMIN_BROKER, Check, Examination, Fault, replicas};
 use crate::admin::commands::Commands;
 use crate::common::format::bytes;
 
 pub fn controller(cluster: &Metadata, commands: &Commands) -> Check {
-    let name = "a controller leads";
+    let name = ADMIN_BROKER;
     match cluster.controller {
         Some(node) => Check::new(name, format!("broker {node}")),
         None => Check::new(name, "none".to_owned()).failing(

@@ -45,6 +45,12 @@ impl Check {
         Check { name, detail, fault: None }
     }
 
+    /// The condition and its figures, for people.
+    pub fn summary(&self) -> String {
+        let condition = if self.name == ADMIN_BROKER { "a broker accepts admin requests" } else { self.name };
+        format!("{condition}: {}", self.detail)
+    }
+
     #[must_use]
     pub fn failing(self, problem: String, remedy: String) -> Check {
         Check { fault: Some(Fault { problem, remedy }), ..self }
@@ -109,3 +115,6 @@ pub async fn examine(admin: &Admin, commands: &Commands) -> Result<Examination, 
     }
     Ok(found)
 }
+
+/// Kafka's metadata calls a broker that accepts admin requests the controller. It need not run a coordinator.
+const ADMIN_BROKER: &str = "a controller leads";

@@ -56,7 +56,6 @@ fn print(details: &BrokerDetails, configs: &[ConfigEntry], all_configs: bool) ->
     let mut summary = Table::new(&["BROKER", &details.broker.node.to_string()]);
     summary.row(vec!["address".into(), details.broker.address()]);
     summary.row(vec!["rack".into(), details.broker.rack.clone().unwrap_or_else(|| "-".to_owned())]);
-    summary.row(vec!["controller".into(), if details.is_controller { "yes" } else { "no" }.into()]);
     summary.row(vec!["leads".into(), format!("{} partition(s)", details.leader_count)]);
     summary.row(vec!["replicas".into(), details.replica_count.to_string()]);
     summary.row(vec!["out of sync".into(), details.out_of_sync_count.to_string()]);

@@ -38,7 +38,6 @@ impl List {
         if self.output.format.is_wide() {
             headings.extend(["OUT-OF-SYNC", "FREE", "IN", "OUT"]);
         }
-        headings.push("");
         let mut table = Table::new(&headings);
         for found in &brokers {
             let mut row = vec![
@@ -55,7 +54,6 @@ impl List {
                 let node = std::iter::once(found.broker.node);
                 row.extend(with_notes(async |notes| Traffic::ask(&admin, node, notes).await).await?.sum().cells());
             }
-            row.push(if found.is_controller { "controller" } else { "" }.to_owned());
             table.row(row);
         }
         table.print()

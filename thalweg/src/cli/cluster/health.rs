@@ -34,7 +34,7 @@ impl Health {
 fn table(found: &Examination) -> Table {
     let mut table = Table::new(&["", "CHECK"]);
     for check in found.checks.iter().filter(|check| check.fault.is_none()) {
-        table.row(vec!["ok".to_owned(), format!("{}: {}", check.name, check.detail)]);
+        table.row(vec!["ok".to_owned(), check.summary()]);
     }
     let faults = found.checks.iter().filter_map(|check| Some(("BAD", check.fault.as_ref()?)));
     for (mark, fault) in found.warnings.iter().map(|fault| ("warn", fault)).chain(faults) {

@@ -45,10 +45,9 @@ impl Info {
         summary.row(vec!["groups".into(), group_count.to_string()]);
         summary.print()?;
         print_line("")?;
-        let mut table = Table::new(&["BROKER", "ADDRESS", "RACK", ""]);
+        let mut table = Table::new(&["BROKER", "ADDRESS", "RACK"]);
         for broker in cluster.brokers.values() {
-            let mark = if cluster.controller == Some(broker.node) { "controller" } else { "" };
-            table.row(vec![broker.node.to_string(), broker.address(), rack(broker), mark.to_owned()]);
+            table.row(vec![broker.node.to_string(), broker.address(), rack(broker)]);
         }
         table.print()
     }

@@ -10,7 +10,7 @@ use crate::cli::shared::output::print_line;
 #[derive(Debug, Args)]
 pub struct Get {
     key: String,
-    /// The broker to query [default: the controller]
+    /// The broker to query [default: any live broker]
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
     #[command(flatten)]

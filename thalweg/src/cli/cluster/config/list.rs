@@ -11,7 +11,7 @@ use crate::cli::shared::output::{Output, print_value};
 
 #[derive(Debug, Args)]
 pub struct List {
-    /// The broker to query [default: the controller]
+    /// The broker to query [default: any live broker]
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
     /// Include default values
