@@ -19,18 +19,43 @@ enum Bound {
     /// How many times as much as something else of ours, or as a peer.
     TimesAtMost(f64),
     AtMost(f64, &'static str),
+    AtLeast(f64, &'static str),
 }
 
 impl Aim {
     pub const STOCK_RATE: Aim = Aim { statement: "top rate: at least Kafka's", bound: Bound::TimesAtLeast(1.0) };
-    pub const STOCK_LATENCY: Aim =
-        Aim { statement: "p99 at 10,000 records/s: at most Kafka's", bound: Bound::TimesAtMost(1.0) };
-    pub const STOCK_CPU: Aim =
-        Aim { statement: "broker CPU at 10,000 records/s: at most half of Kafka's", bound: Bound::TimesAtMost(0.5) };
-    pub const STOCK_SYNCS: Aim = Aim {
-        statement: "syncs at 10,000 records/s: at most 1,500 a second",
-        bound: Bound::AtMost(1500.0, "a second"),
+    pub const STOCK_RATE_GOAL: Aim = Aim {
+        statement: "goal: top rate with 1,000 partitions at least 1.5x Kafka's",
+        bound: Bound::TimesAtLeast(1.5),
     };
+    pub const STOCK_CPU: Aim =
+        Aim { statement: "broker CPU at 10,000 records/s: at most 0.35x Kafka's", bound: Bound::TimesAtMost(0.35) };
+    pub const STOCK_CPU_GOAL: Aim = Aim {
+        statement: "goal: broker CPU at 10,000 records/s at most 0.25x Kafka's",
+        bound: Bound::TimesAtMost(0.25),
+    };
+    pub const SYSCALLS: Aim =
+        Aim { statement: "system calls per small batch: under 2", bound: Bound::AtMost(2.0_f64.next_down(), "calls") };
+    pub const SYSCALLS_GOAL: Aim =
+        Aim { statement: "goal: 1 system call per small batch", bound: Bound::AtMost(1.0, "calls") };
+    pub const SLOW_DISK: Aim =
+        Aim { statement: "a slow disk, 1,000 partitions: at least 50 MB/s", bound: Bound::AtLeast(50.0, "MB/s") };
+    pub const SLOW_DISK_GOAL: Aim =
+        Aim { statement: "goal: the bandwidth of the slow disk", bound: Bound::TimesAtLeast(1.0) };
+    pub const READERS_CPU: Aim =
+        Aim { statement: "ten groups at the tail: broker CPU at most 0.5x Kafka's", bound: Bound::TimesAtMost(0.5) };
+    pub const READERS_CPU_GOAL: Aim =
+        Aim { statement: "goal: with ten groups, broker CPU at most 0.25x Kafka's", bound: Bound::TimesAtMost(0.25) };
+    pub const REPLAY: Aim =
+        Aim { statement: "producers' p99 during a replay: at most Kafka's", bound: Bound::TimesAtMost(1.0) };
+    pub const REPLAY_GOAL: Aim = Aim {
+        statement: "goal: producers' p99 during a replay within 1.5x of no replay",
+        bound: Bound::TimesAtMost(1.5),
+    };
+    pub const NETWORK: Aim =
+        Aim { statement: "1 ms between nodes: p99 at most Kafka's plus one sync", bound: Bound::TimesAtMost(1.0) };
+    pub const NETWORK_GOAL: Aim =
+        Aim { statement: "goal: with 1 ms between nodes, p99 at most Kafka's", bound: Bound::TimesAtMost(1.0) };
     pub const PARTITION_MEMORY: Aim =
         Aim { statement: "memory of a partition: at most 8 KiB", bound: Bound::AtMost(8.0, "KiB") };
     pub const CONNECTION_MEMORY: Aim =
@@ -86,9 +111,9 @@ impl Aim {
         bound: Bound::AtMost(128.0, "MiB"),
     };
 
-    pub fn reached(&self, value: f64) -> bool {
+    fn reached(&self, value: f64) -> bool {
         match self.bound {
-            Bound::TimesAtLeast(least) => value >= least,
+            Bound::TimesAtLeast(least) | Bound::AtLeast(least, _) => value >= least,
             Bound::TimesAtMost(most) | Bound::AtMost(most, _) => value <= most,
         }
     }
@@ -96,7 +121,7 @@ impl Aim {
     pub fn show(&self, value: f64) -> String {
         match self.bound {
             Bound::TimesAtLeast(_) | Bound::TimesAtMost(_) => times(value),
-            Bound::AtMost(_, unit) => format!("{} {unit}", number(value)),
+            Bound::AtMost(_, unit) | Bound::AtLeast(_, unit) => format!("{} {unit}", number(value)),
         }
     }
 
@@ -104,19 +129,23 @@ impl Aim {
     fn is_worse(&self, left: f64, right: f64) -> bool {
         match self.bound {
             _ if left.is_nan() => true,
-            Bound::TimesAtLeast(_) => left < right,
+            Bound::TimesAtLeast(_) | Bound::AtLeast(..) => left < right,
             Bound::TimesAtMost(_) | Bound::AtMost(..) => left > right,
         }
     }
 }
 
-/// Every figure of a section that was held against an aim.
+/// Figures that were compared with an aim.
 #[derive(Debug, Default)]
 pub struct Judged(Vec<(&'static Aim, String, f64)>);
 
 impl Judged {
     pub fn add(&mut self, aim: &'static Aim, what: &str, value: f64) {
         self.0.push((aim, what.to_owned(), value));
+    }
+
+    pub fn append(&mut self, mut other: Judged) {
+        self.0.append(&mut other.0);
     }
 
     /// One row of Markdown for each aim: the worst figure, and what else missed it.

@@ -150,15 +150,6 @@ pub fn round_trip(bytes: usize, count: usize) -> Result<Vec<f64>> {
     Ok(micros)
 }
 
-/// Takes `bytes` of memory into the page cache and gives it back: a virtual machine's host hands out memory at the first
-/// touch, and whoever touches first would seem slow.
-pub fn touch_memory(dir: &Path, bytes: u64) -> Result<()> {
-    let path = dir.join("bare-touch");
-    write_file(&path, bytes)?;
-    fs::remove_file(&path)?;
-    Ok(())
-}
-
 /// A file of random bytes, left in the page cache.
 pub fn cached_file(path: &Path, bytes: u64) -> Result<()> {
     // Written back now, so that it is not during a measurement.

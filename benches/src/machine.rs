@@ -8,52 +8,39 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use rustix::process::{Resource, Rlimit};
 
+use crate::loops;
 use crate::report::{Report, Table};
+use crate::stats::{number, quantile};
 
-/// The machine, in a table of its own section.
-pub fn describe(report: &mut Report, binary: Option<&Path>, dir: &Path) -> Result<()> {
-    report.section("machine", "The machine");
+/// Adds the section about the machine and the versions.
+pub fn describe(report: &mut Report, binary: Option<&Path>, dir: &Path, peers: &str, runs: usize) -> Result<()> {
+    report.section("machine", "Machine and versions");
     let mut table = Table::new(&["what", "value"]);
     let mut row = |what: &str, value: String| table.row(vec![what.to_owned(), value]);
     let version = binary.map(|binary| first_line(&binary.to_string_lossy(), &["--version"]));
     row("binary", version.unwrap_or_else(|| "none".to_owned()));
+    row("peers and clients", peers.to_owned());
+    row("Java", first_line_of_errors("java", &["-version"]));
     row("processors", format!("{} x {}", std::thread::available_parallelism()?, proc_value("cpuinfo", "model name")));
     row("memory", proc_value("meminfo", "MemTotal"));
-    row("file system", first_line("stat", &["-f", "-c", "%T", &dir.to_string_lossy()]));
-    row("Java", first_line_of_errors("java", &["-version"]));
+    row("kernel", first_line("uname", &["-sr"]));
+    row("file system", first_line("findmnt", &["-no", "FSTYPE", "-T", &dir.to_string_lossy()]));
+    row("append and sync of 4 KiB", format!("{} ms", number(sync_ms(dir)?)));
+    row("load average at the start", number(load_average()));
+    row("runs for each figure", runs.to_string());
     report.table(&table);
     Ok(())
 }
 
-/// How a run was made, in one line; the load average is that of its start.
-pub struct Occasion {
-    text: String,
+/// The median time of a small append and its sync.
+pub fn sync_ms(dir: &Path) -> Result<f64> {
+    Ok(quantile(&mut loops::fdatasync(dir, 200)?, 500) / 1000.0)
 }
 
-impl Occasion {
-    pub fn now() -> Occasion {
-        // Where a machine keeps what it builds is of no interest elsewhere.
-        let named = |argument: String| match argument.find("/target/") {
-            Some(at) if argument.starts_with('/') => argument[at + 1..].to_owned(),
-            _ if argument.contains(' ') => format!("{argument:?}"),
-            _ => argument,
-        };
-        let arguments: Vec<String> = std::env::args().skip(1).map(named).collect();
-        let nice = read("self/autogroup").split_once("nice ").map(|(_, nice)| nice.trim().to_owned());
-        let nice = match nice.as_deref() {
-            None | Some("0") => String::new(),
-            Some(nice) => format!(", everything that is measured at autogroup nice {nice}"),
-        };
-        let kernel = first_line("uname", &["-sr"]);
-        let load = load_average();
-        let command = arguments.join(" ");
-        Occasion { text: format!("`thalweg-bench {command}`{nice}; {kernel}; load average {load:.1} at its start") }
-    }
-
-    /// With the load average at the end, and the systems' versions.
-    pub fn describe(&self, versions: &str) -> String {
-        format!("{}, {:.1} at its end. {versions}", self.text, load_average())
-    }
+/// Writes to `bytes` of memory and frees them. A virtual machine may return free memory to its host, and the first write to
+/// such a page costs several times the CPU. Linux reuses the pages that were freed last.
+pub fn touch_memory(bytes: usize) {
+    std::hint::black_box(vec![1_u8; bytes]);
 }
 
 /// Of all disks since the machine's start: what the kernel asked of them as a cache flush.
@@ -107,7 +94,7 @@ pub fn many_partitions() -> u16 {
 }
 
 /// The load that others put on the machine; figures taken under it are too low.
-pub fn load_average() -> f64 {
+fn load_average() -> f64 {
     read("loadavg").split_ascii_whitespace().next().and_then(|text| text.parse().ok()).unwrap_or(f64::NAN)
 }
 

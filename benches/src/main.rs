@@ -7,51 +7,59 @@ mod experiments;
 mod load;
 mod loops;
 mod machine;
-mod plot;
 mod process;
 mod report;
 mod servers;
 mod stats;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use clap::{Parser, ValueEnum};
 
-use experiments::{Bench, Experiment};
-use report::{Report, progress};
+use aims::Judged;
+use experiments::{Bench, Experiment, Pairs};
+use report::{Report, print, progress};
 use servers::Software;
 
 /// Measures a Thalweg node beside the machine's bare loops, Apache Kafka and other peers, which are started here.
 ///
-/// Markdown goes to standard output, progress to standard error. Only 127.0.0.1 is used.
+/// Markdown and the aims go to standard output, progress to standard error. Only 127.0.0.1 is used.
 #[derive(Debug, Parser)]
 struct Options {
-    /// The thalweg binary, a release build; without it only bare loops and peers are measured.
+    /// The thalweg binary, a release build.
     #[arg(long)]
     binary: Option<PathBuf>,
     /// Another build of thalweg, measured beside the first in the same minutes: what a change does. May be repeated.
     #[arg(long)]
     beside: Vec<PathBuf>,
     /// Only loads whose description holds this, where an experiment has several.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "write")]
     load: Option<String>,
-    /// How often each figure is taken; the median is shown, with least and greatest. 5, or 3 with --quick.
-    #[arg(long)]
-    runs: Option<usize>,
-    /// Less data and fewer shapes.
+    /// How often each figure is taken; the median is shown, with least and greatest.
+    #[arg(long, default_value_t = 3)]
+    runs: usize,
+    /// The length of a measurement with stock clients or transactions.
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=600))]
+    seconds: u32,
+    /// Small sizes and almost no warm-up, to check that the experiments work.
     #[arg(long)]
     quick: bool,
-    /// Where the peers come from; without it Thalweg is measured alone.
+    /// The folder benches/peers, which provides the peers and the stock clients.
     #[arg(long)]
     peers: Option<PathBuf>,
-    /// Only these experiments. May be repeated. Left out: all, or with --quick those of the short form.
+    /// Only these experiments. May be repeated. By default, those of docs/BENCHMARKS.md and `syscalls`.
     #[arg(long)]
     only: Vec<Experiment>,
+    /// Every experiment.
+    #[arg(long, conflicts_with = "only")]
+    all: bool,
     /// Where data goes while measuring; must be on a disk.
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     dir: PathBuf,
-    /// Puts what was measured in place of the same sections of this document.
+    /// Replaces the sections of this document, each as soon as it is measured. Experiments without one are only printed.
     #[arg(long)]
     write: Option<PathBuf>,
     #[command(flatten)]
@@ -66,56 +74,54 @@ fn main() -> Result<()> {
         options.dir.display()
     );
     machine::raise_file_limit()?;
-    let occasion = machine::Occasion::now();
-    let wanted: Vec<Experiment> = Experiment::value_variants()
-        .iter()
-        .copied()
-        .filter(
-            |one| if options.only.is_empty() { !options.quick || one.is_short() } else { options.only.contains(one) },
-        )
-        .collect();
+    let is_wanted =
+        |one: &Experiment| options.all || options.only.contains(one) || (options.only.is_empty() && one.is_default());
+    let wanted: Vec<Experiment> = Experiment::value_variants().iter().copied().filter(is_wanted).collect();
     let dir = tempfile::Builder::new().prefix("thalweg-bench-").tempdir_in(&options.dir)?;
-    let mut report = Report::default();
-    machine::describe(&mut report, options.binary.as_deref(), dir.path())?;
-
     let software = match &options.peers {
         None => Software::default(),
         Some(folder) => Software::fetch(folder, &Experiment::software(&wanted)),
     };
-    let runs = options.runs.unwrap_or(if options.quick { 3 } else { 5 });
-    let mut bench =
-        Bench::start(options.binary.as_deref(), &options.beside, software, dir.path(), runs, options.quick)?;
+    let write = |report: &Report| options.write.as_ref().map_or(Ok(()), |path| document::rewrite(path, report));
+    let binary = options.binary.as_deref();
+    let mut report = Report::default();
+    machine::describe(&mut report, binary, dir.path(), &software.versions(), options.runs)?;
+    // A partial run does not fetch every peer, and would drop their versions.
+    if options.only.is_empty() {
+        write(&report)?;
+    }
+    let mut bench = Bench::start(binary, &options.beside, software, dir.path(), options.runs, options.quick)?;
+    bench.turn = Duration::from_secs(options.seconds.into());
     bench.load = options.load;
     bench.metadata = options.metadata;
-    if !wanted.iter().all(|experiment| experiment.has_own_servers() || *experiment == Experiment::Security) {
-        bench.prepare_targets()?;
-    }
-    progress("touching memory");
-    loops::touch_memory(&bench.dir, 2 * bench.limits().bytes)?;
 
-    let mut failed = Vec::new();
-    for experiment in wanted {
-        if options.only.is_empty()
-            && experiment.uses_franz_go()
-            && let Err(error) = bench.franz_go()
-        {
-            progress(&format!("the experiment {experiment:?} is not run: {error}"));
-            continue;
+    let (mut pairs, mut judged, mut failed) = (Pairs::default(), Judged::default(), Vec::new());
+    for (index, experiment) in wanted.iter().enumerate() {
+        let (began, name, mut report) = (Instant::now(), experiment.name(), Report::default());
+        let mut result = measure(*experiment, &mut bench, &mut pairs, &mut report);
+        if experiment.is_documented() {
+            result = result.and_then(|()| write(&report));
         }
-        let mut measured = Report::default();
-        // The others take an hour: they still run.
-        if let Err(error) = experiment.run(&bench, &mut measured) {
-            progress(&format!("the experiment {experiment:?} failed: {error:?}"));
-            failed.push(format!("{experiment:?}"));
-            continue;
+        if let Err(error) = result {
+            progress(&format!("the experiment {name} failed: {error:?}"));
+            failed.push(name.clone());
         }
-        report.sections.append(&mut measured.sections);
-        // After each, so that nothing is lost if the run ends early.
-        if let Some(path) = &options.write {
-            document::rewrite(path, &report, &occasion.describe(&bench.software.versions()))?;
-        }
+        failed.extend(report.failed_rows.iter().map(|row| format!("{name} ({row})")));
+        print(&report.judged.rows());
+        judged.append(report.judged);
+        pairs.keep_for(&wanted[index + 1..]);
+        progress(&format!("the experiment {name} took {:.0?}", began.elapsed()));
     }
+    print(&format!("## Aims\n\n| aim | figure | |\n|---|---|---|\n{}", judged.rows()));
     bench.stop()?;
     ensure!(failed.is_empty(), "not measured: {}; the reasons stand above", failed.join(", "));
     Ok(())
+}
+
+/// A panic becomes an error, so that the later experiments still run.
+fn measure(experiment: Experiment, bench: &mut Bench, pairs: &mut Pairs, report: &mut Report) -> Result<()> {
+    if experiment.uses_targets() {
+        bench.prepare_targets()?;
+    }
+    catch_unwind(AssertUnwindSafe(|| experiment.run(bench, pairs, report))).map_err(|_| anyhow!("it panicked"))?
 }

@@ -1,30 +1,31 @@
-//! What a run comes to: sections of Markdown with their tables, plots and judged aims; progress on standard error.
+//! The results of an experiment, which are printed as they come; progress goes to standard error.
 
 use std::io::Write;
 
 use crate::aims::{Aim, Judged};
-use crate::plot::Bars;
 
-/// The sections that this run measured.
+/// What one experiment measured.
 #[derive(Debug, Default)]
 pub struct Report {
     pub sections: Vec<Section>,
+    /// For the terminal only.
+    pub judged: Judged,
+    /// Rows that failed while the other rows were measured.
+    pub failed_rows: Vec<String>,
 }
 
-/// One experiment's part of the document.
+/// Markdown below one title.
 #[derive(Debug)]
 pub struct Section {
-    /// By which the document knows it; also the picture's name.
+    /// The name in the document's marks.
     pub id: &'static str,
-    pub title: &'static str,
     pub text: String,
-    pub judged: Judged,
-    pub plot: Option<Bars>,
 }
 
 impl Report {
-    pub fn section(&mut self, id: &'static str, title: &'static str) {
-        self.sections.push(Section { id, title, text: String::new(), judged: Judged::default(), plot: None });
+    pub fn section(&mut self, id: &'static str, title: &str) {
+        self.sections.push(Section { id, text: String::new() });
+        self.paragraph(&format!("## {title}"));
     }
 
     pub fn paragraph(&mut self, text: &str) {
@@ -35,18 +36,18 @@ impl Report {
         self.line(&table.to_string());
     }
 
-    /// Judges one figure against its aim and keeps it for the list of aims; the word for the figure's row.
-    pub fn judge(&mut self, aim: &'static Aim, what: &str, value: f64) -> String {
-        if let Some(section) = self.sections.last_mut() {
-            section.judged.add(aim, what, value);
-        }
-        if aim.reached(value) { "met".to_owned() } else { "**missed**".to_owned() }
+    pub fn judge(&mut self, aim: &'static Aim, what: &str, value: f64) {
+        self.judged.add(aim, what, value);
     }
 
-    pub fn plot(&mut self, plot: Bars) {
-        if let Some(section) = self.sections.last_mut() {
-            section.plot = Some(plot);
-        }
+    /// The figures of a row, or none after its error is noted.
+    pub fn keep_going<T>(&mut self, row: &str, figures: anyhow::Result<T>) -> Option<T> {
+        figures
+            .inspect_err(|error| {
+                progress(&format!("the row {row} failed: {error:?}"));
+                self.failed_rows.push(row.to_owned());
+            })
+            .ok()
     }
 
     fn line(&mut self, line: &str) {
@@ -54,9 +55,13 @@ impl Report {
             section.text.push_str(line);
             section.text.push('\n');
         }
-        // A reader who closed the pipe early still gets the document.
-        let _ = writeln!(std::io::stdout(), "{line}");
+        print(line);
     }
+}
+
+pub fn print(line: &str) {
+    // A reader who closed the pipe early still gets the document.
+    let _ = writeln!(std::io::stdout(), "{line}");
 }
 
 /// Says on standard error what is being measured.

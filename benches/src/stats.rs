@@ -4,6 +4,14 @@
 #[derive(Clone, Debug, Default)]
 pub struct Series(Vec<f64>);
 
+impl FromIterator<f64> for Series {
+    fn from_iter<I: IntoIterator<Item = f64>>(values: I) -> Series {
+        let mut series = Series::default();
+        values.into_iter().for_each(|value| series.push(value));
+        series
+    }
+}
+
 impl Series {
     pub fn push(&mut self, value: f64) {
         self.0.push(value);

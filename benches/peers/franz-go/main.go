@@ -6,6 +6,8 @@ import (
 	"errors"
 	"flag"
 	"log"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -27,14 +29,18 @@ func main() {
 	flag.Parse()
 	commands := map[string]func(context.Context){
 		"transactions": transactions, "fill": fill, "clean": clean, "verify": verify,
-		"create": create, "stock": stock, "remove": remove,
+		"create": create, "stock": stock, "remove": remove, "pause": pause,
 		"share-queue": shareQueue, "amqp-queue": amqpQueue,
 	}
 	command := commands[flag.Arg(0)]
 	if command == nil || *broker == "" || *topic == "" {
-		log.Fatal("usage: -broker HOST:PORT -topic NAME [flags] create|stock|remove|transactions|fill|clean|verify|share-queue|amqp-queue")
+		log.Fatal("usage: -broker HOST:PORT -topic NAME [flags] create|stock|remove|pause|transactions|fill|clean|verify|share-queue|amqp-queue")
 	}
-	time.AfterFunc(15*time.Minute, func() { log.Fatal("not finished within 15 minutes") })
+	limit := 90*time.Second + *lead + *duration*time.Duration(*windowCount)
+	if slices.Contains([]string{"fill", "clean", "verify"}, flag.Arg(0)) {
+		limit = 15 * time.Minute
+	}
+	time.AfterFunc(limit, func() { log.Fatalf("not finished within %v", limit) })
 	command(context.Background())
 }
 
@@ -75,6 +81,22 @@ func consume(ctx context.Context, count int64, visit func(*kgo.Record)) {
 	if seen != count {
 		log.Fatalf("read %d records, expected %d", seen, count)
 	}
+}
+
+// onBatch is a hook that gets the node id of each acknowledged batch.
+type onBatch func(node int32)
+
+func (f onBatch) OnProduceBatchWritten(broker kgo.BrokerMetadata, _ string, _ int32, _ kgo.ProduceBatchMetrics) {
+	f(broker.NodeID)
+}
+
+// percentileMs is NaN if there are no times.
+func percentileMs(times []time.Duration, percent int) float64 {
+	if len(times) == 0 {
+		return math.NaN()
+	}
+	slices.Sort(times)
+	return times[len(times)*percent/100].Seconds() * 1000
 }
 
 func checkDelivery(_ *kgo.Record, err error) {

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"flag"
 	"fmt"
+	"iter"
 	"log"
 	mathrand "math/rand/v2"
 	"os"
@@ -25,12 +26,19 @@ var (
 	recordRate    = flag.Int("rate", 0, "stock: records a second of all producers; 0 for no limit")
 	lead          = flag.Duration("lead", time.Second, "stock: how long records flow before the measurement")
 	windowCount   = flag.Int("windows", 1, "stock: measurements in a row, each of -duration")
+	groupCount    = flag.Int("groups", 0, "stock: consumer groups of one member, in place of the consumer without a group")
 	external      = flag.String("external", "", "stock: a program that produces in place of franz-go")
 )
 
 const (
 	stockProducerCount = 4
 	stockValueBytes    = 1024
+)
+
+// Of franz-go producers with a rate.
+var (
+	acknowledgements latencies
+	batches          atomic.Int64
 )
 
 // create returns when every partition of the new topic has taken a record.
@@ -50,36 +58,27 @@ func remove(ctx context.Context) {
 	must(kadm.NewClient(connect()).DeleteTopic(ctx, *topic))
 }
 
-// stock runs producers and one consumer. It prints "begin", then for each window the records consumed a second and their
-// p50 and p99 latency in ms. A key starts with the time at which its record was due, in Unix microseconds.
+// stock runs producers and consumers. It prints "begin", then a line for each window: the records consumed a second, their
+// p50 and p99 latency in ms, and for franz-go producers with a rate the p99 until the acknowledgement and the batches a second.
+// A key starts with the time at which its record was due, in Unix microseconds.
 // Without a rate there is one window, which lasts until the consumer has every record.
 func stock(ctx context.Context) {
 	ends := endOffsets(ctx)
-	consumer := connect(kgo.ConsumePartitions(ends.Offsets().KOffsets()))
+	var deliveries latencies
 	var consumed atomic.Int64
-	var lock sync.Mutex
-	var latencies []int64
-	flowing := make(chan struct{})
-	noteFlowing := sync.OnceFunc(func() { close(flowing) })
-	go func() {
-		for {
-			fetches := consumer.PollFetches(ctx)
-			check(fetches.Err())
-			noteFlowing()
-			now := time.Now().UnixMicro()
-			lock.Lock()
-			for record := range fetches.RecordsAll() {
-				latencies = append(latencies, now-int64(binary.BigEndian.Uint64(record.Key)))
+	var flowing sync.WaitGroup
+	for _, consumer := range consumers(ends) {
+		flowing.Add(1)
+		noteFlowing := sync.OnceFunc(flowing.Done)
+		go func() {
+			for {
+				fetches := consumer.PollFetches(ctx)
+				check(fetches.Err())
+				noteFlowing()
+				deliveries.add(fetches.RecordsAll())
+				consumed.Add(int64(fetches.NumRecords()))
 			}
-			lock.Unlock()
-			consumed.Add(int64(fetches.NumRecords()))
-		}
-	}()
-	take := func() (taken []int64, at time.Time) {
-		lock.Lock()
-		defer lock.Unlock()
-		taken, latencies = latencies, nil
-		return taken, time.Now()
+		}()
 	}
 	start := startOwnProducers
 	if *external != "" {
@@ -87,9 +86,12 @@ func stock(ctx context.Context) {
 	}
 	stop := sync.OnceFunc(start(ctx))
 	defer stop()
-	<-flowing
+	flowing.Wait()
 	time.Sleep(*lead)
-	_, began := take()
+	deliveries.take()
+	acknowledgements.take()
+	batches.Store(0)
+	began := time.Now()
 	fmt.Println("begin")
 	for range *windowCount {
 		time.Sleep(*duration)
@@ -99,15 +101,49 @@ func stock(ctx context.Context) {
 				time.Sleep(time.Millisecond)
 			}
 		}
-		window, ended := take()
+		ended, window, acknowledged, batchCount := time.Now(), deliveries.take(), acknowledgements.take(), batches.Swap(0)
 		if len(window) == 0 {
 			log.Fatal("no record arrived during the measurement")
 		}
-		slices.Sort(window)
-		ms := func(percent int) float64 { return float64(window[len(window)*percent/100]) / 1000 }
-		fmt.Printf("%.0f %.2f %.2f\n", float64(len(window))/ended.Sub(began).Seconds(), ms(50), ms(99))
+		seconds := ended.Sub(began).Seconds()
+		fmt.Printf("%.0f %.2f %.2f %.2f %.0f\n", float64(len(window))/seconds, percentileMs(window, 50), percentileMs(window, 99),
+			percentileMs(acknowledged, 99), float64(batchCount)/seconds)
 		began = ended
 	}
+}
+
+func consumers(ends kadm.ListedOffsets) (clients []*kgo.Client) {
+	if *groupCount == 0 {
+		return []*kgo.Client{connect(kgo.ConsumePartitions(ends.Offsets().KOffsets()))}
+	}
+	for number := range *groupCount {
+		// New groups, which wait for no member of an earlier run.
+		group := kgo.ConsumerGroup(fmt.Sprintf("%s-%d-%d", *topic, os.Getpid(), number))
+		clients = append(clients, connect(group, kgo.ConsumeTopics(*topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd())))
+	}
+	return clients
+}
+
+// latencies collects the times since records were due.
+type latencies struct {
+	lock  sync.Mutex
+	times []time.Duration
+}
+
+func (l *latencies) add(records iter.Seq[*kgo.Record]) {
+	now := time.Now().UnixMicro()
+	l.lock.Lock()
+	defer l.lock.Unlock()
+	for record := range records {
+		l.times = append(l.times, time.Duration(now-int64(binary.BigEndian.Uint64(record.Key)))*time.Microsecond)
+	}
+}
+
+func (l *latencies) take() (taken []time.Duration) {
+	l.lock.Lock()
+	defer l.lock.Unlock()
+	taken, l.times = l.times, nil
+	return taken
 }
 
 func endOffsets(ctx context.Context) kadm.ListedOffsets {
@@ -126,9 +162,18 @@ func startOwnProducers(ctx context.Context) (stop func()) {
 	must(rand.Read(value))
 	var isStopping atomic.Bool
 	var producers sync.WaitGroup
+	options := []kgo.Opt{kgo.SeedBrokers(*broker), kgo.DefaultProduceTopic(*topic),
+		kgo.ProducerLinger(5 * time.Millisecond), kgo.ProducerBatchCompression(kgo.NoCompression())}
+	delivered := checkDelivery
+	if *recordRate > 0 {
+		options = append(options, kgo.WithHooks(onBatch(func(int32) { batches.Add(1) })))
+		delivered = func(record *kgo.Record, err error) {
+			check(err)
+			acknowledgements.add(slices.Values([]*kgo.Record{record}))
+		}
+	}
 	for range stockProducerCount {
-		client := must(kgo.NewClient(kgo.SeedBrokers(*broker), kgo.DefaultProduceTopic(*topic),
-			kgo.ProducerLinger(5*time.Millisecond), kgo.ProducerBatchCompression(kgo.NoCompression())))
+		client := must(kgo.NewClient(options...))
 		producers.Go(func() {
 			for due := time.Now(); !isStopping.Load(); {
 				if *recordRate == 0 {
@@ -140,7 +185,7 @@ func startOwnProducers(ctx context.Context) (stop func()) {
 				key := make([]byte, 16)
 				binary.BigEndian.PutUint64(key, uint64(due.UnixMicro()))
 				binary.BigEndian.PutUint64(key[8:], mathrand.Uint64())
-				client.Produce(ctx, kgo.KeySliceRecord(key, value), checkDelivery)
+				client.Produce(ctx, kgo.KeySliceRecord(key, value), delivered)
 			}
 			check(client.Flush(ctx))
 		})

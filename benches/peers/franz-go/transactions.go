@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"log"
-	"slices"
 	"sync"
 	"time"
 
@@ -89,9 +88,4 @@ func inParallel(producers []*producer, work func(*producer)) {
 		group.Go(func() { work(p) })
 	}
 	group.Wait()
-}
-
-func percentileMs(times []time.Duration, percent int) float64 {
-	slices.Sort(times)
-	return times[len(times)*percent/100].Seconds() * 1000
 }

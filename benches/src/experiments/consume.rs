@@ -9,7 +9,6 @@ use super::figures::Throughput;
 use super::{Bench, in_turn, of_both};
 use crate::load::{Batch, ConsumeLoad, Limits, ProduceLoad, Target, Topic, Wanted, consume, produce};
 use crate::loops;
-use crate::plot::{Bar, Bars, Group};
 use crate::report::{Report, Table, percent, progress, times};
 
 pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
@@ -20,7 +19,6 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
          of 16 KiB. The bare loop has as many pairs of threads as there are connections.",
     );
     let mut table = Table::new(&HEADER);
-    let mut groups = Vec::new();
     for value_bytes in [200, 1024] {
         let batch = Batch::of(value_bytes, 16 << 10)?;
         let logs = bench.targets.iter().map(|target| Log::fill(bench, target, &batch)).collect::<Result<Vec<_>>>()?;
@@ -31,10 +29,7 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
             if !bench.wants(&shape.describe()) {
                 continue;
             }
-            let loads = measure(bench, &mut table, &shape, &logs, &file)?;
-            let bars = bench.targets.iter().zip(&loads);
-            let bars = bars.map(|(target, of)| Bar::of(&target.name, &of.k_records_per_cpu_s)).collect();
-            groups.push(Group { name: shape.describe(), bars });
+            measure(bench, &mut table, &shape, &logs, &file)?;
         }
         std::fs::remove_file(&file)?;
         for (log, target) in logs.into_iter().zip(&bench.targets) {
@@ -42,12 +37,6 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         }
     }
     report.table(&table);
-    report.plot(Bars {
-        title: "What a second of the broker's processor time gives out".to_owned(),
-        unit: "1000 records a CPU second".to_owned(),
-        is_logarithmic: false,
-        groups,
-    });
     Ok(())
 }
 
@@ -84,13 +73,7 @@ impl Log {
     }
 }
 
-fn measure(
-    bench: &Bench,
-    table: &mut Table,
-    shape: &Shape,
-    logs: &[Log],
-    file: &std::path::Path,
-) -> Result<Vec<Throughput>> {
+fn measure(bench: &Bench, table: &mut Table, shape: &Shape, logs: &[Log], file: &std::path::Path) -> Result<()> {
     let mut bare = Throughput::default();
     let mut loads: Vec<Throughput> = vec![Throughput::default(); logs.len()];
     for run in 0..bench.runs {
@@ -117,7 +100,7 @@ fn measure(
         let cells = ["", "records a CPU second against Kafka", "", "", &times(ours / kafka), "", "", "", ""];
         table.row(cells.map(str::to_owned).to_vec());
     }
-    Ok(loads)
+    Ok(())
 }
 
 fn row(table: &mut Table, load: &str, system: &str, throughput: &Throughput, share: &str) {

@@ -14,7 +14,6 @@ use super::{Bench, Node, in_turn};
 use crate::answerer::Answerer;
 use crate::load::group::{Member, join_groups};
 use crate::load::{CallLoad, Called, Caller, Target, Topic, Wanted, call};
-use crate::plot::{Bar, Bars, Group};
 use crate::report::{Report, Table, progress};
 use crate::servers::{Cluster, Kafka, Thalweg};
 use crate::stats::{Series, quantile};
@@ -30,7 +29,6 @@ pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
          of one partition with as many replicas as nodes. An answer with an error ends the run. Processor time is of all \
          nodes together.",
     );
-    let mut groups = Vec::new();
     for node_count in [1, 3] {
         let clusters = clusters(bench, node, node_count)?;
         let mut all: Vec<Vec<Figures>> = vec![vec![Figures::default(); KINDS.len()]; clusters.len()];
@@ -45,27 +43,18 @@ pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
         }
         let mut table = Table::new(&HEADER);
         for (kind, name) in KINDS.iter().enumerate().filter(|(_, name)| bench.wants(name)) {
-            let mut bars = Vec::new();
             for (cluster, figures) in clusters.iter().zip(&all) {
                 table.row(figures[kind].row(name, &cluster.target().name));
-                bars.push(Bar::of(&cluster.target().name, &figures[kind].per_second));
             }
             if kind == MEMBERS_KIND {
                 table.row(bare.row(name, "bare loop"));
             }
-            groups.push(Group { name: format!("{name}, {node_count} voters"), bars });
         }
         report.paragraph(&format!("**{node_count} {}**", if node_count == 1 { "voter" } else { "voters" }));
         report.table(&table);
         // Nobody starts them again, and the last of three Kafka nodes waits for a majority that has stopped.
         clusters.into_iter().try_for_each(Cluster::kill)?;
     }
-    report.plot(Bars {
-        title: "Offset commits, heartbeats, new topics".to_owned(),
-        unit: "a second".to_owned(),
-        is_logarithmic: true,
-        groups,
-    });
     Ok(())
 }
 

@@ -6,13 +6,13 @@ use anyhow::{Result, ensure};
 use thalweg_model::Durability;
 use thalweg_wire::messages::api_versions::ApiVersionsRequest;
 
-use super::memory::{settled, starts};
+use super::memory::settled;
 use super::{Bench, Node};
 use crate::load::group::join_groups;
 use crate::load::{Batch, Connection, Limits, Outcome, ProduceLoad, Target, Topic, Wanted, produce};
 use crate::machine::{many_partitions, settle_disks};
 use crate::report::{Report, Table, progress};
-use crate::servers::Cluster;
+use crate::servers::{Cluster, Kafka, Thalweg};
 use crate::stats::number;
 
 pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
@@ -27,6 +27,22 @@ pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
     connections(bench, node, report)?;
     groups(bench, node, report)?;
     logs(bench, node, report)
+}
+
+type Start<'a> = Box<dyn Fn(&str) -> Result<Cluster> + 'a>;
+
+/// Ours, and Kafka when it is there; each starts on a folder of the given name.
+fn starts<'a>(bench: &'a Bench, node: &'a Node) -> Vec<(&'a str, Start<'a>)> {
+    let ours: Start<'a> = Box::new(|folder| Ok(Thalweg::start(&node.binary, &bench.dir.join(folder))?.0));
+    let mut starts = vec![("Thalweg", ours)];
+    for other in &bench.others {
+        let start = |folder: &str| Ok(Thalweg::start(&other.binary, &bench.dir.join(folder))?.0);
+        starts.push((&other.name, Box::new(start)));
+    }
+    if let Ok(software) = bench.software.get("kafka") {
+        starts.push(("Kafka", Box::new(move |folder| Kafka::start(software, &bench.dir.join(folder), 1))));
+    }
+    starts
 }
 
 fn partitions(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {

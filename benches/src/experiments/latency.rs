@@ -7,7 +7,6 @@ use thalweg_model::Durability;
 
 use super::{Bench, in_turn, of_both};
 use crate::load::{Batch, Latencies, LatencyLoad, Target, Topic, Wanted, latency};
-use crate::plot::{Bar, Bars, Group};
 use crate::report::{Report, Table, progress, times};
 use crate::stats::{Series, quantile};
 
@@ -19,7 +18,6 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
          record. A rate above what a system takes shows as *sent a second* below the rate, and as time in queues. \
          `flushed` on Kafka is `flush.messages=1`. At 50 a second p99.9 is the worst of 150 or fewer.",
     );
-    let mut groups = Vec::new();
     for durability in [Durability::Replicated, Durability::Flushed] {
         let mut table = Table::new(&HEADER);
         for per_second in rates(bench.quick, durability) {
@@ -29,32 +27,11 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
             }
             if per_second == modest(durability) {
                 compare(bench, report, durability, &figures);
-                let bars = |pick: fn(&Figures) -> &Series| {
-                    bench.targets.iter().zip(&figures).map(|(target, of)| Bar::of(&target.name, pick(of))).collect()
-                };
-                groups.push(Group {
-                    name: format!("{durability}, {per_second}/s, median"),
-                    bars: bars(|of| &of.consumer[0]),
-                });
-                groups.push(Group {
-                    name: format!("{durability}, {per_second}/s, p99"),
-                    bars: bars(|of| &of.consumer[1]),
-                });
-                groups.push(Group {
-                    name: format!("{durability}, {per_second}/s, p99.9"),
-                    bars: bars(|of| &of.consumer[2]),
-                });
             }
         }
         report.paragraph(&format!("**durability {durability}**"));
         report.table(&table);
     }
-    report.plot(Bars {
-        title: "Produce to consume at a modest rate".to_owned(),
-        unit: "µs, less is better".to_owned(),
-        is_logarithmic: true,
-        groups,
-    });
     Ok(())
 }
 

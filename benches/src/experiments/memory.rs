@@ -9,55 +9,31 @@ use thalweg_wire::messages::api_versions::ApiVersionsRequest;
 use super::{Bench, Node};
 use crate::aims::Aim;
 use crate::load::{Batch, Connection, ProduceLoad, Target, Topic, Wanted};
-use crate::machine::many_partitions;
-use crate::report::{Report, Table, progress};
-use crate::servers::{Cluster, Kafka, Thalweg};
+use crate::report::{Report, Table};
+use crate::servers::Thalweg;
 use crate::stats::number;
 
 pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
+    let count = if bench.quick { 100 } else { 1_000 };
+    let folder = tempfile::tempdir_in(&bench.dir)?;
+    let start = |name: &str| Thalweg::start(&node.binary, &folder.path().join(name)).map(|(cluster, _)| cluster);
+    let (empty, written) = partitions(&start("partitions")?.target(), count)?;
+    let connected = connections(&start("connections")?.target(), count)?;
     report.section("memory", "Memory of partitions and connections");
-    report.paragraph(
-        "A fresh node for each row, resident memory before and after. Partitions: of one topic, empty, then with one \
-         record of 200 bytes in each. Connections: each asked ApiVersions once and then says nothing; the kernel's own \
-         memory for sockets is not counted. Kafka's heap is touched as it needs it, so its figures say little per piece.",
-    );
-    let counts: &[usize] = if bench.quick { &[1_000] } else { &[1_000, many_partitions().into()] };
-    let mut table = Table::new(&HEADER);
-    for count in counts {
-        for (name, start) in starts(bench, node) {
-            progress(&format!("memory of {count} partitions and connections, {name}"));
-            let cluster = start(&format!("memory-partitions-{count}-{name}"))?;
-            let (empty, written) = partitions(&cluster.target(), *count)?;
-            cluster.stop()?;
-            let cluster = start(&format!("memory-connections-{count}-{name}"))?;
-            let connected = connections(&cluster.target(), *count)?;
-            cluster.stop()?;
-            if name == "Thalweg" {
-                report.judge(&Aim::PARTITION_MEMORY, &format!("{count} partitions with a record"), written);
-                report.judge(&Aim::CONNECTION_MEMORY, &format!("{count} connections"), connected);
-            }
-            let cells = [empty, written, connected].map(number);
-            table.row([count.to_string(), name.to_owned()].into_iter().chain(cells).collect());
-        }
+    report.paragraph(&format!(
+        "The growth of a new Thalweg node's resident memory for {count} of each, in one run. The kernel's memory for sockets and the page \
+         cache are not counted."
+    ));
+    let mut table = Table::new(&["what", "KiB each"]);
+    for (what, kib) in
+        [("an empty partition", empty), ("a partition with a record", written), ("an idle connection", connected)]
+    {
+        table.row(vec![what.to_owned(), number(kib)]);
     }
     report.table(&table);
+    report.judge(&Aim::PARTITION_MEMORY, &format!("{count} partitions with a record"), written);
+    report.judge(&Aim::CONNECTION_MEMORY, &format!("{count} connections"), connected);
     Ok(())
-}
-
-type Start<'a> = Box<dyn Fn(&str) -> Result<Cluster> + 'a>;
-
-/// Ours, and Kafka when it is there; each starts on a folder of the given name.
-pub fn starts<'a>(bench: &'a Bench, node: &'a Node) -> Vec<(&'a str, Start<'a>)> {
-    let ours: Start<'a> = Box::new(|folder| Ok(Thalweg::start(&node.binary, &bench.dir.join(folder))?.0));
-    let mut starts = vec![("Thalweg", ours)];
-    for other in &bench.others {
-        let start = |folder: &str| Ok(Thalweg::start(&other.binary, &bench.dir.join(folder))?.0);
-        starts.push((&other.name, Box::new(start)));
-    }
-    if let Ok(software) = bench.software.get("kafka") {
-        starts.push(("Kafka", Box::new(move |folder| Kafka::start(software, &bench.dir.join(folder), 1))));
-    }
-    starts
 }
 
 /// KiB for each partition: empty, and with a record.
@@ -108,8 +84,6 @@ pub fn settled(target: &Target) -> Result<u64> {
     Ok(last)
 }
 
-const HEADER: [&str; 5] =
-    ["how many", "system", "KiB an empty partition", "KiB a partition with a record", "KiB an idle connection"];
 const PARTITIONS_PER_REQUEST: i32 = 1_000;
 /// Longer than Thalweg, when it has become quiet, waits before it gives memory back.
 const SETTLED_SECONDS: u32 = 5;

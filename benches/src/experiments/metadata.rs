@@ -141,7 +141,8 @@ impl Site {
             size.brokers
         ));
         let mut judged = |aim, what: &str, value| {
-            row(what, format!("{}: {}", Aim::show(aim, value), report.judge(aim, what, value)))
+            report.judge(aim, what, value);
+            row(what, Aim::show(aim, value));
         };
         judged(&Aim::IDLE_COORDINATOR, "idle CPU of the busiest coordinator", idle);
         judged(&Aim::NEW_TOPIC_CPU, "a new topic, on the busiest coordinator", busiest_coordinator(&topic_ms));

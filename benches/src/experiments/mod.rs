@@ -5,6 +5,7 @@ mod assignment;
 mod compaction;
 mod consume;
 mod control;
+mod failover;
 mod figures;
 mod growth;
 mod latency;
@@ -12,14 +13,20 @@ mod loops;
 mod matrix;
 mod memory;
 mod metadata;
+mod network;
+mod pair;
 mod paper;
 mod produce;
 mod queue;
+mod readers;
+mod replay;
 mod security;
 mod sendfile;
+mod slow_disk;
 mod start;
 mod stock;
-mod tail;
+mod syscalls;
+mod throughput;
 mod transactions;
 mod unbatched;
 
@@ -32,82 +39,83 @@ use clap::ValueEnum;
 use thalweg_model::Durability;
 
 pub use self::metadata::MetadataSize;
-use crate::load::{Batch, FranzGo, Limits, ProduceLoad, Target, Topic, Wanted, produce};
-use crate::machine::settle_disks;
+pub use self::pair::Pairs;
+use crate::load::{Batch, FranzGo, Limits, ProduceLoad, StockLoad, Target, Topic, Wanted, produce};
+use crate::machine::{settle_disks, touch_memory};
 use crate::report::{Report, progress};
 use crate::servers::{Cluster, Kafka, Software, Thalweg};
+use crate::stats::Series;
 
 /// In the order in which they are run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Experiment {
     Stock,
-    Paper,
+    Replicas,
+    Failover,
     Start,
+    Readers,
+    Syscalls,
+    Transactions,
+    Queue,
+    Replay,
+    Network,
+    SlowDisk,
+    Memory,
+    Throughput,
+    Paper,
     Loops,
     Produce,
     Unbatched,
     Consume,
     Latency,
-    Memory,
     Sendfile,
     Control,
     Security,
-    Tail,
     Growth,
     Matrix,
     Members,
     Skew,
-    Queue,
-    Transactions,
     Cleaning,
     Keys,
     Metadata,
 }
 
 impl Experiment {
-    /// Whether it belongs to the short form.
-    pub fn is_short(self) -> bool {
-        match self {
-            Experiment::Paper
-            | Experiment::Start
-            | Experiment::Produce
-            | Experiment::Unbatched
-            | Experiment::Consume
-            | Experiment::Latency
-            | Experiment::Memory
-            | Experiment::Sendfile => true,
-            Experiment::Stock
-            | Experiment::Loops
-            | Experiment::Control
-            | Experiment::Security
-            | Experiment::Tail
-            | Experiment::Growth
-            | Experiment::Matrix
-            | Experiment::Members
-            | Experiment::Skew
-            | Experiment::Queue
-            | Experiment::Transactions
-            | Experiment::Cleaning
-            | Experiment::Keys
-            | Experiment::Metadata => false,
-        }
+    /// Those that have a section of the same name in docs/BENCHMARKS.md.
+    pub const DOCUMENTED: [Experiment; 12] = {
+        use Experiment::*;
+        [Stock, Replicas, Failover, Start, Readers, Transactions, Queue, Replay, Network, SlowDisk, Memory, Throughput]
+    };
+
+    pub fn is_documented(self) -> bool {
+        Experiment::DOCUMENTED.contains(&self)
     }
 
-    /// These experiments start and warm servers of their own.
-    pub fn has_own_servers(self) -> bool {
-        self.uses_franz_go() || matches!(self, Experiment::Members | Experiment::Skew | Experiment::Metadata)
+    /// Whether it runs when none is named.
+    pub fn is_default(self) -> bool {
+        self.is_documented() || self == Experiment::Syscalls
     }
 
-    pub fn uses_franz_go(self) -> bool {
-        matches!(
-            self,
-            Experiment::Stock | Experiment::Transactions | Experiment::Cleaning | Experiment::Keys | Experiment::Queue
-        )
+    pub fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    /// Whether it loads [`Bench::targets`].
+    pub fn uses_targets(self) -> bool {
+        use Experiment::*;
+        matches!(self, Paper | Produce | Unbatched | Consume | Latency | Matrix)
+    }
+
+    /// The number of nodes of the pair that it shares with other experiments.
+    pub fn shared_node_count(self) -> Option<usize> {
+        use Experiment::*;
+        let uses_one = matches!(self, Stock | Readers | Transactions | Queue | Replay | Throughput);
+        uses_one.then_some(1).or(matches!(self, Replicas | Failover).then_some(3))
     }
 
     /// What the peers' folder is asked for.
     pub fn software(wanted: &[Experiment]) -> Vec<&'static str> {
-        let mut names = vec!["kafka"];
+        let mut names = vec!["kafka", "franz-go"];
         if wanted.contains(&Experiment::Stock) {
             names.extend(["java", "librdkafka"]);
         }
@@ -116,56 +124,47 @@ impl Experiment {
         } else if wanted.contains(&Experiment::Queue) {
             names.push("rabbitmq");
         }
-        if wanted.iter().any(|experiment| experiment.uses_franz_go()) {
-            names.push("franz-go");
+        if wanted.contains(&Experiment::SlowDisk) {
+            names.push("slow-sync");
         }
         names
     }
 
-    /// What it needs and does not have it leaves out.
-    pub fn run(self, bench: &Bench, report: &mut Report) -> Result<()> {
-        match (self, &bench.node) {
-            (Experiment::Paper, _) => paper::run(bench, report),
-            (Experiment::Loops, _) => loops::run(bench, report),
-            (Experiment::Produce, _) => produce::run(bench, report),
-            (Experiment::Unbatched, _) => unbatched::run(bench, report),
-            (Experiment::Consume, _) => consume::run(bench, report),
-            (Experiment::Latency, _) => latency::run(bench, report),
-            (Experiment::Stock, Some(node)) => stock::run(bench, node, report),
-            (Experiment::Start, Some(node)) => start::run(bench, node, report),
-            (Experiment::Memory, Some(node)) => memory::run(bench, node, report),
-            (Experiment::Sendfile, Some(node)) => sendfile::run(bench, node, report),
-            (Experiment::Control, Some(node)) => control::run(bench, node, report),
-            (Experiment::Security, Some(node)) => security::run(bench, node, report),
-            (Experiment::Tail, Some(node)) => tail::run(bench, node, report),
-            (Experiment::Growth, Some(node)) => growth::run(bench, node, report),
-            (Experiment::Matrix, Some(node)) => matrix::run(bench, node, report),
-            (Experiment::Members, Some(node)) => assignment::members(bench, node, report),
-            (Experiment::Skew, Some(node)) => assignment::skew(bench, node, report),
-            (Experiment::Queue, Some(node)) => queue::run(bench, node, report),
-            (Experiment::Transactions, Some(node)) => transactions::run(bench, node, report),
-            (Experiment::Cleaning, Some(node)) => compaction::speed(bench, node, report),
-            (Experiment::Keys, Some(node)) => compaction::memory(bench, node, report),
-            (Experiment::Metadata, Some(node)) => metadata::run(bench, node, report),
-            (
-                Experiment::Stock
-                | Experiment::Start
-                | Experiment::Memory
-                | Experiment::Sendfile
-                | Experiment::Control
-                | Experiment::Security
-                | Experiment::Tail
-                | Experiment::Growth
-                | Experiment::Matrix
-                | Experiment::Members
-                | Experiment::Skew
-                | Experiment::Queue
-                | Experiment::Transactions
-                | Experiment::Cleaning
-                | Experiment::Keys
-                | Experiment::Metadata,
-                None,
-            ) => Ok(()),
+    pub fn run(self, bench: &Bench, pairs: &mut Pairs, report: &mut Report) -> Result<()> {
+        let node = || bench.node.as_ref().context("it needs --binary");
+        match self {
+            Experiment::Stock => stock::one_node(bench, pairs.get(bench, node()?, 1)?, report),
+            Experiment::Replicas => stock::three_nodes(bench, pairs.get(bench, node()?, 3)?, report),
+            Experiment::Failover => failover::run(bench, pairs.get(bench, node()?, 3)?, report),
+            Experiment::Start => start::run(bench, node()?, report),
+            Experiment::Readers => readers::run(bench, pairs.get(bench, node()?, 1)?, report),
+            Experiment::Syscalls => syscalls::run(bench, node()?, report),
+            Experiment::Transactions => {
+                let node_count = if bench.load.as_deref() == Some("3 nodes") { 3 } else { 1 };
+                transactions::run(bench, pairs.get(bench, node()?, node_count)?, report)
+            }
+            Experiment::Queue => queue::run(bench, pairs.get(bench, node()?, 1)?, report),
+            Experiment::Replay => replay::run(bench, pairs.get(bench, node()?, 1)?, report),
+            Experiment::Network => network::run(bench, node()?, report),
+            Experiment::SlowDisk => slow_disk::run(bench, node()?, report),
+            Experiment::Memory => memory::run(bench, node()?, report),
+            Experiment::Throughput => throughput::run(bench, pairs.get(bench, node()?, 1)?, report),
+            Experiment::Paper => paper::run(bench, report),
+            Experiment::Loops => loops::run(bench, report),
+            Experiment::Produce => produce::run(bench, report),
+            Experiment::Unbatched => unbatched::run(bench, report),
+            Experiment::Consume => consume::run(bench, report),
+            Experiment::Latency => latency::run(bench, report),
+            Experiment::Sendfile => sendfile::run(bench, node()?, report),
+            Experiment::Control => control::run(bench, node()?, report),
+            Experiment::Security => security::run(bench, node()?, report),
+            Experiment::Growth => growth::run(bench, node()?, report),
+            Experiment::Matrix => matrix::run(bench, node()?, report),
+            Experiment::Members => assignment::members(bench, node()?, report),
+            Experiment::Skew => assignment::skew(bench, node()?, report),
+            Experiment::Cleaning => compaction::speed(bench, node()?, report),
+            Experiment::Keys => compaction::memory(bench, node()?, report),
+            Experiment::Metadata => metadata::run(bench, node()?, report),
         }
     }
 }
@@ -181,11 +180,14 @@ pub struct Bench {
     pub metadata: MetadataSize,
     pub software: Software,
     pub runs: usize,
+    /// The length of a measurement with stock clients.
+    pub turn: Duration,
     pub quick: bool,
     /// For data directories and the bare loops' files; on a disk.
     pub dir: PathBuf,
     /// Brokers of one node that speak Kafka's protocol: ours first.
     pub targets: Vec<Target>,
+    are_targets_prepared: bool,
 }
 
 /// A node of another build of Thalweg, to be compared with.
@@ -241,14 +243,19 @@ impl Bench {
             metadata: MetadataSize::default(),
             software,
             runs,
+            turn: Duration::ZERO,
             quick,
             dir: dir.to_owned(),
             targets,
+            are_targets_prepared: false,
         })
     }
 
-    /// Adds Kafka to the targets, when it was fetched, and warms them all.
+    /// Adds Kafka to the targets, when it was fetched, and warms them all. Only the first call does so.
     pub fn prepare_targets(&mut self) -> Result<()> {
+        if std::mem::replace(&mut self.are_targets_prepared, true) {
+            return Ok(());
+        }
         if let Ok(found) = self.software.get("kafka") {
             progress("starting Kafka");
             let cluster = Kafka::start(found, &self.dir.join("kafka"), 1)?;
@@ -260,7 +267,7 @@ impl Bench {
 
     pub fn franz_go(&self) -> Result<FranzGo> {
         let found = self.software.get("franz-go").map_err(|reason| anyhow!("needs franz-go from --peers: {reason}"))?;
-        Ok(FranzGo { program: found.place.clone() })
+        Ok(FranzGo { program: found.place.clone(), producer: None })
     }
 
     /// A just-in-time compiler needs some seconds of each kind of load until it is as fast as it gets.
@@ -278,6 +285,36 @@ impl Bench {
             }
         }
         Ok(())
+    }
+
+    /// The stock load at `rate` records a second, or without a limit at 0.
+    pub fn stock_load(&self, topic: &str, rate: u32) -> Result<StockLoad> {
+        let (client, topic) = (self.franz_go()?, topic.to_owned());
+        // At the top rate, a lead would leave a backlog that counts for the measurement.
+        let lead = if rate == 0 { Duration::ZERO } else { self.scaled(Duration::from_secs(1)) };
+        Ok(StockLoad { client, topic, rate, lead, duration: self.scaled(self.turn), group_count: 0 })
+    }
+
+    /// A fifth of it with `--quick`.
+    fn scaled(&self, duration: Duration) -> Duration {
+        duration / if self.quick { 5 } else { 1 }
+    }
+
+    /// Memory to touch before a turn of a load without a rate limit.
+    fn top_rate_bytes(&self) -> usize {
+        if self.quick { FIXED_RATE_BYTES } else { TOP_RATE_BYTES }
+    }
+
+    /// The results of all runs, for each of `sides`. A turn writes at most `bytes` to the page cache.
+    fn turns<S, T>(&self, bytes: usize, sides: &[S], mut measure: impl FnMut(&S) -> Result<T>) -> Result<Vec<Vec<T>>> {
+        let mut all: Vec<Vec<T>> = sides.iter().map(|_| Vec::new()).collect();
+        for run in 0..self.runs {
+            in_turn_writing(bytes, run, sides.iter().zip(&mut all), |(side, results)| {
+                results.push(measure(side)?);
+                Ok(())
+            })?;
+        }
+        Ok(all)
     }
 
     pub fn wants(&self, load: &str) -> bool {
@@ -300,13 +337,23 @@ impl Bench {
     }
 }
 
-/// Measures each side of a run, another one first each time, and none before the disks have done what was left behind.
-fn in_turn<S>(run: usize, sides: impl IntoIterator<Item = S>, mut measure: impl FnMut(S) -> Result<()>) -> Result<()> {
+/// Measures each side of a run, another one first each time. Before each, the disks become idle and memory is touched.
+fn in_turn<S>(run: usize, sides: impl IntoIterator<Item = S>, measure: impl FnMut(S) -> Result<()>) -> Result<()> {
+    in_turn_writing(TOP_RATE_BYTES, run, sides, measure)
+}
+
+fn in_turn_writing<S>(
+    bytes: usize,
+    run: usize,
+    sides: impl IntoIterator<Item = S>,
+    mut measure: impl FnMut(S) -> Result<()>,
+) -> Result<()> {
     let mut sides: Vec<S> = sides.into_iter().collect();
     let first = run % sides.len().max(1);
     sides.rotate_left(first);
     sides.into_iter().try_for_each(|side| {
         settle_disks();
+        touch_memory(bytes);
         measure(side)
     })
 }
@@ -324,3 +371,14 @@ fn of_both<T>(bench: &Bench, figures: &[T], median: impl Fn(&T) -> f64) -> Optio
     };
     Some((find(true)?, find(false)?))
 }
+
+/// The figure that `pick` selects, from each run.
+fn series<T>(runs: &[T], pick: impl Fn(&T) -> f64) -> Series {
+    runs.iter().map(pick).collect()
+}
+
+/// The records a second of the stock load, unless an experiment says otherwise.
+const FIXED_RATE: u32 = 10_000;
+/// About what a turn of the default length writes to the page cache, at a fixed rate and without a limit.
+const FIXED_RATE_BYTES: usize = 256 << 20;
+const TOP_RATE_BYTES: usize = 1 << 30;

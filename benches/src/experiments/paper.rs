@@ -11,7 +11,6 @@ use super::{Bench, in_turn};
 use crate::load::client::{self, Messages};
 use crate::load::{Batch, Target, Topic, Wanted};
 use crate::machine;
-use crate::plot::{Bar, Bars, Group};
 use crate::process::Processes;
 use crate::report::{Report, Table, progress, times};
 use crate::servers::{ActiveMq, Nats, RabbitMq};
@@ -29,7 +28,6 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     }
     tables(&sides, report);
     compare(&sides, report);
-    report.plot(plot(&sides));
     sides.into_iter().try_for_each(Side::stop)
 }
 
@@ -321,29 +319,11 @@ fn compare(sides: &[Side], report: &mut Report) {
     report.table(&table);
 }
 
-fn plot(sides: &[Side]) -> Bars {
-    let mut groups = Vec::new();
-    for (way, figures) in [("producing", Side::produced as fn(&Side) -> &Figures), ("consuming", Side::consumed)] {
-        for is_batched in [false, true] {
-            let bars = sides.iter().filter(|side| side.is_batched == is_batched);
-            let bars = bars.map(|side| Bar::of(&side.name.replace('`', ""), &figures(side).k_per_s)).collect();
-            let batch = if is_batched { "batches of 50" } else { "one by one" };
-            groups.push(Group { name: format!("{way}, {batch}"), bars });
-        }
-    }
-    Bars {
-        title: "One producer, then one consumer, messages of 200 bytes".to_owned(),
-        unit: "1000 messages a second".to_owned(),
-        is_logarithmic: true,
-        groups,
-    }
-}
-
 const ABOUT: &str = "One producer, then one consumer, messages of 200 bytes, one queue, stream or partition; no system but Thalweg \
     `flushed` waits for the disk. A producer may have 500 messages unacknowledged (RabbitMQ and ActiveMQ, as in the paper: sent \
     without an answer for each, and the time ends when the broker has all of them); a consumer prefetches 200 KB or 1,000 \
     messages and acknowledges automatically. In batches of 50 only where the protocol has batches: the others are compared with \
-    as they are. Ten million messages, or as many as a system takes in some ten seconds (3 in the short form), which the table \
+    as they are. Ten million messages, or as many as a system takes in some ten seconds (3 with `--quick`), which the table \
     says. The client for Thalweg and Kafka is this program, the same for both: it encodes every record anew, takes its CRC, \
     checks each answer, and unpacks every record that it reads. RabbitMQ by lapin, NATS by async-nats, ActiveMQ by its own Java \
     client. Processor time in microseconds a message, of all processes of the server and of the client. *Disk flushes* are those \

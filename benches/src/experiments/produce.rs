@@ -7,7 +7,6 @@ use super::figures::Throughput;
 use super::{Bench, in_turn, of_both, synced_bytes};
 use crate::load::{Batch, Limits, ProduceLoad, Target, Topic, Wanted, produce};
 use crate::loops;
-use crate::plot::{Bar, Bars, Group};
 use crate::report::{Report, Table, percent, progress, times};
 
 pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
@@ -22,15 +21,11 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     );
     let shapes: Vec<Shape> = shapes(bench.quick).into_iter().filter(|shape| bench.wants(&shape.describe())).collect();
     let mut ours: Vec<f64> = Vec::new();
-    let mut groups = Vec::new();
     for durability in [Durability::Replicated, Durability::Flushed] {
         let mut table = Table::new(&HEADER);
         for shape in &shapes {
             let loads = measure(bench, &mut table, durability, shape)?;
             ours.push(loads.first().map_or(f64::NAN, |throughput| throughput.mb_per_s.median()));
-            let bars = bench.targets.iter().zip(&loads);
-            let bars = bars.map(|(target, of)| Bar::of(&target.name, &of.k_records_per_cpu_s)).collect();
-            groups.push(Group { name: format!("{durability}, {}", shape.describe()), bars });
         }
         report.paragraph(&format!("**durability {durability}**"));
         report.table(&table);
@@ -43,12 +38,6 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
         }
         report.table(&table);
     }
-    report.plot(Bars {
-        title: "What a second of the broker's processor time takes in".to_owned(),
-        unit: "1000 records a CPU second".to_owned(),
-        is_logarithmic: false,
-        groups,
-    });
     Ok(())
 }
 

@@ -6,7 +6,6 @@ use thalweg_model::Durability;
 use super::{Bench, in_turn, of_both};
 use crate::load::{Batch, Limits, ProduceLoad, Target, Topic, Wanted, produce};
 use crate::loops;
-use crate::plot::{Bar, Bars, Group};
 use crate::report::{Report, Table, progress, times};
 use crate::stats::{Series, quantile};
 
@@ -18,7 +17,6 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
     );
     let batch = Batch::of(200, 0)?;
     let mut table = Table::new(&HEADER);
-    let mut groups = Vec::new();
     for durability in [Durability::Replicated, Durability::Flushed] {
         for in_flight in [1, 5] {
             if !bench.wants(&format!("{durability}, {in_flight} in flight")) {
@@ -26,19 +24,10 @@ pub fn run(bench: &Bench, report: &mut Report) -> Result<()> {
             }
             let limits = Limits { bytes: u64::MAX, ..bench.limits() };
             let load = ProduceLoad { in_flight, limits, timed: true, ..ProduceLoad::one_request_each(&batch, 1) };
-            let figures = measure(bench, &mut table, durability, &load)?;
-            let bars = bench.targets.iter().zip(&figures);
-            let bars = bars.map(|(target, figures)| Bar::of(&target.name, &figures.server_us)).collect();
-            groups.push(Group { name: format!("{durability}, {in_flight} in flight"), bars });
+            measure(bench, &mut table, durability, &load)?;
         }
     }
     report.table(&table);
-    report.plot(Bars {
-        title: "One record of 200 bytes a request: processor time of the broker".to_owned(),
-        unit: "µs a request, less is better".to_owned(),
-        is_logarithmic: false,
-        groups,
-    });
     Ok(())
 }
 
@@ -66,7 +55,7 @@ impl Figures {
     }
 }
 
-fn measure(bench: &Bench, table: &mut Table, durability: Durability, load: &ProduceLoad) -> Result<Vec<Figures>> {
+fn measure(bench: &Bench, table: &mut Table, durability: Durability, load: &ProduceLoad) -> Result<()> {
     let mut bare = Figures::default();
     let mut loads: Vec<Figures> = vec![Figures::default(); bench.targets.len()];
     let name = format!("{durability}, {} in flight", load.in_flight);
@@ -85,7 +74,7 @@ fn measure(bench: &Bench, table: &mut Table, durability: Durability, load: &Prod
         let cells = ["", "Kafka's broker CPU against ours", "", &times(kafka / ours), "", "", "", ""];
         table.row(cells.map(str::to_owned).to_vec());
     }
-    Ok(loads)
+    Ok(())
 }
 
 fn once(target: &Target, durability: Durability, load: &ProduceLoad, figures: &mut Figures) -> Result<()> {

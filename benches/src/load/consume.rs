@@ -68,6 +68,16 @@ pub fn consume(target: &Target, topic: &Topic, load: &ConsumeLoad) -> Result<Out
     })
 }
 
+/// Reads partition 0 from its start, 1 MiB a request, until `end_offset` or `deadline`.
+pub fn read_once(topic: &Topic, end_offset: i64, deadline: Instant) -> Result<()> {
+    let (mut connection, mut offset) = (topic.connect(0)?, 0);
+    while offset < end_offset && Instant::now() < deadline {
+        let correlation_id = connection.send(&mut Frame::encode(&request(topic, offset, 1 << 20), VERSION)?)?;
+        offset = read_answer(&mut connection.input, correlation_id, offset)?;
+    }
+    Ok(())
+}
+
 struct Share {
     request_count: u64,
     record_count: u64,

@@ -13,16 +13,18 @@ mod latency;
 mod login;
 pub mod members;
 mod produce;
+mod stock;
 mod topic;
 
 pub use batch::Batch;
 pub use calls::{CallLoad, Called, Caller, call};
 pub use connection::Connection;
-pub use consume::{ConsumeLoad, consume};
+pub use consume::{ConsumeLoad, consume, read_once};
 pub use franz_go::FranzGo;
 pub use latency::{Latencies, LatencyLoad, latency};
 pub use login::Login;
 pub use produce::{ProduceLoad, produce};
+pub use stock::{Sample, StockLoad};
 pub use topic::{Topic, Wanted};
 
 use std::net::SocketAddr;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use thalweg_wire::messages::metadata::MetadataRequest;
 
 use super::spawned::Spawned;
@@ -47,6 +47,15 @@ impl Cluster {
 
     pub fn processes(&self) -> Processes {
         Processes(self.nodes.iter().map(Spawned::process).collect())
+    }
+
+    /// Node ids start at 1.
+    pub fn node(&mut self, id: usize) -> Result<&mut Spawned> {
+        self.nodes.get_mut(id.wrapping_sub(1)).with_context(|| format!("{} has no node {id}", self.name))
+    }
+
+    pub fn is_running(&mut self) -> bool {
+        self.nodes.iter_mut().all(Spawned::is_running)
     }
 
     /// SIGTERM to each, then waits.

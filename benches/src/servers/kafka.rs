@@ -8,6 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use super::cluster::Cluster;
+use super::relay::Relay;
 use super::software::Found;
 use super::spawned::{Spawned, free_addresses};
 
@@ -22,6 +23,17 @@ impl Kafka {
 
     /// With more properties, each `key=value`. They apply only to a folder without data.
     pub fn start_with(software: &Found, folder: &Path, node_count: usize, settings: &[&str]) -> Result<Cluster> {
+        Kafka::start_relayed(software, folder, node_count, settings, &[])
+    }
+
+    /// A node for which `relays` has an entry is reached through it by the other brokers.
+    pub fn start_relayed(
+        software: &Found,
+        folder: &Path,
+        node_count: usize,
+        settings: &[&str],
+        relays: &[Relay],
+    ) -> Result<Cluster> {
         let addresses = ports(folder, 2 * node_count)?;
         let (clients, controllers) = addresses.split_at(node_count);
         let class_path = &software.place;
@@ -32,7 +44,8 @@ impl Kafka {
                 let home = folder.join(node.to_string());
                 fs::create_dir_all(&home)?;
                 let file = home.join("server.properties");
-                fs::write(&file, properties(&home, node, clients[node - 1], controllers) + &settings.join("\n"))?;
+                let text = properties(&home, node, clients[node - 1], controllers, relays.get(node - 1));
+                fs::write(&file, text + &settings.join("\n"))?;
                 tool(class_path, &["format", "-t", &id, "-c", &file.to_string_lossy()])?;
             }
         }
@@ -61,15 +74,25 @@ pub(super) fn ports(folder: &Path, count: usize) -> Result<Vec<SocketAddr>> {
     Ok(addresses)
 }
 
-fn properties(home: &Path, node: usize, client: SocketAddr, controllers: &[SocketAddr]) -> String {
+fn properties(
+    home: &Path,
+    node: usize,
+    client: SocketAddr,
+    controllers: &[SocketAddr],
+    relay: Option<&Relay>,
+) -> String {
     let voters: Vec<String> =
         controllers.iter().enumerate().map(|(index, address)| format!("{}@{address}", index + 1)).collect();
     let (replicas, in_sync) = if controllers.len() == 1 { (1, 1) } else { (3, 2) };
+    let (internal, advertised) = relay.map_or_else(Default::default, |relay| {
+        let advertised = format!(",INTERNAL://{}\ninter.broker.listener.name=INTERNAL", relay.address);
+        (format!(",INTERNAL://{}", relay.server), advertised)
+    });
     format!(
         "process.roles=broker,controller\nnode.id={node}\ncontroller.quorum.voters={}\n\
-         listeners=PLAINTEXT://{client},CONTROLLER://{}\nadvertised.listeners=PLAINTEXT://{client}\n\
+         listeners=PLAINTEXT://{client},CONTROLLER://{}{internal}\nadvertised.listeners=PLAINTEXT://{client}{advertised}\n\
          controller.listener.names=CONTROLLER\n\
-         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\nlog.dirs={}\n\
+         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,INTERNAL:PLAINTEXT\nlog.dirs={}\n\
          offsets.topic.replication.factor={replicas}\ntransaction.state.log.replication.factor={replicas}\n\
          transaction.state.log.min.isr={in_sync}\nshare.coordinator.state.topic.replication.factor={replicas}\n\
          share.coordinator.state.topic.min.isr={in_sync}\ngroup.initial.rebalance.delay.ms=0\n\

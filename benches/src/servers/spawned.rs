@@ -17,6 +17,7 @@ use crate::process::Process;
 /// It leads a process group of its own, whose members all end with this program, however that ends.
 #[derive(Debug)]
 pub struct Spawned {
+    command: Box<Command>,
     child: Child,
     log: PathBuf,
     began: Instant,
@@ -34,7 +35,7 @@ impl Spawned {
         let began = Instant::now();
         let mut child = command.spawn().with_context(|| format!("cannot start {:?}", command.get_program()))?;
         match Guard::of_group(child.id()) {
-            Ok(guard) => Ok(Spawned { child, log: log.to_owned(), began, _guard: guard }),
+            Ok(guard) => Ok(Spawned { command: Box::new(command), child, log: log.to_owned(), began, _guard: guard }),
             Err(error) => {
                 child.kill()?;
                 child.wait()?;
@@ -50,8 +51,9 @@ impl Spawned {
     /// Asks `is_ready` again and again; how long it took since the process was spawned.
     ///
     /// # Errors
-    /// The process ended or was not ready within a minute; the message carries the end of its log.
+    /// The process ended or was not ready in time; the message carries the end of its log.
     pub fn await_ready(&mut self, mut is_ready: impl FnMut() -> bool) -> Result<Duration> {
+        let asked = Instant::now();
         loop {
             if is_ready() {
                 return Ok(self.began.elapsed());
@@ -59,7 +61,7 @@ impl Spawned {
             if let Some(status) = self.child.try_wait()? {
                 bail!("it ended with {status} before it was ready; the end of its log:\n{}", self.log_tail());
             }
-            if self.began.elapsed() > READY_WITHIN {
+            if asked.elapsed() > READY_WITHIN {
                 bail!("it was not ready within {READY_WITHIN:?}; the end of its log:\n{}", self.log_tail());
             }
             std::thread::sleep(Duration::from_millis(1));
@@ -69,9 +71,24 @@ impl Spawned {
     /// SIGTERM, then waits for the end.
     ///
     /// # Errors
-    /// It did not end within half a minute (and is killed).
+    /// It did not end in time (and is killed).
     pub fn stop(mut self) -> Result<()> {
         self.signal(Signal::TERM)?;
+        self.await_end()
+    }
+
+    /// Waits until the process has ended, and runs its command again.
+    pub fn start_again(&mut self) -> Result<()> {
+        self.await_end()?;
+        *self = Spawned::start(std::mem::replace(&mut *self.command, Command::new("")), &self.log)?;
+        Ok(())
+    }
+
+    pub fn is_running(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
+    }
+
+    fn await_end(&mut self) -> Result<()> {
         let asked = Instant::now();
         while asked.elapsed() < STOP_WITHIN {
             if self.child.try_wait()?.is_some() {
@@ -89,7 +106,7 @@ impl Spawned {
         Ok(())
     }
 
-    fn signal(&self, signal: Signal) -> Result<()> {
+    pub fn signal(&self, signal: Signal) -> Result<()> {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).context("no process id")?;
         Ok(kill_process(pid, signal)?)
     }
@@ -120,11 +137,12 @@ impl Drop for Guard {
 
 impl Drop for Spawned {
     fn drop(&mut self) {
-        // SIGTERM first: some servers have children of their own that only they can end. All fails only for one that
-        // has ended already.
-        let _ = self.signal(Signal::TERM);
+        // SIGTERM first: some servers have children of their own that only they can end.
+        if self.is_running() {
+            let _ = self.signal(Signal::TERM);
+        }
         let asked = Instant::now();
-        while asked.elapsed() < Duration::from_secs(5) && matches!(self.child.try_wait(), Ok(None)) {
+        while asked.elapsed() < Duration::from_secs(5) && self.is_running() {
             std::thread::sleep(Duration::from_millis(10));
         }
         let _ = self.child.kill();

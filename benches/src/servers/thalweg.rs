@@ -8,6 +8,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::cluster::Cluster;
+use super::relay::Relay;
 use super::spawned::{Spawned, free_addresses};
 
 #[derive(Debug)]
@@ -21,10 +22,14 @@ impl Thalweg {
 
     /// With more properties, each `key=value`.
     pub fn start_with(binary: &Path, folder: &Path, settings: &[&str]) -> Result<(Cluster, SocketAddr)> {
+        Thalweg::start_as(Command::new(binary), folder, settings)
+    }
+
+    /// `command` names the binary and its environment.
+    pub fn start_as(mut command: Command, folder: &Path, settings: &[&str]) -> Result<(Cluster, SocketAddr)> {
         fs::create_dir_all(folder)?;
         let addresses = free_addresses(2)?;
         let (client, http) = (addresses[0], addresses[1]);
-        let mut command = Command::new(binary);
         command.arg("dev").arg("--data-dir").arg(folder.join("data"));
         command.args(["--listen", &client.to_string(), "--http", &http.to_string()]);
         command.args(settings.iter().flat_map(|setting| ["--set", setting]));
@@ -41,6 +46,11 @@ impl Thalweg {
 
     /// With more properties, each `key=value`.
     pub fn start_three_with(binary: &Path, folder: &Path, settings: &[&str]) -> Result<Cluster> {
+        Thalweg::start_relayed(binary, folder, settings, &[])
+    }
+
+    /// A node for which `relays` has an entry is reached through it by the other brokers.
+    pub fn start_relayed(binary: &Path, folder: &Path, settings: &[&str], relays: &[Relay]) -> Result<Cluster> {
         fs::create_dir_all(folder)?;
         let addresses = free_addresses(9)?;
         let (clients, rest) = addresses.split_at(3);
@@ -53,7 +63,16 @@ impl Thalweg {
             let mut command = Command::new(binary);
             command.args(["start", "--roles", "broker,coordinator", "--broker-id", &id, "--coordinator-id", &id]);
             command.arg("--data-dir").arg(folder.join(&id));
-            command.args(["--listen", &clients[index].to_string(), "--http", &https[index].to_string()]);
+            command.args(["--http", &https[index].to_string()]);
+            let client = clients[index];
+            if let Some(relay) = relays.get(index) {
+                command.arg(format!("--listen=PLAINTEXT://{client},INTERNAL://{}", relay.server));
+                command.arg(format!("--advertised=PLAINTEXT://{client},INTERNAL://{}", relay.address));
+                command.arg("--inter-broker-listener=INTERNAL");
+                command.args(["--set", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT"]);
+            } else {
+                command.arg(format!("--listen={client}"));
+            }
             command.args(["--coordinator-listen", &coordinators[index].to_string()]);
             command.args(["--coordinator-peers", &peers.join(",")]);
             command.args(["--set", "group.initial.rebalance.delay.ms=0"]);

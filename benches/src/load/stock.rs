@@ -1,0 +1,92 @@
+//! The stock load: four producers with default settings, keyed records of 1 KiB, and consumers at the tail.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+
+use super::{FranzGo, Target};
+use crate::machine::disk_flushes;
+use crate::report::progress;
+
+#[derive(Clone, Debug)]
+pub struct StockLoad {
+    pub client: FranzGo,
+    pub topic: String,
+    /// Records a second of all producers; 0 for no limit.
+    pub rate: u32,
+    /// How long records flow before the measurement.
+    pub lead: Duration,
+    pub duration: Duration,
+    /// With 0, one consumer reads without a group.
+    pub group_count: u32,
+}
+
+/// The figures of one run.
+#[derive(Clone, Copy, Debug)]
+pub struct Sample {
+    /// Of all consumers.
+    pub records_per_s: f64,
+    /// From the time a record was due until a consumer has it.
+    pub p50_ms: f64,
+    pub p99_ms: f64,
+    /// This and the next figure are known only for franz-go producers with a rate.
+    pub acknowledged_p99_ms: f64,
+    pub batches_per_s: f64,
+    /// Of one core, for all nodes.
+    pub cpu_percent: f64,
+}
+
+impl StockLoad {
+    /// Creates the topic, with a replica on each node.
+    pub fn create(&self, target: &Target, partition_count: u32) -> Result<()> {
+        let flags =
+            format!("-topic={} -partitions={partition_count} -replicas={}", self.topic, target.processes.0.len());
+        self.client.run::<0>(target, "create", &flags).map(drop)
+    }
+
+    pub fn remove(&self, target: &Target) -> Result<()> {
+        self.client.run::<0>(target, "remove", &format!("-topic={}", self.topic)).map(drop)
+    }
+
+    /// Creates the topic on each target for the time of `measure`, and removes it even after a failure.
+    pub fn with_topic<T>(
+        &self,
+        targets: &[Target],
+        partition_count: u32,
+        measure: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
+        let result =
+            targets.iter().try_for_each(|target| self.create(target, partition_count)).and_then(|()| measure());
+        for target in targets {
+            if let Err(error) = self.remove(target) {
+                progress(&format!("{} was not removed: {error}", self.topic));
+            }
+        }
+        result
+    }
+
+    pub fn measure(&self, target: &Target) -> Result<Sample> {
+        self.measure_beside(target, || Ok(())).map(|(sample, ())| sample)
+    }
+
+    /// Calls `beside` when the measurement begins; it should return after [`StockLoad::duration`].
+    pub fn measure_beside<T>(&self, target: &Target, beside: impl FnOnce() -> Result<T>) -> Result<(Sample, T)> {
+        let StockLoad { topic, rate, group_count, .. } = self;
+        let (lead, duration) = (self.lead.as_millis(), self.duration.as_millis());
+        let flags = format!("-topic={topic} -rate={rate} -lead={lead}ms -duration={duration}ms -groups={group_count}");
+        let (figures, (cpu_percent, flushes_per_s, result)) = self.client.watch(
+            (target, "stock", &flags),
+            |_| Ok((Instant::now(), target.processes.cpu()?, disk_flushes(), beside()?)),
+            |(began, cpu, flushes, result)| {
+                let (cpu, took) = (target.processes.cpu()?.since(cpu), began.elapsed());
+                Ok((100.0 * cpu.div_duration_f64(took), (disk_flushes() - flushes) as f64 / took.as_secs_f64(), result))
+            },
+        )?;
+        let [records_per_s, p50_ms, p99_ms, acknowledged_p99_ms, batches_per_s] = figures;
+        progress(&format!(
+            "{topic} on {}: {records_per_s} records/s, p99 {p99_ms} ms, CPU {cpu_percent:.1} %, {flushes_per_s:.0} disk flushes/s",
+            target.name
+        ));
+        Ok((Sample { records_per_s, p50_ms, p99_ms, acknowledged_p99_ms, batches_per_s, cpu_percent }, result))
+    }
+}
