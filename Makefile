@@ -7,7 +7,7 @@
 # make apps     Kafka Streams, Connect and MirrorMaker under faults; APPS=streams runs one (docs/TESTING.md)
 # make sim      SIM_SEEDS (10000) simulated clusters (docs/SIMULATION.md)
 # make fuzz     each fuzz target for FUZZ_SECONDS (60)
-# make bench    measure beside Kafka and others, into docs/BENCHMARKS.md     make bench-full    every section
+# make bench    measure beside Kafka and others, into docs/BENCHMARKS.md     make bench-full    every experiment
 # make scale    each operation at SCALE_PARTITIONS (300) and at ten times that; fails if its work grows too fast
 # make count    compare instruction counts of the hottest functions with the recorded ones
 SHELL := /bin/bash
@@ -193,7 +193,7 @@ fuzz:
 # Peers that cannot be had (no JDK, no Debian) are reported as not run.
 bench bench-full: release
 	cargo build --release -p thalweg-benches --bin thalweg-bench
-	$(TARGET)/release/thalweg-bench --binary $(RELEASE_BIN) --peers benches/peers --write docs/BENCHMARKS.md $(if $(filter bench,$@),--quick)
+	$(TARGET)/release/thalweg-bench --binary $(RELEASE_BIN) --peers benches/peers --write docs/BENCHMARKS.md $(if $(filter bench-full,$@),--all)
 
 count: all-packages rocksdb
 	cargo build --release -p thalweg-benches --bin thalweg-hot
