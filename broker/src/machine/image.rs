@@ -2,11 +2,12 @@
 //!
 //! [`ImageBuilder::apply`] takes feed items in index order and says what changed; handlers read the [`Image`] snapshots
 //! that it hands out. A snapshot never changes; parts that did not change are shared with the one before.
-//! A change copies the partitions of the topics that it touches, and nothing else that grows with the cluster.
+//! A change copies nothing that grows with the cluster, and a series of changes to one topic copies its partitions once.
 
 mod builder;
 pub(crate) mod edits;
 mod security;
+mod spares;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

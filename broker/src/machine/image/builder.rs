@@ -8,6 +8,7 @@ use thalweg_proto::v1;
 use v1::record::Kind;
 
 use super::edits::Edit;
+use super::spares::Spares;
 use super::{BrokerImage, Changes, ConfigScope, Endpoint, Image, PartitionImage, TopicImage};
 
 /// Folds feed items into images.
@@ -16,6 +17,7 @@ pub struct ImageBuilder {
     image: Image,
     /// The image before an `image_start`, against which the new one is compared when it is complete.
     before: Option<Image>,
+    spares: Spares,
 }
 
 /// What the records of one item have changed so far.
@@ -48,7 +50,7 @@ impl ImageBuilder {
     pub fn apply(&mut self, item: &v1::FeedItem) -> Option<Changes> {
         if item.image_start {
             self.before.get_or_insert_with(|| std::mem::take(&mut self.image));
-            self.image = Image::default();
+            (self.image, self.spares) = Default::default();
         }
         let mut touched = Touched::default();
         for kind in item.records.iter().filter_map(|record| record.kind.as_ref()) {
@@ -167,6 +169,7 @@ impl ImageBuilder {
     fn forget_topic(&mut self, name: &TopicName, touched: &mut Touched) {
         let Some(topic) = self.image.topics.get(name).cloned() else { return };
         self.image.topics.remove_mut(name);
+        self.spares.forget(topic.id);
         Arc::make_mut(&mut self.image.names).remove_mut(&topic.id);
         for index in topic.partitions.keys() {
             if self.image.accepted_losses.contains_key(&(topic.id, *index)) {
@@ -192,7 +195,7 @@ impl ImageBuilder {
             None => Some(Edit::Topic(topic.id)),
             Some(old) => (!is_assigned_alike(old)).then_some(Edit::Partition(topic.id, index)),
         });
-        Arc::make_mut(topic).partitions.insert(index, new);
+        self.spares.set_partition(topic, index, new);
         touched.changes.partitions.insert((name, index));
     }
 

@@ -194,6 +194,63 @@ fn a_change_shares_all_other_entries_with_the_image_before() {
     }
 }
 
+fn partition_at(index: i32, partition_epoch: i32) -> v1::Record {
+    let Some(Kind::Partition(first)) = partition(1, partition_epoch).kind else { unreachable!() };
+    record(Kind::Partition(v1::PartitionRecord { partition: index, ..first }))
+}
+
+fn wide_topic(partition_epoch: i32) -> Vec<v1::Record> {
+    [topic("a", 1)].into_iter().chain((0..100).map(|index| partition_at(index, partition_epoch))).collect()
+}
+
+/// Method: a reader holds each image until the next one exists. An unchanged partition has one address for each copy of the topic.
+#[test]
+fn a_series_of_changes_to_a_wide_topic_copies_it_once() {
+    let mut builder = ImageBuilder::default();
+    builder.apply(&item(1, wide_topic(0))).unwrap();
+    let address = |image: &Image| image.partition("a", PartitionIndex(0)).unwrap().replicas.as_ptr().addr();
+    let (mut held, mut addresses, mut decoys) = (builder.image(), BTreeSet::new(), Vec::new());
+    for index in 1..100 {
+        builder.apply(&item(2, vec![partition_at(index, 1)])).unwrap();
+        held = builder.image();
+        addresses.insert(address(&held));
+        // Takes the memory of a freed copy, so that the next copy cannot get the same address.
+        decoys.push(held.topic("a").unwrap().partitions.clone());
+    }
+    assert_eq!((addresses.len(), held.topic("a").unwrap().partitions.len()), (2, 100));
+}
+
+/// Method: readers hold images for different times, while partitions change and are added, and the topic is created or read again.
+#[test]
+fn every_image_of_a_wide_topic_has_exactly_the_changes_up_to_its_index() {
+    let (mut builder, mut expected, mut held) = (ImageBuilder::default(), BTreeMap::new(), Vec::new());
+    for epoch in 0..400 {
+        let mut next = item(epoch as u64, vec![partition_at(epoch * 7 % 120, epoch), partition_at(epoch % 3, epoch)]);
+        if epoch % 100 == 0 {
+            let removed = v1::TopicRemoved { name: "a".into(), topic_id: vec![1; 16].into() };
+            (next.image_start, next.image_complete) = (epoch == 200, true);
+            next.records = wide_topic(epoch);
+            next.records.splice(..0, (epoch != 200).then(|| record(Kind::TopicRemoved(removed))));
+            expected.clear();
+        }
+        for record in &next.records {
+            if let Some(Kind::Partition(partition)) = &record.kind {
+                expected.insert(partition.partition, epoch);
+            }
+        }
+        builder.apply(&next).unwrap();
+        held.retain(|(until, _, _)| *until > epoch);
+        held.push((epoch + if epoch % 11 == 0 { 3 } else { 1 }, builder.image(), expected.clone()));
+        for (_, image, expected) in &held {
+            let partitions = image.topic("a").unwrap().partitions.iter();
+            assert_eq!(
+                &partitions.map(|(index, one)| (index.0, one.partition_epoch.0)).collect::<BTreeMap<_, _>>(),
+                expected
+            );
+        }
+    }
+}
+
 #[test]
 fn a_deletion_counts_only_under_its_name_and_until_it_is_displaced() {
     let deleted = |name: &str, removed| {
