@@ -86,9 +86,11 @@ pub struct Partitions {
 #[derive(Clone, Debug)]
 pub struct LocalTopic {
     pub id: TopicId,
-    /// By partition index.
-    partitions: Vec<Option<Arc<Partition>>>,
+    /// By partition index. A change copies only its own chunk, and a chunk without partitions is `None`.
+    chunks: Vec<Option<Arc<Chunk>>>,
 }
+
+type Chunk = Vec<Option<Arc<Partition>>>;
 
 /// How a partition is to be made known.
 pub struct NewPartition {
@@ -290,11 +292,23 @@ impl Partition {
 
 impl LocalTopic {
     pub fn partition(&self, index: PartitionIndex) -> Option<&Arc<Partition>> {
-        self.partitions.get(usize::try_from(index.0).ok()?)?.as_ref()
+        let slot = usize::try_from(index.0).ok()?;
+        self.chunks.get(slot / CHUNK_SLOTS)?.as_ref()?.get(slot % CHUNK_SLOTS)?.as_ref()
     }
 
     pub fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
-        self.partitions.iter().flatten()
+        self.chunks.iter().flatten().flat_map(|chunk| chunk.iter().flatten())
+    }
+
+    fn set_slot(&mut self, slot: usize, partition: Option<Arc<Partition>>) {
+        self.chunks.resize(self.chunks.len().max(slot / CHUNK_SLOTS + 1), None);
+        let chunk = &mut self.chunks[slot / CHUNK_SLOTS];
+        let slots = Arc::make_mut(chunk.get_or_insert_default());
+        slots.resize(slots.len().max(slot % CHUNK_SLOTS + 1), None);
+        slots[slot % CHUNK_SLOTS] = partition;
+        if slots.iter().all(Option::is_none) {
+            *chunk = None;
+        }
     }
 }
 
@@ -374,10 +388,9 @@ impl Partitions {
         let mut changed: BTreeMap<(&TopicName, TopicId), LocalTopic> = BTreeMap::new();
         for partition in partitions {
             let (id, Ok(slot)) = (partition.topic_id, usize::try_from(partition.index.0)) else { continue };
-            let known = || self.topic_by_id(id).map_or(LocalTopic { id, partitions: Vec::new() }, Arc::unwrap_or_clone);
-            let slots = &mut changed.entry((&partition.topic, id)).or_insert_with(known).partitions;
-            slots.resize(slots.len().max(slot + 1), None);
-            slots[slot] = is_present.then(|| Arc::clone(partition));
+            let known = || self.topic_by_id(id).map_or(LocalTopic { id, chunks: Vec::new() }, Arc::unwrap_or_clone);
+            let topic = changed.entry((&partition.topic, id)).or_insert_with(known);
+            topic.set_slot(slot, is_present.then(|| Arc::clone(partition)));
         }
         let (mut topics, mut names) = ((**self.topics.load()).clone(), (**self.names.load()).clone());
         for ((name, id), topic) in changed {
@@ -402,5 +415,7 @@ fn check_epoch(asked: LeaderEpoch, known: LeaderEpoch) -> Result<LeaderEpoch, Er
         Err(ErrorCode::UnknownLeaderEpoch)
     }
 }
+
+const CHUNK_SLOTS: usize = 128;
 
 static NUMBERS: AtomicU64 = AtomicU64::new(0);
