@@ -41,6 +41,9 @@ pub struct ClusterContext {
     applied: AtomicU64,
     /// At most `applied`: the index up to which the assigned logs exist, too.
     settled: watch::Sender<u64>,
+    /// The index up to which the logs of removed replicas are deleted. A log directory stores no higher one, so that the next
+    /// start finishes these deletions.
+    pub(crate) cleared: watch::Sender<u64>,
     node_id: OnceLock<NodeId>,
 }
 
@@ -60,6 +63,7 @@ impl ClusterContext {
             next_image: ArcSwap::default(),
             applied: AtomicU64::new(0),
             settled: watch::Sender::new(0),
+            cleared: watch::Sender::new(0),
             node_id: OnceLock::new(),
         }
     }

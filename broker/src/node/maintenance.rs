@@ -186,7 +186,7 @@ async fn write_high_watermarks(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
 
 /// An older copy of the registries is told from the present ones by how far they went.
 async fn write_metadata_index(services: &Arc<Services>, dirs: &Arc<LogDirs>, written: &mut u64) {
-    let index = services.applied_index();
+    let index = *services.cleared.borrow();
     if index <= *written {
         return;
     }

@@ -261,9 +261,13 @@ impl LogDirs {
     }
 
     /// As [`LogDirs::write_registration`], and waits out a shortage: a directory that served without it would pass for an old copy.
+    ///
+    /// A directory keeps its earlier metadata index, because it may still hold logs of topics that were deleted since.
     pub(crate) fn write_registration_retrying(&self, registration: Registration, is_stopping: impl Fn() -> bool) {
         self.broker_epoch.store(registration.broker_epoch, Ordering::Relaxed);
         for dir in self.dirs.iter().filter(|dir| !dir.is_offline()) {
+            let metadata_index = dir.last_registration().unwrap_or(registration).metadata_index;
+            let registration = Registration { metadata_index, ..registration };
             if let Err(error) = resources::retry(&is_stopping, || dir.write_registration(registration)) {
                 error!(%error, dir = %dir.path().display(), "the registration cannot be stored");
             }

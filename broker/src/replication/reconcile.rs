@@ -148,6 +148,7 @@ impl Reconciler {
         let mut image = self.image.clone();
         image.unopened = self.files.queue.unopened();
         self.manager.set_image(image, self.files.queue.settled_index(self.image.index));
+        self.manager.cleared.send_replace(self.files.cleared_index().unwrap_or(self.image.index));
     }
 
     /// Takes the next step for each damaged replica, and asks for the logs of the repaired ones.

@@ -183,7 +183,9 @@ impl Disk for Hanging {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.folder_gate.pass();
+        if self.disk.list(path).is_err() {
+            self.folder_gate.pass();
+        }
         self.disk.create_dir_all(path)
     }
 

@@ -7,6 +7,7 @@ use thalweg_broker::Broker;
 use thalweg_model::{ErrorCode, PartitionIndex, TopicId};
 use thalweg_wire::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic};
 use thalweg_wire::messages::{CreateTopicsRequest, DeleteTopicsRequest};
+use thalweg_world::Clock;
 use thalweg_world::disk::{Disk, OpenMode, SimDisk, Survival};
 
 use crate::hanging_disk::{Gate, Hanging};
@@ -143,4 +144,29 @@ async fn a_broker_that_was_away_frees_the_logs_of_deleted_topics_and_keeps_the_o
     write(&disk, "/data/gone-0/partition.metadata", &saved);
     three.cluster.broker(Arc::new(disk.clone()), &[]).await.shutdown().await;
     assert_eq!(folders(&disk, "gone"), ["stray"]);
+}
+
+/// Method: the disk holds the deletion of folders. The broker is killed once it has registered.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_is_killed_as_it_returns_frees_deleted_topics_at_its_next_start() {
+    let mut three = empty().await;
+    let disk = SimDisk::new();
+    let (away, other) = (three.add(disk.clone()).await, three.add(SimDisk::new()).await);
+    create(&three.brokers[&away], "gone", 1, &[away.0]).await;
+    three.brokers.remove(&away).unwrap().shutdown().await;
+    delete(&three.brokers[&other], &["gone"]).await;
+
+    let (disk, folder_gate) = (disk.crash(&mut |_| Survival::Kept), Arc::new(Gate::default()));
+    folder_gate.close(true);
+    let opener = folder_gate.opener();
+    let front = Hanging { disk: disk.clone(), gate: Arc::default(), folder_gate: Arc::clone(&folder_gate) };
+    let killed = three.cluster.broker_of(None, vec!["/data".into()], Clock::real(), Arc::new(front), &[]);
+    three.until("the first image", || killed.services().applied_index() > 0).await;
+    let disk = disk.crash(&mut |_| Survival::Kept);
+    drop(opener);
+    killed.shutdown().await;
+    assert_eq!(folders(&disk, "gone"), ["live"]);
+
+    three.cluster.broker(Arc::new(disk.clone()), &[]).await.shutdown().await;
+    assert_eq!(folders(&disk, "gone"), [""; 0]);
 }

@@ -25,6 +25,9 @@ pub(super) struct FileWork {
     closing: Vec<PartitionLog>,
     /// To be deleted, each with its log directory.
     gone: Vec<(PathBuf, TopicPartition)>,
+    /// The applied index before the first of `gone` was removed, and the same for the batch that is being deleted.
+    gone_after: Option<u64>,
+    deleting_after: Option<u64>,
     /// At most one job closes and deletes logs.
     is_deleting: bool,
     /// A batch was deleted since the last tick. Each batch rewrites the checkpoints, so the next small one waits for the tick.
@@ -38,6 +41,13 @@ pub(super) struct FileWork {
 enum Ended {
     Opening(TopicPartition, TopicId, Option<Box<PartitionWriter>>),
     Deletion(Vec<TopicPartition>),
+}
+
+impl FileWork {
+    /// An index before which no removed replica waits for its deletion. `None` if none waits.
+    pub fn cleared_index(&self) -> Option<u64> {
+        self.deleting_after.or(self.gone_after)
+    }
 }
 
 impl Reconciler {
@@ -88,6 +98,7 @@ impl Reconciler {
         self.files.queue.begin_deletion(tp.clone());
         self.files.closing.extend(log);
         self.files.gone.push((dir, tp));
+        self.files.gone_after.get_or_insert(self.manager.applied_index());
     }
 
     pub(super) fn start_file_work(&mut self) {
@@ -121,6 +132,7 @@ impl Reconciler {
             return;
         }
         files.is_deleting = true;
+        files.deleting_after = files.gone_after.take_if(|_| is_due);
         files.is_pausing |= !batch.is_empty();
         let dirs = Arc::clone(&self.dirs);
         let job = spawn_blocking(move || {
@@ -158,7 +170,7 @@ impl Reconciler {
                     self.files.queue.repeat(tp);
                 }
                 Ended::Deletion(names) => {
-                    self.files.is_deleting = false;
+                    (self.files.is_deleting, self.files.deleting_after) = (false, None);
                     names.into_iter().for_each(|tp| self.files.queue.end_deletion(tp));
                 }
             }
