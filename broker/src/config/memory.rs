@@ -22,6 +22,7 @@ impl Properties {
 }
 
 /// Each buffer gets the budget divided by this number. Together they leave 40% for the program and its metadata.
+/// While a coordinator's disk is slow, its queue of writes takes up to 2.5 times the store's share from that rest.
 const SHARES: [(&str, u64); 5] = [
     ("coordinator.store.memory.bytes", 16),
     ("log.cleaner.dedupe.buffer.size", 8),

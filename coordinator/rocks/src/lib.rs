@@ -25,6 +25,7 @@ pub struct RocksStore {
     snapshots: Snapshots,
     mark: Mark,
     path: PathBuf,
+    memory_bytes: usize,
     _lock: DirLock,
 }
 
@@ -68,7 +69,7 @@ impl RocksStore {
         let snapshots = Snapshots::in_dir(&path.join("snapshots")).map_err(at)?;
         // Opening has flushed the recovered writes to synced tables.
         let mark = Mark::create(mark_path, path.join("db"), position(&db)?).map_err(at)?;
-        Ok(RocksStore { db, snapshots, mark, path: path.to_owned(), _lock: lock })
+        Ok(RocksStore { db, snapshots, mark, path: path.to_owned(), memory_bytes, _lock: lock })
     }
 
     /// Whether the store in `path` found damage while it was open.
@@ -131,6 +132,10 @@ impl KvStore for RocksStore {
 
     fn write_sequence(&self) -> u64 {
         self.db.latest_sequence_number()
+    }
+
+    fn memory_bytes(&self) -> Option<usize> {
+        Some(self.memory_bytes)
     }
 
     fn view(&self) -> io::Result<Box<dyn View + '_>> {

@@ -104,6 +104,11 @@ pub trait KvStore: View + Send + Sync + 'static {
         0
     }
 
+    /// The memory that the store was given for its buffers, if it has a limit. Writes that wait for it get a multiple of that.
+    fn memory_bytes(&self) -> Option<usize> {
+        None
+    }
+
     /// All keyspaces as of now.
     ///
     /// # Errors

@@ -25,6 +25,7 @@ pub struct ReopeningStore {
     written: AtomicU64,
     open: Box<Open>,
     snapshots: Snapshots,
+    memory_bytes: Option<usize>,
     stop: CancellationToken,
 }
 
@@ -49,6 +50,7 @@ impl ReopeningStore {
     ) -> ReopeningStore {
         ReopeningStore {
             snapshots: store.snapshots().same_dir(),
+            memory_bytes: store.memory_bytes(),
             store: Mutex::new(Some(store)),
             condition: Mutex::new(Condition::Working),
             written: AtomicU64::new(0),
@@ -169,6 +171,10 @@ impl KvStore for ReopeningStore {
 
     fn sync(&self) -> io::Result<()> {
         self.change(|store| store.sync())
+    }
+
+    fn memory_bytes(&self) -> Option<usize> {
+        self.memory_bytes
     }
 
     /// The view's reads fail during a shortage: waiting would keep the store from being reopened.

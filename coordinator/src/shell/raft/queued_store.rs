@@ -17,6 +17,8 @@ use crate::store::{Batch, KvStore, Op, Snapshots, Space, View, Visit};
 pub(crate) struct QueuedStore {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
+    /// Above this, a write waits for the queue.
+    queued_bytes_max: usize,
 }
 
 struct Shared {
@@ -47,12 +49,14 @@ impl QueuedStore {
     /// # Errors
     /// The thread cannot be started.
     pub fn start(store: Arc<dyn KvStore>) -> io::Result<QueuedStore> {
+        let memory_bytes = store.memory_bytes().unwrap_or(usize::MAX);
+        let queued_bytes_max = (memory_bytes / 2).saturating_mul(5).min(QUEUED_BYTES_MAX);
         let shared =
             Arc::new(Shared { store, state: Mutex::default(), work: Condvar::new(), progress: Condvar::new() });
         let writer = Arc::clone(&shared);
         let thread =
             std::thread::Builder::new().name("raft-write".to_owned()).spawn(move || writer.write_until_closed())?;
-        Ok(QueuedStore { shared, thread: Some(thread) })
+        Ok(QueuedStore { shared, thread: Some(thread), queued_bytes_max })
     }
 
     /// How long the oldest sync in progress has taken so far, including the writes before it.
@@ -95,7 +99,7 @@ impl View for QueuedStore {
 
 impl KvStore for QueuedStore {
     fn write(&self, batch: Batch) -> io::Result<()> {
-        let is_full = self.shared.state().queued_bytes > QUEUED_BYTES_MAX;
+        let is_full = self.shared.state().queued_bytes > self.queued_bytes_max;
         if is_full {
             self.drained()?;
         }
@@ -198,7 +202,8 @@ fn size(op: &Op) -> usize {
     }
 }
 
-/// Above this, a write waits for the queue. It has room for the largest entry and the record that the entry produces.
+/// Room for the largest entry and the record that the entry produces. A store with less than its default memory gets less in
+/// proportion.
 const QUEUED_BYTES_MAX: usize = 160 << 20;
 
 #[cfg(test)]
@@ -233,6 +238,9 @@ mod tests {
         }
         fn sync(&self) -> io::Result<()> {
             self.store.sync()
+        }
+        fn memory_bytes(&self) -> Option<usize> {
+            Some(40)
         }
         fn view(&self) -> io::Result<Box<dyn View + '_>> {
             self.store.view()
@@ -269,6 +277,24 @@ mod tests {
         });
         assert_eq!(inner.store.power_cut().value(Space::Log, b"k").unwrap(), Some(vec![3]));
         assert_eq!(store.sync_age(), Duration::ZERO);
+    }
+
+    /// Method: the first write fails, which a later write reports only if it has waited.
+    #[test]
+    fn a_write_waits_once_the_queue_exceeds_its_share_of_the_memory() {
+        let (store, _inner, gate) = blocked();
+        let write = |bytes| {
+            let mut batch = Batch::default();
+            batch.put(Space::Log, [], vec![0; bytes]);
+            store.write(batch)
+        };
+        assert_eq!(store.queued_bytes_max, 100);
+        write(95).unwrap();
+        std::thread::scope(|scope| {
+            let late = scope.spawn(|| write(1));
+            gate.send(Err(io::Error::other("disk failed"))).unwrap();
+            assert!(late.join().unwrap().is_err());
+        });
     }
 
     #[test]
