@@ -60,6 +60,14 @@ impl RaftTiming {
         self.election_timeout
     }
 
+    /// How long the leader's next heartbeat can wait; `None` if it is due. `ages` has, for each follower, the time since the leader
+    /// sent the last request that it acknowledged. Appends and the confirmations of reads serve as heartbeats too.
+    pub(crate) fn heartbeat_delay(self, ages: impl Iterator<Item = Option<Duration>>) -> Option<Duration> {
+        let oldest = ages.map(|age| age.unwrap_or(Duration::MAX)).max()?;
+        // A shorter wait would cost a wake-up and save almost nothing.
+        self.heartbeat_interval.checked_sub(oldest).filter(|delay| *delay > self.heartbeat_interval / 10)
+    }
+
     /// How long after `reset` a voter starts an election. `jitter` is random, from 0 to 1.
     pub(crate) fn election_delay(self, reset: TimerReset, jitter: f64) -> Duration {
         let spread = self.election_timeout / 4;
@@ -118,6 +126,16 @@ mod tests {
         let (timing, sync, round_trip) = (RaftTiming::default(), ms(500), ms(150));
         assert!(timing.election_delay(TimerReset::Leader, 1.0) <= ms(1_250));
         assert!(timing.election_delay(TimerReset::Vote, 0.0) > (sync + round_trip) * 2);
+    }
+
+    #[test]
+    fn a_heartbeat_waits_only_while_every_follower_has_had_a_recent_request() {
+        let delay = |ages: &[Option<u64>]| RaftTiming::default().heartbeat_delay(ages.iter().map(|age| age.map(ms)));
+        assert_eq!(delay(&[Some(5), Some(30)]), Some(ms(70)));
+        assert_eq!(
+            [delay(&[Some(5), Some(95)]), delay(&[Some(5), Some(300)]), delay(&[Some(5), None]), delay(&[])],
+            [None; 4]
+        );
     }
 
     #[test]

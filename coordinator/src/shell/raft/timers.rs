@@ -88,7 +88,7 @@ pub(crate) async fn run(raft: Raft, me: Arc<Identity>, timing: RaftTiming) {
         // openraft elects a sole voter without a timeout.
         raft.runtime_config().elect(is_sole_voter && may_campaign);
         let pause = if is_leader && has_peers {
-            raft.trigger().heartbeat().await.ok().map(|()| timing.heartbeat_interval())
+            heartbeat_if_due(&raft, me.node_id, timing).await
         } else if !may_campaign {
             Some(timing.heartbeat_interval())
         } else if is_sole_voter {
@@ -102,6 +102,20 @@ pub(crate) async fn run(raft: Raft, me: Arc<Identity>, timing: RaftTiming) {
             changed = metrics.changed() => if changed.is_err() { return },
             () = sleep(pause) => {}
         }
+    }
+}
+
+/// Returns the time until the next check, or `None` if Raft has stopped.
+async fn heartbeat_if_due(raft: &Raft, node_id: u64, timing: RaftTiming) -> Option<Duration> {
+    let delay = {
+        let metrics = raft.data_metrics();
+        let now = metrics.borrow_watched();
+        let others = now.heartbeat.iter().flatten().filter(|(id, _)| **id != node_id);
+        timing.heartbeat_delay(others.map(|(_, sent_at)| sent_at.map(|at| at.elapsed())))
+    };
+    match delay {
+        Some(delay) => Some(delay),
+        None => raft.trigger().heartbeat().await.ok().map(|()| timing.heartbeat_interval()),
     }
 }
 
