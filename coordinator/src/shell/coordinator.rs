@@ -358,12 +358,14 @@ impl Coordinator {
     }
 
     async fn raft_failed(&self) -> String {
-        let mut raft = self.raft.metrics();
+        // The full metrics change with every heartbeat, and would wake the caller's thread. Raft drops this channel when it ends.
+        let mut roles = self.raft.server_metrics();
         loop {
-            if let Err(cause) = &raft.borrow_watched().running_state {
+            let has_ended = matches!(tokio::time::timeout(FAILURE_INTERVAL, roles.changed()).await, Ok(Err(_)));
+            if let Err(cause) = &self.raft.metrics().borrow_watched().running_state {
                 return cause.to_string();
             }
-            if raft.changed().await.is_err() {
+            if has_ended {
                 return "Raft has stopped".to_owned();
             }
         }
@@ -492,6 +494,8 @@ fn raft_config(config: &CoordinatorConfig, timing: RaftTiming) -> Result<openraf
 
 /// Also on a slow disk.
 const STOPS_WITHIN: Duration = Duration::from_secs(5);
+/// Finds a failed Raft that cannot finish ending.
+const FAILURE_INTERVAL: Duration = Duration::from_secs(1);
 const CALLS_END_WITHIN: Duration = Duration::from_millis(500);
 /// A leader calls a missing member several times in this period, and so does a broker that has no coordinator.
 const FOUNDING_WAIT: Duration = Duration::from_secs(1);
