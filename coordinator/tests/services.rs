@@ -1,5 +1,7 @@
 //! A coordinator as brokers and admin clients see it: over gRPC.
 
+#[path = "services/inflated.rs"]
+mod inflated;
 #[path = "services/queries.rs"]
 mod queries;
 
@@ -30,7 +32,7 @@ async fn start(store: &Arc<MemStore>) -> (Coordinator, Channel) {
     start_with(store, config()).await
 }
 
-async fn start_with(store: &Arc<MemStore>, config: CoordinatorConfig) -> (Coordinator, Channel) {
+async fn start_with(store: &Arc<impl KvStore>, config: CoordinatorConfig) -> (Coordinator, Channel) {
     let store: Arc<dyn KvStore> = Arc::clone(store) as Arc<dyn KvStore>;
     let coordinator = Coordinator::start(config, store, Clock::real()).await.unwrap();
     let address = format!("http://{}", coordinator.local_addr());

@@ -2,19 +2,20 @@
 //!
 //! These checks do not run when an entry is applied. They hold at every feature level, and changing one needs no new level.
 
+mod fields;
+
 use std::collections::BTreeMap;
 
 use prost::Message;
-use thalweg_model::ErrorCode;
 use thalweg_model::limits::{CHANGES_MAX, STRING_BYTES_MAX};
+use thalweg_model::{ErrorCode, NodeId};
 use thalweg_proto::v1::command::Kind;
-use thalweg_proto::v1::share_command::Action as ShareAction;
-use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::{
     AlterConfigs, ConfigResource, ConsumerHeartbeat, GroupCommit, GrowTopic, JoinRequest, KafkaError, NewTopic,
     RegisterBrokerRequest,
 };
 
+use super::brokers::is_same_storage;
 use super::state::State;
 use super::{Outcome, configs, error, security};
 
@@ -24,6 +25,21 @@ type Checked = Result<(), KafkaError>;
 ///
 /// Commands that repeat what is stored have none here: an earlier release may have stored more, and that must still expire.
 pub(crate) fn check(kind: &Kind) -> Checked {
+    check_sizes(kind)?;
+    let bytes = fields::longest(kind);
+    if bytes <= STRING_BYTES_MAX {
+        return Ok(());
+    }
+    // A broker stops on this code, and retries after any other.
+    let code = if matches!(kind, Kind::RegisterBroker(_)) {
+        ErrorCode::InvalidRegistration
+    } else {
+        ErrorCode::InvalidRequest
+    };
+    Err(error(code, format!("a name or id in the request has {bytes} bytes, and the limit is {STRING_BYTES_MAX}")))
+}
+
+fn check_sizes(kind: &Kind) -> Checked {
     match kind {
         Kind::CreateTopics(command) => {
             check_admin(command, command.topics.len(), "topics")?;
@@ -35,7 +51,10 @@ pub(crate) fn check(kind: &Kind) -> Checked {
         Kind::AlterSecurity(request) => check_admin(request, security::change_count(request), "changes"),
         Kind::ElectLeaders(request) => {
             check_bytes(request, ADMIN_BYTES_MAX)?;
-            check_count(request.topics.iter().map(|topic| topic.partitions.len()).sum(), PARTITIONS_MAX, "partitions")
+            check_count(request.topics.iter().map(|topic| topic.partitions.len()).sum(), PARTITIONS_MAX, "partitions")?;
+            // The result of each partition repeats its topic's name.
+            let copies = request.topics.iter().map(|topic| topic.topic.len().saturating_mul(topic.partitions.len()));
+            check_count(copies.fold(0, usize::saturating_add), ADMIN_BYTES_MAX, "bytes of topic names, one for each partition")
         }
         Kind::AlterReassignments(request) => {
             check_bytes(request, ADMIN_BYTES_MAX)?;
@@ -48,23 +67,15 @@ pub(crate) fn check(kind: &Kind) -> Checked {
         Kind::AdmitNode(command) => check_bytes(command, SMALL_BYTES_MAX),
         Kind::OfferCoordinator(command) => check_bytes(command, SMALL_BYTES_MAX),
         Kind::RevokeCertificates(command) => check_bytes(command, SMALL_BYTES_MAX),
-        Kind::Transaction(command) => match &command.action {
-            Some(Action::Add(request)) => check_strings(&request.group_id),
-            _ => Ok(()),
-        },
-        Kind::Share(command) => match &command.action {
-            Some(ShareAction::Update(update)) => update.member.iter().try_for_each(|member| {
-                let names = [&member.member_id, &member.client_id, &member.client_host];
-                check_strings(names.into_iter().chain(&member.rack).chain(&member.topics))
-            }),
-            _ => Ok(()),
-        },
         // The session checks these with `check_join`, `check_consumer` and `check_commit`.
         Kind::SaveGeneration(_)
         | Kind::SaveAssignment(_)
         | Kind::ReplaceMember(_)
         | Kind::ChangeConsumerGroup(_)
         | Kind::CommitOffsets(_)
+        // These have only the limit on each field.
+        | Kind::Transaction(_)
+        | Kind::Share(_)
         // These store nothing whose length a caller chooses, or the registry bounds it.
         | Kind::InitCluster(_)
         | Kind::VerifyHash(_)
@@ -110,6 +121,20 @@ pub(crate) fn row_count(command: &AlterConfigs) -> usize {
     100 * command.resources.len() + command.encoded_len() / 16
 }
 
+/// A broker that is registered may always register again.
+pub(crate) fn check_room_for_broker(state: &State, request: &RegisterBrokerRequest) -> Checked {
+    let is_known = match request.broker_id {
+        -1 => state.brokers().any(|(_, stored)| is_same_storage(stored, request)),
+        id => state.broker(NodeId(id)).is_some(),
+    };
+    if is_known || state.brokers().count() < BROKERS_MAX {
+        return Ok(());
+    }
+    let message =
+        format!("a cluster has at most {BROKERS_MAX} brokers; remove those that are gone: thalweg broker remove ID");
+    Err(error(ErrorCode::InvalidRegistration, message))
+}
+
 pub(crate) fn check_join(state: &State, request: &JoinRequest) -> Checked {
     check_count(request.protocols.len(), PROTOCOLS_MAX, "protocols")?;
     let names = [&request.protocol_type, &request.client_id, &request.client_host];
@@ -121,7 +146,7 @@ pub(crate) fn check_join(state: &State, request: &JoinRequest) -> Checked {
 pub(crate) fn check_consumer(state: &State, group_id: &str, request: &ConsumerHeartbeat) -> Checked {
     let names = [&request.member_id, &request.client_id, &request.client_host].into_iter();
     let topics = request.topics.iter().flat_map(|topics| &topics.names);
-    let pattern = request.pattern.iter().map(|resolved| &resolved.pattern);
+    let pattern = request.pattern.iter().flat_map(|resolved| resolved.matches.iter().chain([&resolved.pattern]));
     check_strings(names.chain(&request.instance_id).chain(&request.rack).chain(topics).chain(pattern))?;
     check_group(state, group_id)
 }
@@ -247,6 +272,8 @@ const ADMIN_BYTES_MAX: usize = 32 << 20;
 const SMALL_BYTES_MAX: usize = 4 << 10;
 /// A listener on all interfaces has an endpoint for each.
 const REGISTRATION_BYTES_MAX: usize = 1 << 20;
+/// Brokers that are down count until they are removed.
+const BROKERS_MAX: usize = 10_000;
 const LOG_DIRS_MAX: usize = 1_000;
 /// The election of a protocol compares each member's list with the others'. Clients offer up to four.
 const PROTOCOLS_MAX: usize = 100;

@@ -14,7 +14,7 @@ use super::{Effect, Life, Purpose, Reply, Session, Ticket};
 use crate::registry::brokers::{is_same_storage, needs};
 use crate::registry::offline::has_any;
 use crate::registry::state::State;
-use crate::registry::{Machine, Outcome, durability, error, ok, resources};
+use crate::registry::{Machine, Outcome, durability, error, limits, ok, resources};
 use crate::settings::CoordinatorSettings;
 
 /// One session for each broker that may lead or wants to.
@@ -106,6 +106,9 @@ impl Session {
         request: RegisterBrokerRequest,
         out: &mut Vec<Effect>,
     ) {
+        if let Err(refused) = limits::check_room_for_broker(machine.state(), &request) {
+            return self.broker_registered(now, ticket, Outcome::Refused(refused), 0, out);
+        }
         let id = NodeId(request.broker_id);
         let live = self.brokers.0.get(&id).filter(|session| session.deadline > now);
         if let Some(stored) = machine.state().broker(id).filter(|stored| !stored.fenced)

@@ -9,7 +9,8 @@ use super::*;
 async fn an_entry_too_large_for_the_feed_arrives_in_an_image_of_bounded_items() {
     let feed = FeedLimits { bytes_max: 1 << 20, ..FeedLimits::default() };
     let settings = CoordinatorSettings { broker_lease_ms: 3_600_000, ..config().settings };
-    let (coordinator, channel) = start_with(&Arc::default(), CoordinatorConfig { feed, settings, ..config() }).await;
+    let (coordinator, channel) =
+        start_with(&Arc::new(MemStore::new()), CoordinatorConfig { feed, settings, ..config() }).await;
     join_broker(&channel, 1).await;
     let from_index = create(&channel, &["small"]).await.index;
     let mut registry = RegistryClient::new(channel.clone());

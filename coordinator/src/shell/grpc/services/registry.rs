@@ -125,7 +125,9 @@ impl Registry for Services {
 /// image of others, or of an older copy, would delete what is not in it.
 fn check_past(cluster: &str, applied: u64, brokers_cluster: &str, from_index: u64) -> Result<(), Status> {
     if !brokers_cluster.is_empty() && brokers_cluster != cluster {
-        return Err(Status::failed_precondition(headers::other_cluster(brokers_cluster, cluster)));
+        // The message travels in a header, and a large header closes the connection.
+        let shown = thalweg_model::limits::prefix(brokers_cluster, SHOWN_ID_BYTES_MAX);
+        return Err(Status::failed_precondition(headers::other_cluster(shown, cluster)));
     }
     if from_index > applied {
         return Err(Status::failed_precondition(format!(
@@ -135,3 +137,5 @@ fn check_past(cluster: &str, applied: u64, brokers_cluster: &str, from_index: u6
     }
     Ok(())
 }
+
+const SHOWN_ID_BYTES_MAX: usize = 255;
