@@ -8,6 +8,7 @@ mod tests;
 mod topics;
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -142,6 +143,10 @@ impl State {
 
     pub fn groups(&self) -> impl Iterator<Item = (&str, &GroupRecord)> {
         self.groups.iter().map(|(id, group)| (id.as_str(), group))
+    }
+
+    pub(crate) fn groups_from(&self, from: Bound<String>) -> impl Iterator<Item = (&str, &GroupRecord)> {
+        self.groups.range::<String, _>((from, Bound::Unbounded)).map(|(id, group)| (id.as_str(), group))
     }
 
     pub(crate) fn group_count(&self) -> usize {

@@ -1,20 +1,18 @@
-//! Calls on many groups at once: commits, deletions; and the expiry of offsets.
+//! Calls on many groups at once: commits and deletions.
 
 use thalweg_model::limits::STRING_BYTES_MAX;
 use thalweg_model::{ErrorCode, MonoTime};
-use thalweg_proto::v1;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     CommitRequest, CommitResponse, DeleteGroup, DeleteOffsets, DeleteOffsetsRequest, DeleteOffsetsResponse,
-    DeleteRequest, DeleteResponse, DeletedGroup, DeletedOffset, ExpireOffsets, GroupCommit, GroupCommitResult,
-    KafkaError,
+    DeleteRequest, DeleteResponse, DeletedGroup, DeletedOffset, GroupCommit, GroupCommitResult, KafkaError,
 };
 
 use super::brokers::refusal;
 use super::{Effect, Purpose, Reply, Session, Ticket};
 use crate::registry::consumers::PROTOCOL_TYPE;
 use crate::registry::state::State;
-use crate::registry::{Outcome, error, features, limits, ok};
+use crate::registry::{Outcome, error, limits, ok};
 
 /// An answer whose parts come one by one.
 pub(super) struct Gathered {
@@ -231,45 +229,6 @@ impl Session {
             error(ErrorCode::OffsetMetadataTooLarge, message)
         })
     }
-
-    /// The topics with offsets that no member of a live group subscribes to, if there are any and the subscriptions are settled.
-    fn unsubscribed(&self, state: &State, id: &str) -> Option<v1::ExpireUnsubscribed> {
-        let classic =
-            self.groups.get(id).filter(|group| group.is_stable() && group.protocol_type() == Some(PROTOCOL_TYPE));
-        let (generation_id, subscribed) = match classic {
-            Some(group) => (group.generation(), group.subscribed_topics()?),
-            None => (self.consumers.epoch_with_members(id)?, self.consumers.subscribed_topics(id)?),
-        };
-        let topics: Vec<_> =
-            state.offsets_of(id)?.keys().filter(|topic| !subscribed.contains(topic.as_str())).cloned().collect();
-        let retention_ms = self.settings.offsets_retention_ms;
-        (!topics.is_empty()).then(|| v1::ExpireUnsubscribed {
-            group_id: id.to_owned(),
-            generation_id,
-            topics,
-            retention_ms,
-        })
-    }
-
-    /// Proposes the expiry of empty groups' offsets, and of live groups' offsets of other topics (REPLICATION Q4).
-    pub(super) fn expire_offsets(&mut self, now: MonoTime, state: &State, out: &mut Vec<Effect>) {
-        self.expire_share_groups(state, out);
-        if state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_ASSIGNMENT {
-            for (id, _) in state.groups() {
-                self.refresh_consumers(now, state, id);
-                if let Some(command) = self.unsubscribed(state, id) {
-                    self.propose(Purpose::Unwatched, Kind::ExpireUnsubscribed(command), out);
-                }
-            }
-        }
-        let empty = state.groups().filter(|(id, stored)| stored.members.is_empty() && self.groups.get(id).is_none());
-        let empty = empty.filter(|(id, _)| self.consumers.state_name(id).is_none());
-        let ids: Vec<String> = empty.map(|(id, _)| id.to_owned()).collect();
-        for chunk in ids.chunks(EXPIRE_AT_ONCE) {
-            let command = ExpireOffsets { group_ids: chunk.to_vec(), retention_ms: self.settings.offsets_retention_ms };
-            self.propose(Purpose::Unwatched, v1::command::Kind::ExpireOffsets(command), out);
-        }
-    }
 }
 
 /// Every offset's record holds a copy of the group id and the topic name, so a small request could exhaust the memory of all
@@ -285,4 +244,3 @@ fn check_size(name: &str, offset_count: usize) -> Result<(), KafkaError> {
 }
 
 const GROUP_ID_COPIES_BYTES_MAX: usize = 128 << 20;
-const EXPIRE_AT_ONCE: usize = 1_000;

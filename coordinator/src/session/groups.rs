@@ -1,6 +1,7 @@
 //! All classic groups that have members, and when each of them is to be looked at.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::v1::{
@@ -84,8 +85,8 @@ impl Groups {
         self.groups.get(id)
     }
 
-    pub fn ids(&self) -> impl Iterator<Item = &str> {
-        self.groups.keys().map(String::as_str)
+    pub fn ids_from<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.groups.range::<str, _>((from, Bound::Unbounded)).map(|(id, _)| id.as_str())
     }
 
     pub fn journals(&self) -> &Journals {

@@ -1,6 +1,7 @@
 //! The list of all groups. Only the states of live groups come from the session, so the rest can be read on another thread.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use thalweg_proto::v1::{ListRequest, ListResponse, ListedGroup};
 
@@ -11,6 +12,7 @@ use crate::registry::ok;
 use crate::registry::state::State;
 
 /// What the session knows about groups and the registries do not.
+#[derive(Default)]
 pub(crate) struct LiveGroups(BTreeMap<String, LiveGroup>);
 
 struct LiveGroup {
@@ -21,24 +23,27 @@ struct LiveGroup {
     has_classic_session: bool,
 }
 
-impl Session {
-    pub(crate) fn live_groups(&self) -> LiveGroups {
-        let live = self.groups.ids().chain(self.consumers.ids()).map(|id| {
-            let (classic, consumer_state) = (self.groups.get(id), self.consumers.state_name(id));
+impl LiveGroups {
+    /// Adds the next groups in order of id. Returns whether they were the last.
+    pub fn read_slice(&mut self, session: &Session) -> bool {
+        let from = self.0.last_key_value().map_or(Bound::Unbounded, |(id, _)| Bound::Excluded(id.as_str()));
+        let mut ids: BTreeSet<&str> = session.groups.ids_from(from).take(SLICE_GROUPS).collect();
+        ids.extend(session.consumers.ids_from(from).take(SLICE_GROUPS));
+        let is_last = ids.len() < SLICE_GROUPS;
+        for id in ids.into_iter().take(SLICE_GROUPS) {
+            let (classic, consumer_state) = (session.groups.get(id), session.consumers.state_name(id));
             let group = LiveGroup {
                 state: consumer_state.or(classic.map(Group::state_name)).unwrap_or(EMPTY),
                 group_type: if consumer_state.is_some() { PROTOCOL_TYPE } else { CLASSIC },
                 protocol_type: classic.and_then(Group::protocol_type).map(str::to_owned),
                 has_classic_session: classic.is_some(),
             };
-            (id.to_owned(), group)
-        });
-        LiveGroups(live.collect())
+            self.0.insert(id.to_owned(), group);
+        }
+        is_last
     }
-}
 
-impl LiveGroups {
-    /// In order of id. `state` is that of the moment at which the live groups were read.
+    /// In order of id. `state` must not be newer than the first slice: a group that started since would be listed as empty.
     pub fn list(&self, state: &State, request: &ListRequest) -> ListResponse {
         let stored = state.groups().map(|(id, stored)| (id, stored.protocol_type.as_str()));
         let unstored = self.0.iter().filter(|(id, live)| live.has_classic_session && state.group(id).is_none());
@@ -73,6 +78,7 @@ impl Filter {
     }
 }
 
+const SLICE_GROUPS: usize = 500;
 const EMPTY: &str = "Empty";
 const CLASSIC: &str = "classic";
 const SHARE: &str = "share";

@@ -10,7 +10,10 @@ use crate::registry::state::State;
 
 impl Session {
     pub(crate) fn may_take_long(&self, now: MonoTime, state: &State, events: &[Event]) -> bool {
-        now >= self.next_expiry.min(self.next_preferred) || self.plans_growth(now, state) || events.iter().any(is_long)
+        let walks = self.transactions.id_expiry.as_ref().map(|expiry| expiry.next_slice);
+        now >= walks.into_iter().fold(self.expiry.next_slice.min(self.next_preferred), MonoTime::min)
+            || self.plans_growth(now, state)
+            || events.iter().any(is_long)
     }
 }
 

@@ -6,9 +6,11 @@
 mod brokers;
 mod commits;
 mod consumer;
+mod expiry;
 mod group;
 mod groups;
 mod growth;
+mod id_expiry;
 mod journal;
 mod levels;
 mod listing;
@@ -21,6 +23,7 @@ mod subscription;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod walk;
 
 use std::collections::BTreeMap;
 
@@ -30,6 +33,7 @@ use thalweg_proto::v1::Command;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::transaction_command::Action;
 
+pub(crate) use self::listing::LiveGroups;
 use crate::registry::context::{Context, Seed};
 use crate::registry::{Machine, Outcome};
 use crate::registry::{features, leaders};
@@ -264,7 +268,7 @@ pub struct Session {
     proposals: BTreeMap<ProposalId, Purpose>,
     next_proposal: u64,
     gathered: BTreeMap<Ticket, commits::Gathered>,
-    next_expiry: MonoTime,
+    expiry: expiry::GroupExpiry,
     next_preferred: MonoTime,
     verified_index: u64,
 }
@@ -283,7 +287,7 @@ impl Session {
             proposals: BTreeMap::new(),
             next_proposal: 0,
             gathered: BTreeMap::new(),
-            next_expiry: now.plus_ms(u64::from(settings.offsets_retention_check_interval_ms)),
+            expiry: expiry::GroupExpiry::after_interval(&settings, now),
             next_preferred: now.plus_ms(u64::from(settings.preferred_leader_interval_ms)),
             verified_index: machine.progress().checked_index,
             settings,
@@ -331,7 +335,7 @@ impl Session {
             .flatten()
             .chain(self.shares.next_deadline())
             .chain(self.consumers.next_deadline())
-            .fold(self.next_expiry, MonoTime::min)
+            .fold(self.expiry.next_slice, MonoTime::min)
     }
 
     /// Groups with members.
@@ -370,7 +374,9 @@ impl Session {
                 out.push(Effect::Reply(ticket, Reply::Describe(v1::DescribeResponse { groups })));
             }
             Call::List(request) => {
-                let answer = self.live_groups().list(machine.state(), &request);
+                let mut live = LiveGroups::default();
+                while !live.read_slice(self) {}
+                let answer = live.list(machine.state(), &request);
                 out.push(Effect::Reply(ticket, Reply::List(answer)));
             }
             Call::Explain(request) => {
@@ -437,7 +443,7 @@ impl Session {
             Purpose::Transaction { transactional_id, call } => {
                 self.transaction_settled(now, machine, &transactional_id, call, outcome, out);
             }
-            Purpose::TransactionClock => self.transaction_clock_read(now, machine.state(), &outcome, out),
+            Purpose::TransactionClock => self.transaction_clock_read(now, machine.state(), &outcome),
             Purpose::ShareHeartbeat(heartbeat) => out.push(self.shares.respond(now, machine, heartbeat, outcome)),
             Purpose::Unwatched => {}
         }
@@ -452,10 +458,7 @@ impl Session {
         self.tick_plan(now, machine, out);
         self.tick_growth(now, machine, out);
         self.tick_transactions(now, machine, out);
-        if now >= self.next_expiry {
-            self.next_expiry = now.plus_ms(u64::from(self.settings.offsets_retention_check_interval_ms));
-            self.expire_offsets(now, machine.state(), out);
-        }
+        self.tick_expiry(now, machine.state(), out);
         if now >= self.next_preferred {
             self.next_preferred = now.plus_ms(u64::from(self.settings.preferred_leader_interval_ms));
             if leaders::would_prefer(machine.state(), &self.context(machine)) {

@@ -11,6 +11,7 @@ use thalweg_proto::v1::{
     TransactionKey,
 };
 
+use super::id_expiry::IdExpiry;
 use super::markers::Markers;
 use super::{Effect, Purpose, Reply, Session, Ticket};
 use crate::registry::state::State;
@@ -29,6 +30,7 @@ pub(super) struct TransactionSessions {
     waiting: BTreeMap<String, Vec<Ticket>>,
     next_retry: Option<MonoTime>,
     next_expiry: Option<MonoTime>,
+    pub id_expiry: Option<IdExpiry>,
     has_read_clock: bool,
 }
 
@@ -57,7 +59,8 @@ impl TransactionSessions {
 
     pub fn next_deadline(&self) -> Option<MonoTime> {
         let timer = self.timers.first().map(|(at, _)| *at);
-        [timer, self.next_retry, self.next_expiry, self.markers.next_deadline()].into_iter().flatten().min()
+        let slice = self.id_expiry.as_ref().map(|expiry| expiry.next_slice);
+        [timer, slice, self.next_retry, self.next_expiry, self.markers.next_deadline()].into_iter().flatten().min()
     }
 
     pub fn withdraw(&mut self, ticket: Ticket) {
@@ -178,14 +181,9 @@ impl Session {
         out.push(Effect::Reply(ticket, Reply::ReportMarkers));
     }
 
-    /// Expires unused ids. The first reading also takes over open and ending transactions, with what is left of their timeouts.
-    pub(super) fn transaction_clock_read(
-        &mut self,
-        now: MonoTime,
-        state: &State,
-        outcome: &Outcome,
-        out: &mut Vec<Effect>,
-    ) {
+    /// Starts the expiry of unused ids. The first reading also takes over open and ending transactions, with what is left of their
+    /// timeouts.
+    pub(super) fn transaction_clock_read(&mut self, now: MonoTime, state: &State, outcome: &Outcome) {
         let Outcome::CheckedExpiry(time) = *outcome else { return };
         let sessions = &mut self.transactions;
         if !std::mem::replace(&mut sessions.has_read_clock, true) && !mutant!("txn-failover") {
@@ -199,19 +197,7 @@ impl Session {
                 sessions.set_timer(id, timer.map(|at| at.min(due)));
             }
         }
-        let all = state.transactions();
-        let expired = all.all().filter(|record| transactions::is_expired(all, record, time));
-        let mut expired: Vec<_> = expired.map(|record| (record.updated_at_ms, record.producer_id)).collect();
-        if expired.len() > EXPIRED_AT_ONCE_MAX {
-            // The longest idle go first, because the rest may stay once the registry has room again.
-            expired.select_nth_unstable(EXPIRED_AT_ONCE_MAX);
-        }
-        let producer_ids: Vec<i64> = expired.into_iter().map(|(_, id)| id).take(EXPIRED_AT_ONCE_MAX).collect();
-        if !producer_ids.is_empty() {
-            let is_all = producer_ids.len() < EXPIRED_AT_ONCE_MAX;
-            let purpose = if is_all { Purpose::Unwatched } else { Purpose::TransactionClock };
-            self.propose(purpose, kind(Action::Expire(ExpireTransactionalIds { producer_ids })), out);
-        }
+        sessions.id_expiry.get_or_insert_with(|| IdExpiry::new(now, time));
     }
 
     pub(super) fn tick_transactions(&mut self, now: MonoTime, machine: &Machine, out: &mut Vec<Effect>) {
@@ -228,6 +214,13 @@ impl Session {
         }
         if self.transactions.next_expiry.take_if(|at| now >= *at).is_some() {
             self.propose(Purpose::TransactionClock, kind(Action::Expire(ExpireTransactionalIds::default())), out);
+        }
+        if let Some(mut expiry) = self.transactions.id_expiry.take_if(|expiry| now >= expiry.next_slice) {
+            let producer_ids = expiry.step(now, machine.state());
+            self.transactions.id_expiry = Some(expiry).filter(|expiry| !expiry.is_done());
+            if !producer_ids.is_empty() {
+                self.propose(Purpose::Unwatched, kind(Action::Expire(ExpireTransactionalIds { producer_ids })), out);
+            }
         }
         let sessions = &mut self.transactions;
         sessions.markers.send(now, out);
@@ -343,4 +336,3 @@ const WAIT_MS: u64 = 2_000;
 const COMPLETION_DELAY_MS: u64 = 10;
 const RETRY_INTERVAL_MS: u64 = 100;
 const EXPIRY_INTERVAL_MS: u64 = 60_000;
-const EXPIRED_AT_ONCE_MAX: usize = 5_000;

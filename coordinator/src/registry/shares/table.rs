@@ -1,6 +1,7 @@
 //! The stored share groups.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use thalweg_model::TopicId;
 use thalweg_proto::v1::record::Kind;
@@ -34,6 +35,10 @@ impl ShareTable {
 
     pub fn groups(&self) -> impl Iterator<Item = (&String, &ShareGroup)> {
         self.groups.iter()
+    }
+
+    pub fn groups_from(&self, from: Bound<String>) -> impl Iterator<Item = (&str, &ShareGroup)> {
+        self.groups.range::<String, _>((from, Bound::Unbounded)).map(|(id, group)| (id.as_str(), group))
     }
 
     pub fn groups_with_members(&self) -> impl Iterator<Item = (&String, &ShareGroup)> {

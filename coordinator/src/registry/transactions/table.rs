@@ -38,10 +38,12 @@ impl Transactions {
         self.ids.values()
     }
 
+    pub(crate) fn ids_from(&self, from: Bound<String>) -> impl Iterator<Item = (&str, &TransactionalIdRecord)> {
+        self.ids.range::<String, _>((from, Bound::Unbounded)).map(|(id, record)| (id.as_str(), record))
+    }
+
     pub(super) fn after(&self, transactional_id: &str) -> impl Iterator<Item = &TransactionalIdRecord> {
-        self.ids
-            .range::<String, _>((Bound::Excluded(transactional_id.to_owned()), Bound::Unbounded))
-            .map(|(_, record)| record)
+        self.ids_from(Bound::Excluded(transactional_id.to_owned())).map(|(_, record)| record)
     }
 
     /// Sorted. May include partitions of deleted topics.

@@ -13,6 +13,7 @@ mod subscriptions;
 mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use thalweg_model::{ErrorCode, MonoTime, mutant};
 use thalweg_proto::v1::command::Kind;
@@ -72,8 +73,8 @@ impl Consumers {
         self.live.len()
     }
 
-    pub fn ids(&self) -> impl Iterator<Item = &str> {
-        self.live.keys().map(String::as_str)
+    pub fn ids_from<'a>(&'a self, from: Bound<&str>) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.live.range::<str, _>((from, Bound::Unbounded)).map(|(id, _)| id.as_str())
     }
 
     pub fn next_deadline(&self) -> Option<MonoTime> {

@@ -7,27 +7,32 @@ use thalweg_proto::v1::{ShareCommand, ShareExpiry, ShareGroupUpdate};
 
 use crate::registry::features;
 use crate::registry::state::State;
+use crate::session::expiry::GROUP_ROWS;
+use crate::session::walk::Walk;
 use crate::session::{Effect, Purpose, Session};
 
 impl Session {
     pub(in crate::session) fn expire_share_groups(&mut self, state: &State, out: &mut Vec<Effect>) {
         if state.feature_level(features::VERSION) < LEVEL_OF_SHARE_EXPIRY {
+            self.expiry.share_groups = Walk::Done;
             return;
         }
-        let empty = state.shares.groups().filter(|(_, group)| group.members.is_empty());
+        let groups = self
+            .expiry
+            .share_groups
+            .slice(|from| state.shares.groups_from(from), |_, group| GROUP_ROWS + group.partitions.len());
+        let empty = groups.into_iter().filter(|(_, group)| group.members.is_empty());
         let (dated, undated): (Vec<_>, Vec<_>) = empty.partition(|(_, group)| group.empty_since_ms != 0);
         // An expiry has the earliest possible time, so a command with the latest must start the retention.
-        for (id, _) in undated.into_iter().take(GROUPS_PER_BATCH) {
-            let update = ShareGroupUpdate { group_id: id.clone(), ..Default::default() };
+        for (id, _) in undated {
+            let update = ShareGroupUpdate { group_id: id.to_owned(), ..Default::default() };
             self.propose(Purpose::Unwatched, super::command(update), out);
         }
-        for groups in dated.chunks(GROUPS_PER_BATCH) {
-            let group_ids = groups.iter().map(|(id, _)| (*id).clone()).collect();
+        if !dated.is_empty() {
+            let group_ids = dated.into_iter().map(|(id, _)| id.to_owned()).collect();
             let action =
                 Some(Action::Expire(ShareExpiry { group_ids, retention_ms: self.settings.offsets_retention_ms }));
             self.propose(Purpose::Unwatched, Kind::Share(ShareCommand { action }), out);
         }
     }
 }
-
-const GROUPS_PER_BATCH: usize = 1_000;

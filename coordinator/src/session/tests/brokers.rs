@@ -387,3 +387,25 @@ fn replicas_of_a_failed_directory_leave_every_set() {
     leader.beat(BrokerHeartbeatRequest { offline_log_dirs: vec![vec![1; 16].into()], ..one });
     assert!(leader.partitions().iter().all(|(led_by, isr, elr)| *led_by == 2 && *isr == [2] && elr.is_empty()));
 }
+
+#[test]
+fn a_full_registry_admits_only_the_brokers_that_it_knows() {
+    let mut leader = Leader::new();
+    let dir_id = |id: i32| Bytes::copy_from_slice(&i128::from(id).to_be_bytes());
+    let stored = |id| BrokerRecord { id, fenced: true, log_dir_ids: vec![dir_id(id)], ..Default::default() };
+    leader.plant((1..10_000).map(stored).map(record::Kind::Broker));
+    for (broker_id, dir, expected) in [(-1, 10_000, 0), (-1, 10_001, 119), (10_001, 10_001, 119), (-1, 7, 0), (8, 8, 0)]
+    {
+        let ticket = leader.call(Call::RegisterBroker(RegisterBrokerRequest {
+            broker_id,
+            incarnation: 1,
+            log_dirs: vec![LogDir { dir_id: dir_id(dir), ..LogDir::default() }],
+            endpoints: vec![Endpoint::default()],
+            levels: Some(Levels::ours()),
+            ..RegisterBrokerRequest::default()
+        }));
+        let Reply::RegisterBroker(response) = leader.reply(ticket) else { panic!() };
+        assert_eq!(code(&response.error), expected, "{response:?}");
+    }
+    assert_eq!(leader.machine.state().brokers().count(), 10_000);
+}

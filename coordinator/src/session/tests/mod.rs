@@ -13,6 +13,7 @@ mod rebalance;
 mod shares;
 mod statics;
 mod transactions;
+mod walks;
 
 use std::collections::BTreeMap;
 
@@ -86,6 +87,13 @@ impl Leader {
         let (outcome, _) = self.machine.apply(&context, command).unwrap();
         self.machine.end_entry(self.index);
         outcome
+    }
+
+    /// Sets up a state that commands would take long to reach.
+    fn plant(&mut self, kinds: impl IntoIterator<Item = record::Kind>) {
+        let mut state = self.machine.state().clone();
+        kinds.into_iter().for_each(|kind| state.replay(&Record { kind: Some(kind) }).unwrap());
+        self.machine = Machine::restored(state, self.machine.progress());
     }
 
     fn event(&mut self, event: Event) {

@@ -107,13 +107,6 @@ impl Leader {
         queries::describe(self.machine.state(), "x").state
     }
 
-    /// Sets up a state that commands would take long to reach.
-    fn plant(&mut self, kinds: impl IntoIterator<Item = record::Kind>) {
-        let mut state = self.machine.state().clone();
-        kinds.into_iter().for_each(|kind| state.replay(&Record { kind: Some(kind) }).unwrap());
-        self.machine = Machine::restored(state, self.machine.progress());
-    }
-
     fn delete_topic(&mut self) {
         let topics = vec![TopicRef { name: "t".into(), ..TopicRef::default() }];
         self.apply(&command(v1::command::Kind::DeleteTopics(DeleteTopics { topics })));

@@ -14,7 +14,7 @@ use super::queries::{Budget, QUICK_ROWS_MAX};
 use super::{Services, mismatch};
 use crate::registry::state::{CommittedOffset, State};
 use crate::registry::{consumers, error, offsets, ok};
-use crate::session::{Call, Reply, Session};
+use crate::session::{Call, LiveGroups, Reply, Session};
 use crate::shell::raft::blocking::blocking;
 
 #[tonic::async_trait]
@@ -78,8 +78,11 @@ impl Group for Services {
     async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListResponse>, Status> {
         self.barrier().await?;
         let _slot = self.shared.queries.slot().await;
-        let read = self.sessions.read(|session, machine| (session.live_groups(), machine.clone()));
-        let (live, view) = read.await.map_err(|cause| self.status(cause))?;
+        let (view, mut live, mut is_complete) = (self.shared.view(), LiveGroups::default(), false);
+        while !is_complete {
+            let slice = self.sessions.read(move |session, _| (live.read_slice(session), live));
+            (is_complete, live) = slice.await.map_err(|cause| self.status(cause))?;
+        }
         Ok(Response::new(blocking(move || {
             let (listed, mut budget) = (live.list(view.state(), &request.into_inner()), Budget::default());
             if listed.groups.iter().all(|group| budget.take(group)) {
