@@ -55,7 +55,7 @@ impl LogConfig {
 
     /// How many entries an offset index may get before its segment is closed.
     pub(crate) fn index_entries_max(&self) -> u32 {
-        (self.segment_index_bytes / crate::offset_index::ENTRY_LEN as u32).max(1)
+        (self.segment_index_bytes / crate::index::offset_index::ENTRY_LEN as u32).max(1)
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use thalweg_model::{Offset, TopicId, TopicPartition};
 use thalweg_world::Shortage;
 
-pub use crate::producer_state::ProducerError;
+pub use crate::producers::ProducerError;
 
 /// Why a log dir cannot be used. Each names the cause and what to do.
 #[derive(Debug, thiserror::Error)]

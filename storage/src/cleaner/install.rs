@@ -10,9 +10,9 @@ use thalweg_model::{Offset, Timestamp};
 use super::job::{CleanedStep, CleaningJob, Outcome};
 use super::output::CleanedFiles;
 use super::status::Horizons;
-use super::swap::Swap;
 use super::{CleanError, CleanStats};
-use crate::partition_log::PartitionLog;
+use crate::log::PartitionLog;
+use crate::segment::swap::Swap;
 use crate::segment::{Segment, SegmentEnd};
 
 /// The state of a job after [`PartitionLog::install_cleaned`].
@@ -27,15 +27,15 @@ pub enum Progress {
 #[derive(Debug, Default)]
 pub(crate) struct CleanerState {
     /// The flag that voids the running job.
-    pub(super) job: Weak<AtomicBool>,
+    pub(crate) job: Weak<AtomicBool>,
     /// The offset that the last job would have reached in unlimited memory.
-    pub(super) target_offset: Option<Offset>,
+    pub(crate) target_offset: Option<Offset>,
     /// `None` until a job has finished.
-    pub(super) horizons: Option<Horizons>,
+    pub(crate) horizons: Option<Horizons>,
     /// The time of the first status request.
-    pub(super) watched_since: Option<Timestamp>,
-    /// See [`super::checkpoint`].
-    pub(super) clean_marker: Option<Offset>,
+    pub(crate) watched_since: Option<Timestamp>,
+    /// See [`crate::dir_state::cleaner_checkpoint`].
+    pub(crate) clean_marker: Option<Offset>,
     /// A marker that was found at startup may not be durable yet.
     pub is_gap_marker_synced: bool,
     /// A swap that a shortage interrupted. Readers use its segment already, through descriptors that stay open.

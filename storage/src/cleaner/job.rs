@@ -19,11 +19,11 @@ use super::{CleanError, CleanStats, CleanerInput, JobError, Meter, uncleanable};
 use crate::config::LogConfig;
 use crate::dir_state::DirState;
 use crate::error::{LogError, ReadError};
-use crate::log_reader::ReadView;
-use crate::partition_log::PartitionLog;
-use crate::place::CLEANED;
-use crate::pruning::newest_of;
-use crate::scrub::LogSnapshot;
+use crate::log::PartitionLog;
+use crate::log::deletion::newest_of;
+use crate::partition_dir::CLEANED;
+use crate::view::ReadView;
+use crate::view::scrub::LogSnapshot;
 
 /// A pass that has more to do. A log has one at a time; dropping it cancels it.
 pub struct CleaningJob(pub(super) Box<Pass>);

@@ -11,9 +11,9 @@ use super::key_map::{HashedRecord, KeyMap};
 use super::rules::{BatchKind, CleaningRules};
 use super::source::Source;
 use super::{JobError, Meter, uncleanable};
-use crate::producer_replay::parse_marker;
-use crate::scrub::LogSnapshot;
-use crate::txn_index::AbortedTxn;
+use crate::index::txn_index::AbortedTxn;
+use crate::producers::replay::parse_marker;
+use crate::view::scrub::LogSnapshot;
 
 pub(super) struct Mapping {
     pub keys: KeyMap,

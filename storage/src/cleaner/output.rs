@@ -11,10 +11,11 @@ use thalweg_world::disk::{DiskFile, OpenMode};
 use super::mapping::Mapping;
 use super::{BUFFER_BYTES, JobError, Meter, uncleanable};
 use crate::dir_state::DirState;
-use crate::index_builder::IndexBuilder;
-use crate::place::{CLEANED, LOG, OFFSET_INDEX, Place, TIME_INDEX, TXN_INDEX};
-use crate::txn_index::{self, AbortedTxn};
-use crate::{offset_index, time_index};
+use crate::index::builder::IndexBuilder;
+use crate::index::offset_index;
+use crate::index::time_index;
+use crate::index::txn_index::{self, AbortedTxn};
+use crate::partition_dir::{CLEANED, LOG, OFFSET_INDEX, Place, TIME_INDEX, TXN_INDEX};
 
 pub(super) struct Output {
     files: CleanedFiles,

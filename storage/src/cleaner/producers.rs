@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use thalweg_model::{Offset, ProducerId};
 use thalweg_wire::batch::BatchHeader;
 
-use crate::producer_replay::parse_marker;
-use crate::producer_state::ProducerState;
+use crate::producers::ProducerState;
+use crate::producers::replay::parse_marker;
 
 #[derive(Default)]
 pub(super) struct ProducerBatches {

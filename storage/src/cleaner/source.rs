@@ -8,11 +8,11 @@ use thalweg_wire::batch::{self, BATCH_HEADER_BYTES};
 use thalweg_world::disk::{DiskFile, OpenMode};
 
 use super::{BUFFER_BYTES, CleanError, JobError, Meter};
-use crate::batch_reader::BatchReader;
-use crate::batch_walk::{FoundBatch, parse_header};
-use crate::place::LOG;
-use crate::scrub::{LogSnapshot, ScrubError};
+use crate::partition_dir::LOG;
 use crate::segment::SegmentEnd;
+use crate::segment::batch_reader::BatchReader;
+use crate::segment::batch_walk::{FoundBatch, parse_header};
+use crate::view::scrub::{LogSnapshot, ScrubError};
 
 pub(super) struct Source<'a> {
     log: &'a LogSnapshot,

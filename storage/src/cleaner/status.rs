@@ -6,7 +6,7 @@ use thalweg_model::{Offset, Timestamp};
 
 use super::CleanerInput;
 use crate::error::{AppendError, LogError};
-use crate::partition_log::PartitionLog;
+use crate::log::PartitionLog;
 use crate::segment::Segment;
 
 /// Sizes count whole segments.
@@ -178,7 +178,7 @@ fn oldest_of(segment: &Segment) -> io::Result<Option<Timestamp>> {
 
 /// End offsets and delete horizons of the batches that can expire first. Invariant: offsets ascend and horizons descend.
 #[derive(Debug, Default)]
-pub(super) struct Horizons(Vec<(Offset, Timestamp)>);
+pub(crate) struct Horizons(Vec<(Offset, Timestamp)>);
 
 impl Horizons {
     /// Batches come in the order of their offsets.

@@ -12,8 +12,8 @@ use thalweg_model::Offset;
 use thalweg_world::disk::{DiskFile, OpenMode};
 
 use super::{ENTRY_BYTES_MAX, found, lock};
-use crate::partition_log::PartitionLog;
-use crate::place::{self, LOG, Place};
+use crate::log::PartitionLog;
+use crate::partition_dir::{self, LOG, Place};
 
 /// An active segment with a marker. Shared by its log and the journal.
 #[derive(Debug)]
@@ -57,12 +57,13 @@ impl JournaledSegment {
 impl Marker {
     pub fn parse(name: &str) -> Option<Marker> {
         let (base, token) = name.strip_suffix(SUFFIX)?.split_once('.')?;
-        let marker = Marker { base_offset: place::offset_of(base, "")?, token: u64::from_str_radix(token, 16).ok()? };
+        let marker =
+            Marker { base_offset: partition_dir::offset_of(base, "")?, token: u64::from_str_radix(token, 16).ok()? };
         (marker.name() == name).then_some(marker)
     }
 
     fn name(self) -> String {
-        place::file_name(self.base_offset, &format!(".{:016x}{SUFFIX}", self.token))
+        partition_dir::file_name(self.base_offset, &format!(".{:016x}{SUFFIX}", self.token))
     }
 
     /// For a log that is not open. Durable on return.

@@ -15,11 +15,11 @@ use tracing::{error, info};
 use super::found;
 use super::frame::{BLOCK_BYTES, Entry, Frame, Header};
 use super::marker::Marker;
-use crate::dir_identity;
-use crate::failure_mark;
-use crate::log_dir::STRAY_DIR_SUFFIX;
-use crate::meta_properties::MetaProperties;
-use crate::place::{DAMAGE_MARKER, LOG, Place};
+use crate::dir::STRAY_DIR_SUFFIX;
+use crate::dir_state::failure_mark;
+use crate::dir_state::identity;
+use crate::dir_state::meta_properties::MetaProperties;
+use crate::partition_dir::{DAMAGE_MARKER, LOG, Place};
 
 /// A segment with a marker.
 struct Target {
@@ -39,7 +39,7 @@ struct StoredFrame {
 /// Replays and removes the journal of a log dir, if it has one. Logs that a damaged journal may leave incomplete are marked as
 /// damaged.
 pub(crate) fn replay(disk: &Arc<dyn Disk>, dir: &Path, meta: &MetaProperties) -> io::Result<()> {
-    if let Some(journal_id) = dir_identity::journal_id(&**disk, dir)? {
+    if let Some(journal_id) = identity::journal_id(&**disk, dir)? {
         let mut targets = targets(disk, dir)?;
         if !targets.is_empty() {
             let (frames, is_intact) = needed_frames(&**disk, dir, journal_id)?;
@@ -52,7 +52,7 @@ pub(crate) fn replay(disk: &Arc<dyn Disk>, dir: &Path, meta: &MetaProperties) ->
             info!(dir = %dir.display(), logs = targets.len(), bytes, "journal replayed");
         }
         // On a full disk the files are removed all the same: no marker refers to them any more.
-        if let Err(error) = dir_identity::write_meta(&**disk, dir, meta, None)
+        if let Err(error) = identity::write_meta(&**disk, dir, meta, None)
             && Shortage::of(&error).is_none()
         {
             return Err(error);

@@ -10,7 +10,7 @@ use super::frame::{BLOCK_BYTES, Frame, Header};
 use super::marker::JournaledSegment;
 use super::schedule::Usage;
 use crate::dir_state::DirState;
-use crate::flush::FlushTicket;
+use crate::log::flush::FlushTicket;
 
 #[derive(Debug)]
 pub(super) struct Writer {

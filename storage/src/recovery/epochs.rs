@@ -8,10 +8,10 @@ use tracing::warn;
 
 use super::scan::Scanned;
 use super::{Recovery, RecoveryPoint};
-use crate::batch_walk::{BatchWalk, FoundBatch};
+use crate::epochs::{self, EpochEntry, LeaderEpochs};
 use crate::error::OpenError;
-use crate::leader_epochs::{self, EpochEntry, LeaderEpochs};
 use crate::segment::Segment;
+use crate::segment::batch_walk::{BatchWalk, FoundBatch};
 
 impl Recovery<'_> {
     /// The epoch file as far as it was flushed, and behind that what the records say; if the two do not fit, the epochs that the whole
@@ -22,7 +22,7 @@ impl Recovery<'_> {
         scanned: &[Scanned],
         log_start_offset: Offset,
     ) -> Result<LeaderEpochs, OpenError> {
-        let path = self.place.dir.join(leader_epochs::FILE_NAME);
+        let path = self.place.dir.join(epochs::FILE_NAME);
         let log_end_offset = segments.last().map_or(Offset::ZERO, |segment| segment.end().next_offset);
         let stored = LeaderEpochs::read(&*self.place.disk, &path).ok().flatten();
         let starts = scanned.iter().flat_map(|found| &found.epoch_starts).filter(|entry| entry.epoch >= LeaderEpoch(0));

@@ -5,14 +5,14 @@ use std::io;
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 
 use super::{Files, Recovery, RecoveryPoint};
-use crate::batch_walk::BatchWalk;
-use crate::damage::{self, Damage, Expected};
+use crate::epochs::EpochEntry;
 use crate::error::OpenError;
-use crate::index_builder::IndexBuilder;
-use crate::leader_epochs::EpochEntry;
-use crate::place::LOG;
+use crate::index::builder::IndexBuilder;
+use crate::index::time_index::TimeOffset;
+use crate::partition_dir::LOG;
+use crate::segment::batch_walk::BatchWalk;
+use crate::segment::damage::{self, Damage, Expected};
 use crate::segment::{Segment, SegmentEnd};
-use crate::time_index::TimeOffset;
 
 /// A scanned segment.
 pub(super) struct Scanned {

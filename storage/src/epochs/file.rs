@@ -1,0 +1,66 @@
+//! The file that a log keeps its leader epochs in (`leader-epoch-checkpoint`).
+
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::epochs::{self, LeaderEpochs};
+use crate::partition_dir::Place;
+
+/// Written by whoever flushes the log, and by the log's owner when it cuts it: never by both at a time.
+///
+/// An epoch is saved with the flush of its first records, so that nobody who appends waits for a disk. Until then recovery reads
+/// it from the records themselves.
+#[derive(Debug)]
+pub(crate) struct EpochFile {
+    place: Arc<Place>,
+    /// How often the log was cut; `None` once it is closed.
+    cuts: Mutex<Option<u64>>,
+}
+
+/// The epochs of a log as they were when a flush began.
+#[derive(Debug)]
+pub(crate) struct UnsavedEpochs {
+    file: Arc<EpochFile>,
+    epochs: LeaderEpochs,
+    cuts: Option<u64>,
+}
+
+impl EpochFile {
+    pub fn new(place: Arc<Place>) -> EpochFile {
+        EpochFile { place, cuts: Mutex::new(Some(0)) }
+    }
+
+    /// To be saved on another thread.
+    pub fn unsaved(self: &Arc<Self>, epochs: LeaderEpochs) -> UnsavedEpochs {
+        UnsavedEpochs { file: Arc::clone(self), epochs, cuts: *self.lock() }
+    }
+
+    /// Keeps others from writing as long as it is held. What they have from before is out of date afterwards.
+    pub fn cut(&self) -> MutexGuard<'_, Option<u64>> {
+        let mut cuts = self.lock();
+        *cuts = cuts.map(|cuts| cuts + 1);
+        cuts
+    }
+
+    /// Nothing is written any more: the directory may soon be another log's.
+    pub fn close(&self) {
+        *self.lock() = None;
+    }
+
+    /// A thread that panicked here has left the old file or the new one.
+    fn lock(&self) -> MutexGuard<'_, Option<u64>> {
+        self.cuts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl UnsavedEpochs {
+    /// Durable on return, unless the log was cut or closed meanwhile.
+    pub fn save(&self) -> io::Result<()> {
+        let cuts = self.file.lock();
+        if cuts.is_none() || *cuts != self.cuts {
+            return Ok(());
+        }
+        let place = &self.file.place;
+        self.epochs.write(&*place.disk, &place.dir.join(epochs::FILE_NAME))
+    }
+}

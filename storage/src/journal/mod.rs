@@ -1,0 +1,158 @@
+//! The journal of a log dir: one sync makes small appends to many logs durable (REPLICATION J1 to J5).
+//!
+//! Records are written to their segments as usual. A flush copies the new bytes into a frame of the journal and syncs only that.
+//! The journal has two files. While one takes frames, a checkpoint syncs the segments named in the other, which is then reused.
+
+mod frame;
+pub(crate) mod marker;
+pub(crate) mod replay;
+mod schedule;
+mod writer;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use thalweg_model::MonoTime;
+use thalweg_world::disk::Disk;
+
+use self::marker::JournaledSegment;
+use self::writer::Writer;
+use crate::dir_state::DirState;
+use crate::dir_state::identity;
+use crate::dir_state::meta_properties::MetaProperties;
+use crate::log::flush::FlushTicket;
+
+/// A flush of more bytes syncs its segment: writing them twice would cost more than the sync that it saves.
+pub(crate) const ENTRY_BYTES_MAX: u32 = 32 << 10;
+
+#[derive(Debug, Default)]
+pub(crate) struct Journal {
+    /// Held during each write and sync. `None` while the journal takes no frames.
+    writer: Mutex<Option<Writer>>,
+    /// Locked before `writer`.
+    checkpoint: Mutex<Checkpoint>,
+    /// A restart would replay the journal.
+    exists: AtomicBool,
+    next_token: AtomicU64,
+    /// A log was dropped, and the journal may be keeping its file open.
+    is_checkpoint_wanted: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct Checkpoint {
+    /// When the last one began.
+    began: Option<MonoTime>,
+    is_running: bool,
+    is_urgent: bool,
+    unsynced: Vec<Arc<JournaledSegment>>,
+    segment_count: usize,
+    /// The journal is not started again after a clean shutdown has begun.
+    is_closed: bool,
+}
+
+impl Journal {
+    pub fn exists(&self) -> bool {
+        self.exists.load(Ordering::Acquire)
+    }
+
+    pub fn want_checkpoint(&self) {
+        self.is_checkpoint_wanted.store(true, Ordering::Relaxed);
+    }
+
+    /// Creates the files, then names the journal in `meta.properties`.
+    pub fn start(&self, dir: &DirState, meta: &MetaProperties, id: u64, bytes_max: u64) -> io::Result<()> {
+        let checkpoint = lock(&self.checkpoint);
+        if self.exists() || checkpoint.is_closed {
+            return Ok(());
+        }
+        let writer = Writer::create(dir, id, bytes_max)?;
+        identity::write_meta(&*dir.disk, &dir.path, meta, Some(id))?;
+        *lock(&self.writer) = Some(writer);
+        // The id is random, so markers from other journals match no token of this one.
+        self.next_token.store(id, Ordering::Relaxed);
+        self.exists.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// Syncs every segment that depends on the journal, then removes it.
+    pub fn close(&self, dir: &DirState, meta: &MetaProperties) -> io::Result<()> {
+        let mut checkpoint = lock(&self.checkpoint);
+        checkpoint.is_closed = true;
+        checkpoint.unsynced.extend(lock(&self.writer).take().into_iter().flat_map(Writer::into_segments));
+        sync_segments(dir, &mut checkpoint.unsynced, 0)?;
+        if identity::journal_id(&*dir.disk, &dir.path)?.is_some() || self.exists() {
+            identity::write_meta(&*dir.disk, &dir.path, meta, None)?;
+            self.exists.store(false, Ordering::Release);
+            remove_files(&*dir.disk, &dir.path)?;
+        }
+        Ok(())
+    }
+
+    /// Makes as many of the tickets durable as fit.
+    pub fn commit(&self, dir: &DirState, tickets: &mut [&mut FlushTicket]) -> io::Result<()> {
+        lock(&self.writer).as_mut().map_or(Ok(()), |writer| writer.commit(dir, tickets))
+    }
+
+    /// Does the checkpoint work that is due; returns when to call again.
+    pub fn maintain(&self, dir: &DirState, now: MonoTime) -> io::Result<Duration> {
+        let mut checkpoint = lock(&self.checkpoint);
+        let mut locked = lock(&self.writer);
+        let Some(writer) = locked.as_mut() else { return Ok(schedule::IDLE_PERIOD) };
+        let mut age = now.since(*checkpoint.began.get_or_insert(now));
+        if !checkpoint.is_running {
+            checkpoint.is_urgent = self.is_checkpoint_wanted.swap(false, Ordering::Relaxed);
+            if !checkpoint.is_urgent && !schedule::is_due(writer.usage(), age) {
+                return Ok(schedule::period(writer.usage()));
+            }
+            writer.restore_other(dir)?;
+            checkpoint.unsynced = writer.switch();
+            checkpoint.segment_count = checkpoint.unsynced.len();
+            (checkpoint.began, checkpoint.is_running, age) = (Some(now), true, Duration::ZERO);
+        }
+        let is_urgent = checkpoint.is_urgent || self.is_checkpoint_wanted.load(Ordering::Relaxed);
+        let left_count = if is_urgent { 0 } else { schedule::left(writer.usage(), checkpoint.segment_count, age) };
+        drop(locked);
+        sync_segments(dir, &mut checkpoint.unsynced, left_count)?;
+        if checkpoint.unsynced.is_empty() {
+            let excess = lock(&self.writer).as_mut().map(|writer| writer.release_other(dir)).transpose()?.flatten();
+            checkpoint.is_running = false;
+            // Outside the lock: freeing blocks can take long.
+            if let Some((file, len)) = excess {
+                file.set_len(len)?;
+            }
+        }
+        Ok(schedule::STEP_PERIOD)
+    }
+}
+
+fn sync_segments(dir: &DirState, segments: &mut Vec<Arc<JournaledSegment>>, left_count: usize) -> io::Result<()> {
+    while segments.len() > left_count {
+        segments[segments.len() - 1].sync()?;
+        segments.pop();
+    }
+    // The kernel reports a failed writeback once, perhaps to another thread (G2).
+    if dir.is_offline() { Err(io::Error::other("the log dir is offline")) } else { Ok(()) }
+}
+
+fn paths(dir: &Path) -> [PathBuf; 2] {
+    ["thalweg.journal.0", "thalweg.journal.1"].map(|name| dir.join(name))
+}
+
+fn remove_files(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    paths(dir).iter().try_for_each(|path| found(disk.remove_file(path)).map(drop))
+}
+
+/// `None` in place of `NotFound`.
+fn found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,274 @@
+//! The write path: batches are judged and stamped one by one, and written together.
+
+use std::io::{self, IoSlice};
+
+use thalweg_model::invariant::InvariantId;
+use thalweg_model::topic_config::TimestampType;
+use thalweg_model::{LeaderEpoch, Offset, Timestamp, check};
+use thalweg_wire::batch::{self, BATCH_HEADER_BYTES, BatchHeader, HeaderBytes};
+use thalweg_world::Shortage;
+
+use crate::error::AppendError;
+use crate::index::txn_index::AbortedTxn;
+use crate::log::PartitionLog;
+use crate::log::active::ActiveSegment;
+use crate::producers::Verdict;
+use crate::producers::replay::{CONTROL_BATCH_MAX, parse_marker, produced};
+use crate::segment::SegmentEnd;
+
+const INDEX_LAG_BYTES: u32 = 64 << 10;
+
+/// Who brings a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AppendOrigin {
+    /// A client, or the broker itself: offsets are assigned, sequences are judged.
+    Client,
+    /// The leader's log: the bytes are taken as they are (REPLICATION F3).
+    Replica,
+}
+
+/// Where a batch went.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AppendInfo {
+    pub base_offset: Offset,
+    /// Inclusive.
+    pub last_offset: Offset,
+    /// [`Timestamp::NONE`] unless the topic stamps records itself.
+    pub log_append_time: Timestamp,
+    /// It was here already; nothing was written.
+    pub duplicate: bool,
+}
+
+/// Batches that are decided but not written.
+#[derive(Debug, Default)]
+struct Staged {
+    /// Where the first goes.
+    position: u32,
+    /// The active segment without them; `None` while there are none.
+    before: Option<ActiveSegment>,
+    batches: Vec<StagedBatch>,
+    aborted: Vec<AbortedTxn>,
+}
+
+#[derive(Debug)]
+struct StagedBatch {
+    /// In the caller's list.
+    number: usize,
+    /// Written in place of the batch's own.
+    header: Option<HeaderBytes>,
+}
+
+impl PartitionLog {
+    /// Appends one validated batch; see [`PartitionLog::append_many`].
+    ///
+    /// # Errors
+    /// See [`AppendError`]; nothing was appended.
+    pub fn append(
+        &mut self,
+        batch: &[u8],
+        now: Timestamp,
+        leader_epoch: LeaderEpoch,
+        origin: AppendOrigin,
+    ) -> Result<AppendInfo, AppendError> {
+        self.append_many(&[batch], now, leader_epoch, origin).pop().unwrap_or(Err(AppendError::LogDirOffline))
+    }
+
+    /// Appends validated batches in order, as one write per segment; answers for each.
+    ///
+    /// For [`AppendOrigin::Client`] base offset, `leader_epoch` and, if the topic says so, `now` are
+    /// written in place of the batches' own. For [`AppendOrigin::Replica`] they carry all that already. On return
+    /// the kernel has the bytes and readers see them; they are not synced.
+    ///
+    /// A client's batch that is refused does not stop the ones after it, a leader's does: a copy has no holes. A failed write
+    /// stops everything for good, unless it was for lack of space: then the log is as before the write.
+    pub fn append_many(
+        &mut self,
+        batches: &[&[u8]],
+        now: Timestamp,
+        leader_epoch: LeaderEpoch,
+        origin: AppendOrigin,
+    ) -> Vec<Result<AppendInfo, AppendError>> {
+        let mut results = Vec::with_capacity(batches.len());
+        let mut staged = Staged { position: self.active.size, ..Staged::default() };
+        let mut has_hole = false;
+        let mut is_refused = false;
+        for number in 0..batches.len() {
+            // A smaller batch must not overtake one that found no room.
+            if is_refused {
+                results.push(Err(self.dir.room.refusal()));
+                continue;
+            }
+            // Behind a batch that a copy could not take, the next one would leave a hole.
+            if has_hole {
+                let base_offset = BatchHeader::read(batches[number]).map_or(Offset::NONE, |header| header.base_offset);
+                let log_end_offset = self.active.next_offset;
+                results.push(Err(AppendError::OffsetOutOfOrder { base_offset, log_end_offset }));
+                continue;
+            }
+            let result = self.stage(batches, number, &mut staged, &mut results, now, leader_epoch, origin);
+            has_hole = origin == AppendOrigin::Replica && result.is_err();
+            is_refused = origin == AppendOrigin::Client && matches!(result, Err(AppendError::DiskFull { .. }));
+            results.push(result);
+        }
+        // A failure is in `results`.
+        let _ = self.write_staged(batches, &mut staged, &mut results, origin);
+        results
+    }
+
+    fn stage(
+        &mut self,
+        batches: &[&[u8]],
+        number: usize,
+        staged: &mut Staged,
+        results: &mut [Result<AppendInfo, AppendError>],
+        now: Timestamp,
+        leader_epoch: LeaderEpoch,
+        origin: AppendOrigin,
+    ) -> Result<AppendInfo, AppendError> {
+        let header = self.judge(batches[number], origin)?;
+        self.change(PartitionLog::finish_rollback).map_err(|error| self.dir.append_error(&error))?;
+        let header = match origin {
+            AppendOrigin::Client => BatchHeader { base_offset: self.active.next_offset, leader_epoch, ..header },
+            AppendOrigin::Replica => header,
+        };
+        let marker = if header.is_control() && header.size_bytes() <= CONTROL_BATCH_MAX {
+            parse_marker(batches[number])
+        } else {
+            None
+        };
+        let mut produced = produced(&header, marker);
+        if origin == AppendOrigin::Client
+            && let Verdict::Duplicate(stored) = self.producers.check(&produced)?
+        {
+            let (base_offset, last_offset) = (stored.base_offset(), stored.last_offset);
+            let log_append_time = match self.config.timestamp_type {
+                TimestampType::CreateTime => Timestamp::NONE,
+                TimestampType::LogAppendTime => stored.timestamp,
+            };
+            return Ok(AppendInfo { base_offset, last_offset, log_append_time, duplicate: true });
+        }
+        match self.dir.take_room(header.size_bytes()) {
+            Err(AppendError::DiskFull { .. }) if marker.is_some() && self.dir.room.admits_marker() => {}
+            room => room?,
+        }
+        if header.base_offset > self.active.next_offset {
+            self.change(PartitionLog::mark_gaps).map_err(|error| self.dir.append_error(&error))?;
+        }
+        if self.must_roll(&header, now, origin) {
+            self.write_staged(batches, staged, results, origin)?;
+            self.roll(now)?;
+            staged.position = self.active.size;
+        }
+        staged.before.get_or_insert_with(|| self.active.clone());
+        // A gap at the start of the log belongs to the epoch of the first batch.
+        let is_first = self.active.next_offset == self.log_start_offset();
+        self.assign_epoch(header.leader_epoch, if is_first { self.active.next_offset } else { header.base_offset });
+        let mut log_append_time = Timestamp::NONE;
+        let mut stamped = None;
+        if origin == AppendOrigin::Client {
+            let bytes = stamped.insert(batch::stamped(batches[number], header.base_offset, leader_epoch));
+            if self.config.timestamp_type == TimestampType::LogAppendTime {
+                let records = &batches[number][BATCH_HEADER_BYTES..];
+                batch::set_max_timestamp(bytes, records, TimestampType::LogAppendTime, now);
+                (produced.max_timestamp, log_append_time) = (now, now);
+            }
+        }
+        staged.batches.push(StagedBatch { number, header: stamped });
+        let (base_offset, last_offset) = (header.base_offset, header.last_offset());
+        check!(InvariantId::Log2, base_offset >= self.active.next_offset, "{base_offset} after {:?}", self.active);
+        self.producers.note_placeholder(&header);
+        staged.aborted.extend(self.producers.apply(&produced, &self.config));
+        self.arrivals.appended(produced.max_timestamp, now);
+        self.active.add(header.size_bytes(), last_offset, produced.max_timestamp, now, &self.config);
+        Ok(AppendInfo { base_offset, last_offset, log_append_time, duplicate: false })
+    }
+
+    /// The checks that need no more than the batch and the log's end.
+    fn judge(&self, batch: &[u8], origin: AppendOrigin) -> Result<BatchHeader, AppendError> {
+        if self.dir.is_offline() {
+            return Err(AppendError::LogDirOffline);
+        }
+        let header = BatchHeader::read(batch).map_err(|error| AppendError::Malformed(error.to_string()))?;
+        if header.size_bytes() != batch.len() || header.last_offset_delta < 0 {
+            return Err(AppendError::Malformed("not exactly one batch".to_owned()));
+        }
+        // `segment.bytes` may have been larger when the leader wrote the batch.
+        if origin == AppendOrigin::Client && header.size_bytes() > self.config.segment_bytes as usize {
+            let (batch_bytes, segment_bytes) = (batch.len(), self.config.segment_bytes);
+            return Err(AppendError::BatchTooLarge { batch_bytes, segment_bytes });
+        }
+        let log_end_offset = self.active.next_offset;
+        // The epoch of a leader's batch never falls either; recovery would take it for stale bytes.
+        let is_stale = self.epochs.latest().is_some_and(|last| header.leader_epoch < last.epoch);
+        // No segment could hold it. The cleaner leaves no such gap, because it keeps the last batch of each segment.
+        let is_too_far = header.last_offset().since(log_end_offset) > i64::from(i32::MAX);
+        if origin == AppendOrigin::Replica && (header.base_offset < log_end_offset || is_stale || is_too_far) {
+            return Err(AppendError::OffsetOutOfOrder { base_offset: header.base_offset, log_end_offset });
+        }
+        Ok(header)
+    }
+
+    /// Writes what is staged. If that fails, every one of those batches failed: after a shortage they are rolled back, after
+    /// any other error the log dir is offline.
+    fn write_staged(
+        &mut self,
+        batches: &[&[u8]],
+        staged: &mut Staged,
+        results: &mut [Result<AppendInfo, AppendError>],
+        origin: AppendOrigin,
+    ) -> Result<(), AppendError> {
+        let Some(before) = staged.before.take() else { return Ok(()) };
+        let written = self.try_write(batches, staged).map_err(|cause| self.dir.log_error("a write", cause));
+        if let Err(error) = &written {
+            // Also repeats of the batches that were not written.
+            for result in results {
+                if result.as_ref().is_ok_and(|info| info.last_offset >= before.next_offset) {
+                    *result = Err(self.dir.append_error(error));
+                }
+            }
+            if error.shortage().is_some() {
+                self.roll_back(before);
+                if origin == AppendOrigin::Replica {
+                    self.forget_empty_epochs();
+                }
+            }
+        }
+        staged.batches.clear();
+        staged.aborted.clear();
+        staged.position = self.active.size;
+        written.map_err(|error| self.dir.append_error(&error))
+    }
+
+    fn try_write(&mut self, batches: &[&[u8]], staged: &Staged) -> io::Result<()> {
+        if self.dir.is_offline() {
+            return Err(io::Error::other("the log dir is offline"));
+        }
+        let mut parts = Vec::with_capacity(2 * staged.batches.len());
+        for StagedBatch { number, header } in &staged.batches {
+            let batch = batches[*number];
+            match header {
+                Some(header) => parts.extend([IoSlice::new(header), IoSlice::new(&batch[BATCH_HEADER_BYTES..])]),
+                None => parts.push(IoSlice::new(batch)),
+            }
+        }
+        let segment = &self.active.segment;
+        segment.log()?.write_vectored_at(&parts, u64::from(staged.position))?;
+        if !staged.aborted.is_empty() {
+            segment.txn_index.append(&staged.aborted)?;
+        }
+        // From here on these offsets are taken, whatever happens to the derived files.
+        self.view.publish_first_unstable(self.producers.first_unstable_offset());
+        segment.publish_end(SegmentEnd { next_offset: self.active.next_offset, size: self.active.size });
+        self.write_due_indexes()
+    }
+
+    /// A log with small appends collects index entries: writing each would take two more system calls.
+    pub(crate) fn write_due_indexes(&mut self) -> io::Result<()> {
+        if self.active.should_write_indexes(if self.journaled.is_some() { INDEX_LAG_BYTES } else { 0 })
+            && let Err(cause) = self.active.write_indexes()
+        {
+            self.dir.room.note(Shortage::of(&cause).ok_or(cause)?);
+        }
+        Ok(())
+    }
+}

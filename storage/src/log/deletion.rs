@@ -1,0 +1,198 @@
+//! Cutting a log at its start: what retention and delete-records take away. What is to go is chosen in retention.rs.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use thalweg_model::{Offset, Timestamp};
+use tracing::{debug, info};
+
+use crate::config::LogConfig;
+use crate::error::{AppendError, LogError};
+use crate::log::PartitionLog;
+use crate::recovery;
+use crate::retention::{self, DeleteReason, KeepReason, SegmentAge, Verdict};
+use crate::segment::Segment;
+
+/// A segment that retention removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeletedSegment {
+    pub segment: SegmentAge,
+    pub reason: DeleteReason,
+}
+
+impl PartitionLog {
+    /// Raises the log's start (delete-records, or a leader's start); records below can no longer be read.
+    ///
+    /// The caller keeps to its high watermark (G9), and writes the log starts' checkpoint before it
+    /// answers. Returns the start, which never falls.
+    ///
+    /// # Errors
+    /// [`LogError::OutOfRange`]: beyond the log's end.
+    pub fn advance_log_start(&mut self, offset: Offset) -> Result<Offset, LogError> {
+        let (log_start_offset, log_end_offset) = (self.log_start_offset(), self.log_end_offset());
+        if offset > log_end_offset {
+            return Err(LogError::OutOfRange { offset, log_start_offset, log_end_offset });
+        }
+        if offset > log_start_offset {
+            self.change(|log| log.raise_start_marker(offset))?;
+            self.view.publish_log_start(offset);
+            self.producers.advance_log_start(offset);
+            self.view.publish_first_unstable(self.producers.first_unstable_offset());
+            self.start_epochs_at(offset);
+        }
+        Ok(self.log_start_offset())
+    }
+
+    /// Deletes the segments that are too old, too many, or below the log's start; none above `high_watermark` (G9).
+    ///
+    /// An active segment that must go is closed first, so a silent topic empties too. Readers that hold
+    /// a slice keep it. What takes long to remove is left to [`PartitionLog::take_retired`]. Records with future or missing
+    /// timestamps expire by [`PartitionLog::note_arrivals`].
+    ///
+    /// # Errors
+    /// [`LogError::LogDirOffline`].
+    pub fn apply_retention(&mut self, now: Timestamp, high_watermark: Offset) -> Result<Vec<DeletedSegment>, LogError> {
+        self.ensure_arrivals_noted(now, high_watermark);
+        let (gone, kept) = self.decide_retention(now, high_watermark)?;
+        self.check_plausible(gone.len()).map_err(|cause| self.dir.log_error("looking at a segment's age", cause))?;
+        if gone.is_empty() {
+            debug!(tp = %self.tp, ?kept, "retention keeps every segment");
+        }
+        self.delete_segments(gone, now)
+    }
+
+    /// Deletes only the segments below the log's start. A follower leaves all other decisions to its leader (W5).
+    ///
+    /// # Errors
+    /// [`LogError::LogDirOffline`].
+    pub fn delete_below_start(
+        &mut self,
+        now: Timestamp,
+        high_watermark: Offset,
+    ) -> Result<Vec<DeletedSegment>, LogError> {
+        let extents: Vec<SegmentAge> = self.segments.iter().map(|segment| extent_of(segment)).collect();
+        let config = LogConfig { delete: false, ..self.config.clone() };
+        let (gone, _) = retention::decide(&extents, now, high_watermark, self.log_start_offset(), &config);
+        self.delete_segments(gone, now)
+    }
+
+    fn delete_segments(
+        &mut self,
+        mut gone: Vec<(SegmentAge, DeleteReason)>,
+        now: Timestamp,
+    ) -> Result<Vec<DeletedSegment>, LogError> {
+        if gone.is_empty() {
+            return Ok(Vec::new());
+        }
+        if gone.len() == self.segments.len() {
+            match self.roll(now) {
+                Ok(()) => {}
+                // Deleting the sealed segments may make room for the next attempt.
+                Err(AppendError::DiskFull { .. }) => drop(gone.pop()),
+                Err(_) => return Err(LogError::LogDirOffline),
+            }
+        }
+        for (segment, reason) in &gone {
+            info!(tp = %self.tp, base_offset = %segment.base_offset, %reason, "deleting a segment");
+        }
+        let first_base = self.segments[gone.len()].base_offset;
+        self.change(|log| log.raise_start_marker(first_base))?;
+        self.view.publish_log_start(self.log_start_offset().max(first_base));
+        self.view.publish_segments(&self.segments[gone.len()..]);
+        self.sealed_digests = Default::default();
+        self.producers.advance_log_start(first_base);
+        self.start_epochs_at(self.log_start_offset());
+        self.change(|log| {
+            // Oldest first, each durable before the next: no crash leaves a hole. After a shortage the next call continues.
+            while log.segments[0].base_offset < first_base {
+                log.place.sync_dir()?;
+                log.retired.extend(recovery::retire_segment(&log.place, log.segments[0].base_offset)?);
+                log.segments.remove(0);
+            }
+            log.place.sync_dir()?;
+            log.remove_snapshots(|snapshot| snapshot < first_base)
+        })?;
+        let deleted = gone.into_iter().map(|(segment, reason)| DeletedSegment { segment, reason });
+        Ok(deleted.collect())
+    }
+
+    /// Files that are no part of the log any more and still take space: for whoever has the time to remove them.
+    pub fn take_retired(&mut self) -> Vec<PathBuf> {
+        std::mem::take(&mut self.retired)
+    }
+
+    /// Why the oldest segment is still there; `None` if it is not to stay.
+    ///
+    /// # Errors
+    /// [`LogError::LogDirOffline`] if the disk cannot be asked.
+    pub fn why_kept(&self, now: Timestamp, high_watermark: Offset) -> Result<Option<KeepReason>, LogError> {
+        let (gone, kept) = self.decide_retention(now, high_watermark)?;
+        Ok(kept.filter(|_| gone.is_empty()))
+    }
+
+    /// Every segment with what becomes of it, oldest first; the last is the active one.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::why_kept`].
+    pub fn explain_retention(
+        &self,
+        now: Timestamp,
+        high_watermark: Offset,
+    ) -> Result<Vec<(SegmentAge, Verdict)>, LogError> {
+        let ages_at = |now| {
+            let age =
+                |segment: &Arc<Segment>| Ok(SegmentAge { newest: self.dated(segment, now)?, ..extent_of(segment) });
+            let ages: io::Result<Vec<SegmentAge>> = self.segments.iter().map(age).collect();
+            ages.map_err(|cause| self.dir.log_error("looking at a segment's age", cause))
+        };
+        let mut ages = ages_at(now)?;
+        let verdicts = retention::explain(&ages, now, high_watermark, self.log_start_offset(), &self.config);
+        // While expiry is held back, `now` lies before the newest records.
+        if let Some(latest) = self.arrivals.observed_at().filter(|latest| *latest > now) {
+            ages = ages_at(latest)?;
+        }
+        Ok(ages.into_iter().zip(verdicts).collect())
+    }
+
+    fn start_epochs_at(&mut self, log_start_offset: Offset) {
+        if self.epochs.truncate_from_start(log_start_offset) {
+            self.epochs_changed();
+        }
+    }
+
+    #[expect(clippy::type_complexity, reason = "the answer of retention::decide")]
+    fn decide_retention(
+        &self,
+        now: Timestamp,
+        high_watermark: Offset,
+    ) -> Result<(Vec<(SegmentAge, DeleteReason)>, Option<KeepReason>), LogError> {
+        let mut ages: Vec<SegmentAge> = self.segments.iter().map(|segment| extent_of(segment)).collect();
+        // A segment's age costs a look at its files: only as far as it matters.
+        for (number, segment) in self.segments.iter().enumerate() {
+            ages[number].newest =
+                self.dated(segment, now).map_err(|cause| self.dir.log_error("looking at a segment's age", cause))?;
+            let decided = retention::decide(&ages, now, high_watermark, self.log_start_offset(), &self.config);
+            if decided.0.len() <= number {
+                return Ok(decided);
+            }
+        }
+        Ok(retention::decide(&ages, now, high_watermark, self.log_start_offset(), &self.config))
+    }
+}
+
+fn extent_of(segment: &Segment) -> SegmentAge {
+    let end = segment.end();
+    let (base_offset, next_offset) = (segment.base_offset, end.next_offset);
+    SegmentAge { base_offset, next_offset, size_bytes: u64::from(end.size), newest: None }
+}
+
+/// For grouping segments only: a file time can be wrong, so nothing may be deleted by it.
+pub(crate) fn newest_of(segment: &Segment) -> io::Result<Option<Timestamp>> {
+    let largest = segment.max_timestamp(segment.end())?.filter(|timestamp| *timestamp >= Timestamp(0));
+    let written = segment.log()?.modified()?;
+    Ok(match (largest, written) {
+        (Some(largest), Some(written)) => Some(largest.min(written)),
+        (largest, written) => largest.or(written),
+    })
+}

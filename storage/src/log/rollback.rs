@@ -1,0 +1,60 @@
+//! Undoes an append whose write ran out of space (REPLICATION G8).
+//!
+//! Readers never saw the batches. The log's end is restored at once; the file and the producer state need I/O, which may itself
+//! be refused, so they are restored before the log is next changed.
+
+use std::io;
+
+use crate::error::AppendError;
+use crate::log::PartitionLog;
+use crate::log::active::ActiveSegment;
+use crate::producers::ProducerState;
+use crate::producers::replay;
+
+impl PartitionLog {
+    /// The producer state. Call [`PartitionLog::restore_producers`] before it decides on an append.
+    pub fn producers(&self) -> &ProducerState {
+        &self.producers
+    }
+
+    /// Removes the batches of a refused write from the producer state, if that is still to be done.
+    ///
+    /// # Errors
+    /// [`AppendError::LogDirOffline`], [`AppendError::DiskFull`].
+    pub fn restore_producers(&mut self) -> Result<(), AppendError> {
+        self.change(PartitionLog::finish_rollback).map_err(|error| self.dir.append_error(&error))
+    }
+
+    /// Returns to `before`, the state ahead of the first batch that was not written.
+    pub(crate) fn roll_back(&mut self, before: ActiveSegment) {
+        self.active = before;
+        self.needs_rollback = true;
+        // A failure leaves `needs_rollback` set, or takes the log dir offline.
+        let _ = self.change(PartitionLog::finish_rollback);
+    }
+
+    pub(crate) fn finish_rollback(&mut self) -> io::Result<()> {
+        if !self.needs_rollback {
+            return Ok(());
+        }
+        let file = self.active.segment.log()?;
+        file.set_len(u64::from(self.active.size))?;
+        // Else a crash could keep later batches with refused ones behind them.
+        file.sync_data()?;
+        let end = self.active.next_offset;
+        let loaded = replay::load_snapshot(&self.place, &self.config, &mut self.snapshots, end)?;
+        // The replay may rebuild transaction indexes.
+        self.sealed_digests = Default::default();
+        let replayed = replay::replay(&self.segments, &self.config, loaded)?;
+        if replayed.damaged.is_some() {
+            // This kind of error affects only this log.
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "a segment is damaged"));
+        }
+        let mut producers = replayed.state;
+        // The replay does not know which markers the high watermark has passed.
+        producers.completed.retain(|first_offset, _| self.producers.completed.contains_key(first_offset));
+        self.producers = producers;
+        self.needs_rollback = false;
+        Ok(())
+    }
+}

@@ -1,0 +1,161 @@
+//! Cutting a log at its end, when a leader has other records than this replica.
+
+use std::io;
+use std::sync::Arc;
+
+use thalweg_model::invariant::InvariantId;
+use thalweg_model::{Offset, check};
+use tracing::info;
+
+use crate::epochs::{self, LeaderEpochs};
+use crate::error::{LogError, OpenError};
+use crate::log::{PartitionLog, active_of};
+use crate::recovery::{self, Recovered, RecoveryPoint};
+use crate::segment::Segment;
+use crate::segment::batch_reader;
+
+impl PartitionLog {
+    /// Removes every batch that reaches to `offset` or beyond, and all that follows from them, as one step (F2).
+    ///
+    /// Returns the new log end, which may lie below `offset` if that is inside a batch, or in or after a gap. Durable on return.
+    ///
+    /// The segment is shortened in place, which changes bytes that sendfile has lent to a socket. That is safe for uncommitted
+    /// records: only followers receive them, and they verify each batch. Use [`PartitionLog::truncate_committed_to`] otherwise.
+    ///
+    /// # Errors
+    /// [`LogError::LogDirOffline`].
+    pub fn truncate_to(&mut self, offset: Offset) -> Result<Offset, LogError> {
+        self.truncate(offset, |segment, position| {
+            let file = segment.log()?;
+            file.set_len(position)?;
+            // Before anything is appended: else a crash could keep the new bytes and the old ones behind them.
+            file.sync_data()
+        })
+    }
+
+    /// As [`PartitionLog::truncate_to`], for records that consumers may have been served. The kept part of the segment is copied to
+    /// a new file, so responses in flight do not change.
+    ///
+    /// # Errors
+    /// [`LogError::LogDirOffline`].
+    pub fn truncate_committed_to(&mut self, offset: Offset) -> Result<Offset, LogError> {
+        self.change(|log| log.dir.lower_high_watermark(&log.tp, offset))?;
+        self.truncate(offset, |segment, position| {
+            let old = &**segment.log()?;
+            segment.place.replace_log(segment.base_offset, |new| batch_reader::copy(old, 0..position, new, 0))
+        })
+    }
+
+    fn truncate(&mut self, offset: Offset, shorten: fn(&Segment, u64) -> io::Result<()>) -> Result<Offset, LogError> {
+        if offset >= self.active.next_offset {
+            return Ok(self.active.next_offset);
+        }
+        let log_start_offset = self.log_start_offset();
+        if offset < log_start_offset {
+            self.truncate_fully_and_start_at(offset)?;
+            return Ok(offset);
+        }
+        info!(tp = %self.tp, %offset, log_end_offset = %self.active.next_offset, "truncating");
+        let holder = self.segments.partition_point(|segment| segment.base_offset <= offset) - 1;
+        let segment = Arc::clone(&self.segments[holder]);
+        let end = segment.end();
+        let (position, new_end) = match self.change(|_| segment.find(offset, end))? {
+            _ if self.view.has_gaps() => self.change(|_| segment.end_below(offset, end))?,
+            Some(found) => (found.position, found.header.base_offset),
+            None => (u64::from(end.size), end.next_offset.min(offset)),
+        };
+        if new_end < log_start_offset {
+            // The cut takes the batch that the log's start lies in: nothing readable is left.
+            self.truncate_fully_and_start_at(log_start_offset)?;
+            return Ok(log_start_offset);
+        }
+        let epoch_file = Arc::clone(&self.epoch_file);
+        let _alone = epoch_file.cut();
+        self.change(|log| {
+            log.lower(new_end)?;
+            // Derived files first, then the data from its end: each step leaves a log that recovery can read.
+            let unsaved = log.epochs_unsaved || log.flushing;
+            if log.epochs.truncate_from_end(new_end) || unsaved {
+                log.epochs.write(&*log.place.disk, &log.place.dir.join(epochs::FILE_NAME))?;
+            }
+            for later in log.segments[holder + 1..].iter().rev() {
+                recovery::remove_segment(&log.place, later.base_offset)?;
+            }
+            shorten(&segment, position)?;
+            log.remove_snapshots(|snapshot| snapshot > new_end)?;
+            log.place.sync_dir()?;
+            Ok(new_end)
+        })
+        .and_then(|new_end| self.reload(new_end, log_start_offset).map(|()| new_end))
+    }
+
+    /// Empties the log and lets it begin at `offset` (F5). Durable on return.
+    ///
+    /// # Errors
+    /// [`LogError::LogDirOffline`].
+    pub fn truncate_fully_and_start_at(&mut self, offset: Offset) -> Result<(), LogError> {
+        info!(tp = %self.tp, %offset, log_end_offset = %self.active.next_offset, "emptying the log");
+        let epoch_file = Arc::clone(&self.epoch_file);
+        let _alone = epoch_file.cut();
+        self.change(|log| {
+            log.dir.lower_high_watermark(&log.tp, offset)?;
+            log.lower(Offset::ZERO)?;
+            log.epochs = LeaderEpochs::default();
+            log.place.remove_named(epochs::FILE_NAME)?;
+            log.remove_snapshots(|_| true)?;
+            log.remove_start_marker()?;
+            for segment in log.segments.iter().rev() {
+                recovery::remove_segment(&log.place, segment.base_offset)?;
+            }
+            Ok(())
+        })?;
+        self.reload(offset, offset)
+    }
+
+    /// Makes sure that neither a checkpoint nor the journal promises more than `end`, before the log is cut there.
+    fn lower(&mut self, end: Offset) -> io::Result<()> {
+        self.leave_journal()?;
+        self.lower_cleaned(end)?;
+        self.generation += 1;
+        if self.flushed_offset() > end {
+            self.view.publish_flushed(end);
+        }
+        self.dir.lower_recovery_point(&self.tp, end)
+    }
+
+    /// Opens the log anew after a cut: everything derived is derived again.
+    fn reload(&mut self, log_end_offset: Offset, log_start_offset: Offset) -> Result<(), LogError> {
+        let point = RecoveryPoint::Known(log_end_offset);
+        let recovered =
+            recovery::recover(&self.place, &self.dir, &self.config, self.view.gaps(), point, log_start_offset);
+        let recovered = match recovered {
+            Ok(recovered) => recovered,
+            Err(error) if error.shortage().is_some() => return Err(LogError::Open(error)),
+            Err(error) => {
+                if !matches!(error, OpenError::Corrupt { .. }) {
+                    self.dir.fail("opening a truncated log", &io::Error::other(error.to_string()));
+                }
+                return Err(LogError::Open(error));
+            }
+        };
+        let Recovered { segments, builder, epochs, producers, snapshots, log_start_offset, retired, .. } = recovered;
+        self.change(|log| {
+            log.active = active_of(&segments, builder, &log.config)?;
+            Ok(())
+        })?;
+        (self.segments, self.epochs, self.producers, self.snapshots) = (segments, epochs, producers, snapshots);
+        self.retired = retired;
+        self.bytes_at_snapshot = 0;
+        self.size_at_flush = self.active.size;
+        // Opening wrote what the file lacked.
+        self.epochs_unsaved = false;
+        self.unsynced.clear();
+        check!(InvariantId::Log3, self.active.next_offset == log_end_offset, "the log was cut elsewhere");
+        self.segments_changed();
+        self.view.publish_epochs(&self.epochs);
+        self.view.publish_log_start(log_start_offset);
+        self.view.publish_flushed(log_end_offset);
+        self.view.publish_first_unstable(self.producers.first_unstable_offset());
+        Ok(())
+    }
+}

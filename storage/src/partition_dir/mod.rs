@@ -1,0 +1,186 @@
+//! Where a log lives, and how its files are called.
+
+pub(crate) mod segment_file;
+pub(crate) mod start_marker;
+
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use thalweg_model::Offset;
+use thalweg_world::disk::{Disk, DiskFile, OpenMode};
+
+/// A partition's directory on a disk.
+#[derive(Debug)]
+pub(crate) struct Place {
+    pub disk: Arc<dyn Disk>,
+    pub dir: PathBuf,
+    /// The log has been dropped: from now on the directory may be renamed and deleted.
+    closed: AtomicBool,
+    /// The base offset of the active segment; -1 during recovery.
+    active_base: AtomicI64,
+    /// Held by [`Place::while_open`].
+    closing: Mutex<()>,
+    /// Counts the cleaner's swaps. A segment remembers the value at its creation.
+    version: AtomicU64,
+    /// Offsets whose files were replaced, with the version of the swap.
+    replaced: Mutex<Vec<(Range<Offset>, u64)>>,
+}
+
+impl Place {
+    pub fn new(disk: Arc<dyn Disk>, dir: PathBuf) -> Place {
+        let (closed, closing, version, replaced) = Default::default();
+        Place { disk, dir, closed, active_base: AtomicI64::new(-1), closing, version, replaced }
+    }
+
+    pub fn close(&self) {
+        let _closing = self.closing.lock().unwrap_or_else(PoisonError::into_inner);
+        self.closed.store(true, Ordering::Release);
+    }
+
+    /// Lets another thread than the writer change a name, unless the directory may belong to another log by now.
+    pub fn while_open<T>(&self, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let _closing = self.closing.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.is_closed() { Err(io::ErrorKind::NotFound.into()) } else { change() }
+    }
+
+    pub fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    pub fn next_version(&self) -> u64 {
+        self.version.fetch_add(1, Ordering::AcqRel) + 1
+    }
+
+    /// To be called before the files of the segments in `offsets` are renamed. Forgets swaps below the log's `first_base`.
+    pub fn mark_replaced(&self, offsets: Range<Offset>, version: u64, first_base: Offset) {
+        let mut replaced = self.replaced.lock().unwrap_or_else(PoisonError::into_inner);
+        replaced.retain(|(old, _)| old.end > first_base && (old.start < offsets.start || old.end > offsets.end));
+        replaced.push((offsets, version));
+    }
+
+    /// Fails with `Interrupted` if the file names of a segment that was created at `version` no longer refer to its files.
+    pub fn check_not_replaced(&self, base_offset: Offset, version: u64) -> io::Result<()> {
+        let replaced = self.replaced.lock().unwrap_or_else(PoisonError::into_inner);
+        if replaced.iter().any(|(offsets, swapped)| *swapped > version && offsets.contains(&base_offset)) {
+            return Err(io::Error::new(io::ErrorKind::Interrupted, "the cleaner has replaced the segment"));
+        }
+        Ok(())
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::Acquire)
+    }
+
+    pub fn set_active(&self, base_offset: Offset) {
+        self.active_base.store(base_offset.0, Ordering::Release);
+    }
+
+    pub fn is_active(&self, base_offset: Offset) -> bool {
+        self.active_base.load(Ordering::Acquire) == base_offset.0
+    }
+
+    pub fn path(&self, base_offset: Offset, suffix: &str) -> PathBuf {
+        self.dir.join(file_name(base_offset, suffix))
+    }
+
+    pub fn open(&self, base_offset: Offset, suffix: &str, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+        self.disk.open(&self.path(base_offset, suffix), mode)
+    }
+
+    /// Removes a file; returns whether it was there.
+    pub fn remove(&self, base_offset: Offset, suffix: &str) -> io::Result<bool> {
+        self.remove_named(&file_name(base_offset, suffix))
+    }
+
+    pub fn remove_named(&self, name: &str) -> io::Result<bool> {
+        match self.disk.remove_file(&self.dir.join(name)) {
+            Ok(()) => Ok(true),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Replaces a segment's `.log` by a new file that `write` fills. Readers of the old file keep its bytes. Durable on return.
+    pub fn replace_log(
+        &self,
+        base_offset: Offset,
+        write: impl FnOnce(&dyn DiskFile) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let temporary = format!("{LOG}{}", crate::checkpoint::TEMPORARY_SUFFIX);
+        self.remove(base_offset, &temporary)?;
+        let file = self.open(base_offset, &temporary, OpenMode::CreateNew)?;
+        if let Err(error) = write(&*file).and_then(|()| file.sync_data()) {
+            // Frees the space now. If this fails too, recovery removes the file.
+            let _ = self.remove(base_offset, &temporary);
+            return Err(error);
+        }
+        self.disk.rename(&self.path(base_offset, &temporary), &self.path(base_offset, LOG))?;
+        self.sync_dir()
+    }
+
+    /// Makes the names in the directory durable. A flush may outlast its log, and a deleted partition has no names to keep.
+    pub fn sync_dir(&self) -> io::Result<()> {
+        match self.disk.sync_dir(&self.dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && self.is_closed() => Ok(()),
+            other => other,
+        }
+    }
+}
+
+/// `00000000000000000042.log`
+pub(crate) fn file_name(base_offset: Offset, suffix: &str) -> String {
+    format!("{:020}{suffix}", base_offset.0)
+}
+
+/// Reads what [`file_name`] writes; `None` for any other name.
+pub(crate) fn offset_of(name: &str, suffix: &str) -> Option<Offset> {
+    let digits = name.strip_suffix(suffix)?;
+    if digits.len() != 20 || !digits.bytes().all(|b| b.is_ascii_digit()) {
+        return None;
+    }
+    digits.parse().ok().map(Offset)
+}
+
+pub(crate) const LOG: &str = ".log";
+pub(crate) const OFFSET_INDEX: &str = ".index";
+pub(crate) const TIME_INDEX: &str = ".timeindex";
+pub(crate) const TXN_INDEX: &str = ".txnindex";
+pub(crate) const SNAPSHOT: &str = ".snapshot";
+/// See [`crate::partition_dir::start_marker`].
+pub(crate) const LOG_START: &str = ".start";
+/// See [`crate::segment::gaps`].
+pub(crate) const GAPS: &str = ".gaps";
+/// See [`crate::dir_state::cleaner_checkpoint`].
+pub(crate) const CLEAN_MARKER: &str = ".compacted";
+/// The bytes that a salvage removed from a segment.
+pub(crate) const LOST: &str = ".lost";
+/// An empty file: the log was found damaged while it was open.
+pub(crate) const DAMAGE_MARKER: &str = "thalweg.damaged";
+/// What Kafka appends to a segment's files before it deletes them.
+pub(crate) const DELETED: &str = ".deleted";
+/// What Kafka appends to a file that compaction is writing.
+pub(crate) const CLEANED: &str = ".cleaned";
+/// What Kafka appends to a finished file of compaction that is to take its place.
+pub(crate) const SWAP: &str = ".swap";
+
+/// The files that belong to one segment and can be made again from its `.log`.
+pub(crate) const DERIVED: [&str; 3] = [OFFSET_INDEX, TIME_INDEX, TXN_INDEX];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_have_twenty_digits() {
+        assert_eq!(file_name(Offset(42), LOG), "00000000000000000042.log");
+        assert_eq!(offset_of("00000000000000000042.log", LOG), Some(Offset(42)));
+        for name in
+            ["42.log", "0000000000000000004x.log", "00000000000000000042.log.deleted", "99999999999999999999.log"]
+        {
+            assert_eq!(offset_of(name, LOG), None, "{name}");
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Tells offsets that compaction removed from records that were lost.
+//!
+//! Before a log gets its first gap, an empty file `<offset>.gaps` is created in its directory. It outlives `cleanup.policy`, and
+//! recovery needs no topic configuration to read it. This cleaner keeps the last batch of each segment, so a segment that does
+//! not reach the next one is still damage. Kafka's cleaner gives no such guarantee; the offset in the name is the end of the last
+//! segment that was already short when the file was created.
+
+use std::io;
+
+use thalweg_model::Offset;
+use thalweg_world::disk::OpenMode;
+
+use crate::log::PartitionLog;
+use crate::partition_dir::{self, GAPS};
+use crate::segment::Segment;
+
+/// Where a log may lack offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Gaps {
+    None,
+    /// There is no marker, but Kafka may have cleaned the log below this offset.
+    Possible(Offset),
+    /// With the offset of the marker.
+    Marked(Offset),
+}
+
+impl Gaps {
+    /// `cleaned_offset`: from `cleaner-offset-checkpoint`.
+    pub fn unmarked(is_compacted: bool, cleaned_offset: Offset) -> Gaps {
+        let gaps = if cleaned_offset > Offset::ZERO { Gaps::Possible(cleaned_offset) } else { Gaps::None };
+        gaps.with_policy(is_compacted)
+    }
+
+    pub fn with_marker<'a>(self, names: impl Iterator<Item = &'a String>) -> Gaps {
+        find_marker(names).map_or(self, Gaps::Marked)
+    }
+
+    pub fn with_policy(self, is_compacted: bool) -> Gaps {
+        if is_compacted && !matches!(self, Gaps::Marked(_)) { Gaps::Possible(Offset::MAX) } else { self }
+    }
+
+    /// Whether offsets may be missing before a batch.
+    pub fn are_allowed(self) -> bool {
+        self != Gaps::None
+    }
+
+    /// Whether the last batch of a segment may end before `segment_end`.
+    pub fn may_end_before(self, segment_end: Offset) -> bool {
+        match self {
+            Gaps::None => false,
+            Gaps::Possible(below) | Gaps::Marked(below) => segment_end <= below,
+        }
+    }
+}
+
+pub(crate) fn find_marker<'a>(names: impl Iterator<Item = &'a String>) -> Option<Offset> {
+    names.filter_map(|name| partition_dir::offset_of(name, GAPS)).max()
+}
+
+impl PartitionLog {
+    /// Creates the marker if there is none. Durable on return.
+    pub(crate) fn mark_gaps(&mut self) -> io::Result<()> {
+        if self.cleaner.is_gap_marker_synced {
+            return Ok(());
+        }
+        let offset = match self.view.gaps() {
+            Gaps::Marked(offset) => offset,
+            gaps @ (Gaps::None | Gaps::Possible(_)) => self.last_short_end(gaps)?,
+        };
+        self.place.open(offset, GAPS, OpenMode::CreateOrWrite)?;
+        self.place.sync_dir()?;
+        self.view.publish_gaps(Gaps::Marked(offset));
+        self.cleaner.is_gap_marker_synced = true;
+        Ok(())
+    }
+
+    fn last_short_end(&self, gaps: Gaps) -> io::Result<Offset> {
+        for pair in self.segments.windows(2).rev().filter(|pair| gaps.may_end_before(pair[1].base_offset)) {
+            // A temporary handle, so that the files are closed afterwards.
+            let segment = Segment::new(&self.place, pair[0].base_offset, pair[0].end());
+            if segment.find(pair[1].base_offset.plus(-1), segment.end())?.is_none() {
+                return Ok(pair[1].base_offset);
+            }
+        }
+        Ok(Offset::ZERO)
+    }
+}
