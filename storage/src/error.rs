@@ -1,4 +1,4 @@
-//! What can go wrong, by whose fault.
+//! The errors of log directories, logs, appends and reads.
 
 use std::io;
 use std::path::PathBuf;

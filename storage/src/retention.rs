@@ -53,7 +53,7 @@ pub fn decide(
     let mut log_bytes: u64 = segments.iter().map(|segment| segment.size_bytes).sum();
     let mut gone = Vec::new();
     for segment in segments {
-        match judge(segment, now, high_watermark, log_start_offset, log_bytes, config) {
+        match deletion_reason(segment, now, high_watermark, log_start_offset, log_bytes, config) {
             Ok(reason) => {
                 log_bytes -= segment.size_bytes;
                 gone.push((*segment, reason));
@@ -87,7 +87,7 @@ pub fn explain(
     let mut is_held = false;
     let mut verdicts = Vec::with_capacity(segments.len());
     for segment in segments {
-        verdicts.push(match judge(segment, now, high_watermark, log_start_offset, log_bytes, config) {
+        verdicts.push(match deletion_reason(segment, now, high_watermark, log_start_offset, log_bytes, config) {
             Ok(reason) if is_held => Verdict::Behind(reason),
             Ok(reason) => {
                 log_bytes -= segment.size_bytes;
@@ -102,7 +102,7 @@ pub fn explain(
     verdicts
 }
 
-fn judge(
+fn deletion_reason(
     segment: &SegmentAge,
     now: Timestamp,
     high_watermark: Offset,

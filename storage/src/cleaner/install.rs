@@ -78,7 +78,7 @@ impl PartitionLog {
                     let from = if removed.has_marker { Offset::ZERO } else { offsets.start.plus(1) };
                     log.remove_snapshots(|snapshot| (from..offsets.end).contains(&snapshot))?;
                     if removed.has_marker {
-                        log.place.sync_dir()?;
+                        log.partition_dir.sync_dir()?;
                     }
                     log.replace_segments(first..first + source_count, files)
                 })?;
@@ -97,9 +97,9 @@ impl PartitionLog {
     /// Readers get the new segment before any name changes, so a reader that fails to reopen an old file can retry at once.
     fn replace_segments(&mut self, sources: Range<usize>, mut cleaned: CleanedFiles) -> io::Result<()> {
         let offsets = cleaned.base_offset..self.segments[sources.end].base_offset;
-        let version = self.place.next_version();
+        let version = self.partition_dir.next_version();
         let end = SegmentEnd { next_offset: offsets.end, size: cleaned.size };
-        let segment = Arc::new(Segment::new(&self.place, offsets.start, end));
+        let segment = Arc::new(Segment::new(&self.partition_dir, offsets.start, end));
         segment.adopt(|suffix| {
             cleaned.files.iter().find(|file| file.suffix == suffix).map(|file| Arc::clone(&file.file))
         })?;
@@ -108,13 +108,13 @@ impl PartitionLog {
             self.segments.splice(sources, [Arc::clone(&segment)]).map(|old| old.base_offset).collect();
         self.segments_changed();
         self.cleaner.swap = Some((Swap::of_cleaned(offsets.start, &suffixes, &replaced), segment));
-        self.place.mark_replaced(offsets, version, self.segments[0].base_offset);
+        self.partition_dir.mark_replaced(offsets, version, self.segments[0].base_offset);
         self.finish_swap()
     }
 
     pub(crate) fn finish_swap(&mut self) -> io::Result<()> {
         if let Some((swap, segment)) = &mut self.cleaner.swap {
-            swap.run(&self.place, &mut self.retired)?;
+            swap.run(&self.partition_dir, &mut self.retired)?;
             segment.release();
             self.cleaner.swap = None;
         }

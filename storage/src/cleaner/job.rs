@@ -171,9 +171,10 @@ impl Pass {
 
     fn begin(&mut self, memory_bytes: usize, meter: &mut Meter<'_>) -> Result<Filter, JobError> {
         // Recovery would take a leftover `.cleaned` file as a sign that a later swap was not committed.
-        let place = &self.log.place;
-        for entry in place.disk.list(&place.dir)?.iter().filter(|entry| entry.name.ends_with(CLEANED)) {
-            place.while_open(|| place.remove_named(&entry.name))?;
+        let partition_dir = &self.log.partition_dir;
+        for entry in partition_dir.disk.list(&partition_dir.path)?.iter().filter(|entry| entry.name.ends_with(CLEANED))
+        {
+            partition_dir.while_open(|| partition_dir.remove_named(&entry.name))?;
         }
         // A pass may end inside a segment, whose index is then rewritten whole.
         let dirty = self.rules.dirty.clone();
@@ -302,7 +303,8 @@ impl Pass {
         meter: &mut Meter<'_>,
     ) -> Result<Output, JobError> {
         let base_offset = self.log.segments[number].0.base_offset;
-        let mut output = Output::create(&self.log.place, &self.dir, base_offset, self.config.index_interval_bytes)?;
+        let mut output =
+            Output::create(&self.log.partition_dir, &self.dir, base_offset, self.config.index_interval_bytes)?;
         if position > 0 {
             let mut source = Source::open(&self.log, number, base_offset)?;
             while let Some((_, bytes)) = source.next(meter)?.filter(|(found, _)| found.position < position) {

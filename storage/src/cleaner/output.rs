@@ -15,7 +15,7 @@ use crate::index::builder::IndexBuilder;
 use crate::index::offset_index;
 use crate::index::time_index;
 use crate::index::txn_index::{self, AbortedTxn};
-use crate::partition_dir::{CLEANED, LOG, OFFSET_INDEX, Place, TIME_INDEX, TXN_INDEX};
+use crate::partition_dir::{CLEANED, LOG, OFFSET_INDEX, PartitionDir, TIME_INDEX, TXN_INDEX};
 
 pub(super) struct Output {
     files: CleanedFiles,
@@ -32,7 +32,7 @@ pub(super) struct Output {
 /// The `.cleaned` files of one segment. Those still in `files` are removed on drop.
 #[derive(Debug)]
 pub(super) struct CleanedFiles {
-    place: Arc<Place>,
+    partition_dir: Arc<PartitionDir>,
     pub base_offset: Offset,
     /// Of the `.log` file.
     pub size: u32,
@@ -47,14 +47,15 @@ pub(super) struct CleanedFile {
 
 impl Output {
     pub fn create(
-        place: &Arc<Place>,
+        partition_dir: &Arc<PartitionDir>,
         dir: &Arc<DirState>,
         base_offset: Offset,
         index_interval_bytes: u32,
     ) -> io::Result<Output> {
-        let mut files = CleanedFiles { place: Arc::clone(place), base_offset, size: 0, files: Vec::new() };
+        let mut files =
+            CleanedFiles { partition_dir: Arc::clone(partition_dir), base_offset, size: 0, files: Vec::new() };
         Ok(Output {
-            free_bytes_min: dir.room.cleaner_floor()?,
+            free_bytes_min: dir.space.cleaner_floor()?,
             log: files.create(LOG)?,
             files,
             dir: Arc::clone(dir),
@@ -95,7 +96,7 @@ impl Output {
             self.files.create(TXN_INDEX)?.write_at(&txn_index::encode(&self.aborted), 0)?;
         }
         self.files.files.iter().try_for_each(|cleaned| cleaned.file.sync_data())?;
-        self.files.place.sync_dir()?;
+        self.files.partition_dir.sync_dir()?;
         Ok(self.files)
     }
 
@@ -118,8 +119,8 @@ impl Output {
 
 impl CleanedFiles {
     fn create(&mut self, suffix: &'static str) -> io::Result<Arc<dyn DiskFile>> {
-        let create = || self.place.open(self.base_offset, &format!("{suffix}{CLEANED}"), OpenMode::CreateNew);
-        let file = self.place.while_open(create)?;
+        let create = || self.partition_dir.open(self.base_offset, &format!("{suffix}{CLEANED}"), OpenMode::CreateNew);
+        let file = self.partition_dir.while_open(create)?;
         self.files.push(CleanedFile { suffix, file: Arc::clone(&file) });
         Ok(file)
     }
@@ -129,7 +130,9 @@ impl Drop for CleanedFiles {
     fn drop(&mut self) {
         for CleanedFile { suffix, .. } in &self.files {
             // If this fails, the next job or recovery removes the file.
-            let _ = self.place.while_open(|| self.place.remove(self.base_offset, &format!("{suffix}{CLEANED}")));
+            let _ = self
+                .partition_dir
+                .while_open(|| self.partition_dir.remove(self.base_offset, &format!("{suffix}{CLEANED}")));
         }
     }
 }

@@ -31,7 +31,7 @@ impl<'a> Source<'a> {
         let (segment, end) = &log.segments[number];
         let base_offset = segment.base_offset;
         let unreadable = |error| log.unreadable(base_offset, base_offset, error);
-        let file = log.place.open(base_offset, LOG, OpenMode::Read).map_err(unreadable)?;
+        let file = log.partition_dir.open(base_offset, LOG, OpenMode::Read).map_err(unreadable)?;
         let indexed = if from > base_offset { segment.indexed_before(from, *end)? } else { None };
         let position = indexed.map_or(0, |found| found.position);
         let (end, next_offset) = (*end, base_offset);

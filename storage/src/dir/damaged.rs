@@ -13,7 +13,7 @@ use super::{DAMAGED_DIR_SUFFIX, Disposal, LogDir, POINT_UNKNOWN, STRAY_DIR_SUFFI
 use crate::config::LogConfig;
 use crate::error::OpenError;
 use crate::journal;
-use crate::partition_dir::{DAMAGE_MARKER, LOG, Place};
+use crate::partition_dir::{DAMAGE_MARKER, LOG, PartitionDir};
 use crate::recovery::salvage::{Salvage, Survey};
 use crate::segment::gaps::Gaps;
 
@@ -28,10 +28,10 @@ impl LogDir {
     /// # Errors
     /// The marker cannot be created.
     pub fn mark_damaged(&self, tp: &TopicPartition) -> io::Result<()> {
-        let place = self.place(tp);
-        match place.disk.open(&place.dir.join(DAMAGE_MARKER), OpenMode::CreateOrWrite) {
+        let partition_dir = self.partition_dir(tp);
+        match partition_dir.disk.open(&partition_dir.path.join(DAMAGE_MARKER), OpenMode::CreateOrWrite) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other.and_then(|_| place.sync_dir()),
+            other => other.and_then(|_| partition_dir.sync_dir()),
         }
     }
 
@@ -75,7 +75,7 @@ impl LogDir {
         disk.open(&path.join(DAMAGE_MARKER), OpenMode::CreateOrWrite)?;
         disk.sync_dir(path)?;
         self.set_aside_damaged(tp).map_err(io::Error::other)?;
-        disk.rename(path, &self.place(tp).dir)?;
+        disk.rename(path, &self.partition_dir(tp).path)?;
         disk.sync_dir(self.path())
     }
 
@@ -94,7 +94,10 @@ impl LogDir {
     /// The checkpoints cannot be written.
     pub fn forget_missing(&self, is_kept: impl Fn(&TopicPartition) -> bool) -> Result<(), OpenError> {
         let is_missing = |tp: &TopicPartition| {
-            self.state.disk.list(&self.place(tp).dir).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+            self.state
+                .disk
+                .list(&self.partition_dir(tp).path)
+                .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
         };
         let mut missing = self.state.closed_partitions();
         missing.retain(|tp| !is_kept(tp) && is_missing(tp));
@@ -106,7 +109,7 @@ impl LogDir {
     /// # Errors
     /// A file cannot be read.
     pub fn survey(&self, tp: &TopicPartition, config: &LogConfig) -> io::Result<Survey> {
-        Salvage::plan(&self.place(tp), self.known_offsets(tp), self.gaps(tp, config), LeaderEpoch(i32::MAX))
+        Salvage::plan(&self.partition_dir(tp), self.known_offsets(tp), self.gaps(tp, config), LeaderEpoch(i32::MAX))
             .map(Salvage::into_survey)
     }
 
@@ -115,12 +118,15 @@ impl LogDir {
     /// # Errors
     /// A file cannot be read or written. No intact batch is lost by that.
     pub fn salvage(&self, tp: &TopicPartition, config: &LogConfig, leader_epoch: LeaderEpoch) -> io::Result<Survey> {
-        let place = self.place(tp);
-        place.disk.create_dir_all(&place.dir)?;
-        place.disk.sync_dir(self.path())?;
+        let partition_dir = self.partition_dir(tp);
+        partition_dir.disk.create_dir_all(&partition_dir.path)?;
+        partition_dir.disk.sync_dir(self.path())?;
         self.mark_damaged(tp)?;
-        journal::marker::remove_all(&place, place.disk.list(&place.dir)?.iter().map(|file| &file.name))?;
-        let salvage = Salvage::plan(&place, self.known_offsets(tp), self.gaps(tp, config), leader_epoch)?;
+        journal::marker::remove_all(
+            &partition_dir,
+            partition_dir.disk.list(&partition_dir.path)?.iter().map(|file| &file.name),
+        )?;
+        let salvage = Salvage::plan(&partition_dir, self.known_offsets(tp), self.gaps(tp, config), leader_epoch)?;
         salvage.apply()?;
         Ok(salvage.into_survey())
     }
@@ -133,7 +139,7 @@ impl LogDir {
         self.state.log_start(tp).unwrap_or(Offset::ZERO)..self.flushed_offset(tp)
     }
 
-    fn place(&self, tp: &TopicPartition) -> Place {
-        Place::new(Arc::clone(&self.state.disk), self.path().join(tp.to_string()))
+    fn partition_dir(&self, tp: &TopicPartition) -> PartitionDir {
+        PartitionDir::new(Arc::clone(&self.state.disk), self.path().join(tp.to_string()))
     }
 }

@@ -1,4 +1,4 @@
-//! A directory of partitions on one disk: identity, lock, checkpoints, clean stops.
+//! A log directory: its lock, identity, partitions, checkpoints and clean shutdown.
 
 mod damaged;
 mod journaling;
@@ -27,7 +27,7 @@ use crate::dir_state::registration::Registration;
 use crate::error::{LogDirError, OpenError};
 use crate::journal;
 use crate::log::PartitionLog;
-use crate::partition_dir::Place;
+use crate::partition_dir::PartitionDir;
 use crate::recovery::RecoveryPoint;
 
 /// An open log dir. Holds the lock until it and all its logs are gone.
@@ -93,7 +93,7 @@ impl LogDir {
         let recovery_points = match read_checkpoint(&*disk, path, RECOVERY_POINT).map_err(io)? {
             Some(points) => points,
             // Noted for each log: the file is written again before every log could be opened, and what is damaged must not pass for
-            // a torn end in the next life.
+            // a torn end in the next run.
             None => partition_names(&*disk, path).map_err(io)?.into_iter().map(|tp| (tp, POINT_UNKNOWN)).collect(),
         };
         let log_starts = read_checkpoint(&*disk, path, LOG_START).map_err(io)?;
@@ -144,12 +144,12 @@ impl LogDir {
         self.change("writing the incarnation", || write_incarnation(&*self.state.disk, self.path(), incarnation))
     }
 
-    /// How the last life ended; `None`: not cleanly.
+    /// How the previous run ended; `None`: not cleanly.
     pub fn clean_stop(&self) -> Option<CleanStop> {
         self.clean_stop
     }
 
-    /// The broker's last registration before this life; `None` if it had none.
+    /// The broker's last registration before this run; `None` if it had none.
     pub fn last_registration(&self) -> Option<Registration> {
         self.registration
     }
@@ -165,7 +165,7 @@ impl LogDir {
 
     /// The shortage that keeps this dir from taking writes now, or that refused one since the last call. Blocks on the disk.
     pub fn poll_shortage(&self) -> Option<Shortage> {
-        self.state.room.poll()
+        self.state.space.poll()
     }
 
     /// A write or sync failed; nothing is changed here any more.
@@ -173,7 +173,7 @@ impl LogDir {
         self.state.is_offline()
     }
 
-    /// A disk of an earlier life failed and nobody has been told yet: what was not flushed then is not to be counted on, and
+    /// A disk of an earlier run failed and nobody has been told yet: what was not flushed then is not to be counted on, and
     /// opening a log writes it anew (REPLICATION B2).
     pub fn is_doubtful(&self) -> bool {
         self.state.is_doubtful()
@@ -184,17 +184,17 @@ impl LogDir {
         self.state.doubt();
     }
 
-    /// Other dirs that failed in an earlier life, as this one was told.
+    /// Other dirs that failed in an earlier run, as this one was told.
     pub fn failed_others(&self) -> &[TopicId] {
         &self.failed_others
     }
 
-    /// Whether the next life will find out that this dir has failed, from this dir. Tries again to tell it.
+    /// Whether the next run will find out that this dir has failed, from this dir. Tries again to tell it.
     pub fn notes_its_failure(&self) -> bool {
         self.state.is_marked() || self.state.mark_failed("see the log of the time").is_ok()
     }
 
-    /// Remembers for the next life that another dir failed.
+    /// Remembers for the next run that another dir failed.
     ///
     /// # Errors
     /// [`OpenError::LogDirOffline`].
@@ -204,7 +204,7 @@ impl LogDir {
         self.change("noting a failure", || failure_mark::write(disk, path, Some(other), cause))
     }
 
-    /// Forgets failures of earlier lives: the coordinator knows, and whoever was in doubt is not counted on any more.
+    /// Forgets failures of earlier runs: the coordinator knows, and whoever was in doubt is not counted on any more.
     ///
     /// # Errors
     /// [`OpenError::LogDirOffline`].
@@ -293,12 +293,12 @@ impl LogDir {
             None => RecoveryPoint::Known(Offset::ZERO),
         };
         let log_start_offset = self.state.log_start(tp).unwrap_or(Offset::ZERO);
-        let place = Arc::new(Place::new(Arc::clone(disk), dir));
+        let partition_dir = Arc::new(PartitionDir::new(Arc::clone(disk), dir));
         let state = Arc::clone(&self.state);
-        PartitionLog::open(tp.clone(), topic_id, place, state, config, recovery_point, log_start_offset)
+        PartitionLog::open(tp.clone(), topic_id, partition_dir, state, config, recovery_point, log_start_offset)
     }
 
-    /// Directories of partitions that were deleted, in this life or an earlier one: for whoever has the time to remove them.
+    /// Directories of partitions that were deleted, in this run or an earlier one: for whoever has the time to remove them.
     ///
     /// # Errors
     /// What the disk says.
@@ -318,7 +318,7 @@ impl LogDir {
         self.change("writing checkpoints", || self.state.checkpoint())
     }
 
-    /// Stores high watermarks: lower bounds for the next life (G6).
+    /// Stores high watermarks: lower bounds for the next run (G6).
     ///
     /// # Errors
     /// [`OpenError::LogDirOffline`].
@@ -340,7 +340,7 @@ impl LogDir {
         self.state.high_watermark(tp)
     }
 
-    /// Marks a clean stop. The last thing a life does, after every log is closed and the checkpoints are written.
+    /// Marks a clean stop. The last step of a run, after every log is closed and the checkpoints are written.
     ///
     /// # Errors
     /// [`OpenError::LogDirOffline`].

@@ -109,22 +109,22 @@ impl PartitionLog {
         self.dir.cleaned.lower(&self.tp, end)?;
         if self.cleaner.clean_marker > Some(end) {
             self.move_clean_marker(end)?;
-            self.place.sync_dir()?;
+            self.partition_dir.sync_dir()?;
         }
         Ok(())
     }
 
     /// Durable with the next sync of the directory.
     pub(crate) fn move_clean_marker(&mut self, to: Offset) -> io::Result<()> {
-        let path = |offset| self.place.path(offset, CLEAN_MARKER);
+        let path = |offset| self.partition_dir.file_path(offset, CLEAN_MARKER);
         let moved = match self.cleaner.clean_marker {
             Some(from) if from == to => Ok(()),
-            Some(from) => self.place.disk.rename(&path(from), &path(to)),
+            Some(from) => self.partition_dir.disk.rename(&path(from), &path(to)),
             None => Err(io::ErrorKind::NotFound.into()),
         };
         match moved {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                drop(self.place.disk.open(&path(to), OpenMode::CreateOrWrite)?)
+                drop(self.partition_dir.disk.open(&path(to), OpenMode::CreateOrWrite)?)
             }
             other => other?,
         }

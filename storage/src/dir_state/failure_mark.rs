@@ -1,4 +1,4 @@
-//! What tells the next life of a log dir that its disk has failed in this one (REPLICATION B2, G2).
+//! The file that records a disk failure for the next start (REPLICATION B2, G2).
 //!
 //! A restart forgets what a process knew, and pages that could not be written look as good as any other to it: without the
 //! mark it would promise records that a power cut takes. A dir that cannot be written to is named in the others of its broker.

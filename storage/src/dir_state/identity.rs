@@ -1,4 +1,4 @@
-//! Whose a log dir is, and which of its lives this is.
+//! The identity of a log directory: cluster, node, incarnation and the clean shutdown marker.
 
 use std::io;
 use std::path::Path;
@@ -19,14 +19,14 @@ pub struct DirIdentity {
     pub new_directory_id: TopicId,
 }
 
-/// The last life of this directory ended with everything synced (REPLICATION B1).
+/// The previous run of this directory ended with everything synced (REPLICATION B1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanStop {
-    /// Of that life; `None` if it had none.
+    /// Of that run; `None` if it had none.
     pub broker_epoch: Option<i64>,
 }
 
-/// Makes the directory and what is missing above it, durably: also when another life made it and did not come to sync it.
+/// Makes the directory and what is missing above it, durably: also when another run made it and did not come to sync it.
 pub(crate) fn make_dir(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let is_missing = |dir: &Path| matches!(disk.list(dir), Err(error) if error.kind() == io::ErrorKind::NotFound);
     let above = path.ancestors().skip(1).filter(|dir| !dir.as_os_str().is_empty());
@@ -108,7 +108,7 @@ fn broker_epoch(bytes: &[u8]) -> Option<i64> {
     digits[..end].parse().ok().filter(|epoch| *epoch >= 0)
 }
 
-/// Counts this life, durably.
+/// Counts this run, durably.
 pub(crate) fn next_incarnation(disk: &dyn Disk, path: &Path) -> Result<u64, LogDirError> {
     let file = path.join(INCARNATION);
     let io = |source| LogDirError::Io { path: file.clone(), source };
@@ -133,5 +133,5 @@ pub(crate) fn write_incarnation(disk: &dyn Disk, path: &Path, incarnation: u64) 
 
 const META: &str = "meta.properties";
 pub(crate) const CLEAN_STOP: &str = ".kafka_cleanshutdown";
-/// Ours: Kafka counts a broker's lives in its controller.
+/// Ours: Kafka counts a broker's runs in its controller.
 const INCARNATION: &str = "thalweg.properties";

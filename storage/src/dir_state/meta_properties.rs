@@ -1,4 +1,4 @@
-//! `meta.properties`: whose directory this is.
+//! `meta.properties`: the cluster, node and directory ids.
 
 use thalweg_model::{NodeId, TopicId};
 

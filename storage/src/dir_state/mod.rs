@@ -1,4 +1,4 @@
-//! What all logs of a directory share: whether its disk still works, and how much room is left.
+//! State that all logs of a directory share: disk failure, free space and the checkpoint files.
 
 pub(crate) mod cleaner_checkpoint;
 pub(crate) mod failure_mark;
@@ -21,24 +21,24 @@ use tracing::error;
 use crate::checkpoint::{self, HIGH_WATERMARK, LOG_START, OffsetCheckpoint, RECOVERY_POINT};
 use crate::dir_state::cleaner_checkpoint::CleanerCheckpoint;
 use crate::dir_state::failure_mark::FailureMarks;
-use crate::dir_state::space::Room;
+use crate::dir_state::space::FreeSpace;
 use crate::error::{AppendError, LogError, OpenError};
 use crate::journal::Journal;
 use crate::view::ReadView;
 
-/// See the module's page. Lives as long as any log of the directory.
+/// Lives as long as any log of the directory.
 #[derive(Debug)]
 pub(crate) struct DirState {
     pub disk: Arc<dyn Disk>,
     pub path: PathBuf,
-    pub room: Room,
+    pub space: FreeSpace,
     pub journal: Journal,
     pub cleaned: CleanerCheckpoint,
     /// Set by the first failed write or sync, for good (REPLICATION G2).
     offline: AtomicBool,
-    /// An earlier life's disk failed and the coordinator may not know: what was not flushed then is not to be believed.
+    /// An earlier run's disk failed and the coordinator may not know: what was not flushed then is not to be believed.
     doubtful: AtomicBool,
-    /// The next life will know of a failure. Held while the mark changes.
+    /// The next run will know of a failure. Held while the mark changes.
     marked: Mutex<bool>,
     checkpoints: Mutex<Checkpoints>,
     /// Released when the last log is gone.
@@ -67,7 +67,7 @@ impl DirState {
         lock: Box<dyn DiskLock>,
     ) -> DirState {
         DirState {
-            room: Room::new(Arc::clone(&disk), path.clone(), reserve_bytes),
+            space: FreeSpace::new(Arc::clone(&disk), path.clone(), reserve_bytes),
             cleaned: CleanerCheckpoint::new(Arc::clone(&disk), path.join(checkpoint::CLEANER), cleaned),
             journal: Journal::default(),
             disk,
@@ -120,7 +120,7 @@ impl DirState {
         *self.marked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tells the next life that the disk has failed. Only a small new file is written: nothing is tried again.
+    /// Tells the next run that the disk has failed. Only a small new file is written: nothing is tried again.
     pub fn mark_failed(&self, cause: &str) -> io::Result<()> {
         let mut marked = self.marked.lock().unwrap_or_else(PoisonError::into_inner);
         if !*marked {
@@ -130,7 +130,7 @@ impl DirState {
         Ok(())
     }
 
-    /// Takes the mark of an earlier life away; that of this life stays.
+    /// Takes the mark of an earlier run away; that of this run stays.
     pub fn forget_failure(&self) -> io::Result<()> {
         let mut marked = self.marked.lock().unwrap_or_else(PoisonError::into_inner);
         if self.is_offline() {
@@ -148,7 +148,7 @@ impl DirState {
     pub fn open_error(&self, what: &str, cause: io::Error) -> OpenError {
         match Shortage::of(&cause) {
             Some(shortage) => {
-                self.room.note(shortage);
+                self.space.note(shortage);
                 OpenError::Io { path: self.path.clone(), source: cause }
             }
             None => {
@@ -165,13 +165,13 @@ impl DirState {
     }
 
     pub fn append_error(&self, error: &LogError) -> AppendError {
-        if error.shortage().is_some() { self.room.refusal() } else { AppendError::LogDirOffline }
+        if error.shortage().is_some() { self.space.refusal() } else { AppendError::LogDirOffline }
     }
 
-    /// Asks for room for `bytes` (REPLICATION G8).
-    pub fn take_room(&self, bytes: usize) -> Result<(), AppendError> {
-        self.room.take(bytes).map_err(|cause| match Shortage::of(&cause) {
-            Some(_) => self.room.refusal(),
+    /// Reserves space for `bytes` (REPLICATION G8).
+    pub fn reserve_space(&self, bytes: usize) -> Result<(), AppendError> {
+        self.space.take(bytes).map_err(|cause| match Shortage::of(&cause) {
+            Some(_) => self.space.refusal(),
             None => self.append_error(&self.log_error("checking the free space", cause)),
         })
     }

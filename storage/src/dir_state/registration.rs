@@ -1,4 +1,4 @@
-//! What a log dir remembers of the broker that used it, so that a copy of the dir does not pass for it (REPLICATION B2).
+//! The broker's last registration, stored so that a copy of the log directory is detected (REPLICATION B2).
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Whether a log dir has the space and the file descriptors for writing (REPLICATION G8).
+//! Tracks the free space and file descriptors that a log directory has for writing (REPLICATION G8).
 
 use std::io;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use thalweg_world::disk::{Disk, OpenMode};
 use crate::error::AppendError;
 
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct FreeSpace {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     reserve_bytes: u64,
@@ -21,17 +21,17 @@ pub(crate) struct Room {
     wanted_bytes: AtomicU64,
     /// The kernel refused a write. A quota or a lack of inodes does not show in the free space, so only a probe clears this.
     needs_probe: AtomicBool,
-    /// The cause of the last refusal since [`Room::poll`].
+    /// The cause of the last refusal since [`FreeSpace::poll`].
     refused: Mutex<Option<Shortage>>,
 }
 
-impl Room {
-    pub fn new(disk: Arc<dyn Disk>, path: PathBuf, reserve_bytes: u64) -> Room {
+impl FreeSpace {
+    pub fn new(disk: Arc<dyn Disk>, path: PathBuf, reserve_bytes: u64) -> FreeSpace {
         let (allowance, wanted_bytes, needs_probe, refused) = Default::default();
-        Room { disk, path, reserve_bytes, allowance, wanted_bytes, needs_probe, refused }
+        FreeSpace { disk, path, reserve_bytes, allowance, wanted_bytes, needs_probe, refused }
     }
 
-    /// Asks for room for `bytes`; checks the disk only now and then.
+    /// Reserves space for `bytes`; checks the disk only now and then.
     pub fn take(&self, bytes: usize) -> io::Result<()> {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         if self.allowance.fetch_sub(bytes, Ordering::Relaxed) >= bytes {
@@ -52,7 +52,7 @@ impl Room {
         Ok(self.disk.free_bytes(&self.path)?.saturating_sub(self.reserve_bytes))
     }
 
-    /// [`Room::spare_bytes`], if they are at least `bytes`.
+    /// [`FreeSpace::spare_bytes`], if they are at least `bytes`.
     fn require(&self, bytes: u64) -> io::Result<u64> {
         let spare = self.spare_bytes()?;
         if spare < bytes {

@@ -1,10 +1,10 @@
-//! The file that a log keeps its leader epochs in (`leader-epoch-checkpoint`).
+//! Serializes writes to a log's `leader-epoch-checkpoint`.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::epochs::{self, LeaderEpochs};
-use crate::partition_dir::Place;
+use crate::partition_dir::PartitionDir;
 
 /// Written by whoever flushes the log, and by the log's owner when it cuts it: never by both at a time.
 ///
@@ -12,7 +12,7 @@ use crate::partition_dir::Place;
 /// it from the records themselves.
 #[derive(Debug)]
 pub(crate) struct EpochFile {
-    place: Arc<Place>,
+    partition_dir: Arc<PartitionDir>,
     /// How often the log was cut; `None` once it is closed.
     cuts: Mutex<Option<u64>>,
 }
@@ -26,8 +26,8 @@ pub(crate) struct UnsavedEpochs {
 }
 
 impl EpochFile {
-    pub fn new(place: Arc<Place>) -> EpochFile {
-        EpochFile { place, cuts: Mutex::new(Some(0)) }
+    pub fn new(partition_dir: Arc<PartitionDir>) -> EpochFile {
+        EpochFile { partition_dir, cuts: Mutex::new(Some(0)) }
     }
 
     /// To be saved on another thread.
@@ -60,7 +60,7 @@ impl UnsavedEpochs {
         if cuts.is_none() || *cuts != self.cuts {
             return Ok(());
         }
-        let place = &self.file.place;
-        self.epochs.write(&*place.disk, &place.dir.join(epochs::FILE_NAME))
+        let partition_dir = &self.file.partition_dir;
+        self.epochs.write(&*partition_dir.disk, &partition_dir.path.join(epochs::FILE_NAME))
     }
 }

@@ -1,4 +1,4 @@
-//! Which leader epoch starts where in a log (KIP-101): the basis of truncation after an election.
+//! The start offset of each leader epoch in a log (KIP-101): the basis of truncation after an election.
 
 pub(crate) mod file;
 

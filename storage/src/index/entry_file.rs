@@ -1,4 +1,4 @@
-//! A file of entries of one size: what the three index files have in common.
+//! A file of fixed-size entries: the common part of the three indexes.
 //!
 //! One writer appends; any thread reads, without locks, the entries that the writer has published.
 //! A sealed segment's file is opened at its first use, so that an idle log costs next to nothing.
@@ -10,13 +10,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use thalweg_model::Offset;
 use thalweg_world::disk::{DiskFile, OpenMode};
 
-use crate::partition_dir::Place;
+use crate::partition_dir::PartitionDir;
 use crate::partition_dir::segment_file::SegmentFile;
 
 /// See the module's page.
 #[derive(Debug)]
 pub(crate) struct EntryFile {
-    place: Arc<Place>,
+    partition_dir: Arc<PartitionDir>,
     base_offset: Offset,
     suffix: &'static str,
     entry_len: u32,
@@ -27,13 +27,18 @@ pub(crate) struct EntryFile {
 
 impl EntryFile {
     /// A file whose length nobody has looked at yet.
-    pub fn unopened(place: &Arc<Place>, base_offset: Offset, suffix: &'static str, entry_len: u32) -> EntryFile {
+    pub fn unopened(
+        partition_dir: &Arc<PartitionDir>,
+        base_offset: Offset,
+        suffix: &'static str,
+        entry_len: u32,
+    ) -> EntryFile {
         EntryFile {
-            place: Arc::clone(place),
+            partition_dir: Arc::clone(partition_dir),
             base_offset,
             suffix,
             entry_len,
-            file: SegmentFile::unopened(place),
+            file: SegmentFile::unopened(partition_dir),
             count: AtomicU32::new(UNKNOWN),
         }
     }
@@ -41,7 +46,7 @@ impl EntryFile {
     /// See [`crate::segment::Segment::adopt`].
     pub fn adopt(&self, file_of: impl Fn(&str) -> Option<Arc<dyn DiskFile>>) -> io::Result<()> {
         match file_of(self.suffix) {
-            Some(file) => self.file.adopt(&self.place, self.base_offset, self.suffix, file),
+            Some(file) => self.file.adopt(&self.partition_dir, self.base_offset, self.suffix, file),
             None => self.count.store(0, Ordering::Release),
         }
         self.count().map(drop)
@@ -96,7 +101,7 @@ impl EntryFile {
         let len = first_position + entries.len() as u64;
         let count = u32::try_from(len / u64::from(self.entry_len)).unwrap_or(UNKNOWN - 1);
         if len == 0 && self.file.opened().is_none() {
-            let open = |mode| self.place.open(self.base_offset, self.suffix, mode);
+            let open = |mode| self.partition_dir.open(self.base_offset, self.suffix, mode);
             let existed = open(OpenMode::Write).is_ok();
             // Closed again: thousands of partitions without an entry would else have three files open instead of one.
             if open(OpenMode::CreateOrWrite)?.is_empty()? {
@@ -166,7 +171,7 @@ impl EntryFile {
     fn file(&self, mode: OpenMode) -> io::Result<&Arc<dyn DiskFile>> {
         // Readers of a file that may still be written open it for writing too: the handle is shared.
         let mode = if mode == OpenMode::Read { OpenMode::Write } else { mode };
-        self.file.handle(&self.place, self.base_offset, self.suffix, mode)
+        self.file.handle(&self.partition_dir, self.base_offset, self.suffix, mode)
     }
 
     /// Whole entries before the zeros that Kafka's preallocation leaves after a crash.
@@ -196,8 +201,8 @@ mod tests {
     use std::path::PathBuf;
     use thalweg_world::disk::{Disk, SimDisk};
 
-    fn place(disk: &SimDisk) -> Arc<Place> {
-        Arc::new(Place::new(Arc::new(disk.clone()), PathBuf::from("/")))
+    fn partition_dir(disk: &SimDisk) -> Arc<PartitionDir> {
+        Arc::new(PartitionDir::new(Arc::new(disk.clone()), PathBuf::from("/")))
     }
 
     #[test]
@@ -206,9 +211,9 @@ mod tests {
             let disk = SimDisk::new();
             let mut bytes = vec![1; used * 8];
             bytes.resize(whole * 8 + 3, 0);
-            let file = disk.open(&place(&disk).path(Offset(0), ".index"), OpenMode::CreateNew).unwrap();
+            let file = disk.open(&partition_dir(&disk).file_path(Offset(0), ".index"), OpenMode::CreateNew).unwrap();
             file.write_at(&bytes, 0).unwrap();
-            let found = EntryFile::unopened(&place(&disk), Offset(0), ".index", 8).count().unwrap();
+            let found = EntryFile::unopened(&partition_dir(&disk), Offset(0), ".index", 8).count().unwrap();
             assert_eq!(found as usize, used, "{used} of {whole}");
         }
     }
@@ -216,13 +221,13 @@ mod tests {
     #[test]
     fn replacing_with_the_same_changes_nothing() {
         let disk = SimDisk::new();
-        let file = EntryFile::unopened(&place(&disk), Offset(0), ".index", 8);
+        let file = EntryFile::unopened(&partition_dir(&disk), Offset(0), ".index", 8);
         assert_eq!(file.count().unwrap(), 0);
         assert!(file.replace_from(0, &[]).unwrap(), "an empty file is made");
         file.append(&[1; 16]).unwrap();
         assert!(file.replace_from(1, &[2; 8]).unwrap());
         let before = disk.operation_count();
-        let again = EntryFile::unopened(&place(&disk), Offset(0), ".index", 8);
+        let again = EntryFile::unopened(&partition_dir(&disk), Offset(0), ".index", 8);
         assert!(!again.replace_from(1, &[2; 8]).unwrap());
         assert_eq!((disk.operation_count(), again.count().unwrap()), (before, 2));
     }

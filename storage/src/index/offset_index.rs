@@ -10,7 +10,7 @@ use std::sync::Arc;
 use thalweg_model::Offset;
 
 use crate::index::entry_file::EntryFile;
-use crate::partition_dir::{OFFSET_INDEX, Place};
+use crate::partition_dir::{OFFSET_INDEX, PartitionDir};
 
 /// A segment's offset index.
 #[derive(Debug)]
@@ -25,8 +25,8 @@ pub(crate) struct OffsetPosition {
 }
 
 impl OffsetIndex {
-    pub fn unopened(place: &Arc<Place>, base_offset: Offset) -> OffsetIndex {
-        OffsetIndex(EntryFile::unopened(place, base_offset, OFFSET_INDEX, ENTRY_LEN as u32))
+    pub fn unopened(partition_dir: &Arc<PartitionDir>, base_offset: Offset) -> OffsetIndex {
+        OffsetIndex(EntryFile::unopened(partition_dir, base_offset, OFFSET_INDEX, ENTRY_LEN as u32))
     }
 
     pub fn file(&self) -> &EntryFile {
@@ -121,8 +121,8 @@ mod tests {
 
     #[test]
     fn lookup_finds_the_last_entry_not_above() {
-        let place = Arc::new(Place::new(Arc::new(SimDisk::new()), PathBuf::from("/")));
-        let index = OffsetIndex::unopened(&place, Offset(0));
+        let partition_dir = Arc::new(PartitionDir::new(Arc::new(SimDisk::new()), PathBuf::from("/")));
+        let index = OffsetIndex::unopened(&partition_dir, Offset(0));
         assert_eq!(index.lookup(5, 3).unwrap(), None);
         let entry = |i: u32| OffsetPosition { relative_offset: 10 * i + 9, position: 4096 * (i + 1) };
         index.append(&(0..5000).map(entry).collect::<Vec<_>>()).unwrap();

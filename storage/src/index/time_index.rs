@@ -10,7 +10,7 @@ use std::sync::Arc;
 use thalweg_model::{Offset, Timestamp};
 
 use crate::index::entry_file::EntryFile;
-use crate::partition_dir::{Place, TIME_INDEX};
+use crate::partition_dir::{PartitionDir, TIME_INDEX};
 
 /// A segment's time index.
 #[derive(Debug)]
@@ -25,8 +25,8 @@ pub(crate) struct TimeOffset {
 }
 
 impl TimeIndex {
-    pub fn unopened(place: &Arc<Place>, base_offset: Offset) -> TimeIndex {
-        TimeIndex(EntryFile::unopened(place, base_offset, TIME_INDEX, ENTRY_LEN as u32))
+    pub fn unopened(partition_dir: &Arc<PartitionDir>, base_offset: Offset) -> TimeIndex {
+        TimeIndex(EntryFile::unopened(partition_dir, base_offset, TIME_INDEX, ENTRY_LEN as u32))
     }
 
     pub fn file(&self) -> &EntryFile {
@@ -111,8 +111,8 @@ mod tests {
 
     #[test]
     fn lookups_find_the_last_entry_before() {
-        let place = Arc::new(Place::new(Arc::new(SimDisk::new()), PathBuf::from("/")));
-        let index = TimeIndex::unopened(&place, Offset(0));
+        let partition_dir = Arc::new(PartitionDir::new(Arc::new(SimDisk::new()), PathBuf::from("/")));
+        let index = TimeIndex::unopened(&partition_dir, Offset(0));
         assert_eq!(index.last().unwrap(), None);
         let entry = |i: i64| TimeOffset { timestamp: Timestamp(100 * i), relative_offset: 10 * i as u32 + 9 };
         index.append(&(0..40).map(entry).collect::<Vec<_>>()).unwrap();

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use thalweg_model::{Offset, ProducerId};
 
 use crate::index::entry_file::EntryFile;
-use crate::partition_dir::{Place, TXN_INDEX};
+use crate::partition_dir::{PartitionDir, TXN_INDEX};
 
 /// A segment's transaction index. The file exists only if there is an entry.
 #[derive(Debug)]
@@ -38,8 +38,11 @@ pub struct AbortedTxn {
 }
 
 impl TxnIndex {
-    pub fn unopened(place: &Arc<Place>, base_offset: Offset) -> TxnIndex {
-        TxnIndex { file: EntryFile::unopened(place, base_offset, TXN_INDEX, ENTRY_LEN as u32), entries: Arc::default() }
+    pub fn unopened(partition_dir: &Arc<PartitionDir>, base_offset: Offset) -> TxnIndex {
+        TxnIndex {
+            file: EntryFile::unopened(partition_dir, base_offset, TXN_INDEX, ENTRY_LEN as u32),
+            entries: Arc::default(),
+        }
     }
 
     /// Takes the entries of `other`, which is the same index, instead of reading the file again.
@@ -168,14 +171,14 @@ mod tests {
 
     #[test]
     fn entries_read_back_until_one_is_unreadable() {
-        let place = Arc::new(Place::new(Arc::new(SimDisk::new()), PathBuf::from("/")));
+        let partition_dir = Arc::new(PartitionDir::new(Arc::new(SimDisk::new()), PathBuf::from("/")));
         let entry = |i: i64| AbortedTxn {
             producer_id: ProducerId(i),
             first_offset: Offset(10 * i),
             last_offset: Offset(10 * i + 5),
             last_stable_offset: Offset(10 * i + 6),
         };
-        let index = TxnIndex::unopened(&place, Offset(0));
+        let index = TxnIndex::unopened(&partition_dir, Offset(0));
         let all: Vec<AbortedTxn> = (0..150).map(entry).collect();
         index.append(&all[..70]).unwrap();
         index.append(&all[70..]).unwrap();

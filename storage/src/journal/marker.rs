@@ -13,7 +13,7 @@ use thalweg_world::disk::{DiskFile, OpenMode};
 
 use super::{ENTRY_BYTES_MAX, found, lock};
 use crate::log::PartitionLog;
-use crate::partition_dir::{self, LOG, Place};
+use crate::partition_dir::{self, LOG, PartitionDir};
 
 /// An active segment with a marker. Shared by its log and the journal.
 #[derive(Debug)]
@@ -67,18 +67,18 @@ impl Marker {
     }
 
     /// For a log that is not open. Durable on return.
-    pub fn remove(self, place: &Place) -> io::Result<()> {
-        if let Some(file) = found(place.open(self.base_offset, LOG, OpenMode::Read))? {
+    pub fn remove(self, partition_dir: &PartitionDir) -> io::Result<()> {
+        if let Some(file) = found(partition_dir.open(self.base_offset, LOG, OpenMode::Read))? {
             file.sync_data()?;
         }
-        place.remove_named(&self.name())?;
-        place.sync_dir()
+        partition_dir.remove_named(&self.name())?;
+        partition_dir.sync_dir()
     }
 }
 
 /// Removes the markers among these files of a log that is not open, before its segments are changed.
-pub(crate) fn remove_all<'a>(place: &Place, names: impl Iterator<Item = &'a String>) -> io::Result<()> {
-    names.filter_map(|name| Marker::parse(name)).try_for_each(|marker| marker.remove(place))
+pub(crate) fn remove_all<'a>(partition_dir: &PartitionDir, names: impl Iterator<Item = &'a String>) -> io::Result<()> {
+    names.filter_map(|name| Marker::parse(name)).try_for_each(|marker| marker.remove(partition_dir))
 }
 
 impl PartitionLog {
@@ -104,7 +104,9 @@ impl PartitionLog {
         let base_offset = self.active.segment.base_offset;
         let token = self.dir.journal.next_token.fetch_add(1, Ordering::Relaxed);
         let file = Mutex::new(Some(self.active.segment.pinned_log()?));
-        self.place.disk.open(&self.place.dir.join(Marker { base_offset, token }.name()), OpenMode::CreateNew)?;
+        self.partition_dir
+            .disk
+            .open(&self.partition_dir.path.join(Marker { base_offset, token }.name()), OpenMode::CreateNew)?;
         self.names_unsynced = true;
         Ok(Arc::new(JournaledSegment { token, base_offset, file, last_round: AtomicU64::new(0) }))
     }
@@ -112,7 +114,8 @@ impl PartitionLog {
     /// Leaves the journal if the marker was removed from outside. The next small flush creates a new one.
     pub(crate) fn check_journal_marker(&mut self) -> io::Result<()> {
         let Some(segment) = &self.journaled else { return Ok(()) };
-        match found(self.place.disk.open(&self.place.dir.join(segment.marker_name()), OpenMode::Read))? {
+        match found(self.partition_dir.disk.open(&self.partition_dir.path.join(segment.marker_name()), OpenMode::Read))?
+        {
             Some(_) => Ok(()),
             None => self.leave_journal(),
         }
@@ -127,9 +130,9 @@ impl PartitionLog {
             segment.sync()?;
         }
         *lock(&segment.file) = None;
-        self.place.remove_named(&segment.marker_name())?;
+        self.partition_dir.remove_named(&segment.marker_name())?;
         if has_journal {
-            self.place.sync_dir()?;
+            self.partition_dir.sync_dir()?;
         }
         self.journaled = None;
         Ok(())

@@ -19,11 +19,11 @@ use crate::dir::STRAY_DIR_SUFFIX;
 use crate::dir_state::failure_mark;
 use crate::dir_state::identity;
 use crate::dir_state::meta_properties::MetaProperties;
-use crate::partition_dir::{DAMAGE_MARKER, LOG, Place};
+use crate::partition_dir::{DAMAGE_MARKER, LOG, PartitionDir};
 
 /// A segment with a marker.
 struct Target {
-    place: Place,
+    partition_dir: PartitionDir,
     marker: Marker,
     /// Runs of bytes to write, by position.
     pending: Vec<(u64, Vec<u8>)>,
@@ -82,8 +82,8 @@ fn targets(disk: &Arc<dyn Disk>, dir: &Path) -> io::Result<Vec<Target>> {
             other => other?,
         };
         for marker in files.iter().filter_map(|file| Marker::parse(&file.name)) {
-            let place = Place::new(Arc::clone(disk), path.clone());
-            targets.push(Target { place, marker, pending: Vec::new(), is_damaged: false });
+            let partition_dir = PartitionDir::new(Arc::clone(disk), path.clone());
+            targets.push(Target { partition_dir, marker, pending: Vec::new(), is_damaged: false });
         }
     }
     Ok(targets)
@@ -180,7 +180,7 @@ impl Target {
         if runs.is_empty() {
             return Ok(());
         }
-        let Some(file) = found(self.place.open(self.marker.base_offset, LOG, OpenMode::Write))? else {
+        let Some(file) = found(self.partition_dir.open(self.marker.base_offset, LOG, OpenMode::Write))? else {
             self.is_damaged = true;
             return Ok(());
         };
@@ -199,12 +199,12 @@ impl Target {
         if self.is_damaged {
             self.mark_damaged()?;
         }
-        self.marker.remove(&self.place)
+        self.marker.remove(&self.partition_dir)
     }
 
     fn mark_damaged(&self) -> io::Result<()> {
-        self.place.disk.open(&self.place.dir.join(DAMAGE_MARKER), OpenMode::CreateOrWrite)?;
-        self.place.sync_dir()
+        self.partition_dir.disk.open(&self.partition_dir.path.join(DAMAGE_MARKER), OpenMode::CreateOrWrite)?;
+        self.partition_dir.sync_dir()
     }
 }
 

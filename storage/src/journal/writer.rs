@@ -115,7 +115,7 @@ impl Writer {
         }
         let ahead = if frame_bytes * 4 < GROWTH_BYTES_MAX { end.min(GROWTH_BYTES_MAX) } else { BLOCK };
         let len = (end + ahead).min(self.file_bytes_max);
-        self.is_full = end + BLOCK > len || dir.room.spare_bytes()? / SPARE_SPACE_DIVISOR < len;
+        self.is_full = end + BLOCK > len || dir.space.spare_bytes()? / SPARE_SPACE_DIVISOR < len;
         if !self.is_full {
             self.active.file.write_at(&vec![0; (len - end) as usize], end)?;
             self.active.len = len;

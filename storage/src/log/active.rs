@@ -1,4 +1,4 @@
-//! What the writer alone knows of the segment that grows.
+//! The writer's state of the active segment.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ impl ActiveSegment {
     ) -> std::io::Result<ActiveSegment> {
         let SegmentEnd { next_offset, size } = segment.end();
         let index_count = segment.offset_index.file().count()?;
-        segment.place.set_active(segment.base_offset);
+        segment.partition_dir.set_active(segment.base_offset);
         let jitter_ms = jitter(&segment, config.segment_jitter_ms);
         Ok(ActiveSegment { segment, builder, size, next_offset, index_count, began, first_timestamp: began, jitter_ms })
     }
@@ -113,7 +113,7 @@ fn jitter(segment: &Segment, limit: i64) -> i64 {
     if limit <= 0 {
         return 0;
     }
-    let place = segment.place.dir.as_os_str().as_encoded_bytes();
-    let hash = crc32c::crc32c_append(crc32c::crc32c(place), &segment.base_offset.0.to_be_bytes());
+    let partition_dir = segment.partition_dir.path.as_os_str().as_encoded_bytes();
+    let hash = crc32c::crc32c_append(crc32c::crc32c(partition_dir), &segment.base_offset.0.to_be_bytes());
     i64::from(hash) % limit
 }

@@ -1,4 +1,4 @@
-//! The write path: batches are judged and stamped one by one, and written together.
+//! The write path: validates and stamps batches one by one, then writes them together.
 
 use std::io::{self, IoSlice};
 
@@ -18,10 +18,10 @@ use crate::segment::SegmentEnd;
 
 const INDEX_LAG_BYTES: u32 = 64 << 10;
 
-/// Who brings a batch.
+/// The source of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
-    /// A client, or the broker itself: offsets are assigned, sequences are judged.
+    /// A client, or the broker itself: offsets are assigned, sequences are checked.
     Client,
     /// The leader's log: the bytes are taken as they are (REPLICATION F3).
     Replica,
@@ -93,9 +93,9 @@ impl PartitionLog {
         let mut has_hole = false;
         let mut is_refused = false;
         for number in 0..batches.len() {
-            // A smaller batch must not overtake one that found no room.
+            // A smaller batch must not overtake one that found no space.
             if is_refused {
-                results.push(Err(self.dir.room.refusal()));
+                results.push(Err(self.dir.space.refusal()));
                 continue;
             }
             // Behind a batch that a copy could not take, the next one would leave a hole.
@@ -125,7 +125,7 @@ impl PartitionLog {
         leader_epoch: LeaderEpoch,
         origin: AppendOrigin,
     ) -> Result<AppendInfo, AppendError> {
-        let header = self.judge(batches[number], origin)?;
+        let header = self.validate(batches[number], origin)?;
         self.change(PartitionLog::finish_rollback).map_err(|error| self.dir.append_error(&error))?;
         let header = match origin {
             AppendOrigin::Client => BatchHeader { base_offset: self.active.next_offset, leader_epoch, ..header },
@@ -147,9 +147,9 @@ impl PartitionLog {
             };
             return Ok(AppendInfo { base_offset, last_offset, log_append_time, duplicate: true });
         }
-        match self.dir.take_room(header.size_bytes()) {
-            Err(AppendError::DiskFull { .. }) if marker.is_some() && self.dir.room.admits_marker() => {}
-            room => room?,
+        match self.dir.reserve_space(header.size_bytes()) {
+            Err(AppendError::DiskFull { .. }) if marker.is_some() && self.dir.space.admits_marker() => {}
+            reserved => reserved?,
         }
         if header.base_offset > self.active.next_offset {
             self.change(PartitionLog::mark_gaps).map_err(|error| self.dir.append_error(&error))?;
@@ -184,7 +184,7 @@ impl PartitionLog {
     }
 
     /// The checks that need no more than the batch and the log's end.
-    fn judge(&self, batch: &[u8], origin: AppendOrigin) -> Result<BatchHeader, AppendError> {
+    fn validate(&self, batch: &[u8], origin: AppendOrigin) -> Result<BatchHeader, AppendError> {
         if self.dir.is_offline() {
             return Err(AppendError::LogDirOffline);
         }
@@ -267,7 +267,7 @@ impl PartitionLog {
         if self.active.should_write_indexes(if self.journaled.is_some() { INDEX_LAG_BYTES } else { 0 })
             && let Err(cause) = self.active.write_indexes()
         {
-            self.dir.room.note(Shortage::of(&cause).ok_or(cause)?);
+            self.dir.space.note(Shortage::of(&cause).ok_or(cause)?);
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! When a replica received its records, so that future and missing timestamps cannot stop expiry (REPLICATION W6).
+//! Arrival times of records, so that future and missing timestamps cannot stop expiry (REPLICATION W6).
 //!
 //! File times cannot serve for this: a journal replay, a copy or a wrong clock sets them. The file `thalweg.arrivals` exists only
 //! for logs with such timestamps. It is not synced, because its loss only makes records last longer.
@@ -124,7 +124,8 @@ impl PartitionLog {
     }
 
     fn load_arrivals(&mut self, mono: MonoTime) {
-        let bytes = checkpoint::read_small(&*self.place.disk, &self.place.dir.join(FILE_NAME)).ok().flatten();
+        let bytes =
+            checkpoint::read_small(&*self.partition_dir.disk, &self.partition_dir.path.join(FILE_NAME)).ok().flatten();
         self.arrivals.is_needed |= bytes.is_some();
         self.arrivals.marks = bytes.and_then(|bytes| decode(&bytes, mono)).unwrap_or_default();
     }
@@ -144,7 +145,7 @@ impl PartitionLog {
 
     fn save_arrivals(&self) -> io::Result<()> {
         let text = encode(&self.arrivals.marks);
-        let file = self.place.disk.open(&self.place.dir.join(FILE_NAME), OpenMode::CreateOrWrite)?;
+        let file = self.partition_dir.disk.open(&self.partition_dir.path.join(FILE_NAME), OpenMode::CreateOrWrite)?;
         file.write_at(text.as_bytes(), 0)?;
         file.set_len(text.len() as u64)
     }

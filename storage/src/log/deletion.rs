@@ -1,4 +1,4 @@
-//! Cutting a log at its start: what retention and delete-records take away. What is to go is chosen in retention.rs.
+//! Deletes a log's oldest segments. [`crate::retention`] selects them.
 
 use std::io;
 use std::path::PathBuf;
@@ -106,11 +106,11 @@ impl PartitionLog {
         self.change(|log| {
             // Oldest first, each durable before the next: no crash leaves a hole. After a shortage the next call continues.
             while log.segments[0].base_offset < first_base {
-                log.place.sync_dir()?;
-                log.retired.extend(recovery::retire_segment(&log.place, log.segments[0].base_offset)?);
+                log.partition_dir.sync_dir()?;
+                log.retired.extend(recovery::retire_segment(&log.partition_dir, log.segments[0].base_offset)?);
                 log.segments.remove(0);
             }
-            log.place.sync_dir()?;
+            log.partition_dir.sync_dir()?;
             log.remove_snapshots(|snapshot| snapshot < first_base)
         })?;
         let deleted = gone.into_iter().map(|(segment, reason)| DeletedSegment { segment, reason });

@@ -1,4 +1,4 @@
-//! Group commit: what has to be synced is handed to another thread, the result comes back (REPLICATION G1).
+//! Group commit: a ticket takes the unsynced files to another thread, which returns the outcome (REPLICATION G1).
 
 use std::io;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::epochs::file::UnsavedEpochs;
 use crate::error::LogError;
 use crate::journal::marker::PendingEntry;
 use crate::log::PartitionLog;
-use crate::partition_dir::Place;
+use crate::partition_dir::PartitionDir;
 
 /// The files of a log that were written since the last flush. One at a time per log.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub struct FlushTicket {
     /// Set when there are others than the file has.
     pub(crate) epochs: Option<UnsavedEpochs>,
     /// Set when names were added or removed.
-    pub(crate) names: Option<Arc<Place>>,
+    pub(crate) names: Option<Arc<PartitionDir>>,
     pub(crate) up_to: Offset,
     pub(crate) generation: u64,
 }
@@ -72,8 +72,8 @@ impl FlushTicket {
         for file in &self.files {
             file.sync_data()?;
         }
-        if let Some(place) = &self.names {
-            place.sync_dir()?;
+        if let Some(partition_dir) = &self.names {
+            partition_dir.sync_dir()?;
         }
         self.epochs.as_ref().map_or(Ok(()), UnsavedEpochs::save)
     }
@@ -98,7 +98,7 @@ impl PartitionLog {
         let mut files = std::mem::take(&mut self.unsynced);
         // It is open if it was written to: files of the active segment are never closed.
         files.extend(self.active.segment.pinned_log().ok());
-        let names = std::mem::take(&mut self.names_unsynced).then(|| Arc::clone(&self.place));
+        let names = std::mem::take(&mut self.names_unsynced).then(|| Arc::clone(&self.partition_dir));
         let epochs = std::mem::take(&mut self.epochs_unsaved).then(|| self.epoch_file.unsaved(self.epochs.clone()));
         self.flushing = true;
         let (up_to, generation) = (self.active.next_offset, self.generation);

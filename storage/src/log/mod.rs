@@ -1,4 +1,4 @@
-//! A partition's log as its one writer holds it.
+//! A partition's log, changed by one writer.
 
 pub(crate) mod active;
 pub(crate) mod append;
@@ -34,7 +34,7 @@ use crate::log::append::AppendOrigin;
 use crate::log::arrivals::Arrivals;
 use crate::log::removal_state::RemovalState;
 use crate::log::snapshots::SealedDigests;
-use crate::partition_dir::{OFFSET_INDEX, Place, TIME_INDEX};
+use crate::partition_dir::{OFFSET_INDEX, PartitionDir, TIME_INDEX};
 use crate::producers::ProducerState;
 use crate::recovery::{self, Recovered, RecoveryPoint, RecoveryReport};
 use crate::segment::gaps::Gaps;
@@ -50,7 +50,7 @@ use crate::view::ReadView;
 pub struct PartitionLog {
     pub(crate) tp: TopicPartition,
     pub(crate) topic_id: TopicId,
-    pub(crate) place: Arc<Place>,
+    pub(crate) partition_dir: Arc<PartitionDir>,
     pub(crate) dir: Arc<DirState>,
     pub(crate) config: LogConfig,
     pub(crate) view: Arc<ReadView>,
@@ -108,18 +108,18 @@ impl PartitionLog {
     pub(crate) fn open(
         tp: TopicPartition,
         topic_id: TopicId,
-        place: Arc<Place>,
+        partition_dir: Arc<PartitionDir>,
         dir: Arc<DirState>,
         config: LogConfig,
         recovery_point: RecoveryPoint,
         log_start_checkpoint: Offset,
     ) -> Result<PartitionLog, OpenError> {
         let gaps = Gaps::unmarked(config.compact, dir.cleaned.offset(&tp));
-        let recovered = recovery::recover(&place, &dir, &config, gaps, recovery_point, log_start_checkpoint)?;
+        let recovered = recovery::recover(&partition_dir, &dir, &config, gaps, recovery_point, log_start_checkpoint)?;
         let active = active_of(&recovered.segments, recovered.builder.clone(), &config)
-            .map_err(|source| OpenError::Io { path: place.dir.clone(), source })?;
-        let removal_state = RemovalState::read(&place, active.next_offset)
-            .map_err(|source| OpenError::Io { path: place.dir.clone(), source })?;
+            .map_err(|source| OpenError::Io { path: partition_dir.path.clone(), source })?;
+        let removal_state = RemovalState::read(&partition_dir, active.next_offset)
+            .map_err(|source| OpenError::Io { path: partition_dir.path.clone(), source })?;
         let Recovered {
             segments,
             epochs,
@@ -141,9 +141,9 @@ impl PartitionLog {
         let mut log = PartitionLog {
             tp,
             topic_id,
-            epoch_file: Arc::new(EpochFile::new(Arc::clone(&place))),
+            epoch_file: Arc::new(EpochFile::new(Arc::clone(&partition_dir))),
             epochs_unsaved: false,
-            place,
+            partition_dir,
             dir,
             config,
             view,
@@ -283,7 +283,7 @@ impl PartitionLog {
     /// # Errors
     /// A [`LogError::shortage`], or [`LogError::LogDirOffline`].
     pub fn check_room(&mut self) -> Result<(), LogError> {
-        self.change(|log| log.dir.room.probe())
+        self.change(|log| log.dir.space.probe())
     }
 
     /// Closes the active segment if it is old enough, also when nothing is appended any more.
@@ -371,7 +371,7 @@ impl PartitionLog {
         self.may_have_extra_snapshots = true;
         let base_offset = self.active.next_offset;
         let segment =
-            Arc::new(Segment::new(&self.place, base_offset, SegmentEnd { next_offset: base_offset, size: 0 }));
+            Arc::new(Segment::new(&self.partition_dir, base_offset, SegmentEnd { next_offset: base_offset, size: 0 }));
         // Read ahead, so that nothing can fail once the new file exists, and a roll that was refused can be retried.
         segment.offset_index.file().count()?;
         segment.create_log()?;
@@ -418,9 +418,9 @@ impl PartitionLog {
             let old = Arc::clone(&self.segments[number]);
             warn!(tp = %self.tp, base_offset = %old.base_offset, "an index is wrong; it is made again from the log");
             self.change(|log| {
-                log.dir.room.probe()?;
-                log.place.remove(old.base_offset, OFFSET_INDEX)?;
-                log.place.remove(old.base_offset, TIME_INDEX)?;
+                log.dir.space.probe()?;
+                log.partition_dir.remove(old.base_offset, OFFSET_INDEX)?;
+                log.partition_dir.remove(old.base_offset, TIME_INDEX)?;
                 let fresh = Arc::new(old.reopened());
                 let is_active = number + 1 == log.segments.len();
                 let builder = recovery::rebuild_indexes(&fresh, &log.config, !is_active)?;
@@ -452,7 +452,7 @@ impl Drop for PartitionLog {
         // A flush may be saving epochs: it must not find another log's directory under this name.
         self.epoch_file.close();
         self.cleaner.void_job();
-        self.place.close();
+        self.partition_dir.close();
         if self.journaled.is_some() {
             self.dir.journal.want_checkpoint();
         }

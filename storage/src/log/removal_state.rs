@@ -10,7 +10,7 @@ use tracing::warn;
 use crate::checkpoint;
 use crate::error::LogError;
 use crate::log::PartitionLog;
-use crate::partition_dir::Place;
+use crate::partition_dir::PartitionDir;
 
 /// What a replica must remember about compaction across restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,9 +29,9 @@ impl Default for RemovalState {
 
 impl RemovalState {
     /// A damaged file counts as the worst case, which can only cause needless copying.
-    pub(crate) fn read(place: &Place, log_end_offset: Offset) -> io::Result<RemovalState> {
-        let path = place.dir.join(FILE_NAME);
-        let parsed = match checkpoint::read_small(&*place.disk, &path) {
+    pub(crate) fn read(partition_dir: &PartitionDir, log_end_offset: Offset) -> io::Result<RemovalState> {
+        let path = partition_dir.path.join(FILE_NAME);
+        let parsed = match checkpoint::read_small(&*partition_dir.disk, &path) {
             Ok(None) => return Ok(RemovalState::default()),
             Ok(Some(bytes)) => RemovalState::decode(&bytes),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
@@ -68,8 +68,8 @@ impl PartitionLog {
     /// A [`LogError::shortage`], or [`LogError::LogDirOffline`].
     pub fn set_removal_state(&mut self, state: RemovalState) -> Result<(), LogError> {
         if state != self.removal_state {
-            let path = self.place.dir.join(FILE_NAME);
-            self.change(|log| checkpoint::replace(&*log.place.disk, &path, state.encode().as_bytes()))?;
+            let path = self.partition_dir.path.join(FILE_NAME);
+            self.change(|log| checkpoint::replace(&*log.partition_dir.disk, &path, state.encode().as_bytes()))?;
             self.removal_state = state;
         }
         Ok(())

@@ -42,7 +42,7 @@ impl PartitionLog {
         // Else a crash could keep later batches with refused ones behind them.
         file.sync_data()?;
         let end = self.active.next_offset;
-        let loaded = replay::load_snapshot(&self.place, &self.config, &mut self.snapshots, end)?;
+        let loaded = replay::load_snapshot(&self.partition_dir, &self.config, &mut self.snapshots, end)?;
         // The replay may rebuild transaction indexes.
         self.sealed_digests = Default::default();
         let replayed = replay::replay(&self.segments, &self.config, loaded)?;

@@ -54,11 +54,11 @@ impl PartitionLog {
         // Release 0.1.0 cannot read digests. The start marker shows that it can no longer return.
         let digests = self.start_marker.map(|_| self.sealed_digests.with_active(&self.segments)).transpose()?;
         let bytes = snapshot::encode(&self.producers, &digests.unwrap_or_default());
-        let file = self.place.open(offset, SNAPSHOT, OpenMode::CreateOrWrite)?;
+        let file = self.partition_dir.open(offset, SNAPSHOT, OpenMode::CreateOrWrite)?;
         // Not truncated first: on a full disk an existing snapshot would not get its space back.
         if let Err(error) = file.write_at(&bytes, 0).and_then(|()| file.set_len(bytes.len() as u64)) {
             if Shortage::of(&error).is_some() && !self.snapshots.contains(&offset) {
-                self.place.remove(offset, SNAPSHOT)?;
+                self.partition_dir.remove(offset, SNAPSHOT)?;
             }
             return Err(error);
         }
@@ -77,7 +77,7 @@ impl PartitionLog {
 
     pub(crate) fn remove_snapshots(&mut self, gone: impl Fn(Offset) -> bool) -> io::Result<()> {
         for offset in self.snapshots.iter().copied().filter(|offset| gone(*offset)).collect::<Vec<_>>() {
-            self.place.remove(offset, SNAPSHOT)?;
+            self.partition_dir.remove(offset, SNAPSHOT)?;
             self.snapshots.remove(&offset);
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Cutting a log at its end, when a leader has other records than this replica.
+//! Truncates a log at its end, when the leader has other records than this replica.
 
 use std::io;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ impl PartitionLog {
         self.change(|log| log.dir.lower_high_watermark(&log.tp, offset))?;
         self.truncate(offset, |segment, position| {
             let old = &**segment.log()?;
-            segment.place.replace_log(segment.base_offset, |new| batch_reader::copy(old, 0..position, new, 0))
+            segment.partition_dir.replace_log(segment.base_offset, |new| batch_reader::copy(old, 0..position, new, 0))
         })
     }
 
@@ -76,14 +76,14 @@ impl PartitionLog {
             // Derived files first, then the data from its end: each step leaves a log that recovery can read.
             let unsaved = log.epochs_unsaved || log.flushing;
             if log.epochs.truncate_from_end(new_end) || unsaved {
-                log.epochs.write(&*log.place.disk, &log.place.dir.join(epochs::FILE_NAME))?;
+                log.epochs.write(&*log.partition_dir.disk, &log.partition_dir.path.join(epochs::FILE_NAME))?;
             }
             for later in log.segments[holder + 1..].iter().rev() {
-                recovery::remove_segment(&log.place, later.base_offset)?;
+                recovery::remove_segment(&log.partition_dir, later.base_offset)?;
             }
             shorten(&segment, position)?;
             log.remove_snapshots(|snapshot| snapshot > new_end)?;
-            log.place.sync_dir()?;
+            log.partition_dir.sync_dir()?;
             Ok(new_end)
         })
         .and_then(|new_end| self.reload(new_end, log_start_offset).map(|()| new_end))
@@ -101,11 +101,11 @@ impl PartitionLog {
             log.dir.lower_high_watermark(&log.tp, offset)?;
             log.lower(Offset::ZERO)?;
             log.epochs = LeaderEpochs::default();
-            log.place.remove_named(epochs::FILE_NAME)?;
+            log.partition_dir.remove_named(epochs::FILE_NAME)?;
             log.remove_snapshots(|_| true)?;
             log.remove_start_marker()?;
             for segment in log.segments.iter().rev() {
-                recovery::remove_segment(&log.place, segment.base_offset)?;
+                recovery::remove_segment(&log.partition_dir, segment.base_offset)?;
             }
             Ok(())
         })?;
@@ -127,7 +127,7 @@ impl PartitionLog {
     fn reload(&mut self, log_end_offset: Offset, log_start_offset: Offset) -> Result<(), LogError> {
         let point = RecoveryPoint::Known(log_end_offset);
         let recovered =
-            recovery::recover(&self.place, &self.dir, &self.config, self.view.gaps(), point, log_start_offset);
+            recovery::recover(&self.partition_dir, &self.dir, &self.config, self.view.gaps(), point, log_start_offset);
         let recovered = match recovered {
             Ok(recovered) => recovered,
             Err(error) if error.shortage().is_some() => return Err(LogError::Open(error)),

@@ -1,4 +1,4 @@
-//! Where a log lives, and how its files are called.
+//! A partition's directory: the names of its files, and operations on them.
 
 pub(crate) mod segment_file;
 pub(crate) mod start_marker;
@@ -12,16 +12,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use thalweg_model::Offset;
 use thalweg_world::disk::{Disk, DiskFile, OpenMode};
 
-/// A partition's directory on a disk.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct PartitionDir {
     pub disk: Arc<dyn Disk>,
-    pub dir: PathBuf,
+    pub path: PathBuf,
     /// The log has been dropped: from now on the directory may be renamed and deleted.
     closed: AtomicBool,
     /// The base offset of the active segment; -1 during recovery.
     active_base: AtomicI64,
-    /// Held by [`Place::while_open`].
+    /// Held by [`PartitionDir::while_open`].
     closing: Mutex<()>,
     /// Counts the cleaner's swaps. A segment remembers the value at its creation.
     version: AtomicU64,
@@ -29,10 +28,10 @@ pub(crate) struct Place {
     replaced: Mutex<Vec<(Range<Offset>, u64)>>,
 }
 
-impl Place {
-    pub fn new(disk: Arc<dyn Disk>, dir: PathBuf) -> Place {
+impl PartitionDir {
+    pub fn new(disk: Arc<dyn Disk>, path: PathBuf) -> PartitionDir {
         let (closed, closing, version, replaced) = Default::default();
-        Place { disk, dir, closed, active_base: AtomicI64::new(-1), closing, version, replaced }
+        PartitionDir { disk, path, closed, active_base: AtomicI64::new(-1), closing, version, replaced }
     }
 
     pub fn close(&self) {
@@ -82,12 +81,12 @@ impl Place {
         self.active_base.load(Ordering::Acquire) == base_offset.0
     }
 
-    pub fn path(&self, base_offset: Offset, suffix: &str) -> PathBuf {
-        self.dir.join(file_name(base_offset, suffix))
+    pub fn file_path(&self, base_offset: Offset, suffix: &str) -> PathBuf {
+        self.path.join(file_name(base_offset, suffix))
     }
 
     pub fn open(&self, base_offset: Offset, suffix: &str, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        self.disk.open(&self.path(base_offset, suffix), mode)
+        self.disk.open(&self.file_path(base_offset, suffix), mode)
     }
 
     /// Removes a file; returns whether it was there.
@@ -96,7 +95,7 @@ impl Place {
     }
 
     pub fn remove_named(&self, name: &str) -> io::Result<bool> {
-        match self.disk.remove_file(&self.dir.join(name)) {
+        match self.disk.remove_file(&self.path.join(name)) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             Err(error) => Err(error),
@@ -117,13 +116,13 @@ impl Place {
             let _ = self.remove(base_offset, &temporary);
             return Err(error);
         }
-        self.disk.rename(&self.path(base_offset, &temporary), &self.path(base_offset, LOG))?;
+        self.disk.rename(&self.file_path(base_offset, &temporary), &self.file_path(base_offset, LOG))?;
         self.sync_dir()
     }
 
     /// Makes the names in the directory durable. A flush may outlast its log, and a deleted partition has no names to keep.
     pub fn sync_dir(&self) -> io::Result<()> {
-        match self.disk.sync_dir(&self.dir) {
+        match self.disk.sync_dir(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && self.is_closed() => Ok(()),
             other => other,
         }

@@ -14,12 +14,12 @@ use thalweg_world::Shortage;
 use thalweg_world::descriptors::{Budget, Purpose};
 use thalweg_world::disk::{DiskFile, OpenMode};
 
-use crate::partition_dir::Place;
+use crate::partition_dir::PartitionDir;
 
 /// A segment's file, opened at its first use.
 #[derive(Debug)]
 pub(crate) struct SegmentFile {
-    /// See [`Place::check_not_replaced`].
+    /// See [`PartitionDir::check_not_replaced`].
     version: u64,
     file: OnceLock<(Arc<Evictable>, Arc<dyn DiskFile>)>,
 }
@@ -27,7 +27,7 @@ pub(crate) struct SegmentFile {
 #[derive(Debug)]
 struct Evictable {
     this: Weak<Evictable>,
-    place: Arc<Place>,
+    partition_dir: Arc<PartitionDir>,
     base_offset: Offset,
     suffix: &'static str,
     version: u64,
@@ -35,13 +35,19 @@ struct Evictable {
 }
 
 impl SegmentFile {
-    pub fn unopened(place: &Place) -> SegmentFile {
-        SegmentFile { version: place.version(), file: OnceLock::new() }
+    pub fn unopened(partition_dir: &PartitionDir) -> SegmentFile {
+        SegmentFile { version: partition_dir.version(), file: OnceLock::new() }
     }
 
     /// Takes an open file that does not have its final name yet. It stays open until [`SegmentFile::release`].
-    pub fn adopt(&self, place: &Arc<Place>, base_offset: Offset, suffix: &'static str, open: Arc<dyn DiskFile>) {
-        let file = self.evictable(place, base_offset, suffix);
+    pub fn adopt(
+        &self,
+        partition_dir: &Arc<PartitionDir>,
+        base_offset: Offset,
+        suffix: &'static str,
+        open: Arc<dyn DiskFile>,
+    ) {
+        let file = self.evictable(partition_dir, base_offset, suffix);
         file.open.store(Some(Arc::new(open)));
         self.file.get_or_init(|| (Arc::clone(&file), file));
     }
@@ -49,7 +55,7 @@ impl SegmentFile {
     /// A handle that reopens the file if it was closed meanwhile. It has no [`DiskFile::fd`].
     pub fn handle(
         &self,
-        place: &Arc<Place>,
+        partition_dir: &Arc<PartitionDir>,
         base_offset: Offset,
         suffix: &'static str,
         mode: OpenMode,
@@ -57,7 +63,7 @@ impl SegmentFile {
         if let Some((_, handle)) = self.file.get() {
             return Ok(handle);
         }
-        let file = self.evictable(place, base_offset, suffix);
+        let file = self.evictable(partition_dir, base_offset, suffix);
         file.open(mode)?;
         Ok(&self.file.get_or_init(|| (Arc::clone(&file), file)).1)
     }
@@ -79,9 +85,14 @@ impl SegmentFile {
         }
     }
 
-    fn evictable(&self, place: &Arc<Place>, base_offset: Offset, suffix: &'static str) -> Arc<Evictable> {
-        let (place, version, open) = (Arc::clone(place), self.version, ArcSwapOption::empty());
-        Arc::new_cyclic(|this| Evictable { this: Weak::clone(this), place, base_offset, suffix, version, open })
+    fn evictable(
+        &self,
+        partition_dir: &Arc<PartitionDir>,
+        base_offset: Offset,
+        suffix: &'static str,
+    ) -> Arc<Evictable> {
+        let (partition_dir, version, open) = (Arc::clone(partition_dir), self.version, ArcSwapOption::empty());
+        Arc::new_cyclic(|this| Evictable { this: Weak::clone(this), partition_dir, base_offset, suffix, version, open })
     }
 }
 
@@ -90,7 +101,7 @@ impl Evictable {
         if let Some(file) = self.open.load().as_deref() {
             return operation(file);
         }
-        if self.place.is_closed() {
+        if self.partition_dir.is_closed() {
             // The path may belong to another log by now.
             return Err(io::ErrorKind::NotFound.into());
         }
@@ -98,7 +109,7 @@ impl Evictable {
     }
 
     fn open(&self, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        let open = || self.place.open(self.base_offset, self.suffix, mode);
+        let open = || self.partition_dir.open(self.base_offset, self.suffix, mode);
         let file = match open() {
             Err(error) if Shortage::of(&error) == Some(Shortage::Descriptors) => {
                 evict(0);
@@ -107,7 +118,7 @@ impl Evictable {
             other => other,
         };
         // After the open, because a swap is noted before its renames. Also if it failed: a missing index would pass for empty.
-        self.place.check_not_replaced(self.base_offset, self.version)?;
+        self.partition_dir.check_not_replaced(self.base_offset, self.version)?;
         let file = file?;
         self.open.store(Some(Arc::new(Arc::clone(&file))));
         self.enqueue(&*file);
@@ -115,7 +126,7 @@ impl Evictable {
     }
 
     fn enqueue(&self, file: &dyn DiskFile) {
-        let Some(fd) = file.fd().filter(|_| !self.place.is_active(self.base_offset)) else { return };
+        let Some(fd) = file.fd().filter(|_| !self.partition_dir.is_active(self.base_offset)) else { return };
         let budget = Budget::current();
         let mut kept_count = budget.share(Purpose::SealedSegment).min(OPEN_COUNT_MAX);
         if !budget.admits(Purpose::SealedSegment, fd) {
@@ -132,7 +143,7 @@ fn evict(kept_count: usize) {
     let excess = queue.len().saturating_sub(kept_count);
     let oldest: Vec<_> = queue.drain(..excess).collect();
     drop(queue);
-    for file in oldest.iter().filter_map(Weak::upgrade).filter(|file| !file.place.is_active(file.base_offset)) {
+    for file in oldest.iter().filter_map(Weak::upgrade).filter(|file| !file.partition_dir.is_active(file.base_offset)) {
         file.open.store(None);
     }
 }

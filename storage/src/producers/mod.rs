@@ -1,4 +1,4 @@
-//! Who has written what, so that a retried batch is stored once (KIP-98; REPLICATION P2, P3).
+//! Producer state: epochs, sequences and open transactions, so that a retried batch is stored once (KIP-98; REPLICATION P2, P3).
 //!
 //! The state follows from the batches that a replica has seen. A copy of a compacted or trimmed log has not seen all of them, so the
 //! state also records which sequences are certain. Only elapsed time expires a producer, never a timestamp or a wall clock.

@@ -1,4 +1,4 @@
-//! What is remembered of a producer's writing.
+//! The last batches of a producer, for detecting duplicates.
 
 use thalweg_model::{Offset, Timestamp};
 

@@ -1,4 +1,4 @@
-//! Makes the producer state and the transaction indexes again from a snapshot and the batches after it.
+//! Rebuilds the producer state and the transaction indexes from a snapshot and the batches after it.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,7 +14,7 @@ use tracing::warn;
 use crate::checkpoint;
 use crate::config::LogConfig;
 use crate::index::txn_index::{AbortedTxn, Digests};
-use crate::partition_dir::{Place, SNAPSHOT};
+use crate::partition_dir::{PartitionDir, SNAPSHOT};
 use crate::producers::snapshot;
 use crate::producers::{Marker, ProducedBatch, ProducerState};
 use crate::segment::Segment;
@@ -37,14 +37,14 @@ pub(crate) struct Replayed {
 
 /// The newest readable snapshot at or below `limit`. Unreadable ones are removed, from the disk and the set.
 pub(crate) fn load_snapshot(
-    place: &Place,
+    partition_dir: &PartitionDir,
     config: &LogConfig,
     snapshots: &mut BTreeSet<Offset>,
     limit: Offset,
 ) -> io::Result<Option<Loaded>> {
     while let Some(offset) = snapshots.range(..=limit).next_back().copied() {
-        let path = place.path(offset, SNAPSHOT);
-        let bytes = match checkpoint::read_small(&*place.disk, &path) {
+        let path = partition_dir.file_path(offset, SNAPSHOT);
+        let bytes = match checkpoint::read_small(&*partition_dir.disk, &path) {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
             other => other?,
         };
@@ -52,7 +52,7 @@ pub(crate) fn load_snapshot(
             return Ok(Some(Loaded { offset, state, digests }));
         }
         warn!(path = %path.display(), "removing a producer snapshot that cannot be read; its state comes from the log");
-        place.remove(offset, SNAPSHOT)?;
+        partition_dir.remove(offset, SNAPSHOT)?;
         snapshots.remove(&offset);
     }
     Ok(None)

@@ -50,7 +50,7 @@ pub(crate) fn repair(
     let Some((&first, &last)) = suspects.first().zip(suspects.last()) else {
         return Ok(Repair::Done { rebuilt_count });
     };
-    let older = replay::load_snapshot(&segments[0].place, config, snapshots, first)?;
+    let older = replay::load_snapshot(&segments[0].partition_dir, config, snapshots, first)?;
     let (from, mut state) = replay::starting_point(older);
     let mut unverified = Unverified::new(from);
     for segment in segments.iter().filter(|segment| segment.end().next_offset > from && segment.base_offset <= last) {

@@ -22,9 +22,9 @@ impl Recovery<'_> {
         scanned: &[Scanned],
         log_start_offset: Offset,
     ) -> Result<LeaderEpochs, OpenError> {
-        let path = self.place.dir.join(epochs::FILE_NAME);
+        let path = self.partition_dir.path.join(epochs::FILE_NAME);
         let log_end_offset = segments.last().map_or(Offset::ZERO, |segment| segment.end().next_offset);
-        let stored = LeaderEpochs::read(&*self.place.disk, &path).ok().flatten();
+        let stored = LeaderEpochs::read(&*self.partition_dir.disk, &path).ok().flatten();
         let starts = scanned.iter().flat_map(|found| &found.epoch_starts).filter(|entry| entry.epoch >= LeaderEpoch(0));
         let starts: Vec<EpochEntry> = starts.copied().collect();
         let whole = stored.filter(|epochs| epochs.reaches(log_start_offset));
@@ -47,7 +47,7 @@ impl Recovery<'_> {
         changed |= epochs.truncate_from_end(log_end_offset);
         if changed {
             self.report.rebuilt_count += 1;
-            self.synced(epochs.write(&*self.place.disk, &path))?;
+            self.synced(epochs.write(&*self.partition_dir.disk, &path))?;
         }
         epochs.shrink();
         Ok(epochs)
@@ -111,7 +111,7 @@ fn matches_batches(epochs: &LeaderEpochs, segments: &[Arc<Segment>], log_start_o
     for segment in segments {
         let end = segment.end();
         // A temporary handle, so that the files are closed afterwards.
-        let segment = Segment::new(&segment.place, segment.base_offset, end);
+        let segment = Segment::new(&segment.partition_dir, segment.base_offset, end);
         while let Some(offset) = probes.next_if(|offset| *offset < end.next_offset) {
             let Some(FoundBatch { header, .. }) = segment.find(offset, end)? else { continue };
             let offsets = [header.base_offset.max(log_start_offset), header.last_offset()];

@@ -1,4 +1,4 @@
-//! Makes a log whole after a stop of any kind (REPLICATION 3.7 G4, G5).
+//! Recovers a log after a shutdown of any kind (REPLICATION 3.7 G4, G5).
 //!
 //! The `.log` files are the truth; all else is derived, and verified or made again. The scan begins at
 //! the recovery point, so its cost is that of the unflushed tail. Damage at or beyond that point with
@@ -31,7 +31,7 @@ use crate::index::offset_index;
 use crate::index::time_index;
 use crate::journal;
 use crate::partition_dir::start_marker;
-use crate::partition_dir::{self, CLEANED, DELETED, DERIVED, LOG, Place, SNAPSHOT, SWAP};
+use crate::partition_dir::{self, CLEANED, DELETED, DERIVED, LOG, PartitionDir, SNAPSHOT, SWAP};
 use crate::producers::ProducerState;
 use crate::producers::replay;
 use crate::producers::txn_repair::{self, Repair};
@@ -84,20 +84,27 @@ pub struct RecoveryReport {
 /// # Errors
 /// [`OpenError::Corrupt`]: data that was flushed is damaged or missing; nothing was changed.
 pub(crate) fn recover(
-    place: &Arc<Place>,
+    partition_dir: &Arc<PartitionDir>,
     dir: &DirState,
     config: &LogConfig,
     gaps: Gaps,
     recovery_point: RecoveryPoint,
     log_start_checkpoint: Offset,
 ) -> Result<Recovered, OpenError> {
-    let recovery =
-        Recovery { place, dir, config, gaps, recovery_point, retired: Vec::new(), report: RecoveryReport::default() };
+    let recovery = Recovery {
+        partition_dir,
+        dir,
+        config,
+        gaps,
+        recovery_point,
+        retired: Vec::new(),
+        report: RecoveryReport::default(),
+    };
     recovery.run(log_start_checkpoint)
 }
 
 pub(crate) struct Recovery<'a> {
-    place: &'a Arc<Place>,
+    partition_dir: &'a Arc<PartitionDir>,
     dir: &'a DirState,
     config: &'a LogConfig,
     gaps: Gaps,
@@ -117,9 +124,9 @@ pub(crate) struct Files {
 impl Recovery<'_> {
     fn run(mut self, log_start_checkpoint: Offset) -> Result<Recovered, OpenError> {
         let mut files = self.list()?;
-        self.synced(journal::marker::remove_all(self.place, files.names.iter()))?;
+        self.synced(journal::marker::remove_all(self.partition_dir, files.names.iter()))?;
         if files.names.iter().any(|name| name.ends_with(SWAP)) {
-            self.synced(swap::recover(self.place, &files.names))?;
+            self.synced(swap::recover(self.partition_dir, &files.names))?;
             files = self.list()?;
         }
         self.gaps = self.gaps.with_marker(files.names.iter());
@@ -175,7 +182,7 @@ impl Recovery<'_> {
         }
         if self.report.cut_bytes > 0 || self.report.rebuilt_count > 0 {
             let RecoveryReport { scanned_bytes, cut_bytes, rebuilt_count } = self.report;
-            let dir = self.place.dir.display();
+            let dir = self.partition_dir.path.display();
             info!(%dir, scanned_bytes, cut_bytes, rebuilt_count, %log_end_offset, "log recovered");
         }
         let Recovery { report, retired, gaps, .. } = self;
@@ -197,7 +204,8 @@ impl Recovery<'_> {
     /// Returns the offset of the log start marker, which overrides the checkpoint.
     fn check_markers(&self, files: &Files) -> Result<Option<Offset>, OpenError> {
         if files.names.contains(partition_dir::DAMAGE_MARKER) {
-            let (path, detail) = (self.place.dir.clone(), "damage was found in this log and has not been repaired");
+            let (path, detail) =
+                (self.partition_dir.path.clone(), "damage was found in this log and has not been repaired");
             return Err(OpenError::Corrupt { path, position: 0, offset: Offset::ZERO, detail });
         }
         match (start_marker::find(files.names.iter()), files.logs.first()) {
@@ -209,7 +217,7 @@ impl Recovery<'_> {
     }
 
     fn list(&self) -> Result<Files, OpenError> {
-        let entries = self.place.disk.list(&self.place.dir).map_err(|error| self.io(error))?;
+        let entries = self.partition_dir.disk.list(&self.partition_dir.path).map_err(|error| self.io(error))?;
         let mut files = Files { logs: Vec::new(), snapshots: BTreeSet::new(), names: BTreeSet::new() };
         for entry in entries.into_iter().filter(|entry| !entry.is_dir) {
             if let Some(base) = partition_dir::offset_of(&entry.name, LOG) {
@@ -234,7 +242,7 @@ impl Recovery<'_> {
         let clean_marker = cleaner_checkpoint::find_marker(files.names.iter());
         for name in &files.names {
             if name.ends_with(DELETED) {
-                self.retired.push(self.place.dir.join(name));
+                self.retired.push(self.partition_dir.path.join(name));
                 continue;
             }
             let unfinished = [CLEANED, crate::checkpoint::TEMPORARY_SUFFIX].iter().any(|s| name.ends_with(s));
@@ -242,16 +250,16 @@ impl Recovery<'_> {
                 .is_some_and(|at| Some(at) != start_marker)
                 || partition_dir::offset_of(name, partition_dir::CLEAN_MARKER) > clean_marker;
             if unfinished || is_old_marker || orphan(name) {
-                self.place.remove_named(name).map_err(|error| self.io(error))?;
+                self.partition_dir.remove_named(name).map_err(|error| self.io(error))?;
             }
         }
         Ok(())
     }
 
     fn create_first(&self, base_offset: Offset, files: &mut Files) -> Result<(), OpenError> {
-        let segment = Segment::new(self.place, base_offset, SegmentEnd { next_offset: base_offset, size: 0 });
+        let segment = Segment::new(self.partition_dir, base_offset, SegmentEnd { next_offset: base_offset, size: 0 });
         segment.create_log().map_err(|error| self.io(error))?;
-        self.synced(self.place.sync_dir())?;
+        self.synced(self.partition_dir.sync_dir())?;
         files.logs.push((base_offset, 0));
         Ok(())
     }
@@ -261,16 +269,16 @@ impl Recovery<'_> {
         let keep = begin + scanned.len();
         for (base, len) in files.logs[keep..].iter().rev() {
             self.report.cut_bytes += len;
-            self.synced(remove_segment(self.place, *base))?;
+            self.synced(remove_segment(self.partition_dir, *base))?;
         }
         let Some(last) = scanned.last() else { return Ok(()) };
         let dropped = last.file_len - u64::from(last.end.size);
         self.report.cut_bytes += dropped;
         warn!(
-            dir = %self.place.dir.display(), offset = %last.end.next_offset, bytes = dropped,
+            dir = %self.partition_dir.path.display(), offset = %last.end.next_offset, bytes = dropped,
             "cut a torn write that was never acknowledged as flushed"
         );
-        let file = self.place.open(last.base_offset, LOG, thalweg_world::disk::OpenMode::Write);
+        let file = self.partition_dir.open(last.base_offset, LOG, thalweg_world::disk::OpenMode::Write);
         self.synced(file.and_then(|file| file.set_len(u64::from(last.end.size)).and_then(|()| file.sync_data())))
     }
 
@@ -287,11 +295,11 @@ impl Recovery<'_> {
             let Ok(size) = u32::try_from(len) else {
                 return Err(self.corrupt(base, len, base, "the segment is larger than 4 GiB"));
             };
-            segments.push(Arc::new(Segment::new(self.place, base, SegmentEnd { next_offset: next, size })));
+            segments.push(Arc::new(Segment::new(self.partition_dir, base, SegmentEnd { next_offset: next, size })));
         }
         let count = scanned.len();
         for (index, found) in scanned.iter_mut().enumerate() {
-            let segment = Segment::new(self.place, found.base_offset, found.end);
+            let segment = Segment::new(self.partition_dir, found.base_offset, found.end);
             if index + 1 < count {
                 found.builder.seal();
             }
@@ -322,12 +330,12 @@ impl Recovery<'_> {
         let log_end_offset = segments.last().map_or(Offset::ZERO, |segment| segment.end().next_offset);
         let beyond = snapshots.split_off(&log_end_offset.plus(1));
         for offset in beyond {
-            self.place.remove(offset, SNAPSHOT).map_err(|error| self.io(error))?;
+            self.partition_dir.remove(offset, SNAPSHOT).map_err(|error| self.io(error))?;
             self.report.rebuilt_count += 1;
         }
         let limit = point.min(log_end_offset);
-        let loaded =
-            replay::load_snapshot(self.place, self.config, &mut snapshots, limit).map_err(|error| self.io(error))?;
+        let loaded = replay::load_snapshot(self.partition_dir, self.config, &mut snapshots, limit)
+            .map_err(|error| self.io(error))?;
         if let Some(loaded) = loaded.as_ref().filter(|loaded| writes_digests || !loaded.digests.is_empty()) {
             match txn_repair::repair(segments, self.config, &mut snapshots, loaded).map_err(|error| self.io(error))? {
                 Repair::Done { rebuilt_count } => self.report.rebuilt_count += rebuilt_count,
@@ -364,7 +372,7 @@ impl Recovery<'_> {
             for segment in scanned {
                 segment.log()?.sync_data()?;
             }
-            self.place.sync_dir()
+            self.partition_dir.sync_dir()
         };
         self.synced(sync_all())
     }
@@ -375,7 +383,7 @@ impl Recovery<'_> {
             let end = segment.end();
             let first = segment.find(point.max(segment.base_offset), end)?;
             let Some(first) = first else { return Ok(()) };
-            let file = self.place.open(segment.base_offset, LOG, thalweg_world::disk::OpenMode::Write)?;
+            let file = self.partition_dir.open(segment.base_offset, LOG, thalweg_world::disk::OpenMode::Write)?;
             batch_reader::copy(&*file, first.position..u64::from(end.size), &*file, first.position)
         };
         self.synced(scanned.iter().try_for_each(|segment| write(segment)))
@@ -389,18 +397,18 @@ impl Recovery<'_> {
     /// Every record that is left lies below the log's start: nothing of it may be read or reused.
     fn restart_at(mut self, log_start_offset: Offset, segments: &[Arc<Segment>]) -> Result<Recovered, OpenError> {
         for segment in segments.iter().rev() {
-            self.synced(remove_segment(self.place, segment.base_offset))?;
+            self.synced(remove_segment(self.partition_dir, segment.base_offset))?;
         }
         self.recovery_point = RecoveryPoint::Known(log_start_offset);
         self.run(log_start_offset)
     }
 
     fn corrupt(&self, base_offset: Offset, position: u64, offset: Offset, detail: &'static str) -> OpenError {
-        OpenError::Corrupt { path: self.place.path(base_offset, LOG), position, offset, detail }
+        OpenError::Corrupt { path: self.partition_dir.file_path(base_offset, LOG), position, offset, detail }
     }
 
     fn io(&self, source: io::Error) -> OpenError {
-        OpenError::Io { path: self.place.dir.clone(), source }
+        OpenError::Io { path: self.partition_dir.path.clone(), source }
     }
 }
 
@@ -423,22 +431,22 @@ pub(crate) fn rebuild_indexes(segment: &Segment, config: &LogConfig, seal: bool)
 }
 
 /// Removes a segment's files, the `.log` last, and makes that durable: no crash leaves a hole behind it.
-pub(crate) fn remove_segment(place: &Place, base_offset: Offset) -> io::Result<()> {
+pub(crate) fn remove_segment(partition_dir: &PartitionDir, base_offset: Offset) -> io::Result<()> {
     for suffix in DERIVED {
-        place.remove(base_offset, suffix)?;
+        partition_dir.remove(base_offset, suffix)?;
     }
-    place.remove(base_offset, LOG)?;
-    place.sync_dir()
+    partition_dir.remove(base_offset, LOG)?;
+    partition_dir.sync_dir()
 }
 
 /// As [`remove_segment`], but the `.log` stays, under a name by which it is no part of the log: removing a large file takes long. Its
 /// path, if it was there. The caller syncs the directory.
-pub(crate) fn retire_segment(place: &Place, base_offset: Offset) -> io::Result<Option<PathBuf>> {
+pub(crate) fn retire_segment(partition_dir: &PartitionDir, base_offset: Offset) -> io::Result<Option<PathBuf>> {
     for suffix in DERIVED {
-        place.remove(base_offset, suffix)?;
+        partition_dir.remove(base_offset, suffix)?;
     }
-    let retired = place.dir.join(partition_dir::file_name(base_offset, LOG) + DELETED);
-    let found = match place.disk.rename(&place.path(base_offset, LOG), &retired) {
+    let retired = partition_dir.path.join(partition_dir::file_name(base_offset, LOG) + DELETED);
+    let found = match partition_dir.disk.rename(&partition_dir.file_path(base_offset, LOG), &retired) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         other => other.map(|()| Some(retired))?,
     };

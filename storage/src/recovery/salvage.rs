@@ -16,7 +16,7 @@ use thalweg_world::disk::{DiskFile, OpenMode};
 use self::bad_sectors::SkipBadSectors;
 use crate::epochs;
 use crate::partition_dir::start_marker;
-use crate::partition_dir::{self, DAMAGE_MARKER, LOG, LOG_START, LOST, OFFSET_INDEX, Place, TIME_INDEX};
+use crate::partition_dir::{self, DAMAGE_MARKER, LOG, LOG_START, LOST, OFFSET_INDEX, PartitionDir, TIME_INDEX};
 use crate::segment::batch_reader::{BatchReader, copy};
 use crate::segment::damage;
 use crate::segment::gaps::Gaps;
@@ -32,7 +32,7 @@ pub struct Survey {
 
 /// A survey, and the files to write.
 pub(crate) struct Salvage<'a> {
-    place: &'a Place,
+    partition_dir: &'a PartitionDir,
     gaps: Gaps,
     /// The epoch in which the log is going to lead.
     leader_epoch: LeaderEpoch,
@@ -56,12 +56,12 @@ enum Piece {
 impl<'a> Salvage<'a> {
     /// Reads the whole log and changes nothing. `known`: the checkpointed log start and recovery point.
     pub fn plan(
-        place: &'a Place,
+        partition_dir: &'a PartitionDir,
         known: Range<Offset>,
         gaps: Gaps,
         leader_epoch: LeaderEpoch,
     ) -> io::Result<Salvage<'a>> {
-        let entries = match place.disk.list(&place.dir) {
+        let entries = match partition_dir.disk.list(&partition_dir.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             other => other?,
         };
@@ -72,7 +72,7 @@ impl<'a> Salvage<'a> {
         let start = marker.unwrap_or(known.start.max(bases.first().copied().unwrap_or(Offset::ZERO)));
         let first_base = bases.first().copied().unwrap_or(known.end.max(start));
         let mut salvage = Salvage {
-            place,
+            partition_dir,
             gaps,
             leader_epoch,
             survey: Survey { offsets: start..start, lost: Vec::new() },
@@ -105,7 +105,7 @@ impl<'a> Salvage<'a> {
 
     /// Returns the offset after the segment's last intact batch.
     fn plan_segment(&mut self, base: Offset, next_base: Offset) -> io::Result<Offset> {
-        let file = SkipBadSectors(self.place.open(base, LOG, OpenMode::Read)?);
+        let file = SkipBadSectors(self.partition_dir.open(base, LOG, OpenMode::Read)?);
         let len = file.len()?;
         let limit = next_base.min(base.plus(i64::from(i32::MAX)));
         let mut reader = BatchReader::new(&file, len);
@@ -184,30 +184,30 @@ impl<'a> Salvage<'a> {
 
     /// Writes the planned files. Recovery rebuilds the indexes and the leader epochs.
     pub fn apply(&self) -> io::Result<()> {
-        let place = self.place;
-        place.remove_named(epochs::FILE_NAME)?;
+        let partition_dir = self.partition_dir;
+        partition_dir.remove_named(epochs::FILE_NAME)?;
         if let Some(marker) = self.stale_marker {
-            place.remove(marker, LOG_START)?;
+            partition_dir.remove(marker, LOG_START)?;
         }
         for (base, pieces) in &self.segments {
-            place.remove(*base, OFFSET_INDEX)?;
-            place.remove(*base, TIME_INDEX)?;
-            place.sync_dir()?;
-            place.replace_log(*base, |new| self.write(*base, pieces, new))?;
+            partition_dir.remove(*base, OFFSET_INDEX)?;
+            partition_dir.remove(*base, TIME_INDEX)?;
+            partition_dir.sync_dir()?;
+            partition_dir.replace_log(*base, |new| self.write(*base, pieces, new))?;
         }
-        place.sync_dir()?;
-        place.remove_named(DAMAGE_MARKER)?;
-        place.sync_dir()
+        partition_dir.sync_dir()?;
+        partition_dir.remove_named(DAMAGE_MARKER)?;
+        partition_dir.sync_dir()
     }
 
     fn write(&self, base: Offset, pieces: &[Piece], new: &dyn DiskFile) -> io::Result<()> {
-        let old = || self.place.open(base, LOG, OpenMode::Read).map(SkipBadSectors);
+        let old = || self.partition_dir.open(base, LOG, OpenMode::Read).map(SkipBadSectors);
         for piece in pieces {
             match piece {
                 Piece::Keep(range) => copy(&old()?, range.clone(), new, new.len()?)?,
                 Piece::Header(bytes) => new.write_at(bytes, new.len()?)?,
                 Piece::Drop(range) => {
-                    let lost = self.place.open(base, LOST, OpenMode::CreateOrWrite)?;
+                    let lost = self.partition_dir.open(base, LOST, OpenMode::CreateOrWrite)?;
                     copy(&old()?, range.clone(), &*lost, lost.len()?)?;
                     lost.sync_data()?;
                 }

@@ -1,4 +1,4 @@
-//! Reads the unflushed tail of a log and judges where it stops making sense.
+//! Scans the unflushed tail of a log for the first invalid batch.
 
 use std::io;
 
@@ -52,7 +52,7 @@ impl Recovery<'_> {
         epoch: Option<LeaderEpoch>,
     ) -> io::Result<Scanned> {
         let whole = SegmentEnd { next_offset: Offset::MAX, size: u32::try_from(file_len).unwrap_or(u32::MAX) };
-        let segment = Segment::new(self.place, base_offset, whole);
+        let segment = Segment::new(self.partition_dir, base_offset, whole);
         let mut found = Scanned {
             base_offset,
             kept: (0, 0),
@@ -165,7 +165,7 @@ impl Recovery<'_> {
         if found.offset < point {
             return corrupt(found.cause);
         }
-        let open = |base| self.place.open(base, LOG, thalweg_world::disk::OpenMode::Read);
+        let open = |base| self.partition_dir.open(base, LOG, thalweg_world::disk::OpenMode::Read);
         let file = open(last.base_offset).map_err(|error| self.io(error))?;
         // In a sealed segment an intact batch after a gap is no torn write: Kafka's cleaner may have left it.
         let from = found.position + u64::from(begin + count == files.logs.len());

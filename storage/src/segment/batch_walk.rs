@@ -1,4 +1,4 @@
-//! Goes from batch header to batch header through a `.log` file.
+//! Iterates over the batch headers of a `.log` file.
 
 use std::io;
 

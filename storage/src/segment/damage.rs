@@ -1,4 +1,4 @@
-//! Tells a batch from bytes that are none, and a torn write from corruption.
+//! Validates stored batches, and distinguishes a torn write from corruption.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! Tells offsets that compaction removed from records that were lost.
+//! Distinguishes offsets that compaction removed from records that were lost.
 //!
 //! Before a log gets its first gap, an empty file `<offset>.gaps` is created in its directory. It outlives `cleanup.policy`, and
 //! recovery needs no topic configuration to read it. This cleaner keeps the last batch of each segment, so a segment that does
@@ -67,8 +67,8 @@ impl PartitionLog {
             Gaps::Marked(offset) => offset,
             gaps @ (Gaps::None | Gaps::Possible(_)) => self.last_short_end(gaps)?,
         };
-        self.place.open(offset, GAPS, OpenMode::CreateOrWrite)?;
-        self.place.sync_dir()?;
+        self.partition_dir.open(offset, GAPS, OpenMode::CreateOrWrite)?;
+        self.partition_dir.sync_dir()?;
         self.view.publish_gaps(Gaps::Marked(offset));
         self.cleaner.is_gap_marker_synced = true;
         Ok(())
@@ -77,7 +77,7 @@ impl PartitionLog {
     fn last_short_end(&self, gaps: Gaps) -> io::Result<Offset> {
         for pair in self.segments.windows(2).rev().filter(|pair| gaps.may_end_before(pair[1].base_offset)) {
             // A temporary handle, so that the files are closed afterwards.
-            let segment = Segment::new(&self.place, pair[0].base_offset, pair[0].end());
+            let segment = Segment::new(&self.partition_dir, pair[0].base_offset, pair[0].end());
             if segment.find(pair[1].base_offset.plus(-1), segment.end())?.is_none() {
                 return Ok(pair[1].base_offset);
             }

@@ -1,4 +1,4 @@
-//! One segment: a `.log` file, what is known of its end, and its indexes. Shared by the writer and all readers.
+//! One segment: a `.log` file, its end and its indexes. Shared by the writer and all readers.
 
 pub(crate) mod batch_reader;
 pub(crate) mod batch_walk;
@@ -20,13 +20,13 @@ use crate::index::offset_index::{OffsetIndex, OffsetPosition};
 use crate::index::time_index::TimeIndex;
 use crate::index::txn_index::TxnIndex;
 use crate::partition_dir::segment_file::SegmentFile;
-use crate::partition_dir::{LOG, Place};
+use crate::partition_dir::{LOG, PartitionDir};
 use crate::segment::batch_walk::{BatchWalk, FoundBatch};
 
-/// See the module's page. The writer alone changes files; readers lock only the transaction index.
+/// The writer alone changes files; readers lock only the transaction index.
 #[derive(Debug)]
 pub(crate) struct Segment {
-    pub place: Arc<Place>,
+    pub partition_dir: Arc<PartitionDir>,
     pub base_offset: Offset,
     pub offset_index: OffsetIndex,
     pub time_index: TimeIndex,
@@ -51,14 +51,14 @@ pub(crate) struct SegmentEnd {
 }
 
 impl Segment {
-    pub fn new(place: &Arc<Place>, base_offset: Offset, end: SegmentEnd) -> Segment {
+    pub fn new(partition_dir: &Arc<PartitionDir>, base_offset: Offset, end: SegmentEnd) -> Segment {
         Segment {
-            place: Arc::clone(place),
+            partition_dir: Arc::clone(partition_dir),
             base_offset,
-            offset_index: OffsetIndex::unopened(place, base_offset),
-            time_index: TimeIndex::unopened(place, base_offset),
-            txn_index: TxnIndex::unopened(place, base_offset),
-            log: SegmentFile::unopened(place),
+            offset_index: OffsetIndex::unopened(partition_dir, base_offset),
+            time_index: TimeIndex::unopened(partition_dir, base_offset),
+            txn_index: TxnIndex::unopened(partition_dir, base_offset),
+            log: SegmentFile::unopened(partition_dir),
             end: AtomicU64::new(pack(relative(base_offset, end.next_offset), end.size)),
             recent: Default::default(),
             earlier_ends: Default::default(),
@@ -69,7 +69,7 @@ impl Segment {
 
     /// Takes the open files of a cleaned segment by their suffix. No file is opened by name until [`Segment::release`].
     pub fn adopt(&self, file_of: impl Fn(&str) -> Option<Arc<dyn DiskFile>>) -> io::Result<()> {
-        self.log.adopt(&self.place, self.base_offset, LOG, file_of(LOG).ok_or(io::ErrorKind::NotFound)?);
+        self.log.adopt(&self.partition_dir, self.base_offset, LOG, file_of(LOG).ok_or(io::ErrorKind::NotFound)?);
         let indexes = [self.offset_index.file(), self.time_index.file(), self.txn_index.file()];
         indexes.into_iter().try_for_each(|index| index.adopt(&file_of))?;
         self.txn_index.load()
@@ -77,14 +77,14 @@ impl Segment {
 
     /// The same segment with its files closed.
     pub fn reopened(&self) -> Segment {
-        let mut segment = Segment::new(&self.place, self.base_offset, self.end());
+        let mut segment = Segment::new(&self.partition_dir, self.base_offset, self.end());
         segment.txn_index.share_entries(&self.txn_index);
         segment
     }
 
     /// The `.log` file, opened at its first use.
     pub fn log(&self) -> io::Result<&Arc<dyn DiskFile>> {
-        self.log.handle(&self.place, self.base_offset, LOG, OpenMode::Write)
+        self.log.handle(&self.partition_dir, self.base_offset, LOG, OpenMode::Write)
     }
 
     /// The `.log` file with a descriptor that stays open as long as it is held: for sendfile and for syncs.
@@ -112,7 +112,7 @@ impl Segment {
     /// # Errors
     /// `AlreadyExists`: another log's bytes must not be taken for this one's.
     pub fn create_log(&self) -> io::Result<()> {
-        self.log.handle(&self.place, self.base_offset, LOG, OpenMode::CreateNew).map(drop)
+        self.log.handle(&self.partition_dir, self.base_offset, LOG, OpenMode::CreateNew).map(drop)
     }
 
     pub fn end(&self) -> SegmentEnd {

@@ -15,7 +15,7 @@ use thalweg_model::Offset;
 use thalweg_world::disk::OpenMode;
 use tracing::{info, warn};
 
-use crate::partition_dir::{self, CLEANED, DAMAGE_MARKER, GAPS, LOG, Place, SWAP};
+use crate::partition_dir::{self, CLEANED, DAMAGE_MARKER, GAPS, LOG, PartitionDir, SWAP};
 use crate::recovery;
 use crate::segment::batch_reader::BatchReader;
 use crate::segment::gaps;
@@ -57,12 +57,16 @@ impl Swap {
     }
 
     /// After a shortage the next call continues with the operation that was refused.
-    pub fn run(&mut self, place: &Place, retired: &mut Vec<PathBuf>) -> io::Result<()> {
+    pub fn run(&mut self, partition_dir: &PartitionDir, retired: &mut Vec<PathBuf>) -> io::Result<()> {
         while let Some(operation) = self.0.front() {
             match operation {
-                Operation::Rename { from, to } => place.disk.rename(&place.dir.join(from), &place.dir.join(to))?,
-                Operation::Retire(base_offset) => retired.extend(recovery::retire_segment(place, *base_offset)?),
-                Operation::Sync => place.sync_dir()?,
+                Operation::Rename { from, to } => {
+                    partition_dir.disk.rename(&partition_dir.path.join(from), &partition_dir.path.join(to))?
+                }
+                Operation::Retire(base_offset) => {
+                    retired.extend(recovery::retire_segment(partition_dir, *base_offset)?)
+                }
+                Operation::Sync => partition_dir.sync_dir()?,
             }
             self.0.pop_front();
         }
@@ -71,9 +75,9 @@ impl Swap {
 }
 
 /// Completes or discards the swaps among the files `names`. The caller removes `.cleaned` and `.deleted` files afterwards.
-pub(crate) fn recover(place: &Place, names: &BTreeSet<String>) -> io::Result<()> {
+pub(crate) fn recover(partition_dir: &PartitionDir, names: &BTreeSet<String>) -> io::Result<()> {
     // After a kill, the renames that are visible may not be durable yet.
-    place.sync_dir()?;
+    partition_dir.sync_dir()?;
     let uncommitted_from = names.iter().filter(|name| name.ends_with(CLEANED)).filter_map(|name| base_of(name)).min();
     let is_committed = |base: Offset| uncommitted_from.is_none_or(|from| base < from);
     let bases: BTreeSet<Offset> = names.iter().filter_map(|name| partition_dir::offset_of(name, LOG)).collect();
@@ -81,19 +85,19 @@ pub(crate) fn recover(place: &Place, names: &BTreeSet<String>) -> io::Result<()>
     for name in names.iter().filter_map(|name| name.strip_suffix(SWAP)) {
         let Some(base) = base_of(name) else { continue };
         if !is_committed(base) {
-            place.remove_named(&format!("{name}{SWAP}"))?;
+            partition_dir.remove_named(&format!("{name}{SWAP}"))?;
             continue;
         }
         committed.push(name.to_owned());
         if name.ends_with(LOG) {
-            let (end, is_intact) = intact_end(place, base)?;
+            let (end, is_intact) = intact_end(partition_dir, base)?;
             if !is_intact {
-                warn!(dir = %place.dir.display(), name, "the cleaned segment of an interrupted swap is damaged");
+                warn!(dir = %partition_dir.path.display(), name, "the cleaned segment of an interrupted swap is damaged");
                 // The remaining old segments stay for the repair. Renaming loses nothing only if the first one is gone.
-                place.disk.open(&place.dir.join(DAMAGE_MARKER), OpenMode::CreateOrWrite)?;
-                place.sync_dir()?;
+                partition_dir.disk.open(&partition_dir.path.join(DAMAGE_MARKER), OpenMode::CreateOrWrite)?;
+                partition_dir.sync_dir()?;
                 if bases.contains(&base) {
-                    return discard_all(place, names);
+                    return discard_all(partition_dir, names);
                 }
             }
             replaced.extend(bases.range(base..end.max(base.plus(1))).filter(|_| is_intact));
@@ -101,31 +105,31 @@ pub(crate) fn recover(place: &Place, names: &BTreeSet<String>) -> io::Result<()>
     }
     // Only Kafka swaps without the marker. Its cleaner may have shortened any sealed segment.
     if !committed.is_empty() && gaps::find_marker(names.iter()).is_none() {
-        place.open(bases.last().copied().unwrap_or(Offset::ZERO), GAPS, OpenMode::CreateOrWrite)?;
+        partition_dir.open(bases.last().copied().unwrap_or(Offset::ZERO), GAPS, OpenMode::CreateOrWrite)?;
     }
-    place.sync_dir()?;
-    info!(dir = %place.dir.display(), is_committed = !committed.is_empty(), "recovering an interrupted segment swap");
+    partition_dir.sync_dir()?;
+    info!(dir = %partition_dir.path.display(), is_committed = !committed.is_empty(), "recovering an interrupted segment swap");
     let mut swap = Swap::default();
     swap.complete(&committed, &replaced);
-    swap.run(place, &mut Vec::new())
+    swap.run(partition_dir, &mut Vec::new())
 }
 
 /// Removes the indexes first: without their `.log.swap` file they would count as step 4.
-fn discard_all(place: &Place, names: &BTreeSet<String>) -> io::Result<()> {
+fn discard_all(partition_dir: &PartitionDir, names: &BTreeSet<String>) -> io::Result<()> {
     for is_log in [false, true] {
         for name in
             names.iter().filter(|name| name.strip_suffix(SWAP).is_some_and(|name| name.ends_with(LOG) == is_log))
         {
-            place.remove_named(name)?;
+            partition_dir.remove_named(name)?;
         }
-        place.sync_dir()?;
+        partition_dir.sync_dir()?;
     }
     Ok(())
 }
 
 /// The offset after the last intact batch of a `.log.swap` file, and whether the file ends there.
-fn intact_end(place: &Place, base_offset: Offset) -> io::Result<(Offset, bool)> {
-    let file = place.open(base_offset, &format!("{LOG}{SWAP}"), OpenMode::Read)?;
+fn intact_end(partition_dir: &PartitionDir, base_offset: Offset) -> io::Result<(Offset, bool)> {
+    let file = partition_dir.open(base_offset, &format!("{LOG}{SWAP}"), OpenMode::Read)?;
     let len = file.len()?;
     let mut reader = BatchReader::new(&*file, len);
     let (mut position, mut end) = (0, base_offset);

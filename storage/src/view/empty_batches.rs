@@ -1,4 +1,4 @@
-//! Leaves out of a consumer's read the batches that compaction emptied.
+//! Omits the batches that compaction emptied from a consumer's read.
 //!
 //! The cleaner keeps their headers for followers and for recovery. kafkajs and kafka-go never advance past a response that has no
 //! record, and kafka-go cannot parse two empty batches in a row.

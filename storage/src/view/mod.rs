@@ -1,4 +1,4 @@
-//! Reads a log without locks, while its one writer appends.
+//! Reads a log without locks while its writer appends.
 
 pub(crate) mod empty_batches;
 pub(crate) mod scrub;
@@ -476,13 +476,14 @@ mod tests {
     use thalweg_world::disk::SimDisk;
 
     use super::*;
-    use crate::partition_dir::Place;
+    use crate::partition_dir::PartitionDir;
 
     #[test]
     fn a_roll_does_not_touch_the_earlier_segments() {
-        let place = Arc::new(Place::new(Arc::new(SimDisk::new()), "/t-0".into()));
-        let segment =
-            |base| Arc::new(Segment::new(&place, Offset(base), SegmentEnd { next_offset: Offset(base), size: 0 }));
+        let partition_dir = Arc::new(PartitionDir::new(Arc::new(SimDisk::new()), "/t-0".into()));
+        let segment = |base| {
+            Arc::new(Segment::new(&partition_dir, Offset(base), SegmentEnd { next_offset: Offset(base), size: 0 }))
+        };
         let first = segment(10);
         let view = ReadView::new(
             vec![Arc::clone(&first)],

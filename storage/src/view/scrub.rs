@@ -1,4 +1,4 @@
-//! Checks the files of an open log against what its writer knows, on any thread (REPLICATION G7).
+//! Verifies the files of an open log against the writer's state, on any thread (REPLICATION G7).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use thalweg_wire::batch::BatchHeader;
 
 use crate::epochs::LeaderEpochs;
 use crate::log::PartitionLog;
-use crate::partition_dir::{self, LOG, Place};
+use crate::partition_dir::{self, LOG, PartitionDir};
 use crate::segment::batch_reader::BatchReader;
 use crate::segment::gaps::Gaps;
 use crate::segment::{Segment, SegmentEnd};
@@ -20,12 +20,12 @@ use crate::segment::{Segment, SegmentEnd};
 /// [`PartitionLog::confirms`].
 #[derive(Debug)]
 pub struct LogSnapshot {
-    pub(crate) place: Arc<Place>,
+    pub(crate) partition_dir: Arc<PartitionDir>,
     pub(crate) segments: Vec<(Arc<Segment>, SegmentEnd)>,
     pub(crate) epochs: LeaderEpochs,
     offsets: Range<Offset>,
     gaps: Gaps,
-    /// See [`Place::check_not_replaced`].
+    /// See [`PartitionDir::check_not_replaced`].
     version: u64,
     generation: u64,
 }
@@ -69,12 +69,12 @@ impl fmt::Display for LogDamage {
 impl PartitionLog {
     pub fn snapshot(&self) -> LogSnapshot {
         LogSnapshot {
-            place: Arc::clone(&self.place),
+            partition_dir: Arc::clone(&self.partition_dir),
             segments: self.segments.iter().map(|segment| (Arc::clone(segment), segment.end())).collect(),
             epochs: self.epochs.clone(),
             offsets: self.log_start_offset()..self.view.log_end_offset(),
             gaps: self.view.gaps(),
-            version: self.place.version() - u64::from(self.cleaner.is_swapping()),
+            version: self.partition_dir.version() - u64::from(self.cleaner.is_swapping()),
             generation: self.generation,
         }
     }
@@ -99,7 +99,7 @@ impl LogSnapshot {
     pub fn check_files(&self) -> Result<bool, ScrubError> {
         // Taken before the listing: indexes grow meanwhile.
         let index_lens: Vec<_> = self.segments.iter().map(|(segment, _)| segment.index_lens()).collect();
-        let lens: BTreeMap<String, u64> = match self.place.disk.list(&self.place.dir) {
+        let lens: BTreeMap<String, u64> = match self.partition_dir.disk.list(&self.partition_dir.path) {
             Ok(entries) => entries.into_iter().map(|entry| (entry.name, entry.len)).collect(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
             Err(error) => return Err(ScrubError::Io(error)),
@@ -135,7 +135,7 @@ impl LogSnapshot {
             .filter(|(_, end)| !self.gaps.may_end_before(end.next_offset) && end.next_offset > self.offsets.start)
         {
             let (base, last) = (segment.base_offset, end.next_offset.plus(-1));
-            let found = Segment::new(&self.place, base, *end).find(last, *end);
+            let found = Segment::new(&self.partition_dir, base, *end).find(last, *end);
             if found.map_err(|error| self.unreadable(base, last, error))?.is_none() {
                 return Err(self.damaged(base, last, RECORDS_MISSING));
             }
@@ -155,7 +155,7 @@ impl LogSnapshot {
                 continue;
             }
             // A handle of its own, so that the files are opened by name and closed afterwards.
-            let segment = Segment::new(&self.place, segment.base_offset, *end);
+            let segment = Segment::new(&self.partition_dir, segment.base_offset, *end);
             match self.verify_segment(&segment, to, bytes_max, &mut done) {
                 Ok(Ok(())) => {}
                 Ok(Err(detail)) => return Err(self.damaged(segment.base_offset, done.next_offset, detail)),
@@ -244,10 +244,10 @@ impl LogSnapshot {
     }
 
     pub(crate) fn damaged(&self, base_offset: Offset, offset: Offset, detail: &'static str) -> ScrubError {
-        if let Err(error) = self.place.check_not_replaced(base_offset, self.version) {
+        if let Err(error) = self.partition_dir.check_not_replaced(base_offset, self.version) {
             return ScrubError::Io(error);
         }
-        let path = self.place.path(base_offset, LOG);
+        let path = self.partition_dir.file_path(base_offset, LOG);
         ScrubError::Damaged(LogDamage { path, base_offset, offset, detail, generation: self.generation })
     }
 }
