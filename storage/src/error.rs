@@ -3,10 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
-use thalweg_model::{Offset, TopicId, TopicPartition};
+use thalweg_model::{Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition};
 use thalweg_world::Shortage;
-
-pub use crate::producers::ProducerError;
 
 /// Why a log dir cannot be used. Each names the cause and what to do.
 #[derive(Debug, thiserror::Error)]
@@ -120,4 +118,18 @@ impl LogError {
     pub fn shortage(&self) -> Option<Shortage> {
         if let LogError::Open(error) = self { error.shortage() } else { None }
     }
+}
+
+/// Why a producer's batch is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ProducerError {
+    /// The producer's fault, not retriable as it is: a batch before this one is missing.
+    #[error("producer {producer_id} sent sequence {sequence}, expected {expected}")]
+    OutOfOrderSequence { producer_id: ProducerId, sequence: i32, expected: i32 },
+    /// A newer life of the producer has written; this one is fenced.
+    #[error("producer {producer_id} has epoch {epoch}, the log knows {known}")]
+    InvalidProducerEpoch { producer_id: ProducerId, epoch: ProducerEpoch, known: ProducerEpoch },
+    /// A marker of a deposed transaction coordinator (REPLICATION T3).
+    #[error("marker for producer {producer_id} has coordinator epoch {epoch}, the log knows {known}")]
+    TransactionCoordinatorFenced { producer_id: ProducerId, epoch: i32, known: i32 },
 }

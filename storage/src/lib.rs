@@ -1,8 +1,25 @@
-//! One partition's bytes on disk, in Apache Kafka's own formats.
+//! Partition logs on disk, in Apache Kafka's formats.
 //!
-//! A [`LogDir`] holds the partitions of one disk. A [`PartitionLog`] is the one writer of a partition;
-//! its [`ReadView`] is what everyone else reads, without locks. [`recovery`] makes a log whole after a
-//! stop of any kind, and [`cleaner`] compacts it. Rules are cited from REPLICATION 3.7 (G1 to G9).
+//! A [`LogDir`] holds the partitions of one disk. A [`PartitionLog`] is the only writer of a partition; other threads read through
+//! its [`ReadView`]. Rules are cited from REPLICATION 3.7 (G1 to G9).
+//!
+//! Each module uses only those below it, which `tests/tidy` enforces:
+//!
+//! | module | job |
+//! |---|---|
+//! | `dir` | [`LogDir`]: opens a directory; creates, opens and removes partitions |
+//! | `log` | [`PartitionLog`]: append, flush, roll, truncation, deletion |
+//! | [`cleaner`] | compaction jobs |
+//! | [`recovery`] | recovery and salvage of one log |
+//! | `journal` | one sync for the appends to many logs |
+//! | `dir_state` | state that the logs of a directory share |
+//! | `view` | reads and verification, on any thread |
+//! | `producers`, `epochs` | producer state and leader epochs, with their files |
+//! | `segment` | one segment and its batches |
+//! | [`retention`], `config` | selection of expired segments; settings |
+//! | `index` | a segment's indexes |
+//! | `partition_dir` | file names and file handles |
+//! | [`checkpoint`], `error` | checkpoint files; errors |
 
 pub mod checkpoint;
 pub mod cleaner;
@@ -37,6 +54,7 @@ pub use log::{PartitionLog, ProducerInfo};
 pub use producers::recent_batches::StoredBatch;
 pub use producers::{Marker, ProducedBatch, ProducerState, TransactionState, Verdict};
 pub use recovery::salvage::Survey;
+pub use segment::record_time::TimestampOffset;
 pub use view::empty_batches::skip_empty_batches;
 pub use view::scrub::{LogDamage, LogSnapshot, ScrubError, Verified};
-pub use view::{LogSlice, ReadView, TimestampOffset};
+pub use view::{LogSlice, ReadView};

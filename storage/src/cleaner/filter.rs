@@ -31,7 +31,7 @@ pub(super) struct Filter {
 
 /// What was removed for one new segment.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Removed {
+pub(crate) struct Removed {
     pub record_count: u64,
     /// The offset after the last expired tombstone or marker.
     pub expired_below: Option<Offset>,

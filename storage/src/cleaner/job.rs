@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fmt, io, mem};
 
-use thalweg_model::{Offset, TopicPartition};
+use thalweg_model::{Offset, Timestamp, TopicPartition};
 use thalweg_world::Shortage;
 
 use super::filter::{Filter, Filtered, Removed};
@@ -15,35 +15,35 @@ use super::producers::ProducerBatches;
 use super::rules::CleaningRules;
 use super::source::Source;
 use super::status::Horizons;
-use super::{CleanError, CleanStats, CleanerInput, JobError, Meter, uncleanable};
+use super::{CleanError, CleanStats, JobError, Meter, uncleanable};
 use crate::config::LogConfig;
 use crate::dir_state::DirState;
-use crate::error::{LogError, ReadError};
-use crate::log::PartitionLog;
-use crate::log::deletion::newest_of;
+use crate::error::ReadError;
 use crate::partition_dir::CLEANED;
+use crate::producers::ProducerState;
+use crate::segment::Segment;
 use crate::view::ReadView;
 use crate::view::scrub::LogSnapshot;
 
 /// A pass that has more to do. A log has one at a time; dropping it cancels it.
-pub struct CleaningJob(pub(super) Box<Pass>);
+pub struct CleaningJob(pub(crate) Box<Pass>);
 
-/// The result of [`CleaningJob::run`], for [`PartitionLog::install_cleaned`]. Dropping it removes its files.
+/// The result of [`CleaningJob::run`], for [`crate::PartitionLog::install_cleaned`]. Dropping it removes its files.
 #[derive(Debug)]
 #[must_use = "the log does not change until the step is installed"]
 pub struct CleanedStep {
     /// Declared first: the files must be removed before the end of the job lets another one start.
-    pub(super) outcome: Outcome,
-    pub(super) job: CleaningJob,
+    pub(crate) outcome: Outcome,
+    pub(crate) job: CleaningJob,
 }
 
 #[derive(Debug)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     Segment { files: CleanedFiles, offsets: Range<Offset>, source_count: usize, removed: Removed },
     Finished(Horizons),
 }
 
-pub(super) struct Pass {
+pub(crate) struct Pass {
     /// Set by the writer when the pass no longer applies to the log.
     pub is_void: Arc<AtomicBool>,
     pub stats: CleanStats,
@@ -61,47 +61,43 @@ pub(super) struct Pass {
     next: usize,
 }
 
-impl PartitionLog {
-    /// A job, if cleaning is due and this log has no other job.
-    ///
-    /// # Errors
-    /// A [`LogError::shortage`], or [`LogError::LogDirOffline`].
-    pub fn cleaning_job(&mut self, input: &CleanerInput) -> Result<Option<CleaningJob>, LogError> {
-        let CleanerInput { now, removal_offset, config, .. } = *input;
-        let status = self.cleaner_status(input)?;
-        if status.due.is_none() || self.cleaner.job.strong_count() > 0 {
-            return Ok(None);
-        }
-        self.change(PartitionLog::finish_rollback)?;
-        let is_void = Arc::new(AtomicBool::new(false));
-        self.cleaner.job = Arc::downgrade(&is_void);
-        let dirty = status.cleaned_offset..status.cleanable_offset;
-        Ok(Some(CleaningJob(Box::new(Pass {
+impl CleaningJob {
+    pub(crate) fn new(
+        rules: CleaningRules,
+        tp: TopicPartition,
+        log: LogSnapshot,
+        view: Arc<ReadView>,
+        dir: Arc<DirState>,
+        config: LogConfig,
+        producers: &ProducerState,
+        high_watermark: Offset,
+    ) -> CleaningJob {
+        let stats = CleanStats {
+            read_bytes: 0,
+            written_bytes: 0,
+            freed_bytes: 0,
+            removed_record_count: 0,
+            key_count: 0,
+            map_bytes: 0,
+            cleaned_offset: rules.dirty.start,
+            is_complete: false,
+        };
+        let (is_void, producers) = (Arc::default(), ProducerBatches::of(producers, high_watermark));
+        CleaningJob(Box::new(Pass {
             is_void,
-            stats: CleanStats {
-                read_bytes: 0,
-                written_bytes: 0,
-                freed_bytes: 0,
-                removed_record_count: 0,
-                key_count: 0,
-                map_bytes: 0,
-                cleaned_offset: dirty.start,
-                is_complete: false,
-            },
-            rules: CleaningRules { now, delete_retention_ms: config.delete_retention_ms, dirty, removal_offset },
-            tp: self.tp.clone(),
-            log: self.snapshot(),
-            view: self.view(),
-            dir: Arc::clone(&self.dir),
-            config: self.config.clone(),
-            producers: ProducerBatches::of(&self.producers, input.high_watermark),
+            stats,
+            rules,
+            tp,
+            log,
+            view,
+            dir,
+            config,
+            producers,
             filter: None,
             next: 0,
-        }))))
+        }))
     }
-}
 
-impl CleaningJob {
     /// Works until a new segment is ready or the pass is finished. Blocks on the disk.
     ///
     /// The first call allocates the key map, within `memory_bytes`. `pace` gets the bytes of each read and write; it may
@@ -346,3 +342,13 @@ impl Pass {
 /// This fraction of a job's memory is left for its I/O buffers and index entries.
 const BUFFER_SHARE_DIVISOR: usize = 16;
 const BATCH_BYTES_MIN: u64 = thalweg_wire::batch::BATCH_HEADER_BYTES as u64;
+
+/// For grouping segments only: a file time can be wrong, so nothing may be deleted by it.
+fn newest_of(segment: &Segment) -> io::Result<Option<Timestamp>> {
+    let largest = segment.max_timestamp(segment.end())?.filter(|timestamp| *timestamp >= Timestamp(0));
+    let written = segment.log()?.modified()?;
+    Ok(match (largest, written) {
+        (Some(largest), Some(written)) => Some(largest.min(written)),
+        (largest, written) => largest.or(written),
+    })
+}

@@ -5,15 +5,14 @@
 //! and cleans the log up to the last of them. [`rules`] decides what is kept.
 
 mod filter;
-mod install;
-mod job;
+pub(crate) mod job;
 mod key_map;
 mod mapping;
-mod output;
+pub(crate) mod output;
 mod producers;
 pub mod rules;
 mod source;
-mod status;
+pub(crate) mod status;
 
 use std::io;
 use std::ops::ControlFlow;
@@ -21,8 +20,6 @@ use std::ops::ControlFlow;
 use thalweg_model::{Offset, Timestamp, TopicConfig};
 use thalweg_world::Shortage;
 
-pub(crate) use self::install::CleanerState;
-pub use self::install::Progress;
 pub use self::job::{CleanedStep, CleaningJob};
 pub use self::status::{CleanLimit, CleanerStatus, Due, Tombstones};
 use crate::error::LogError;
@@ -61,6 +58,14 @@ pub struct CleanerInput {
     pub removal_offset: Offset,
     /// Ignores the dirty ratio. `min.compaction.lag.ms` still applies.
     pub is_forced: bool,
+}
+
+/// The state of a job after [`crate::PartitionLog::install_cleaned`].
+#[derive(Debug)]
+#[must_use = "dropping a job cancels it"]
+pub enum Progress {
+    More(CleaningJob),
+    Done(CleanStats),
 }
 
 /// The result of one job.

@@ -31,7 +31,7 @@ pub(super) struct Output {
 
 /// The `.cleaned` files of one segment. Those still in `files` are removed on drop.
 #[derive(Debug)]
-pub(super) struct CleanedFiles {
+pub(crate) struct CleanedFiles {
     partition_dir: Arc<PartitionDir>,
     pub base_offset: Offset,
     /// Of the `.log` file.
@@ -40,7 +40,7 @@ pub(super) struct CleanedFiles {
 }
 
 #[derive(Debug)]
-pub(super) struct CleanedFile {
+pub(crate) struct CleanedFile {
     pub suffix: &'static str,
     pub file: Arc<dyn DiskFile>,
 }

@@ -15,7 +15,7 @@ impl LogDir {
     /// # Errors
     /// [`OpenError::LogDirOffline`], or a shortage. The logs work without a journal.
     pub fn start_journal(&self, id: u64, bytes_max: u64) -> Result<(), OpenError> {
-        self.change("starting the journal", || self.state.journal.start(&self.state, &self.meta, id, bytes_max))
+        self.change("starting the journal", || self.journal.start(&self.state, &self.meta, id, bytes_max))
     }
 
     /// Syncs segments so that the journal can be reused; returns when to call again. Blocks on the disk.
@@ -23,7 +23,7 @@ impl LogDir {
     /// # Errors
     /// [`OpenError::LogDirOffline`], or a shortage.
     pub fn maintain_journal(&self, now: MonoTime) -> Result<Duration, OpenError> {
-        self.change("a checkpoint of the journal", || self.state.journal.maintain(&self.state, now))
+        self.change("a checkpoint of the journal", || self.journal.maintain(&self.state, now))
     }
 
     /// Syncs the segments and removes the journal. Logs that are closed after this need fewer syncs.
@@ -31,6 +31,6 @@ impl LogDir {
     /// # Errors
     /// [`OpenError::LogDirOffline`], or a shortage.
     pub fn close_journal(&self) -> Result<(), OpenError> {
-        self.change("closing the journal", || self.state.journal.close(&self.state, &self.meta))
+        self.change("closing the journal", || self.journal.close(&self.state, &self.meta))
     }
 }

@@ -25,15 +25,16 @@ use crate::dir_state::identity::{
 use crate::dir_state::meta_properties::MetaProperties;
 use crate::dir_state::registration::Registration;
 use crate::error::{LogDirError, OpenError};
-use crate::journal;
+use crate::journal::{self, Journal};
 use crate::log::PartitionLog;
-use crate::partition_dir::PartitionDir;
+use crate::partition_dir::{PartitionDir, STRAY_DIR_SUFFIX};
 use crate::recovery::RecoveryPoint;
 
 /// An open log dir. Holds the lock until it and all its logs are gone.
 #[derive(Debug)]
 pub struct LogDir {
     state: Arc<DirState>,
+    journal: Arc<Journal>,
     meta: MetaProperties,
     incarnation: u64,
     clean_stop: Option<CleanStop>,
@@ -110,6 +111,7 @@ impl LogDir {
         );
         Ok(LogDir {
             state: Arc::new(state),
+            journal: Arc::default(),
             meta,
             incarnation,
             clean_stop,
@@ -294,8 +296,17 @@ impl LogDir {
         };
         let log_start_offset = self.state.log_start(tp).unwrap_or(Offset::ZERO);
         let partition_dir = Arc::new(PartitionDir::new(Arc::clone(disk), dir));
-        let state = Arc::clone(&self.state);
-        PartitionLog::open(tp.clone(), topic_id, partition_dir, state, config, recovery_point, log_start_offset)
+        let (state, journal) = (Arc::clone(&self.state), Arc::clone(&self.journal));
+        PartitionLog::open(
+            tp.clone(),
+            topic_id,
+            partition_dir,
+            state,
+            journal,
+            config,
+            recovery_point,
+            log_start_offset,
+        )
     }
 
     /// Directories of partitions that were deleted, in this run or an earlier one: for whoever has the time to remove them.
@@ -430,7 +441,6 @@ const LOCK: &str = ".lock";
 const POINT_UNKNOWN: Offset = Offset::MAX;
 const PARTITION_METADATA: &str = "partition.metadata";
 const DELETED_DIR_SUFFIX: &str = "-delete";
-pub(crate) const STRAY_DIR_SUFFIX: &str = "-stray";
 /// Ends in `-stray`, so that Kafka and earlier releases leave the directory alone.
 const DAMAGED_DIR_SUFFIX: &str = "-damaged-stray";
 const FILE_NAME_LEN_MAX: usize = 255;

@@ -10,10 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use thalweg_model::{Offset, TopicPartition};
-use thalweg_world::disk::{Disk, OpenMode};
+use thalweg_world::disk::Disk;
 
 use crate::checkpoint::{self, OffsetCheckpoint};
-use crate::log::PartitionLog;
 use crate::partition_dir::{self, CLEAN_MARKER};
 
 #[derive(Debug)]
@@ -86,49 +85,4 @@ impl CleanerCheckpoint {
 /// The lowest marker among these file names.
 pub(crate) fn find_marker<'a>(names: impl Iterator<Item = &'a String>) -> Option<Offset> {
     names.filter_map(|name| partition_dir::offset_of(name, CLEAN_MARKER)).min()
-}
-
-impl PartitionLog {
-    pub(crate) fn load_cleaned(&mut self, marker: Option<Offset>) -> io::Result<()> {
-        self.cleaner.clean_marker = marker;
-        if marker > Some(self.log_end_offset()) {
-            return self.lower_cleaned(Offset::ZERO);
-        }
-        self.view.publish_cleaned(self.dir.cleaned.offset(&self.tp).min(marker.unwrap_or(Offset::ZERO)));
-        Ok(())
-    }
-
-    /// Before a truncation: the records that are appended from `end` on are dirty. Durable on return.
-    pub(crate) fn lower_cleaned(&mut self, end: Offset) -> io::Result<()> {
-        self.cleaner.void_job();
-        self.cleaner.target_offset = None;
-        if end < self.view.cleaned_offset() {
-            self.view.publish_cleaned(end);
-            self.cleaner.horizons = None;
-        }
-        self.dir.cleaned.lower(&self.tp, end)?;
-        if self.cleaner.clean_marker > Some(end) {
-            self.move_clean_marker(end)?;
-            self.partition_dir.sync_dir()?;
-        }
-        Ok(())
-    }
-
-    /// Durable with the next sync of the directory.
-    pub(crate) fn move_clean_marker(&mut self, to: Offset) -> io::Result<()> {
-        let path = |offset| self.partition_dir.file_path(offset, CLEAN_MARKER);
-        let moved = match self.cleaner.clean_marker {
-            Some(from) if from == to => Ok(()),
-            Some(from) => self.partition_dir.disk.rename(&path(from), &path(to)),
-            None => Err(io::ErrorKind::NotFound.into()),
-        };
-        match moved {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                drop(self.partition_dir.disk.open(&path(to), OpenMode::CreateOrWrite)?)
-            }
-            other => other?,
-        }
-        self.cleaner.clean_marker = Some(to);
-        Ok(())
-    }
 }

@@ -23,7 +23,6 @@ use crate::dir_state::cleaner_checkpoint::CleanerCheckpoint;
 use crate::dir_state::failure_mark::FailureMarks;
 use crate::dir_state::space::FreeSpace;
 use crate::error::{AppendError, LogError, OpenError};
-use crate::journal::Journal;
 use crate::view::ReadView;
 
 /// Lives as long as any log of the directory.
@@ -32,7 +31,6 @@ pub(crate) struct DirState {
     pub disk: Arc<dyn Disk>,
     pub path: PathBuf,
     pub space: FreeSpace,
-    pub journal: Journal,
     pub cleaned: CleanerCheckpoint,
     /// Set by the first failed write or sync, for good (REPLICATION G2).
     offline: AtomicBool,
@@ -69,7 +67,6 @@ impl DirState {
         DirState {
             space: FreeSpace::new(Arc::clone(&disk), path.clone(), reserve_bytes),
             cleaned: CleanerCheckpoint::new(Arc::clone(&disk), path.join(checkpoint::CLEANER), cleaned),
-            journal: Journal::default(),
             disk,
             path,
             offline: AtomicBool::new(false),

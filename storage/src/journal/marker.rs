@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex};
 use thalweg_model::Offset;
 use thalweg_world::disk::{DiskFile, OpenMode};
 
-use super::{ENTRY_BYTES_MAX, found, lock};
-use crate::log::PartitionLog;
+use super::{Journal, found, lock};
 use crate::partition_dir::{self, LOG, PartitionDir};
+use crate::segment::Segment;
 
 /// An active segment with a marker. Shared by its log and the journal.
 #[derive(Debug)]
@@ -30,6 +30,7 @@ pub(crate) struct JournaledSegment {
 #[derive(Debug)]
 pub(crate) struct PendingEntry {
     pub segment: Arc<JournaledSegment>,
+    pub file: Arc<dyn DiskFile>,
     pub range: Range<u32>,
 }
 
@@ -40,6 +41,38 @@ pub(super) struct Marker {
 }
 
 impl JournaledSegment {
+    /// Creates the marker of an active segment. It is durable with the next sync of the directory.
+    pub fn create(journal: &Journal, segment: &Segment) -> io::Result<Arc<JournaledSegment>> {
+        let (base_offset, partition_dir) = (segment.base_offset, &segment.partition_dir);
+        let token = journal.next_token.fetch_add(1, Ordering::Relaxed);
+        let file = Mutex::new(Some(segment.pinned_log()?));
+        partition_dir.disk.open(&partition_dir.path.join(Marker { base_offset, token }.name()), OpenMode::CreateNew)?;
+        Ok(Arc::new(JournaledSegment { token, base_offset, file, last_round: AtomicU64::new(0) }))
+    }
+
+    /// `None` once [`JournaledSegment::remove_marker`] has begun.
+    pub fn entry(self: &Arc<Self>, range: Range<u32>) -> Option<PendingEntry> {
+        let file = lock(&self.file).clone()?;
+        Some(PendingEntry { segment: Arc::clone(self), file, range })
+    }
+
+    /// `false` if the marker was removed from outside.
+    pub fn has_marker(&self, partition_dir: &PartitionDir) -> io::Result<bool> {
+        Ok(found(partition_dir.disk.open(&partition_dir.path.join(self.marker_name()), OpenMode::Read))?.is_some())
+    }
+
+    /// Syncs the segment and cancels its entries. Durable on return.
+    pub fn remove_marker(&self, journal: &Journal, partition_dir: &PartitionDir) -> io::Result<()> {
+        // Closing the journal has synced the segment, and nothing will be replayed.
+        let has_journal = journal.exists();
+        if has_journal {
+            self.sync()?;
+        }
+        *lock(&self.file) = None;
+        partition_dir.remove_named(&self.marker_name())?;
+        if has_journal { partition_dir.sync_dir() } else { Ok(()) }
+    }
+
     pub(super) fn sync(&self) -> io::Result<()> {
         let file = lock(&self.file).clone();
         file.map_or(Ok(()), |file| file.sync_data())
@@ -79,64 +112,6 @@ impl Marker {
 /// Removes the markers among these files of a log that is not open, before its segments are changed.
 pub(crate) fn remove_all<'a>(partition_dir: &PartitionDir, names: impl Iterator<Item = &'a String>) -> io::Result<()> {
     names.filter_map(|name| Marker::parse(name)).try_for_each(|marker| marker.remove(partition_dir))
-}
-
-impl PartitionLog {
-    /// The journal entry for the next flush, if it is small. The first such flush of a segment creates the marker instead.
-    pub(crate) fn journal_entry(&mut self) -> Option<PendingEntry> {
-        let range = self.size_at_flush.min(self.active.size)..self.active.size;
-        if range.is_empty() || range.end - range.start > ENTRY_BYTES_MAX || !self.dir.journal.exists() {
-            return None;
-        }
-        match &self.journaled {
-            Some(segment) => {
-                lock(&segment.file).is_some().then(|| PendingEntry { segment: Arc::clone(segment), range })
-            }
-            None => {
-                // Without a marker the log goes on syncing its own segment.
-                self.journaled = self.create_marker().ok();
-                None
-            }
-        }
-    }
-
-    fn create_marker(&mut self) -> io::Result<Arc<JournaledSegment>> {
-        let base_offset = self.active.segment.base_offset;
-        let token = self.dir.journal.next_token.fetch_add(1, Ordering::Relaxed);
-        let file = Mutex::new(Some(self.active.segment.pinned_log()?));
-        self.partition_dir
-            .disk
-            .open(&self.partition_dir.path.join(Marker { base_offset, token }.name()), OpenMode::CreateNew)?;
-        self.names_unsynced = true;
-        Ok(Arc::new(JournaledSegment { token, base_offset, file, last_round: AtomicU64::new(0) }))
-    }
-
-    /// Leaves the journal if the marker was removed from outside. The next small flush creates a new one.
-    pub(crate) fn check_journal_marker(&mut self) -> io::Result<()> {
-        let Some(segment) = &self.journaled else { return Ok(()) };
-        match found(self.partition_dir.disk.open(&self.partition_dir.path.join(segment.marker_name()), OpenMode::Read))?
-        {
-            Some(_) => Ok(()),
-            None => self.leave_journal(),
-        }
-    }
-
-    /// Syncs the active segment and cancels its journal entries, before it is sealed, truncated or closed.
-    pub(crate) fn leave_journal(&mut self) -> io::Result<()> {
-        let Some(segment) = &self.journaled else { return Ok(()) };
-        // Closing the journal has synced the segment, and nothing will be replayed.
-        let has_journal = self.dir.journal.exists();
-        if has_journal {
-            segment.sync()?;
-        }
-        *lock(&segment.file) = None;
-        self.partition_dir.remove_named(&segment.marker_name())?;
-        if has_journal {
-            self.partition_dir.sync_dir()?;
-        }
-        self.journaled = None;
-        Ok(())
-    }
 }
 
 const SUFFIX: &str = ".journal";

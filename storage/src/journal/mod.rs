@@ -18,12 +18,11 @@ use std::time::Duration;
 use thalweg_model::MonoTime;
 use thalweg_world::disk::Disk;
 
-use self::marker::JournaledSegment;
+use self::marker::{JournaledSegment, PendingEntry};
 use self::writer::Writer;
 use crate::dir_state::DirState;
 use crate::dir_state::identity;
 use crate::dir_state::meta_properties::MetaProperties;
-use crate::log::flush::FlushTicket;
 
 /// A flush of more bytes syncs its segment: writing them twice would cost more than the sync that it saves.
 pub(crate) const ENTRY_BYTES_MAX: u32 = 32 << 10;
@@ -91,9 +90,9 @@ impl Journal {
         Ok(())
     }
 
-    /// Makes as many of the tickets durable as fit.
-    pub fn commit(&self, dir: &DirState, tickets: &mut [&mut FlushTicket]) -> io::Result<()> {
-        lock(&self.writer).as_mut().map_or(Ok(()), |writer| writer.commit(dir, tickets))
+    /// Makes as many of the entries durable as fit, and takes those out.
+    pub fn commit(&self, dir: &DirState, entries: &mut [&mut Option<PendingEntry>]) -> io::Result<()> {
+        lock(&self.writer).as_mut().map_or(Ok(()), |writer| writer.commit(dir, entries))
     }
 
     /// Does the checkpoint work that is due; returns when to call again.

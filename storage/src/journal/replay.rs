@@ -15,11 +15,10 @@ use tracing::{error, info};
 use super::found;
 use super::frame::{BLOCK_BYTES, Entry, Frame, Header};
 use super::marker::Marker;
-use crate::dir::STRAY_DIR_SUFFIX;
 use crate::dir_state::failure_mark;
 use crate::dir_state::identity;
 use crate::dir_state::meta_properties::MetaProperties;
-use crate::partition_dir::{DAMAGE_MARKER, LOG, PartitionDir};
+use crate::partition_dir::{DAMAGE_MARKER, LOG, PartitionDir, STRAY_DIR_SUFFIX};
 
 /// A segment with a marker.
 struct Target {

@@ -7,10 +7,9 @@ use std::sync::Arc;
 use thalweg_world::disk::{DiskFile, OpenMode};
 
 use super::frame::{BLOCK_BYTES, Frame, Header};
-use super::marker::JournaledSegment;
+use super::marker::{JournaledSegment, PendingEntry};
 use super::schedule::Usage;
 use crate::dir_state::DirState;
-use crate::log::flush::FlushTicket;
 
 #[derive(Debug)]
 pub(super) struct Writer {
@@ -76,27 +75,26 @@ impl Writer {
         self.segments
     }
 
-    pub fn commit(&mut self, dir: &DirState, tickets: &mut [&mut FlushTicket]) -> io::Result<()> {
-        let mut included = Vec::with_capacity(tickets.len());
+    pub fn commit(&mut self, dir: &DirState, entries: &mut [&mut Option<PendingEntry>]) -> io::Result<()> {
+        let mut included = Vec::with_capacity(entries.len());
         self.frame.clear();
-        for ticket in tickets {
-            let (Some(entry), [file]) = (&ticket.entry, &ticket.files[..]) else { continue };
+        for slot in entries {
+            let Some(entry) = &**slot else { continue };
             if !self.frame.has_room(entry.range.len()) {
                 self.finish_frame(dir, &mut included)?;
             }
-            if self.frame.push(entry.segment.token, &**file, &entry.range)? {
-                included.push(&mut **ticket);
+            if self.frame.push(entry.segment.token, &*entry.file, &entry.range)? {
+                included.push(&mut **slot);
             }
         }
         self.finish_frame(dir, &mut included)
     }
 
-    fn finish_frame(&mut self, dir: &DirState, included: &mut Vec<&mut FlushTicket>) -> io::Result<()> {
+    fn finish_frame(&mut self, dir: &DirState, included: &mut Vec<&mut Option<PendingEntry>>) -> io::Result<()> {
         if !included.is_empty() && self.make_room(dir)? {
             self.write_frame(dir)?;
-            for ticket in included.iter_mut() {
-                ticket.files.clear();
-                let segment = ticket.entry.take().map(|entry| entry.segment);
+            for slot in included.iter_mut() {
+                let segment = slot.take().map(|entry| entry.segment);
                 self.segments.extend(segment.filter(|segment| segment.is_new_in(self.first_active)));
             }
         }

@@ -10,7 +10,6 @@ use tracing::{debug, info};
 use crate::config::LogConfig;
 use crate::error::{AppendError, LogError};
 use crate::log::PartitionLog;
-use crate::recovery;
 use crate::retention::{self, DeleteReason, KeepReason, SegmentAge, Verdict};
 use crate::segment::Segment;
 
@@ -107,7 +106,7 @@ impl PartitionLog {
             // Oldest first, each durable before the next: no crash leaves a hole. After a shortage the next call continues.
             while log.segments[0].base_offset < first_base {
                 log.partition_dir.sync_dir()?;
-                log.retired.extend(recovery::retire_segment(&log.partition_dir, log.segments[0].base_offset)?);
+                log.retired.extend(log.partition_dir.retire_segment(log.segments[0].base_offset)?);
                 log.segments.remove(0);
             }
             log.partition_dir.sync_dir()?;
@@ -185,14 +184,4 @@ fn extent_of(segment: &Segment) -> SegmentAge {
     let end = segment.end();
     let (base_offset, next_offset) = (segment.base_offset, end.next_offset);
     SegmentAge { base_offset, next_offset, size_bytes: u64::from(end.size), newest: None }
-}
-
-/// For grouping segments only: a file time can be wrong, so nothing may be deleted by it.
-pub(crate) fn newest_of(segment: &Segment) -> io::Result<Option<Timestamp>> {
-    let largest = segment.max_timestamp(segment.end())?.filter(|timestamp| *timestamp >= Timestamp(0));
-    let written = segment.log()?.modified()?;
-    Ok(match (largest, written) {
-        (Some(largest), Some(written)) => Some(largest.min(written)),
-        (largest, written) => largest.or(written),
-    })
 }

@@ -10,6 +10,7 @@ use thalweg_world::disk::DiskFile;
 use crate::dir_state::DirState;
 use crate::epochs::file::UnsavedEpochs;
 use crate::error::LogError;
+use crate::journal::Journal;
 use crate::journal::marker::PendingEntry;
 use crate::log::PartitionLog;
 use crate::partition_dir::PartitionDir;
@@ -19,6 +20,7 @@ use crate::partition_dir::PartitionDir;
 #[must_use = "the log hands out no other ticket before it hears of this one"]
 pub struct FlushTicket {
     pub(crate) dir: Arc<DirState>,
+    pub(crate) journal: Arc<Journal>,
     pub(crate) files: Vec<Arc<dyn DiskFile>>,
     /// Set when the journal can stand in for the sync of `files`.
     pub(crate) entry: Option<PendingEntry>,
@@ -49,12 +51,16 @@ impl FlushTicket {
     /// the journal did not take are unchanged. Blocks on the disk.
     pub fn write_to_journal<'a>(tickets: impl IntoIterator<Item = &'a mut FlushTicket>) {
         let mut tickets: Vec<&mut FlushTicket> = tickets.into_iter().collect();
-        let Some(dir) = tickets.first().map(|ticket| Arc::clone(&ticket.dir)) else { return };
-        tickets.retain(|ticket| Arc::ptr_eq(&ticket.dir, &dir));
-        if let Err(cause) = dir.journal.commit(&dir, &mut tickets) {
+        let Some(first) = tickets.first() else { return };
+        let (dir, journal) = (Arc::clone(&first.dir), Arc::clone(&first.journal));
+        tickets.retain(|ticket| ticket.entry.is_some() && Arc::ptr_eq(&ticket.dir, &dir));
+        let mut entries: Vec<_> = tickets.iter_mut().map(|ticket| &mut ticket.entry).collect();
+        if let Err(cause) = journal.commit(&dir, &mut entries) {
             // Each ticket reports it if the dir went offline.
             dir.log_error("writing the journal", cause);
         }
+        // A ticket with an entry has no other file than that entry's segment.
+        tickets.into_iter().filter(|ticket| ticket.entry.is_none()).for_each(|ticket| ticket.files.clear());
     }
 
     /// Syncs; blocks for as long as the disk takes. A failed sync takes the log dir offline and is never retried. If a
@@ -102,7 +108,16 @@ impl PartitionLog {
         let epochs = std::mem::take(&mut self.epochs_unsaved).then(|| self.epoch_file.unsaved(self.epochs.clone()));
         self.flushing = true;
         let (up_to, generation) = (self.active.next_offset, self.generation);
-        Some(FlushTicket { dir: Arc::clone(&self.dir), files, entry, epochs, names, up_to, generation })
+        Some(FlushTicket {
+            dir: Arc::clone(&self.dir),
+            journal: Arc::clone(&self.journal),
+            files,
+            entry,
+            epochs,
+            names,
+            up_to,
+            generation,
+        })
     }
 
     /// Begins to write the last `bytes` of the log to the disk, as far as they are in its last segment: a flush that comes much later

@@ -3,11 +3,15 @@
 pub(crate) mod active;
 pub(crate) mod append;
 pub(crate) mod arrivals;
+mod cleaning;
+mod cleaning_status;
 pub(crate) mod deletion;
 pub(crate) mod flush;
+mod journaling;
 pub(crate) mod removal_state;
 pub(crate) mod rollback;
 pub(crate) mod snapshots;
+mod start;
 pub(crate) mod truncation;
 
 use std::collections::BTreeSet;
@@ -20,7 +24,6 @@ use thalweg_wire::batch::BatchHeader;
 use thalweg_world::disk::DiskFile;
 use tracing::{debug, warn};
 
-use crate::cleaner::CleanerState;
 use crate::config::LogConfig;
 use crate::dir_state::DirState;
 use crate::epochs::LeaderEpochs;
@@ -28,10 +31,12 @@ use crate::epochs::file::EpochFile;
 use crate::error::{AppendError, LogError, OpenError};
 use crate::index::builder::IndexBuilder;
 use crate::index::entry_file::EntryFile;
+use crate::journal::Journal;
 use crate::journal::marker::JournaledSegment;
 use crate::log::active::ActiveSegment;
 use crate::log::append::AppendOrigin;
 use crate::log::arrivals::Arrivals;
+use crate::log::cleaning::CleanerState;
 use crate::log::removal_state::RemovalState;
 use crate::log::snapshots::SealedDigests;
 use crate::partition_dir::{OFFSET_INDEX, PartitionDir, TIME_INDEX};
@@ -40,6 +45,7 @@ use crate::recovery::{self, Recovered, RecoveryPoint, RecoveryReport};
 use crate::segment::gaps::Gaps;
 use crate::segment::{Segment, SegmentEnd};
 use crate::view::ReadView;
+use crate::view::scrub::{LogDamage, LogSnapshot};
 
 /// The single writer of a partition's files; owned by one thread.
 ///
@@ -52,6 +58,7 @@ pub struct PartitionLog {
     pub(crate) topic_id: TopicId,
     pub(crate) partition_dir: Arc<PartitionDir>,
     pub(crate) dir: Arc<DirState>,
+    pub(crate) journal: Arc<Journal>,
     pub(crate) config: LogConfig,
     pub(crate) view: Arc<ReadView>,
     /// Ascending; the last is the active one.
@@ -110,6 +117,7 @@ impl PartitionLog {
         topic_id: TopicId,
         partition_dir: Arc<PartitionDir>,
         dir: Arc<DirState>,
+        journal: Arc<Journal>,
         config: LogConfig,
         recovery_point: RecoveryPoint,
         log_start_checkpoint: Offset,
@@ -145,6 +153,7 @@ impl PartitionLog {
             epochs_unsaved: false,
             partition_dir,
             dir,
+            journal,
             config,
             view,
             segments,
@@ -197,6 +206,17 @@ impl PartitionLog {
     /// For readers on any thread.
     pub fn view(&self) -> Arc<ReadView> {
         Arc::clone(&self.view)
+    }
+
+    /// The extent of the log now, for verifying it on another thread.
+    pub fn snapshot(&self) -> LogSnapshot {
+        let version = self.partition_dir.version() - u64::from(self.cleaner.is_swapping());
+        LogSnapshot::new(&self.view, &self.segments, self.epochs.clone(), version, self.generation)
+    }
+
+    /// Whether the damaged segment is still part of the log, and the log was not truncated since the snapshot.
+    pub fn confirms(&self, damage: &LogDamage) -> bool {
+        damage.applies_to(self.generation, self.segments[0].base_offset)
     }
 
     /// What opening had to do.
@@ -454,7 +474,7 @@ impl Drop for PartitionLog {
         self.cleaner.void_job();
         self.partition_dir.close();
         if self.journaled.is_some() {
-            self.dir.journal.want_checkpoint();
+            self.journal.want_checkpoint();
         }
         self.dir.unregister(&self.tp);
     }

@@ -79,7 +79,7 @@ impl PartitionLog {
                 log.epochs.write(&*log.partition_dir.disk, &log.partition_dir.path.join(epochs::FILE_NAME))?;
             }
             for later in log.segments[holder + 1..].iter().rev() {
-                recovery::remove_segment(&log.partition_dir, later.base_offset)?;
+                log.partition_dir.remove_segment(later.base_offset)?;
             }
             shorten(&segment, position)?;
             log.remove_snapshots(|snapshot| snapshot > new_end)?;
@@ -105,7 +105,7 @@ impl PartitionLog {
             log.remove_snapshots(|_| true)?;
             log.remove_start_marker()?;
             for segment in log.segments.iter().rev() {
-                recovery::remove_segment(&log.partition_dir, segment.base_offset)?;
+                log.partition_dir.remove_segment(segment.base_offset)?;
             }
             Ok(())
         })?;

@@ -102,6 +102,29 @@ impl PartitionDir {
         }
     }
 
+    /// Removes a segment's files, the `.log` last, and makes that durable: no crash leaves a hole behind it.
+    pub fn remove_segment(&self, base_offset: Offset) -> io::Result<()> {
+        for suffix in DERIVED {
+            self.remove(base_offset, suffix)?;
+        }
+        self.remove(base_offset, LOG)?;
+        self.sync_dir()
+    }
+
+    /// As [`PartitionDir::remove_segment`], but the `.log` stays, under a name by which it is no part of the log: removing a large file takes long. Its
+    /// path, if it was there. The caller syncs the directory.
+    pub fn retire_segment(&self, base_offset: Offset) -> io::Result<Option<PathBuf>> {
+        for suffix in DERIVED {
+            self.remove(base_offset, suffix)?;
+        }
+        let retired = self.path.join(file_name(base_offset, LOG) + DELETED);
+        let found = match self.disk.rename(&self.file_path(base_offset, LOG), &retired) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            other => other.map(|()| Some(retired))?,
+        };
+        Ok(found)
+    }
+
     /// Replaces a segment's `.log` by a new file that `write` fills. Readers of the old file keep its bytes. Durable on return.
     pub fn replace_log(
         &self,
@@ -158,6 +181,8 @@ pub(crate) const CLEAN_MARKER: &str = ".compacted";
 pub(crate) const LOST: &str = ".lost";
 /// An empty file: the log was found damaged while it was open.
 pub(crate) const DAMAGE_MARKER: &str = "thalweg.damaged";
+/// Ends the name of a directory that was set aside.
+pub(crate) const STRAY_DIR_SUFFIX: &str = "-stray";
 /// What Kafka appends to a segment's files before it deletes them.
 pub(crate) const DELETED: &str = ".deleted";
 /// What Kafka appends to a file that compaction is writing.

@@ -16,6 +16,7 @@ use thalweg_wire::batch::BatchHeader;
 use thalweg_wire::replicas::{ReplicaProducer, ReplicaProducers};
 
 use crate::config::LogConfig;
+use crate::error::ProducerError;
 use crate::index::txn_index::AbortedTxn;
 use crate::producers::recent_batches::{RecentBatches, StoredBatch};
 
@@ -95,20 +96,6 @@ pub enum Verdict {
     Append,
     /// It is here already.
     Duplicate(StoredBatch),
-}
-
-/// Why a producer's batch is refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ProducerError {
-    /// The producer's fault, not retriable as it is: a batch before this one is missing.
-    #[error("producer {producer_id} sent sequence {sequence}, expected {expected}")]
-    OutOfOrderSequence { producer_id: ProducerId, sequence: i32, expected: i32 },
-    /// A newer life of the producer has written; this one is fenced.
-    #[error("producer {producer_id} has epoch {epoch}, the log knows {known}")]
-    InvalidProducerEpoch { producer_id: ProducerId, epoch: ProducerEpoch, known: ProducerEpoch },
-    /// A marker of a deposed transaction coordinator (REPLICATION T3).
-    #[error("marker for producer {producer_id} has coordinator epoch {epoch}, the log knows {known}")]
-    TransactionCoordinatorFenced { producer_id: ProducerId, epoch: i32, known: i32 },
 }
 
 impl ProducerState {

@@ -269,7 +269,7 @@ impl Recovery<'_> {
         let keep = begin + scanned.len();
         for (base, len) in files.logs[keep..].iter().rev() {
             self.report.cut_bytes += len;
-            self.synced(remove_segment(self.partition_dir, *base))?;
+            self.synced(self.partition_dir.remove_segment(*base))?;
         }
         let Some(last) = scanned.last() else { return Ok(()) };
         let dropped = last.file_len - u64::from(last.end.size);
@@ -397,7 +397,7 @@ impl Recovery<'_> {
     /// Every record that is left lies below the log's start: nothing of it may be read or reused.
     fn restart_at(mut self, log_start_offset: Offset, segments: &[Arc<Segment>]) -> Result<Recovered, OpenError> {
         for segment in segments.iter().rev() {
-            self.synced(remove_segment(self.partition_dir, segment.base_offset))?;
+            self.synced(self.partition_dir.remove_segment(segment.base_offset))?;
         }
         self.recovery_point = RecoveryPoint::Known(log_start_offset);
         self.run(log_start_offset)
@@ -428,27 +428,4 @@ pub(crate) fn rebuild_indexes(segment: &Segment, config: &LogConfig, seal: bool)
     segment.offset_index.file().replace_from(0, &offset_index::encode(&offsets))?;
     segment.time_index.file().replace_from(0, &time_index::encode(&times))?;
     Ok(builder)
-}
-
-/// Removes a segment's files, the `.log` last, and makes that durable: no crash leaves a hole behind it.
-pub(crate) fn remove_segment(partition_dir: &PartitionDir, base_offset: Offset) -> io::Result<()> {
-    for suffix in DERIVED {
-        partition_dir.remove(base_offset, suffix)?;
-    }
-    partition_dir.remove(base_offset, LOG)?;
-    partition_dir.sync_dir()
-}
-
-/// As [`remove_segment`], but the `.log` stays, under a name by which it is no part of the log: removing a large file takes long. Its
-/// path, if it was there. The caller syncs the directory.
-pub(crate) fn retire_segment(partition_dir: &PartitionDir, base_offset: Offset) -> io::Result<Option<PathBuf>> {
-    for suffix in DERIVED {
-        partition_dir.remove(base_offset, suffix)?;
-    }
-    let retired = partition_dir.path.join(partition_dir::file_name(base_offset, LOG) + DELETED);
-    let found = match partition_dir.disk.rename(&partition_dir.file_path(base_offset, LOG), &retired) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        other => other.map(|()| Some(retired))?,
-    };
-    Ok(found)
 }

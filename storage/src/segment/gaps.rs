@@ -5,14 +5,9 @@
 //! not reach the next one is still damage. Kafka's cleaner gives no such guarantee; the offset in the name is the end of the last
 //! segment that was already short when the file was created.
 
-use std::io;
-
 use thalweg_model::Offset;
-use thalweg_world::disk::OpenMode;
 
-use crate::log::PartitionLog;
 use crate::partition_dir::{self, GAPS};
-use crate::segment::Segment;
 
 /// Where a log may lack offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,33 +50,4 @@ impl Gaps {
 
 pub(crate) fn find_marker<'a>(names: impl Iterator<Item = &'a String>) -> Option<Offset> {
     names.filter_map(|name| partition_dir::offset_of(name, GAPS)).max()
-}
-
-impl PartitionLog {
-    /// Creates the marker if there is none. Durable on return.
-    pub(crate) fn mark_gaps(&mut self) -> io::Result<()> {
-        if self.cleaner.is_gap_marker_synced {
-            return Ok(());
-        }
-        let offset = match self.view.gaps() {
-            Gaps::Marked(offset) => offset,
-            gaps @ (Gaps::None | Gaps::Possible(_)) => self.last_short_end(gaps)?,
-        };
-        self.partition_dir.open(offset, GAPS, OpenMode::CreateOrWrite)?;
-        self.partition_dir.sync_dir()?;
-        self.view.publish_gaps(Gaps::Marked(offset));
-        self.cleaner.is_gap_marker_synced = true;
-        Ok(())
-    }
-
-    fn last_short_end(&self, gaps: Gaps) -> io::Result<Offset> {
-        for pair in self.segments.windows(2).rev().filter(|pair| gaps.may_end_before(pair[1].base_offset)) {
-            // A temporary handle, so that the files are closed afterwards.
-            let segment = Segment::new(&self.partition_dir, pair[0].base_offset, pair[0].end());
-            if segment.find(pair[1].base_offset.plus(-1), segment.end())?.is_none() {
-                return Ok(pair[1].base_offset);
-            }
-        }
-        Ok(Offset::ZERO)
-    }
 }

@@ -3,13 +3,21 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use thalweg_model::{Offset, Timestamp};
+use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_wire::records::{Records, stored_unpacked_bytes_max};
 use thalweg_world::disk::DiskFile;
 
 use crate::error::ReadError;
 use crate::segment::batch_walk::FoundBatch;
-use crate::view::TimestampOffset;
+
+/// A record found by its time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TimestampOffset {
+    pub timestamp: Timestamp,
+    pub offset: Offset,
+    /// The epoch of the batch that holds the record.
+    pub leader_epoch: LeaderEpoch,
+}
 
 /// The first record of a batch, from `from` on, whose timestamp is at least `timestamp`.
 ///

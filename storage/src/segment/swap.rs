@@ -16,7 +16,6 @@ use thalweg_world::disk::OpenMode;
 use tracing::{info, warn};
 
 use crate::partition_dir::{self, CLEANED, DAMAGE_MARKER, GAPS, LOG, PartitionDir, SWAP};
-use crate::recovery;
 use crate::segment::batch_reader::BatchReader;
 use crate::segment::gaps;
 
@@ -63,9 +62,7 @@ impl Swap {
                 Operation::Rename { from, to } => {
                     partition_dir.disk.rename(&partition_dir.path.join(from), &partition_dir.path.join(to))?
                 }
-                Operation::Retire(base_offset) => {
-                    retired.extend(recovery::retire_segment(partition_dir, *base_offset)?)
-                }
+                Operation::Retire(base_offset) => retired.extend(partition_dir.retire_segment(*base_offset)?),
                 Operation::Sync => partition_dir.sync_dir()?,
             }
             self.0.pop_front();

@@ -18,6 +18,7 @@ use crate::error::ReadError;
 use crate::index::txn_index::AbortedTxn;
 use crate::segment::batch_walk::{BatchWalk, FoundBatch, Step};
 use crate::segment::gaps::Gaps;
+use crate::segment::record_time::{self, TimestampOffset};
 use crate::segment::{Segment, SegmentEnd};
 
 /// What everyone but the writer sees of a log. Cheap to share; never blocks the writer.
@@ -72,15 +73,6 @@ impl LogSlice {
         }
         Ok(bytes)
     }
-}
-
-/// A record found by its time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TimestampOffset {
-    pub timestamp: Timestamp,
-    pub offset: Offset,
-    /// The epoch of the batch that holds the record.
-    pub leader_epoch: LeaderEpoch,
 }
 
 impl ReadView {
@@ -223,7 +215,7 @@ impl ReadView {
                 if found.header.max_timestamp < timestamp || found.header.is_control() {
                     continue;
                 }
-                let hit = crate::segment::record_time::first_at_least(file, &found, timestamp, log_start_offset)?;
+                let hit = record_time::first_at_least(file, &found, timestamp, log_start_offset)?;
                 if let Some(hit) = hit {
                     return Ok((hit.offset < bound).then_some(hit));
                 }

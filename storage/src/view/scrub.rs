@@ -9,15 +9,15 @@ use std::{fmt, io};
 use thalweg_model::{LeaderEpoch, Offset};
 use thalweg_wire::batch::BatchHeader;
 
+use super::ReadView;
 use crate::epochs::LeaderEpochs;
-use crate::log::PartitionLog;
 use crate::partition_dir::{self, LOG, PartitionDir};
 use crate::segment::batch_reader::BatchReader;
 use crate::segment::gaps::Gaps;
 use crate::segment::{Segment, SegmentEnd};
 
 /// The extent of a log at one moment. Truncation and retention go on meanwhile, so a finding counts only after
-/// [`PartitionLog::confirms`].
+/// [`crate::PartitionLog::confirms`].
 #[derive(Debug)]
 pub struct LogSnapshot {
     pub(crate) partition_dir: Arc<PartitionDir>,
@@ -66,33 +66,40 @@ impl fmt::Display for LogDamage {
     }
 }
 
-impl PartitionLog {
-    pub fn snapshot(&self) -> LogSnapshot {
-        LogSnapshot {
-            partition_dir: Arc::clone(&self.partition_dir),
-            segments: self.segments.iter().map(|segment| (Arc::clone(segment), segment.end())).collect(),
-            epochs: self.epochs.clone(),
-            offsets: self.log_start_offset()..self.view.log_end_offset(),
-            gaps: self.view.gaps(),
-            version: self.partition_dir.version() - u64::from(self.cleaner.is_swapping()),
-            generation: self.generation,
-        }
-    }
-
-    /// Whether the damaged segment is still part of the log, and the log was not truncated since the snapshot.
-    pub fn confirms(&self, damage: &LogDamage) -> bool {
-        damage.generation == self.generation && damage.base_offset >= self.segments[0].base_offset
+impl LogDamage {
+    /// Whether the finding still holds for a log in this generation whose first segment begins at `first_base`.
+    pub(crate) fn applies_to(&self, generation: u64, first_base: Offset) -> bool {
+        self.generation == generation && self.base_offset >= first_base
     }
 }
 
 impl LogSnapshot {
+    /// `segments` must not be empty.
+    pub(crate) fn new(
+        view: &ReadView,
+        segments: &[Arc<Segment>],
+        epochs: LeaderEpochs,
+        version: u64,
+        generation: u64,
+    ) -> LogSnapshot {
+        LogSnapshot {
+            partition_dir: Arc::clone(&segments[0].partition_dir),
+            segments: segments.iter().map(|segment| (Arc::clone(segment), segment.end())).collect(),
+            epochs,
+            offsets: view.log_start_offset()..view.log_end_offset(),
+            gaps: view.gaps(),
+            version,
+            generation,
+        }
+    }
+
     /// From the log start to the log end.
     pub fn offsets(&self) -> Range<Offset> {
         self.offsets.clone()
     }
 
     /// Checks, with one directory listing, that no segment file was removed or shortened. Returns whether an index was; the next
-    /// [`PartitionLog::prepare_checkpoint`] rebuilds it.
+    /// [`crate::PartitionLog::prepare_checkpoint`] rebuilds it.
     ///
     /// # Errors
     /// See [`ScrubError`].

@@ -85,6 +85,28 @@ const LAYERS: &[(&str, &str, &[&str])] = &[
         &["startup", "http", "joining", "identity", "recovery", "clock_watch", "data_dir", "process", "config"],
     ),
     (
+        "storage/src/",
+        "crate::",
+        &[
+            "dir LogDir",
+            "log PartitionLog FlushTicket",
+            "cleaner",
+            "recovery",
+            "journal",
+            "dir_state",
+            "view ReadView",
+            "producers ProducerState",
+            "epochs",
+            "segment",
+            "retention",
+            "config LogConfig",
+            "index",
+            "partition_dir",
+            "checkpoint",
+            "error",
+        ],
+    ),
+    (
         "broker/src/",
         "crate::",
         &[

@@ -1,4 +1,4 @@
-//! The writer's part of cleaning: puts a cleaned segment in the place of its sources.
+//! The writer's part of compaction: starts jobs, installs cleaned segments and keeps the markers.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,28 +6,25 @@ use std::sync::{Arc, Weak};
 use std::{io, mem};
 
 use thalweg_model::{Offset, Timestamp};
+use thalweg_world::disk::OpenMode;
 
-use super::job::{CleanedStep, CleaningJob, Outcome};
-use super::output::CleanedFiles;
-use super::status::Horizons;
-use super::{CleanError, CleanStats};
+use crate::cleaner::job::{CleanedStep, CleaningJob, Outcome};
+use crate::cleaner::output::CleanedFiles;
+use crate::cleaner::rules::CleaningRules;
+use crate::cleaner::status::Horizons;
+use crate::cleaner::{CleanError, CleanerInput, Progress};
+use crate::error::LogError;
 use crate::log::PartitionLog;
+use crate::partition_dir::{CLEAN_MARKER, GAPS};
+use crate::segment::gaps::Gaps;
 use crate::segment::swap::Swap;
 use crate::segment::{Segment, SegmentEnd};
-
-/// The state of a job after [`PartitionLog::install_cleaned`].
-#[derive(Debug)]
-#[must_use = "dropping a job cancels it"]
-pub enum Progress {
-    More(CleaningJob),
-    Done(CleanStats),
-}
 
 /// What a log's writer keeps in memory about cleaning.
 #[derive(Debug, Default)]
 pub(crate) struct CleanerState {
     /// The flag that voids the running job.
-    pub(crate) job: Weak<AtomicBool>,
+    job: Weak<AtomicBool>,
     /// The offset that the last job would have reached in unlimited memory.
     pub(crate) target_offset: Option<Offset>,
     /// `None` until a job has finished.
@@ -35,9 +32,9 @@ pub(crate) struct CleanerState {
     /// The time of the first status request.
     pub(crate) watched_since: Option<Timestamp>,
     /// See [`crate::dir_state::cleaner_checkpoint`].
-    pub(crate) clean_marker: Option<Offset>,
+    clean_marker: Option<Offset>,
     /// A marker that was found at startup may not be durable yet.
-    pub is_gap_marker_synced: bool,
+    is_gap_marker_synced: bool,
     /// A swap that a shortage interrupted. Readers use its segment already, through descriptors that stay open.
     swap: Option<(Swap, Arc<Segment>)>,
 }
@@ -56,6 +53,32 @@ impl CleanerState {
 }
 
 impl PartitionLog {
+    /// A job, if cleaning is due and this log has no other job.
+    ///
+    /// # Errors
+    /// A [`LogError::shortage`], or [`LogError::LogDirOffline`].
+    pub fn cleaning_job(&mut self, input: &CleanerInput) -> Result<Option<CleaningJob>, LogError> {
+        let CleanerInput { now, removal_offset, config, .. } = *input;
+        let status = self.cleaner_status(input)?;
+        if status.due.is_none() || self.cleaner.job.strong_count() > 0 {
+            return Ok(None);
+        }
+        self.change(PartitionLog::finish_rollback)?;
+        let dirty = status.cleaned_offset..status.cleanable_offset;
+        let job = CleaningJob::new(
+            CleaningRules { now, delete_retention_ms: config.delete_retention_ms, dirty, removal_offset },
+            self.tp.clone(),
+            self.snapshot(),
+            self.view(),
+            Arc::clone(&self.dir),
+            self.config.clone(),
+            &self.producers,
+            input.high_watermark,
+        );
+        self.cleaner.job = Arc::downgrade(&job.0.is_void);
+        Ok(Some(job))
+    }
+
     /// Takes over the result of [`CleaningJob::run`]. Durable on return. Slices of the replaced segments stay readable; their
     /// files are left to [`PartitionLog::take_retired`].
     ///
@@ -119,5 +142,75 @@ impl PartitionLog {
             self.cleaner.swap = None;
         }
         Ok(())
+    }
+
+    pub(crate) fn load_cleaned(&mut self, marker: Option<Offset>) -> io::Result<()> {
+        self.cleaner.clean_marker = marker;
+        if marker > Some(self.log_end_offset()) {
+            return self.lower_cleaned(Offset::ZERO);
+        }
+        self.view.publish_cleaned(self.dir.cleaned.offset(&self.tp).min(marker.unwrap_or(Offset::ZERO)));
+        Ok(())
+    }
+
+    /// Before a truncation: the records that are appended from `end` on are dirty. Durable on return.
+    pub(crate) fn lower_cleaned(&mut self, end: Offset) -> io::Result<()> {
+        self.cleaner.void_job();
+        self.cleaner.target_offset = None;
+        if end < self.view.cleaned_offset() {
+            self.view.publish_cleaned(end);
+            self.cleaner.horizons = None;
+        }
+        self.dir.cleaned.lower(&self.tp, end)?;
+        if self.cleaner.clean_marker > Some(end) {
+            self.move_clean_marker(end)?;
+            self.partition_dir.sync_dir()?;
+        }
+        Ok(())
+    }
+
+    /// Durable with the next sync of the directory.
+    fn move_clean_marker(&mut self, to: Offset) -> io::Result<()> {
+        let path = |offset| self.partition_dir.file_path(offset, CLEAN_MARKER);
+        let moved = match self.cleaner.clean_marker {
+            Some(from) if from == to => Ok(()),
+            Some(from) => self.partition_dir.disk.rename(&path(from), &path(to)),
+            None => Err(io::ErrorKind::NotFound.into()),
+        };
+        match moved {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                drop(self.partition_dir.disk.open(&path(to), OpenMode::CreateOrWrite)?)
+            }
+            other => other?,
+        }
+        self.cleaner.clean_marker = Some(to);
+        Ok(())
+    }
+
+    /// Creates the marker if there is none. Durable on return.
+    pub(crate) fn mark_gaps(&mut self) -> io::Result<()> {
+        if self.cleaner.is_gap_marker_synced {
+            return Ok(());
+        }
+        let offset = match self.view.gaps() {
+            Gaps::Marked(offset) => offset,
+            gaps @ (Gaps::None | Gaps::Possible(_)) => self.last_short_end(gaps)?,
+        };
+        self.partition_dir.open(offset, GAPS, OpenMode::CreateOrWrite)?;
+        self.partition_dir.sync_dir()?;
+        self.view.publish_gaps(Gaps::Marked(offset));
+        self.cleaner.is_gap_marker_synced = true;
+        Ok(())
+    }
+
+    fn last_short_end(&self, gaps: Gaps) -> io::Result<Offset> {
+        for pair in self.segments.windows(2).rev().filter(|pair| gaps.may_end_before(pair[1].base_offset)) {
+            // A temporary handle, so that the files are closed afterwards.
+            let segment = Segment::new(&self.partition_dir, pair[0].base_offset, pair[0].end());
+            if segment.find(pair[1].base_offset.plus(-1), segment.end())?.is_none() {
+                return Ok(pair[1].base_offset);
+            }
+        }
+        Ok(Offset::ZERO)
     }
 }
