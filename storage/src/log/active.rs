@@ -11,7 +11,7 @@ use crate::segment::{Segment, SegmentEnd};
 
 /// The segment at the end of a log, with what is staged but not yet published.
 #[derive(Clone, Debug)]
-pub(crate) struct ActiveSegment {
+pub(super) struct ActiveSegment {
     pub segment: Arc<Segment>,
     pub builder: IndexBuilder,
     pub size: u32,

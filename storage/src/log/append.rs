@@ -8,10 +8,10 @@ use thalweg_model::{LeaderEpoch, Offset, Timestamp, check};
 use thalweg_wire::batch::{self, BATCH_HEADER_BYTES, BatchHeader, HeaderBytes};
 use thalweg_world::Shortage;
 
+use super::PartitionLog;
+use super::active::ActiveSegment;
 use crate::error::AppendError;
 use crate::index::txn_index::AbortedTxn;
-use crate::log::PartitionLog;
-use crate::log::active::ActiveSegment;
 use crate::producers::Verdict;
 use crate::producers::replay::{CONTROL_BATCH_MAX, parse_marker, produced};
 use crate::segment::SegmentEnd;
@@ -162,7 +162,7 @@ impl PartitionLog {
         staged.before.get_or_insert_with(|| self.active.clone());
         // A gap at the start of the log belongs to the epoch of the first batch.
         let is_first = self.active.next_offset == self.log_start_offset();
-        self.assign_epoch(header.leader_epoch, if is_first { self.active.next_offset } else { header.base_offset });
+        self.epochs.assign(header.leader_epoch, if is_first { self.active.next_offset } else { header.base_offset });
         let mut log_append_time = Timestamp::NONE;
         let mut stamped = None;
         if origin == AppendOrigin::Client {
@@ -263,8 +263,8 @@ impl PartitionLog {
     }
 
     /// A log with small appends collects index entries: writing each would take two more system calls.
-    pub(crate) fn write_due_indexes(&mut self) -> io::Result<()> {
-        if self.active.should_write_indexes(if self.journaled.is_some() { INDEX_LAG_BYTES } else { 0 })
+    pub(super) fn write_due_indexes(&mut self) -> io::Result<()> {
+        if self.active.should_write_indexes(if self.flush.is_journaled() { INDEX_LAG_BYTES } else { 0 })
             && let Err(cause) = self.active.write_indexes()
         {
             self.dir.space.note(Shortage::of(&cause).ok_or(cause)?);

@@ -10,13 +10,13 @@ use thalweg_model::{LeaderEpoch, MonoTime, Offset, Timestamp};
 use thalweg_world::disk::OpenMode;
 use tracing::debug;
 
+use super::PartitionLog;
 use crate::checkpoint;
-use crate::log::PartitionLog;
 use crate::segment::Segment;
 
 /// A few observations per segment: the first that covers any of it, and the first that covers all of it.
 #[derive(Debug, Default)]
-pub(crate) struct Arrivals {
+pub(super) struct Arrivals {
     /// Invariant: ascending by `end`.
     marks: Vec<Mark>,
     /// Of the last observation; `None` until the first, which reads the file.
@@ -102,7 +102,7 @@ impl PartitionLog {
     }
 
     /// For a caller of [`PartitionLog::apply_retention`] that does not note arrivals itself.
-    pub(crate) fn ensure_arrivals_noted(&mut self, now: Timestamp, high_watermark: Offset) {
+    pub(super) fn ensure_arrivals_noted(&mut self, now: Timestamp, high_watermark: Offset) {
         if !self.arrivals.is_fresh {
             let mono = self.arrivals.observed.map_or(MonoTime::ZERO, |(_, mono)| mono);
             self.note_arrivals(TimeBounds::exact(now), mono, high_watermark, false);
@@ -111,7 +111,7 @@ impl PartitionLog {
     }
 
     /// The time that the age of `segment` counts from, for a decision at `now`; `None` if nothing dates it yet.
-    pub(crate) fn dated(&self, segment: &Segment, now: Timestamp) -> io::Result<Option<Timestamp>> {
+    pub(super) fn dated(&self, segment: &Segment, now: Timestamp) -> io::Result<Option<Timestamp>> {
         let end = segment.end();
         let largest = segment.max_timestamp(end)?.filter(|largest| largest.0 >= 0);
         let mark = self.arrivals.covering(end.next_offset).filter(|mark| end.size > 0 && self.is_valid(mark));
@@ -131,7 +131,7 @@ impl PartitionLog {
     }
 
     /// For a log that was opened with such records and without the file: retention calls this for the segment that it stops at.
-    pub(crate) fn check_plausible(&mut self, number: usize) -> io::Result<()> {
+    pub(super) fn check_plausible(&mut self, number: usize) -> io::Result<()> {
         let (Some(segment), Some((latest, _))) = (self.segments.get(number), self.arrivals.observed) else {
             return Ok(());
         };

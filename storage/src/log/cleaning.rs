@@ -8,13 +8,13 @@ use std::{io, mem};
 use thalweg_model::{Offset, Timestamp};
 use thalweg_world::disk::OpenMode;
 
+use super::PartitionLog;
 use crate::cleaner::job::{CleanedStep, CleaningJob, Outcome};
 use crate::cleaner::output::CleanedFiles;
 use crate::cleaner::rules::CleaningRules;
 use crate::cleaner::status::Horizons;
 use crate::cleaner::{CleanError, CleanerInput, Progress};
 use crate::error::LogError;
-use crate::log::PartitionLog;
 use crate::partition_dir::{CLEAN_MARKER, GAPS};
 use crate::segment::gaps::Gaps;
 use crate::segment::swap::Swap;
@@ -22,15 +22,15 @@ use crate::segment::{Segment, SegmentEnd};
 
 /// What a log's writer keeps in memory about cleaning.
 #[derive(Debug, Default)]
-pub(crate) struct CleanerState {
+pub(super) struct CleanerState {
     /// The flag that voids the running job.
     job: Weak<AtomicBool>,
     /// The offset that the last job would have reached in unlimited memory.
-    pub(crate) target_offset: Option<Offset>,
+    pub(super) target_offset: Option<Offset>,
     /// `None` until a job has finished.
-    pub(crate) horizons: Option<Horizons>,
+    pub(super) horizons: Option<Horizons>,
     /// The time of the first status request.
-    pub(crate) watched_since: Option<Timestamp>,
+    pub(super) watched_since: Option<Timestamp>,
     /// See [`crate::dir_state::cleaner_checkpoint`].
     clean_marker: Option<Offset>,
     /// A marker that was found at startup may not be durable yet.
@@ -92,14 +92,14 @@ impl PartitionLog {
         }
         match step.outcome {
             Outcome::Segment { files, offsets, source_count, removed } => {
-                let first = self.segments.binary_search_by_key(&offsets.start, |segment| segment.base_offset).ok();
+                let first = self.segments.position_of(offsets.start);
                 let first =
                     first.filter(|_| offsets.start >= self.view.first_base_offset()).ok_or(CleanError::Stale)?;
                 self.change(|log| {
                     log.mark_gaps()?;
                     // A replay from an earlier snapshot would leave the transaction of a removed marker open.
                     let from = if removed.has_marker { Offset::ZERO } else { offsets.start.plus(1) };
-                    log.remove_snapshots(|snapshot| (from..offsets.end).contains(&snapshot))?;
+                    log.snapshots.remove(|snapshot| (from..offsets.end).contains(&snapshot))?;
                     if removed.has_marker {
                         log.partition_dir.sync_dir()?;
                     }
@@ -127,24 +127,22 @@ impl PartitionLog {
             cleaned.files.iter().find(|file| file.suffix == suffix).map(|file| Arc::clone(&file.file))
         })?;
         let suffixes: Vec<_> = mem::take(&mut cleaned.files).iter().map(|file| file.suffix).collect();
-        let replaced: Vec<_> =
-            self.segments.splice(sources, [Arc::clone(&segment)]).map(|old| old.base_offset).collect();
-        self.segments_changed();
+        let replaced = self.segments.replace(sources, Arc::clone(&segment));
         self.cleaner.swap = Some((Swap::of_cleaned(offsets.start, &suffixes, &replaced), segment));
-        self.partition_dir.mark_replaced(offsets, version, self.segments[0].base_offset);
+        self.partition_dir.mark_replaced(offsets, version, self.segments.first_base());
         self.finish_swap()
     }
 
-    pub(crate) fn finish_swap(&mut self) -> io::Result<()> {
+    pub(super) fn finish_swap(&mut self) -> io::Result<()> {
         if let Some((swap, segment)) = &mut self.cleaner.swap {
-            swap.run(&self.partition_dir, &mut self.retired)?;
+            self.segments.run_swap(swap, &self.partition_dir)?;
             segment.release();
             self.cleaner.swap = None;
         }
         Ok(())
     }
 
-    pub(crate) fn load_cleaned(&mut self, marker: Option<Offset>) -> io::Result<()> {
+    pub(super) fn load_cleaned(&mut self, marker: Option<Offset>) -> io::Result<()> {
         self.cleaner.clean_marker = marker;
         if marker > Some(self.log_end_offset()) {
             return self.lower_cleaned(Offset::ZERO);
@@ -154,7 +152,7 @@ impl PartitionLog {
     }
 
     /// Before a truncation: the records that are appended from `end` on are dirty. Durable on return.
-    pub(crate) fn lower_cleaned(&mut self, end: Offset) -> io::Result<()> {
+    pub(super) fn lower_cleaned(&mut self, end: Offset) -> io::Result<()> {
         self.cleaner.void_job();
         self.cleaner.target_offset = None;
         if end < self.view.cleaned_offset() {
@@ -188,7 +186,7 @@ impl PartitionLog {
     }
 
     /// Creates the marker if there is none. Durable on return.
-    pub(crate) fn mark_gaps(&mut self) -> io::Result<()> {
+    pub(super) fn mark_gaps(&mut self) -> io::Result<()> {
         if self.cleaner.is_gap_marker_synced {
             return Ok(());
         }

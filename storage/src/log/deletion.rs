@@ -7,9 +7,9 @@ use std::sync::Arc;
 use thalweg_model::{Offset, Timestamp};
 use tracing::{debug, info};
 
+use super::PartitionLog;
 use crate::config::LogConfig;
 use crate::error::{AppendError, LogError};
-use crate::log::PartitionLog;
 use crate::retention::{self, DeleteReason, KeepReason, SegmentAge, Verdict};
 use crate::segment::Segment;
 
@@ -21,6 +21,14 @@ pub struct DeletedSegment {
 }
 
 impl PartitionLog {
+    /// Creates the log start marker if there is none. It is not synced: a log without a marker is valid.
+    ///
+    /// # Errors
+    /// The file cannot be created. The log works without it.
+    pub fn mark_log_start(&mut self) -> io::Result<()> {
+        if self.dir.is_offline() { Ok(()) } else { self.start.create_marker() }
+    }
+
     /// Raises the log's start (delete-records, or a leader's start); records below can no longer be read.
     ///
     /// The caller keeps to its high watermark (G9), and writes the log starts' checkpoint before it
@@ -34,11 +42,10 @@ impl PartitionLog {
             return Err(LogError::OutOfRange { offset, log_start_offset, log_end_offset });
         }
         if offset > log_start_offset {
-            self.change(|log| log.raise_start_marker(offset))?;
-            self.view.publish_log_start(offset);
+            self.change(|log| log.start.raise(offset))?;
             self.producers.advance_log_start(offset);
             self.view.publish_first_unstable(self.producers.first_unstable_offset());
-            self.start_epochs_at(offset);
+            self.epochs.start_at(offset);
         }
         Ok(self.log_start_offset())
     }
@@ -96,21 +103,13 @@ impl PartitionLog {
             info!(tp = %self.tp, base_offset = %segment.base_offset, %reason, "deleting a segment");
         }
         let first_base = self.segments[gone.len()].base_offset;
-        self.change(|log| log.raise_start_marker(first_base))?;
-        self.view.publish_log_start(self.log_start_offset().max(first_base));
-        self.view.publish_segments(&self.segments[gone.len()..]);
-        self.sealed_digests = Default::default();
+        self.change(|log| log.start.raise(first_base))?;
+        self.segments.hide_oldest(gone.len());
         self.producers.advance_log_start(first_base);
-        self.start_epochs_at(self.log_start_offset());
+        self.epochs.start_at(self.start.offset());
         self.change(|log| {
-            // Oldest first, each durable before the next: no crash leaves a hole. After a shortage the next call continues.
-            while log.segments[0].base_offset < first_base {
-                log.partition_dir.sync_dir()?;
-                log.retired.extend(log.partition_dir.retire_segment(log.segments[0].base_offset)?);
-                log.segments.remove(0);
-            }
-            log.partition_dir.sync_dir()?;
-            log.remove_snapshots(|snapshot| snapshot < first_base)
+            log.segments.retire_below(first_base, &log.partition_dir)?;
+            log.snapshots.remove(|snapshot| snapshot < first_base)
         })?;
         let deleted = gone.into_iter().map(|(segment, reason)| DeletedSegment { segment, reason });
         Ok(deleted.collect())
@@ -118,7 +117,7 @@ impl PartitionLog {
 
     /// Files that are no part of the log any more and still take space: for whoever has the time to remove them.
     pub fn take_retired(&mut self) -> Vec<PathBuf> {
-        std::mem::take(&mut self.retired)
+        self.segments.take_retired()
     }
 
     /// Why the oldest segment is still there; `None` if it is not to stay.
@@ -152,12 +151,6 @@ impl PartitionLog {
             ages = ages_at(latest)?;
         }
         Ok(ages.into_iter().zip(verdicts).collect())
-    }
-
-    fn start_epochs_at(&mut self, log_start_offset: Offset) {
-        if self.epochs.truncate_from_start(log_start_offset) {
-            self.epochs_changed();
-        }
     }
 
     #[expect(clippy::type_complexity, reason = "the answer of retention::decide")]

@@ -5,46 +5,40 @@ use std::sync::Arc;
 
 use thalweg_model::invariant::InvariantId;
 use thalweg_model::{Offset, check};
-use thalweg_world::disk::DiskFile;
 
+use super::PartitionLog;
+use super::flush_state::FlushWork;
 use crate::dir_state::DirState;
 use crate::epochs::file::UnsavedEpochs;
 use crate::error::LogError;
 use crate::journal::Journal;
-use crate::journal::marker::PendingEntry;
-use crate::log::PartitionLog;
-use crate::partition_dir::PartitionDir;
 
 /// The files of a log that were written since the last flush. One at a time per log.
 #[derive(Debug)]
 #[must_use = "the log hands out no other ticket before it hears of this one"]
 pub struct FlushTicket {
-    pub(crate) dir: Arc<DirState>,
-    pub(crate) journal: Arc<Journal>,
-    pub(crate) files: Vec<Arc<dyn DiskFile>>,
-    /// Set when the journal can stand in for the sync of `files`.
-    pub(crate) entry: Option<PendingEntry>,
+    dir: Arc<DirState>,
+    journal: Arc<Journal>,
+    work: FlushWork,
     /// Set when there are others than the file has.
-    pub(crate) epochs: Option<UnsavedEpochs>,
-    /// Set when names were added or removed.
-    pub(crate) names: Option<Arc<PartitionDir>>,
-    pub(crate) up_to: Offset,
-    pub(crate) generation: u64,
+    epochs: Option<UnsavedEpochs>,
+    up_to: Offset,
+    generation: u64,
 }
 
 /// How a flush went; goes back to [`crate::PartitionLog::flushed`].
 #[derive(Debug)]
 #[must_use = "the log does not know that it is flushed until it is told"]
 pub struct FlushOutcome {
-    pub(crate) up_to: Offset,
-    pub(crate) generation: u64,
-    pub(crate) result: Result<(), Box<LogError>>,
+    up_to: Offset,
+    generation: u64,
+    result: Result<(), Box<LogError>>,
 }
 
 impl FlushTicket {
     /// The bytes that [`FlushTicket::write_to_journal`] would write; `None` if it has done so, or cannot take this ticket.
     pub fn journal_bytes(&self) -> Option<usize> {
-        self.entry.as_ref().map(|entry| entry.range.len())
+        self.work.entry.as_ref().map(|entry| entry.range.len())
     }
 
     /// Makes tickets of one log dir durable with one sync of its journal; [`FlushTicket::sync`] then returns at once. Tickets that
@@ -53,14 +47,14 @@ impl FlushTicket {
         let mut tickets: Vec<&mut FlushTicket> = tickets.into_iter().collect();
         let Some(first) = tickets.first() else { return };
         let (dir, journal) = (Arc::clone(&first.dir), Arc::clone(&first.journal));
-        tickets.retain(|ticket| ticket.entry.is_some() && Arc::ptr_eq(&ticket.dir, &dir));
-        let mut entries: Vec<_> = tickets.iter_mut().map(|ticket| &mut ticket.entry).collect();
+        tickets.retain(|ticket| ticket.work.entry.is_some() && Arc::ptr_eq(&ticket.dir, &dir));
+        let mut entries: Vec<_> = tickets.iter_mut().map(|ticket| &mut ticket.work.entry).collect();
         if let Err(cause) = journal.commit(&dir, &mut entries) {
             // Each ticket reports it if the dir went offline.
             dir.log_error("writing the journal", cause);
         }
         // A ticket with an entry has no other file than that entry's segment.
-        tickets.into_iter().filter(|ticket| ticket.entry.is_none()).for_each(|ticket| ticket.files.clear());
+        tickets.into_iter().filter(|ticket| ticket.work.entry.is_none()).for_each(|ticket| ticket.work.files.clear());
     }
 
     /// Syncs; blocks for as long as the disk takes. A failed sync takes the log dir offline and is never retried. If a
@@ -75,10 +69,10 @@ impl FlushTicket {
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        for file in &self.files {
+        for file in &self.work.files {
             file.sync_data()?;
         }
-        if let Some(partition_dir) = &self.names {
+        if let Some(partition_dir) = &self.work.names {
             partition_dir.sync_dir()?;
         }
         self.epochs.as_ref().map_or(Ok(()), UnsavedEpochs::save)
@@ -88,35 +82,26 @@ impl FlushTicket {
 impl PartitionLog {
     /// What is to be synced, if anything is and no other ticket is out.
     pub fn flush_ticket(&mut self) -> Option<FlushTicket> {
-        self.ticket(PartitionLog::journal_entry)
+        self.ticket(true)
     }
 
-    fn ticket(&mut self, entry: fn(&mut PartitionLog) -> Option<PendingEntry>) -> Option<FlushTicket> {
-        let clean = self.flushed_offset() == self.active.next_offset
-            && self.unsynced.is_empty()
-            && !self.names_unsynced
-            && !self.epochs_unsaved;
-        if clean || self.flushing || self.dir.is_offline() {
+    fn ticket(&mut self, may_journal: bool) -> Option<FlushTicket> {
+        let is_clean =
+            self.flushed_offset() == self.active.next_offset && !self.flush.has_metadata() && !self.epochs.is_unsaved();
+        if is_clean || self.flush.is_in_flight() || self.dir.is_offline() {
             return None;
         }
-        let entry = entry(self).filter(|_| self.unsynced.is_empty() && !self.names_unsynced && !self.epochs_unsaved);
-        self.size_at_flush = self.active.size;
-        let mut files = std::mem::take(&mut self.unsynced);
-        // It is open if it was written to: files of the active segment are never closed.
-        files.extend(self.active.segment.pinned_log().ok());
-        let names = std::mem::take(&mut self.names_unsynced).then(|| Arc::clone(&self.partition_dir));
-        let epochs = std::mem::take(&mut self.epochs_unsaved).then(|| self.epoch_file.unsaved(self.epochs.clone()));
-        self.flushing = true;
-        let (up_to, generation) = (self.active.next_offset, self.generation);
+        let mut work = self.flush.begin(&self.active, may_journal);
+        let epochs = self.epochs.take_unsaved();
+        work.entry.take_if(|_| epochs.is_some());
+        let (dir, journal) = (Arc::clone(&self.dir), Arc::clone(self.flush.journal()));
         Some(FlushTicket {
-            dir: Arc::clone(&self.dir),
-            journal: Arc::clone(&self.journal),
-            files,
-            entry,
+            dir,
+            journal,
+            work,
             epochs,
-            names,
-            up_to,
-            generation,
+            up_to: self.active.next_offset,
+            generation: self.flush.generation(),
         })
     }
 
@@ -136,15 +121,16 @@ impl PartitionLog {
     /// [`LogError::LogDirOffline`]: the sync failed, nothing since the last one may be acknowledged.
     /// A [`LogError::shortage`]: nothing may be acknowledged before a later flush succeeds.
     pub fn flushed(&mut self, outcome: FlushOutcome) -> Result<Offset, LogError> {
-        self.flushing = false;
+        self.flush.finish();
         if self.dir.is_offline() {
             return Err(LogError::LogDirOffline);
         }
         if let Err(error) = outcome.result {
-            (self.names_unsynced, self.epochs_unsaved) = (true, true);
+            self.flush.names_changed();
+            self.epochs.mark_unsaved();
             return Err(*error);
         }
-        if outcome.generation == self.generation && outcome.up_to > self.flushed_offset() {
+        if outcome.generation == self.flush.generation() && outcome.up_to > self.flushed_offset() {
             check!(InvariantId::Log3, outcome.up_to <= self.active.next_offset);
             self.view.publish_flushed(outcome.up_to);
         }
@@ -160,19 +146,22 @@ impl PartitionLog {
         if self.dir.is_offline() {
             return Err(LogError::LogDirOffline);
         }
-        let is_flushing = std::mem::take(&mut self.flushing);
-        self.names_unsynced |= is_flushing;
-        self.epochs_unsaved |= is_flushing;
-        let outcome = self.ticket(|_| None).map(FlushTicket::sync);
+        let is_in_flight = self.flush.suspend();
+        if is_in_flight {
+            self.epochs.mark_unsaved();
+        }
+        let outcome = self.ticket(false).map(FlushTicket::sync);
         let flushed = outcome.map_or(Ok(self.flushed_offset()), |outcome| self.flushed(outcome));
-        // The other one may save its older epochs yet: the next flush sees to that.
-        self.epochs_unsaved |= is_flushing;
-        self.flushing = is_flushing;
+        if is_in_flight {
+            // The other flush may still save its older epochs. The next one corrects that.
+            self.epochs.mark_unsaved();
+        }
+        self.flush.resume(is_in_flight);
         flushed
     }
 
     /// Whether files of sealed segments are held open for the next flush.
     pub fn has_unsynced_roll(&self) -> bool {
-        self.names_unsynced && !self.unsynced.is_empty()
+        self.flush.has_unsynced_roll()
     }
 }

@@ -7,9 +7,9 @@ use std::io;
 use thalweg_model::{LeaderEpoch, Offset};
 use tracing::warn;
 
+use super::PartitionLog;
 use crate::checkpoint;
 use crate::error::LogError;
-use crate::log::PartitionLog;
 use crate::partition_dir::PartitionDir;
 
 /// What a replica must remember about compaction across restarts.
@@ -29,7 +29,7 @@ impl Default for RemovalState {
 
 impl RemovalState {
     /// A damaged file counts as the worst case, which can only cause needless copying.
-    pub(crate) fn read(partition_dir: &PartitionDir, log_end_offset: Offset) -> io::Result<RemovalState> {
+    pub(super) fn read(partition_dir: &PartitionDir, log_end_offset: Offset) -> io::Result<RemovalState> {
         let path = partition_dir.path.join(FILE_NAME);
         let parsed = match checkpoint::read_small(&*partition_dir.disk, &path) {
             Ok(None) => return Ok(RemovalState::default()),

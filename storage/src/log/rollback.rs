@@ -5,11 +5,10 @@
 
 use std::io;
 
+use super::PartitionLog;
+use super::active::ActiveSegment;
 use crate::error::AppendError;
-use crate::log::PartitionLog;
-use crate::log::active::ActiveSegment;
 use crate::producers::ProducerState;
-use crate::producers::replay;
 
 impl PartitionLog {
     /// The producer state. Call [`PartitionLog::restore_producers`] before it decides on an append.
@@ -26,14 +25,14 @@ impl PartitionLog {
     }
 
     /// Returns to `before`, the state ahead of the first batch that was not written.
-    pub(crate) fn roll_back(&mut self, before: ActiveSegment) {
+    pub(super) fn roll_back(&mut self, before: ActiveSegment) {
         self.active = before;
         self.needs_rollback = true;
         // A failure leaves `needs_rollback` set, or takes the log dir offline.
         let _ = self.change(PartitionLog::finish_rollback);
     }
 
-    pub(crate) fn finish_rollback(&mut self) -> io::Result<()> {
+    pub(super) fn finish_rollback(&mut self) -> io::Result<()> {
         if !self.needs_rollback {
             return Ok(());
         }
@@ -41,11 +40,7 @@ impl PartitionLog {
         file.set_len(u64::from(self.active.size))?;
         // Else a crash could keep later batches with refused ones behind them.
         file.sync_data()?;
-        let end = self.active.next_offset;
-        let loaded = replay::load_snapshot(&self.partition_dir, &self.config, &mut self.snapshots, end)?;
-        // The replay may rebuild transaction indexes.
-        self.sealed_digests = Default::default();
-        let replayed = replay::replay(&self.segments, &self.config, loaded)?;
+        let replayed = self.snapshots.replay(&self.segments, self.active.next_offset, &self.config)?;
         if replayed.damaged.is_some() {
             // This kind of error affects only this log.
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "a segment is damaged"));

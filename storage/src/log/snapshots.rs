@@ -8,23 +8,115 @@ use thalweg_model::Offset;
 use thalweg_world::Shortage;
 use thalweg_world::disk::{DiskFile, OpenMode};
 
+use super::active::ActiveSegment;
+use super::segments::SegmentList;
+use crate::config::LogConfig;
 use crate::index::txn_index::Digests;
-use crate::log::PartitionLog;
-use crate::partition_dir::SNAPSHOT;
-use crate::producers::snapshot;
-use crate::producers::txn_repair;
-use crate::segment::Segment;
+use crate::partition_dir::{PartitionDir, SNAPSHOT};
+use crate::producers::replay::{self, Replayed};
+use crate::producers::{ProducerState, snapshot, txn_repair};
+
+/// The `.snapshot` files of a log.
+#[derive(Debug)]
+pub(super) struct ProducerSnapshots {
+    partition_dir: Arc<PartitionDir>,
+    offsets: BTreeSet<Offset>,
+    /// The revision of the segment list at the last roll, unless a snapshot was written since. While the revision lasts, there is
+    /// nothing to prune.
+    pruned_at: Option<u64>,
+    sealed_digests: SealedDigests,
+    /// The size of the active segment at its last snapshot.
+    size_at_last: u32,
+}
+
+impl ProducerSnapshots {
+    pub fn new(offsets: BTreeSet<Offset>, partition_dir: &Arc<PartitionDir>) -> ProducerSnapshots {
+        let (partition_dir, sealed_digests) = (Arc::clone(partition_dir), SealedDigests::default());
+        ProducerSnapshots { partition_dir, offsets, pruned_at: None, sealed_digests, size_at_last: 0 }
+    }
+
+    pub fn contains(&self, offset: Offset) -> bool {
+        self.offsets.contains(&offset)
+    }
+
+    /// Whether a restart would replay too much of the active segment.
+    pub fn is_due(&self, active: &ActiveSegment) -> bool {
+        active.size.saturating_sub(self.size_at_last) >= INTERVAL_BYTES
+    }
+
+    /// Writes the producer state at the log's end. The caller syncs the file and the directory, and calls
+    /// [`ProducerSnapshots::prune`].
+    pub fn write(
+        &mut self,
+        producers: &ProducerState,
+        segments: &SegmentList,
+        active: &ActiveSegment,
+        has_digests: bool,
+    ) -> io::Result<Arc<dyn DiskFile>> {
+        let offset = active.next_offset;
+        let digests = has_digests.then(|| self.sealed_digests.with_active(segments)).transpose()?;
+        let bytes = snapshot::encode(producers, &digests.unwrap_or_default());
+        let file = self.partition_dir.open(offset, SNAPSHOT, OpenMode::CreateOrWrite)?;
+        // Not truncated first: on a full disk an existing snapshot would not get its space back.
+        if let Err(error) = file.write_at(&bytes, 0).and_then(|()| file.set_len(bytes.len() as u64)) {
+            if Shortage::of(&error).is_some() && !self.contains(offset) {
+                self.partition_dir.remove(offset, SNAPSHOT)?;
+            }
+            return Err(error);
+        }
+        self.offsets.insert(offset);
+        self.size_at_last = active.size;
+        Ok(file)
+    }
+
+    /// Keeps the snapshots at segment starts, and the last two of the others. `is_roll`: the newest is about to be a segment's start.
+    pub fn prune(&mut self, segments: &SegmentList, is_roll: bool) -> io::Result<()> {
+        // Until a roll is complete, its snapshot lies inside the segment too.
+        if self.pruned_at.take() == Some(segments.revision()) && is_roll {
+            return Ok(());
+        }
+        let is_inner = |offset: &&Offset| segments.position_of(**offset).is_none();
+        let extra: BTreeSet<Offset> = self.offsets.iter().rev().filter(is_inner).skip(2).copied().collect();
+        self.remove(|offset| extra.contains(&offset))
+    }
+
+    /// A segment begins at the newest snapshot.
+    pub fn rolled(&mut self, segments: &SegmentList) {
+        (self.pruned_at, self.size_at_last) = (Some(segments.revision()), 0);
+    }
+
+    pub fn remove(&mut self, is_gone: impl Fn(Offset) -> bool) -> io::Result<()> {
+        for offset in self.offsets.iter().copied().filter(|offset| is_gone(*offset)).collect::<Vec<_>>() {
+            self.partition_dir.remove(offset, SNAPSHOT)?;
+            self.offsets.remove(&offset);
+        }
+        Ok(())
+    }
+
+    /// Rebuilds the producer state at `end` from the newest readable snapshot and the batches after it.
+    pub fn replay(&mut self, segments: &SegmentList, end: Offset, config: &LogConfig) -> io::Result<Replayed> {
+        let loaded = replay::load_snapshot(&self.partition_dir, config, &mut self.offsets, end)?;
+        // The replay may rebuild transaction indexes.
+        self.sealed_digests = SealedDigests::default();
+        replay::replay(segments, config, loaded)
+    }
+}
 
 /// The digests of the transaction indexes of a log's first `count` segments.
 #[derive(Debug, Default)]
-pub(crate) struct SealedDigests {
+struct SealedDigests {
     digests: Digests,
     count: usize,
+    /// Of the segment list.
+    revision: u64,
 }
 
 impl SealedDigests {
     /// The digests of all segments. Reads only those that were not sealed at the last call.
-    fn with_active(&mut self, segments: &[Arc<Segment>]) -> io::Result<Digests> {
+    fn with_active(&mut self, segments: &SegmentList) -> io::Result<Digests> {
+        if self.revision != segments.revision() {
+            *self = SealedDigests { revision: segments.revision(), ..SealedDigests::default() };
+        }
         let (sealed, active) = segments.split_at(segments.len() - 1);
         self.digests.extend(txn_repair::digests(&sealed[self.count..])?);
         self.count = sealed.len();
@@ -38,48 +130,5 @@ impl SealedDigests {
     }
 }
 
-impl PartitionLog {
-    /// A snapshot inside the active segment.
-    pub(crate) fn take_snapshot(&mut self) -> io::Result<()> {
-        self.may_have_extra_snapshots = true;
-        let file = self.write_snapshot()?;
-        self.unsynced.push(file);
-        Ok(())
-    }
-
-    /// Writes the producer state at the log's end; verified by its checksum when it is read, so not synced here.
-    pub(crate) fn write_snapshot(&mut self) -> io::Result<Arc<dyn DiskFile>> {
-        self.finish_rollback()?;
-        let offset = self.active.next_offset;
-        // Release 0.1.0 cannot read digests. The start marker shows that it can no longer return.
-        let digests = self.start_marker.map(|_| self.sealed_digests.with_active(&self.segments)).transpose()?;
-        let bytes = snapshot::encode(&self.producers, &digests.unwrap_or_default());
-        let file = self.partition_dir.open(offset, SNAPSHOT, OpenMode::CreateOrWrite)?;
-        // Not truncated first: on a full disk an existing snapshot would not get its space back.
-        if let Err(error) = file.write_at(&bytes, 0).and_then(|()| file.set_len(bytes.len() as u64)) {
-            if Shortage::of(&error).is_some() && !self.snapshots.contains(&offset) {
-                self.partition_dir.remove(offset, SNAPSHOT)?;
-            }
-            return Err(error);
-        }
-        self.names_unsynced = true;
-        self.snapshots.insert(offset);
-        self.bytes_at_snapshot = u64::from(self.active.size);
-        if self.may_have_extra_snapshots {
-            // Those at segment starts stay with their segments; of the others the last two are enough.
-            let is_inner =
-                |offset: &&Offset| self.segments.binary_search_by_key(*offset, |one| one.base_offset).is_err();
-            let extra: BTreeSet<Offset> = self.snapshots.iter().rev().filter(is_inner).skip(2).copied().collect();
-            self.remove_snapshots(|snapshot| extra.contains(&snapshot))?;
-        }
-        Ok(file)
-    }
-
-    pub(crate) fn remove_snapshots(&mut self, gone: impl Fn(Offset) -> bool) -> io::Result<()> {
-        for offset in self.snapshots.iter().copied().filter(|offset| gone(*offset)).collect::<Vec<_>>() {
-            self.partition_dir.remove(offset, SNAPSHOT)?;
-            self.snapshots.remove(&offset);
-        }
-        Ok(())
-    }
-}
+/// Producers are replayed from at most about this many bytes of log before a checkpoint.
+const INTERVAL_BYTES: u32 = 16 << 20;

@@ -1,43 +1,72 @@
 //! The start of a log.
+//!
+//! The log start is the first offset that clients may read; producer state and leader epochs are kept back to it. The files on this
+//! disk begin at [`super::segments::SegmentList::first_base`]. Every record is local, so deleting segments raises the log start. A
+//! log that keeps older records elsewhere needs a second, local start, which belongs in [`LogStart`] and takes over its marker.
 
 use std::io;
+use std::sync::Arc;
 
 use thalweg_model::Offset;
 use thalweg_world::disk::OpenMode;
 
-use super::PartitionLog;
-use crate::partition_dir::LOG_START;
+use crate::partition_dir::{LOG_START, PartitionDir};
+use crate::view::ReadView;
 
-impl PartitionLog {
-    /// Creates the log start marker if there is none. It is not synced: a log without a marker is valid.
-    ///
-    /// # Errors
-    /// The file cannot be created. The log works without it.
-    pub fn mark_log_start(&mut self) -> io::Result<()> {
-        if self.start_marker.is_none() && !self.dir.is_offline() {
-            self.partition_dir.open(self.log_start_offset(), LOG_START, OpenMode::CreateOrWrite)?;
-            self.start_marker = Some(self.log_start_offset());
+/// Makes each move of the start durable before readers see it.
+#[derive(Debug)]
+pub(super) struct LogStart {
+    partition_dir: Arc<PartitionDir>,
+    /// Holds the offset.
+    view: Arc<ReadView>,
+    /// See [`crate::partition_dir::start_marker`].
+    marker: Option<Offset>,
+}
+
+impl LogStart {
+    pub fn new(marker: Option<Offset>, partition_dir: &Arc<PartitionDir>, view: &Arc<ReadView>) -> LogStart {
+        LogStart { partition_dir: Arc::clone(partition_dir), view: Arc::clone(view), marker }
+    }
+
+    pub fn offset(&self) -> Offset {
+        self.view.log_start_offset()
+    }
+
+    pub fn has_marker(&self) -> bool {
+        self.marker.is_some()
+    }
+
+    /// Does not sync: a log without a marker is valid.
+    pub fn create_marker(&mut self) -> io::Result<()> {
+        if self.marker.is_none() {
+            self.partition_dir.open(self.offset(), LOG_START, OpenMode::CreateOrWrite)?;
+            self.marker = Some(self.offset());
         }
         Ok(())
     }
 
-    /// Durable on return. Does nothing for a log without a marker.
-    pub(crate) fn raise_start_marker(&mut self, to: Offset) -> io::Result<()> {
-        let Some(from) = self.start_marker.filter(|from| *from < to) else { return Ok(()) };
-        match self
-            .partition_dir
-            .disk
-            .rename(&self.partition_dir.file_path(from, LOG_START), &self.partition_dir.file_path(to, LOG_START))
-        {
-            Ok(()) => self.start_marker = Some(to),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => self.start_marker = None,
-            Err(error) => return Err(error),
+    /// Raises the start to at least `to`. Durable on return for a log with a marker.
+    pub fn raise(&mut self, to: Offset) -> io::Result<()> {
+        if let Some(from) = self.marker.filter(|from| *from < to) {
+            let path = |offset| self.partition_dir.file_path(offset, LOG_START);
+            match self.partition_dir.disk.rename(&path(from), &path(to)) {
+                Ok(()) => self.marker = Some(to),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => self.marker = None,
+                Err(error) => return Err(error),
+            }
+            self.partition_dir.sync_dir()?;
         }
-        self.partition_dir.sync_dir()
+        self.view.publish_log_start(self.offset().max(to));
+        Ok(())
     }
 
-    /// Durable with the next sync of the directory.
-    pub(crate) fn remove_start_marker(&mut self) -> io::Result<()> {
-        self.start_marker.take().map_or(Ok(()), |offset| self.partition_dir.remove(offset, LOG_START).map(drop))
+    /// For a log that is being emptied. Durable with the next sync of the directory.
+    pub fn remove_marker(&mut self) -> io::Result<()> {
+        self.marker.take().map_or(Ok(()), |offset| self.partition_dir.remove(offset, LOG_START).map(drop))
+    }
+
+    /// Takes the start that recovery found after a truncation, which may be lower.
+    pub fn reload(&mut self, offset: Offset) {
+        self.view.publish_log_start(offset);
     }
 }

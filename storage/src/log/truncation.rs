@@ -7,9 +7,9 @@ use thalweg_model::invariant::InvariantId;
 use thalweg_model::{Offset, check};
 use tracing::info;
 
-use crate::epochs::{self, LeaderEpochs};
+use super::snapshots::ProducerSnapshots;
+use super::{PartitionLog, active_of};
 use crate::error::{LogError, OpenError};
-use crate::log::{PartitionLog, active_of};
 use crate::recovery::{self, Recovered, RecoveryPoint};
 use crate::segment::Segment;
 use crate::segment::batch_reader;
@@ -69,20 +69,17 @@ impl PartitionLog {
             self.truncate_fully_and_start_at(log_start_offset)?;
             return Ok(log_start_offset);
         }
-        let epoch_file = Arc::clone(&self.epoch_file);
+        let epoch_file = self.epochs.file();
         let _alone = epoch_file.cut();
         self.change(|log| {
             log.lower(new_end)?;
             // Derived files first, then the data from its end: each step leaves a log that recovery can read.
-            let unsaved = log.epochs_unsaved || log.flushing;
-            if log.epochs.truncate_from_end(new_end) || unsaved {
-                log.epochs.write(&*log.partition_dir.disk, &log.partition_dir.path.join(epochs::FILE_NAME))?;
-            }
+            log.epochs.truncate_file(new_end, log.flush.is_in_flight(), &log.partition_dir)?;
             for later in log.segments[holder + 1..].iter().rev() {
                 log.partition_dir.remove_segment(later.base_offset)?;
             }
             shorten(&segment, position)?;
-            log.remove_snapshots(|snapshot| snapshot > new_end)?;
+            log.snapshots.remove(|snapshot| snapshot > new_end)?;
             log.partition_dir.sync_dir()?;
             Ok(new_end)
         })
@@ -95,15 +92,14 @@ impl PartitionLog {
     /// [`LogError::LogDirOffline`].
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset) -> Result<(), LogError> {
         info!(tp = %self.tp, %offset, log_end_offset = %self.active.next_offset, "emptying the log");
-        let epoch_file = Arc::clone(&self.epoch_file);
+        let epoch_file = self.epochs.file();
         let _alone = epoch_file.cut();
         self.change(|log| {
             log.dir.lower_high_watermark(&log.tp, offset)?;
             log.lower(Offset::ZERO)?;
-            log.epochs = LeaderEpochs::default();
-            log.partition_dir.remove_named(epochs::FILE_NAME)?;
-            log.remove_snapshots(|_| true)?;
-            log.remove_start_marker()?;
+            log.epochs.remove_file(&log.partition_dir)?;
+            log.snapshots.remove(|_| true)?;
+            log.start.remove_marker()?;
             for segment in log.segments.iter().rev() {
                 log.partition_dir.remove_segment(segment.base_offset)?;
             }
@@ -114,9 +110,9 @@ impl PartitionLog {
 
     /// Makes sure that neither a checkpoint nor the journal promises more than `end`, before the log is cut there.
     fn lower(&mut self, end: Offset) -> io::Result<()> {
-        self.leave_journal()?;
+        self.flush.leave_journal(&self.partition_dir)?;
         self.lower_cleaned(end)?;
-        self.generation += 1;
+        self.flush.next_generation();
         if self.flushed_offset() > end {
             self.view.publish_flushed(end);
         }
@@ -143,17 +139,13 @@ impl PartitionLog {
             log.active = active_of(&segments, builder, &log.config)?;
             Ok(())
         })?;
-        (self.segments, self.epochs, self.producers, self.snapshots) = (segments, epochs, producers, snapshots);
-        self.retired = retired;
-        self.bytes_at_snapshot = 0;
-        self.size_at_flush = self.active.size;
-        // Opening wrote what the file lacked.
-        self.epochs_unsaved = false;
-        self.unsynced.clear();
         check!(InvariantId::Log3, self.active.next_offset == log_end_offset, "the log was cut elsewhere");
-        self.segments_changed();
-        self.view.publish_epochs(&self.epochs);
-        self.view.publish_log_start(log_start_offset);
+        self.producers = producers;
+        self.snapshots = ProducerSnapshots::new(snapshots, &self.partition_dir);
+        self.flush.reload(&self.active);
+        self.segments.reload(segments, retired);
+        self.epochs.reload(epochs);
+        self.start.reload(log_start_offset);
         self.view.publish_flushed(log_end_offset);
         self.view.publish_first_unstable(self.producers.first_unstable_offset());
         Ok(())

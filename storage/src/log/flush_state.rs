@@ -1,0 +1,169 @@
+//! Tracks the unsynced files of a log, its flush in flight and its journal marker.
+
+use std::io;
+use std::sync::Arc;
+
+use thalweg_world::disk::DiskFile;
+
+use super::active::ActiveSegment;
+use crate::journal::marker::{JournaledSegment, PendingEntry};
+use crate::journal::{ENTRY_BYTES_MAX, Journal};
+use crate::partition_dir::PartitionDir;
+
+#[derive(Debug)]
+pub(super) struct FlushState {
+    journal: Arc<Journal>,
+    /// Set while the active segment has a journal marker.
+    journaled: Option<Arc<JournaledSegment>>,
+    /// Written since the last flush began, besides the active `.log`.
+    files: Vec<Arc<dyn DiskFile>>,
+    are_names_unsynced: bool,
+    /// The size of the active segment when the last flush began.
+    size_at_flush: u32,
+    is_in_flight: bool,
+    generation: u64,
+}
+
+/// The files and names that one flush makes durable.
+#[derive(Debug)]
+pub(super) struct FlushWork {
+    pub files: Vec<Arc<dyn DiskFile>>,
+    /// Set when the journal can stand in for the sync of `files`.
+    pub entry: Option<PendingEntry>,
+    /// Set when names were added or removed.
+    pub names: Option<Arc<PartitionDir>>,
+}
+
+impl FlushState {
+    /// For a log that is synced.
+    pub fn new(journal: Arc<Journal>, active: &ActiveSegment) -> FlushState {
+        FlushState {
+            journal,
+            journaled: None,
+            files: Vec::new(),
+            are_names_unsynced: false,
+            size_at_flush: active.size,
+            is_in_flight: false,
+            generation: 0,
+        }
+    }
+
+    pub fn journal(&self) -> &Arc<Journal> {
+        &self.journal
+    }
+
+    pub fn is_journaled(&self) -> bool {
+        self.journaled.is_some()
+    }
+
+    pub fn is_in_flight(&self) -> bool {
+        self.is_in_flight
+    }
+
+    /// Rises with each truncation. Flushes and findings of damage from an earlier generation no longer apply.
+    pub fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    /// Whether anything but the active `.log` needs a sync.
+    pub fn has_metadata(&self) -> bool {
+        self.are_names_unsynced || !self.files.is_empty()
+    }
+
+    /// Whether files of sealed segments are held open for the next flush.
+    pub fn has_unsynced_roll(&self) -> bool {
+        self.are_names_unsynced && !self.files.is_empty()
+    }
+
+    /// The next flush syncs these files.
+    pub fn add_files(&mut self, files: impl IntoIterator<Item = Arc<dyn DiskFile>>) {
+        self.files.extend(files);
+    }
+
+    /// The next flush syncs the directory.
+    pub fn names_changed(&mut self) {
+        self.are_names_unsynced = true;
+    }
+
+    /// A new segment has begun. `files` are the derived files of the one before it.
+    pub fn rolled(&mut self, files: impl IntoIterator<Item = Arc<dyn DiskFile>>) {
+        self.files.extend(files);
+        (self.are_names_unsynced, self.size_at_flush) = (true, 0);
+    }
+
+    /// A truncation begins.
+    pub fn next_generation(&mut self) {
+        self.generation += 1;
+    }
+
+    /// Recovery has reopened and synced the log after a truncation.
+    pub fn reload(&mut self, active: &ActiveSegment) {
+        self.size_at_flush = active.size;
+        self.files.clear();
+    }
+
+    /// Begins a flush of everything that was written. With `may_journal`, a small one gets a journal entry.
+    pub fn begin(&mut self, active: &ActiveSegment, may_journal: bool) -> FlushWork {
+        let entry = if may_journal { self.journal_entry(active).filter(|_| !self.has_metadata()) } else { None };
+        (self.size_at_flush, self.is_in_flight) = (active.size, true);
+        let mut files = std::mem::take(&mut self.files);
+        // It is open if it was written to: files of the active segment are never closed.
+        files.extend(active.segment.pinned_log().ok());
+        let names = std::mem::take(&mut self.are_names_unsynced).then(|| Arc::clone(&active.segment.partition_dir));
+        FlushWork { files, entry, names }
+    }
+
+    pub fn finish(&mut self) {
+        self.is_in_flight = false;
+    }
+
+    /// Lets an inline flush overtake the one in flight, and repeat its sync of the directory. Returns whether there is one; it goes
+    /// to [`FlushState::resume`] afterwards.
+    pub fn suspend(&mut self) -> bool {
+        self.are_names_unsynced |= self.is_in_flight;
+        std::mem::take(&mut self.is_in_flight)
+    }
+
+    pub fn resume(&mut self, was_in_flight: bool) {
+        self.is_in_flight = was_in_flight;
+    }
+
+    /// Leaves the journal if the marker was removed from outside. The next small flush creates a new one.
+    pub fn check_journal_marker(&mut self, partition_dir: &PartitionDir) -> io::Result<()> {
+        match &self.journaled {
+            Some(segment) if !segment.has_marker(partition_dir)? => self.leave_journal(partition_dir),
+            _ => Ok(()),
+        }
+    }
+
+    /// Syncs the active segment and cancels its journal entries, before it is sealed, truncated or closed.
+    pub fn leave_journal(&mut self, partition_dir: &PartitionDir) -> io::Result<()> {
+        if let Some(segment) = &self.journaled {
+            segment.remove_marker(&self.journal, partition_dir)?;
+        }
+        self.journaled = None;
+        Ok(())
+    }
+
+    /// The log is being dropped, and the journal may be keeping its file open.
+    pub fn close(&self) {
+        if self.is_journaled() {
+            self.journal.want_checkpoint();
+        }
+    }
+
+    /// The first small flush of a segment creates the marker instead.
+    fn journal_entry(&mut self, active: &ActiveSegment) -> Option<PendingEntry> {
+        let range = self.size_at_flush.min(active.size)..active.size;
+        if range.is_empty() || range.end - range.start > ENTRY_BYTES_MAX || !self.journal.exists() {
+            return None;
+        }
+        if let Some(segment) = &self.journaled {
+            return segment.entry(range);
+        }
+        // Without a marker the log goes on syncing its own segment.
+        self.journaled = JournaledSegment::create(&self.journal, &active.segment).ok();
+        self.are_names_unsynced |= self.journaled.is_some();
+        None
+    }
+}
