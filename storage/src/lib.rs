@@ -18,7 +18,7 @@
 //! | `segment` | one segment and its batches |
 //! | [`retention`], `config` | selection of expired segments; settings |
 //! | `index` | a segment's indexes |
-//! | `partition_dir` | file names and file handles |
+//! | `partition_dir` | file names, file handles and the tail buffer |
 //! | [`checkpoint`], `error` | checkpoint files; errors |
 
 pub mod checkpoint;

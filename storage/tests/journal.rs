@@ -9,7 +9,7 @@ use std::time::Duration;
 use support::*;
 use thalweg_model::{LeaderEpoch, MonoTime, Offset, PartitionIndex, TopicPartition};
 use thalweg_storage::{FlushTicket, LogConfig, LogDir, OpenError, PartitionLog};
-use thalweg_world::disk::{Disk, Fault, Operation, SimDisk, Survival};
+use thalweg_world::disk::{Disk, Fault, OpenMode, Operation, SimDisk, Survival};
 
 const JOURNAL_BYTES: u64 = 64 << 10;
 
@@ -407,4 +407,35 @@ fn a_sync_that_fails_during_the_replay_is_remembered() {
     disk.inject(Fault { operation: Operation::SyncData, skip: 0, error: io::ErrorKind::Other, short: 0 });
     open_dir(&disk).unwrap_err();
     assert!(open_dir(&disk).unwrap().is_doubtful());
+}
+
+/// Zeroes the first log's segment from `position` on, behind the log's back. Reads from memory do not see that.
+fn zero_segment(broker: &Broker, position: usize) {
+    let file = broker.disk.open(&partition_path("00000000000000000000.log"), OpenMode::Write).unwrap();
+    file.write_at(&vec![0; broker.expected[0].written.len() - position], position as u64).unwrap();
+}
+
+#[test]
+fn the_journal_and_tail_readers_take_small_appends_from_memory() {
+    let mut broker = Broker::journaling(1);
+    let (from, position) = (broker.logs[0].log_end_offset(), broker.expected[0].written.len());
+    (0..2).for_each(|_| broker.append(0, 3).unwrap());
+    zero_segment(&broker, position);
+    broker.flush_around(|_| Some(())).unwrap();
+    broker.check(&broker.power_cut(), "from memory");
+    let slice = broker.logs[0].view().read(from, Offset::MAX, 1 << 20, true).unwrap();
+    assert_eq!(slice.read().unwrap(), broker.expected[0].written[position..]);
+    (0..2).for_each(|_| broker.maintain().unwrap());
+    assert_eq!(slice.read().unwrap(), vec![0; slice.len], "an idle log is read from its file");
+}
+
+#[test]
+fn a_failed_directory_drops_its_buffered_appends() {
+    let mut broker = Broker::journaling(1);
+    let slice = broker.logs[0].view().read(Offset::ZERO, Offset::MAX, 1 << 20, true).unwrap();
+    zero_segment(&broker, 0);
+    assert_eq!(slice.read().unwrap(), broker.expected[0].written);
+    broker.disk.inject(Fault { operation: Operation::SyncData, skip: 0, error: io::ErrorKind::Other, short: 0 });
+    assert_eq!(broker.round(), None);
+    assert_eq!(slice.read().unwrap(), vec![0; slice.len]);
 }

@@ -295,7 +295,8 @@ impl LogDir {
             None => RecoveryPoint::Known(Offset::ZERO),
         };
         let log_start_offset = self.state.log_start(tp).unwrap_or(Offset::ZERO);
-        let partition_dir = Arc::new(PartitionDir::new(Arc::clone(disk), dir));
+        let partition_dir =
+            Arc::new(PartitionDir::new(Arc::clone(disk), dir).with_tail_buffer(&self.state.tail_buffer));
         let (state, journal) = (Arc::clone(&self.state), Arc::clone(&self.journal));
         PartitionLog::open(
             tp.clone(),

@@ -23,6 +23,7 @@ use crate::dir_state::cleaner_checkpoint::CleanerCheckpoint;
 use crate::dir_state::failure_mark::FailureMarks;
 use crate::dir_state::space::FreeSpace;
 use crate::error::{AppendError, LogError, OpenError};
+use crate::partition_dir::tail_buffer::TailBuffer;
 use crate::view::ReadView;
 
 /// Lives as long as any log of the directory.
@@ -31,6 +32,7 @@ pub(crate) struct DirState {
     pub disk: Arc<dyn Disk>,
     pub path: PathBuf,
     pub space: FreeSpace,
+    pub tail_buffer: Arc<TailBuffer>,
     pub cleaned: CleanerCheckpoint,
     /// Set by the first failed write or sync, for good (REPLICATION G2).
     offline: AtomicBool,
@@ -67,6 +69,7 @@ impl DirState {
         DirState {
             space: FreeSpace::new(Arc::clone(&disk), path.clone(), reserve_bytes),
             cleaned: CleanerCheckpoint::new(Arc::clone(&disk), path.join(checkpoint::CLEANER), cleaned),
+            tail_buffer: Arc::default(),
             disk,
             path,
             offline: AtomicBool::new(false),
@@ -97,6 +100,7 @@ impl DirState {
             return;
         }
         if !self.offline.swap(true, Ordering::AcqRel) {
+            self.tail_buffer.close();
             error!(path = %self.path.display(), %cause, "{what} failed; the log dir goes offline and stays so");
             if let Err(error) = self.mark_failed(&format!("{what}: {cause}")) {
                 error!(path = %self.path.display(), %error, "that the log dir failed cannot be noted in it");

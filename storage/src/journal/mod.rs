@@ -2,6 +2,7 @@
 //!
 //! Records are written to their segments as usual. A flush copies the new bytes into a frame of the journal and syncs only that.
 //! The journal has two files. While one takes frames, a checkpoint syncs the segments named in the other, which is then reused.
+//! The directory's tail buffer is open while the journal runs, and the journal's maintenance expires it.
 
 mod frame;
 pub(crate) mod marker;
@@ -73,6 +74,7 @@ impl Journal {
         // The id is random, so markers from other journals match no token of this one.
         self.next_token.store(id, Ordering::Relaxed);
         self.exists.store(true, Ordering::Release);
+        dir.tail_buffer.open();
         Ok(())
     }
 
@@ -80,6 +82,7 @@ impl Journal {
     pub fn close(&self, dir: &DirState, meta: &MetaProperties) -> io::Result<()> {
         let mut checkpoint = lock(&self.checkpoint);
         checkpoint.is_closed = true;
+        dir.tail_buffer.close();
         checkpoint.unsynced.extend(lock(&self.writer).take().into_iter().flat_map(Writer::into_segments));
         sync_segments(dir, &mut checkpoint.unsynced, 0)?;
         if identity::journal_id(&*dir.disk, &dir.path)?.is_some() || self.exists() {
@@ -97,6 +100,7 @@ impl Journal {
 
     /// Does the checkpoint work that is due; returns when to call again.
     pub fn maintain(&self, dir: &DirState, now: MonoTime) -> io::Result<Duration> {
+        dir.tail_buffer.expire(now);
         let mut checkpoint = lock(&self.checkpoint);
         let mut locked = lock(&self.writer);
         let Some(writer) = locked.as_mut() else { return Ok(schedule::IDLE_PERIOD) };

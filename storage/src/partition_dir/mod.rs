@@ -2,6 +2,7 @@
 
 pub(crate) mod segment_file;
 pub(crate) mod start_marker;
+pub(crate) mod tail_buffer;
 
 use std::io;
 use std::ops::Range;
@@ -12,10 +13,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use thalweg_model::Offset;
 use thalweg_world::disk::{Disk, DiskFile, OpenMode};
 
+use self::tail_buffer::TailBuffer;
+
 #[derive(Debug)]
 pub(crate) struct PartitionDir {
     pub disk: Arc<dyn Disk>,
     pub path: PathBuf,
+    /// Set for an open log.
+    tail_buffer: Option<Arc<TailBuffer>>,
     /// The log has been dropped: from now on the directory may be renamed and deleted.
     closed: AtomicBool,
     /// The base offset of the active segment; -1 during recovery.
@@ -31,7 +36,28 @@ pub(crate) struct PartitionDir {
 impl PartitionDir {
     pub fn new(disk: Arc<dyn Disk>, path: PathBuf) -> PartitionDir {
         let (closed, closing, version, replaced) = Default::default();
-        PartitionDir { disk, path, closed, active_base: AtomicI64::new(-1), closing, version, replaced }
+        PartitionDir {
+            disk,
+            path,
+            tail_buffer: None,
+            closed,
+            active_base: AtomicI64::new(-1),
+            closing,
+            version,
+            replaced,
+        }
+    }
+
+    pub fn with_tail_buffer(self, buffer: &Arc<TailBuffer>) -> PartitionDir {
+        PartitionDir { tail_buffer: Some(Arc::clone(buffer)), ..self }
+    }
+
+    /// Puts an open `.log` file behind the tail buffer. Other files are returned as they are.
+    fn buffered(&self, file: Arc<dyn DiskFile>, suffix: &str) -> Arc<dyn DiskFile> {
+        match &self.tail_buffer {
+            Some(buffer) if suffix == LOG => buffer.wrap(file),
+            _ => file,
+        }
     }
 
     pub fn close(&self) {

@@ -119,7 +119,7 @@ impl Evictable {
         };
         // After the open, because a swap is noted before its renames. Also if it failed: a missing index would pass for empty.
         self.partition_dir.check_not_replaced(self.base_offset, self.version)?;
-        let file = file?;
+        let file = self.partition_dir.buffered(file?, self.suffix);
         self.open.store(Some(Arc::new(Arc::clone(&file))));
         self.enqueue(&*file);
         Ok(file)
