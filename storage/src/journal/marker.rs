@@ -78,6 +78,14 @@ impl JournaledSegment {
         file.map_or(Ok(()), |file| file.sync_data())
     }
 
+    /// Starts the write-out that [`JournaledSegment::sync`] waits for.
+    pub(super) fn write_out(&self) {
+        let file = lock(&self.file).clone();
+        if let Some(file) = file {
+            file.write_out(0, u64::from(u32::MAX));
+        }
+    }
+
     fn marker_name(&self) -> String {
         Marker { base_offset: self.base_offset, token: self.token }.name()
     }

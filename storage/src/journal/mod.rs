@@ -28,6 +28,9 @@ use crate::dir_state::meta_properties::MetaProperties;
 /// A flush of more bytes syncs its segment: writing them twice would cost more than the sync that it saves.
 pub(crate) const ENTRY_BYTES_MAX: u32 = 32 << 10;
 
+/// Segments that a checkpoint writes at a time. More would delay the syncs of the journal.
+const WRITE_OUT_COUNT: usize = 8;
+
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     /// Held during each write and sync. `None` while the journal takes no frames.
@@ -133,8 +136,13 @@ impl Journal {
 
 fn sync_segments(dir: &DirState, segments: &mut Vec<Arc<JournaledSegment>>, left_count: usize) -> io::Result<()> {
     while segments.len() > left_count {
-        segments[segments.len() - 1].sync()?;
-        segments.pop();
+        let first = segments.len().saturating_sub(WRITE_OUT_COUNT).max(left_count);
+        // The disk writes the others while this thread waits for the last.
+        segments[first..segments.len() - 1].iter().for_each(|segment| segment.write_out());
+        while segments.len() > first {
+            segments[segments.len() - 1].sync()?;
+            segments.pop();
+        }
     }
     // The kernel reports a failed writeback once, perhaps to another thread (G2).
     if dir.is_offline() { Err(io::Error::other("the log dir is offline")) } else { Ok(()) }
