@@ -439,3 +439,38 @@ fn a_failed_directory_drops_its_buffered_appends() {
     assert_eq!(broker.round(), None);
     assert_eq!(slice.read().unwrap(), vec![0; slice.len]);
 }
+
+/// Entries too large for the tail buffer, between small ones and flushes that sync the segment although they have an entry.
+#[test]
+fn a_power_cut_keeps_medium_flushes_whichever_way_they_went() {
+    let run = |broker: &mut Broker| {
+        broker.dir.start_journal(77, 4 << 20).ok()?;
+        for step in 0..6 {
+            (0..3).try_for_each(|index| broker.append(index, if step == 1 { 1 } else { 1200 }))?;
+            if step == 3 {
+                let ticket = broker.logs[0].flush_ticket()?;
+                assert!(ticket.journal_bytes() > Some(32 << 10));
+                broker.logs[0].flushed(ticket.sync()).ok()?;
+                broker.expected[0].durable = broker.expected[0].written.len();
+            }
+            broker.flush_around(|_| Some(()))?;
+            if step >= 3 {
+                broker.maintain()?;
+            }
+        }
+        Some(())
+    };
+    let mut state = 9;
+    for stop in 0.. {
+        let mut broker = Broker::new(3, 1 << 20);
+        broker.disk.power_off_after(stop);
+        let is_finished = run(&mut broker).is_some();
+        broker.check(&broker.power_cut(), &format!("operation {stop}"));
+        broker.check(&torn(&broker.disk, &mut state), &format!("operation {stop}"));
+        if is_finished {
+            assert_eq!(broker.journaled_count, 14);
+            break;
+        }
+        assert!(stop < 1000, "the history fails without a fault");
+    }
+}

@@ -30,6 +30,7 @@ pub mod clients;
 pub mod delayed;
 pub(crate) mod feed_lag;
 pub mod fetch_session;
+pub(crate) mod flush_route;
 pub mod follower;
 pub mod follower_session;
 pub(crate) mod group_config;

@@ -68,7 +68,7 @@ impl Flushers {
         }
     }
 
-    /// As [`Flushers::flush`], through the journal if the flush is small.
+    /// As [`Flushers::flush`], through the journal if that costs less.
     pub(crate) fn submit(&self, dir: &Path, flush: Flush) {
         match self.pool(dir) {
             Some(pool) => pool.submit(flush),
@@ -107,6 +107,12 @@ impl Drop for Flushers {
 }
 
 impl Pool {
+    /// Syncs of segments that wait or run.
+    fn sync_count(&self) -> usize {
+        let state = self.state.lock().expect("no code panics while it holds this lock");
+        state.jobs.len() + state.running.len()
+    }
+
     fn push(self: &Arc<Self>, ticket: FlushTicket, done: Done) {
         let mut state = self.state.lock().expect("no code panics while it holds this lock");
         state.jobs.push_back((ticket, done));

@@ -25,8 +25,9 @@ use crate::dir_state::DirState;
 use crate::dir_state::identity;
 use crate::dir_state::meta_properties::MetaProperties;
 
-/// A flush of more bytes syncs its segment: writing them twice would cost more than the sync that it saves.
-pub(crate) const ENTRY_BYTES_MAX: u32 = 32 << 10;
+/// A flush of more bytes syncs its segment: writing them twice would cost more than the sync that it saves. Below this size the
+/// holder of the ticket chooses.
+pub(crate) const ENTRY_BYTES_MAX: u32 = 128 << 10;
 
 /// Segments that a checkpoint writes at a time. More would delay the syncs of the journal.
 const WRITE_OUT_COUNT: usize = 8;

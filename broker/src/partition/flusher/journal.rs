@@ -1,12 +1,14 @@
 //! The journal thread of a log directory: it takes all small flushes that wait and commits them with one sync.
 
 use std::cell::RefCell;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Instant;
 
 use thalweg_storage::{FlushOutcome, FlushTicket};
 
-use super::Pool;
+use super::{Pool, THREADS_MAX};
+use crate::machine::flush_route;
 use crate::metrics::observe;
 use crate::partition::mailbox::Mailbox;
 
@@ -24,6 +26,8 @@ pub(crate) struct Flush {
 pub(super) struct JournalQueue {
     /// `None` stops the thread.
     mailbox: Mailbox<Option<Vec<Flush>>>,
+    /// Flushes in the mailbox and in the commit in flight.
+    flush_count: AtomicUsize,
     has_thread: OnceLock<bool>,
     running_since: Mutex<Option<Instant>>,
 }
@@ -41,7 +45,7 @@ pub(crate) fn grouped<T>(work: impl FnOnce() -> T) -> T {
     impl Drop for Submit {
         fn drop(&mut self) {
             for (pool, flushes) in COLLECTED.take().into_iter().flatten() {
-                pool.journal.mailbox.send(Some(flushes));
+                pool.route(flushes);
             }
         }
     }
@@ -55,7 +59,12 @@ pub(crate) fn grouped<T>(work: impl FnOnce() -> T) -> T {
 
 impl JournalQueue {
     pub fn new() -> JournalQueue {
-        JournalQueue { mailbox: Mailbox::new(1), has_thread: OnceLock::new(), running_since: Mutex::new(None) }
+        JournalQueue {
+            mailbox: Mailbox::new(1),
+            flush_count: AtomicUsize::new(0),
+            has_thread: OnceLock::new(),
+            running_since: Mutex::new(None),
+        }
     }
 
     pub fn stop(&self) {
@@ -83,13 +92,30 @@ impl Pool {
         if flush.ticket.journal_bytes().is_none() || !self.has_journal_thread() {
             return self.sync_segment(flush);
         }
-        COLLECTED.with_borrow_mut(|collected| match collected {
-            None => self.journal.mailbox.send(Some(vec![flush])),
-            Some(collected) => match collected.iter_mut().find(|(pool, _)| Arc::ptr_eq(pool, self)) {
+        if COLLECTED.with_borrow(Option::is_none) {
+            return self.route(vec![flush]);
+        }
+        COLLECTED.with_borrow_mut(|collected| {
+            let collected = collected.get_or_insert_default();
+            match collected.iter_mut().find(|(pool, _)| Arc::ptr_eq(pool, self)) {
                 Some((_, flushes)) => flushes.push(flush),
                 None => collected.push((Arc::clone(self), vec![flush])),
-            },
+            }
         });
+    }
+
+    /// Sends each flush to the journal or to a sync of its segment.
+    fn route(self: &Arc<Self>, mut flushes: Vec<Flush>) {
+        let exceeds = |flush: &Flush, bytes| flush.ticket.journal_bytes() > Some(bytes);
+        if flushes.iter().any(|flush| exceeds(flush, flush_route::SMALL_BYTES)) {
+            let flush_count = flushes.len() + self.journal.flush_count.load(Ordering::Relaxed) + self.sync_count();
+            let bytes_max = flush_route::journal_bytes_max(flush_count, THREADS_MAX);
+            flushes.extract_if(.., |flush| exceeds(flush, bytes_max)).for_each(|flush| self.sync_segment(flush));
+        }
+        if !flushes.is_empty() {
+            self.journal.flush_count.fetch_add(flushes.len(), Ordering::Relaxed);
+            self.journal.mailbox.send(Some(flushes));
+        }
     }
 
     fn sync_segment(self: &Arc<Self>, Flush { number, ticket, owner }: Flush) {
@@ -111,7 +137,11 @@ impl Pool {
         loop {
             self.journal.mailbox.take(&mut messages, None);
             let is_stopping = messages.iter().any(Option::is_none);
-            self.commit(messages.drain(..).flatten().flatten().collect());
+            let flushes: Vec<Flush> = messages.drain(..).flatten().flatten().collect();
+            let count = flushes.len();
+            self.commit(flushes);
+            // Afterwards: the next flushes of the same logs are routed by the load that they were part of.
+            self.journal.flush_count.fetch_sub(count, Ordering::Relaxed);
             if is_stopping {
                 return;
             }
