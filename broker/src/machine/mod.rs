@@ -37,6 +37,7 @@ pub(crate) mod group_config;
 pub(crate) mod history;
 pub mod image;
 pub mod isr;
+pub(crate) mod journal_pace;
 pub mod leader;
 pub mod lease;
 pub(crate) mod log_queue;

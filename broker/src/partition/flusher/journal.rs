@@ -3,12 +3,13 @@
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use thalweg_storage::{FlushOutcome, FlushTicket};
 
 use super::{Pool, THREADS_MAX};
 use crate::machine::flush_route;
+use crate::machine::journal_pace::JournalPace;
 use crate::metrics::observe;
 use crate::partition::mailbox::Mailbox;
 
@@ -133,22 +134,32 @@ impl Pool {
     }
 
     fn run_journal(self: Arc<Self>) {
-        let mut messages = Vec::new();
+        let (mut messages, mut early) = (Vec::new(), Vec::new());
+        let mut pace = JournalPace::default();
         loop {
-            self.journal.mailbox.take(&mut messages, None);
-            let is_stopping = messages.iter().any(Option::is_none);
-            let flushes: Vec<Flush> = messages.drain(..).flatten().flatten().collect();
-            let count = flushes.len();
-            self.commit(flushes);
+            self.journal.mailbox.take(&mut messages, (!early.is_empty()).then_some(Duration::ZERO));
+            let is_stopping = early.iter().chain(&messages).any(Option::is_none);
+            let mut flushes: Vec<Flush> = early.drain(..).chain(messages.drain(..)).flatten().flatten().collect();
+            let (count, started) = (flushes.len(), Instant::now());
+            self.commit(&mut flushes);
+            // Before any answer, so that a producer's next request does not count as load.
+            self.journal.mailbox.take(&mut early, Some(Duration::ZERO));
+            let is_overlapped = deliver(flushes) || !early.is_empty();
             // Afterwards: the next flushes of the same logs are routed by the load that they were part of.
             self.journal.flush_count.fetch_sub(count, Ordering::Relaxed);
             if is_stopping {
                 return;
             }
+            // Flushes that arrive during a pause wake no thread.
+            let pause = pace.committed(started.elapsed(), is_overlapped);
+            if !pause.is_zero() {
+                std::thread::sleep(pause);
+            }
         }
     }
 
-    fn commit(self: &Arc<Self>, mut flushes: Vec<Flush>) {
+    /// Leaves the flushes that the journal made durable; the others sync their segments.
+    fn commit(self: &Arc<Self>, flushes: &mut Vec<Flush>) {
         let started = Instant::now();
         let bytes: usize = flushes.iter().filter_map(|flush| flush.ticket.journal_bytes()).sum();
         self.journal.set_running_since(Some(started));
@@ -164,13 +175,18 @@ impl Pool {
             self.metrics.flushes.inc();
             self.metrics.journal_bytes.inc_by((bytes - left_bytes) as u64);
         }
-        grouped(|| {
-            while let Some(owner) = flushes.first().map(|flush| Arc::clone(&flush.owner)) {
-                let own = flushes.extract_if(.., |flush| Arc::ptr_eq(&flush.owner, &owner));
-                let outcomes = own.map(|flush| (flush.number, flush.ticket.sync())).collect();
-                // A panic ends that worker. The other workers still need this thread.
-                let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| owner.flushed(outcomes)));
-            }
-        });
     }
+}
+
+/// Gives the outcomes to their owners. Returns whether one of them began another flush on this thread.
+fn deliver(mut flushes: Vec<Flush>) -> bool {
+    grouped(|| {
+        while let Some(owner) = flushes.first().map(|flush| Arc::clone(&flush.owner)) {
+            let own = flushes.extract_if(.., |flush| Arc::ptr_eq(&flush.owner, &owner));
+            let outcomes = own.map(|flush| (flush.number, flush.ticket.sync())).collect();
+            // A panic ends that worker. The other workers still need this thread.
+            let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| owner.flushed(outcomes)));
+        }
+        COLLECTED.with_borrow(|collected| collected.as_ref().is_some_and(|collected| !collected.is_empty()))
+    })
 }
