@@ -51,6 +51,7 @@ pub use log::deletion::DeletedSegment;
 pub use log::flush::{FlushOutcome, FlushTicket};
 pub use log::removal_state::RemovalState;
 pub use log::{PartitionLog, ProducerInfo};
+pub use partition_dir::tail_buffer::without_tail_buffer;
 pub use producers::recent_batches::StoredBatch;
 pub use producers::{Marker, ProducedBatch, ProducerState, TransactionState, Verdict};
 pub use recovery::salvage::Survey;

@@ -425,6 +425,7 @@ fn the_journal_and_tail_readers_take_small_appends_from_memory() {
     broker.check(&broker.power_cut(), "from memory");
     let slice = broker.logs[0].view().read(from, Offset::MAX, 1 << 20, true).unwrap();
     assert_eq!(slice.read().unwrap(), broker.expected[0].written[position..]);
+    assert_eq!(thalweg_storage::without_tail_buffer(|| slice.read()).unwrap(), vec![0; slice.len]);
     (0..2).for_each(|_| broker.maintain().unwrap());
     assert_eq!(slice.read().unwrap(), vec![0; slice.len], "an idle log is read from its file");
 }

@@ -4,6 +4,7 @@
 //! The buffer is a copy: every append still goes to its segment first. It wraps the open `.log` file, so a write or a truncation
 //! through that file invalidates it, and a file that is replaced or opened again starts without buffered bytes.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
@@ -57,6 +58,22 @@ struct BufferedFile {
     newest: AtomicU64,
     /// The file position after that append.
     end: AtomicU64,
+}
+
+thread_local! {
+    static IS_BYPASSED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs `read` so that logs are read from their files, never from the in-memory copy of their latest appends. For verification.
+pub fn without_tail_buffer<T>(read: impl FnOnce() -> T) -> T {
+    struct Restore(bool);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            IS_BYPASSED.set(self.0);
+        }
+    }
+    let _restore = Restore(IS_BYPASSED.replace(true));
+    read()
 }
 
 impl TailBuffer {
@@ -207,7 +224,7 @@ impl DiskFile for BufferedFile {
         // Reads far from the tail take no lock.
         let is_near =
             || self.end.load(Ordering::Relaxed).wrapping_sub(position) <= (CHAIN_MAX * APPEND_BYTES_MAX) as u64;
-        if newest != NONE && is_near() && self.shard().read(newest, buffer, position) {
+        if newest != NONE && is_near() && !IS_BYPASSED.get() && self.shard().read(newest, buffer, position) {
             return Ok(buffer.len());
         }
         self.file.read_at(buffer, position)

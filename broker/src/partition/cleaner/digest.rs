@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use siphasher::sip128::SipHasher13;
 use thalweg_model::Offset;
-use thalweg_storage::{AbortedTxn, ReadView};
+use thalweg_storage::{AbortedTxn, ReadView, without_tail_buffer};
 use thalweg_wire::batch::Batches;
 use thalweg_wire::compaction::KeyDigest;
 use thalweg_wire::records::{Record, Records};
@@ -100,12 +100,12 @@ fn scan(view: &ReadView, offsets: Range<Offset>, stop: &CancellationToken, visit
         if stop.is_cancelled() {
             return Err("the broker is shutting down".into());
         }
-        let slice = view.read(from, offsets.end, READ_BYTES, true)?;
+        let slice = without_tail_buffer(|| view.read(from, offsets.end, READ_BYTES, true))?;
         if slice.is_empty() {
             break;
         }
         let mut bytes = vec![0; slice.len];
-        slice.file.read_at(&mut bytes, slice.position)?;
+        without_tail_buffer(|| slice.file.read_at(&mut bytes, slice.position))?;
         let (bytes, aborted) = (Bytes::from(bytes), view.aborted_transactions(from, slice.next_offset)?);
         for batch in Batches::new(&bytes) {
             let (header, batch) = batch?;
