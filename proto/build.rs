@@ -5,6 +5,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "clocks",
         "common",
         "consumer",
+        "extension",
         "record",
         "registry",
         "admin",
@@ -30,6 +31,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .skip_debug(with_secrets)
         .boxed(".thalweg.v1.ConsumerMemberRecord.member")
         .boxed(".thalweg.v1.ChangeConsumerGroup.classic")
+        .type_attribute(".thalweg.v1.CommandExtension", "#[doc(hidden)]")
+        .type_attribute(".thalweg.v1.RecordExtension", "#[doc(hidden)]")
         .bytes(".")
         .btree_map(".")
         .compile_fds(descriptors.clone())?;

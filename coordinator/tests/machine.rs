@@ -5,6 +5,7 @@ use thalweg_coordinator::registry::state::State;
 use thalweg_coordinator::registry::{ApplyError, Machine, Outcome, features};
 use thalweg_coordinator::session::command;
 use thalweg_model::{NodeId, Timestamp};
+use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::config_change::Op;
 use thalweg_proto::v1::record::Kind as Record;
@@ -313,8 +314,8 @@ fn deleting_a_topic_takes_its_partitions_configuration_and_offsets_along() {
             Record::OffsetRemoved(_),
             Record::Config(ConfigRecord { value: None, .. }),
             Record::TopicRemoved(_),
-            Record::DeletedTopic(_)
-        ]
+            deleted
+        ] if matches!(ExtendedRecord::of(deleted), Some(ExtendedRecord::DeletedTopic(_)))
     ));
     assert!(cluster.state().partitions().next().is_none());
     assert!(cluster.state().offset("g", "t", 0).is_none() && cluster.config("t", "retention.ms").is_none());

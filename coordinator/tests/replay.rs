@@ -11,6 +11,7 @@ use thalweg_coordinator::registry::state::State;
 use thalweg_coordinator::registry::{Machine, features};
 use thalweg_coordinator::session::command;
 use thalweg_model::Timestamp;
+use thalweg_proto::extension::ExtendedCommand;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::transaction_command::Action;
 use thalweg_proto::v1::*;
@@ -331,29 +332,36 @@ fn shares() -> impl Strategy<Value = Kind> {
             3 => Action::Reset(ShareReset { group_id, ..Default::default() }),
             4 => Action::Claim(ShareClaims { claims: vec![ShareClaim { key: None, leader_epoch: number as i32 / 2 }] }),
             5 => return Kind::DeleteGroup(DeleteGroup { group_id }),
-            6 => Action::Expire(ShareExpiry { group_ids: vec![group_id], retention_ms: number.into() }),
-            7 => Action::ReportDrained(DrainedReport::default()),
+            6 => {
+                let expiry = ShareExpiry { group_ids: vec![group_id], retention_ms: number.into() };
+                return ExtendedCommand::ExpireShareGroups(expiry).into_kind();
+            }
+            7 => return ExtendedCommand::ReportDrained(DrainedReport::default()).into_kind(),
             _ => Action::Write(ShareWrites { partitions }),
         };
         Kind::Share(ShareCommand { action: Some(action) })
     })
 }
 
-fn aim_share(state: &State, action: &mut share_command::Action) {
-    use share_command::Action;
-    let topic = state.topics().next().map_or("", |(name, _)| name).to_owned();
+fn first_share_partition(state: &State) -> SharePartitionRecord {
     let stored = state.records().find_map(|record| match record.kind? {
         record::Kind::SharePartition(stored) => Some(stored),
         _ => None,
     });
-    let stored = stored.unwrap_or_default();
-    let SharePartitionRecord { key, claim, .. } = stored.clone();
+    stored.unwrap_or_default()
+}
+
+fn drained_report(state: &State) -> Kind {
+    let leader_id = state.partitions().find_map(|(.., partition)| partition.leader).map_or(0, |id| id.0);
+    let partitions = vec![SharePartitionRecord { is_drained: true, ..first_share_partition(state) }];
+    ExtendedCommand::ReportDrained(DrainedReport { leader_id, partitions }).into_kind()
+}
+
+fn aim_share(state: &State, action: &mut share_command::Action) {
+    use share_command::Action;
+    let topic = state.topics().next().map_or("", |(name, _)| name).to_owned();
+    let SharePartitionRecord { key, claim, .. } = first_share_partition(state);
     match action {
-        Action::Expire(_) => {}
-        Action::ReportDrained(report) => {
-            report.leader_id = state.partitions().find_map(|(.., partition)| partition.leader).map_or(0, |id| id.0);
-            report.partitions.push(SharePartitionRecord { is_drained: true, ..stored });
-        }
         Action::Update(update) => update.member.iter_mut().for_each(|member| member.topics.push(topic.clone())),
         Action::Reset(reset) if reset.offsets.is_empty() => reset.deleted_topics.push(topic),
         Action::Reset(reset) => reset.offsets[0].topic = topic,
@@ -554,6 +562,7 @@ fn with_current_epochs(state: &State, kind: Kind) -> Kind {
             command.broker_epoch = current(command.broker_id, command.broker_epoch);
             Kind::AlterIsr(command)
         }
+        _ if matches!(ExtendedCommand::of(&kind), Some(ExtendedCommand::ReportDrained(_))) => drained_report(state),
         Kind::Share(mut command) => {
             command.action.iter_mut().for_each(|action| aim_share(state, action));
             Kind::Share(command)

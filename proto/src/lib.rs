@@ -3,6 +3,8 @@
 mod clocks;
 mod codec;
 mod consumer;
+#[doc(hidden)]
+pub mod extension;
 pub mod headers;
 mod quota;
 mod security;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use thalweg_model::ErrorCode;
+use thalweg_proto::v1::share_retention_client::ShareRetentionClient;
 use thalweg_proto::v1::shares_client::SharesClient;
 use thalweg_proto::{LEVEL_OF_ASSIGNMENT, v1};
 use tracing::debug;
@@ -15,11 +16,11 @@ use super::rpc::{in_time, kafka_code};
 pub(crate) type Failure = (ErrorCode, String);
 
 macro_rules! calls {
-    ($($lane:ident $name:ident($request:ident) -> $response:ident;)+) => {$(
+    ($client:ident: $($lane:ident $name:ident($request:ident) -> $response:ident;)+) => {$(
         pub(crate) async fn $name(cluster: &ClusterContext, request: v1::$request) -> Result<v1::$response, Failure> {
             check_level(cluster)?;
             let attempt = |channel| {
-                let mut client = SharesClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+                let mut client = $client::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
                 let request = request.clone();
                 in_time(CALL_TIMEOUT, async move { client.$name(request).await })
             };
@@ -32,16 +33,19 @@ macro_rules! calls {
     )+};
 }
 
-calls! {
+calls! { SharesClient:
     Groups heartbeat(ShareHeartbeatRequest) -> ShareHeartbeatResponse;
     Groups describe(ShareGroupRequest) -> DescribedShareGroup;
     Groups read(ShareGroupRequest) -> ShareResults;
     Groups reset(ShareReset) -> ShareResults;
     Groups claim(ShareClaims) -> ShareResults;
     Groups list_pending_dead_letters(PendingDeadLettersRequest) -> PendingDeadLetters;
+    Batches write(ShareWrites) -> ShareResults;
+}
+
+calls! { ShareRetentionClient:
     Groups list_overdue(OverdueRequest) -> ShareResults;
     Groups report_drained(DrainedReport) -> ShareResults;
-    Batches write(ShareWrites) -> ShareResults;
 }
 
 pub(crate) fn check_level(cluster: &ClusterContext) -> Result<(), Failure> {

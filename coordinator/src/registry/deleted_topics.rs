@@ -6,6 +6,7 @@
 use rpds::RedBlackTreeMapSync;
 use thalweg_model::TopicId;
 use thalweg_proto::LEVEL_OF_DELETED_TOPICS;
+use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{DeletedTopicRecord, Record, TopicRemoved};
 
@@ -28,7 +29,7 @@ impl DeletedTopics {
     }
 
     pub fn records(&self) -> impl Iterator<Item = Kind> {
-        self.0.iter().map(|(key, name)| Kind::DeletedTopic(record(*key, name)))
+        self.0.iter().map(|(key, name)| ExtendedRecord::DeletedTopic(record(*key, name)).into_kind())
     }
 
     /// The records that add `topics` and remove the oldest entries beyond `count_max`.
@@ -42,7 +43,10 @@ impl DeletedTopics {
             index,
             removed: false,
         });
-        oldest.chain(added).map(|record| Record { kind: Some(Kind::DeletedTopic(record)) }).collect()
+        oldest
+            .chain(added)
+            .map(|record| Record { kind: Some(ExtendedRecord::DeletedTopic(record).into_kind()) })
+            .collect()
     }
 }
 
@@ -77,7 +81,7 @@ mod tests {
             let removed = |id: &u8| TopicRemoved { name: "t".into(), topic_id: id_bytes(TopicId([*id; 16])) };
             let topics: Vec<_> = ids.iter().map(removed).collect();
             for record in table.add(index, topics.iter().collect(), 3) {
-                let Some(Kind::DeletedTopic(record)) = record.kind else { panic!("{record:?}") };
+                let ExtendedRecord::DeletedTopic(record) = ExtendedRecord::of(&record.kind.unwrap()).unwrap();
                 table.replay(&record).unwrap();
             }
             table.0.keys().map(|(_, id)| id.0[0]).collect::<Vec<_>>()

@@ -1,6 +1,7 @@
 //! The cluster's name and what it may do: levels that only rise, agreed on by all nodes (REPLICATION R4).
 
 use thalweg_model::{ErrorCode, NodeId, TopicId};
+use thalweg_proto::extension::ExtendedCommand;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     BrokerRecord, ClusterRecord, FeatureRecord, InitCluster, Levels, RaiseLevel, Record, RegisterBrokerRequest, record,
@@ -22,6 +23,13 @@ pub const LEVEL: u32 = *thalweg_proto::LEVELS.end();
 /// settles what a registration loses directory by directory, and lets an unclean election pass over disks that are in doubt; level 7
 /// remembers which topics became `flushed`, and which brokers have synced them since.
 pub fn level_of(kind: &Kind) -> u32 {
+    if let Some(extended) = ExtendedCommand::of(kind) {
+        return match extended {
+            ExtendedCommand::ExpireShareGroups(_) | ExtendedCommand::ReportDrained(_) => {
+                thalweg_proto::LEVEL_OF_SHARE_EXPIRY
+            }
+        };
+    }
     match kind {
         Kind::InitCluster(_) => 0,
         Kind::ReadmitCoordinator(_) | Kind::AdoptLogs(_) => LEVEL_OF_RECOVERY,
@@ -58,8 +66,9 @@ pub fn level_of(kind: &Kind) -> u32 {
         Kind::MarkSynced(_) => 7,
         Kind::AlterSecurity(request) => super::security::level(request),
         Kind::Transaction(_) => thalweg_proto::LEVEL_OF_TRANSACTIONS,
-        Kind::Share(command) => super::shares::level(command),
-        Kind::ChangeConsumerGroup(_) | Kind::ExpireUnsubscribed(_) => thalweg_proto::LEVEL_OF_ASSIGNMENT,
+        Kind::Share(_) | Kind::ChangeConsumerGroup(_) | Kind::ExpireUnsubscribed(_) => {
+            thalweg_proto::LEVEL_OF_ASSIGNMENT
+        }
         Kind::ReportResources(_) => super::resources::LEVEL,
         Kind::WithdrawReplicas(_) | Kind::ElectReplica(_) => thalweg_proto::LEVEL_OF_REPAIR,
     }
@@ -67,7 +76,7 @@ pub fn level_of(kind: &Kind) -> u32 {
 
 /// The command that needs no level: it sets them.
 pub fn is_first(kind: &Kind) -> bool {
-    matches!(kind, Kind::InitCluster(_))
+    matches!(kind, Kind::InitCluster(_)) && ExtendedCommand::of(kind).is_none()
 }
 
 /// Names the cluster, once.

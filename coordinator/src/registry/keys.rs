@@ -1,6 +1,7 @@
 //! Where records lie in the store: one key a record, in an order that keeps a topic's partitions together.
 
 use prost::Message;
+use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::Record;
 use thalweg_proto::v1::record::Kind;
 
@@ -37,7 +38,16 @@ pub fn ops(record: &Record) -> Result<Vec<Op>, ReplayError> {
 /// As [`ops`].
 pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
     let put = |key| Op::Put { key, value: bytes.to_vec() };
-    Ok(match record.kind.as_ref().ok_or(ReplayError::UnknownKind)? {
+    let kind = record.kind.as_ref().ok_or(ReplayError::UnknownKind)?;
+    if let Some(extended) = ExtendedRecord::of(kind) {
+        return Ok(match extended {
+            ExtendedRecord::DeletedTopic(record) => {
+                let key = Key::new(DELETED_TOPIC).raw(&record.index.to_be_bytes()).raw(&record.topic_id).end();
+                vec![if record.removed { Op::Delete { key } } else { put(key) }]
+            }
+        });
+    }
+    Ok(match kind {
         Kind::Cluster(_) => vec![put(vec![CLUSTER])],
         Kind::Feature(feature) => vec![put(Key::new(FEATURE).rest(&feature.name))],
         Kind::Broker(broker) => vec![put(Key::new(BROKER).int(broker.id).end())],
@@ -50,10 +60,6 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
                 to: Key::new(PARTITION).raw(&removed.topic_id).int(-1).end(),
             },
         ],
-        Kind::DeletedTopic(record) => {
-            let key = Key::new(DELETED_TOPIC).raw(&record.index.to_be_bytes()).raw(&record.topic_id).end();
-            vec![if record.removed { Op::Delete { key } } else { put(key) }]
-        }
         Kind::Partition(partition) => {
             vec![put(Key::new(PARTITION).raw(&partition.topic_id).int(partition.partition).end())]
         }

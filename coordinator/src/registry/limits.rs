@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use prost::Message;
 use thalweg_model::limits::{CHANGES_MAX, STRING_BYTES_MAX};
 use thalweg_model::{ErrorCode, NodeId};
+use thalweg_proto::extension::ExtendedCommand;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     AlterConfigs, ConfigResource, ConsumerHeartbeat, GroupCommit, GrowTopic, JoinRequest, KafkaError, NewTopic,
@@ -40,6 +41,12 @@ pub(crate) fn check(kind: &Kind) -> Checked {
 }
 
 fn check_sizes(kind: &Kind) -> Checked {
+    if let Some(extended) = ExtendedCommand::of(kind) {
+        return match extended {
+            // These store no new names.
+            ExtendedCommand::ExpireShareGroups(_) | ExtendedCommand::ReportDrained(_) => Ok(()),
+        };
+    }
     match kind {
         Kind::CreateTopics(command) => {
             check_admin(command, command.topics.len(), "topics")?;

@@ -46,6 +46,7 @@ pub(crate) mod usage;
 use prost::Message;
 use thalweg_model::invariant::InvariantId;
 use thalweg_model::{ErrorCode, NodeId, Timestamp, check};
+use thalweg_proto::extension::ExtendedCommand;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     AddToTransactionResponse, AllocateProducerIdsResponse, AlterIsrResponse, AlteredConfig, Command, CreatedTopic,
@@ -214,6 +215,12 @@ impl Machine {
 
 /// What a command comes to in this state. Changes nothing, so that "validate only" is the same code.
 pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Record>) {
+    if let Some(extended) = ExtendedCommand::of(kind) {
+        return match extended {
+            ExtendedCommand::ExpireShareGroups(command) => shares::expire(state, context, &command),
+            ExtendedCommand::ReportDrained(report) => shares::report_drained(state, &report),
+        };
+    }
     match kind {
         Kind::InitCluster(command) => features::init(state, command),
         Kind::RaiseLevel(command) => features::raise(state, command),

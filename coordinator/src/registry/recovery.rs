@@ -9,6 +9,7 @@ pub(crate) mod registries;
 mod tests;
 
 use thalweg_model::{NodeId, Timestamp};
+use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     BrokerRecord, ConsumerGroupRecord, FeatureRecord, GroupRecord, NodeIdsRecord, OffsetRecord, PartitionRecord,
@@ -94,6 +95,12 @@ pub(super) fn unled(partition: PartitionRecord, epoch_floor: i32) -> PartitionRe
 }
 
 fn reset(kind: Kind, epoch_floor: i32, now: Timestamp) -> Option<Kind> {
+    if let Some(extended) = ExtendedRecord::of(&kind) {
+        return match extended {
+            // The logs that a broker still has of such a topic may be what the operator wants back.
+            ExtendedRecord::DeletedTopic(_) => None,
+        };
+    }
     match kind {
         // No process has epoch 0, so every heartbeat from before is refused. The broker may run another version by now.
         Kind::Broker(broker) => {
@@ -126,8 +133,6 @@ fn reset(kind: Kind, epoch_floor: i32, now: Timestamp) -> Option<Kind> {
         }
         // A token may have been revoked since, and a plan cancelled.
         Kind::Token(_) | Kind::Plan(_) => None,
-        // The logs that a broker still has of such a topic may be what the operator wants back.
-        Kind::DeletedTopic(_) => None,
         Kind::Cluster(_)
         | Kind::Feature(_)
         | Kind::Topic(_)

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use thalweg_model::{NodeId, TopicId};
+use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
@@ -219,8 +220,14 @@ impl State {
     /// # Errors
     /// A record that no version of this program wrote: the store is damaged, or newer than the program.
     pub fn replay(&mut self, record: &Record) -> Result<(), ReplayError> {
-        self.usage = record.kind.iter().fold(self.usage, |usage, kind| usage.with(self, kind));
-        match record.kind.as_ref().ok_or(ReplayError::UnknownKind)? {
+        let kind = record.kind.as_ref().ok_or(ReplayError::UnknownKind)?;
+        if let Some(extended) = ExtendedRecord::of(kind) {
+            return match extended {
+                ExtendedRecord::DeletedTopic(record) => self.deleted_topics.replay(&record),
+            };
+        }
+        self.usage = self.usage.with(self, kind);
+        match kind {
             Kind::Cluster(cluster) => self.cluster_id = Some(cluster.cluster_id.clone()),
             Kind::Feature(feature) => {
                 self.features.insert(feature.name.clone(), feature.level);
@@ -282,7 +289,6 @@ impl State {
             Kind::Revocation(record) => {
                 Arc::make_mut(&mut self.revocations).insert(record.role.clone(), record.enrolled_until_ms);
             }
-            Kind::DeletedTopic(record) => self.deleted_topics.replay(record)?,
             Kind::NodeIds(ids) => self.node_ids = *ids,
             Kind::OffsetRemoved(removed) => {
                 self.offsets.remove(&removed.group_id, &removed.topic, removed.partition);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use thalweg_model::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, TopicName};
+use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1;
 use v1::record::Kind;
 
@@ -73,6 +74,11 @@ impl ImageBuilder {
     }
 
     fn record(&mut self, kind: &Kind, touched: &mut Touched) {
+        if let Some(extended) = ExtendedRecord::of(kind) {
+            return match extended {
+                ExtendedRecord::DeletedTopic(topic) => self.deleted_topic(&topic),
+            };
+        }
         match kind {
             Kind::Cluster(cluster) => self.image.cluster_id = Arc::from(cluster.cluster_id.as_str()),
             Kind::Feature(feature) => {
@@ -94,7 +100,6 @@ impl ImageBuilder {
             }
             Kind::Topic(topic) => self.topic(topic, touched),
             Kind::TopicRemoved(topic) => self.topic_removed(topic, touched),
-            Kind::DeletedTopic(topic) => self.deleted_topic(topic),
             Kind::Partition(partition) => self.partition(partition, touched),
             Kind::AcceptedLoss(loss) => {
                 if let Some(id) = topic_id(&loss.topic_id) {

@@ -255,7 +255,8 @@ fn every_image_of_a_wide_topic_has_exactly_the_changes_up_to_its_index() {
 fn a_deletion_counts_only_under_its_name_and_until_it_is_displaced() {
     let deleted = |name: &str, removed| {
         let topic_id = vec![1; 16].into();
-        record(Kind::DeletedTopic(v1::DeletedTopicRecord { topic_id, name: name.into(), index: 7, removed }))
+        let deleted = v1::DeletedTopicRecord { topic_id, name: name.into(), index: 7, removed };
+        record(thalweg_proto::extension::ExtendedRecord::DeletedTopic(deleted).into_kind())
     };
     let mut builder = ImageBuilder::default();
     let mut indexes = |records| {

@@ -2,6 +2,7 @@
 //!
 //! Names that an earlier release may have stored with any length are left out, so that they can still be deleted.
 
+use thalweg_proto::extension::ExtendedCommand;
 use thalweg_proto::v1::alter_security_request::Change;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::share_command::Action as ShareAction;
@@ -12,6 +13,12 @@ use crate::registry::transactions::producer_of;
 
 /// In bytes. 0 for the commands that [`super::check`] bounds in another way.
 pub(super) fn longest(kind: &Kind) -> usize {
+    if let Some(extended) = ExtendedCommand::of(kind) {
+        return match extended {
+            ExtendedCommand::ReportDrained(report) => most(&report.partitions, |partition| of_key(&partition.key)),
+            ExtendedCommand::ExpireShareGroups(_) => 0,
+        };
+    }
     match kind {
         Kind::CreateTopics(command) => most(&command.topics, |topic| [topic.name.len()]),
         Kind::DeleteTopics(command) => most(&command.topics, |topic| [topic.name.len(), topic.topic_id.len()]),
@@ -78,8 +85,11 @@ fn of_transaction(action: &Action) -> usize {
     most(producer_of(action), |producer| [producer.transactional_id.len()]).max(others)
 }
 
+fn of_key(key: &Option<ShareKey>) -> [usize; 1] {
+    [most(key, |key| [key.group_id.len(), key.topic_id.len()])]
+}
+
 fn of_share(action: &ShareAction) -> usize {
-    let of_key = |key: &Option<ShareKey>| [most(key, |key| [key.group_id.len(), key.topic_id.len()])];
     match action {
         ShareAction::Update(update) => most(&update.member, |member| {
             let topics = most(&member.topics, |topic| [topic.len()]);
@@ -87,12 +97,10 @@ fn of_share(action: &ShareAction) -> usize {
         }),
         ShareAction::Claim(request) => most(&request.claims, |claim| of_key(&claim.key)),
         ShareAction::Write(request) => most(&request.partitions, |partition| of_key(&partition.key)),
-        ShareAction::ReportDrained(report) => most(&report.partitions, |partition| of_key(&partition.key)),
         ShareAction::Reset(reset) => {
             let topics = reset.offsets.iter().map(|offset| &offset.topic).chain(&reset.deleted_topics);
             most(topics, |topic| [topic.len()]).max(reset.group_id.len())
         }
-        ShareAction::Expire(_) => 0,
     }
 }
 

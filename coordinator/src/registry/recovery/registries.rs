@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
 
@@ -99,6 +100,11 @@ registries! {
 
 impl Registry {
     pub fn of(kind: &Kind) -> Registry {
+        if let Some(extended) = ExtendedRecord::of(kind) {
+            return match extended {
+                ExtendedRecord::DeletedTopic(_) => Registry::DeletedTopics,
+            };
+        }
         match kind {
             Kind::Offset(_) | Kind::OffsetRemoved(_) => Registry::Offsets,
             Kind::Group(_) | Kind::GroupRemoved(_) | Kind::ConsumerGroup(_) | Kind::ShareGroup(_) => Registry::Groups,
@@ -121,7 +127,6 @@ impl Registry {
             Kind::StagedOffset(_) => Registry::StagedOffsets,
             Kind::Token(_) | Kind::TokenRemoved(_) => Registry::Tokens,
             Kind::Plan(_) | Kind::PlanRemoved(_) => Registry::Plan,
-            Kind::DeletedTopic(_) => Registry::DeletedTopics,
             Kind::AcceptedLoss(_) => Registry::Elections,
             Kind::ProducerIds(_) | Kind::NodeIds(_) | Kind::Recovery(_) => Registry::Counters,
             Kind::Cluster(_) | Kind::Feature(_) => Registry::Cluster,

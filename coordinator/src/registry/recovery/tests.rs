@@ -21,14 +21,23 @@ const TOPIC: TopicId = TopicId([1; 16]);
 
 /// One record of every kind that stores something. The kinds are found by decoding each field number, so none can be left out.
 fn one_of_each() -> Vec<Kind> {
-    let empty = (1..2_000).filter_map(|number| {
+    let fields = (1..2_000).map(|number| {
         let mut bytes = Vec::new();
         encode_key(number, WireType::LengthDelimited, &mut bytes);
         bytes.push(0);
-        Record::decode(&bytes[..]).unwrap().kind
+        bytes
     });
+    let empty = fields.clone().filter_map(|bytes| Record::decode(&bytes[..]).unwrap().kind);
+    let extended = fields.filter_map(|bytes| thalweg_proto::v1::RecordExtension::decode(&bytes[..]).unwrap().kind);
     let configs = (0..100).filter_map(|number| Resource::try_from(number).ok()).map(|resource| config(resource, "old"));
-    empty.filter_map(filled).chain(configs.map(Kind::Config)).collect()
+    empty.filter_map(filled).chain(extended.map(filled_extension)).chain(configs.map(Kind::Config)).collect()
+}
+
+fn filled_extension(mut extended: ExtendedRecord) -> Kind {
+    match &mut extended {
+        ExtendedRecord::DeletedTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),
+    }
+    extended.into_kind()
 }
 
 /// Sets the fields without which a record stores nothing. `None` for removals.
@@ -37,7 +46,6 @@ fn filled(mut kind: Kind) -> Option<Kind> {
     match &mut kind {
         Kind::Topic(record) => *record = TopicRecord { name: "t".into(), topic_id, ..TopicRecord::default() },
         Kind::Partition(record) => record.topic_id = topic_id,
-        Kind::DeletedTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),
         Kind::AcceptedLoss(record) => record.topic_id = topic_id,
         Kind::TransactionPartition(record) => record.topic_id = topic_id,
         Kind::SharePartition(record) => record.key = Some(ShareKey { topic_id, ..ShareKey::default() }),
@@ -63,7 +71,8 @@ fn config(resource: Resource, value: &str) -> ConfigRecord {
 }
 
 fn name(kind: &Kind) -> String {
-    let variant = format!("{kind:?}").split('(').next().unwrap().to_owned();
+    let text = ExtendedRecord::of(kind).map_or_else(|| format!("{kind:?}"), |extended| format!("{extended:?}"));
+    let variant = text.split('(').next().unwrap().to_owned();
     if let Kind::Config(config) = kind { format!("{variant} {:?}", config.resource()) } else { variant }
 }
 

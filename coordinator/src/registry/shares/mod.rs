@@ -6,26 +6,19 @@ pub(crate) mod table;
 use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, NodeId, TopicId, mutant};
+use thalweg_proto::LEVEL_OF_SHARE_EXPIRY;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::share_range::Status;
 use thalweg_proto::v1::{
-    KafkaError, Record, ShareClaim, ShareCommand, ShareGroupRecord, ShareGroupUpdate, ShareKey, ShareMemberRecord,
-    ShareOffset, SharePartitionRecord, ShareReset, ShareResult, ShareState,
+    DrainedReport, KafkaError, Record, ShareClaim, ShareCommand, ShareExpiry, ShareGroupRecord, ShareGroupUpdate,
+    ShareKey, ShareMemberRecord, ShareOffset, SharePartitionRecord, ShareReset, ShareResult, ShareState,
 };
-use thalweg_proto::{LEVEL_OF_ASSIGNMENT, LEVEL_OF_SHARE_EXPIRY};
 
 use self::table::ShareGroup;
 use super::context::Context;
 use super::state::{State, id_bytes, topic_id};
 use super::{Outcome, error, features};
-
-pub(super) fn level(command: &ShareCommand) -> u32 {
-    match command.action {
-        Some(Action::Update(_) | Action::Claim(_) | Action::Write(_) | Action::Reset(_)) | None => LEVEL_OF_ASSIGNMENT,
-        Some(Action::Expire(_) | Action::ReportDrained(_)) => LEVEL_OF_SHARE_EXPIRY,
-    }
-}
 
 pub(super) fn decide(state: &State, context: &Context, command: &ShareCommand) -> (Outcome, Vec<Record>) {
     let mut out = Vec::new();
@@ -44,20 +37,24 @@ pub(super) fn decide(state: &State, context: &Context, command: &ShareCommand) -
             Ok(Outcome::Shares(command.partitions.iter().map(|one| store(write(state, one), &mut out)).collect()))
         }
         Some(Action::Reset(command)) => reset(state, context, command, &mut out).map(Outcome::Shares),
-        Some(Action::Expire(command)) => {
-            expiry::expire(state, context, command, &mut out);
-            Ok(Outcome::Done)
-        }
-        Some(Action::ReportDrained(report)) => {
-            expiry::report(state, report, &mut out);
-            Ok(Outcome::Shares(Vec::new()))
-        }
         None => Err(error(ErrorCode::InvalidRequest, "no request")),
     };
     match outcome {
         Ok(outcome) => (outcome, out.into_iter().map(record).collect()),
         Err(refused) => (Outcome::Refused(refused), Vec::new()),
     }
+}
+
+pub(super) fn expire(state: &State, context: &Context, command: &ShareExpiry) -> (Outcome, Vec<Record>) {
+    let mut out = Vec::new();
+    expiry::expire(state, context, command, &mut out);
+    (Outcome::Done, out.into_iter().map(record).collect())
+}
+
+pub(super) fn report_drained(state: &State, report: &DrainedReport) -> (Outcome, Vec<Record>) {
+    let mut out = Vec::new();
+    expiry::report(state, report, &mut out);
+    (Outcome::Shares(Vec::new()), out.into_iter().map(record).collect())
 }
 
 pub(super) fn delete_group(state: &State, id: &str) -> (Outcome, Vec<Record>) {

@@ -1,5 +1,6 @@
 //! The state as records, for backups and for the feed's image.
 
+use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
     ClusterRecord, ConfigRecord, FeatureRecord, NodeIdsRecord, PlanRecord, ProducerIdsRecord, Record, RevocationRecord,
@@ -92,6 +93,11 @@ impl State {
 
 /// Whether brokers keep records of this kind (the F marks of record.proto).
 pub fn is_fed(record: &Record) -> bool {
+    if let Some(extended) = record.kind.as_ref().and_then(ExtendedRecord::of) {
+        return match extended {
+            ExtendedRecord::DeletedTopic(_) => true,
+        };
+    }
     match &record.kind {
         Some(
             Kind::Cluster(_)
@@ -100,7 +106,6 @@ pub fn is_fed(record: &Record) -> bool {
             | Kind::BrokerRemoved(_)
             | Kind::Topic(_)
             | Kind::TopicRemoved(_)
-            | Kind::DeletedTopic(_)
             | Kind::Partition(_)
             | Kind::AcceptedLoss(_)
             | Kind::Acl(_)

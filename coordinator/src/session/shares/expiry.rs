@@ -1,9 +1,8 @@
 //! Proposes the expiry of empty share groups; [`crate::registry::shares::expiry`] decides.
 
 use thalweg_proto::LEVEL_OF_SHARE_EXPIRY;
-use thalweg_proto::v1::command::Kind;
-use thalweg_proto::v1::share_command::Action;
-use thalweg_proto::v1::{ShareCommand, ShareExpiry, ShareGroupUpdate};
+use thalweg_proto::extension::ExtendedCommand;
+use thalweg_proto::v1::{ShareExpiry, ShareGroupUpdate};
 
 use crate::registry::features;
 use crate::registry::state::State;
@@ -30,9 +29,8 @@ impl Session {
         }
         if !dated.is_empty() {
             let group_ids = dated.into_iter().map(|(id, _)| id.to_owned()).collect();
-            let action =
-                Some(Action::Expire(ShareExpiry { group_ids, retention_ms: self.settings.offsets_retention_ms }));
-            self.propose(Purpose::Unwatched, Kind::Share(ShareCommand { action }), out);
+            let expiry = ShareExpiry { group_ids, retention_ms: self.settings.offsets_retention_ms };
+            self.propose(Purpose::Unwatched, ExtendedCommand::ExpireShareGroups(expiry).into_kind(), out);
         }
     }
 }

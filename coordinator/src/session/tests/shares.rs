@@ -1,11 +1,11 @@
 //! Members of share groups.
 
 use thalweg_model::NodeId;
+use thalweg_proto::extension::ExtendedCommand;
 use thalweg_proto::v1::command::Kind;
-use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::{
-    CreatePartitions, DrainedReport, GrowTopic, ShareCommand, ShareHeartbeatRequest, ShareHeartbeatResponse,
-    ShareMemberRecord, SharePartitionRecord,
+    CreatePartitions, DrainedReport, GrowTopic, ShareHeartbeatRequest, ShareHeartbeatResponse, ShareMemberRecord,
+    SharePartitionRecord,
 };
 
 use super::{Call, Leader, Reply, Session, code, command};
@@ -113,8 +113,8 @@ fn report(leader: &mut Leader, leader_id: i32, drained: &[bool]) {
     let overdue = expiry::overdue(leader.machine.state(), NodeId(1)).into_iter().filter_map(|one| one.partition);
     let partitions =
         overdue.zip(drained).map(|(one, is_drained)| SharePartitionRecord { is_drained: *is_drained, ..one });
-    let action = Some(Action::ReportDrained(DrainedReport { leader_id, partitions: partitions.collect() }));
-    leader.apply(&command(Kind::Share(ShareCommand { action })));
+    let report = DrainedReport { leader_id, partitions: partitions.collect() };
+    leader.apply(&command(ExtendedCommand::ReportDrained(report).into_kind()));
 }
 
 fn survives(leader: &mut Leader, ms: u64) -> bool {

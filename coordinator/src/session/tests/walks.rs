@@ -1,5 +1,6 @@
 //! Expiry and listings visit a large registry in several steps.
 
+use thalweg_proto::extension::ExtendedCommand;
 use v1::command::Kind;
 
 use super::*;
@@ -41,10 +42,10 @@ fn each_round_of_the_expiry_visits_every_group_once_and_a_step_at_most_a_thousan
             for kind in step {
                 match kind {
                     Kind::ExpireOffsets(command) => groups.extend(command.group_ids),
-                    Kind::Share(ShareCommand { action: Some(share_command::Action::Expire(command)) }) => {
-                        shares.extend(command.group_ids);
-                    }
-                    other => panic!("{other:?}"),
+                    other => match ExtendedCommand::of(&other) {
+                        Some(ExtendedCommand::ExpireShareGroups(command)) => shares.extend(command.group_ids),
+                        _ => panic!("{other:?}"),
+                    },
                 }
             }
             assert!(groups.len() - before.0 <= 1_000 && shares.len() - before.1 <= 1_000);

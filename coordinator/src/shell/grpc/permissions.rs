@@ -20,7 +20,7 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Lags", &["FetchPositions"], BROKER),
     ("ConsumerGroups", &["Heartbeat", "Describe", "Rebalance", "ReportLoad"], BROKER),
     ("Shares", &["Heartbeat", "Describe", "Read", "Claim", "Write", "ListPendingDeadLetters", "Reset"], BROKER),
-    ("Shares", &["ListOverdue", "ReportDrained"], BROKER),
+    ("ShareRetention", &["ListOverdue", "ReportDrained"], BROKER),
     ("Registry", &["RegisterBroker", "BrokerHeartbeat", "Feed", "AllocateProducerIds", "AlterIsr", "ReportUnreachable"], BROKER),
     ("Transactions", &["InitTransactions", "AddToTransaction", "StageOffsets", "EndTransaction", "AbortTransaction"], BROKER),
     ("Transactions", &["WatchMarkers", "ReportMarkers", "ResolveTransactions", "DescribeTransactions", "ListTransactions"], BROKER),

@@ -16,6 +16,7 @@ use thalweg_proto::v1::recovery_server::RecoveryServer;
 use thalweg_proto::v1::registry_server::RegistryServer;
 use thalweg_proto::v1::replicas_server::ReplicasServer;
 use thalweg_proto::v1::security_server::SecurityServer;
+use thalweg_proto::v1::share_retention_server::ShareRetentionServer;
 use thalweg_proto::v1::shares_server::SharesServer;
 use thalweg_proto::v1::transactions_server::TransactionsServer;
 use tokio::net::TcpListener;
@@ -57,6 +58,7 @@ pub async fn serve(
         .add_service(RegistryServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(ReplicasServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(SecurityServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(ShareRetentionServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(SharesServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(TransactionsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(ConsumerGroupsServer::new(services.clone()).max_decoding_message_size(limit))

@@ -2,8 +2,9 @@
 
 use thalweg_model::Timestamp;
 use thalweg_model::clock::TimeBounds;
+use thalweg_proto::extension::ExtendedCommand;
 use thalweg_proto::v1::command::Kind;
-use thalweg_proto::v1::{Command, share_command, transaction_command};
+use thalweg_proto::v1::{Command, transaction_command};
 
 /// An entry has one time, so all its commands have the same variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,8 +24,11 @@ impl EntryTime {
             Some(Kind::CreateToken(_)) => return EntryTime::EarliestIfKnown,
             Some(Kind::ExpireOffsets(_) | Kind::ExpireUnsubscribed(_) | Kind::AdmitNode(_)) => true,
             Some(Kind::Transaction(command)) => matches!(command.action, Some(transaction_command::Action::Expire(_))),
-            Some(Kind::Share(command)) => matches!(command.action, Some(share_command::Action::Expire(_))),
-            Some(_) | None => false,
+            Some(kind) => match ExtendedCommand::of(kind) {
+                Some(ExtendedCommand::ExpireShareGroups(_)) => true,
+                Some(ExtendedCommand::ReportDrained(_)) | None => false,
+            },
+            None => false,
         };
         if expires { EntryTime::Earliest } else { EntryTime::Latest }
     }
@@ -55,6 +59,7 @@ mod tests {
         };
         assert_eq!(times(Kind::CreateToken(Default::default())), [9, 5]);
         assert_eq!(times(Kind::ExpireOffsets(Default::default())), [0, 5]);
+        assert_eq!(times(ExtendedCommand::ExpireShareGroups(Default::default()).into_kind()), [0, 5]);
         assert_eq!(times(Kind::CommitOffsets(Default::default())), [9, 9]);
     }
 }

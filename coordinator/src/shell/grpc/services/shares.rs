@@ -1,8 +1,10 @@
 //! The gRPC service for share groups.
 
 use thalweg_model::NodeId;
+use thalweg_proto::extension::ExtendedCommand;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::share_command::Action;
+use thalweg_proto::v1::share_retention_server::ShareRetention;
 use thalweg_proto::v1::shares_server::Shares;
 use thalweg_proto::v1::{
     DescribedShareGroup, DrainedReport, OverdueRequest, PendingDeadLetters, PendingDeadLettersRequest, ShareClaims,
@@ -70,6 +72,13 @@ impl Shares for Services {
         Ok(Response::new(PendingDeadLetters { error: None, keys }))
     }
 
+    async fn reset(&self, request: Request<ShareReset>) -> Answer<ShareResults> {
+        run(self, Action::Reset(request.into_inner())).await
+    }
+}
+
+#[tonic::async_trait]
+impl ShareRetention for Services {
     async fn list_overdue(&self, request: Request<OverdueRequest>) -> Answer<ShareResults> {
         require_broker(&request, request.get_ref().leader_id)?;
         let leader = NodeId(request.get_ref().leader_id);
@@ -79,16 +88,16 @@ impl Shares for Services {
 
     async fn report_drained(&self, request: Request<DrainedReport>) -> Answer<ShareResults> {
         require_broker(&request, request.get_ref().leader_id)?;
-        run(self, Action::ReportDrained(request.into_inner())).await
-    }
-
-    async fn reset(&self, request: Request<ShareReset>) -> Answer<ShareResults> {
-        run(self, Action::Reset(request.into_inner())).await
+        propose(self, ExtendedCommand::ReportDrained(request.into_inner()).into_kind()).await
     }
 }
 
 async fn run(services: &Services, action: Action) -> Answer<ShareResults> {
-    let settled = services.propose(Kind::Share(ShareCommand { action: Some(action) })).await?;
+    propose(services, Kind::Share(ShareCommand { action: Some(action) })).await
+}
+
+async fn propose(services: &Services, kind: Kind) -> Answer<ShareResults> {
+    let settled = services.propose(kind).await?;
     Ok(Response::new(match settled.outcome {
         Outcome::Shares(results) => ShareResults { error: None, results },
         other => ShareResults { error: Some(refusal(other)), results: Vec::new() },
