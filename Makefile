@@ -8,6 +8,7 @@
 # make sim      SIM_SEEDS (10000) simulated clusters (docs/SIMULATION.md)
 # make fuzz     each fuzz target for FUZZ_SECONDS (60)
 # make bench    measure beside Kafka and others, into docs/BENCHMARKS.md     make bench-full    every experiment
+# make semver   compare the crates' public API with the last release        make deny          check licences, sources and banned crates
 # make scale    each operation at SCALE_PARTITIONS (300) and at ten times that; fails if its work grows too fast
 # make count    compare instruction counts of the hottest functions with the recorded ones
 SHELL := /bin/bash
@@ -30,6 +31,7 @@ MOVES_MEGABYTES ?= 200
 export RUST_TEST_THREADS ?= $(shell echo $$(($$(nproc) + 2)))
 # A workspace of its own.
 PEER_LOAD := benches/peers/load/Cargo.toml
+CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/thalweg
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 # Asked anew for each recipe: on a fresh machine the compiler, which the folder is named by, comes with `packages`.
 export ROCKSDB_LIB_DIR = $(shell deploy/rocksdb/build --where)
@@ -171,6 +173,15 @@ scale: quick
 # Builds the earlier releases from the git history, once.
 test-upgrade: test-packages quick
 	tests/releases/upgrade
+
+# Both build their tool into the user's cache, once.
+.PHONY: semver deny
+semver: rocksdb
+	tests/releases/semver
+
+deny: packages
+	tests/tidy/cargo-tool cargo-deny 0.19.0
+	$(CACHE)/tools/bin/cargo-deny check --hide-inclusion-graph licenses bans sources
 
 # These need Chromium and chromedriver.
 .PHONY: test-console bench-console
