@@ -17,12 +17,12 @@ pub enum ReplicaRequest {
     Extent { topic: String, partition: i32, survey: bool },
     /// Verifies the batches of `from..to`, up to a size that the broker chooses. Returns a [`ReplicaChecksum`].
     Verify { topic: String, partition: i32, from: i64, to: i64 },
-    /// Returns the [`ReplicaProducers`] with ids above `after`, up to a number that the broker chooses.
-    Producers { topic: String, partition: i32, after: i64 },
     /// Elects this replica, whatever it lacks.
     Elect { topic: String, partition: i32 },
     /// Sets this replica aside and copies the leader's.
     Rebuild { topic: String, partition: i32 },
+    /// Returns the [`ReplicaProducers`] with ids above `after`, up to a number that the broker chooses.
+    Producers { topic: String, partition: i32, after: i64 },
 }
 
 /// A replica that is damaged, or that refuses to follow its leader.
