@@ -21,9 +21,18 @@ pub async fn brokers(admin: &Admin, cluster: &Metadata, notes: &mut Notes) -> Re
     let placement = admin.placement().await?;
     let dirs = from_each(cluster, notes, |node| admin.log_dirs(node)).await?;
     let partitions = || placement.topics.iter().flat_map(|topic| &topic.partitions);
+    let mut counts: BTreeMap<i32, ReplicaCounts> = BTreeMap::new();
+    for partition in partitions() {
+        for id in &partition.replicas {
+            let count = counts.entry(*id).or_default();
+            count.replicas += 1;
+            count.leaders += usize::from(partition.leader == Some(*id));
+            count.out_of_sync += usize::from(!partition.isr.contains(id));
+        }
+    }
     let broker = |broker: &PlacedBroker| {
         let (id, node) = (broker.id, NodeId(broker.id));
-        let held = || partitions().filter(|partition| partition.replicas.contains(&id));
+        let count = counts.get(&id).copied().unwrap_or_default();
         json!({
             "broker": id,
             "address": cluster.brokers.get(&node).map(BrokerInfo::address),
@@ -31,9 +40,9 @@ pub async fn brokers(admin: &Admin, cluster: &Metadata, notes: &mut Notes) -> Re
             "up": !broker.is_fenced && dirs.contains_key(&node),
             "cordoned": broker.is_cordoned,
             "draining": broker.is_draining,
-            "leaders": held().filter(|partition| partition.leader == Some(id)).count(),
-            "replicas": held().count(),
-            "out_of_sync": held().filter(|partition| !partition.isr.contains(&id)).count(),
+            "leaders": count.leaders,
+            "replicas": count.replicas,
+            "out_of_sync": count.out_of_sync,
             "log_dirs": dirs.get(&node).into_iter().flatten().map(log_dir_value).collect::<Value>(),
         })
     };
@@ -43,6 +52,13 @@ pub async fn brokers(admin: &Admin, cluster: &Metadata, notes: &mut Notes) -> Re
         "partitions": partitions().count(),
         "brokers": placement.brokers.iter().map(broker).collect::<Value>(),
     }))
+}
+
+#[derive(Clone, Copy, Default)]
+struct ReplicaCounts {
+    leaders: usize,
+    replicas: usize,
+    out_of_sync: usize,
 }
 
 /// The bytes and records per second of the whole cluster, oldest first.
