@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use thalweg_client::admin::Admin;
+use thalweg_model::limits::STRING_BYTES_MAX;
 
 use super::command_line::CommandLine;
 use super::error::{ApiError, Result};
@@ -161,6 +162,9 @@ impl Parameters {
 
 fn scalar(name: &str, value: Value) -> Result<String> {
     match value {
+        Value::String(text) if text.len() > STRING_BYTES_MAX && matches!(name, "topic" | "group" | "id") => {
+            Err(ApiError::invalid(format!("{name} has {} bytes, and the limit is {STRING_BYTES_MAX}", text.len())))
+        }
         Value::String(text) => Ok(text),
         Value::Number(_) | Value::Bool(_) => Ok(value.to_string()),
         _ => Err(ApiError::invalid(format!("{name} must be a string, a number or a boolean"))),
@@ -168,3 +172,15 @@ fn scalar(name: &str, value: Value) -> Result<String> {
 }
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_no_request_can_carry_is_invalid() {
+        assert!(scalar("group", "g".repeat(STRING_BYTES_MAX).into()).is_ok());
+        let refused = scalar("group", "g".repeat(STRING_BYTES_MAX + 1).into()).unwrap_err();
+        assert_eq!(refused.status, StatusCode::BAD_REQUEST);
+    }
+}
