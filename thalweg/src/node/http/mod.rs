@@ -20,6 +20,7 @@ use serde::Deserialize;
 use thalweg_broker::topic_metrics::MetricsDetail;
 use thalweg_world::descriptors::{BudgetedListener, Purpose};
 use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::security::HttpSecurity;
@@ -60,6 +61,9 @@ pub async fn start(
     Ok(address)
 }
 
+/// A page by topic or partition can take a network thread and many megabytes, so further scrapes wait.
+static DETAILED_SCRAPES: Semaphore = Semaphore::const_new(1);
+
 #[derive(Deserialize)]
 struct Asked {
     tier: Option<String>,
@@ -68,6 +72,7 @@ struct Asked {
 async fn metrics(State(status): State<Arc<dyn Status>>, Query(asked): Query<Asked>) -> Response {
     match asked.tier.as_deref().map_or(Ok(MetricsDetail::Node), str::parse) {
         Ok(tier) => {
+            let _permit = if tier == MetricsDetail::Node { None } else { Some(DETAILED_SCRAPES.acquire().await) };
             let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
             ([(header::CONTENT_TYPE, kind)], status.metrics(tier).await).into_response()
         }
