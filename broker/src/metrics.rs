@@ -192,7 +192,7 @@ impl Metrics {
             hanging_transactions_ended: counter(
                 r,
                 "hanging_transactions_ended",
-                "transactions ended because they were open in a log but not in the registry",
+                "transactions ended because they were open in a log but unknown to the coordinators",
             ),
             oldest_open_transaction_seconds: gauge(
                 r,

@@ -188,7 +188,7 @@ impl BrokerLifecycle {
                     return self.fail(&self.refused(&reason));
                 }
                 Err(error) => {
-                    warn!(%error, "the coordinator's feed broke, reading on from index {}", builder.image().index)
+                    warn!(%error, "the metadata stream from the coordinator ended; resuming at index {}", builder.image().index)
                 }
             }
             tokio::select! {

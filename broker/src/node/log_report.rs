@@ -52,7 +52,7 @@ pub(super) async fn send_if_needed(
                 awaited = response.awaited_brokers;
                 let ids = awaited.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
                 warn!(
-                    "the recovered registries wait for the logs of brokers {ids}; start them, or, if they are lost, stop the \
+                    "the recovered metadata waits for the logs of brokers {ids}; start them, or, if they are lost, stop the \
                      coordinators and run `thalweg coordinator recover --without-brokers {ids}`"
                 );
             }

@@ -151,7 +151,7 @@ impl Registries {
 
     fn checked(state: State, source: Source) -> io::Result<Registries> {
         super::raft::state_machine::check_level(&state, crate::registry::features::LEVEL).map_err(unsupported)?;
-        state.cluster_id().ok_or_else(|| invalid("the registries are empty"))?;
+        state.cluster_id().ok_or_else(|| invalid("the metadata is empty"))?;
         Ok(Registries { state, source })
     }
 }

@@ -34,7 +34,7 @@ pub fn restore(
     let plan =
         recovery::plan(state, *source, now, absent_brokers).filter(|_| now.0 >= earliest_ms).ok_or_else(|| {
             io::Error::other(
-                "this machine's clock is behind the registries or far ahead; set it, because new epochs derive from it",
+                "this machine's clock is behind the metadata or far ahead; set it, because new epochs derive from it",
             )
         })?;
     let me = Identity::claim(Arc::clone(store), node.id).map_err(io::Error::other)?;

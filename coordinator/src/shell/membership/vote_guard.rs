@@ -105,7 +105,7 @@ fn next_voting(now: Voting, own: &IdentifyResponse, others: &[IdentifyResponse],
 fn outdated_by(own: &IdentifyResponse, other: &IdentifyResponse) -> Option<String> {
     if own.last_log_id?.index < other.recovery_index {
         return Some(format!(
-            "coordinator {} has registries that were recovered after this store was written",
+            "coordinator {} has metadata that was recovered after this store was written",
             other.id
         ));
     }

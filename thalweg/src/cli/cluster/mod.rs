@@ -23,9 +23,9 @@ pub enum ClusterCommand {
     Health(Health),
     /// Restart the nodes of a development cluster one at a time
     Restart(restart::Restart),
-    /// Write the registries of a running cluster to a file: topics, configuration, committed offsets
+    /// Write the metadata of a running cluster to a file: topics, configuration, committed offsets
     Backup(backup::Backup),
-    /// Make this stopped node the only coordinator, with the registries of a backup
+    /// Make this stopped node the only coordinator, with the metadata of a backup
     Restore(Box<restore::Restore>),
     /// Trust the clocks that jumped or restarted, so that data expires by them again
     AcceptClocks(accept_clocks::AcceptClocks),

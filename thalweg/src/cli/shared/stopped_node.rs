@@ -125,7 +125,7 @@ impl Target {
         if !self.without_brokers.is_empty() {
             note(&format!("  - acknowledged records that only brokers {} have", list(&self.without_brokers)));
             for id in self.without_brokers.iter().filter(|id| state.brokers().all(|(known, _)| known.0 != **id)) {
-                note(&format!("    (these registries have no broker {id}: check the id, unless that broker is newer)"));
+                note(&format!("    (this metadata has no broker {id}: check the id, unless that broker is newer)"));
             }
             let stranded = state.partitions().filter(|(_, _, partition)| {
                 partition.isr.iter().chain(&partition.elr).all(|id| self.without_brokers.contains(&id.0))
@@ -191,7 +191,7 @@ impl StoppedNode {
             )
         })?;
         note(
-            "No registries are left here. Topics come back from the brokers, but ALL committed offsets, users and ACLs are lost.",
+            "No metadata is left here. Topics come back from the brokers, but ALL committed offsets, users and ACLs are lost.",
         );
         note("A node with security.bootstrap.password.file creates the user admin again, with that file's password.");
         note("If there is a backup or another coordinator with a store, use that instead.");
@@ -207,7 +207,7 @@ impl StoppedNode {
 pub fn summary(registries: &Registries) -> String {
     let state = registries.state();
     format!(
-        "the registries of cluster {} as of {} (entry {}; topics: {}, partitions: {}, groups: {})",
+        "the metadata of cluster {} as of {} (entry {}; topics: {}, partitions: {}, groups: {})",
         state.cluster_id().unwrap_or_default(),
         registries.time().map_or_else(|| "an unknown time".to_owned(), time::format),
         registries.index(),

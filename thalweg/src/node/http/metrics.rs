@@ -185,7 +185,11 @@ pub fn coordinator_gauges(metrics: &CoordinatorMetrics) -> [Row<'_>; 11] {
         ("thalweg_coordinator_brokers_fenced", "registered brokers that do not serve", &metrics.brokers_fenced),
         ("thalweg_coordinator_groups", "consumer groups", &metrics.groups),
         ("thalweg_coordinator_groups_with_members", "consumer groups that have members", &metrics.groups_with_members),
-        ("thalweg_coordinator_feed_subscribers", "brokers that follow the feed", &metrics.feed_subscribers),
+        (
+            "thalweg_coordinator_feed_subscribers",
+            "brokers that receive metadata changes from this coordinator",
+            &metrics.feed_subscribers,
+        ),
     ]
 }
 

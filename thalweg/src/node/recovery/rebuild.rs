@@ -34,7 +34,7 @@ pub async fn open_store(config: &mut NodeConfig) -> Result<RocksStore> {
     if config.coordinator.parsed_peers()?.iter().all(|peer| peer.id == config.coordinator.number()) {
         config.coordinator.peers.extend(dir.members().iter().map(ToString::to_string));
     }
-    let context = || format!("the coordinator's registries in {} cannot be opened", dir.store_path().display());
+    let context = || format!("the coordinator's store in {} cannot be opened", dir.store_path().display());
     let memory_bytes = config.store_memory_bytes()?;
     let cause = match dir.open(memory_bytes) {
         Err(cause) if cause.kind() == ErrorKind::InvalidData => cause,
