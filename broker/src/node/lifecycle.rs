@@ -139,7 +139,7 @@ impl BrokerLifecycle {
             reconciler.close().await;
         });
         self.services.reached(answer.index).await;
-        self.store_cleared_index(&dirs, answer.index).await;
+        self.until_stop(Arc::clone(self).store_cleared_index(Arc::clone(&dirs), answer.index));
         self.services.warn_of_ignored_settings();
         self.until_stop(resources::watch(self.services.replica_manager(), Arc::clone(&dirs)));
         self.tasks.spawn(catalog::keep(Arc::clone(&self.services), disk, self.stop.clone()));
@@ -152,12 +152,11 @@ impl BrokerLifecycle {
 
     /// Waits until the logs that left while the broker was away are deleted. After that, a deleted topic's log that appears in a
     /// directory is an operator's, and is kept.
-    async fn store_cleared_index(&self, dirs: &Arc<LogDirs>, index: u64) {
+    async fn store_cleared_index(self: Arc<Self>, dirs: Arc<LogDirs>, index: u64) {
         // The sender lives as long as the services.
         let _ = self.services.cleared.subscribe().wait_for(|cleared| *cleared >= index).await;
-        let dirs = Arc::clone(dirs);
         // Cancelled only at shutdown.
-        let _ = self.tasks.spawn_blocking(move || dirs.write_metadata_index(index)).await;
+        let _ = self.tasks.spawn_blocking(move || dirs.raise_metadata_index(index)).await;
     }
 
     /// Runs a task that may be dropped wherever it waits.

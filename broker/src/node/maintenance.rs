@@ -48,7 +48,6 @@ pub async fn run(
     latencies.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut strain = ClientStrain::default();
     let mut moved_bytes = 0;
-    let mut metadata_index = 0;
     let mut checkpointed_bytes = 0;
     let mut flushed_sum = 0;
     loop {
@@ -57,7 +56,7 @@ pub async fn run(
             () = stop.cancelled() => return,
             _ = high_watermarks.tick() => {
                 write_high_watermarks(&services, &dirs).await;
-                write_metadata_index(&services, &dirs, &mut metadata_index).await;
+                write_metadata_index(&services, &dirs).await;
                 // A log that ends below its recovery point is known to have lost records, so the points are kept recent.
                 let flushed = services.partitions.all().into_iter().map(|partition| partition.view().flushed_offset().0);
                 let sum = flushed.fold(0, i64::wrapping_add);
@@ -185,15 +184,11 @@ async fn write_high_watermarks(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
 }
 
 /// An older copy of the registries is told from the present ones by how far they went.
-async fn write_metadata_index(services: &Arc<Services>, dirs: &Arc<LogDirs>, written: &mut u64) {
+async fn write_metadata_index(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
     let index = *services.cleared.borrow();
-    if index <= *written {
-        return;
-    }
-    *written = index;
     let dirs = Arc::clone(dirs);
     // Cancelled only at shutdown.
-    let _ = tokio::task::spawn_blocking(move || dirs.write_metadata_index(index)).await;
+    let _ = tokio::task::spawn_blocking(move || dirs.raise_metadata_index(index)).await;
 }
 
 /// Whether the next life will know of every failure.

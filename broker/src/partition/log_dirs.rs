@@ -36,6 +36,8 @@ pub struct LogDirs {
     deleter: FileDeleter,
     /// Of this life; -1 before it is registered.
     broker_epoch: AtomicI64,
+    /// The highest that [`LogDirs::raise_metadata_index`] has written. Held during the write.
+    metadata_index: Mutex<u64>,
     /// Deletions that a shortage refused, each with its log directory.
     undeleted: Mutex<BTreeSet<(TopicPartition, PathBuf)>>,
     /// The logs that [`LogDirs::recover`] could not open.
@@ -192,6 +194,7 @@ impl LogDirs {
             is_short,
             deleter,
             broker_epoch: AtomicI64::new(-1),
+            metadata_index: Mutex::default(),
             undeleted: Mutex::default(),
             unreadable: Mutex::default(),
         };
@@ -283,6 +286,15 @@ impl LogDirs {
             {
                 error!(%error, dir = %dir.path().display(), "the registration cannot be remembered");
             }
+        }
+    }
+
+    /// As [`LogDirs::write_metadata_index`], unless this life has written a higher one.
+    pub(crate) fn raise_metadata_index(&self, metadata_index: u64) {
+        let mut written = self.metadata_index.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        if metadata_index > *written {
+            *written = metadata_index;
+            self.write_metadata_index(metadata_index);
         }
     }
 

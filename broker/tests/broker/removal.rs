@@ -7,7 +7,6 @@ use thalweg_broker::Broker;
 use thalweg_model::{ErrorCode, PartitionIndex, TopicId};
 use thalweg_wire::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic};
 use thalweg_wire::messages::{CreateTopicsRequest, DeleteTopicsRequest};
-use thalweg_world::Clock;
 use thalweg_world::disk::{Disk, OpenMode, SimDisk, Survival};
 
 use crate::hanging_disk::{Gate, Hanging};
@@ -46,6 +45,11 @@ fn folders(disk: &SimDisk, topic: &str) -> Vec<&'static str> {
     let names = disk.list(Path::new("/data")).unwrap().into_iter().map(|entry| entry.name);
     let kept = names.filter(|name| name.starts_with(&format!("{topic}-")) && !name.ends_with("-delete"));
     kept.map(|name| if name.ends_with("-stray") { "stray" } else { "live" }).collect()
+}
+
+fn stored_index(disk: &SimDisk) -> u64 {
+    let text = String::from_utf8(disk.contents(Path::new("/data/thalweg.registration")).unwrap()).unwrap();
+    text.split_once("metadata.index=").unwrap().1.trim().parse().unwrap()
 }
 
 fn local_id(broker: &Broker, topic: &str) -> Option<TopicId> {
@@ -137,6 +141,8 @@ async fn a_broker_that_was_away_frees_the_logs_of_deleted_topics_and_keeps_the_o
 
     let broker = three.cluster.broker(Arc::new(disk.clone()), &[]).await;
     assert_eq!(local_id(&broker, "again"), Some(broker.services().image().topic("again").unwrap().id));
+    let applied = broker.services().applied_index();
+    three.until("the deletions", || stored_index(&disk) >= applied).await;
     broker.shutdown().await;
     assert_eq!(names.map(|name| folders(&disk, name)), [vec![], vec!["live"], vec![], vec!["stray"]]);
 
@@ -146,7 +152,7 @@ async fn a_broker_that_was_away_frees_the_logs_of_deleted_topics_and_keeps_the_o
     assert_eq!(folders(&disk, "gone"), ["stray"]);
 }
 
-/// Method: the disk holds the deletion of folders. The broker is killed once it has registered.
+/// Method: the disk holds the deletion of folders. The broker starts all the same, and is then killed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_is_killed_as_it_returns_frees_deleted_topics_at_its_next_start() {
     let mut three = empty().await;
@@ -160,8 +166,7 @@ async fn a_broker_that_is_killed_as_it_returns_frees_deleted_topics_at_its_next_
     folder_gate.close(true);
     let opener = folder_gate.opener();
     let front = Hanging { disk: disk.clone(), gate: Arc::default(), folder_gate: Arc::clone(&folder_gate) };
-    let killed = three.cluster.broker_of(None, vec!["/data".into()], Clock::real(), Arc::new(front), &[]);
-    three.until("the first image", || killed.services().applied_index() > 0).await;
+    let killed = three.cluster.broker(Arc::new(front), &[]).await;
     let disk = disk.crash(&mut |_| Survival::Kept);
     drop(opener);
     killed.shutdown().await;
