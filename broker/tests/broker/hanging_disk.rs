@@ -129,6 +129,8 @@ async fn a_topic_exists_while_its_logs_are_being_created() {
 /// Holds whoever wants to pass while it is closed.
 #[derive(Debug, Default)]
 pub struct Gate {
+    /// While set, deletions of folders fail for lack of space, and are counted.
+    pub refusals: Mutex<Option<u32>>,
     is_closed: Mutex<bool>,
     changed: Condvar,
 }
@@ -191,6 +193,10 @@ impl Disk for Hanging {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         if to.to_string_lossy().ends_with("-delete") {
+            if let Some(count) = self.folder_gate.refusals.lock().unwrap().as_mut() {
+                *count += 1;
+                return Err(io::ErrorKind::StorageFull.into());
+            }
             self.folder_gate.pass();
         }
         self.disk.rename(from, to)

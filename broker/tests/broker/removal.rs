@@ -175,3 +175,23 @@ async fn a_broker_that_is_killed_as_it_returns_frees_deleted_topics_at_its_next_
     three.cluster.broker(Arc::new(disk.clone()), &[]).await.shutdown().await;
     assert_eq!(folders(&disk, "gone"), [""; 0]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deletion_that_a_full_disk_refuses_is_finished_at_the_next_start() {
+    let mut three = empty().await;
+    let (disk, folder_gate) = (SimDisk::new(), Arc::new(Gate::default()));
+    let front = Hanging { disk: disk.clone(), gate: Arc::default(), folder_gate: Arc::clone(&folder_gate) };
+    let often = [("replica.high.watermark.checkpoint.interval.ms", "10")];
+    let full = three.add_behind(Arc::new(front), disk.clone(), &often).await;
+    create(&three.brokers[&full], "gone", 1, &[full.0]).await;
+    three.produce("gone", "a").await;
+    *folder_gate.refusals.lock().unwrap() = Some(0);
+    delete(&three.brokers[&full], &["gone"]).await;
+    three.until("two retries", || *folder_gate.refusals.lock().unwrap() >= Some(3)).await;
+    three.brokers.remove(&full).unwrap().shutdown().await;
+    assert_eq!(folders(&disk, "gone"), ["live"]);
+
+    let disk = disk.crash(&mut |_| Survival::Kept);
+    three.cluster.broker(Arc::new(disk.clone()), &[]).await.shutdown().await;
+    assert_eq!(folders(&disk, "gone"), [""; 0]);
+}

@@ -28,6 +28,8 @@ pub(super) struct FileWork {
     /// The applied index before the first of `gone` was removed, and the same for the batch that is being deleted.
     gone_after: Option<u64>,
     deleting_after: Option<u64>,
+    /// The same for the deletions that a shortage has refused.
+    refused_after: Option<u64>,
     /// At most one job closes and deletes logs.
     is_deleting: bool,
     /// A batch was deleted since the last tick. Each batch rewrites the checkpoints, so the next small one waits for the tick.
@@ -46,7 +48,7 @@ enum Ended {
 impl FileWork {
     /// An index before which no removed replica waits for its deletion. `None` if none waits.
     pub fn cleared_index(&self) -> Option<u64> {
-        self.deleting_after.or(self.gone_after)
+        self.refused_after.or(self.deleting_after).or(self.gone_after)
     }
 }
 
@@ -170,7 +172,9 @@ impl Reconciler {
                     self.files.queue.repeat(tp);
                 }
                 Ended::Deletion(names) => {
-                    (self.files.is_deleting, self.files.deleting_after) = (false, None);
+                    let oldest = self.files.refused_after.or(self.files.deleting_after.take());
+                    self.files.refused_after = oldest.filter(|_| !self.dirs.undeleted().is_empty());
+                    self.files.is_deleting = false;
                     names.into_iter().for_each(|tp| self.files.queue.end_deletion(tp));
                 }
             }
