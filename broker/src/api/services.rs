@@ -72,7 +72,8 @@ impl Services {
     /// # Errors
     /// A worker thread cannot be started.
     pub fn new(config: BrokerConfig, clock: Clock, metrics: Arc<Metrics>) -> io::Result<Services> {
-        let fetch_sessions = SharedSessions::new(config.properties.size("max.incremental.fetch.session.cache.slots"));
+        let fetch_sessions = SharedSessions::new(config.properties.size("max.incremental.fetch.session.cache.slots"))
+            .fitted_to(config.properties.size("queued.max.request.bytes"));
         let manager = Arc::new(ReplicaManager::start(ClusterContext::new(config, clock, metrics))?);
         Ok(Services {
             groups: GroupCalls::new(Arc::clone(&manager.coordinators)),

@@ -121,6 +121,11 @@ impl FetchSessions {
         }
     }
 
+    /// Lowers the total of partitions, so that the sessions take about `bytes` at most.
+    pub(crate) fn fit_to(&mut self, bytes: usize) {
+        self.limits.total = self.limits.total.min(bytes / PARTITION_BYTES);
+    }
+
     pub fn session_count(&self) -> usize {
         self.sessions.len()
     }
@@ -362,6 +367,8 @@ const EPOCH_FINAL: i32 = -1;
 /// Kafka's `min.incremental.fetch.session.eviction.ms`.
 const EVICTION_MS: u128 = 120_000;
 const ID_TRIES: usize = 8;
+/// A partition's entries in a session and in its watch, as measured.
+const PARTITION_BYTES: usize = 400;
 /// The total allows 1,000 partitions in each of the default 1,000 slots.
 const PARTITION_LIMITS: PartitionLimits = PartitionLimits { per_session: 100_000, total: 1_000_000 };
 
@@ -526,6 +533,14 @@ mod tests {
         assert_eq!(open(119_999, 1, 9), 0);
         assert_eq!(open(120_000, 3, 9), 9, "an idle session makes room");
         assert_eq!([7, 8, 9].map(|id| sessions.size(id)), [0, 2, 3]);
+    }
+
+    #[test]
+    fn the_total_follows_the_memory() {
+        let mut sessions = FetchSessions::new(10);
+        sessions.fit_to(2 * PARTITION_BYTES);
+        let mut open = |count| sessions.begin(at(0), request(0, 0, partitions(0..count)), || 7).unwrap().session_id;
+        assert_eq!((open(3), open(2)), (0, 7));
     }
 
     #[test]

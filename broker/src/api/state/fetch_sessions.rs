@@ -22,6 +22,11 @@ impl SharedSessions {
         SharedSessions { sessions: Mutex::new(FetchSessions::new(slots)), watches: Mutex::default() }
     }
 
+    pub(crate) fn fitted_to(self, bytes: usize) -> SharedSessions {
+        lock(&self.sessions).fit_to(bytes);
+        self
+    }
+
     /// # Errors
     /// As [`FetchSessions::begin`].
     pub fn begin(&self, cluster: &ClusterContext, request: SessionRequest) -> Result<FetchPlan, ErrorCode> {
