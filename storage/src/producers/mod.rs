@@ -99,7 +99,7 @@ pub enum Verdict {
 }
 
 impl ProducerState {
-    /// Judges a client's batch before it is appended (REPLICATION P2).
+    /// Checks a client's batch before it is appended (REPLICATION P2).
     ///
     /// # Errors
     /// See [`ProducerError`]; the state is as it was.

@@ -104,10 +104,7 @@ fn next_voting(now: Voting, own: &IdentifyResponse, others: &[IdentifyResponse],
 /// Why this node's store can never be part of the cluster again, judging by another coordinator's response.
 fn outdated_by(own: &IdentifyResponse, other: &IdentifyResponse) -> Option<String> {
     if own.last_log_id?.index < other.recovery_index {
-        return Some(format!(
-            "coordinator {} has metadata that was recovered after this store was written",
-            other.id
-        ));
+        return Some(format!("coordinator {} has metadata that was recovered after this store was written", other.id));
     }
     let is_replaced = listed_identity(own, own.id)? == own.identity
         && other.membership_id?.index > own.membership_id?.index

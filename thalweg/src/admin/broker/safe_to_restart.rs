@@ -11,7 +11,7 @@ use crate::admin::failure::Failure;
 use crate::admin::health::brokers::replacement;
 use crate::admin::health::quorum::survey_quorum;
 
-/// How to judge a voter of a healthy quorum of one or two, which no restart can keep.
+/// How to treat a voter of a healthy quorum of one or two, which no restart can keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SmallQuorum {
     Refuse,

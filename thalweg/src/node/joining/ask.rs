@@ -44,7 +44,7 @@ pub async fn ask(config: &NodeConfig, address: &str, token: &JoinToken) -> Resul
     let request = EnrollRequest { join: Some(join), certificate: Some(certificate) };
     let addresses = own_addresses(config, address)?.join(",").parse().ok();
     let response = ask_patiently(address, &Application { request, pin: token.pin(), addresses }).await?;
-    let joined = judged(response.joined.unwrap_or_default())?;
+    let joined = accepted(response.joined.unwrap_or_default())?;
     if token.pin().is_some() {
         let certified = key.with_certificate(response.certificate_pem).certified()?;
         identity::Files::of(config)?.save_enrollment(&response.ca_pem, &certified)?;
@@ -98,7 +98,7 @@ async fn ask_patiently(address: &str, application: &Application) -> Result<Enrol
     }
 }
 
-fn judged(answer: JoinClusterResponse) -> Result<JoinClusterResponse> {
+fn accepted(answer: JoinClusterResponse) -> Result<JoinClusterResponse> {
     let error = answer.error.clone().unwrap_or_default();
     if error.code != i32::from(ErrorCode::None.code()) {
         bail!("the cluster refused this node: {}", error.message);
