@@ -8,7 +8,7 @@ services:
       context: ..
       dockerfile: deploy/Dockerfile
     command: [dev]
-    stop_grace_period: 60s
+    stop_grace_period: 90s
     ports: ["127.0.0.1:9092:19092", "127.0.0.1:9644:9644"]
     volumes: ["data:/var/lib/thalweg"]
     environment:

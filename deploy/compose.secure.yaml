@@ -13,7 +13,7 @@ x-image: &image
 x-node: &node
   <<: *image
   restart: unless-stopped
-  stop_grace_period: 60s
+  stop_grace_period: 90s
   depends_on:
     init: {condition: service_completed_successfully}
 

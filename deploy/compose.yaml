@@ -9,7 +9,7 @@ x-node: &node
     dockerfile: deploy/Dockerfile
   restart: unless-stopped
   # A node hands its leaderships over and closes its logs first.
-  stop_grace_period: 60s
+  stop_grace_period: 90s
 
 x-properties: &properties min.insync.replicas=2
 x-coordinators: &coordinators coordinator-1:9093,coordinator-2:9093,coordinator-3:9093
