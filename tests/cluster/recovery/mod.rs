@@ -114,7 +114,7 @@ fn a_restore_keeps_what_is_newer_than_the_backup_and_repeats_no_number() {
     }
     Cli::nowhere().ok(&restore);
     nodes.start(1);
-    nodes.until("the wait for brokers", |nodes| nodes.log(1).contains("wait for the logs of brokers"));
+    nodes.until("the wait for brokers", |nodes| nodes.log(1).contains("waits for the logs of brokers"));
     nodes.start_and_await_rebuild(&[2, 3]);
     for (topic, count) in [("t", 3), ("moved", 1), ("newer", 3), ("recreated", 3)] {
         nodes.await_isr(topic, count);
