@@ -19,6 +19,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "replicas",
         "security",
         "share",
+        "tiering",
         "transaction",
     ]
     .map(|name| format!("proto/thalweg/v1/{name}.proto"));

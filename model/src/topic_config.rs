@@ -1,12 +1,14 @@
 //! What can be set on a topic, under Kafka's names.
 
+mod tiering;
 mod unsupported;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
-pub use unsupported::{is_fixed, is_removed, why_ignored};
+pub use tiering::{TierConfig, is_tier_key};
+pub use unsupported::{check_untiered, is_fixed, is_removed, why_ignored};
 
 /// When a record counts as stored (REPLICATION 3.1, 3.8).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -141,6 +143,7 @@ impl TopicConfig {
             }
         }
         unsupported::check_fixed(overrides)?;
+        TierConfig::from_overrides(overrides)?;
         let values = Values { overrides };
         let config = TopicConfig {
             cleanup_policy: values.read("cleanup.policy", parse_cleanup_policy)?,
@@ -361,8 +364,8 @@ pub const KEYS: &[ConfigKey] = &[
         "",
         "has no effect and gives a warning: the throttle rates apply to every replica that is being moved",
     ),
-    entry("local.retention.bytes", ConfigType::Long, "-2", "fixed: there is no tiered storage"),
-    entry("local.retention.ms", ConfigType::Long, "-2", "fixed: there is no tiered storage"),
+    entry("local.retention.bytes", ConfigType::Long, "-2", "uploaded bytes kept on disk; -2 for retention.bytes"),
+    entry("local.retention.ms", ConfigType::Long, "-2", "how long uploaded records stay on disk; -2 for retention.ms"),
     entry(
         "max.compaction.lag.ms",
         ConfigType::Long,
@@ -398,11 +401,17 @@ pub const KEYS: &[ConfigKey] = &[
         "false",
         "true has no effect and gives a warning: segment files grow as records are appended",
     ),
-    entry("remote.copy.lag.bytes", ConfigType::Long, "-1", "fixed: there is no tiered storage"),
-    entry("remote.copy.lag.ms", ConfigType::Long, "0", "fixed: there is no tiered storage"),
-    entry("remote.log.copy.disable", ConfigType::Boolean, "false", "nothing is copied: there is no tiered storage"),
-    entry("remote.log.delete.on.disable", ConfigType::Boolean, "false", "there is no remote data to delete"),
-    entry("remote.storage.enable", ConfigType::Boolean, "false", "fixed: there is no tiered storage"),
+    entry(
+        "remote.copy.lag.bytes",
+        ConfigType::Long,
+        "-1",
+        "a delayed upload starts at this backlog; -1 for local.retention.bytes",
+    ),
+    entry("remote.copy.lag.ms", ConfigType::Long, "0", "delays uploads by this long; -1 for local.retention.ms"),
+    entry("remote.log.copy.disable", ConfigType::Boolean, "false", "pauses uploads; the bucket stays readable"),
+    entry("remote.log.delete.on.disable", ConfigType::Boolean, "false", "switching tiering off deletes the objects"),
+    entry("remote.storage.enable", ConfigType::Boolean, "false", "copy records to the bucket"),
+    entry("remote.upload.interval.ms", ConfigType::Long, "600000", "the longest that a record waits for its upload"),
     entry("retention.bytes", ConfigType::Long, "-1", "bytes kept per partition; -1 for no limit"),
     entry("retention.ms", ConfigType::Long, "604800000", "how long records are kept; -1 for ever"),
     entry("segment.bytes", ConfigType::Int, "1073741824", "a segment is closed at this size"),

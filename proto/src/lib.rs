@@ -61,6 +61,12 @@ pub const LEVEL_OF_DELETED_TOPICS: u32 = 12;
 /// The level at which every coordinator has the `Lags` service.
 pub const LEVEL_OF_LAGS: u32 = 12;
 
+/// The level of tiered storage.
+pub const LEVEL_OF_TIERING: u32 = 12;
+
+/// The cluster-wide property that names the bucket.
+pub const BUCKET_URL_KEY: &str = "remote.storage.url";
+
 /// The level of client quotas.
 pub const LEVEL_OF_QUOTAS: u32 = 11;
 

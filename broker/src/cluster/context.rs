@@ -12,6 +12,7 @@ use thalweg_world::Clock;
 use tokio::sync::watch;
 use tracing::warn;
 
+use super::bucket::BucketAccess;
 use super::catch_up::CatchUp;
 use super::coordinator_client::CoordinatorClient;
 use super::endpoints;
@@ -34,6 +35,7 @@ pub struct ClusterContext {
     pub lease: Arc<LeaseCell>,
     pub suspects: Mutex<Suspects>,
     pub(crate) catch_up: CatchUp,
+    pub(super) bucket_access: BucketAccess,
     pub(crate) image: Arc<ArcSwap<Image>>,
     /// What is being brought about, or was.
     next_image: ArcSwap<Image>,
@@ -59,6 +61,7 @@ impl ClusterContext {
             lease: Arc::default(),
             suspects: Mutex::default(),
             catch_up: CatchUp::default(),
+            bucket_access: BucketAccess::default(),
             image: Arc::default(),
             next_image: ArcSwap::default(),
             applied: AtomicU64::new(0),

@@ -1,5 +1,6 @@
 //! The broker's view of the cluster: coordinator clients, the metadata image and the lease.
 
+pub(crate) mod bucket;
 pub mod call_batcher;
 pub(crate) mod catch_up;
 pub(crate) mod consumer_client;

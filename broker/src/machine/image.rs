@@ -8,6 +8,7 @@ mod builder;
 pub(crate) mod edits;
 mod security;
 mod spares;
+mod tiering;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -45,6 +46,10 @@ pub struct Image {
     pub(super) group_key_counts: SharedMap<String, usize>,
     /// The leader epoch of each partition's last unclean election.
     pub(crate) accepted_losses: SharedMap<(TopicId, PartitionIndex), LeaderEpoch>,
+    pub(crate) heads: SharedMap<(TopicId, PartitionIndex), Arc<v1::BucketHead>>,
+    pub(crate) bucket: v1::BucketRecord,
+    /// Deleted topics that may still have objects.
+    pub(crate) bucket_topics: SharedMap<TopicId, v1::BucketTopicRecord>,
     pub(crate) acls: Arc<AclIndex>,
     /// `None` while no quota is set.
     pub(crate) quotas: Option<Arc<QuotaTable>>,
@@ -141,7 +146,7 @@ pub enum ConfigScope {
 /// What one feed item changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// Partitions whose registration is new or changed.
+    /// Partitions whose registration or head is new or changed.
     pub partitions: BTreeSet<(TopicName, PartitionIndex)>,
     /// Lives of topics that are gone.
     pub removed: Vec<(TopicName, TopicId)>,

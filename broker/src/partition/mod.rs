@@ -19,6 +19,7 @@ pub(crate) mod produce_latency;
 pub mod reader;
 pub mod resources;
 pub mod scrubber;
+pub(crate) mod tier_state;
 pub(crate) mod txn_write;
 pub(crate) mod unread;
 mod wakeups;

@@ -16,6 +16,7 @@ use super::cleaner::state::CompactionState;
 use super::delayed_fetch::FetchWaiters;
 use super::follower_watch::FollowerWatches;
 use super::integrity::{DamagedReplica, Integrity};
+use super::tier_state::TierState;
 use crate::machine::traffic::Rate;
 
 /// One replica. Its log belongs to a worker thread; what is here may be read from any thread without locks.
@@ -52,6 +53,7 @@ pub struct Partition {
     replica_lag: AtomicI64,
     traffic: Traffic,
     pub(crate) compaction: CompactionState,
+    pub(crate) tier: TierState,
     /// That of the [`Partitions`] that it was added to.
     integrity: OnceLock<Arc<Integrity>>,
 }
@@ -129,6 +131,7 @@ impl Partition {
             replica_lag: AtomicI64::new(0),
             traffic: Traffic::default(),
             compaction: CompactionState::default(),
+            tier: TierState::default(),
             integrity: OnceLock::new(),
         }
     }

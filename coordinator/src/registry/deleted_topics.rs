@@ -81,7 +81,9 @@ mod tests {
             let removed = |id: &u8| TopicRemoved { name: "t".into(), topic_id: id_bytes(TopicId([*id; 16])) };
             let topics: Vec<_> = ids.iter().map(removed).collect();
             for record in table.add(index, topics.iter().collect(), 3) {
-                let ExtendedRecord::DeletedTopic(record) = ExtendedRecord::of(&record.kind.unwrap()).unwrap();
+                let Some(ExtendedRecord::DeletedTopic(record)) = ExtendedRecord::of(&record.kind.unwrap()) else {
+                    panic!()
+                };
                 table.replay(&record).unwrap();
             }
             table.0.keys().map(|(_, id)| id.0[0]).collect::<Vec<_>>()

@@ -25,6 +25,9 @@ pub const LEVEL: u32 = *thalweg_proto::LEVELS.end();
 pub fn level_of(kind: &Kind) -> u32 {
     if let Some(extended) = ExtendedCommand::of(kind) {
         return match extended {
+            ExtendedCommand::CommitHeads(_) | ExtendedCommand::ClaimBucket(_) | ExtendedCommand::ForgetTopics(_) => {
+                thalweg_proto::LEVEL_OF_TIERING
+            } // PLACEHOLDER
             ExtendedCommand::ExpireShareGroups(_) | ExtendedCommand::ReportDrained(_) => {
                 thalweg_proto::LEVEL_OF_SHARE_EXPIRY
             }

@@ -41,6 +41,7 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
     let kind = record.kind.as_ref().ok_or(ReplayError::UnknownKind)?;
     if let Some(extended) = ExtendedRecord::of(kind) {
         return Ok(match extended {
+            ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) | ExtendedRecord::BucketTopic(_) => Vec::new(), // PLACEHOLDER
             ExtendedRecord::DeletedTopic(record) => {
                 let key = Key::new(DELETED_TOPIC).raw(&record.index.to_be_bytes()).raw(&record.topic_id).end();
                 vec![if record.removed { Op::Delete { key } } else { put(key) }]

@@ -43,6 +43,9 @@ pub(crate) fn check(kind: &Kind) -> Checked {
 fn check_sizes(kind: &Kind) -> Checked {
     if let Some(extended) = ExtendedCommand::of(kind) {
         return match extended {
+            ExtendedCommand::CommitHeads(_) | ExtendedCommand::ClaimBucket(_) | ExtendedCommand::ForgetTopics(_) => {
+                Ok(())
+            } // PLACEHOLDER
             // These store no new names.
             ExtendedCommand::ExpireShareGroups(_) | ExtendedCommand::ReportDrained(_) => Ok(()),
         };

@@ -218,6 +218,9 @@ pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Re
     if let Some(extended) = ExtendedCommand::of(kind) {
         return match extended {
             ExtendedCommand::ExpireShareGroups(command) => shares::expire(state, context, &command),
+            ExtendedCommand::CommitHeads(_) | ExtendedCommand::ClaimBucket(_) | ExtendedCommand::ForgetTopics(_) => {
+                (Outcome::Done, Vec::new())
+            } // PLACEHOLDER
             ExtendedCommand::ReportDrained(report) => shares::report_drained(state, &report),
         };
     }

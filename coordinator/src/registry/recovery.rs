@@ -97,6 +97,7 @@ pub(super) fn unled(partition: PartitionRecord, epoch_floor: i32) -> PartitionRe
 fn reset(kind: Kind, epoch_floor: i32, now: Timestamp) -> Option<Kind> {
     if let Some(extended) = ExtendedRecord::of(&kind) {
         return match extended {
+            ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) | ExtendedRecord::BucketTopic(_) => None, // PLACEHOLDER
             // The logs that a broker still has of such a topic may be what the operator wants back.
             ExtendedRecord::DeletedTopic(_) => None,
         };

@@ -223,6 +223,7 @@ impl State {
         let kind = record.kind.as_ref().ok_or(ReplayError::UnknownKind)?;
         if let Some(extended) = ExtendedRecord::of(kind) {
             return match extended {
+                ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) | ExtendedRecord::BucketTopic(_) => Ok(()), // PLACEHOLDER
                 ExtendedRecord::DeletedTopic(record) => self.deleted_topics.replay(&record),
             };
         }

@@ -35,7 +35,22 @@ pub fn why_ignored(key: &str, value: &str) -> Option<&'static str> {
 }
 
 pub(super) fn check_fixed(overrides: &BTreeMap<String, String>) -> Result<(), TopicConfigError> {
-    for (key, accepted, reason) in FIXED {
+    check(FIXED, overrides)
+}
+
+/// Refuses the values that clusters below the level of tiered storage refuse.
+///
+/// # Errors
+/// The first such value.
+pub fn check_untiered(overrides: &BTreeMap<String, String>) -> Result<(), TopicConfigError> {
+    check(UNTIERED, overrides)
+}
+
+fn check(
+    table: &[(&'static str, &[&str], &str)],
+    overrides: &BTreeMap<String, String>,
+) -> Result<(), TopicConfigError> {
+    for (key, accepted, reason) in table {
         if let Some(value) = overrides.get(*key)
             && !accepted.iter().any(|accepted| value.trim().eq_ignore_ascii_case(accepted))
         {
@@ -47,7 +62,7 @@ pub(super) fn check_fixed(overrides: &BTreeMap<String, String>) -> Result<(), To
 }
 
 const DEFAULT_LEVEL: &str = "brokers compress at the codec's default level; set the level on the producer instead";
-const NO_TIERS: &str = "Thalweg has no tiered storage; retention.ms and retention.bytes apply to the local log";
+const NO_TIERS: &str = "tiered storage needs level 12: upgrade every node, then run `thalweg cluster upgrade finalize`";
 
 /// Key, accepted values, and the reason for refusing the others.
 const FIXED: &[(&str, &[&str], &str)] = &[
@@ -57,17 +72,17 @@ const FIXED: &[(&str, &[&str], &str)] = &[
     ("compression.zstd.level", &["3"], DEFAULT_LEVEL),
     // Supported. Listed because it has no broker property and levels below 9 do not know it.
     ("errors.deadletterqueue.group.enable", &["false", "true"], "it is a boolean"),
-    ("local.retention.bytes", &["-2"], NO_TIERS),
-    ("local.retention.ms", &["-2"], NO_TIERS),
     (
         "max.decompressed.message.bytes",
         &["2147483639"],
         "Thalweg has no limit per record; a whole batch may decompress to 128 MiB",
     ),
+];
+
+const UNTIERED: &[(&str, &[&str], &str)] = &[
+    ("local.retention.bytes", &["-2"], NO_TIERS),
+    ("local.retention.ms", &["-2"], NO_TIERS),
     ("remote.copy.lag.bytes", &["-1"], NO_TIERS),
     ("remote.copy.lag.ms", &["0"], NO_TIERS),
-    // A topic whose tiering was turned off in Kafka keeps `true` for these two: nothing is copied, no remote data remains.
-    ("remote.log.copy.disable", &["false", "true"], "it is a boolean"),
-    ("remote.log.delete.on.disable", &["false", "true"], "it is a boolean"),
     ("remote.storage.enable", &["false"], NO_TIERS),
 ];

@@ -115,6 +115,7 @@ const LAYERS: &[(&str, &str, &[&str])] = &[
             "network",
             "api Services",
             "share",
+            "tier",
             "replication",
             "partition",
             "cluster",

@@ -77,6 +77,9 @@ impl ImageBuilder {
         if let Some(extended) = ExtendedRecord::of(kind) {
             return match extended {
                 ExtendedRecord::DeletedTopic(topic) => self.deleted_topic(&topic),
+                ExtendedRecord::BucketHead(head) => self.head(head, touched),
+                ExtendedRecord::Bucket(bucket) => self.image.bucket = bucket,
+                ExtendedRecord::BucketTopic(topic) => self.bucket_topic(topic),
             };
         }
         match kind {
@@ -164,6 +167,25 @@ impl ImageBuilder {
         }
     }
 
+    fn head(&mut self, mut head: v1::BucketHead, touched: &mut Touched) {
+        let Some(id) = topic_id(&head.topic_id) else { return };
+        let Some(name) = self.image.names.get(&id) else { return };
+        let index = PartitionIndex(head.partition);
+        touched.changes.partitions.insert((name.clone(), index));
+        // A copy, so that the head does not keep the feed item's buffer.
+        head.topic_id = id.0.to_vec().into();
+        self.image.heads.insert_mut((id, index), Arc::new(head));
+    }
+
+    fn bucket_topic(&mut self, topic: v1::BucketTopicRecord) {
+        let Some(id) = topic_id(&topic.topic_id) else { return };
+        if topic.removed {
+            self.image.bucket_topics.remove_mut(&id);
+        } else {
+            self.image.bucket_topics.insert_mut(id, topic);
+        }
+    }
+
     fn topic_removed(&mut self, topic: &v1::TopicRemoved, touched: &mut Touched) {
         let Some(id) = topic_id(&topic.topic_id) else { return };
         if let Some(name) = self.image.names.get(&id).cloned() {
@@ -179,6 +201,9 @@ impl ImageBuilder {
         for index in topic.partitions.keys() {
             if self.image.accepted_losses.contains_key(&(topic.id, *index)) {
                 self.image.accepted_losses.remove_mut(&(topic.id, *index));
+            }
+            if self.image.heads.contains_key(&(topic.id, *index)) {
+                self.image.heads.remove_mut(&(topic.id, *index));
             }
             touched.changes.partitions.remove(&(name.clone(), *index));
         }
@@ -247,7 +272,9 @@ fn difference(before: &Image, after: &Image) -> Changes {
     for topic in after.topics() {
         let known = before.topic_by_id(topic.id);
         for (index, partition) in &topic.partitions {
-            if known.and_then(|known| known.partitions.get(index)) != Some(partition) {
+            if known.and_then(|known| known.partitions.get(index)) != Some(partition)
+                || before.head(topic.id, *index) != after.head(topic.id, *index)
+            {
                 changes.partitions.insert((topic.name.clone(), *index));
             }
         }

@@ -16,6 +16,7 @@ pub(super) fn longest(kind: &Kind) -> usize {
     if let Some(extended) = ExtendedCommand::of(kind) {
         return match extended {
             ExtendedCommand::ReportDrained(report) => most(&report.partitions, |partition| of_key(&partition.key)),
+            ExtendedCommand::CommitHeads(_) | ExtendedCommand::ClaimBucket(_) | ExtendedCommand::ForgetTopics(_) => 0, // PLACEHOLDER
             ExtendedCommand::ExpireShareGroups(_) => 0,
         };
     }

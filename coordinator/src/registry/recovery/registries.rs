@@ -102,6 +102,9 @@ impl Registry {
     pub fn of(kind: &Kind) -> Registry {
         if let Some(extended) = ExtendedRecord::of(kind) {
             return match extended {
+                ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) | ExtendedRecord::BucketTopic(_) => {
+                    Registry::DeletedTopics
+                } // PLACEHOLDER
                 ExtendedRecord::DeletedTopic(_) => Registry::DeletedTopics,
             };
         }

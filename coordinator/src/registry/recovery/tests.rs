@@ -35,6 +35,7 @@ fn one_of_each() -> Vec<Kind> {
 
 fn filled_extension(mut extended: ExtendedRecord) -> Kind {
     match &mut extended {
+        ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) | ExtendedRecord::BucketTopic(_) => {} // PLACEHOLDER
         ExtendedRecord::DeletedTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),
     }
     extended.into_kind()

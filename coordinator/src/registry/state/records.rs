@@ -95,6 +95,7 @@ impl State {
 pub fn is_fed(record: &Record) -> bool {
     if let Some(extended) = record.kind.as_ref().and_then(ExtendedRecord::of) {
         return match extended {
+            ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) | ExtendedRecord::BucketTopic(_) => true, // PLACEHOLDER
             ExtendedRecord::DeletedTopic(_) => true,
         };
     }

@@ -26,6 +26,11 @@ impl EntryTime {
             Some(Kind::Transaction(command)) => matches!(command.action, Some(transaction_command::Action::Expire(_))),
             Some(kind) => match ExtendedCommand::of(kind) {
                 Some(ExtendedCommand::ExpireShareGroups(_)) => true,
+                Some(
+                    ExtendedCommand::CommitHeads(_)
+                    | ExtendedCommand::ClaimBucket(_)
+                    | ExtendedCommand::ForgetTopics(_),
+                ) => false, // PLACEHOLDER
                 Some(ExtendedCommand::ReportDrained(_)) | None => false,
             },
             None => false,

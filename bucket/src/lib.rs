@@ -1,0 +1,16 @@
+//! The object store of a cluster: its client, its layout and the format of its objects (REPLICATION 3.13).
+//!
+//! This crate is internal to the `thalweg` binary, and promises nothing to other programs.
+#![doc(hidden)]
+
+pub mod backups;
+pub mod discovery;
+mod error;
+pub mod footer;
+pub mod layout;
+pub mod manifest;
+pub mod owner;
+mod store;
+
+pub use error::BucketError;
+pub use store::{Bucket, Listed};

@@ -1,0 +1,64 @@
+//! Decides which cluster may change the bucket: the one named by the highest owner object (REPLICATION S9).
+
+use prost::Message;
+use thalweg_proto::v1::BucketOwner;
+
+use crate::layout::OWNERS;
+use crate::{Bucket, BucketError};
+
+/// The highest owner object and its number.
+pub async fn current(bucket: &Bucket) -> Result<Option<(u64, BucketOwner)>, BucketError> {
+    let listed = bucket.list(OWNERS, None).await?;
+    let numbers = listed.iter().filter_map(|object| object.key.rsplit('/').next()?.parse::<u64>().ok());
+    let Some(number) = numbers.max() else { return Ok(None) };
+    Ok(Some((number, decode(number, &bucket.get(&key(number)).await?)?)))
+}
+
+/// Makes `claimant` the owner, and returns its number. Repeating a claim changes nothing.
+///
+/// # Errors
+/// [`BucketError::NotOwner`] if the bucket belongs to another cluster id, or to a later life of this one.
+pub async fn claim(bucket: &Bucket, claimant: &BucketOwner) -> Result<u64, BucketError> {
+    let (mut number, mut holder) = match current(bucket).await? {
+        Some((number, holder)) => (number, Some(holder)),
+        None => (0, None),
+    };
+    while holder.as_ref() != Some(claimant) {
+        if let Some(holder) =
+            holder.filter(|holder| holder.cluster_id != claimant.cluster_id || holder.life > claimant.life)
+        {
+            return Err(refusal(&holder, claimant));
+        }
+        number =
+            number.checked_add(1).ok_or(BucketError::Corrupt { key: key(number), detail: "its number is too high" })?;
+        holder = Some(decode(number, &bucket.create(&key(number), claimant.encode_to_vec().into()).await?)?);
+    }
+    Ok(number)
+}
+
+/// Succeeds if the highest owner object has this number and content.
+pub async fn confirm(bucket: &Bucket, number: u64, own: &BucketOwner) -> Result<(), BucketError> {
+    match current(bucket).await? {
+        Some((found, holder)) if found == number && holder == *own => Ok(()),
+        Some((_, holder)) => Err(refusal(&holder, own)),
+        None => Err(BucketError::Missing { key: key(number) }),
+    }
+}
+
+fn refusal(holder: &BucketOwner, own: &BucketOwner) -> BucketError {
+    BucketError::NotOwner(match holder.cluster_id == own.cluster_id {
+        true => "a restored copy of this cluster has taken over the bucket; stop one of the two".to_owned(),
+        false => format!(
+            "the bucket belongs to cluster {:.40}; use another prefix",
+            holder.cluster_id.escape_debug().to_string()
+        ),
+    })
+}
+
+fn decode(number: u64, bytes: &[u8]) -> Result<BucketOwner, BucketError> {
+    BucketOwner::decode(bytes).map_err(|_| BucketError::Corrupt { key: key(number), detail: "it names no owner" })
+}
+
+fn key(number: u64) -> String {
+    format!("{OWNERS}/{number:020}")
+}
