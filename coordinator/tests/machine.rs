@@ -1,5 +1,8 @@
 //! The replicated machine: commands in, outcome and records out.
 
+#[path = "machine/tiering.rs"]
+mod tiering;
+
 use thalweg_coordinator::registry::context::{Context, Seed};
 use thalweg_coordinator::registry::state::State;
 use thalweg_coordinator::registry::{ApplyError, Machine, Outcome, features};

@@ -1,5 +1,8 @@
 //! The same commands give the same state: on every node, after any restart, in every later version.
 
+#[path = "replay/tiering.rs"]
+mod tiering;
+
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
@@ -475,6 +478,7 @@ fn kind() -> impl Strategy<Value = Kind> {
         3 => moves(),
         3 => nodes(),
         8 => shares(),
+        8 => tiering::commands(),
         16 => transactions(),
     ]
 }
@@ -571,7 +575,7 @@ fn with_current_epochs(state: &State, kind: Kind) -> Kind {
             command.action.iter_mut().for_each(|action| aim_transaction(state, action));
             Kind::Transaction(command)
         }
-        other => other,
+        other => tiering::aim(state, other),
     }
 }
 
@@ -700,7 +704,7 @@ fn record_commands() {
     let mut machine = Machine::default();
     let mut bytes = Vec::new();
     let mut batches = Vec::new();
-    for i in 0..1_500u64 {
+    for i in 0..2_000u64 {
         let kind = kind().new_tree(&mut runner).unwrap().current();
         let kind = match i {
             0 => features::founding([5; 16], features::LEVEL - 1),

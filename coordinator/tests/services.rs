@@ -4,6 +4,8 @@
 mod inflated;
 #[path = "services/queries.rs"]
 mod queries;
+#[path = "services/tiering.rs"]
+mod tiering;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

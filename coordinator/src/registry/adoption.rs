@@ -23,7 +23,7 @@ use super::election::Partition;
 use super::recovery::registries::Registry;
 use super::recovery::{must_report, unled};
 use super::state::{State, id_bytes, topic_id};
-use super::{Outcome, error, features, topics};
+use super::{Outcome, error, features, tiering, topics};
 
 /// The (leader epoch, log end offset) of each broker's log of one partition.
 type Copies = BTreeMap<NodeId, (i32, i64)>;
@@ -165,6 +165,11 @@ pub(super) fn adopt(state: &State, context: &Context, command: &AdoptLogs) -> (O
             draft.choose_candidates(*id, *index, copies);
         }
     }
+    if tiering::is_available(&draft.state) {
+        // The other partitions have served since the recovery, so a missing head is up to date.
+        let is_adopted = |id, index| recovery.pending || state.partition(id, index).is_none();
+        draft.records.extend(tiering::recovery::distrust(&draft.state, is_adopted));
+    }
     (Outcome::Done, draft.records)
 }
 
@@ -272,6 +277,10 @@ impl Draft<'_> {
 
     fn add_topic(&mut self, name: &str, id: TopicId, internal: bool) {
         self.remove_topic(name);
+        // A deleted topic that returns needs its objects.
+        if let Some(cancelled) = tiering::removals::cancel(&self.state, id).and_then(|record| record.kind) {
+            self.put(cancelled);
+        }
         let (name, topic_id, created_at_ms) = (name.to_owned(), id_bytes(id), self.now_ms);
         self.put(Kind::Topic(TopicRecord { name, topic_id, internal, created_at_ms, ..TopicRecord::default() }));
     }

@@ -16,7 +16,7 @@ use super::context::Context;
 use super::durability::{self, DURABILITY};
 use super::min_isr::{self, MIN_ISR};
 use super::state::State;
-use super::{Outcome, error, features, limits, ok, topic_values};
+use super::{Outcome, error, features, limits, ok, tiering, topic_values};
 
 /// What is set on a topic; `None` if nothing is.
 pub fn of_topic<'a>(state: &'a State, name: &str) -> Option<&'a BTreeMap<String, String>> {
@@ -69,8 +69,11 @@ pub fn alter(state: &State, context: &Context, resources: &[ConfigResource]) -> 
     for (resource, result) in alter_each(state, resources) {
         results.push(altered(resource, result.map(|changes| records.extend(changes))));
     }
-    let consequences =
-        [min_isr::consequences(state, context, &records), durability::consequences(state, context, &records)];
+    let consequences = [
+        min_isr::consequences(state, context, &records),
+        durability::consequences(state, context, &records),
+        tiering::ownership::consequences(state, &records),
+    ];
     records.extend(consequences.into_iter().flatten());
     (results, records)
 }
@@ -85,6 +88,7 @@ pub(super) fn precheck(state: &State, resources: &[ConfigResource]) -> Result<Op
         match result {
             Ok(records) => {
                 check_lengths(state, &records)?;
+                tiering::settings::check_level(state, &records)?;
                 record_count += records.len();
                 usage = records.iter().flat_map(|record| &record.kind).fold(usage, |sum, kind| sum.with(state, kind));
             }
@@ -161,8 +165,11 @@ fn alter_one(state: &State, request: &ConfigResource) -> Result<Vec<Record>, Kaf
             keep_common(DURABILITY, is_known, "flushed or replicated", &request.name, before, &mut after)?;
         }
     }
+    if resource == Resource::Broker && tiering::is_available(state) {
+        tiering::settings::check_brokers(state, &request.name, before, &after)?;
+    }
     if resource == Resource::Topic {
-        let config = topic_values::check(state, before, &after)?;
+        let config = topic_values::check(state, state.topic(&request.name).map(|topic| topic.id), before, &after)?;
         if after.contains_key(MIN_ISR) && after.get(MIN_ISR) != before.get(MIN_ISR) {
             min_isr::check(config.min_insync_replicas, replication_factor(state, &request.name))?;
         }

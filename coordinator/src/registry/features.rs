@@ -27,7 +27,7 @@ pub fn level_of(kind: &Kind) -> u32 {
         return match extended {
             ExtendedCommand::CommitHeads(_) | ExtendedCommand::ClaimBucket(_) | ExtendedCommand::ForgetTopics(_) => {
                 thalweg_proto::LEVEL_OF_TIERING
-            } // PLACEHOLDER
+            }
             ExtendedCommand::ExpireShareGroups(_) | ExtendedCommand::ReportDrained(_) => {
                 thalweg_proto::LEVEL_OF_SHARE_EXPIRY
             }
@@ -140,6 +140,10 @@ pub fn raise(state: &State, command: &RaiseLevel) -> (Outcome, Vec<Record>) {
     records.extend(super::producer_ids::enter_own_range(state, state.cluster_id().unwrap_or_default(), level));
     if (now + 1..=level).contains(&thalweg_proto::LEVEL_OF_REPAIR) {
         records.extend(super::replicas::unrecorded_losses(state));
+    }
+    // A recovery may have taken a bucket from a catalog and stayed below this level.
+    if (now + 1..=level).contains(&thalweg_proto::LEVEL_OF_TIERING) {
+        records.extend(super::tiering::recovery::distrust(state, |_, _| true));
     }
     (Outcome::Done, records)
 }

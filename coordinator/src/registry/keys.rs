@@ -41,7 +41,15 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
     let kind = record.kind.as_ref().ok_or(ReplayError::UnknownKind)?;
     if let Some(extended) = ExtendedRecord::of(kind) {
         return Ok(match extended {
-            ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) | ExtendedRecord::BucketTopic(_) => Vec::new(), // PLACEHOLDER
+            // Within the topic's range of partition keys, so that it is removed with the topic.
+            ExtendedRecord::BucketHead(head) => {
+                vec![put(Key::new(PARTITION).raw(&head.topic_id).int(head.partition).rest("head"))]
+            }
+            ExtendedRecord::Bucket(_) => vec![put(vec![BUCKET])],
+            ExtendedRecord::BucketTopic(record) => {
+                let key = Key::new(BUCKET_TOPIC).raw(&record.topic_id).end();
+                vec![if record.removed { Op::Delete { key } } else { put(key) }]
+            }
             ExtendedRecord::DeletedTopic(record) => {
                 let key = Key::new(DELETED_TOPIC).raw(&record.index.to_be_bytes()).raw(&record.topic_id).end();
                 vec![if record.removed { Op::Delete { key } } else { put(key) }]
@@ -195,6 +203,8 @@ const PLAN: u8 = 15;
 const TOKEN: u8 = 17;
 const NODE_IDS: u8 = 19;
 const DELETED_TOPIC: u8 = 41;
+const BUCKET: u8 = 42;
+const BUCKET_TOPIC: u8 = 43;
 const RECOVERY: u8 = 55;
 const TRANSACTIONAL_ID: u8 = 75;
 const TRANSACTION_PARTITION: u8 = 77;

@@ -43,11 +43,12 @@ pub(crate) fn check(kind: &Kind) -> Checked {
 fn check_sizes(kind: &Kind) -> Checked {
     if let Some(extended) = ExtendedCommand::of(kind) {
         return match extended {
-            ExtendedCommand::CommitHeads(_) | ExtendedCommand::ClaimBucket(_) | ExtendedCommand::ForgetTopics(_) => {
-                Ok(())
-            } // PLACEHOLDER
+            ExtendedCommand::CommitHeads(request) => check_count(request.changes.len(), PARTITIONS_MAX, "changes"),
+            ExtendedCommand::ForgetTopics(emptied) => check_count(emptied.topic_ids.len(), PARTITIONS_MAX, "topics"),
             // These store no new names.
-            ExtendedCommand::ExpireShareGroups(_) | ExtendedCommand::ReportDrained(_) => Ok(()),
+            ExtendedCommand::ExpireShareGroups(_)
+            | ExtendedCommand::ReportDrained(_)
+            | ExtendedCommand::ClaimBucket(_) => Ok(()),
         };
     }
     match kind {

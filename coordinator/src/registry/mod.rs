@@ -37,6 +37,7 @@ pub(crate) mod revocations;
 mod security;
 pub(crate) mod shares;
 pub mod state;
+mod tiering;
 pub mod tokens;
 mod topic_values;
 pub mod topics;
@@ -218,9 +219,9 @@ pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Re
     if let Some(extended) = ExtendedCommand::of(kind) {
         return match extended {
             ExtendedCommand::ExpireShareGroups(command) => shares::expire(state, context, &command),
-            ExtendedCommand::CommitHeads(_) | ExtendedCommand::ClaimBucket(_) | ExtendedCommand::ForgetTopics(_) => {
-                (Outcome::Done, Vec::new())
-            } // PLACEHOLDER
+            ExtendedCommand::CommitHeads(request) => tiering::heads::commit(state, &request),
+            ExtendedCommand::ClaimBucket(claim) => tiering::ownership::claim(state, &claim),
+            ExtendedCommand::ForgetTopics(emptied) => tiering::removals::forget(state, &emptied),
             ExtendedCommand::ReportDrained(report) => shares::report_drained(state, &report),
         };
     }
@@ -250,6 +251,7 @@ pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Re
         }
         Kind::DeleteTopics(command) => {
             let (results, records) = topics::delete(state, &command.topics);
+            let records = tiering::removals::remember(state, context.index, records);
             (Outcome::DeletedTopics(results), deleted_topics::remember(state, context.index, records))
         }
         Kind::CreatePartitions(command) => {

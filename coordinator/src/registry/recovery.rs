@@ -12,8 +12,9 @@ use thalweg_model::{NodeId, Timestamp};
 use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    BrokerRecord, ConsumerGroupRecord, FeatureRecord, GroupRecord, NodeIdsRecord, OffsetRecord, PartitionRecord,
-    ProducerIdsRecord, Record, RecoveryRecord, RegisterBrokerRequest, SharePartitionRecord,
+    BrokerRecord, BucketHead, BucketRecord, ConsumerGroupRecord, FeatureRecord, GroupRecord, NodeIdsRecord,
+    OffsetRecord, PartitionRecord, ProducerIdsRecord, Record, RecoveryRecord, RegisterBrokerRequest,
+    SharePartitionRecord,
 };
 
 use super::state::State;
@@ -49,8 +50,7 @@ pub fn plan(state: &State, source: Source, now: Timestamp, absent_brokers: &[i32
 
 /// The records of the recovered registries. A later record replaces an earlier one with the same key.
 pub fn records(state: &State, recovery: &RecoveryRecord, now: Timestamp) -> impl Iterator<Item = Record> {
-    let floor = recovery.epoch_floor;
-    let kept = state.records().filter_map(move |record| reset(record.kind?, floor, now));
+    let kept = state.records().filter_map(move |record| reset(record.kind?, state, recovery, now));
     let ids = tokens::next_ids(state);
     let level = state.feature_level(features::VERSION).max(features::LEVEL_OF_RECOVERY);
     let added = [
@@ -94,10 +94,19 @@ pub(super) fn unled(partition: PartitionRecord, epoch_floor: i32) -> PartitionRe
     }
 }
 
-fn reset(kind: Kind, epoch_floor: i32, now: Timestamp) -> Option<Kind> {
+fn reset(kind: Kind, source: &State, recovery: &RecoveryRecord, now: Timestamp) -> Option<Kind> {
+    let epoch_floor = recovery.epoch_floor;
     if let Some(extended) = ExtendedRecord::of(&kind) {
         return match extended {
-            ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) | ExtendedRecord::BucketTopic(_) => None, // PLACEHOLDER
+            // The bucket may hold later commits. A read-only cluster verifies no head, so it keeps trusting its own.
+            ExtendedRecord::BucketHead(head) => {
+                let is_unverified = head.is_unverified || !source.tiering.bucket.is_read_only;
+                Some(ExtendedRecord::BucketHead(BucketHead { is_unverified, ..head }).into_kind())
+            }
+            ExtendedRecord::Bucket(bucket) => {
+                Some(ExtendedRecord::Bucket(BucketRecord { owner: 0, life: recovery.index, ..bucket }).into_kind())
+            }
+            ExtendedRecord::BucketTopic(_) => Some(kind),
             // The logs that a broker still has of such a topic may be what the operator wants back.
             ExtendedRecord::DeletedTopic(_) => None,
         };

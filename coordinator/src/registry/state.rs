@@ -31,6 +31,7 @@ use super::election::Partition;
 use super::persistent::{Map, shrink, upsert};
 use super::security::Security;
 use super::shares::table::ShareTable;
+use super::tiering::table::TierTable;
 use super::transactions::Transactions;
 use super::usage::Usage;
 
@@ -59,6 +60,7 @@ pub struct State {
     transactions: Transactions,
     pub(super) security: Arc<Security>,
     pub(super) deleted_topics: DeletedTopics,
+    pub(super) tiering: TierTable,
     usage: Usage,
 }
 
@@ -223,7 +225,12 @@ impl State {
         let kind = record.kind.as_ref().ok_or(ReplayError::UnknownKind)?;
         if let Some(extended) = ExtendedRecord::of(kind) {
             return match extended {
-                ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) | ExtendedRecord::BucketTopic(_) => Ok(()), // PLACEHOLDER
+                ExtendedRecord::BucketHead(head) => self.tiering.replay_head(head),
+                ExtendedRecord::Bucket(bucket) => {
+                    self.tiering.bucket = bucket;
+                    Ok(())
+                }
+                ExtendedRecord::BucketTopic(record) => self.tiering.replay_deleted_topic(record),
                 ExtendedRecord::DeletedTopic(record) => self.deleted_topics.replay(&record),
             };
         }
@@ -244,6 +251,7 @@ impl State {
                 let id = topic_id(&removed.topic_id)?;
                 self.topics.remove(&removed.name, id);
                 self.partitions.remove_topic(id);
+                self.tiering.remove_heads(id);
             }
             Kind::Partition(partition) => {
                 let id = topic_id(&partition.topic_id)?;

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_model::{ErrorCode, TopicConfig, topic_config};
+use thalweg_model::{ErrorCode, TopicConfig, TopicId, topic_config};
 use thalweg_proto::v1::KafkaError;
 
 use super::state::State;
-use super::{error, features};
+use super::{error, features, tiering};
 
-/// Checks all overrides of a topic as they are `after` a change. `before` is empty for a new topic.
+/// Checks all overrides of a topic as they are `after` a change. For a new topic, `topic` is `None` and `before` is empty.
 pub(super) fn check(
     state: &State,
+    topic: Option<TopicId>,
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,
 ) -> Result<TopicConfig, KafkaError> {
@@ -20,8 +21,13 @@ pub(super) fn check(
     if takes_dead_letters && state.feature_level(features::VERSION) < thalweg_proto::LEVEL_OF_ASSIGNMENT {
         return Err(not_finalized(DEAD_LETTERS, thalweg_proto::LEVEL_OF_ASSIGNMENT));
     }
-    if state.feature_level(features::VERSION) < LEVEL {
+    if tiering::is_available(state) {
+        tiering::settings::check_topic(state, topic, before, after)?;
+    } else {
+        topic_config::check_untiered(after).map_err(|cause| error(ErrorCode::InvalidConfig, cause.to_string()))?;
         after.keys().try_for_each(|key| check_key(state, key))?;
+    }
+    if state.feature_level(features::VERSION) < LEVEL {
         if !config.cleanup_policy.delete && !config.cleanup_policy.compact {
             return Err(not_finalized("an empty cleanup.policy", LEVEL));
         }
@@ -38,13 +44,18 @@ pub(super) fn check(
 
 /// Refuses a key that older coordinators do not know, while they may still apply the same entry.
 pub(super) fn check_key(state: &State, key: &str) -> Result<(), KafkaError> {
-    if topic_config::is_fixed(key) && state.feature_level(features::VERSION) < LEVEL {
-        return Err(not_finalized(key, LEVEL));
+    let level = match key {
+        "remote.upload.interval.ms" => thalweg_proto::LEVEL_OF_TIERING,
+        _ if topic_config::is_fixed(key) || topic_config::is_tier_key(key) => LEVEL,
+        _ => 0,
+    };
+    if state.feature_level(features::VERSION) < level {
+        return Err(not_finalized(key, level));
     }
     Ok(())
 }
 
-fn not_finalized(subject: &str, level: u32) -> KafkaError {
+pub(super) fn not_finalized(subject: &str, level: u32) -> KafkaError {
     let message = format!(
         "{subject} needs level {level} of thalweg.version: upgrade every node, then run `thalweg cluster upgrade finalize`"
     );

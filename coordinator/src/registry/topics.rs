@@ -312,7 +312,7 @@ fn check_configs(state: &State, configs: &[ConfigEntry]) -> Result<TopicConfig, 
             return Err(error(ErrorCode::InvalidConfig, format!("{} is set more than once", entry.key)));
         }
     }
-    topic_values::check(state, &BTreeMap::new(), &overrides)
+    topic_values::check(state, None, &BTreeMap::new(), &overrides)
 }
 
 fn check_count(partitions: i32, partitions_max: i32) -> Result<(), KafkaError> {

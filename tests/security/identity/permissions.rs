@@ -198,4 +198,4 @@ const BOUND_TO_THE_SENDER: &str = "Raft/Append Raft/Vote Raft/TransferLeader Raf
     Admin/AddCoordinator Certificates/FetchCaKey Recovery/ReportLogs Replicas/WithdrawReplicas Transactions/WatchMarkers \
     Registry/RegisterBroker Registry/BrokerHeartbeat Registry/Feed Registry/AllocateProducerIds Registry/AlterIsr \
     Registry/ReportUnreachable Shares/Write Shares/ListPendingDeadLetters ShareRetention/ListOverdue \
-    ShareRetention/ReportDrained";
+    ShareRetention/ReportDrained Tiering/CommitHeads";

@@ -7,7 +7,7 @@ use thalweg_proto::v1::alter_security_request::Change;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::share_command::Action as ShareAction;
 use thalweg_proto::v1::transaction_command::Action;
-use thalweg_proto::v1::{GroupCommit, ShareKey, TopicPartitions};
+use thalweg_proto::v1::{GroupCommit, HeadChange, ShareKey, TopicPartitions, head_change};
 
 use crate::registry::transactions::producer_of;
 
@@ -16,7 +16,9 @@ pub(super) fn longest(kind: &Kind) -> usize {
     if let Some(extended) = ExtendedCommand::of(kind) {
         return match extended {
             ExtendedCommand::ReportDrained(report) => most(&report.partitions, |partition| of_key(&partition.key)),
-            ExtendedCommand::CommitHeads(_) | ExtendedCommand::ClaimBucket(_) | ExtendedCommand::ForgetTopics(_) => 0, // PLACEHOLDER
+            ExtendedCommand::CommitHeads(request) => most(&request.changes, of_head_change),
+            ExtendedCommand::ClaimBucket(claim) => claim.url.len(),
+            ExtendedCommand::ForgetTopics(emptied) => most(&emptied.topic_ids, |id| [id.len()]),
             ExtendedCommand::ExpireShareGroups(_) => 0,
         };
     }
@@ -53,6 +55,15 @@ pub(super) fn longest(kind: &Kind) -> usize {
         Kind::Share(command) => command.action.as_ref().map_or(0, of_share),
         _ => 0,
     }
+}
+
+fn of_head_change(change: &HeadChange) -> [usize; 2] {
+    let head = match &change.kind {
+        Some(head_change::Kind::Upload(upload)) => upload.head.as_ref(),
+        Some(head_change::Kind::Verified(head)) => Some(head),
+        Some(head_change::Kind::Trim(_)) | None => None,
+    };
+    [change.topic_id.len(), most(head, |head| [head.topic_id.len()])]
 }
 
 fn of_security(change: &Change) -> usize {

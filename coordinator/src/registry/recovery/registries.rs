@@ -11,6 +11,7 @@ use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
 
 use crate::registry::state::State;
+use crate::registry::tiering::recovery::takeover_warning;
 
 /// Where a registry's contents come from after a recovery. The *source* is the backup or the survivor's store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +73,8 @@ registries! {
         "repeat later revocations, also those of removed nodes";
     Coordinators: "coordinator ids", Origin::Source,
         "repeat later removals";
+    BucketTopics: "pending deletions in a bucket", Origin::Source,
+        "the objects of topics that were deleted later stay";
     Topics: "topics and assignments", Origin::Catalog { level: 0 },
         "a topic in no catalog is adopted from its logs, with unlimited retention";
     Configs: "topic and broker configuration", Origin::Catalog { level: 0 },
@@ -92,6 +95,8 @@ registries! {
         "a broker that missed a deletion keeps the logs as strays";
     Elections: "leaders", Origin::Derived,
         "the furthest log leads; records are lost if all their in-sync replicas are lost or unreadable";
+    Bucket: "uploaded offsets and bucket owner", Origin::Derived,
+        "a cluster with a bucket takes it over, and tiered partitions serve once their leaders have read it";
     Counters: "epochs and ids", Origin::Derived,
         "they jump to values that derive from this machine's clock, which must be correct";
     Cluster: "cluster id and feature level", Origin::Derived,
@@ -102,9 +107,8 @@ impl Registry {
     pub fn of(kind: &Kind) -> Registry {
         if let Some(extended) = ExtendedRecord::of(kind) {
             return match extended {
-                ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) | ExtendedRecord::BucketTopic(_) => {
-                    Registry::DeletedTopics
-                } // PLACEHOLDER
+                ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) => Registry::Bucket,
+                ExtendedRecord::BucketTopic(_) => Registry::BucketTopics,
                 ExtendedRecord::DeletedTopic(_) => Registry::DeletedTopics,
             };
         }
@@ -160,5 +164,6 @@ pub(crate) fn describe(source: &State) -> Vec<String> {
             None => sections.push((heading, vec![line])),
         }
     }
-    sections.into_iter().flat_map(|(heading, lines)| std::iter::once(heading.to_owned()).chain(lines)).collect()
+    let lines = sections.into_iter().flat_map(|(heading, lines)| std::iter::once(heading.to_owned()).chain(lines));
+    lines.chain(takeover_warning(source)).collect()
 }

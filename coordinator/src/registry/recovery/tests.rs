@@ -1,3 +1,5 @@
+mod bucket;
+
 use std::collections::BTreeSet;
 
 use prost::Message;
@@ -35,7 +37,9 @@ fn one_of_each() -> Vec<Kind> {
 
 fn filled_extension(mut extended: ExtendedRecord) -> Kind {
     match &mut extended {
-        ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) | ExtendedRecord::BucketTopic(_) => {} // PLACEHOLDER
+        ExtendedRecord::BucketHead(head) => head.topic_id = id_bytes(TOPIC),
+        ExtendedRecord::Bucket(bucket) => bucket.owner = 1,
+        ExtendedRecord::BucketTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),
         ExtendedRecord::DeletedTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),
     }
     extended.into_kind()

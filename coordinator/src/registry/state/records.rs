@@ -41,6 +41,7 @@ impl State {
             transactions,
             security,
             deleted_topics,
+            tiering,
             configs: _,
             usage: _,
         } = self;
@@ -71,6 +72,7 @@ impl State {
             .chain(after_plan.take_while(move |_| with_unfed))
             .chain(security.records())
             .chain(deleted_topics.records())
+            .chain(tiering.records())
             .chain(revocations.iter().map(|(role, until_ms)| {
                 Kind::Revocation(RevocationRecord { role: role.clone(), enrolled_until_ms: *until_ms })
             }))
@@ -95,8 +97,10 @@ impl State {
 pub fn is_fed(record: &Record) -> bool {
     if let Some(extended) = record.kind.as_ref().and_then(ExtendedRecord::of) {
         return match extended {
-            ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) | ExtendedRecord::BucketTopic(_) => true, // PLACEHOLDER
-            ExtendedRecord::DeletedTopic(_) => true,
+            ExtendedRecord::BucketHead(_)
+            | ExtendedRecord::Bucket(_)
+            | ExtendedRecord::BucketTopic(_)
+            | ExtendedRecord::DeletedTopic(_) => true,
         };
     }
     match &record.kind {

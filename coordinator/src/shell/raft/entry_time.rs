@@ -29,9 +29,10 @@ impl EntryTime {
                 Some(
                     ExtendedCommand::CommitHeads(_)
                     | ExtendedCommand::ClaimBucket(_)
-                    | ExtendedCommand::ForgetTopics(_),
-                ) => false, // PLACEHOLDER
-                Some(ExtendedCommand::ReportDrained(_)) | None => false,
+                    | ExtendedCommand::ForgetTopics(_)
+                    | ExtendedCommand::ReportDrained(_),
+                )
+                | None => false,
             },
             None => false,
         };

@@ -15,6 +15,7 @@ mod registry;
 mod replicas;
 mod security;
 mod shares;
+mod tiering;
 mod transactions;
 
 use std::sync::Arc;

@@ -58,18 +58,25 @@ impl RecoveryService {
     }
 }
 
+pub(super) type BackupStream = BoxStream<'static, Result<BackupPart, Status>>;
+
+/// The parts of a backup file that has every change committed before the call.
+pub(super) async fn backup(services: &Services) -> Result<BackupStream, Status> {
+    services.barrier().await?;
+    let Services { raft, shared, clock, .. } = services;
+    let (term, view) = (raft.metrics().borrow_watched().current_term, shared.view());
+    let source = Source { index: view.progress().next_index.saturating_sub(1), term, time: Some(clock.wall()) };
+    let registries = Registries { state: view.state().clone(), source };
+    let parts = shared.queries.stream(registries, |registries| Box::new(registries.to_backup(PART_BYTES)));
+    Ok(parts.map(|part| Ok(BackupPart { bytes: part? })).boxed())
+}
+
 #[tonic::async_trait]
 impl Recovery for RecoveryService {
-    type BackupStream = BoxStream<'static, Result<BackupPart, Status>>;
+    type BackupStream = BackupStream;
 
     async fn backup(&self, _request: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        self.services.barrier().await?;
-        let Services { raft, shared, clock, .. } = &self.services;
-        let (term, view) = (raft.metrics().borrow_watched().current_term, shared.view());
-        let source = Source { index: view.progress().next_index.saturating_sub(1), term, time: Some(clock.wall()) };
-        let registries = Registries { state: view.state().clone(), source };
-        let parts = shared.queries.stream(registries, |registries| Box::new(registries.to_backup(PART_BYTES)));
-        Ok(Response::new(parts.map(|part| Ok(BackupPart { bytes: part? })).boxed()))
+        backup(&self.services).await.map(Response::new)
     }
 
     async fn report_logs(&self, request: Request<ReportLogsRequest>) -> Result<Response<ReportLogsResponse>, Status> {

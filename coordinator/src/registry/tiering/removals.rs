@@ -1,0 +1,47 @@
+//! The deleted topics whose objects a broker has yet to delete (REPLICATION S8).
+//!
+//! Unlike the ids of deleted topics, these records never make room for newer ones: their objects would stay for ever.
+
+use std::collections::BTreeSet;
+
+use thalweg_model::TopicId;
+use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{BucketTopicRecord, EmptiedTopics, Record};
+
+use super::settings::{self, TopicSettings};
+use super::{is_available, record};
+use crate::registry::Outcome;
+use crate::registry::state::{State, id_bytes, topic_id};
+
+/// Extends the records of a DeleteTopics command at `index`. A tiered topic without heads counts too: an upload may be under way.
+pub fn remember(state: &State, index: u64, mut records: Vec<Record>) -> Vec<Record> {
+    // The objects of a read-only cluster belong to another one.
+    if !is_available(state) || settings::url(state).is_none() || state.tiering.bucket.is_read_only {
+        return records;
+    }
+    let added = records.iter().filter_map(|removal| {
+        let Some(Kind::TopicRemoved(topic)) = &removal.kind else { return None };
+        let has_heads = state.tiering.has_heads(topic_id(&topic.topic_id).ok()?);
+        (has_heads || TopicSettings::of(state, &topic.name).is_enabled()).then(|| {
+            let (topic_id, name) = (topic.topic_id.clone(), topic.name.clone());
+            record(ExtendedRecord::BucketTopic(BucketTopicRecord { topic_id, name, index, removed: false }))
+        })
+    });
+    let added: Vec<Record> = added.collect();
+    records.extend(added);
+    records
+}
+
+/// Unknown ids are skipped, so a repeat succeeds.
+pub fn forget(state: &State, emptied: &EmptiedTopics) -> (Outcome, Vec<Record>) {
+    let ids: BTreeSet<TopicId> = emptied.topic_ids.iter().filter_map(|id| topic_id(id).ok()).collect();
+    (Outcome::Done, ids.into_iter().filter_map(|id| cancel(state, id)).collect())
+}
+
+/// The record after which no broker deletes the topic's objects; `None` if none would.
+pub fn cancel(state: &State, id: TopicId) -> Option<Record> {
+    state.tiering.deleted_topic(id)?;
+    let removal = BucketTopicRecord { topic_id: id_bytes(id), removed: true, ..BucketTopicRecord::default() };
+    Some(record(ExtendedRecord::BucketTopic(removal)))
+}
