@@ -5,3 +5,4 @@ mod compaction;
 mod damaged_replicas;
 mod full_disk;
 mod journal;
+mod tiering;

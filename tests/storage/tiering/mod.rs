@@ -1,0 +1,3 @@
+//! Tiered storage, with a bucket in a directory.
+
+mod registries;
