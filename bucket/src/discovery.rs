@@ -10,14 +10,27 @@ use crate::{Bucket, BucketError, footer};
 /// # Errors
 /// Also if that footer is corrupt: it may be the committed one, so no earlier footer can stand in.
 pub async fn newest(bucket: &Bucket, folder: PartitionFolder) -> Result<Option<ObjectFooter>, BucketError> {
+    newest_unless(bucket, folder, |_| false).await
+}
+
+/// As [`newest`], but passes over the heads of the last commit number that the caller knows were never committed. Each earlier
+/// commit did happen, because a later attempt was built on it.
+pub async fn newest_unless(
+    bucket: &Bucket,
+    folder: PartitionFolder,
+    is_superseded: impl Fn(&BucketHead) -> bool,
+) -> Result<Option<ObjectFooter>, BucketError> {
     let listed = bucket.list(&folder.path(), None).await?;
     let objects: Vec<(ObjectId, u64)> =
         listed.iter().filter_map(|object| Some((folder.parse(&object.key)?, object.bytes))).collect();
     let ids: Vec<ObjectId> = objects.iter().map(|(id, _)| *id).collect();
+    let mut last_commit = None;
     for position in candidates(&ids) {
         let (id, bytes) = objects[position];
         let footer = read_unlisted(bucket, folder, id, bytes).await?;
-        if !footer.is_partial {
+        let is_last = *last_commit.get_or_insert(id.commit) == id.commit;
+        let is_void = is_last && footer.head.as_ref().is_some_and(&is_superseded);
+        if !footer.is_partial && !is_void {
             return Ok(Some(footer));
         }
     }

@@ -7,8 +7,10 @@ pub mod backups;
 pub mod discovery;
 mod error;
 pub mod footer;
+pub mod garbage;
 pub mod layout;
 pub mod manifest;
+pub mod object;
 pub mod owner;
 mod store;
 
