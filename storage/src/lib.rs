@@ -49,6 +49,8 @@ pub use index::txn_index::AbortedTxn;
 pub use log::append::{AppendInfo, AppendOrigin};
 pub use log::deletion::DeletedSegment;
 pub use log::flush::{FlushOutcome, FlushTicket};
+#[doc(hidden)]
+pub use log::producer_replay::{ProducerReplay, ProducerSource};
 pub use log::removal_state::RemovalState;
 pub use log::{PartitionLog, ProducerInfo};
 pub use partition_dir::tail_buffer::without_tail_buffer;

@@ -10,6 +10,7 @@ pub(crate) mod deletion;
 mod epochs;
 pub(crate) mod flush;
 mod flush_state;
+pub(crate) mod producer_replay;
 pub(crate) mod removal_state;
 mod roll;
 mod rollback;

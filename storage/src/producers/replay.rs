@@ -176,7 +176,7 @@ pub(crate) fn produced(header: &BatchHeader, marker: Option<Marker>) -> Produced
     }
 }
 
-fn marker_of(file: &dyn DiskFile, found: &FoundBatch) -> io::Result<Option<Marker>> {
+pub(crate) fn marker_of(file: &dyn DiskFile, found: &FoundBatch) -> io::Result<Option<Marker>> {
     if !found.header.is_control() || found.header.size_bytes() > CONTROL_BATCH_MAX {
         return Ok(None);
     }

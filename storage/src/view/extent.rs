@@ -1,0 +1,35 @@
+//! Measures a range of a log.
+
+use std::io;
+
+use thalweg_model::Offset;
+
+use super::{ReadView, starting_at};
+use crate::error::ReadError;
+use crate::segment::{Segment, SegmentEnd};
+
+impl ReadView {
+    /// The bytes from the batch that holds `from` up to the batch that holds `to`. Reads at most two indexes.
+    ///
+    /// # Errors
+    /// A file cannot be read.
+    pub fn bytes_between(&self, from: Offset, to: Offset) -> Result<u64, ReadError> {
+        self.across_swaps(|| {
+            let segments = self.segments.load();
+            let mut bytes = 0;
+            for segment in starting_at(&segments, from).take_while(|segment| from < to && segment.base_offset < to) {
+                let end = segment.end();
+                bytes += position(segment, end, to)?.saturating_sub(position(segment, end, from)?);
+            }
+            Ok(bytes)
+        })
+    }
+}
+
+fn position(segment: &Segment, end: SegmentEnd, offset: Offset) -> io::Result<u64> {
+    if offset <= segment.base_offset {
+        return Ok(0);
+    }
+    let found = if offset < end.next_offset { segment.find(offset, end)? } else { None };
+    Ok(found.map_or(u64::from(end.size), |found| found.position))
+}
