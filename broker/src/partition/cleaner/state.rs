@@ -1,6 +1,6 @@
 //! The cleaner's state that other threads read: per broker and per replica.
 
-use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use thalweg_model::Offset;
@@ -28,7 +28,18 @@ pub(crate) struct CleanerHandle {
 pub(crate) struct CompactionState {
     removed_offset: AtomicI64,
     version: AtomicI32,
+    /// The number of [`RemovalHold`]s.
+    holds: AtomicU32,
     activity: Mutex<Activity>,
+}
+
+/// Delays the removal of tombstones and markers, which would force a copy of the log to start again.
+pub(crate) struct RemovalHold<'a>(&'a CompactionState);
+
+impl Drop for RemovalHold<'_> {
+    fn drop(&mut self) {
+        self.0.holds.fetch_sub(1, Ordering::SeqCst);
+    }
 }
 
 #[derive(Debug, Default)]
@@ -68,6 +79,15 @@ impl CompactionState {
     pub fn publish(&self, mark: RemovalMark) {
         self.version.store(mark.version, Ordering::SeqCst);
         self.removed_offset.store(mark.removed_offset.0, Ordering::SeqCst);
+    }
+
+    pub fn hold_removals(&self) -> RemovalHold<'_> {
+        self.holds.fetch_add(1, Ordering::SeqCst);
+        RemovalHold(self)
+    }
+
+    pub fn are_removals_held(&self) -> bool {
+        self.holds.load(Ordering::SeqCst) > 0
     }
 
     pub fn is_paused(&self) -> bool {

@@ -128,6 +128,9 @@ impl PartitionWriter {
     }
 
     fn removal_offset(&self) -> Offset {
+        if self.partition.compaction.are_removals_held() {
+            return Offset::ZERO;
+        }
         let image = self.env.image.load();
         let registered = image.partition(self.partition.topic.as_str(), self.partition.index);
         registered.map_or(Offset::ZERO, |found| tombstones::removal_offset(found, self.replica.high_watermark()))
