@@ -53,5 +53,7 @@ pub mod suspects;
 pub mod tombstones;
 pub mod traffic;
 pub mod txn_gate;
+#[doc(hidden)]
+pub mod upload;
 pub(crate) mod verifications;
 pub mod waiters;

@@ -1,0 +1,371 @@
+//! Decides what a leader changes in the bucket, and when (REPLICATION S1, S8, S10, S12).
+//!
+//! # Driving a leader
+//!
+//! An [`Uploader`] lasts for one leader epoch and owner number. The head, the epoch and the owner must come from one image.
+//!
+//! - **Steps**: call [`Uploader::observe`] regularly, and [`Uploader::next`] while no step runs. Carry out the [`Step`], and report it
+//!   to [`Uploader::succeeded`] or [`Uploader::failed`]. A step that proposes a change ends only when the image shows the outcome.
+//!   `thalweg_bucket::object::Attempt` builds the objects, and [`verification`] the verified head.
+//! - **Sweeps** may overlap with steps: [`Uploader::next_sweep`] names a committed footer. List the folder, find that footer's garbage
+//!   with `thalweg_bucket::garbage`, confirm the owner, delete, and call [`Uploader::swept`] or [`Uploader::sweep_failed`].
+//! - **Retention** may overlap with both: while [`Uploader::may_expire`], run a [`retention::Expiry`] and propose its trim.
+
+pub mod retention;
+mod sweeps;
+#[cfg(test)]
+mod tests;
+pub mod verification;
+
+use std::time::Duration;
+
+use thalweg_bucket::garbage::Standing;
+use thalweg_bucket::object::holds_records;
+use thalweg_model::topic_config::TierConfig;
+use thalweg_model::{MonoTime, Offset, Timestamp, TopicConfig, mutant};
+use thalweg_proto::v1::{BucketHead, ObjectEntry};
+use thalweg_wire::batch::BATCH_HEADER_BYTES;
+
+use self::retention::CopyLag;
+use self::sweeps::SweepSchedule;
+use super::tombstones::RemovalMark;
+
+/// What a leader knows of one partition at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct Situation<'a> {
+    pub now: MonoTime,
+    pub wall: Timestamp,
+    pub head: Option<&'a BucketHead>,
+    /// The cluster has claimed the bucket and is not read-only.
+    pub may_write: bool,
+    /// The leader has its lease and is not held (L10, S7, S10).
+    pub is_serving: bool,
+    /// A move is adding a replica.
+    pub is_adding: bool,
+    pub tier: &'a TierConfig,
+    pub topic: &'a TopicConfig,
+    pub log: LocalExtent,
+    pub object_bytes: u64,
+    pub delete_delay: Duration,
+}
+
+/// The leader's own log.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LocalExtent {
+    pub start: Offset,
+    pub last_stable_offset: Offset,
+    pub high_watermark: Offset,
+    pub removed_offset: Offset,
+    /// Records may have been removed in favour of any below this offset.
+    pub cleaned_offset: Offset,
+    pub size_bytes: u64,
+    /// From the uploaded end to the last stable offset; may be too low.
+    pub stable_bytes: u64,
+    /// The record at the uploaded end is of an earlier leader epoch.
+    pub is_inherited: bool,
+}
+
+/// The next change of a partition's head or objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Propose a verified head in place of a missing or unverified one.
+    Verify,
+    /// List the objects above the head, and fail if the bucket is ahead.
+    Check,
+    /// The local log starts above the uploaded end. Trim the head to this offset, if [`verification::may_skip`] allows it.
+    Skip(Offset),
+    /// Trim a backup to the start of its log.
+    Trim(Offset),
+    /// Upload from the uploaded end towards this offset. A backup must go on to the last stable offset, because compaction may have
+    /// removed earlier records in favour of any below that.
+    Append(Offset),
+    /// Upload a new copy of a compacted log.
+    Replace,
+    /// Commit an object without records, so that the bucket has the present head.
+    Footer,
+    /// Commit a replacement without records at offset 0, because tiering was switched off.
+    Erase,
+}
+
+/// Why a step failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StepError {
+    /// The bucket has commits that the head lacks.
+    Ahead,
+    /// The footer of the head's newest object is missing or corrupt.
+    FooterLost,
+    Other,
+}
+
+/// What a sweep has found.
+#[derive(Clone, Copy, Debug)]
+pub struct Swept {
+    /// The commit number and the log start in the sweep's footer.
+    pub footer: Option<(u64, Offset)>,
+    /// Against the head of `commit`, which was read after the listing.
+    pub standing: Standing,
+    pub commit: u64,
+}
+
+/// One leader's state for one partition.
+#[derive(Clone, Debug, Default)]
+pub struct Uploader {
+    is_checked: bool,
+    is_ahead: bool,
+    retry_at: MonoTime,
+    backoff: Duration,
+    /// The records above the uploaded end had waited for that long at that time.
+    waiting: Option<(MonoTime, Duration)>,
+    /// When the running step began, and the last stable offset then.
+    began: (MonoTime, Offset),
+    has_served_move: bool,
+    /// Records below it have passed `remote.copy.lag.*`.
+    lag_end: Offset,
+    /// The commit number and the log start in the newest footer, as far as they are known.
+    footer: Option<(u64, Offset)>,
+    /// Uncommitted objects may outrank the head of this commit number.
+    uncommitted_at: Option<u64>,
+    footer_lost_at: Option<u64>,
+    footer_stale_since: Option<MonoTime>,
+    /// Since when a backup has been larger than its log.
+    larger_since: Option<MonoTime>,
+    /// The next commit makes an object unnecessary.
+    leaves_garbage: bool,
+    sweeps: SweepSchedule,
+}
+
+impl Uploader {
+    /// Starts and stops the timers.
+    pub fn observe(&mut self, at: &Situation) {
+        let end = at.head.map_or(at.log.start, |head| Offset(head.end_offset));
+        if at.log.high_watermark <= end || !at.tier.is_enabled {
+            self.waiting = None;
+        } else if self.waiting.is_none() {
+            self.waiting = Some((at.now, if at.log.is_inherited { inherited_wait(at) } else { Duration::ZERO }));
+        }
+        let Some(head) = at.head.filter(|head| !head.is_unverified) else { return };
+        let start = Offset(head.log_start_offset);
+        let (_, footer_start) = *self
+            .footer
+            .insert(self.footer.filter(|(commit, _)| *commit >= head.commit).unwrap_or((head.commit, start)));
+        let is_stale = (head.newest.is_some() && start > footer_start) || self.uncommitted_at == Some(head.commit);
+        self.footer_stale_since = is_stale.then(|| self.footer_stale_since.unwrap_or(at.now));
+        let is_larger = head.is_backup && stored_bytes(head) > at.log.size_bytes;
+        self.larger_since = is_larger.then(|| self.larger_since.unwrap_or(at.now));
+    }
+
+    pub fn next(&mut self, at: &Situation) -> Option<Step> {
+        if !at.may_write || at.now < self.retry_at {
+            return None;
+        }
+        let Some(head) = at.head else {
+            // The head precedes the first object, so every folder with objects is swept.
+            return (at.tier.is_enabled && at.is_serving && at.log.high_watermark > Offset::ZERO)
+                .then_some(Step::Verify);
+        };
+        if head.is_unverified {
+            return Some(Step::Verify);
+        }
+        let step = at.is_serving.then(|| self.wanted(at, head)).flatten()?;
+        if step.writes_objects() && !self.is_checked {
+            return Some(Step::Check);
+        }
+        self.began = (at.now, at.log.last_stable_offset);
+        self.leaves_garbage = self.footer_stale_since.is_some()
+            || head.newest.is_some_and(|newest| newest.data_bytes == 0 || newest.end_offset <= head.log_start_offset);
+        Some(step)
+    }
+
+    /// Whether nothing is left to do, so that an earlier failure no longer matters.
+    pub fn is_idle(&self, at: &Situation) -> bool {
+        match at.head {
+            Some(head) => !head.is_unverified && self.wanted(at, head).is_none(),
+            None => !at.tier.is_enabled,
+        }
+    }
+
+    /// `footer`: the head in the last object, for a step that committed objects.
+    pub fn succeeded(&mut self, step: Step, footer: Option<&BucketHead>) {
+        self.backoff = Duration::ZERO;
+        if step == Step::Check {
+            (self.is_checked, self.is_ahead) = (true, false);
+        }
+        let Some(footer) = footer else { return };
+        self.footer = Some((footer.commit, Offset(footer.log_start_offset)));
+        (self.footer_stale_since, self.larger_since) = (None, self.larger_since.filter(|_| step != Step::Replace));
+        if self.leaves_garbage || matches!(step, Step::Replace | Step::Erase) {
+            self.sweeps.want();
+        }
+        let (began, stable) = self.began;
+        if step != Step::Footer && footer.end_offset >= stable.0 {
+            (self.waiting, self.has_served_move) = (Some((began, Duration::ZERO)), true);
+        }
+    }
+
+    /// `commit`: of the head that the step was decided on.
+    pub fn failed(&mut self, step: Step, error: StepError, commit: u64, now: MonoTime) {
+        self.backoff = (self.backoff * 2).clamp(BACKOFF_FIRST, BACKOFF_MAX);
+        self.retry_at = now.plus(self.backoff);
+        match error {
+            StepError::Ahead => (self.is_checked, self.is_ahead) = (false, true),
+            StepError::FooterLost => self.footer_lost_at = Some(commit),
+            StepError::Other if step.writes_objects() => self.uncommitted_at = Some(commit),
+            StepError::Other => {}
+        }
+    }
+
+    /// Records below `end` have passed the topic's [`CopyLag`].
+    pub fn lag_passed(&mut self, end: Offset) {
+        self.lag_end = end;
+    }
+
+    /// How long the oldest record above the uploaded end has waited. `None` also while `remote.copy.lag.*` holds it back.
+    pub fn waited(&self, at: &Situation) -> Option<Duration> {
+        let end = at.head.map_or(at.log.start, |head| Offset(head.end_offset));
+        let (since, before) =
+            self.waiting.filter(|_| CopyLag::of(at.tier, at.topic).is_none() || self.lag_end > end)?;
+        Some(before + at.now.since(since))
+    }
+
+    /// Whether total retention is applied through the head. A backup follows its log instead.
+    pub fn may_expire(&self, at: &Situation) -> bool {
+        let is_history = |head: &BucketHead| !head.is_unverified && !head.is_backup && is_tiered(at.tier, head);
+        at.is_serving
+            && !self.is_ahead
+            && at.topic.cleanup_policy.delete
+            && at.head.map_or(at.tier.is_enabled, is_history)
+    }
+
+    /// The object whose footer decides the next sweep; `Some(None)` for a head without objects. That footer was committed at least
+    /// `delete_delay` ago, so readers have had time to leave the objects that it dropped.
+    pub fn next_sweep(&mut self, at: &Situation) -> Option<Option<ObjectEntry>> {
+        let head = at.head.filter(|head| at.may_write && (!head.is_unverified || mutant!("sweep-unverified")))?;
+        self.sweeps.due(at.now, head.newest, at.delete_delay)
+    }
+
+    pub fn swept(&mut self, swept: Swept, now: MonoTime, delete_delay: Duration) {
+        self.sweeps.done(now, delete_delay);
+        self.is_ahead = swept.standing == Standing::Ahead;
+        self.is_checked &= !self.is_ahead;
+        if swept.standing == Standing::Uncommitted {
+            self.uncommitted_at = self.uncommitted_at.max(Some(swept.commit));
+        }
+        if swept.footer.map(|(commit, _)| commit) == self.footer.map(|(commit, _)| commit) {
+            self.footer = swept.footer;
+        }
+    }
+
+    /// After [`StepError::FooterLost`], the next sweep uses the footer that is then the newest.
+    pub fn sweep_failed(&mut self, error: StepError, now: MonoTime) {
+        self.sweeps.failed(now, error == StepError::FooterLost);
+    }
+
+    fn wanted(&self, at: &Situation, head: &BucketHead) -> Option<Step> {
+        if deletes_objects(at.tier) && holds_records(head) {
+            return Some(Step::Erase);
+        }
+        if is_tiered(at.tier, head) && head.is_backup && head.log_start_offset < at.log.start.0 {
+            return Some(Step::Trim(at.log.start));
+        }
+        if is_tiered(at.tier, head) && head.end_offset < at.log.start.0 {
+            return Some(Step::Skip(at.log.start));
+        }
+        let patience = upload_interval(at).min(at.delete_delay);
+        let is_footer_due = self.footer_stale_since.is_some_and(|since| at.now.since(since) >= patience);
+        let upload = copies(at.tier).then(|| self.upload(at, head, is_footer_due)).flatten();
+        upload.or(is_footer_due.then_some(Step::Footer))
+    }
+
+    fn upload(&self, at: &Situation, head: &BucketHead, is_footer_due: bool) -> Option<Step> {
+        let (log, end) = (at.log, Offset(head.end_offset));
+        let stable = if mutant!("upload-unstable") { log.high_watermark } else { log.last_stable_offset };
+        let (until, is_due) = match CopyLag::of(at.tier, at.topic) {
+            Some(_) => (stable.min(self.lag_end), true),
+            None => {
+                let is_late = self.waited(at).is_some_and(|waited| waited >= upload_interval(at));
+                let is_move_waiting = at.is_adding && !self.has_served_move;
+                (stable, log.stable_bytes >= at.object_bytes || is_late || is_move_waiting || is_footer_due)
+            }
+        };
+        let append = (is_due && until > end).then_some(Step::Append(until));
+        if !is_backup(head, at.topic) {
+            return append;
+        }
+        // After an election, the high watermark may lie below offsets that the cleaner has covered.
+        if stable < end.max(log.removed_offset).max(log.cleaned_offset) {
+            return None;
+        }
+        let is_overdue = |since| at.now.since(since) >= millis(at.topic.max_compaction_lag_ms);
+        let is_outgrown =
+            stored_bytes(head) > log.size_bytes.saturating_mul(2) || self.larger_since.is_some_and(is_overdue);
+        let is_useless = holds_records(head) && (is_outgrown || self.footer_lost_at == Some(head.commit));
+        if is_useless || (append.is_some() && !may_join(end, log.removed_offset)) {
+            return Some(Step::Replace);
+        }
+        append
+    }
+}
+
+impl Step {
+    fn writes_objects(self) -> bool {
+        matches!(self, Step::Append(_) | Step::Replace | Step::Footer | Step::Erase)
+    }
+
+    /// Whether the topic's configuration still asks for this step.
+    pub fn is_allowed(self, tier: &TierConfig) -> bool {
+        match self {
+            Step::Append(_) | Step::Replace => copies(tier),
+            Step::Erase => deletes_objects(tier),
+            Step::Verify | Step::Check | Step::Skip(_) | Step::Trim(_) | Step::Footer => true,
+        }
+    }
+}
+
+/// The kind of the next objects. A head with records keeps its kind.
+pub fn is_backup(head: &BucketHead, topic: &TopicConfig) -> bool {
+    if holds_records(head) { head.is_backup } else { topic.cleanup_policy.compact }
+}
+
+/// Whether records of a compacted log that were read from `from` on may follow the earlier part of its backup (C3). `mark` was taken
+/// after the read, and `replacing` by the log's writer when a replacement began.
+pub fn may_continue(from: Offset, mark: RemovalMark, replacing: Option<RemovalMark>) -> bool {
+    may_join(from, mark.removed_offset) || replacing.is_some_and(|began| began.version == mark.version)
+}
+
+fn may_join(from: Offset, removed_offset: Offset) -> bool {
+    removed_offset <= from || mutant!("backup-misses-tombstone")
+}
+
+fn is_tiered(tier: &TierConfig, head: &BucketHead) -> bool {
+    tier.is_enabled || holds_records(head)
+}
+
+fn copies(tier: &TierConfig) -> bool {
+    tier.is_enabled && !tier.is_copy_disabled
+}
+
+fn deletes_objects(tier: &TierConfig) -> bool {
+    !tier.is_enabled && tier.deletes_on_disable
+}
+
+/// Less the empty batch with which a new copy may cover a gap at its end, so that a new copy is never larger than its log.
+fn stored_bytes(head: &BucketHead) -> u64 {
+    head.uploaded_bytes.saturating_sub(head.trimmed_bytes).saturating_sub(BATCH_HEADER_BYTES as u64)
+}
+
+/// An earlier leader's records may have waited since the last upload, so elections do not postpone them.
+fn inherited_wait(at: &Situation) -> Duration {
+    let uploaded_at = at.head.and_then(|head| head.newest).map(|newest| Timestamp(newest.uploaded_at_ms));
+    uploaded_at.map_or(Duration::MAX, |uploaded_at| millis(at.wall.ms_since(uploaded_at))).min(upload_interval(at))
+}
+
+fn upload_interval(at: &Situation) -> Duration {
+    millis(at.tier.upload_interval_ms)
+}
+
+fn millis(ms: i64) -> Duration {
+    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+}
+
+const BACKOFF_FIRST: Duration = Duration::from_millis(200);
+const BACKOFF_MAX: Duration = Duration::from_secs(15);

@@ -1,0 +1,49 @@
+//! Decides when a leader lists its partition's folder for garbage.
+
+use std::time::Duration;
+
+use thalweg_model::MonoTime;
+use thalweg_proto::v1::ObjectEntry;
+
+/// A sweep follows an election and each commit that leaves garbage. Further ones come at growing intervals of up to a day, because
+/// the PUT of a deposed leader can arrive late.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SweepSchedule {
+    /// The newest object at that time.
+    planned: Option<(MonoTime, Option<ObjectEntry>)>,
+    is_wanted: bool,
+    periodic_at: MonoTime,
+    period: Duration,
+    retry_at: MonoTime,
+    backoff: Duration,
+}
+
+impl SweepSchedule {
+    pub fn want(&mut self) {
+        self.is_wanted = true;
+    }
+
+    pub fn due(&mut self, now: MonoTime, newest: Option<ObjectEntry>, delay: Duration) -> Option<Option<ObjectEntry>> {
+        if self.planned.is_none() && (self.is_wanted || now >= self.periodic_at) {
+            (self.planned, self.is_wanted) = (Some((now, newest)), false);
+        }
+        self.planned.filter(|(since, _)| now.since(*since) >= delay && now >= self.retry_at).map(|(_, entry)| entry)
+    }
+
+    pub fn done(&mut self, now: MonoTime, delay: Duration) {
+        self.period = (self.period * 2).max(delay).clamp(PERIOD_MIN, PERIOD_MAX);
+        (self.planned, self.periodic_at, self.backoff) = (None, now.plus(self.period), Duration::ZERO);
+    }
+
+    pub fn failed(&mut self, now: MonoTime, needs_new_footer: bool) {
+        self.backoff = (self.backoff * 2).clamp(PERIOD_MIN, BACKOFF_MAX);
+        self.retry_at = now.plus(self.backoff);
+        if needs_new_footer {
+            (self.planned, self.is_wanted) = (None, true);
+        }
+    }
+}
+
+const PERIOD_MIN: Duration = Duration::from_secs(1);
+const PERIOD_MAX: Duration = Duration::from_secs(24 * 3600);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
