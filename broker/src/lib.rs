@@ -15,6 +15,7 @@ mod partition;
 mod readiness;
 mod replication;
 mod share;
+mod tier;
 mod transport;
 
 pub use api::services::Services;

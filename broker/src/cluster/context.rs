@@ -16,6 +16,7 @@ use super::bucket::BucketAccess;
 use super::catch_up::CatchUp;
 use super::coordinator_client::CoordinatorClient;
 use super::endpoints;
+use super::head_client::HeadQueue;
 use super::lease::LeaseCell;
 use crate::config::BrokerConfig;
 use crate::machine::image::{ConfigScope, Image};
@@ -34,6 +35,7 @@ pub struct ClusterContext {
     pub local_coordinator: OnceLock<u64>,
     pub lease: Arc<LeaseCell>,
     pub suspects: Mutex<Suspects>,
+    pub(super) head_queue: HeadQueue,
     pub(crate) catch_up: CatchUp,
     pub(super) bucket_access: BucketAccess,
     pub(crate) image: Arc<ArcSwap<Image>>,
@@ -60,6 +62,7 @@ impl ClusterContext {
             local_coordinator: OnceLock::new(),
             lease: Arc::default(),
             suspects: Mutex::default(),
+            head_queue: HeadQueue::default(),
             catch_up: CatchUp::default(),
             bucket_access: BucketAccess::default(),
             image: Arc::default(),

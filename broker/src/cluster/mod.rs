@@ -8,6 +8,7 @@ pub mod context;
 pub mod coordinator_client;
 pub mod endpoints;
 pub mod group_client;
+pub(crate) mod head_client;
 pub(crate) mod lag_client;
 pub mod lease;
 pub mod producer_ids;

@@ -222,6 +222,7 @@ async fn run(
         _ = ready.wait_for(Readiness::is_ready) => {}
     }
     life.tasks.spawn(txn_markers::run(services.replica_manager(), life.stop.clone()));
+    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(crate::tier::upload::run(services.replica_manager())));
     life.tasks.spawn(crate::api::shares::tasks::run(Arc::clone(services), life.stop.clone()));
     life.tasks.spawn(LogCleaner::new(services.replica_manager()).run(life.stop.clone()));
     for listener in listeners {

@@ -162,6 +162,8 @@ pub const PROPERTIES: &[Property] = &[
     number("queued.max.request.bytes", Long, "134217728", 1_048_576, Broker, "the memory for requests in progress; when it is used up, the broker stops reading requests; the default follows node.memory.bytes"),
     number("queued.max.requests", Int, "500", 1, Broker, "the maximum number of appends queued for each of the num.io.threads; a full queue delays producers"),
     number("quota.window.size.seconds", Int, "1", 1, Broker, "how many seconds of unused quota a client can save for a burst"),
+    number("remote.delete.delay.ms", Long, "3600000", 0, Running, "how long an object stays in the bucket after it is no longer needed, for reads in progress"),
+    number("remote.object.bytes", Int, "33554432", 1_024, Running, "a partition uploads when this many bytes are waiting; at most 67108864 are used"),
     number("replica.alter.log.dirs.io.max.bytes.per.second", Long, "9223372036854775807", 1, Running, "has no effect, because replicas do not move between log directories; Kafka's tools set it"),
     number("replica.fetch.backoff.ms", Int, "1000", 1, Broker, "the maximum delay before a follower fetches a partition again after an error"),
     number("replica.fetch.max.bytes", Int, "1048576", 1_024, Broker, "the bytes that a follower requests per partition in one fetch"),

@@ -1,0 +1,3 @@
+//! Tiered storage: the tasks that keep a broker's logs and the bucket in step (REPLICATION 3.13).
+
+pub(crate) mod upload;

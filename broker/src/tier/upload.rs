@@ -1,0 +1,73 @@
+//! The task that uploads, expires and sweeps the tiered partitions that this broker leads.
+//!
+//! It polls, so appends do no work for tiering. [`crate::machine::upload`] decides; each decision runs as a job of its own.
+
+mod backlog;
+mod copy;
+mod expire;
+mod leadership;
+mod source;
+mod sweep;
+mod term;
+mod verify;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use self::leadership::{Leadership, Settings};
+use self::term::{Slots, Term};
+use crate::cluster::head_client;
+use crate::partition::manager::ReplicaManager;
+
+/// Never returns. Dropping the future ends all jobs.
+pub(crate) async fn run(manager: Arc<ReplicaManager>) {
+    tokio::join!(head_client::run(&manager), poll(&manager));
+}
+
+async fn poll(manager: &Arc<ReplicaManager>) {
+    let (slots, mut led) = (Arc::new(Slots::default()), HashMap::new());
+    loop {
+        let began = Instant::now();
+        let pause = if manager.image().bucket_url().is_some() {
+            led = visit(manager, &slots, led);
+            (began.elapsed() * IDLE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)
+        } else {
+            led = HashMap::new();
+            PAUSE_MAX
+        };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// Takes and returns the leaderships by partition number. Those that have ended are dropped with their jobs.
+fn visit(
+    manager: &Arc<ReplicaManager>,
+    slots: &Arc<Slots>,
+    mut before: HashMap<u64, Box<Leadership>>,
+) -> HashMap<u64, Box<Leadership>> {
+    // First: the image that is read afterwards then shows the outcome of every finished job.
+    before.values_mut().for_each(|leadership| leadership.collect_jobs());
+    let (image, settings) = (manager.image.load_full(), Settings::of(manager));
+    let mut led = HashMap::with_capacity(before.len());
+    for partition in manager.partitions.all() {
+        let Some(tier) = partition.tier.load().filter(|_| !partition.is_offline()) else { continue };
+        let Some(registration) = term::registration(&image, &partition, manager.node_id()) else { continue };
+        let (number, epoch, owner) = (partition.number, registration.leader_epoch, image.bucket.owner);
+        let known = before.remove(&number).filter(|known| (known.term.epoch, known.term.owner) == (epoch, owner));
+        let mut leadership = known.unwrap_or_else(|| {
+            let (manager, slots) = (Arc::clone(manager), Arc::clone(slots));
+            Box::new(Leadership::new(Term { manager, slots, partition, epoch, owner }))
+        });
+        leadership.start_jobs(&image, registration, &tier, &settings);
+        led.insert(number, leadership);
+    }
+    led
+}
+
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Polling takes about one per cent of a core, until the pause reaches its maximum.
+const IDLE_FACTOR: u32 = 100;

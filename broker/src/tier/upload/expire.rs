@@ -1,0 +1,127 @@
+//! The periodic check of a tiered log's retention and copy lag (REPLICATION S3).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_bucket::{BucketError, footer, manifest};
+use thalweg_model::Offset;
+use thalweg_proto::v1::head_change::Kind;
+use thalweg_proto::v1::{BucketHead, HeadTrim, ObjectEntry, ObjectFooter};
+use thalweg_storage::retention::SegmentAge;
+use tokio::time::timeout;
+use tracing::info;
+
+use super::term::{Failure, Term};
+use crate::machine::upload::retention::{CopyLag, Expiry};
+
+/// The result of one check.
+pub(super) struct Expired {
+    pub oldest: Option<Oldest>,
+    /// See [`CopyLag::end`].
+    pub lag_end: Offset,
+    /// Why the check stopped early.
+    pub failure: Option<Failure>,
+}
+
+/// The object at the log start. As long as it stays, a check needs no request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Oldest(ObjectEntry);
+
+pub(super) async fn run(
+    term: Arc<Term>,
+    may_expire: bool,
+    lag: Option<CopyLag>,
+    oldest: Option<Oldest>,
+) -> Result<Expired, Failure> {
+    let (partition, now) = (&term.partition, term.manager.clock.bounds());
+    let (start, high_watermark) = (partition.view().log_start_offset().0, partition.high_watermark());
+    let missing = BucketHead { log_start_offset: start, end_offset: start, ..BucketHead::default() };
+    let head = term.head()?.map_or(missing, Arc::unwrap_or_clone);
+    let end = Offset(head.end_offset);
+    let mut expired = Expired { oldest: None, lag_end: Offset::ZERO, failure: None };
+    if let Some(lag) = lag {
+        expired.lag_end = lag.end(&segments(&term).await?, end, high_watermark, now);
+    }
+    if !may_expire || head.is_backup {
+        return Ok(expired);
+    }
+    let tail_bytes = term.measure(end, high_watermark).await?;
+    let topic = Arc::clone(&partition.config());
+    let mut expiry = Expiry::new(&head, tail_bytes, &topic, now);
+    if !expiry.has_passed_bucket() {
+        match expire_objects(&term, &head, &mut expiry, oldest).await {
+            Ok(oldest) => expired.oldest = oldest,
+            Err(failure) => expired.failure = Some(failure),
+        }
+    }
+    if expiry.has_passed_bucket() && high_watermark > end {
+        expiry.segments(&segments(&term).await?, high_watermark);
+    }
+    // The limits may have been raised while the manifest was read.
+    let current = Arc::clone(&partition.config());
+    let is_current = (current.retention_ms, current.retention_bytes, current.cleanup_policy.delete)
+        == (topic.retention_ms, topic.retention_bytes, true);
+    if let Some(trim) = expiry.trim().filter(|_| is_current) {
+        term.check_serving()?;
+        term.propose(Kind::Trim(trim)).await?;
+        info!(tp = %partition.tp(), trim.log_start_offset, "retention trimmed the tiered log");
+    }
+    Ok(expired)
+}
+
+/// The head's byte count follows with the next check or upload.
+pub(super) async fn trim_to(term: &Term, start: Offset) -> Result<(), Failure> {
+    term.propose(Kind::Trim(HeadTrim { log_start_offset: start.0, trimmed_bytes: 0 })).await
+}
+
+/// Returns the first object that stays.
+async fn expire_objects(
+    term: &Term,
+    head: &BucketHead,
+    expiry: &mut Expiry,
+    known: Option<Oldest>,
+) -> Result<Option<Oldest>, Failure> {
+    // The byte count tells an object from one that held the same offsets before tiering was switched off.
+    let is_oldest = |Oldest(entry): &Oldest| {
+        entry.bytes_before == head.trimmed_bytes
+            && (entry.base_offset..entry.end_offset).contains(&head.log_start_offset)
+    };
+    if known.filter(is_oldest).is_some_and(|Oldest(entry)| !expiry.object(&entry)) {
+        return Ok(known);
+    }
+    // During an outage, the next check must not wait behind this one: it may expire the whole head.
+    let _slot = timeout(SLOT_WAIT, term.slots.manifests.acquire()).await.map_err(|_| Failure::Interrupted)?;
+    let newest = read_footer(term, head.newest.unwrap_or_default()).await?;
+    for last in newest.pages.iter().filter_map(|page| page.last) {
+        if last.end_offset > expiry.log_start_offset().0
+            && let Some(kept) = first_kept(&read_footer(term, last).await?, expiry)
+        {
+            return Ok(Some(kept));
+        }
+    }
+    Ok(first_kept(&newest, expiry))
+}
+
+fn first_kept(footer: &ObjectFooter, expiry: &mut Expiry) -> Option<Oldest> {
+    manifest::entries(footer).find(|entry| !expiry.object(entry)).copied().map(Oldest)
+}
+
+async fn read_footer(term: &Term, entry: ObjectEntry) -> Result<ObjectFooter, Failure> {
+    let bucket = term.manager.bucket()?;
+    let read = timeout(READ_WAIT, footer::read(&bucket, term.partition.bucket_folder(), &entry)).await;
+    let read = read.unwrap_or_else(|_| Err(BucketError::Unavailable("it did not send a footer in time".to_owned())));
+    read.map_err(|error| Failure::of_manifest(error, entry.end_offset))
+}
+
+/// All local segments, dated as for a log without a bucket (W6).
+async fn segments(term: &Term) -> Result<Vec<SegmentAge>, Failure> {
+    let clock = term.manager.clock.clone();
+    let explained = term
+        .ask(move |writer| writer.log().explain_retention(clock.bounds().earliest, writer.replica().high_watermark()));
+    let explained =
+        explained.await?.map_err(|error| Failure::Other(format!("the local log cannot be read: {error}")))?;
+    Ok(explained.into_iter().map(|(segment, _)| segment).collect())
+}
+
+const SLOT_WAIT: Duration = Duration::from_secs(60);
+const READ_WAIT: Duration = Duration::from_secs(15);

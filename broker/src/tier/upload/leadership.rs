@@ -1,0 +1,282 @@
+//! Drives the [`Uploader`] of one partition: starts its jobs, takes their results and publishes its status.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use thalweg_bucket::garbage::Standing;
+use thalweg_model::{MonoTime, Offset, Timestamp};
+use thalweg_proto::v1::BucketHead;
+use tokio_util::task::AbortOnDropHandle;
+use tracing::{debug, warn};
+
+use super::backlog::Backlog;
+use super::expire::{self, Expired, Oldest};
+use super::term::{Failure, Term};
+use super::{copy, sweep, verify};
+use crate::machine::image::{Image, PartitionImage};
+use crate::machine::upload::retention::CopyLag;
+use crate::machine::upload::{LocalExtent, Situation, Step, Swept, Uploader};
+use crate::partition::manager::ReplicaManager;
+use crate::partition::tier_state::{Activity, Tier};
+
+/// The broker's side of a [`Situation`].
+pub(super) struct Settings {
+    now: MonoTime,
+    wall: Timestamp,
+    may_lead: bool,
+    object_bytes: u64,
+    delete_delay: Duration,
+    retention_interval: Duration,
+}
+
+/// At most one job of each kind runs at a time.
+pub(super) struct Leadership {
+    pub term: Arc<Term>,
+    uploader: Uploader,
+    step: Job<Option<BucketHead>>,
+    /// The last step, and the commit number of the head that it was decided on.
+    decided: (Step, u64),
+    measurement: Job<Backlog>,
+    backlog: Option<Backlog>,
+    expiry: Job<Expired>,
+    expired_at: Option<MonoTime>,
+    oldest: Option<Oldest>,
+    sweep: Job<Swept>,
+    delete_delay: Duration,
+}
+
+struct Job<T> {
+    running: Option<AbortOnDropHandle<Result<T, Failure>>>,
+    /// Why the last run failed.
+    problem: Option<String>,
+}
+
+impl Settings {
+    pub fn of(manager: &ReplicaManager) -> Settings {
+        let number = |name| manager.running_number(manager.node_id(), name).max(0).unsigned_abs();
+        Settings {
+            now: manager.clock.mono(),
+            wall: manager.clock.wall(),
+            may_lead: manager.may_lead(),
+            object_bytes: number("remote.object.bytes").clamp(1, OBJECT_BYTES_MAX),
+            delete_delay: Duration::from_millis(number("remote.delete.delay.ms")),
+            retention_interval: manager.config.properties.millis("log.retention.check.interval.ms"),
+        }
+    }
+}
+
+impl Leadership {
+    pub fn new(term: Term) -> Leadership {
+        Leadership {
+            term: Arc::new(term),
+            uploader: Uploader::default(),
+            step: Job::IDLE,
+            decided: (Step::Check, 0),
+            measurement: Job::IDLE,
+            backlog: None,
+            expiry: Job::IDLE,
+            expired_at: None,
+            oldest: None,
+            sweep: Job::IDLE,
+            delete_delay: Duration::ZERO,
+        }
+    }
+
+    pub fn collect_jobs(&mut self) {
+        let (term, (step, commit)) = (&self.term, self.decided);
+        let now = || term.manager.clock.mono();
+        match self.step.take() {
+            Some(Ok(footer)) => {
+                self.step.problem = None;
+                self.uploader.succeeded(step, footer.as_ref());
+            }
+            Some(Err(failure)) => {
+                self.step.fail(term, &failure);
+                self.uploader.failed(step, failure.kind(), commit, now());
+            }
+            None => {}
+        }
+        if let Some(Ok(backlog)) = self.measurement.take() {
+            self.backlog = Some(backlog);
+        }
+        match self.expiry.take() {
+            Some(Ok(Expired { oldest, lag_end, failure })) => {
+                self.oldest = oldest;
+                self.uploader.lag_passed(lag_end);
+                match failure {
+                    Some(failure) => self.expiry.fail(term, &failure),
+                    None => self.expiry.problem = None,
+                }
+            }
+            Some(Err(failure)) => self.expiry.fail(term, &failure),
+            None => {}
+        }
+        match self.sweep.take() {
+            Some(Ok(swept)) => {
+                match swept.standing {
+                    Standing::Ahead => self.sweep.fail(term, &Failure::Ahead),
+                    Standing::Level | Standing::Uncommitted => self.sweep.problem = None,
+                }
+                self.uploader.swept(swept, now(), self.delete_delay);
+            }
+            Some(Err(failure)) => {
+                self.sweep.fail(term, &failure);
+                self.uploader.sweep_failed(failure.kind(), now());
+            }
+            None => {}
+        }
+    }
+
+    /// `registration` is from `image`.
+    pub fn start_jobs(&mut self, image: &Image, registration: &PartitionImage, tier: &Tier, settings: &Settings) {
+        let term = Arc::clone(&self.term);
+        let (partition, topic) = (&term.partition, term.partition.config());
+        let head = image.head(partition.topic_id, partition.index);
+        let end = head.map_or_else(|| partition.view().log_start_offset(), |head| Offset(head.end_offset));
+        let mut log = extent(&term, end);
+        self.backlog = self.backlog.filter(|backlog| backlog.from == end && tier.config.is_enabled);
+        log.stable_bytes = self.backlog.map_or(0, |backlog| backlog.stable_bytes);
+        let at = Situation {
+            now: settings.now,
+            wall: settings.wall,
+            head: head.map(Arc::as_ref),
+            may_write: settings.may_lead && term.owner > 0 && !image.bucket.is_read_only,
+            is_serving: settings.may_lead && partition.leader_epoch() == Some(term.epoch),
+            is_adding: !registration.adding.is_empty(),
+            tier: &tier.config,
+            topic: &topic,
+            log,
+            object_bytes: settings.object_bytes,
+            delete_delay: settings.delete_delay,
+        };
+        self.delete_delay = settings.delete_delay;
+        self.uploader.observe(&at);
+        if self.step.running.is_none()
+            && let Some(step) = self.uploader.next(&at)
+        {
+            self.decided = (step, head.map_or(0, |head| head.commit));
+            self.step.start(carry_out(Arc::clone(&term), step, head.cloned(), settings.object_bytes));
+        }
+        let is_outdated = self.backlog.is_none_or(|backlog| backlog.is_outdated(log, at.object_bytes, at.now));
+        if self.measurement.running.is_none() && tier.config.is_enabled && log.high_watermark > end && is_outdated {
+            self.measurement.start(Backlog::measure(Arc::clone(&term), end, log));
+        }
+        if self.sweep.running.is_none()
+            && let Some(footer) = self.uploader.next_sweep(&at)
+        {
+            self.sweep.start(sweep::run(Arc::clone(&term), footer));
+        }
+        if !image.bucket.is_read_only {
+            self.start_expiry(&at, settings.retention_interval);
+        }
+        self.publish(tier, &at);
+    }
+
+    fn start_expiry(&mut self, at: &Situation, interval: Duration) {
+        let may_expire = self.uploader.may_expire(at);
+        let lag = CopyLag::of(at.tier, at.topic).filter(|_| at.is_serving && at.tier.is_enabled);
+        if !may_expire && lag.is_none() {
+            self.expiry.problem = None;
+            return;
+        }
+        if at.head.is_none() {
+            // A trim would create the head, and the bucket would no longer be searched for one (S10).
+            self.expired_at.get_or_insert(at.now);
+        }
+        if self.expiry.running.is_none() && self.expired_at.is_none_or(|last| at.now.since(last) >= interval) {
+            self.expired_at = Some(at.now);
+            self.expiry.start(expire::run(Arc::clone(&self.term), may_expire, lag, self.oldest));
+        }
+    }
+
+    fn publish(&mut self, tier: &Tier, at: &Situation) {
+        if self.step.running.is_none() && self.uploader.is_idle(at) {
+            self.step.problem = None;
+        }
+        let mut status = tier.status();
+        if self.backlog.is_some() || self.measurement.running.is_none() {
+            status.pending_bytes = self.backlog.map_or(0, |backlog| backlog.committed_bytes);
+        }
+        let waited_ms = self.uploader.waited(at).map(|waited| i64::try_from(waited.as_millis()).unwrap_or(i64::MAX));
+        status.pending_since = waited_ms.map(|waited_ms| Timestamp(at.wall.0.saturating_sub(waited_ms)));
+        let deletion = self.expiry.problem.as_ref().or(self.sweep.problem.as_ref());
+        for (activity, problem) in [(Activity::Upload, self.step.problem.as_ref()), (Activity::Deletion, deletion)] {
+            match problem {
+                Some(problem) => status.problems.insert(activity, problem.clone()),
+                None => status.problems.remove(&activity),
+            };
+        }
+    }
+}
+
+impl Drop for Leadership {
+    fn drop(&mut self) {
+        let Some(tier) = self.term.partition.tier.load() else { return };
+        let mut status = tier.status();
+        (status.pending_bytes, status.pending_since) = (0, None);
+        status.problems.retain(|activity, _| !matches!(activity, Activity::Upload | Activity::Deletion));
+    }
+}
+
+impl<T: Send + 'static> Job<T> {
+    const IDLE: Job<T> = Job { running: None, problem: None };
+
+    fn start(&mut self, job: impl Future<Output = Result<T, Failure>> + Send + 'static) {
+        self.running = Some(AbortOnDropHandle::new(tokio::spawn(job)));
+    }
+
+    /// The result, once the job has finished.
+    fn take(&mut self) -> Option<Result<T, Failure>> {
+        let running = self.running.as_mut().filter(|running| running.is_finished())?;
+        let joined = tokio::task::unconstrained(running).now_or_never()?;
+        self.running = None;
+        Some(joined.unwrap_or_else(|error| Err(Failure::Other(error.to_string()))))
+    }
+
+    /// Warns once for a series of failures.
+    fn fail(&mut self, term: &Term, failure: &Failure) {
+        if !matches!(failure, Failure::Interrupted) && self.problem.replace(failure.to_string()).is_none() {
+            warn!(tp = %term.partition.tp(), error = %failure, "tiered storage is failing; trying again");
+        } else {
+            debug!(tp = %term.partition.tp(), error = %failure, "a job of tiered storage did not finish");
+        }
+    }
+}
+
+fn extent(term: &Term, uploaded_end: Offset) -> LocalExtent {
+    let (partition, view) = (&term.partition, term.partition.view());
+    let high_watermark = partition.high_watermark();
+    LocalExtent {
+        start: view.log_start_offset(),
+        last_stable_offset: high_watermark.min(view.last_stable_offset()),
+        high_watermark,
+        removed_offset: partition.compaction.mark().removed_offset,
+        cleaned_offset: view.cleaned_offset(),
+        size_bytes: view.size_bytes(),
+        stable_bytes: 0,
+        is_inherited: view.epoch_for(uploaded_end).is_some_and(|epoch| epoch < term.epoch),
+    }
+}
+
+/// Returns the head in the last object, if the step committed objects.
+async fn carry_out(
+    term: Arc<Term>,
+    step: Step,
+    head: Option<Arc<BucketHead>>,
+    object_bytes: u64,
+) -> Result<Option<BucketHead>, Failure> {
+    let done = match (step, head) {
+        (Step::Verify, _) | (_, None) => verify::verify(&term).await,
+        (Step::Check, Some(head)) => verify::check(&term, &head).await,
+        (Step::Skip(start), Some(head)) => verify::skip(&term, &head, start).await,
+        (Step::Trim(start), Some(_)) => expire::trim_to(&term, start).await,
+        (Step::Append(_) | Step::Replace | Step::Footer | Step::Erase, Some(head)) => {
+            return copy::upload(&term, step, &head, object_bytes).await.map(Some);
+        }
+    };
+    done.map(|()| None)
+}
+
+/// An object may be half as large again, and must stay within the time limit of one request.
+const OBJECT_BYTES_MAX: u64 = 64 << 20;

@@ -1,0 +1,68 @@
+//! Compares a partition's head with the bucket (REPLICATION S8, S10).
+
+use thalweg_bucket::discovery;
+use thalweg_bucket::garbage::{self, Standing};
+use thalweg_bucket::object::holds_records;
+use thalweg_model::Offset;
+use thalweg_proto::v1::head_change::Kind;
+use thalweg_proto::v1::{BucketHead, ObjectId};
+use tracing::{info, warn};
+
+use super::expire;
+use super::term::{Failure, Term};
+use crate::machine::upload::verification::{self, LeaderLog};
+
+/// Replaces a missing or unverified head.
+pub(super) async fn verify(term: &Term) -> Result<(), Failure> {
+    let slot = term.slots.listings.acquire().await;
+    let (partition, view) = (&term.partition, term.partition.view());
+    let log = || LeaderLog {
+        start: view.log_start_offset(),
+        end: view.log_end_offset(),
+        epoch_for: |offset: Offset| view.epoch_for(offset),
+        is_compacted: partition.config().cleanup_policy.compact,
+    };
+    let bucket = term.own_bucket().await?;
+    let found = discovery::newest_unless(&bucket, partition.bucket_folder(), |head| log().supersedes(head)).await?;
+    drop(slot);
+    let (stale, found) = (term.head()?, found.and_then(|footer| footer.head));
+    if stale.as_ref().is_some_and(|stale| !stale.is_unverified) {
+        return Ok(());
+    }
+    let tier = term.manager.next_image().tier_config(partition.topic.as_str());
+    let head = log().verified(stale.as_deref(), found.as_ref(), &tier);
+    let head = head.map_err(|conflict| Failure::Other(conflict.to_string()))?;
+    if head.commit > stale.map_or(0, |stale| stale.commit) {
+        info!(tp = %partition.tp(), head.commit, head.end_offset, "taking the head from the bucket");
+    }
+    let head = BucketHead { topic_id: partition.topic_id.0.to_vec().into(), partition: partition.index.0, ..head };
+    term.propose(Kind::Verified(head)).await
+}
+
+/// Precedes a leader's first object, which would otherwise reuse a commit number of metadata that was rolled back.
+pub(super) async fn check(term: &Term, head: &BucketHead) -> Result<(), Failure> {
+    let listed = list_above(term, head).await?;
+    match garbage::standing(&listed, &*term.same_head(head)?, term.owner, term.epoch_number()) {
+        Standing::Level | Standing::Uncommitted => Ok(()),
+        Standing::Ahead => Err(Failure::Ahead),
+    }
+}
+
+/// Trims a head that ends below the local log's `start`.
+pub(super) async fn skip(term: &Term, head: &BucketHead, start: Offset) -> Result<(), Failure> {
+    let listed = list_above(term, head).await?;
+    // With a later head, `start` might come from an eviction, and the trim would delete the only copy of records.
+    let head = term.same_head(head)?;
+    if !verification::may_skip(&listed, &head, term.owner, term.epoch_number()) {
+        return Err(Failure::Ahead);
+    }
+    if holds_records(&head) {
+        warn!(tp = %term.partition.tp(), head.end_offset, %start, "dropping uploads that end below the local log");
+    }
+    expire::trim_to(term, start).await
+}
+
+async fn list_above(term: &Term, head: &BucketHead) -> Result<Vec<ObjectId>, Failure> {
+    let _slot = term.slots.listings.acquire().await;
+    term.list(&term.own_bucket().await?, head.newest.and_then(|newest| newest.id)).await
+}
