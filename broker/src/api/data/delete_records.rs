@@ -3,7 +3,8 @@
 //! -1 means the high watermark; beyond it, or below -1, is error 1. The answer names the new start, once it is durable. A topic
 //! that is only compacted keeps the last record of each key, so its records are not deleted by offset (44, as Kafka does).
 //!
-//! The response also waits for the in-sync followers, so that a failover does not bring the records back.
+//! The response also waits for the in-sync followers, so that a failover does not bring the records back. A tiered partition
+//! commits its new start through the coordinators instead (REPLICATION S3).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -11,7 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use thalweg_bucket::object::holds_records;
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset};
+use thalweg_proto::v1::HeadTrim;
+use thalweg_proto::v1::head_change::Kind;
 use thalweg_wire::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
@@ -39,7 +43,7 @@ pub async fn handle(services: &Services, _: &RequestContext, request: DeleteReco
     for chunk in asked.chunks(IN_FLIGHT_MAX) {
         let moves = chunk.iter().map(|(topic, partition)| async move {
             is_current?;
-            move_start(services, topic, partition).await
+            move_start(services, topic, partition, deadline).await
         });
         let moved = join_all(moves).await;
         // A checkpoint holds every log of its directory, so it is written once for all of them.
@@ -53,6 +57,9 @@ pub async fn handle(services: &Services, _: &RequestContext, request: DeleteReco
         let outcomes = join_all(moved.into_iter().map(|moved| async move {
             let (partition, start) = moved?;
             checkpoints[&partition.dir]?;
+            if partition.tier.load().is_some_and(|tier| tier.history().is_some()) {
+                return Ok(partition.log_start_offset());
+            }
             if services.image().level() >= LEVEL_OF_REPORTED_LOG_START {
                 wait_for_followers(services, &partition, start, deadline).await?;
             }
@@ -84,30 +91,57 @@ fn result_of(partition: &DeleteRecordsPartition, outcome: Result<Offset, ErrorCo
     }
 }
 
-/// Returns the partition and its new log start offset, which is not durable yet.
+/// Returns the partition and its new local start, which is not durable yet.
 async fn move_start(
     services: &Services,
     topic: &str,
     asked: &DeleteRecordsPartition,
+    deadline: Instant,
 ) -> Result<(Arc<Partition>, Offset), ErrorCode> {
     let partition = services.led_partition(topic, asked.partition_index, LeaderEpoch::NONE)?;
     let policy = partition.config().cleanup_policy;
     if policy.compact && !policy.delete {
         return Err(ErrorCode::PolicyViolation);
     }
-    let wanted = Offset(asked.offset);
-    let moved = services.workers().ask(&partition, move |writer: &mut PartitionWriter| {
-        let high_watermark = writer.replica().high_watermark();
-        let until = if wanted == TO_HIGH_WATERMARK { high_watermark } else { wanted };
-        if until < Offset::ZERO || until > high_watermark {
-            return Err(ErrorCode::OffsetOutOfRange);
-        }
-        let start = writer.log_mut().advance_log_start(until).map_err(|error| error_map::log(&error))?;
-        writer.log_started();
-        Ok(start)
-    });
-    let start = moved.await.map_err(|_| ErrorCode::NotLeaderOrFollower)??;
-    Ok((partition, start))
+    let (mut wanted, mut is_committed) = (Offset(asked.offset), false);
+    loop {
+        let moved = services.workers().ask(&partition, move |writer| move_local_start(writer, wanted, is_committed));
+        let (epoch, until) = match moved.await.map_err(|_| ErrorCode::NotLeaderOrFollower)?? {
+            Moved::To(start) => return Ok((partition, start)),
+            Moved::NeedsTrim(epoch, until) => (epoch, until),
+        };
+        let trim = Kind::Trim(HeadTrim { log_start_offset: until.0, trimmed_bytes: 0 });
+        let trimmed = Box::pin(services.change_head(partition.topic_id, partition.index, epoch, trim));
+        let deadline = deadline.max(Instant::now() + TRIM_WAIT_MIN);
+        let trimmed = tokio::time::timeout_at(deadline, trimmed).await.map_err(|_| ErrorCode::RequestTimedOut)?;
+        // The partition's leader or its tiering has changed, and the client's next try sees that.
+        trimmed.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+        (wanted, is_committed) = (until, true);
+    }
+}
+
+enum Moved {
+    To(Offset),
+    /// Nothing has changed, because the head must be trimmed first.
+    NeedsTrim(LeaderEpoch, Offset),
+}
+
+/// Runs on the writer, so that tiering cannot be switched on between the check and the move.
+fn move_local_start(writer: &mut PartitionWriter, wanted: Offset, is_committed: bool) -> Result<Moved, ErrorCode> {
+    let (partition, high_watermark) = (writer.partition(), writer.replica().high_watermark());
+    let epoch = partition.check_leader(LeaderEpoch::NONE)?;
+    let until = if wanted == TO_HIGH_WATERMARK { high_watermark } else { wanted };
+    if until < Offset::ZERO || until > high_watermark {
+        return Err(ErrorCode::OffsetOutOfRange);
+    }
+    let tier = partition.tier.load();
+    let is_tiered = tier.is_some_and(|tier| tier.config.is_enabled || tier.head.as_deref().is_some_and(holds_records));
+    if is_tiered && !is_committed && until > partition.log_start_offset() {
+        return Ok(Moved::NeedsTrim(epoch, until));
+    }
+    let start = writer.log_mut().advance_log_start(until).map_err(|error| error_map::log(&error))?;
+    writer.log_started();
+    Ok(Moved::To(start))
 }
 
 async fn wait_for_followers(
@@ -134,6 +168,8 @@ async fn wait_for_followers(
 
 /// Older followers report their log start only after they receive records.
 const LEVEL_OF_REPORTED_LOG_START: u32 = 9;
+/// For a request whose timeout leaves no time for a commit.
+const TRIM_WAIT_MIN: Duration = Duration::from_secs(1);
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);
 const TO_HIGH_WATERMARK: Offset = Offset(-1);
