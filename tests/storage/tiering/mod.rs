@@ -1,3 +1,4 @@
 //! Tiered storage, with a bucket in a directory.
 
 mod registries;
+mod uploads;
