@@ -12,6 +12,7 @@ pub mod layout;
 pub mod manifest;
 pub mod object;
 pub mod owner;
+pub mod probe;
 mod store;
 
 pub use error::BucketError;
