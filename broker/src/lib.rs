@@ -1,6 +1,6 @@
 //! A Kafka broker: listens, appends, serves; holds log data and a copy of the cluster's image.
 //!
-//! Each folder uses only those after it: `node`, `network`, `api`, `share`, `replication`, `partition`, `cluster`, `transport`, `machine`.
+//! Each folder uses only those after it: `node`, `network`, `api`, `share`, `tier`, `replication`, `partition`, `cluster`, `transport`, `machine`.
 
 pub mod api;
 mod cluster;

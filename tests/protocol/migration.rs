@@ -14,14 +14,14 @@ const FIXED: [(&str, &str, Option<&str>); 12] = [
     ("compression.lz4.level", "9", Some("17")),
     ("compression.zstd.level", "3", Some("19")),
     ("errors.deadletterqueue.group.enable", "false", None),
-    ("local.retention.bytes", "-2", Some("1000")),
-    ("local.retention.ms", "-2", Some("1000")),
+    ("local.retention.bytes", "-2", None),
+    ("local.retention.ms", "-2", None),
     ("max.decompressed.message.bytes", "2147483639", Some("1000")),
-    ("remote.copy.lag.bytes", "-1", Some("1000")),
-    ("remote.copy.lag.ms", "0", Some("1000")),
+    ("remote.copy.lag.bytes", "-1", None),
+    ("remote.copy.lag.ms", "0", None),
     ("remote.log.copy.disable", "false", None),
     ("remote.log.delete.on.disable", "false", None),
-    ("remote.storage.enable", "false", Some("true")),
+    ("remote.storage.enable", "false", None),
 ];
 
 fn configs(cli: &Cli, topic: &str) -> Vec<Value> {
@@ -41,7 +41,7 @@ fn keys_of_missing_features_accept_their_default_and_refuse_other_values_with_a_
     let Some(node) = Node::own(&[]) else { return };
     let (mut conn, cli) = (node.conn(), Cli::at(node.addr()));
     assert_eq!(create_topic(&mut conn, "t", 1, &FIXED.map(|(key, default, _)| (key, default))).error_code, 0);
-    assert_eq!(configs(&cli, "t").len(), 37 + 1);
+    assert_eq!(configs(&cli, "t").len(), 37 + 2);
     for (key, _, other) in FIXED {
         let Some(other) = other else { continue };
         let refused = create_topic(&mut conn, "refused", 1, &[(key, other)]);
@@ -53,6 +53,18 @@ fn keys_of_missing_features_accept_their_default_and_refuse_other_values_with_a_
     let keys: Vec<&str> = FIXED.iter().map(|(key, ..)| *key).chain(removed).collect();
     cli.ok(&format!("topic alter t --set retention.ms=-1 --unset {}", keys.join(" --unset ")));
     assert_eq!(mirrored(&cli, "t"), ["retention.ms"]);
+}
+
+/// A topic whose tiering was switched off in Kafka keeps these values.
+#[test]
+fn without_a_bucket_only_switching_tiering_on_is_refused() {
+    let Some(node) = Node::own(&[]) else { return };
+    let mut conn = node.conn();
+    let kept = [("local.retention.ms", "1000"), ("remote.copy.lag.ms", "1000"), ("remote.log.copy.disable", "true")];
+    assert_eq!(create_topic(&mut conn, "t", 1, &kept).error_code, 0);
+    let refused = create_topic(&mut conn, "refused", 1, &[("remote.storage.enable", "true")]);
+    let message = refused.error_message.unwrap_or_default();
+    assert!(refused.error_code == 40 && message.contains("remote.storage.url"), "{message}");
 }
 
 #[test]

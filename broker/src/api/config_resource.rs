@@ -45,7 +45,8 @@ pub fn check_broker_value(scope: &ConfigScope, key: &str, value: Option<&str>) -
         let error = PropertyError::UnknownKey { key: key.to_owned(), nearest };
         return Err((ErrorCode::InvalidConfig, error.to_string()));
     };
-    if property.scope == Scope::Cluster && *scope != ConfigScope::BrokerDefault {
+    let is_of_cluster = property.scope == Scope::Cluster || properties::is_bucket_setting(key);
+    if is_of_cluster && *scope != ConfigScope::BrokerDefault {
         let message = format!("{key} is the cluster's, not that of one broker; set it for all brokers");
         return Err((ErrorCode::InvalidConfig, message));
     }
@@ -94,8 +95,10 @@ mod tests {
         );
         let code = |key, value| check_broker_value(&ConfigScope::BrokerDefault, key, Some(value)).unwrap_err().0;
         assert_eq!(check_broker_value(&ConfigScope::BrokerDefault, "coordinators", Some("5")), Ok(()));
-        let of_one = check_broker_value(&ConfigScope::Broker(NodeId(1)), "coordinators", Some("5")).unwrap_err();
-        assert!(of_one.1.contains("the cluster's"), "{}", of_one.1);
+        for key in ["coordinators", "remote.storage.url", "log.local.retention.ms"] {
+            let of_one = check_broker_value(&ConfigScope::Broker(NodeId(1)), key, Some("5")).unwrap_err();
+            assert!(of_one.1.contains("the cluster's"), "{}", of_one.1);
+        }
         assert_eq!(code("log.retention.ms", "never"), ErrorCode::InvalidConfig);
         assert_eq!(code("max.connections", "5"), ErrorCode::InvalidRequest);
         assert_eq!(code("no.such.key", "5"), ErrorCode::InvalidConfig);

@@ -49,6 +49,8 @@ pub(crate) enum Lane {
     Rebalances,
     /// Requests of transactional producers.
     Transactions,
+    /// Backups of the metadata, on their way to the bucket.
+    Backups,
 }
 
 /// Why a call to the coordinators has no answer.

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use thalweg_model::topic_config::{self, ConfigType};
+use thalweg_proto::BUCKET_URL_KEY;
 use thiserror::Error;
 
 pub use self::table::{PROPERTIES, Property, Scope};
@@ -70,7 +71,7 @@ impl Properties {
         if property.scope == Scope::Shown {
             return Err(PropertyError::NotSettable { key: property.name });
         }
-        if property.scope == Scope::Cluster {
+        if property.scope == Scope::Cluster && key != BUCKET_URL_KEY {
             return Err(PropertyError::OfCluster { key: property.name });
         }
         check(property, value.trim())?;
@@ -140,6 +141,12 @@ impl Properties {
         Duration::from_millis(u64::try_from(self.number(name)).unwrap_or(0))
     }
 
+    /// The given values of the keys that [`is_bucket_setting`] names. An empty URL counts as not given.
+    pub(crate) fn bucket_settings(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let given = self.given.iter().map(|(name, value)| (*name, value.as_str()));
+        given.filter(|(name, value)| is_bucket_setting(name) && !value.is_empty())
+    }
+
     /// What was given of the defaults for topics, under the topics' own keys.
     pub fn topic_defaults(&self) -> BTreeMap<String, String> {
         let given = self.given.iter();
@@ -152,6 +159,11 @@ pub(crate) fn warn_if_ignored(resource: &str, key: &str, value: &str) {
     if let Some(reason) = topic_config::why_ignored(key, value) {
         tracing::warn!(resource, key, reason, "this setting has no effect");
     }
+}
+
+/// Whether the property is the bucket's URL or a tiering default. Only the cluster's value of it counts.
+pub(crate) fn is_bucket_setting(name: &str) -> bool {
+    name == BUCKET_URL_KEY || topic_key(name).is_some_and(topic_config::is_tier_key)
 }
 
 /// Looks a property up by its exact name.
@@ -298,7 +310,8 @@ mod tests {
     #[test]
     fn every_topic_key_has_a_broker_default_of_the_same_value() {
         for key in topic_config::KEYS {
-            if key.name.ends_with("replication.throttled.replicas") || topic_config::is_fixed(key.name) {
+            let is_of_one_topic = key.name.ends_with("throttled.replicas") || key.name.starts_with("remote.log.");
+            if is_of_one_topic || topic_config::is_fixed(key.name) {
                 assert!(default_of_topic_key(key.name).is_none());
                 continue;
             }

@@ -15,6 +15,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
+use thalweg_model::topic_config::is_tier_key;
 use thalweg_model::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicConfig, TopicId, TopicName, TopicPartition,
 };
@@ -243,7 +244,11 @@ impl Image {
     ///
     /// Durability is that of all brokers or none, and as long as the coordinators do not know of such a default it is `flushed`:
     /// they count on a replica that lost what it had not flushed, unless they know that others counted it (REPLICATION B3).
+    /// The defaults of tiering are also the cluster's alone, because all replicas must agree on them.
     pub fn heeds_default(&self, topic_key: &str, scope: Option<&ConfigScope>) -> bool {
+        if is_tier_key(topic_key) {
+            return scope == Some(&ConfigScope::BrokerDefault);
+        }
         let is_known = || scope == Some(&ConfigScope::BrokerDefault) && self.level() >= LEVEL_OF_ONE_DURABILITY;
         topic_key != "durability" || is_known()
     }

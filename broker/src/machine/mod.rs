@@ -24,6 +24,7 @@
 
 pub mod addresses;
 pub(crate) mod authorizer;
+pub(crate) mod bucket_maintenance;
 pub mod catch_up;
 pub(crate) mod client_strain;
 pub mod clients;

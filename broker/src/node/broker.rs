@@ -225,6 +225,9 @@ async fn run(
     life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(crate::tier::upload::run(services.replica_manager())));
     life.tasks.spawn(crate::api::shares::tasks::run(Arc::clone(services), life.stop.clone()));
     life.tasks.spawn(LogCleaner::new(services.replica_manager()).run(life.stop.clone()));
+    let cluster = Arc::clone(services);
+    let bucket_maintenance = async move { crate::tier::bucket_maintenance::run(&cluster).await };
+    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(bucket_maintenance));
     for listener in listeners {
         let protocol = Protocol::of(properties, &listener.config.name).name();
         info!(listener = %listener.config.name, %protocol, address = %listener.local, "listening");

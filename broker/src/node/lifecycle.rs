@@ -18,7 +18,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
 use self::registration::{Registrar, new_dir, registration};
-use super::{catalog, log_report};
+use super::{bucket_settings, catalog, log_report};
 use crate::Readiness;
 use crate::api::services::Services;
 use crate::cluster::catch_up;
@@ -146,7 +146,10 @@ impl BrokerLifecycle {
         let services = Arc::clone(&self.services);
         self.until_stop(async move { catch_up::run(&services).await });
         self.until_stop(scrubber::run(self.services.replica_manager()));
-        self.until_stop(Arc::clone(self).keep_lease(registrar, Arc::clone(&dirs)));
+        match bucket_settings::apply(self).await {
+            Ok(()) => self.until_stop(Arc::clone(self).keep_lease(registrar, Arc::clone(&dirs))),
+            Err(reason) => drop(self.ready.send_replace(Readiness::Failed(reason))),
+        }
         Ok(dirs)
     }
 

@@ -1,6 +1,7 @@
 //! Startup, wiring, periodic work and shutdown.
 
 pub mod broker;
+mod bucket_settings;
 pub mod catalog;
 mod journals;
 pub mod lifecycle;

@@ -98,7 +98,14 @@ pub(super) async fn alter<R>(
     check: impl Fn(R) -> Checked,
     validate_only: bool,
 ) -> Vec<Outcome> {
-    let checked = check_each(services, named, check);
+    let mut checked = check_each(services, named, check);
+    for (_, result) in &mut checked {
+        if let Ok(resource) = result
+            && let Err(refusal) = super::bucket_settings::check(services, resource).await
+        {
+            *result = Err(refusal);
+        }
+    }
     let resources: Vec<_> = checked.iter().filter_map(|(_, resource)| resource.as_ref().ok().cloned()).collect();
     let count = resources.len();
     let altered = if resources.is_empty() {

@@ -158,9 +158,9 @@ impl View<'_> {
             let name = property.map_or(key.name, |property| property.name);
             levels.push(Level { name, value: key.default, source: Source::Default });
             let mut read_only = false;
-            if key.name == "durability" {
-                // MirrorMaker copies each value that is neither a default nor read-only, and Kafka refuses this key. The
-                // coordinators store `log.durability` even if nobody set it.
+            if matches!(key.name, "durability" | "remote.upload.interval.ms" | "remote.storage.enable") {
+                // MirrorMaker copies each value that is neither a default nor read-only. Kafka refuses the first two keys, and a
+                // cluster without a bucket the third. The coordinators store `log.durability` even if nobody set it.
                 levels.retain(|level| level.source != Source::DynamicDefaultBroker || level.value != key.default);
                 read_only = levels.first().is_some_and(|level| level.source == Source::DynamicDefaultBroker);
             }
@@ -228,7 +228,7 @@ impl View<'_> {
             return Some(Level { name: property.name, value: &self.own_text, source: Source::StaticBroker });
         }
         let (value, is_given) = self.properties.text(property.name)?;
-        let is_heeded = is_given && self.is_heeded(property, None);
+        let is_heeded = is_given && property.scope != Scope::Cluster && self.is_heeded(property, None);
         is_heeded.then_some(Level { name: property.name, value, source: Source::StaticBroker })
     }
 
@@ -342,6 +342,26 @@ mod tests {
     }
 
     #[test]
+    fn only_the_clusters_bucket_settings_are_shown_and_a_mirror_does_not_copy_them() {
+        let file = [("log.local.retention.ms", "4"), ("remote.storage.url", "file:///a")];
+        let properties = Properties::parse(file).unwrap();
+        let image = image(&[
+            (Resource::Broker, "3", "log.local.retention.ms", "2"),
+            (Resource::Broker, "", "log.remote.storage.enable", "true"),
+            (Resource::Broker, "", "log.remote.upload.interval.ms", "500"),
+        ]);
+        for (kind, name, key, expected) in [
+            (2, "a", "local.retention.ms", (Some("-2"), 5, false)),
+            (2, "a", "remote.storage.enable", (Some("true"), 3, true)),
+            (2, "a", "remote.upload.interval.ms", (Some("500"), 3, true)),
+            (4, "3", "remote.storage.url", (None, 5, false)),
+        ] {
+            let entry = &describe(&image, &properties, kind, name, Some(&[key])).configs[0];
+            assert_eq!((entry.value.as_deref(), entry.config_source, entry.read_only), expected, "{key}");
+        }
+    }
+
+    #[test]
     fn an_untouched_topic_shows_every_key_as_a_default() {
         let result = describe(&image(&[]), &Properties::default(), 2, "a", None);
         assert_eq!((result.error_code, result.error_message), (0, None));
@@ -400,7 +420,8 @@ mod tests {
 
     #[test]
     fn every_topic_key_that_all_topics_could_have_has_a_broker_property_with_the_same_default() {
-        let of_one_topic = |key: &&ConfigKey| key.name.ends_with("replication.throttled.replicas");
+        let of_one_topic =
+            |key: &&ConfigKey| key.name.ends_with("throttled.replicas") || key.name.starts_with("remote.log.");
         for key in topic_config::KEYS.iter().filter(|key| !of_one_topic(key) && !topic_config::is_fixed(key.name)) {
             let property = properties::default_of_topic_key(key.name).unwrap_or_else(|| panic!("{}", key.name));
             assert_eq!((property.default, property.kind), (key.default, key.kind), "{}", key.name);

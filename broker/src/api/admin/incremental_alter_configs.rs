@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 use thalweg_model::ErrorCode;
 use thalweg_model::topic_config::{self, edited_list};
-use thalweg_proto::{LEVEL_OF_COMPACTION, v1};
+use thalweg_proto::{LEVEL_OF_COMPACTION, LEVEL_OF_TIERING, v1};
 use thalweg_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, AlterableConfig,
 };
@@ -74,7 +74,10 @@ fn check_distinct(configs: &[AlterableConfig]) -> Result<(), Refusal> {
 /// MirrorMaker deletes every key that is at its default in the source cluster. If no topic here can have the key, there is nothing
 /// to do, and the coordinators would refuse the whole change.
 fn deletes_unsettable_key(config: &AlterableConfig, level: u32) -> bool {
-    let is_too_new = topic_config::is_fixed(&config.name) && level < LEVEL_OF_COMPACTION;
+    let is_too_new = match config.name.as_str() {
+        "remote.upload.interval.ms" => level < LEVEL_OF_TIERING,
+        key => (topic_config::is_fixed(key) || topic_config::is_tier_key(key)) && level < LEVEL_OF_COMPACTION,
+    };
     config.config_operation == OPERATION_DELETE && (is_too_new || topic_config::is_removed(&config.name))
 }
 
@@ -152,6 +155,14 @@ mod tests {
             assert_eq!(change(config("k", op, None)).unwrap_err().0, ErrorCode::InvalidRequest, "{op}");
         }
         assert_eq!(change(config("k", 1, Some("left over"))).unwrap().value, None);
+    }
+
+    #[test]
+    fn deleting_a_tiering_key_is_skipped_below_the_level_that_knows_it() {
+        for (key, level) in [("local.retention.ms", LEVEL_OF_COMPACTION), ("remote.upload.interval.ms", 12)] {
+            let deletion = config(key, OPERATION_DELETE, None);
+            assert_eq!([level - 1, level].map(|level| deletes_unsettable_key(&deletion, level)), [true, false]);
+        }
     }
 
     #[test]

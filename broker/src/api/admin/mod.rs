@@ -5,6 +5,7 @@ pub mod alter_configs;
 pub mod alter_partition_reassignments;
 pub mod alter_replica_log_dirs;
 pub mod alter_user_scram_credentials;
+pub(crate) mod bucket_settings;
 pub mod create_acls;
 pub mod create_partitions;
 pub mod create_topics;

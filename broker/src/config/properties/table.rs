@@ -11,7 +11,7 @@ pub enum Scope {
     /// Read by brokers, and changed while they run.
     Running,
     Coordinator,
-    /// Kept by the coordinators for all nodes; never in a node's own file.
+    /// Kept by the coordinators for all nodes; never in a node's own file, except for the bucket's URL.
     Cluster,
     /// The default of this topic key for topics that do not set it themselves.
     TopicDefault(&'static str),
@@ -125,10 +125,16 @@ pub const PROPERTIES: &[Property] = &[
     number("log.index.size.max.bytes", Int, "10485760", 12, TopicDefault("segment.index.bytes"), "the maximum size of a segment's index"),
     number("log.journal.bytes", Long, "1073741824", 1_048_576, Broker, "the maximum size of a log directory's journal, which bounds the replay after a crash"),
     other("log.journal.enable", Boolean, "true", Broker, "use a journal, so that one sync covers the appends to many logs of a directory"),
+    number("log.local.retention.bytes", Long, "-2", -2, TopicDefault("local.retention.bytes"), "bytes of a tiered partition that stay on disk after their upload; -2 means as retention.bytes, -1 no limit"),
+    number("log.local.retention.ms", Long, "-2", -2, TopicDefault("local.retention.ms"), "the age up to which uploaded records stay on disk; -2 means as retention.ms, -1 no limit"),
     number("log.message.timestamp.after.max.ms", Long, "3600000", 0, TopicDefault("message.timestamp.after.max.ms"), "refuse records whose timestamp is more than this far in the future"),
     number("log.message.timestamp.before.max.ms", Long, "9223372036854775807", 0, TopicDefault("message.timestamp.before.max.ms"), "refuse records whose timestamp is more than this far in the past"),
     other("log.message.timestamp.type", Text, "CreateTime", TopicDefault("message.timestamp.type"), "CreateTime keeps the producer's timestamps; LogAppendTime replaces them with the broker's time"),
     other("log.preallocate", Boolean, "false", TopicDefault("preallocate"), "true has no effect and gives a warning: segment files grow as records are appended"),
+    number("log.remote.copy.lag.bytes", Long, "-1", -1, TopicDefault("remote.copy.lag.bytes"), "a delayed upload starts at this backlog; -1 means as local.retention.bytes"),
+    number("log.remote.copy.lag.ms", Long, "0", -1, TopicDefault("remote.copy.lag.ms"), "delay uploads by this long; -1 means as local.retention.ms"),
+    other("log.remote.storage.enable", Boolean, "false", TopicDefault("remote.storage.enable"), "copy records to the bucket; applies to existing topics too"),
+    number("log.remote.upload.interval.ms", Long, "600000", 100, TopicDefault("remote.upload.interval.ms"), "the longest that a committed record waits for its upload"),
     number("log.retention.bytes", Long, "-1", -1, TopicDefault("retention.bytes"), "bytes kept per partition; -1 means no limit"),
     number("log.retention.check.interval.ms", Long, "300000", 1, Broker, "how often the broker applies retention"),
     number("log.retention.ms", Long, "604800000", -1, TopicDefault("retention.ms"), "how long records are kept; -1 means no limit"),
@@ -162,8 +168,10 @@ pub const PROPERTIES: &[Property] = &[
     number("queued.max.request.bytes", Long, "134217728", 1_048_576, Broker, "the memory for requests in progress; when it is used up, the broker stops reading requests; the default follows node.memory.bytes"),
     number("queued.max.requests", Int, "500", 1, Broker, "the maximum number of appends queued for each of the num.io.threads; a full queue delays producers"),
     number("quota.window.size.seconds", Int, "1", 1, Broker, "how many seconds of unused quota a client can save for a burst"),
+    number("remote.backup.interval.ms", Long, "300000", 1, Running, "how often changed metadata, such as committed offsets, is copied to the bucket; changes of topics and users are copied sooner"),
     number("remote.delete.delay.ms", Long, "3600000", 0, Running, "how long an object stays in the bucket after it is no longer needed, for reads in progress"),
     number("remote.object.bytes", Int, "33554432", 1_024, Running, "a partition uploads when this many bytes are waiting; at most 67108864 are used"),
+    other("remote.storage.url", Text, "", Cluster, "the bucket of tiered storage: an s3://, az://, gs:// or file:// URL without credentials"),
     number("replica.alter.log.dirs.io.max.bytes.per.second", Long, "9223372036854775807", 1, Running, "has no effect, because replicas do not move between log directories; Kafka's tools set it"),
     number("replica.fetch.backoff.ms", Int, "1000", 1, Broker, "the maximum delay before a follower fetches a partition again after an error"),
     number("replica.fetch.max.bytes", Int, "1048576", 1_024, Broker, "the bytes that a follower requests per partition in one fetch"),

@@ -1,0 +1,114 @@
+//! Copies the cluster's metadata from the leading coordinator to the bucket.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use thalweg_bucket::BucketError;
+use thalweg_bucket::backups::{self, BackupId};
+use thalweg_proto::v1::BackupRequest;
+use thalweg_proto::v1::tiering_client::TieringClient;
+use tokio::time::timeout;
+use tracing::debug;
+
+use super::{CALL_TIMEOUT, Maintenance, backup_file, failure};
+use crate::cluster::bucket::Duty;
+use crate::cluster::coordinator_client::Lane;
+use crate::cluster::rpc::in_time;
+use crate::machine::bucket_maintenance::{BackupSchedule, expired_backups, needs_backup};
+use crate::machine::image::Image;
+
+pub(super) struct Backups<'a> {
+    task: Maintenance<'a>,
+    schedule: BackupSchedule,
+    /// As of the last step.
+    image: Arc<Image>,
+}
+
+impl<'a> Backups<'a> {
+    pub fn new(task: Maintenance<'a>) -> Backups<'a> {
+        Backups {
+            task,
+            schedule: BackupSchedule::new(task.own.number, task.cluster.clock.mono()),
+            image: Arc::default(),
+        }
+    }
+
+    /// Runs a check if one is due. Returns the index up to which the bucket holds the metadata.
+    pub async fn step(&mut self) -> u64 {
+        let Maintenance { cluster, own } = self.task;
+        let before = std::mem::replace(&mut self.image, cluster.next_image().clone());
+        if needs_backup(&before, &self.image) {
+            self.schedule.changed(self.image.index);
+        }
+        drop(before);
+        let (began, interval) = (cluster.clock.mono(), self.task.millis("remote.backup.interval.ms"));
+        if let Some(rank) = self.task.rank().filter(|rank| self.schedule.is_check_due(began, *rank, interval)) {
+            // The confirmation reports its own failure.
+            let mut has_failed = cluster.confirm(own).await.is_err();
+            if !has_failed {
+                let outcome = self.check(rank, interval).await;
+                has_failed = outcome.is_err();
+                cluster.report_duty(Duty::Backup, outcome);
+            }
+            self.schedule.checked(began, cluster.clock.mono(), has_failed);
+        }
+        self.schedule.newest()
+    }
+
+    async fn check(&mut self, rank: u32, interval: Duration) -> Result<(), BucketError> {
+        let Maintenance { cluster, own } = self.task;
+        let bucket = cluster.bucket_at(&own.url)?;
+        let mut listed = backups::list(&bucket).await?;
+        if !self.schedule.listed(&listed, cluster.clock.mono(), rank, interval) {
+            cluster.bucket_status().backed_up_at = None;
+            return Ok(());
+        }
+        let (as_of, mut stored) = (cluster.clock.wall(), None);
+        if let Some((index, file)) = self.download().await? {
+            let (id, bytes) = (BackupId { owner: own.number, index }, file.len());
+            bucket.put(&id.key(), vec![file]).await?;
+            debug!(index, bytes, "the metadata is backed up in the bucket");
+            listed.insert(listed.partition_point(|other| *other < id), id);
+            stored = Some(index);
+        }
+        self.schedule.tried(stored, cluster.clock.mono());
+        cluster.bucket_status().backed_up_at = self.schedule.is_active(rank).then_some(as_of);
+        let expired: Vec<String> = expired_backups(&listed, own.number).into_iter().map(BackupId::key).collect();
+        if !expired.is_empty() {
+            cluster.confirm(own).await?;
+            bucket.delete(expired).await?;
+        }
+        Ok(())
+    }
+
+    /// A whole backup with its index, or `None` if the bucket's newest is current. Offset commits do not pass through the feed, so
+    /// only the backup's header tells whether the metadata has changed.
+    async fn download(&self) -> Result<Option<(u64, Bytes)>, BucketError> {
+        let call = self.task.cluster.coordinators.call_on(Lane::Backups, CALL_TIMEOUT, |channel| async move {
+            in_time(PART_TIMEOUT, TieringClient::new(channel).backup_for_bucket(BackupRequest {})).await
+        });
+        let (mut parts, mut file) = (call.await.map_err(failure)?, Vec::new());
+        loop {
+            let part = timeout(PART_TIMEOUT, parts.message()).await;
+            let part = part.map_err(|_| failure("the coordinator has stopped sending the backup"))?;
+            let broken =
+                |status: tonic::Status| failure(format!("the coordinator's backup ended: {}", status.message()));
+            let Some(part) = part.map_err(broken)? else { break };
+            if file.len() + part.bytes.len() > BYTES_MAX {
+                return Err(failure(format!("the metadata exceeds the {} MiB of one backup", BYTES_MAX >> 20)));
+            }
+            file.extend_from_slice(&part.bytes);
+            if backup_file::split_header(&file).is_some_and(|(header, _)| header.index <= self.schedule.newest()) {
+                return Ok(None);
+            }
+        }
+        let verified = tokio::task::spawn_blocking(|| Some((backup_file::verified_index(&file)?, Bytes::from(file))));
+        let backup = verified.await.map_err(failure)?;
+        backup.map(Some).ok_or_else(|| failure("the coordinator's backup is incomplete"))
+    }
+}
+
+const PART_TIMEOUT: Duration = Duration::from_secs(45);
+/// A backup is one object, held in memory. A million committed offsets take about 100 MiB.
+const BYTES_MAX: usize = 2 << 30;
