@@ -69,7 +69,8 @@ const RESTRICTED: &[(&str, &str, &str)] = &[
     ("host.name advertised.host.name advertised.port", "", "use listeners and advertised.listeners"),
     ("port", "9092", "use listeners"),
     ("delete.topic.enable", "true", "topics can always be deleted; deny the Delete operation with an ACL instead"),
-    ("remote.log.storage.system.enable confluent.tier.enable", "false", "there is no tiered storage; size the disks for the full retention and remove it"),
+    ("remote.log.storage.system.enable confluent.tier.enable rsm.config.* rlmm.config.*", "false", "tiered storage needs no plugin; replace it with remote.storage.url (docs/TIERING.md)"),
+    ("remote.storage.enable", "false", "it is a topic key; its default for all topics is log.remote.storage.enable"),
     ("transaction.two.phase.commit.enable", "false", "two-phase commit is not supported"),
     ("cordoned.log.dirs", "", "only whole brokers can be cordoned; see `thalweg broker cordon --help`"),
     ("config.providers", "", "placeholders are not expanded; write the values themselves"),
@@ -93,11 +94,12 @@ const NOT_NEEDED: &str = "
     group.share.initialize.retry.interval.ms group.streams.*
     initial.broker.registration.timeout.ms inter.broker.protocol.version internal.metadata.* kafka.metrics.*
     leader.imbalance.* log.cleaner.io.buffer.* log.dir.failure.timeout.ms log.flush.scheduler.interval.ms
-    log.initial.task.delay.ms log.local.retention.* log.message.downconversion.enable log.message.format.version
-    log.remote.* log.roll.jitter.hours max.request.partition.size.limit metadata.log.* metadata.max.* metric.reporters
+    log.initial.task.delay.ms log.message.downconversion.enable log.message.format.version
+    log.roll.jitter.hours max.request.partition.size.limit metadata.log.* metadata.max.* metric.reporters
     metrics.* num.network.threads num.replica.* offsets.commit.* offsets.load.buffer.size offsets.topic.*
     producer.id.expiration.check.interval.ms *.purgatory.purge.interval.requests *quota.window.num
-    *.quota.window.size.seconds remote.* replica.fetch.min.bytes replica.selector.class
+    *.quota.window.size.seconds remote.fetch.* remote.list.offsets.* remote.log.*
+    replica.fetch.min.bytes replica.selector.class
     replica.socket.receive.buffer.bytes request.timeout.ms reserved.broker.max.id sasl.kerberos.* sasl.login.*
     sasl.mechanism.*.protocol sasl.oauthbearer.assertion.* sasl.oauthbearer.client.*
     sasl.oauthbearer.jwks.endpoint.retry.* sasl.oauthbearer.scope* sasl.oauthbearer.token.endpoint.url

@@ -58,11 +58,23 @@ fn unsafe_settings_are_refused_without_showing_secrets() {
         ("controller.listener.names=C listener.security.protocol.map=C:SSL", "must be PLAINTEXT"),
         ("node.id=3 controller.quorum.voters=1@a:1", "node.id"),
         ("num.partitons=3", "num.partitions"),
+        ("remote.log.storage.system.enable=true", "remote.storage.url"),
+        ("rsm.config.storage.key=secret", "remote.storage.url"),
+        ("remote.storage.uri=file:///a", "remote.storage.url"),
+        ("remote.storage.enable=true", "log.remote.storage.enable"),
     ] {
         let error = of_file(text).unwrap_err().to_string();
         assert!(error.contains(reason) && !error.contains("secret"), "{text}: {error}");
     }
     of_file("delete.topic.enable=TRUE controller.quorum.bootstrap.servers=localhost:9093").unwrap();
+}
+
+#[test]
+fn tiering_defaults_are_read_and_the_tuning_of_kafkas_plugins_is_skipped() {
+    let text = "remote.storage.url=file:///a log.local.retention.ms=1h remote.log.manager.task.interval.ms=5";
+    let properties = of_file(text).unwrap().parsed_properties().unwrap();
+    assert_eq!(properties.text("remote.storage.url"), Some(("file:///a", true)));
+    assert_eq!(properties.number("log.local.retention.ms"), 3_600_000);
 }
 
 #[test]
