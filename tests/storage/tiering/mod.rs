@@ -1,4 +1,5 @@
 //! Tiered storage, with a bucket in a directory.
 
+mod bucket_maintenance;
 mod registries;
 mod uploads;

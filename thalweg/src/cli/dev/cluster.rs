@@ -410,6 +410,7 @@ mod tests {
         let arguments = DevArguments {
             nodes: 3,
             secure: false,
+            bucket: None,
             data_dir: dir.path().to_owned(),
             listen: vec!["127.0.0.1:21900".parse().unwrap()],
             advertised: Vec::new(),

@@ -1,5 +1,6 @@
 //! `thalweg dev`: one node or a small cluster, without setup.
 
+mod bucket;
 mod cluster;
 mod secure;
 
@@ -38,6 +39,9 @@ pub struct DevArguments {
     /// Use TLS, logins and ACLs, with a new CA and the user admin in DATA_DIR/security
     #[arg(long)]
     secure: bool,
+    /// Tier all topics to a bucket in this directory, which is created if missing; also takes a bucket's URL
+    #[arg(long, value_name = "DIR")]
+    bucket: Option<PathBuf>,
     #[command(flatten)]
     console: crate::node::config::console::ConsoleSection,
     /// Set a broker property, such as log.retention.ms=7d; repeatable, or several pairs separated by spaces
@@ -59,7 +63,7 @@ pub fn run(arguments: &DevArguments, ignored_variables: Option<String>) -> Resul
     let started = Instant::now();
     crate::node::data_dir::kafka::refuse(&arguments.data_dir)?;
     crate::node::data_dir::kafka::refuse(&arguments.data_dir.join("logs"))?;
-    let arguments = &secure::prepare(arguments)?;
+    let arguments = &bucket::prepare(secure::prepare(arguments)?)?;
     if arguments.nodes > 1 {
         return cluster::run(arguments, started);
     }
