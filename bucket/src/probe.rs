@@ -52,7 +52,7 @@ fn check_owner(found: Option<(u64, BucketOwner)>, cluster: &BucketOwner, purpose
         (None, Purpose::Continue(_) | Purpose::Read) => false,
     };
     let message = "the new location lacks this cluster's owner object; copy all objects there first. To start with an empty \
-                   bucket, switch tiering off for all topics and unset remote.storage.url";
+                   bucket, delete the tiered topics and unset remote.storage.url";
     is_usable.then_some(()).ok_or_else(|| BucketError::Unusable(message.to_owned()))
 }
 

@@ -56,7 +56,7 @@ impl Duty {
     pub fn describe(self) -> &'static str {
         match self {
             Duty::Settings => "applying this node's bucket settings",
-            Duty::Ownership => "confirming the bucket's owner",
+            Duty::Ownership => "claiming the bucket or confirming its owner",
             Duty::Backup => "backing up the metadata",
             Duty::Deletion => "removing the objects of deleted topics",
         }
