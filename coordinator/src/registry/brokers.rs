@@ -111,6 +111,7 @@ pub fn register(state: &State, context: &Context, request: &RegisterBrokerReques
     let outcome = accepted(state, &broker);
     let mut records = vec![broker_record(broker)];
     records.extend(take_out(state, context, id, &losses));
+    records.extend(super::recovery::vacancies::fill(state, id, request));
     (outcome, records)
 }
 

@@ -4,9 +4,11 @@
 //! past what may have been handed out since. The jumps grow with the wall clock, so restoring one backup twice repeats no number.
 //! [`super::adoption`] then fills in what the brokers know. [`registries`] lists what happens to each registry.
 
+pub(crate) mod from_bucket;
 pub(crate) mod registries;
 #[cfg(test)]
 mod tests;
+pub(super) mod vacancies;
 
 use thalweg_model::{NodeId, Timestamp};
 use thalweg_proto::extension::ExtendedRecord;

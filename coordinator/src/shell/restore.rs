@@ -1,18 +1,25 @@
 //! Writes recovered registries into an empty store, as a Raft group with one voter.
 
+#[doc(hidden)]
+pub mod bucket;
+
 use std::io;
 use std::sync::Arc;
 
 use prost::Message;
 use thalweg_model::Timestamp;
 use thalweg_proto::v1::record::Kind;
-use thalweg_proto::v1::{Applied, CoordinatorRecord, LogId, Membership, RaftNode, Record, Vote, VoterSet};
+use thalweg_proto::v1::{
+    Applied, CoordinatorRecord, LogId, Membership, RaftNode, Record, RecoveryRecord, Vote, VoterSet,
+};
 
 use super::backup::Registries;
 use super::membership::formation::CoordinatorPeer;
 use super::raft::identity::Identity;
 use super::raft::log_store::{PURGED, VOTE};
 use super::raft::state_machine::APPLIED;
+use crate::registry::recovery::Source;
+use crate::registry::state::State;
 use crate::registry::{keys, recovery, revocations};
 use crate::store::{Batch, KvStore, Space};
 
@@ -30,19 +37,32 @@ pub fn restore(
     now: Timestamp,
 ) -> io::Result<()> {
     let Registries { state, source } = registries;
+    let plan = plan(state, *source, absent_brokers, now)?;
+    write(store, state, &plan, recovery::records(state, &plan, now), node)
+}
+
+fn plan(state: &State, source: Source, absent_brokers: &[i32], now: Timestamp) -> io::Result<RecoveryRecord> {
     let earliest_ms = source.time.map_or(0, |time| time.0).max(recovery::EPOCH_ZERO_SECONDS * 1_000);
-    let plan =
-        recovery::plan(state, *source, now, absent_brokers).filter(|_| now.0 >= earliest_ms).ok_or_else(|| {
-            io::Error::other(
-                "this machine's clock is behind the metadata or far ahead; set it, because new epochs derive from it",
-            )
-        })?;
+    recovery::plan(state, source, now, absent_brokers).filter(|_| now.0 >= earliest_ms).ok_or_else(|| {
+        io::Error::other(
+            "this machine's clock is behind the metadata or far ahead; set it, because new epochs derive from it",
+        )
+    })
+}
+
+fn write(
+    store: &Arc<dyn KvStore>,
+    state: &State,
+    plan: &RecoveryRecord,
+    records: impl Iterator<Item = Record>,
+    node: CoordinatorPeer,
+) -> io::Result<()> {
     let me = Identity::claim(Arc::clone(store), node.id).map_err(io::Error::other)?;
     me.bind_to(state.cluster_id().unwrap_or_default())?;
     let own = CoordinatorRecord { id: node.id, identity: me.identity.clone(), ..CoordinatorRecord::default() };
     let mut batch = Batch::default();
     // The operator may restore under the id of a removed coordinator.
-    let kept = recovery::records(state, &plan, now).filter(|record| !revocations::is_of_coordinator(record, node.id));
+    let kept = records.filter(|record| !revocations::is_of_coordinator(record, node.id));
     for record in kept.chain([Record { kind: Some(Kind::Coordinator(own)) }]) {
         batch.ops.extend(keys::ops(&record).map_err(io::Error::other)?.into_iter().map(|op| (Space::StateA, op)));
     }

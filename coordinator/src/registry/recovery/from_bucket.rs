@@ -1,0 +1,306 @@
+//! Combines a backup with the bucket's heads into registries for brokers with empty disks (REPLICATION S9).
+
+mod layout;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_model::{Timestamp, TopicConfig, TopicId, TopicName};
+use thalweg_proto::BUCKET_URL_KEY;
+use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{
+    BucketHead, BucketRecord, ConfigRecord, CoordinatorRecord, ObjectFooter, OffsetRecord, PartitionRecord, Record,
+    RecoveryRecord, SharePartitionRecord, ShareState, TopicRecord, TopicRef,
+};
+
+use super::{Source, vacancies};
+use crate::registry::state::{State, id_bytes, topic_id};
+use crate::registry::{tokens, topics};
+
+/// What a listing of the bucket found, after its backup was read.
+#[derive(Clone, Debug, Default)]
+pub struct Contents {
+    pub url: String,
+    /// The owner number in the backup's name.
+    pub backup_owner: u64,
+    /// Verified.
+    pub heads: Vec<BucketHead>,
+    /// The newest footer of each partition whose head in the backup is older or missing. Only the head and the topic's fields count.
+    pub footers: Vec<ObjectFooter>,
+}
+
+/// The registries of the backup, with the bucket's newer facts and with replicas on the brokers that will start.
+#[derive(Debug)]
+pub struct Merged {
+    pub state: State,
+    pub heads: BTreeMap<(TopicId, i32), BucketHead>,
+    /// The topics that are newer than the backup.
+    pub adopted: BTreeSet<TopicId>,
+    /// Topics whose name a newer topic has. Their objects stay in the bucket.
+    pub displaced: BTreeMap<TopicId, String>,
+    /// The consumer and share groups that had read beyond a restored end.
+    pub lowered_groups: BTreeSet<String>,
+}
+
+/// Orders uploads and backups: the owner number, then the wall time.
+type Moment = (u64, i64);
+
+impl Merged {
+    /// # Errors
+    /// The backup has fewer brokers than `broker_count`, or a footer describes no valid topic.
+    pub(crate) fn new(
+        backup: &State,
+        source: Source,
+        contents: &Contents,
+        broker_count: Option<usize>,
+    ) -> Result<Merged, String> {
+        let mut merged = Merged {
+            state: backup.clone(),
+            heads: BTreeMap::new(),
+            adopted: BTreeSet::new(),
+            displaced: BTreeMap::new(),
+            lowered_groups: BTreeSet::new(),
+        };
+        let backup_moment = (contents.backup_owner, source.time.map_or(0, |time| time.0));
+        let described = descriptions(contents, &deleted_topics(backup))?;
+        // Removed brokers must keep their ids used up.
+        put(&mut merged.state, Kind::NodeIds(tokens::next_ids(backup)));
+        merged.take_topics(&described, backup_moment);
+        let brokers = layout::brokers(backup, broker_count)?;
+        layout::assign(&mut merged.state, &brokers, &described);
+        for head in &contents.heads {
+            if let Some(id) = topic_id(&head.topic_id).ok().filter(|id| merged.has_partition(*id, head.partition)) {
+                merged.heads.insert((id, head.partition), head.clone());
+            }
+        }
+        set(&mut merged.state, Resource::Broker, "", BUCKET_URL_KEY, Some(contents.url.clone()));
+        merged.lower_offsets();
+        merged.lower_share_offsets();
+        Ok(merged)
+    }
+
+    /// The highest leader epoch that an object has in its name or its records.
+    pub(crate) fn highest_epoch(&self) -> u64 {
+        let of_name = |head: &BucketHead| head.newest.and_then(|newest| newest.id).map_or(0, |id| id.leader_epoch);
+        let epochs = self.heads.values().map(|head| of_name(head).max(u32::try_from(head.last_epoch).unwrap_or(0)));
+        epochs.max().unwrap_or(0).into()
+    }
+
+    /// Every replica is eligible, because all are empty and the first leader starts from the head. No report is awaited. A broker
+    /// that brings old logs all the same still reports them, and sets them aside.
+    pub(crate) fn records(
+        &self,
+        plan: &RecoveryRecord,
+        bucket: BucketRecord,
+        now: Timestamp,
+    ) -> impl Iterator<Item = Record> {
+        let recovered = super::records(&self.state, plan, now).filter_map(|record| match record.kind? {
+            Kind::Broker(broker) => Some(Kind::Broker(vacancies::vacated(broker))),
+            Kind::Partition(one) => Some(Kind::Partition(PartitionRecord { elr: one.lost, lost: Vec::new(), ..one })),
+            Kind::Coordinator(node) => Some(Kind::Coordinator(unlisted(node))),
+            Kind::Recovery(recovery) => Some(Kind::Recovery(RecoveryRecord { pending: false, ..recovery })),
+            kind => match ExtendedRecord::of(&kind) {
+                Some(ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_)) => None,
+                _ => Some(kind),
+            },
+        });
+        let heads = self.heads.values().cloned().map(ExtendedRecord::BucketHead);
+        let added = heads.chain([ExtendedRecord::Bucket(bucket)]).map(ExtendedRecord::into_kind);
+        recovered.chain(added).map(|kind| Record { kind: Some(kind) })
+    }
+
+    fn has_partition(&self, id: TopicId, index: i32) -> bool {
+        self.state.topic_name(id).is_some() && self.state.partition(id, index).is_some()
+    }
+
+    /// Of two topics with one name, the one that existed last keeps it.
+    fn take_topics(&mut self, described: &BTreeMap<TopicId, Description<'_>>, backup_moment: Moment) {
+        let mut oldest_first = Vec::from_iter(described);
+        oldest_first.sort_by_key(|(_, description)| description.moment);
+        for (id, Description { newest, moment, .. }) in oldest_first {
+            let is_newer = *moment > backup_moment;
+            if self.state.topic_name(*id).is_none() {
+                let rival = self.state.topic(&newest.topic).map(|topic| topic.id);
+                let outlasts = |rival: TopicId| {
+                    let is_uploaded_later = described.get(&rival).is_some_and(|rival| rival.moment > *moment);
+                    is_uploaded_later || (!is_newer && !self.adopted.contains(&rival))
+                };
+                if rival.is_some_and(outlasts) || self.displaced.contains_key(id) {
+                    self.displaced.insert(*id, newest.topic.clone());
+                    continue;
+                }
+                rival.into_iter().for_each(|rival| self.displace(rival, &newest.topic));
+                let (name, topic_id, created_at_ms) = (newest.topic.clone(), id_bytes(*id), moment.1);
+                put(&mut self.state, Kind::Topic(TopicRecord { name, topic_id, created_at_ms, ..Default::default() }));
+                self.adopted.insert(*id);
+            }
+            if is_newer || self.adopted.contains(id) {
+                self.take_configs(*id, newest);
+            }
+        }
+    }
+
+    /// Leaves out any record of a deletion, so that the topic's objects stay.
+    fn displace(&mut self, id: TopicId, name: &str) {
+        let (_, records) = topics::delete(&self.state, &[TopicRef { name: name.to_owned(), ..TopicRef::default() }]);
+        let kinds = records.into_iter().filter_map(|record| record.kind);
+        kinds.filter(|kind| ExtendedRecord::of(kind).is_none()).for_each(|kind| put(&mut self.state, kind));
+        self.adopted.remove(&id);
+        self.displaced.insert(id, name.to_owned());
+    }
+
+    /// The backup's retention may be shorter than the one that the objects were kept by.
+    fn take_configs(&mut self, id: TopicId, footer: &ObjectFooter) {
+        let name = self.state.topic_name(id).unwrap_or_default().to_owned();
+        let mut configs = configs_of(footer);
+        // The default that tiered the topic may be newer than the backup too.
+        let default = self.state.config(Resource::Broker, "").and_then(|set| set.get("log.remote.storage.enable"));
+        let has_records = footer.head.as_ref().and_then(|head| head.newest).is_some_and(|own| own.data_bytes > 0);
+        if has_records && !default.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
+            configs.entry("remote.storage.enable".to_owned()).or_insert_with(|| "true".to_owned());
+        }
+        for key in self.state.config(Resource::Topic, &name).cloned().unwrap_or_default().keys() {
+            set(&mut self.state, Resource::Topic, &name, key, None);
+        }
+        for (key, value) in configs {
+            set(&mut self.state, Resource::Topic, &name, &key, Some(value));
+        }
+    }
+
+    /// Where the partition continues; `None` if it does not exist.
+    fn end(&self, id: TopicId, index: i32) -> Option<i64> {
+        self.has_partition(id, index).then(|| self.heads.get(&(id, index)).map_or(0, |head| head.end_offset))
+    }
+
+    /// A group beyond the end would skip new records. At the end, its leader epoch may be that of a lost record.
+    fn lower_offsets(&mut self) {
+        let before = self.state.clone();
+        for (group, topics) in before.offsets() {
+            for (topic, partitions) in topics {
+                for (partition, committed) in partitions {
+                    let end = before.topic(topic).and_then(|topic| self.end(topic.id, *partition));
+                    let Some(end) = end.filter(|end| committed.offset >= *end) else { continue };
+                    if committed.offset > end {
+                        self.lowered_groups.insert(group.to_owned());
+                    }
+                    let lowered = OffsetRecord {
+                        group_id: group.to_owned(),
+                        topic: topic.clone(),
+                        topic_id: committed.topic_id.clone(),
+                        partition: *partition,
+                        offset: end,
+                        leader_epoch: -1,
+                        metadata: committed.metadata.clone(),
+                        committed_at_ms: committed.committed_at_ms,
+                    };
+                    put(&mut self.state, Kind::Offset(lowered));
+                }
+            }
+        }
+    }
+
+    fn lower_share_offsets(&mut self) {
+        let before = self.state.shares.clone();
+        for (group, stored) in before.groups() {
+            for ((id, index), record) in &stored.partitions {
+                let Some((progress, end)) = record.state.as_ref().zip(self.end(*id, *index)) else { continue };
+                if progress.end_offset > end {
+                    self.lowered_groups.insert(group.clone());
+                }
+                let state = Some(cut(progress.clone(), end));
+                put(&mut self.state, Kind::SharePartition(SharePartitionRecord { state, ..record.clone() }));
+            }
+        }
+    }
+}
+
+/// The restored log has every record below the result's end, and possibly not the epoch in which it was written.
+fn cut(mut progress: ShareState, end: i64) -> ShareState {
+    progress.ranges.retain(|range| range.first_offset < end);
+    for range in &mut progress.ranges {
+        range.count = range.count.min(u32::try_from(end.saturating_sub(range.first_offset)).unwrap_or(u32::MAX));
+    }
+    ShareState { end_offset: progress.end_offset.min(end), leader_epoch: -1, ..progress }
+}
+
+/// What the footers say of one topic.
+struct Description<'a> {
+    newest: &'a ObjectFooter,
+    moment: Moment,
+    partition_count: i32,
+}
+
+fn descriptions<'a>(
+    contents: &'a Contents,
+    deleted: &BTreeSet<TopicId>,
+) -> Result<BTreeMap<TopicId, Description<'a>>, String> {
+    let mut described = BTreeMap::new();
+    for footer in &contents.footers {
+        let Some(head) = &footer.head else { continue };
+        let Some(id) = topic_id(&head.topic_id).ok().filter(|id| !deleted.contains(id)) else { continue };
+        let partition_count = footer.partition_count.max(head.partition.saturating_add(1));
+        let invalid =
+            |cause: String| format!("the newest object of partition {} of topic {id} {cause}", head.partition);
+        TopicName::new(&footer.topic).map_err(|cause| invalid(format!("names no topic: {cause}")))?;
+        TopicConfig::from_overrides(&configs_of(footer))
+            .map_err(|cause| invalid(format!("has a configuration that this version does not accept: {cause}")))?;
+        if !(1..=PARTITIONS_MAX).contains(&partition_count) {
+            return Err(invalid(format!("counts {partition_count} partitions, and the limit is {PARTITIONS_MAX}")));
+        }
+        let own = head.newest.unwrap_or_default();
+        let moment = (own.id.unwrap_or_default().owner, own.uploaded_at_ms);
+        let known = described.entry(id).or_insert(Description { newest: footer, moment, partition_count });
+        known.partition_count = known.partition_count.max(partition_count);
+        if moment > known.moment {
+            (known.newest, known.moment) = (footer, moment);
+        }
+    }
+    Ok(described)
+}
+
+fn configs_of(footer: &ObjectFooter) -> BTreeMap<String, String> {
+    footer.configs.iter().map(|(key, value)| (key.clone(), value.clone())).collect()
+}
+
+/// The records of new kinds that brokers see.
+pub(crate) fn extended_records(state: &State) -> impl Iterator<Item = ExtendedRecord> {
+    state.fed_records().filter_map(|record| ExtendedRecord::of(&record.kind?))
+}
+
+/// The topics whose remaining objects are garbage.
+pub(crate) fn deleted_topics(state: &State) -> BTreeSet<TopicId> {
+    let ids = extended_records(state).filter_map(|record| match record {
+        ExtendedRecord::BucketTopic(deleted) => Some(deleted.topic_id),
+        ExtendedRecord::DeletedTopic(deleted) => Some(deleted.topic_id),
+        _ => None,
+    });
+    ids.filter_map(|id| topic_id(&id).ok()).collect()
+}
+
+/// Keeps a copy of a cluster away from the original's bucket and coordinators.
+pub(crate) fn isolate(state: &mut State) {
+    for node in Vec::from_iter(state.coordinators().cloned()) {
+        put(state, Kind::Coordinator(unlisted(node)));
+    }
+    put(state, ExtendedRecord::Bucket(BucketRecord { is_read_only: true, ..BucketRecord::default() }).into_kind());
+}
+
+/// A leader calls the coordinators that have an address and makes them its voters. They may belong to a cluster that still runs.
+fn unlisted(node: CoordinatorRecord) -> CoordinatorRecord {
+    CoordinatorRecord { address: String::new(), ..node }
+}
+
+fn set(state: &mut State, resource: Resource, name: &str, key: &str, value: Option<String>) {
+    let (resource, name, key) = (resource.into(), name.to_owned(), key.to_owned());
+    put(state, Kind::Config(ConfigRecord { resource, name, key, value }));
+}
+
+fn put(state: &mut State, kind: Kind) {
+    state.replay(&Record { kind: Some(kind) }).expect("this module builds records from checked ids");
+}
+
+/// Of one topic.
+const PARTITIONS_MAX: i32 = 1_000_000;

@@ -1,0 +1,104 @@
+//! The coordinator's part of `thalweg cluster restore --from URL`. Internal to the `thalweg` binary.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use thalweg_model::{Timestamp, TopicId};
+use thalweg_proto::LEVEL_OF_TIERING;
+use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::v1::{BucketHead, BucketRecord, RecoveryRecord};
+
+use crate::registry::recovery::Source;
+pub use crate::registry::recovery::from_bucket::{Contents, Merged};
+use crate::registry::recovery::from_bucket::{deleted_topics, extended_records, isolate};
+use crate::registry::{features, tokens};
+use crate::shell::backup::Registries;
+use crate::shell::membership::formation::CoordinatorPeer;
+use crate::store::KvStore;
+
+/// The registries of a restored cluster, ready to be written.
+#[derive(Debug)]
+pub struct Restoration {
+    pub merged: Merged,
+    source: Source,
+}
+
+impl Restoration {
+    /// `broker_count`: how many brokers will start, if not all.
+    ///
+    /// # Errors
+    /// The backup and the footers do not describe such a cluster.
+    pub fn new(backup: &Registries, contents: &Contents, broker_count: Option<usize>) -> io::Result<Restoration> {
+        check_level(backup)?;
+        let merged = Merged::new(&backup.state, backup.source, contents, broker_count).map_err(io::Error::other)?;
+        // New epochs lie above the term, and so above those of all objects.
+        let source = Source { term: backup.source.term.max(merged.highest_epoch()), ..backup.source };
+        Ok(Restoration { merged, source })
+    }
+
+    /// The life of a cluster that is restored at `now`. It lies above `last_life`, that of the bucket's owner.
+    ///
+    /// # Errors
+    /// `now` is evidently wrong.
+    pub fn life(&self, last_life: u64, now: Timestamp) -> io::Result<u64> {
+        let source = Source { index: self.source.index.max(last_life), ..self.source };
+        Ok(super::plan(&self.merged.state, source, &[], now)?.index)
+    }
+
+    /// A broker id that the backup's cluster had not assigned, and that the restored one skips.
+    pub fn spare_broker_id(&self) -> i32 {
+        tokens::next_ids(&self.merged.state).next_broker_id
+    }
+
+    /// As [`super::restore`]. The cluster serves without waiting for any broker.
+    ///
+    /// # Errors
+    /// The store failed, or `now` or the life in `bucket` is evidently wrong.
+    pub fn write(
+        &self,
+        store: &Arc<dyn KvStore>,
+        node: CoordinatorPeer,
+        bucket: BucketRecord,
+        now: Timestamp,
+    ) -> io::Result<()> {
+        if bucket.life <= self.source.index {
+            return Err(io::Error::other("a newer backup has reached the bucket meanwhile; run the command again"));
+        }
+        let state = &self.merged.state;
+        let plan = RecoveryRecord { index: bucket.life, ..super::plan(state, self.source, &[], now)? };
+        super::write(store, state, &plan, self.merged.records(&plan, bucket, now), node)
+    }
+}
+
+/// The heads as of the backup.
+pub fn heads(backup: &Registries) -> impl Iterator<Item = BucketHead> {
+    extended_records(&backup.state).filter_map(|record| match record {
+        ExtendedRecord::BucketHead(head) => Some(head),
+        _ => None,
+    })
+}
+
+/// The topics that were deleted before the backup.
+pub fn deleted(backup: &Registries) -> BTreeSet<TopicId> {
+    deleted_topics(&backup.state)
+}
+
+/// Makes `backup` the source of a drill: a cluster that never changes the bucket, and calls no coordinator of the original.
+///
+/// # Errors
+/// The backup is older than tiered storage.
+pub fn make_read_only(backup: &mut Registries) -> io::Result<()> {
+    check_level(backup)?;
+    isolate(&mut backup.state);
+    Ok(())
+}
+
+fn check_level(backup: &Registries) -> io::Result<()> {
+    match backup.state.feature_level(features::VERSION) {
+        LEVEL_OF_TIERING.. => Ok(()),
+        level => Err(io::Error::other(format!(
+            "the backup is of feature level {level}, and a bucket needs level {LEVEL_OF_TIERING}; use a newer backup"
+        ))),
+    }
+}
