@@ -16,6 +16,7 @@ pub mod netns;
 pub mod node;
 pub mod numbers;
 pub mod relay;
+pub mod restore;
 pub mod target;
 
 pub use batch::{Batch, Codec, Record};

@@ -9,6 +9,8 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use thalweg_tests::node::binary;
+use thalweg_tests::restore::await_restorable;
+use thalweg_tests::{Cli, Node};
 
 use crate::recovery::nodes::{Nodes, Shape, flip, newest};
 use crate::recovery::page::Section;
@@ -45,6 +47,7 @@ procedures! {
     "Without some brokers" => without_brokers, on_token, [on_static, on_secured];
     "Without a store or a backup" => only_catalogs, on_secured, [on_static, on_token];
     "Backup and restore" => restore, on_secured, [on_static, on_token];
+    "Restore from a bucket" => from_bucket, on_secured, [on_static, on_token];
     "Lost admin password" => lost_password, on_secured, [on_static, on_token];
     "Startup errors" => startup_errors, on_static, [on_token, on_secured];
     "Client errors" => client_errors, on_static, [on_token, on_secured];
@@ -280,6 +283,34 @@ fn restore(page: &mut Section, nodes: &mut Nodes) {
     assert_eq!(group_setting(nodes, "share.isolation.level"), "read_committed");
     assert_eq!(group_setting(nodes, "share.auto.offset.reset"), "earliest");
     assert_eq!((nodes.read("orders -G g"), nodes.read("newer")), ("b\nc\n".to_owned(), String::new()));
+}
+
+/// First a drill on one node beside the running cluster, then the loss of every disk.
+fn from_bucket(page: &mut Section, nodes: &mut Nodes) {
+    let (cli, url) = (nodes.cli(), format!("file://{}", nodes.path("bucket").display()));
+    cli.ok(&format!("cluster config set remote.storage.url={url}"));
+    cli.ok("topic alter orders --set remote.storage.enable=true --set remote.upload.interval.ms=100");
+    cli.ok("acl add --principal alice --producer --topic orders");
+    let acls = cli.json("acl list");
+    await_restorable(&cli, &url, &[("orders", 2)]);
+    page.set("URL", url);
+    page.set("DIR", nodes.path("drill").display().to_string());
+    page.ok(nodes, "--broker-count 1");
+    let drill = Node::try_start_in(&nodes.path("drill"), &[]).unwrap();
+    assert_eq!(Cli::at(drill.addr()).ok("topic consume orders -e").out, "a\nb\n");
+    drop(drill);
+
+    ALL.into_iter().for_each(|id| nodes.kill(id));
+    ALL.into_iter().for_each(|id| fs::remove_dir_all(nodes.data(id)).unwrap());
+    aim(page, nodes, 1);
+    assert!(page.ok(nodes, "URL --config").out.contains("orders"));
+    nodes.start(1);
+    page.set("FILE", nodes.path("token").display().to_string());
+    page.until(nodes, "token create", 0);
+    (2..=3).for_each(|id| nodes.start(id));
+    await_health(nodes);
+    assert_eq!((nodes.read("orders"), nodes.read("orders -G g")), ("a\nb\n".to_owned(), "b\n".to_owned()));
+    assert_eq!((cli.json("acl list"), cli.json("broker list").as_array().unwrap().len()), (acls, 3));
 }
 
 /// The open clusters have no `admin`, so there the command creates it.

@@ -2,4 +2,5 @@
 
 mod bucket_maintenance;
 mod registries;
+mod restore;
 mod uploads;

@@ -11,6 +11,7 @@ pub mod group;
 pub mod health;
 pub mod position;
 pub mod rebalance;
+pub mod restore;
 pub mod selection;
 pub mod topic;
 pub mod traffic;

@@ -25,7 +25,7 @@ pub enum ClusterCommand {
     Restart(restart::Restart),
     /// Write the metadata of a running cluster to a file: topics, configuration, committed offsets
     Backup(backup::Backup),
-    /// Make this stopped node the only coordinator, with the metadata of a backup
+    /// Make this stopped node the only coordinator, with the metadata of a backup or the contents of a bucket
     Restore(Box<restore::Restore>),
     /// Trust the clocks that jumped or restarted, so that data expires by them again
     AcceptClocks(accept_clocks::AcceptClocks),

@@ -2,7 +2,8 @@
 
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::Args;
 use thalweg_broker::{Identity, stored_identity};
@@ -10,7 +11,7 @@ use thalweg_coordinator::registry::features::{LEVEL_OF_RECOVERY, VERSION};
 use thalweg_coordinator::shell::backup::Registries;
 use thalweg_coordinator::shell::restore::restore;
 use thalweg_coordinator::store::Snapshots;
-use thalweg_coordinator::{CoordinatorPeer, MemStore, stored_node_id};
+use thalweg_coordinator::{CoordinatorPeer, KvStore, MemStore, stored_node_id};
 use thalweg_world::disk::RealDisk;
 
 use super::confirm::Confirm;
@@ -45,7 +46,7 @@ pub struct Target {
     #[arg(long, value_name = "IDS", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     without_brokers: Vec<i32>,
     #[command(flatten)]
-    confirm: Confirm,
+    pub confirm: Confirm,
 }
 
 /// A node whose data directory is locked.
@@ -74,6 +75,14 @@ impl Target {
     }
 
     pub async fn replace_store(&self, node: &StoppedNode, registries: &Registries) -> Result<(), Failure> {
+        self.check_others(node, registries).await?;
+        self.explain(&node.config, registries);
+        self.confirm.ask()?;
+        node.replace(|store, own| restore(store, registries, own, &self.without_brokers, time::now()))
+    }
+
+    /// Refuses while the node's peers have a leader.
+    pub async fn check_others(&self, node: &StoppedNode, registries: &Registries) -> Result<(), Failure> {
         let tls = match &self.identity_dir {
             Some(dir) => Some(identity::admin_tls(dir).map_err(failed)?),
             // None is needed if the other coordinators are down.
@@ -99,16 +108,6 @@ impl Target {
                 ));
             }
         }
-        let section = &node.config.coordinator;
-        self.explain(&node.config, registries);
-        self.confirm.ask()?;
-        // The coordinator corrects its own address when it starts.
-        let own = CoordinatorPeer { id: section.number(), address: section.listen.to_string() };
-        let kept = node.dir.replace(|store| restore(store, registries, own, &self.without_brokers, time::now()))?;
-        if let Some(kept) = kept {
-            note(&format!("The old store is kept in {}.", kept.display()));
-        }
-        note("Done. Start this node first, then the others. Do not run this command on them.");
         Ok(())
     }
 
@@ -163,6 +162,25 @@ impl StoppedNode {
         config.coordinator.id = config.coordinator.id.or(stored_id);
         let broker = stored_identity(&RealDisk, &config::log_dirs(&config)).map_err(failed)?;
         Ok(StoppedNode { config, dir, store, broker, _lock: lock })
+    }
+
+    pub fn data_dir(&self) -> &Path {
+        &self.config.data_dir
+    }
+
+    /// Replaces the store by one that `fill` writes for this coordinator.
+    pub fn replace(
+        &self,
+        fill: impl FnOnce(&Arc<dyn KvStore>, CoordinatorPeer) -> io::Result<()>,
+    ) -> Result<(), Failure> {
+        let section = &self.config.coordinator;
+        // The coordinator corrects its own address when it starts.
+        let own = CoordinatorPeer { id: section.number(), address: section.listen.to_string() };
+        if let Some(kept) = self.dir.replace(|store| fill(store, own))? {
+            note(&format!("The old store is kept in {}.", kept.display()));
+        }
+        note("Done. Start this node first, then the others. Do not run this command on them.");
+        Ok(())
     }
 
     pub fn stored_registries(&self) -> io::Result<Registries> {

@@ -23,6 +23,7 @@ pub use self::files::Files;
 use self::files::Wanted;
 use crate::node::config::{NodeConfig, Role};
 use crate::node::data_dir::coordinator::CoordinatorDir;
+use crate::node::recovery::restored_id;
 
 /// Loads or issues the certificate, sets `config.tls` and the properties that follow from it, and starts the renewal.
 ///
@@ -146,7 +147,7 @@ fn broker_id(config: &NodeConfig, files: &Files) -> Result<i32> {
         && !CoordinatorDir::new(&config.data_dir).store_path().exists();
     let id = match stored {
         Some(stored) => Some(stored.node_id.0),
-        None => files.broker_id()?.or(founds_alone.then_some(1)),
+        None => files.broker_id()?.or_else(|| restored_id::read(&config.data_dir)).or(founds_alone.then_some(1)),
     };
     id.context("the node's certificate must name its broker id; give --broker-id, or join with a token")
 }

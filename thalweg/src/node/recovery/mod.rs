@@ -2,3 +2,4 @@
 
 pub mod rebuild;
 pub mod recall;
+pub mod restored_id;

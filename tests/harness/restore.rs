@@ -1,0 +1,31 @@
+//! Waits until a restore from a bucket would bring back what a test has written.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use crate::{Cli, unique};
+
+/// Until the bucket has partition 0 of each topic up to its offset, and a backup that is newer than this call.
+pub fn await_restorable(cluster: &Cli, url: &str, ends: &[(&str, i64)]) {
+    let marker = unique("marker");
+    cluster.ok(&format!("topic create {marker}"));
+    let (cli, deadline) = (Cli::nowhere(), Instant::now() + Duration::from_secs(180));
+    loop {
+        // Without --yes the command only reports.
+        let ran = cli.run(&format!("cluster restore --from {url} --data-dir {} --format json", cli.home().display()));
+        let report: Value = serde_json::from_str(&ran.out).unwrap_or_default();
+        let has_ends = ends.iter().all(|(name, end)| topic(&report, name)["partitions"][0]["end_offset"] == *end);
+        if has_ends && topic(&report, &marker)["newer_than_backup"] == false {
+            return;
+        }
+        assert!(Instant::now() < deadline, "the bucket stays behind {ends:?}: {ran:?}");
+        thread::sleep(Duration::from_millis(200));
+    }
+}
+
+/// From the report of `cluster restore --from`; null if it has no such topic.
+pub fn topic(report: &Value, name: &str) -> Value {
+    report["topics"].as_array().into_iter().flatten().find(|topic| topic["name"] == name).cloned().unwrap_or_default()
+}

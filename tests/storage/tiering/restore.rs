@@ -1,0 +1,133 @@
+//! `thalweg cluster restore --from URL` on one node. tests/cluster/recovery has the clusters of three.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+use tempfile::TempDir;
+use thalweg_tests::restore::{await_restorable, topic};
+use thalweg_tests::{Cli, Node};
+
+/// A node whose bucket has the records a and b of the topic `t`.
+struct Original {
+    node: Node,
+    cli: Cli,
+    url: String,
+    dir: TempDir,
+}
+
+impl Original {
+    fn start() -> Option<Original> {
+        let (node, dir) = (Node::own(&[])?, tempfile::tempdir().unwrap());
+        let (cli, url) = (Cli::at(node.addr()), format!("file://{}/bucket", dir.path().display()));
+        cli.ok(&format!("cluster config set remote.storage.url={url}"));
+        cli.ok(&format!("topic create t {TIERED}"));
+        cli.ok_with("topic produce t", b"a\nb\n");
+        await_restorable(&cli, &url, &[("t", 2)]);
+        Some(Original { node, cli, url, dir })
+    }
+
+    fn command(&self, name: &str) -> String {
+        format!("cluster restore --from {} --data-dir {}", self.url, self.dir.path().join(name).display())
+    }
+
+    /// The report, and the node that was started afterwards.
+    fn restore(&self, name: &str, flags: &str) -> (Value, Node, Cli) {
+        let out = Cli::nowhere().ok(&format!("{} --format json {flags}", self.command(name))).out;
+        let node = Node::try_start_in(&self.dir.path().join(name), &[]).unwrap();
+        let cli = Cli::at(node.addr());
+        (serde_json::from_str(out.lines().last().unwrap()).unwrap(), node, cli)
+    }
+
+    fn objects(&self, folder: &str) -> Vec<PathBuf> {
+        files(&self.dir.path().join("bucket").join(folder))
+    }
+}
+
+fn files(path: &Path) -> Vec<PathBuf> {
+    let Ok(entries) = fs::read_dir(path) else { return vec![path.to_owned()] };
+    let mut all = Vec::from_iter(entries.flat_map(|entry| files(&entry.unwrap().path())));
+    all.sort();
+    all
+}
+
+#[test]
+fn a_restore_loses_exactly_what_it_announces() {
+    let Some(mut old) = Original::start() else { return };
+    old.cli.ok(&format!("topic create table {TIERED} -c cleanup.policy=compact"));
+    old.cli.ok(&format!("topic create deleted {TIERED}"));
+    old.cli.ok("topic create plain");
+    for name in ["table", "deleted", "plain"] {
+        old.cli.ok_with(&format!("topic produce {name} -K :"), b"key:value\n");
+    }
+    await_restorable(&old.cli, &old.url, &[("table", 1), ("deleted", 1)]);
+    old.cli.ok("topic delete deleted");
+    old.cli.ok("topic alter t --set remote.upload.interval.ms=3600000");
+    old.cli.ok_with("topic produce t", b"lost\n");
+    old.cli.ok("topic consume t -G behind -c 1");
+    old.cli.ok("topic consume t -G ahead -c 3");
+    await_restorable(&old.cli, &old.url, &[]);
+    old.node.kill();
+
+    let (report, _node, cli) = old.restore("new", "--yes");
+    let end = |name| topic(&report, name)["partitions"][0]["end_offset"].as_i64();
+    assert_eq!(["t", "table", "plain", "deleted"].map(end), [Some(2), Some(1), Some(0), None]);
+    assert_eq!(report["lowered_groups"], serde_json::json!(["ahead"]));
+    cli.ok_with("topic produce t", b"c\n");
+    let read = |words| cli.ok(&format!("topic consume {words} -e")).out;
+    assert_eq!(["t", "t -G behind", "t -G ahead"].map(read), ["a\nb\nc\n", "b\nc\n", "c\n"]);
+    assert_eq!(["table", "plain"].map(read), ["value\n", ""]);
+}
+
+#[test]
+fn a_restore_fences_a_cluster_that_still_runs_and_can_itself_be_restored() {
+    let Some(old) = Original::start() else { return };
+    let (_, mut node, cli) = old.restore("second", "--yes");
+    old.cli.ok_with("topic produce t", b"fenced\nfenced\n");
+    let deadline = Instant::now() + Duration::from_secs(180);
+    while !old.cli.run("cluster health").out.contains("taken over") {
+        assert!(Instant::now() < deadline, "the old cluster does not notice the restore");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    cli.ok_with("topic produce t", b"c\n");
+    await_restorable(&cli, &old.url, &[("t", 3)]);
+    node.kill();
+    let (_, _node, cli) = old.restore("third", "--yes");
+    assert_eq!(cli.ok("topic consume t -e").out, "a\nb\nc\n");
+}
+
+#[test]
+fn drills_and_refused_restores_leave_the_bucket_as_it_was() {
+    let Some(mut old) = Original::start() else { return };
+    let (tool, backup) = (Cli::nowhere(), old.dir.path().join("backup"));
+    old.cli.ok(&format!("cluster backup {}", backup.display()));
+    old.node.stop();
+    let before = old.objects("");
+
+    assert!(tool.run(&old.command("unconfirmed")).err.contains("add --yes"));
+    let own = old.node.data_dir().display().to_string();
+    assert!(
+        tool.run(&format!("cluster restore --from {} --data-dir {own} --yes", old.url)).err.contains("empty disks")
+    );
+    let newest = old.objects("topics").pop().unwrap();
+    let intact = fs::read(&newest).unwrap();
+    fs::write(&newest, &intact[..intact.len() - 1]).unwrap();
+    let refused = tool.run(&format!("{} --yes", old.command("corrupt")));
+    assert!(refused.err.contains(newest.file_name().unwrap().to_str().unwrap()), "{refused:?}");
+    fs::write(&newest, intact).unwrap();
+
+    let (_, mut drill, cli) = old.restore("drill", "--yes --read-only");
+    assert_eq!(cli.ok("topic consume t -e").out, "a\nb\n");
+    assert_ne!(cli.run_with("topic produce t", b"c\n").code, 0);
+    cli.ok("topic delete t");
+    drill.stop();
+
+    tool.ok(&format!("cluster restore {} --data-dir {own} --read-only --yes", backup.display()));
+    old.node.restart();
+    assert_eq!(old.cli.ok("topic consume t -e").out, "a\nb\n");
+    old.node.stop();
+    assert_eq!(old.objects(""), before);
+}
+
+const TIERED: &str = "-c remote.storage.enable=true -c remote.upload.interval.ms=100";

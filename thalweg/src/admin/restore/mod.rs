@@ -1,0 +1,155 @@
+//! Reads from a bucket what a restore needs: its owner, the newest intact backup, and every partition's head.
+
+pub mod report;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use thalweg_bucket::layout::{PartitionFolder, TOPICS, rank, topic_folder};
+use thalweg_bucket::{Bucket, BucketError, backups, discovery, owner};
+use thalweg_coordinator::shell::backup::Registries;
+use thalweg_coordinator::shell::restore::bucket::{self, Contents};
+use thalweg_model::{PartitionIndex, TopicId};
+use thalweg_proto::v1::{BucketHead, BucketOwner, ObjectFooter};
+
+use super::Notes;
+use super::failure::Failure;
+
+pub struct Survey {
+    pub owner: BucketOwner,
+    pub backup: Registries,
+    pub contents: Contents,
+    /// Damage that makes the restore lose more than usual.
+    pub warnings: Notes,
+}
+
+type PartitionKey = (TopicId, i32);
+
+/// Changes nothing. The backup is read first, so the listing has every object that its heads name.
+pub async fn survey(bucket: &Bucket, url: &str) -> Result<Survey, Failure> {
+    let (_, owner) = owner::current(bucket).await.map_err(failed)?.ok_or_else(|| {
+        Failure::not_found("no cluster has used this bucket; give the value of remote.storage.url, with its prefix")
+    })?;
+    let mut warnings = Notes::new();
+    let (backup_owner, backup) = newest_backup(bucket, &owner, &mut warnings).await?;
+    let key = |head: &BucketHead| Some((TopicId(head.topic_id[..].try_into().ok()?), head.partition));
+    let stale = bucket::heads(&backup).filter_map(|head| Some((key(&head)?, head))).collect();
+    let found = footers(bucket, &backup).await?;
+    let mut contents = Contents { url: url.to_owned(), backup_owner, ..Contents::default() };
+    for (id, index) in roll_forward(stale, found, &mut contents) {
+        let name = backup.state().topic_name(id).unwrap_or_default();
+        warnings.push(format!("{name}:{index} had newer objects at the time of the backup, and they are missing"));
+    }
+    Ok(Survey { owner, backup, contents, warnings })
+}
+
+pub fn failed(cause: BucketError) -> Failure {
+    Failure::failed(cause.to_string())
+}
+
+/// With the owner number in its name.
+async fn newest_backup(
+    bucket: &Bucket,
+    owner: &BucketOwner,
+    warnings: &mut Notes,
+) -> Result<(u64, Registries), Failure> {
+    for id in backups::list(bucket).await.map_err(failed)?.into_iter().rev() {
+        let key = id.key();
+        let cause = match bucket.get(&key).await.map(|bytes| Registries::from_backup(&bytes[..])) {
+            Ok(Ok(backup)) if backup.state().cluster_id() == Some(owner.cluster_id.as_str()) => {
+                return Ok((id.owner, backup));
+            }
+            Ok(Ok(_)) => "it is of another cluster".to_owned(),
+            Ok(Err(cause)) if cause.kind() == ErrorKind::Unsupported => return Err(Failure::from(cause).at(&key)),
+            Ok(Err(cause)) => cause.to_string(),
+            Err(cause @ (BucketError::Missing { .. } | BucketError::Corrupt { .. })) => cause.to_string(),
+            Err(cause) => return Err(failed(cause)),
+        };
+        warnings.push(format!("the backup {key} is skipped: {cause}"));
+    }
+    let skipped: String = warnings.iter().map(|warning| format!("; {warning}")).collect();
+    Err(Failure::not_found(format!("the bucket has no usable backup of the metadata{skipped}")))
+}
+
+/// The newest footer of each partition, without its tables. Deleted topics are left out.
+async fn footers(bucket: &Bucket, backup: &Registries) -> Result<BTreeMap<PartitionKey, ObjectFooter>, Failure> {
+    let deleted = bucket::deleted(backup);
+    let names = bucket.folders(TOPICS).await.map_err(failed)?;
+    let ids = names.iter().filter_map(|name| {
+        let id = TopicId(u128::from_str_radix(name, 16).ok()?.to_be_bytes());
+        (topic_folder(id) == format!("{TOPICS}/{name}") && !deleted.contains(&id)).then_some(id)
+    });
+    let listings = stream::iter(Vec::from_iter(ids)).map(|id| async move {
+        let names = bucket.folders(&topic_folder(id)).await?;
+        Ok(Vec::from_iter(names.iter().filter_map(|name| Some((id, name.parse().ok().filter(|index| *index >= 0)?)))))
+    });
+    let keys: Vec<PartitionKey> = listings.buffer_unordered(REQUESTS_AT_ONCE).try_concat().await.map_err(failed)?;
+    let reads = stream::iter(keys).map(|key| async move { (key, footer(bucket, key).await) });
+    let mut reads = reads.buffer_unordered(REQUESTS_AT_ONCE);
+    let (mut found, mut corrupt) = (BTreeMap::new(), Vec::new());
+    while let Some((key, read)) = reads.next().await {
+        match read {
+            Ok(footer) => found.extend(footer.map(|footer| (key, footer))),
+            Err(cause @ BucketError::Corrupt { .. }) => corrupt.push(format!("{cause}\n")),
+            Err(cause) => return Err(failed(cause)),
+        }
+    }
+    if corrupt.is_empty() {
+        return Ok(found);
+    }
+    corrupt.sort();
+    Err(Failure::failed(format!(
+        "{}Put back an intact copy of each. To restore without an object's records, move it out of the bucket",
+        corrupt.concat()
+    )))
+}
+
+async fn footer(bucket: &Bucket, (id, index): PartitionKey) -> Result<Option<ObjectFooter>, BucketError> {
+    let mut attempt = 1;
+    let found = loop {
+        match discovery::newest(bucket, PartitionFolder::new(id, PartitionIndex(index))).await {
+            // A cluster that still runs has replaced the object since the listing.
+            Err(BucketError::Missing { .. }) if attempt < ATTEMPTS_MAX => attempt += 1,
+            result => break result?,
+        }
+    };
+    Ok(found.map(|ObjectFooter { head, topic, partition_count, replication_factor, configs, .. }| {
+        let head = head.map(|head| BucketHead { topic_id: id.0.to_vec().into(), partition: index, ..head });
+        ObjectFooter { head, topic, partition_count, replication_factor, configs, ..ObjectFooter::default() }
+    }))
+}
+
+/// Fills the heads and footers of `contents`. Returns the partitions whose head in the backup names an object that is gone.
+fn roll_forward(
+    mut stale: BTreeMap<PartitionKey, BucketHead>,
+    mut found: BTreeMap<PartitionKey, ObjectFooter>,
+    contents: &mut Contents,
+) -> Vec<PartitionKey> {
+    let rank_of = |head: &BucketHead| head.newest.and_then(|newest| newest.id).map(rank);
+    let mut incomplete = Vec::new();
+    for key in found.keys() {
+        stale.entry(*key).or_default();
+    }
+    for (key, mut head) in stale {
+        let footer = found.remove(&key);
+        let newest = footer.as_ref().and_then(|footer| footer.head.as_ref());
+        let is_newer = newest.and_then(rank_of) > rank_of(&head);
+        if newest.and_then(rank_of) < rank_of(&head) {
+            incomplete.push(key);
+            head.newest = None;
+            if newest.is_none() {
+                (head.log_start_offset, head.trimmed_bytes) = (head.end_offset, head.uploaded_bytes);
+                (head.last_epoch, head.max_timestamp) = (-1, -1);
+            }
+        }
+        contents.heads.push(discovery::roll_forward(&head, newest));
+        contents.footers.extend(footer.filter(|_| is_newer));
+    }
+    incomplete
+}
+
+const REQUESTS_AT_ONCE: usize = 32;
+const ATTEMPTS_MAX: u32 = 3;
