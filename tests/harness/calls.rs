@@ -202,11 +202,16 @@ impl Fetch {
 
 /// The values of partition 0 from `offset` to the high watermark.
 pub fn read_from(conn: &mut Conn, topic: &str, mut offset: i64) -> Vec<String> {
-    let mut values = Vec::new();
+    let (mut values, mut empty_count) = (Vec::new(), 0);
     loop {
         let answer = Fetch::default().one(conn, topic, offset);
         assert_eq!(answer.error_code, 0, "fetch at {offset}");
         let batches = crate::batch::read_batches(answer.records.as_deref().unwrap_or_default());
+        // Responses are empty while a download from the bucket takes longer than half a second.
+        if batches.is_empty() && offset < answer.high_watermark && empty_count < 120 {
+            empty_count += 1;
+            continue;
+        }
         let Some(last) = batches.last() else { return values };
         let first = offset;
         offset = last.last_offset + 1;
