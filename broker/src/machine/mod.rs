@@ -26,6 +26,7 @@ pub mod addresses;
 pub(crate) mod authorizer;
 pub(crate) mod bucket_maintenance;
 pub mod catch_up;
+pub(crate) mod chunk_admission;
 pub(crate) mod client_strain;
 pub mod clients;
 pub mod delayed;

@@ -16,12 +16,14 @@ use prometheus_client::registry::Registry;
 use thalweg_model::{Offset, PartitionIndex, Timestamp};
 use thalweg_proto::v1;
 use thalweg_wire::queues::QueueReport;
+use tokio::time::Instant;
 use tracing::debug;
 
 use crate::api::services::Services;
 use crate::api::shares::reports::local_reports;
 use crate::cluster::lag_client;
 use crate::partition::partitions::Partition;
+use crate::partition::remote::{self, Remote, UNREAD_TIMEOUT, client_id};
 use crate::partition::unread::{FirstUnread, first_unread};
 
 /// How much is told. Each holds what the ones before it do.
@@ -181,7 +183,7 @@ fn register_partitions(registry: &mut Registry, led: &[Led], lags: &[Lag]) {
     for one in led {
         let partition = &one.partition;
         let label = PartitionLabel { topic: partition.topic.to_string(), partition: partition.index.0 };
-        start.get_or_create(&label).set(partition.view().log_start_offset().0);
+        start.get_or_create(&label).set(partition.log_start_offset().0);
         watermark.get_or_create(&label).set(partition.high_watermark().0);
         end.get_or_create(&label).set(partition.view().log_end_offset().0);
         bytes.get_or_create(&label).set(signed(partition.view().size_bytes()));
@@ -215,12 +217,13 @@ pub(super) async fn lags(services: &Services) -> Option<Vec<Lag>> {
             }
         }
     }
+    let evicted = unread_in_bucket(services, &read).await;
     let now = services.clock.wall();
     // Reads records, perhaps of old segments: not on a network thread.
     let measured = tokio::task::spawn_blocking(move || {
         let mut times = BTreeMap::new();
         let lags = read.into_iter().map(|(group, partition, at, queue)| {
-            let lag = lag(group, &partition, at, now, &mut times);
+            let lag = lag(group, &partition, at, now, &evicted, &mut times);
             let unfinished_count = queue.as_ref().and_then(|queue| Some(queue.waiting_count? + queue.in_flight_count));
             Lag { records: unfinished_count.map_or(lag.records, |count| signed(count).min(lag.records)), queue, ..lag }
         });
@@ -231,6 +234,20 @@ pub(super) async fn lags(services: &Services) -> Option<Vec<Lag>> {
 
 /// A group, a partition, the group's first unread offset and, for a share group, its report.
 type Position = (String, Arc<Partition>, Offset, Option<QueueReport>);
+
+/// By a partition's number and a group's offset, what [`Remote::first_unread`] found.
+type Evicted = BTreeMap<(u64, Offset), Result<FirstUnread, Offset>>;
+
+async fn unread_in_bucket(services: &Services, positions: &[Position]) -> Evicted {
+    let evicted = positions.iter().filter(|(_, partition, at, _)| remote::is_evicted(partition, *at));
+    let distinct = BTreeMap::from_iter(evicted.map(|(_, partition, at, _)| ((partition.number, *at), partition)));
+    let (mut searches, deadline) = (Vec::new(), Instant::now() + UNREAD_TIMEOUT);
+    for (key @ (_, at), partition) in distinct {
+        let remote = Remote::new(services, partition, client_id("lag"));
+        searches.push(async move { (key, remote.first_unread(at, partition.high_watermark(), deadline).await) });
+    }
+    join_all(searches).await.into_iter().collect()
+}
 
 async fn share_positions(services: &Services, group_id: &str) -> Vec<Position> {
     let reports = local_reports(services, group_id).await.unwrap_or_default();
@@ -259,12 +276,17 @@ fn lag(
     partition: &Partition,
     committed: Offset,
     now: Timestamp,
+    evicted: &Evicted,
     times: &mut BTreeMap<(u64, Offset), Option<FirstUnread>>,
 ) -> Lag {
     let watermark = partition.high_watermark();
-    let offset_count = committed.lag_in(partition.view().log_start_offset()..watermark);
-    let next = watermark.plus(-offset_count);
-    let first = *times.entry((partition.number, next)).or_insert_with(|| first_unread(partition, next, watermark));
+    let offset_count = committed.lag_in(partition.log_start_offset()..watermark);
+    let first = match evicted.get(&(partition.number, committed)).unwrap_or(&Err(watermark.plus(-offset_count))) {
+        Ok(first) => Some(*first),
+        Err(next) => {
+            *times.entry((partition.number, *next)).or_insert_with(|| first_unread(partition, *next, watermark))
+        }
+    };
     let (records, seconds) = match first {
         Some(FirstUnread::NoRecord) => (0, 0),
         Some(FirstUnread::WrittenAt(written)) => (offset_count, now.0.saturating_sub(written.0).max(0) / 1000),

@@ -15,6 +15,7 @@ use super::log_dirs::LogDirs;
 use super::partitions::Partitions;
 use super::prefetcher::Prefetcher;
 use super::produce_latency::ProduceLatency;
+use super::remote::RemoteCache;
 use super::resources::Resources;
 use super::worker::{WorkerEnv, Workers};
 use crate::cluster::context::ClusterContext;
@@ -30,6 +31,7 @@ pub struct ReplicaManager {
     /// For all that replicas moved here copy.
     pub move_pace: Mutex<MovePace>,
     pub(crate) produce_latency: ProduceLatency,
+    pub(crate) remote: Arc<RemoteCache>,
     pub(crate) resources: Resources,
     pub(crate) cleaner: CleanerHandle,
     workers: Workers,
@@ -66,6 +68,7 @@ impl ReplicaManager {
             move_pace: Mutex::new(MovePace::new(cluster.clock.mono(), MOVE_RATE_FIRST)),
             cleaner: CleanerHandle::default(),
             produce_latency: ProduceLatency::default(),
+            remote: RemoteCache::new(cluster.clock.clone()),
             resources: Resources::default(),
             proposals: Mutex::new(Some(queue)),
             dirs: OnceLock::new(),

@@ -17,6 +17,7 @@ pub mod partitions;
 pub mod prefetcher;
 pub(crate) mod produce_latency;
 pub mod reader;
+pub(crate) mod remote;
 pub mod resources;
 pub mod scrubber;
 pub(crate) mod tier_state;

@@ -1,6 +1,6 @@
-//! Reads what a fetch wants from the logs of this broker, as slices of files.
+//! Reads what a fetch wants from the logs of this broker and from the cache of the bucket, as slices of files.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
 use thalweg_storage::{AbortedTxn, LogSlice, ReadError, skip_empty_batches};
@@ -12,6 +12,8 @@ use super::delayed_fetch::DelayedFetch;
 use super::error_map;
 use super::manager::ReplicaManager;
 use super::partitions::{LocalTopic, Partition, Visible};
+use super::remote::{self, Chunk, Miss, Place, Remote};
+use crate::machine::chunk_admission::ClientId;
 use crate::machine::fetch_session::{TopicKey, Wanted};
 use crate::machine::follower::EpochEnd;
 
@@ -21,6 +23,16 @@ pub struct Reader<'a> {
     bounds: ReadBounds,
     wanted: &'a [Wanted],
     found: Vec<Result<Arc<Partition>, ErrorCode>>,
+    client: ClientId,
+    remote_reads: Mutex<RemoteReads>,
+}
+
+/// What the last [`Reader::read_all`] did with the bucket.
+#[derive(Default)]
+struct RemoteReads {
+    is_pending: bool,
+    /// Each with the end of what was read.
+    chunks: Vec<(Arc<Partition>, Arc<Chunk>, Offset)>,
 }
 
 /// Bounds of a fetch as a whole.
@@ -59,6 +71,10 @@ impl PartitionRead {
         self.diverging.is_some() || self.preferred.is_some()
     }
 
+    fn empty(visible: Visible, committed_only: bool) -> PartitionRead {
+        PartitionRead { aborted: committed_only.then(Vec::new), ..PartitionRead::failed(ErrorCode::None, visible) }
+    }
+
     fn failed(error: ErrorCode, visible: Visible) -> PartitionRead {
         PartitionRead { error, visible, slices: Vec::new(), aborted: None, diverging: None, preferred: None }
     }
@@ -77,7 +93,16 @@ impl<'a> Reader<'a> {
             let local = topic.as_ref().and_then(|(_, local)| local.as_ref());
             found.push(find(manager, wanted, local));
         }
-        Reader { manager, bounds, wanted, found }
+        Reader { manager, bounds, wanted, found, client: ClientId::default(), remote_reads: Mutex::default() }
+    }
+
+    pub(crate) fn for_client(self, client: ClientId) -> Reader<'a> {
+        Reader { client, ..self }
+    }
+
+    /// Whether a partition gave nothing because its records are still in the bucket.
+    pub(crate) fn waits_for_bucket(&self) -> bool {
+        self.remote_reads().is_pending
     }
 
     /// Answers the partitions of each topic for which `refusal` gives an error with that error alone. Returns their number.
@@ -98,17 +123,25 @@ impl<'a> Reader<'a> {
         let mut left = self.bounds.bytes_max;
         let mut any = false;
         let mut reads = Vec::with_capacity(self.wanted.len());
+        *self.remote_reads() = RemoteReads::default();
         for index in 0..self.wanted.len() {
-            let read = match self.look(index, left, !any) {
-                Err(read) => read,
-                Ok(look) => match disk::without_waiting(|| look.records()) {
+            let read = loop {
+                let look = match self.look(index, left, !any) {
+                    Ok(look) => look,
+                    Err(read) => break read,
+                };
+                let records = match disk::without_waiting(|| look.records()) {
                     Err(error) if error.would_wait() => {
                         let found = look.clone();
-                        let read = self.manager.warmer.run(move || found.records()).await;
-                        read.map_or_else(|| look.failed(ErrorCode::NotLeaderOrFollower), |read| look.answer(read))
+                        let records = self.manager.warmer.run(move || found.records()).await;
+                        let Some(records) = records else { break look.failed(ErrorCode::NotLeaderOrFollower) };
+                        records
                     }
-                    read => look.answer(read),
-                },
+                    records => records,
+                };
+                if let Some(read) = self.answer(look, records) {
+                    break read;
+                }
             };
             let bytes = usize::try_from(read.bytes()).unwrap_or(usize::MAX);
             any |= bytes > 0;
@@ -116,6 +149,28 @@ impl<'a> Reader<'a> {
             reads.push(read);
         }
         reads
+    }
+
+    /// `None` if the records were evicted during the read, which must be repeated.
+    fn answer(&self, look: Look, records: Result<Records, ReadError>) -> Option<PartitionRead> {
+        match (&look.chunk, &records) {
+            (Some(chunk), Err(error)) => return Some(look.failed(self.remote(&look.partition).discard(chunk, error))),
+            (Some(chunk), Ok((slices, _))) => {
+                let read = |last: &LogSlice| (Arc::clone(&look.partition), Arc::clone(chunk), last.next_offset);
+                self.remote_reads().chunks.extend(slices.last().map(read));
+            }
+            (None, Err(_)) if remote::is_evicted(&look.partition, look.from) => return None,
+            (None, _) => {}
+        }
+        Some(look.answer(records))
+    }
+
+    fn remote<'p>(&'p self, partition: &'p Arc<Partition>) -> Remote<'p> {
+        Remote::new(self.manager, partition, self.client)
+    }
+
+    fn remote_reads(&self) -> MutexGuard<'_, RemoteReads> {
+        self.remote_reads.lock().expect("no code panics while it holds this lock")
     }
 
     /// In the order of the fetch; `None` for those that cannot be read.
@@ -131,6 +186,10 @@ impl<'a> Reader<'a> {
                 partition.count_out(bytes);
             }
         }
+        let chunks = std::mem::take(&mut self.remote_reads().chunks);
+        for (partition, chunk, next) in chunks {
+            self.remote(&partition).served(&chunk, next);
+        }
     }
 
     /// Asks to be told, as `index`, when the partition's visible end moves.
@@ -142,12 +201,15 @@ impl<'a> Reader<'a> {
 
     /// How many bytes the partition could give now; `None` if it cannot be read.
     ///
-    /// If the next batch does not fit, the whole size limit counts: waiting would add nothing to the response.
+    /// If the next batch does not fit, or the records are from the bucket, the whole size limit counts: waiting would add nothing to the response.
     pub fn available(&self, index: usize) -> Option<u64> {
         let look = match self.look(index, self.bounds.bytes_max, true) {
             Ok(look) => look,
             Err(read) => return (!read.error.is_error()).then_some(0),
         };
+        if look.chunk.is_some() {
+            return Some(look.bytes_max.max(1) as u64);
+        }
         let slices = slices(&look.partition, look.from, look.bound(), look.bytes_max, true).ok()?;
         let bytes: usize = slices.iter().map(|slice| slice.len).sum();
         let is_full = slices.last().is_some_and(|last| last.next_offset < look.bound());
@@ -167,23 +229,35 @@ impl<'a> Reader<'a> {
         let leads = partition.check_reader(wanted.current_leader_epoch, self.bounds.may_follow).map_err(refused)?;
         // Both bounds in one look (L9).
         let visible = partition.visible();
+        let missed = |miss| match miss {
+            Miss::Damaged => PartitionRead::failed(ErrorCode::KafkaStorageError, visible),
+            Miss::Pending => {
+                self.remote_reads().is_pending = true;
+                PartitionRead::empty(visible, self.bounds.committed_only)
+            }
+        };
         if leads {
             if let preferred @ Some(_) = self.nearer(partition) {
                 return Err(PartitionRead { preferred, ..PartitionRead::failed(ErrorCode::None, visible) });
             }
-            if let diverging @ Some(_) = diverging(partition, wanted) {
+            if let diverging @ Some(_) = diverging(self.remote(partition), partition, wanted).map_err(missed)? {
                 return Err(PartitionRead { diverging, ..PartitionRead::failed(ErrorCode::None, visible) });
             }
         }
         if wanted.fetch_offset == visible.high_watermark {
-            let aborted = self.bounds.committed_only.then(Vec::new);
-            return Err(PartitionRead { aborted, ..PartitionRead::failed(ErrorCode::None, visible) });
+            return Err(PartitionRead::empty(visible, self.bounds.committed_only));
         }
+        let (from, chunk) = match self.remote(partition).place(wanted.fetch_offset).map_err(missed)? {
+            Place::Deleted => return Err(PartitionRead::failed(ErrorCode::OffsetOutOfRange, partition.visible())),
+            Place::Local(from) => (from, None),
+            Place::Cached(chunk, from) => (from, Some(chunk)),
+        };
         Ok(Look {
             partition: Arc::clone(partition),
             leads,
             visible,
-            from: wanted.fetch_offset,
+            from,
+            chunk,
             committed_only: self.bounds.committed_only,
             bytes_max: usize::try_from(wanted.max_bytes).unwrap_or(0).min(bytes_left),
             at_least_one,
@@ -198,12 +272,14 @@ struct Look {
     leads: bool,
     visible: Visible,
     from: Offset,
+    /// `None` for a read of the local log.
+    chunk: Option<Arc<Chunk>>,
     committed_only: bool,
     bytes_max: usize,
     at_least_one: bool,
 }
 
-type Records = (Vec<FileSlice>, Option<Vec<AbortedTxn>>);
+type Records = (Vec<LogSlice>, Option<Vec<AbortedTxn>>);
 
 impl Look {
     /// The end of what the consumer may see, exclusive.
@@ -213,6 +289,9 @@ impl Look {
 
     /// Finds the records, and with `committed_only` the aborted transactions among them.
     fn records(&self) -> Result<Records, ReadError> {
+        if let Some(chunk) = &self.chunk {
+            return self.records_of(chunk);
+        }
         let bound = self.bound();
         let removals = || (self.partition.compaction.mark(), self.partition.view().log_start_offset());
         loop {
@@ -223,9 +302,19 @@ impl Look {
             let aborted = self.committed_only.then(|| aborted(&self.partition, self.from, &slices)).transpose()?;
             // The cleaner and retention remove a transaction's index entry with its marker. Earlier slices may hold its records.
             if aborted.is_none() || removals() == before {
-                return Ok((slices.into_iter().map(file_slice).collect(), aborted));
+                return Ok((slices, aborted));
             }
         }
+    }
+
+    fn records_of(&self, chunk: &Chunk) -> Result<Records, ReadError> {
+        let read = |from| {
+            let slice = chunk.read(from, self.bound(), self.bytes_max, self.at_least_one)?;
+            Ok(if slice.is_empty() { Vec::new() } else { vec![slice] })
+        };
+        let slices = if chunk.has_empty_batches { skip_empty_batches(self.from, read) } else { read(self.from) }?;
+        let end = slices.last().map_or(Offset::NONE, |last| last.next_offset);
+        Ok((slices, self.committed_only.then(|| chunk.aborted_transactions(self.from, end))))
     }
 
     fn answer(&self, records: Result<Records, ReadError>) -> PartitionRead {
@@ -235,7 +324,7 @@ impl Look {
                 return PartitionRead {
                     error: ErrorCode::None,
                     visible,
-                    slices,
+                    slices: slices.into_iter().map(file_slice).collect(),
                     aborted,
                     diverging: None,
                     preferred: None,
@@ -281,11 +370,16 @@ impl Reader<'_> {
 
 /// Where the epoch of the client's last record ended here, if its position lies beyond that. A log that knows no epochs cannot
 /// tell.
-fn diverging(partition: &Partition, wanted: &Wanted) -> Option<EpochEnd> {
-    let asked = Some(wanted.last_fetched_epoch).filter(|asked| *asked >= LeaderEpoch(0))?;
-    let (epoch, end_offset) = partition.view().epoch_end_offset(asked)?;
-    let diverges = epoch < asked || end_offset < wanted.fetch_offset;
-    diverges.then_some(EpochEnd { epoch, end_offset })
+fn diverging(remote: Remote<'_>, partition: &Partition, wanted: &Wanted) -> Result<Option<EpochEnd>, Miss> {
+    let asked = wanted.last_fetched_epoch;
+    if asked < LeaderEpoch(0) {
+        return Ok(None);
+    }
+    // A client at the local start does not wait for the bucket.
+    let local = partition.view().epoch_end_offset(asked);
+    let end = if local == Some((asked, wanted.fetch_offset)) { local } else { remote.epoch_end(asked)? };
+    let diverging = end.filter(|(epoch, end_offset)| *epoch < asked || *end_offset < wanted.fetch_offset);
+    Ok(diverging.map(|(epoch, end_offset)| EpochEnd { epoch, end_offset }))
 }
 
 /// Whole batches from `from` on, over as many segments as the bounds allow.

@@ -39,7 +39,7 @@ fn is_drained(manager: &ReplicaManager, stored: &v1::SharePartitionRecord) -> Op
     let (partition, _) = led_partition(manager, id).ok()?;
     // Without a state the group has no position to lose.
     let Some(state) = &stored.state else { return Some(true) };
-    let (log_start, log_end) = (partition.view().log_start_offset(), partition.view().log_end_offset());
+    let (log_start, log_end) = (partition.log_start_offset(), partition.view().log_end_offset());
     // A dead letter is written even if its record was deleted.
     let is_deleted = |range: &v1::ShareRange| {
         range.status() == Status::Available && range.first_offset.saturating_add(range.count.into()) <= log_start.0

@@ -12,10 +12,12 @@ use thalweg_wire::records::UnpackedBatch;
 use thalweg_world::disk;
 use tracing::error;
 
+use super::queue::Queue;
 use crate::machine::share_partition::Scan;
 use crate::partition::error_map;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
+use crate::partition::remote::{Chunk, Miss, Place, Remote, client_id};
 
 #[derive(Clone)]
 pub struct ReadRequest {
@@ -39,62 +41,107 @@ pub fn readable_end(partition: &Partition, committed_only: bool) -> Offset {
 }
 
 /// Waits for the disk, and unpacks compacted batches, on another thread.
-pub async fn read(
-    manager: &ReplicaManager,
-    partition: &Arc<Partition>,
-    request: ReadRequest,
-) -> Result<LogRead, ErrorCode> {
-    let offset = request.offsets.start;
-    let result = match disk::without_waiting(|| read_stable(partition, &request, false)) {
-        Err(error) if error.would_wait() => {
-            let partition = Arc::clone(partition);
-            let result = manager.warmer.run(move || read_stable(&partition, &request, true)).await;
-            result.ok_or(ErrorCode::NotLeaderOrFollower)?
-        }
-        result => result,
-    };
-    result.map_err(|error| {
-        let code = error_map::read(&error);
-        if code == ErrorCode::KafkaStorageError {
-            error!(tp = %partition.tp(), %offset, %error, "a log cannot be read");
-            partition.integrity().suspect(partition.tp(), offset);
-        }
-        if code == ErrorCode::OffsetOutOfRange { ErrorCode::NotLeaderOrFollower } else { code }
-    })
+///
+/// The scan is empty while the records are downloaded from the bucket. The partition's waiters are told when they have arrived.
+pub async fn read(manager: &ReplicaManager, queue: &Queue, request: ReadRequest) -> Result<LogRead, ErrorCode> {
+    let (partition, first) = (&queue.partition, request.offsets.start);
+    let remote = Remote::new(manager, partition, client_id(&queue.group));
+    loop {
+        let source = match remote.place(first.max(partition.log_start_offset())) {
+            Ok(Place::Deleted) => continue,
+            Ok(Place::Local(start)) => Source { start, chunk: None },
+            Ok(Place::Cached(chunk, start)) => Source { start, chunk: Some(chunk) },
+            Err(Miss::Damaged) => return Err(ErrorCode::KafkaStorageError),
+            Err(Miss::Pending) => {
+                return Ok(LogRead { scan: Scan { offsets: first..first, records: Vec::new() }, batches: Vec::new() });
+            }
+        };
+        let result = match disk::without_waiting(|| read_stable(partition, &source, &request, false)) {
+            Err(error) if error.would_wait() => {
+                let (partition, source, request) = (Arc::clone(partition), source.clone(), request.clone());
+                let result = manager.warmer.run(move || read_stable(&partition, &source, &request, true)).await;
+                result.ok_or(ErrorCode::NotLeaderOrFollower)?
+            }
+            result => result,
+        };
+        return match (result, &source.chunk) {
+            (Ok(read), None) => Ok(read),
+            (Ok(read), Some(chunk)) => {
+                remote.served(chunk, read.scan.offsets.end);
+                Ok(read)
+            }
+            (Err(error), Some(chunk)) => Err(remote.discard(chunk, &error)),
+            // Retention or eviction has overtaken the read.
+            (Err(_), None) if source.start < partition.view().log_start_offset() => continue,
+            (Err(error), None) => Err(local_error(partition, first, &error)),
+        };
+    }
+}
+
+fn local_error(partition: &Partition, offset: Offset, error: &ReadError) -> ErrorCode {
+    let code = error_map::read(error);
+    if code == ErrorCode::KafkaStorageError {
+        error!(tp = %partition.tp(), %offset, %error, "a log cannot be read");
+        partition.integrity().suspect(partition.tp(), offset);
+    }
+    if code == ErrorCode::OffsetOutOfRange { ErrorCode::NotLeaderOrFollower } else { code }
+}
+
+#[derive(Clone)]
+struct Source {
+    /// The requested offsets below it no longer have records.
+    start: Offset,
+    /// `None` for the local log.
+    chunk: Option<Arc<Chunk>>,
 }
 
 /// Repeats a read that overlapped with retention or the cleaner, which remove the index entries of aborted transactions.
-fn read_stable(partition: &Partition, request: &ReadRequest, may_block: bool) -> Result<LogRead, ReadError> {
+fn read_stable(
+    partition: &Partition,
+    source: &Source,
+    request: &ReadRequest,
+    may_block: bool,
+) -> Result<LogRead, ReadError> {
     let removals = || (partition.compaction.mark(), partition.view().log_start_offset());
     loop {
         let before = removals();
-        let result = read_once(partition, request, may_block);
+        let result = read_once(partition, source, request, may_block);
         if removals() == before {
             return result;
         }
     }
 }
 
-fn read_once(partition: &Partition, request: &ReadRequest, may_block: bool) -> Result<LogRead, ReadError> {
+fn read_once(
+    partition: &Partition,
+    source: &Source,
+    request: &ReadRequest,
+    may_block: bool,
+) -> Result<LogRead, ReadError> {
     let (view, end) = (partition.view(), readable_end(partition, request.committed_only));
-    let (first, target) = (request.offsets.start, request.offsets.end.min(end));
-    let scan = Scan { offsets: first..first.max(view.log_start_offset()), records: Vec::new() };
+    let slice_of = |from, bound, bytes_max, at_least_one| match &source.chunk {
+        Some(chunk) => chunk.read(from, bound, bytes_max, at_least_one),
+        None => view.read(from, bound, bytes_max, at_least_one),
+    };
+    let target = request.offsets.end.min(end);
+    let scan = Scan { offsets: request.offsets.start..source.start, records: Vec::new() };
     let mut read = LogRead { scan, batches: Vec::new() };
     let (mut bytes_left, mut at_least_one) = (request.bytes_max, request.at_least_one);
     while read.scan.offsets.end < target {
         let from = read.scan.offsets.end;
-        let mut slice = view.read(from, target, bytes_left, at_least_one)?;
+        let mut slice = slice_of(from, target, bytes_left, at_least_one)?;
         if slice.is_empty() {
-            slice = view.read(from, end, 0, true)?;
+            slice = slice_of(from, end, 0, true)?;
         }
         if slice.is_empty() || (slice.len > bytes_left && !at_least_one) {
             break;
         }
         (bytes_left, at_least_one) = (bytes_left.saturating_sub(slice.len), false);
         let bytes = Bytes::from(slice.read()?);
-        let aborted = match request.committed_only {
-            true => view.aborted_transactions(slice.first_offset.min(from), slice.next_offset)?,
-            false => Vec::new(),
+        let aborted = match &source.chunk {
+            _ if !request.committed_only => Vec::new(),
+            Some(chunk) => chunk.aborted_transactions(from, slice.next_offset),
+            None => view.aborted_transactions(slice.first_offset.min(from), slice.next_offset)?,
         };
         for batch in Batches::new(&bytes) {
             let next = read.scan.offsets.end;
@@ -103,7 +150,7 @@ fn read_once(partition: &Partition, request: &ReadRequest, may_block: bool) -> R
             // Damage must not finish records: clients reject a damaged batch, and a wrong header would skip offsets.
             verify_crc(batch).map_err(corrupt)?;
             let is_in_order = next < header.next_offset() && header.next_offset() <= end;
-            if !is_in_order || (header.base_offset > next && !view.has_gaps()) {
+            if !is_in_order || (header.base_offset > next && source.chunk.is_none() && !view.has_gaps()) {
                 return Err(ReadError::Corrupt { offset: next });
             }
             read.scan.offsets.end = header.next_offset();
@@ -138,5 +185,40 @@ fn add(scan: &mut Scan, offsets: Range<Offset>) {
     match scan.records.last_mut() {
         Some(last) if last.end == offsets.start => last.end = offsets.end,
         _ => scan.records.push(offsets),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_model::LeaderEpoch;
+
+    use super::*;
+    use crate::partition::remote::testing::{Broker, mixed_batches};
+
+    async fn scan_all(broker: &Broker, partition: &Arc<Partition>) -> Vec<i64> {
+        let queue = Queue::new("g".into(), Arc::clone(partition), LeaderEpoch(0), Arc::default());
+        let (mut offsets, mut next) = (Vec::new(), Offset::ZERO);
+        while next < partition.high_watermark() {
+            broker.load(partition, next).await.unwrap();
+            let request =
+                ReadRequest { offsets: next..next.plus(5), bytes_max: 400, at_least_one: true, committed_only: true };
+            let scan = read(&broker.manager, &queue, request).await.unwrap().scan;
+            offsets.extend(scan.records.iter().flat_map(|range| range.start.0..range.end.0));
+            next = scan.offsets.end;
+        }
+        offsets
+    }
+
+    #[tokio::test]
+    async fn a_queue_skips_no_evicted_record() {
+        let (broker, batches) = (Broker::new(&[]), mixed_batches());
+        let (twin, mut tiered) = (broker.log(0, &batches), broker.log(1, &batches));
+        tiered.upload(&broker, &batches[..60], 12, 4).await;
+        tiered.evict(100);
+        let queue = Queue::new("g".into(), Arc::clone(&tiered.partition), LeaderEpoch(0), Arc::default());
+        let request =
+            ReadRequest { offsets: Offset(0)..Offset(5), bytes_max: 400, at_least_one: true, committed_only: true };
+        assert_eq!(read(&broker.manager, &queue, request).await.unwrap().scan.offsets, Offset(0)..Offset(0));
+        assert_eq!(scan_all(&broker, &tiered.partition).await, scan_all(&broker, &twin.partition).await);
     }
 }

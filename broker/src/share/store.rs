@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use prost::Message;
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use thalweg_proto::{LEVEL_OF_DELETED_JOBS, v1};
+use tokio::time::Instant;
 
 use super::log_reader::readable_end;
 use super::queue::{Queue, rules, with_config};
@@ -17,9 +18,9 @@ use crate::cluster::rpc::kafka_code;
 use crate::cluster::share_client;
 use crate::machine::group_config::reset_duration_ms;
 use crate::machine::share_partition::{SharePartition, Version};
-use crate::partition::error_map;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
+use crate::partition::remote::{Goal, Remote, client_id};
 
 /// Never returns.
 pub async fn run_claims(manager: &ReplicaManager, queues: &Queues) {
@@ -63,14 +64,20 @@ async fn load(
     let claimed = result.partition.ok_or_else(|| kafka_code(result.error.as_ref()))?;
     let rules = rules(manager, &queue.group);
     let valid_end = match &claimed.state {
-        Some(state) => valid_end(&queue.partition, state),
+        Some(state) if state.leader_epoch < 0 => valid_end(&queue.partition, state),
+        Some(state) => {
+            let remote = Remote::new(manager, &queue.partition, client_id(&queue.group));
+            let end = remote.wait(Instant::now() + BUCKET_WAIT, || remote.epoch_end(LeaderEpoch(state.leader_epoch)));
+            end.await?.map_or_else(|| queue.partition.view().log_end_offset(), |(_, end)| end)
+        }
         None => first_offset(manager, queue, rules.committed_only).await?,
     };
     tokio::time::sleep(Duration::from_millis(SharePartition::takeover_delay_ms(&claimed, manager.node_id()))).await;
     Ok(SharePartition::new(claimed, manager.node_id(), queue.leader_epoch, valid_end, rules))
 }
 
-/// The end of the records that this log has in common with the log that `state` describes.
+/// The end of the records that this log has in common with the log that `state` describes. Below the local start, it is an
+/// upper bound.
 pub fn valid_end(partition: &Partition, state: &v1::ShareState) -> Offset {
     let epoch = (state.leader_epoch >= 0).then_some(LeaderEpoch(state.leader_epoch));
     let end = epoch.and_then(|epoch| partition.view().epoch_end_offset(epoch));
@@ -79,18 +86,18 @@ pub fn valid_end(partition: &Partition, state: &v1::ShareState) -> Offset {
 
 async fn first_offset(manager: &ReplicaManager, queue: &Queue, committed_only: bool) -> Result<Offset, ErrorCode> {
     let reset = with_config(manager, &queue.group, |config| config.text("share.auto.offset.reset").to_owned());
-    let partition = Arc::clone(&queue.partition);
+    let partition = &queue.partition;
     if reset == "earliest" {
-        return Ok(partition.view().log_start_offset());
+        return Ok(partition.log_start_offset());
     }
     if !partition.knows_latest() {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    let end = readable_end(&partition, committed_only);
+    let end = readable_end(partition, committed_only);
     let Some(age_ms) = reset_duration_ms(&reset) else { return Ok(end) };
     let timestamp = Timestamp(manager.clock.bounds().earliest.0.saturating_sub(age_ms).max(0));
-    let found = manager.warmer.run(move || partition.view().offset_for_timestamp(timestamp, end)).await;
-    let found = found.ok_or(ErrorCode::NotLeaderOrFollower)?.map_err(|error| error_map::read(&error))?;
+    let remote = Remote::new(manager, partition, client_id(&queue.group));
+    let found = remote.search(Goal::AtLeast(timestamp), end, Instant::now() + BUCKET_WAIT).await?;
     Ok(found.map_or(end, |found| found.offset))
 }
 
@@ -139,6 +146,8 @@ pub async fn run_writes(manager: &ReplicaManager, queues: &Queues) {
 }
 
 const CLAIMS_PER_CALL_MAX: usize = 500;
+/// Other claims wait meanwhile. The downloads continue, and the group's next fetch loads the queue again.
+const BUCKET_WAIT: Duration = Duration::from_secs(1);
 const CLAIM_CALLS_MAX: usize = 16;
 const WRITE_BYTES_MAX: usize = 512 << 10;
 const RETRY_DELAY: Duration = Duration::from_millis(50);

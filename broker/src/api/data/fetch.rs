@@ -6,6 +6,7 @@
 //!   bound (KIP-74).
 //! - Sessions (KIP-227), topic ids from version 13 on (KIP-516), current leaders from version 16 on (KIP-951).
 //! - Records leave by sendfile; what is not in the page cache is read in by another thread first.
+//! - Records below the local start come from the bucket. While they are downloaded, their partition is answered empty.
 //! - From version 15 on a request may be a follower's; see [`super::replica_fetch`]. The replica id of earlier versions is not
 //!   looked at.
 //! - A consumer that names a rack in which the leader does not stand is told of an in-sync replica that does (KIP-392). Followers
@@ -41,6 +42,7 @@ use crate::machine::delayed::Delayed;
 use crate::machine::fetch_session::{Answered, FetchPlan, PartitionKey, SessionRequest, TopicKey, Wanted};
 use crate::partition::delayed_fetch::DelayedFetch;
 use crate::partition::reader::{PartitionRead, ReadBounds, Reader};
+use crate::partition::remote::client_id;
 
 /// # Errors
 /// The body is not a Fetch request.
@@ -68,7 +70,7 @@ pub async fn handle(
     let min_bytes = request.min_bytes.min(i32::try_from(bounds.bytes_max.max(1)).unwrap_or(i32::MAX));
     let may_wait = min_bytes > 0 && impossible.is_empty();
     let wait_ms = if may_wait { u64::try_from(request.max_wait_ms).unwrap_or(0) } else { 0 };
-    let deadline = started + Duration::from_millis(wait_ms);
+    let deadline = Deadline { started, wait: Duration::from_millis(wait_ms) };
     let request = session_request(services, cx.version(), request);
     let read = if request.session_epoch > 0 && min_bytes <= 1 {
         // Boxed, so that an idle connection does not carry the state of it.
@@ -89,6 +91,20 @@ pub async fn handle(
     reply
 }
 
+#[derive(Clone, Copy)]
+struct Deadline {
+    started: Instant,
+    wait: Duration,
+}
+
+impl Deadline {
+    /// An empty response to a client that does not wait would look like the end of the log, or make it spin.
+    fn after(self, reader: &Reader<'_>, reads: &[PartitionRead]) -> Instant {
+        let is_extended = reader.waits_for_bucket() && reads.iter().all(|read| read.bytes() == 0);
+        self.started + if is_extended { self.wait.max(BUCKET_WAIT_MIN) } else { self.wait }
+    }
+}
+
 /// Reads every partition of the request and its session, and waits until `deadline` for `min_bytes`.
 async fn read_all(
     services: &Services,
@@ -96,14 +112,23 @@ async fn read_all(
     request: SessionRequest,
     bounds: ReadBounds,
     min_bytes: i32,
-    deadline: Instant,
+    deadline: Deadline,
 ) -> Result<(FetchPlan, Vec<PartitionRead>), ErrorCode> {
     let plan = services.fetch_sessions.begin(services, request)?;
-    let mut reader = Reader::new(services, bounds, &plan.wanted);
+    let mut reader = Reader::new(services, bounds, &plan.wanted).for_client(client_id(cx.connection.peer));
     authorize(services, cx, plan.session_id, &mut reader);
     let mut reads = reader.read_all().await;
-    if !is_enough(&reads, min_bytes) && Instant::now() < deadline {
-        wait(&reader, &reads, min_bytes, deadline).await;
+    // The second round is the longer wait for the bucket.
+    for is_extended in [false, true] {
+        let (min_bytes, until) = match is_extended {
+            false => (min_bytes, deadline.started + deadline.wait),
+            true if reader.waits_for_bucket() => (1, deadline.after(&reader, &reads)),
+            true => break,
+        };
+        if is_enough(&reads, min_bytes) || Instant::now() >= until {
+            continue;
+        }
+        wait(&reader, &reads, min_bytes, until).await;
         // The permission may have been revoked during the wait.
         authorize(services, cx, plan.session_id, &mut reader);
         reads = reader.read_all().await;
@@ -360,6 +385,8 @@ impl Leaders<'_> {
 
 /// Bounds the memory that a client without permissions can keep in a session.
 const REFUSED_IN_SESSION_MAX: usize = 100;
+/// The default of Kafka's `remote.fetch.max.wait.ms`.
+const BUCKET_WAIT_MIN: Duration = Duration::from_millis(500);
 const READ_COMMITTED: i8 = 1;
 const TOPIC_ID_VERSION_MIN: i16 = 13;
 const LEADER_VERSION_MIN: i16 = 16;

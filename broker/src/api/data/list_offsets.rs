@@ -1,29 +1,38 @@
 //! ListOffsets (key 2, versions 1-11): an offset by timestamp, or by a negative special value.
 //!
 //! - -1 latest (the last stable offset when only committed records are read), -2 earliest, -3 of the largest timestamp (7+),
-//!   -4 earliest local (8+; all of the log is local), -5 latest tiered (9+) and -6 earliest pending upload (11+; nothing is tiered:
-//!   both are -1). A special value that the version does not know is error 35.
+//!   -4 earliest local (8+), -5 latest tiered (9+) and -6 earliest pending upload (11+); the last two are -1 without tiering.
+//!   A special value that the version does not know is error 35.
+//! - Only timestamps and -3 may need the bucket; if it does not answer in time, that is error 56.
 //! - A timestamp gives the first record that is not older, with its own timestamp and leader epoch; none: offset -1, no error.
 //! - Nothing above the high watermark is named. A partition named twice is error 42.
 
 use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+use thalweg_proto::v1::BucketHead;
 use thalweg_storage::TimestampOffset;
 use thalweg_wire::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopic, ListOffsetsTopicResponse,
 };
 use thalweg_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use tokio::time::Instant;
 
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
-use crate::partition::error_map;
 use crate::partition::partitions::Partition;
+use crate::partition::remote::{Goal, LOOKUP_TIMEOUT, Remote, client_id};
+use crate::partition::tier_state::Tier;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let repeated = mentions(&request.topics);
     let committed_only = request.isolation_level == READ_COMMITTED;
-    let mut topics = Vec::with_capacity(request.topics.len());
+    let timeout = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
+    let deadline = Instant::now() + timeout.unwrap_or(LOOKUP_TIMEOUT).min(LOOKUP_TIMEOUT);
+    let (mut topics, mut searches) = (Vec::with_capacity(request.topics.len()), Vec::new());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
@@ -31,13 +40,41 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: ListOffse
             let found = if twice {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                find(services, cx.version(), &topic.name, partition, committed_only).await
+                find(services, cx.version(), &topic.name, partition, committed_only)
             };
+            let found = found.map(|found| match found {
+                Found::Offset(found) => found,
+                Found::Search(search) => {
+                    searches.push(((topics.len(), partitions.len()), search));
+                    None
+                }
+            });
             partitions.push(respond(partition.partition_index, found));
         }
         topics.push(ListOffsetsTopicResponse { name: topic.name.clone(), partitions });
     }
+    let client = client_id(cx.connection.peer);
+    let searches = stream::iter(searches).map(|(place, Search { partition, goal, bound })| async move {
+        (place, Remote::new(services, &partition, client).search(goal, bound, deadline).await)
+    });
+    let mut searches = searches.buffer_unordered(SEARCHES_MAX);
+    while let Some(((topic, partition), found)) = searches.next().await {
+        let response = &mut topics[topic].partitions[partition];
+        *response = respond(response.partition_index, found);
+    }
     ListOffsetsResponse { topics, ..Default::default() }
+}
+
+enum Found {
+    Offset(Option<TimestampOffset>),
+    /// It reads the disk, and perhaps the bucket.
+    Search(Search),
+}
+
+struct Search {
+    partition: Arc<Partition>,
+    goal: Goal,
+    bound: Offset,
 }
 
 fn mentions(topics: &[ListOffsetsTopic]) -> HashMap<(&str, i32), usize> {
@@ -50,38 +87,38 @@ fn mentions(topics: &[ListOffsetsTopic]) -> HashMap<(&str, i32), usize> {
     counts
 }
 
-async fn find(
+fn find(
     services: &Services,
     version: i16,
     topic: &str,
     asked: &ListOffsetsPartition,
     committed_only: bool,
-) -> Result<Option<TimestampOffset>, ErrorCode> {
+) -> Result<Found, ErrorCode> {
     let partition = services.led_partition(topic, asked.partition_index, LeaderEpoch(asked.current_leader_epoch))?;
     let what = What::of(asked.timestamp, version)?;
     let visible = partition.visible();
     let bound = if committed_only { visible.last_stable_offset } else { visible.high_watermark };
+    let (log_start, tier) = (partition.log_start_offset(), partition.tier.load());
+    let head = tier.as_deref().and_then(Tier::history);
+    let offset = match what {
+        What::Latest if !partition.knows_latest() => return Err(ErrorCode::OffsetNotAvailable),
+        What::Latest => Some(bound),
+        What::Earliest => Some(log_start),
+        What::EarliestLocal => Some(partition.view().log_start_offset().max(log_start)),
+        What::LatestTiered => head.map(|head| Offset(head.end_offset - 1)).filter(|last| *last >= log_start),
+        What::EarliestPendingUpload => {
+            let awaits_first = tier.as_ref().is_some_and(|tier| tier.config.is_enabled && tier.head.is_none());
+            head.map(|head| Offset(head.end_offset)).or(awaits_first.then_some(log_start))
+        }
+        What::MaxTimestamp => return Ok(Found::Search(Search { partition, goal: Goal::Largest, bound })),
+        What::At(time) => return Ok(Found::Search(Search { partition, goal: Goal::AtLeast(time), bound })),
+    };
     let at = |offset: Offset| TimestampOffset {
         timestamp: Timestamp::NONE,
         offset,
-        leader_epoch: epoch_at(&partition, offset),
+        leader_epoch: epoch_at(&partition, head.map(|head| &**head), offset),
     };
-    match what {
-        What::Latest if !partition.knows_latest() => Err(ErrorCode::OffsetNotAvailable),
-        What::Latest => Ok(Some(at(bound))),
-        What::Earliest => Ok(Some(at(visible.log_start_offset))),
-        What::LatestTiered | What::EarliestPendingUpload => Ok(None),
-        What::MaxTimestamp | What::At(_) => {
-            // Reads indexes and records, perhaps of old segments: not on a network thread.
-            let view = std::sync::Arc::clone(&partition);
-            let search = tokio::task::spawn_blocking(move || match what {
-                What::At(timestamp) => view.view().offset_for_timestamp(timestamp, bound),
-                _ => view.view().max_timestamp(bound),
-            });
-            let found = search.await.map_err(|_| ErrorCode::UnknownServerError)?;
-            found.map_err(|error| error_map::read(&error))
-        }
-    }
+    Ok(Found::Offset(offset.map(at)))
 }
 
 /// What a client asks for.
@@ -90,6 +127,7 @@ enum What {
     Latest,
     Earliest,
     MaxTimestamp,
+    EarliestLocal,
     LatestTiered,
     EarliestPendingUpload,
     At(Timestamp),
@@ -101,7 +139,7 @@ impl What {
             -1 => Ok(What::Latest),
             -2 => Ok(What::Earliest),
             -3 if version >= 7 => Ok(What::MaxTimestamp),
-            -4 if version >= 8 => Ok(What::Earliest),
+            -4 if version >= 8 => Ok(What::EarliestLocal),
             -5 if version >= 9 => Ok(What::LatestTiered),
             -6 if version >= 11 => Ok(What::EarliestPendingUpload),
             ..0 => Err(ErrorCode::UnsupportedVersion),
@@ -111,8 +149,13 @@ impl What {
 }
 
 /// The epoch that a client at this offset has seen: that of the record before the log's end, or of the record itself.
-fn epoch_at(partition: &Partition, offset: Offset) -> LeaderEpoch {
+///
+/// Below the local start it is usually -1. Uploaded offsets are never reused, so a client has nothing to validate there.
+fn epoch_at(partition: &Partition, head: Option<&BucketHead>, offset: Offset) -> LeaderEpoch {
     let view = partition.view();
+    if let Some(head) = head.filter(|_| offset < view.log_start_offset()) {
+        return if offset.0 == head.end_offset - 1 { LeaderEpoch(head.last_epoch) } else { LeaderEpoch::NONE };
+    }
     view.epoch_for(offset).or_else(|| view.latest_epoch()).unwrap_or(LeaderEpoch::NONE)
 }
 
@@ -131,6 +174,8 @@ fn respond(partition_index: i32, found: Result<Option<TimestampOffset>, ErrorCod
 }
 
 const READ_COMMITTED: i8 = 1;
+/// Of one request, at a time.
+const SEARCHES_MAX: usize = 32;
 
 #[cfg(test)]
 mod tests {

@@ -2,49 +2,68 @@
 //! still exists (KIP-320).
 //!
 //! Answered by the leader alone (else 6). The largest known epoch not above the asked one, with its end; an epoch above the
-//! current one, or none known: -1 and -1. Replica ids are not looked at.
+//! current one, or none known: -1 and -1. Replica ids are not looked at. Epochs below the local start are read from the
+//! bucket; if it does not answer in time, that is error 56.
+
+use std::sync::Arc;
 
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_wire::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderPartition, OffsetForLeaderTopicResult,
 };
 use thalweg_wire::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+use tokio::time::Instant;
 
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
+use crate::partition::partitions::Partition;
+use crate::partition::remote::{LOOKUP_TIMEOUT, Remote, client_id};
 
 pub async fn handle(
     services: &Services,
-    _: &RequestContext,
+    cx: &RequestContext,
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
-    let topics = request.topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|asked| end_of(services, &topic.topic, asked));
-        OffsetForLeaderTopicResult { partitions: partitions.collect(), topic: topic.topic }
-    });
-    OffsetForLeaderEpochResponse { topics: topics.collect(), ..Default::default() }
-}
-
-fn end_of(services: &Services, topic: &str, asked: &OffsetForLeaderPartition) -> EpochEndOffset {
-    let default = EpochEndOffset { partition: asked.partition, ..Default::default() };
-    match look(services, topic, asked) {
-        Ok((epoch, end)) => EpochEndOffset { leader_epoch: epoch.0, end_offset: end.0, ..default },
-        Err(error) => EpochEndOffset { error_code: error.code(), ..default },
+    let (client, deadline) = (client_id(cx.connection.peer), Instant::now() + LOOKUP_TIMEOUT);
+    // Starts all downloads, so that they overlap.
+    for (topic, asked) in request.topics.iter().flat_map(|one| one.partitions.iter().map(move |asked| (one, asked))) {
+        if let Ok(Some(partition)) = find(services, &topic.topic, asked) {
+            let _ = Remote::new(services, &partition, client).epoch_end(LeaderEpoch(asked.leader_epoch));
+        }
     }
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in request.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for asked in &topic.partitions {
+            let end = match find(services, &topic.topic, asked) {
+                Ok(Some(partition)) => {
+                    let remote = Remote::new(services, &partition, client);
+                    remote.wait(deadline, || remote.epoch_end(LeaderEpoch(asked.leader_epoch))).await
+                }
+                other => other.map(|_| None),
+            };
+            partitions.push(respond(asked.partition, end));
+        }
+        topics.push(OffsetForLeaderTopicResult { partitions, topic: topic.topic });
+    }
+    OffsetForLeaderEpochResponse { topics, ..Default::default() }
 }
 
-fn look(
+/// `None` for an epoch above the current one.
+fn find(
     services: &Services,
     topic: &str,
     asked: &OffsetForLeaderPartition,
-) -> Result<(LeaderEpoch, Offset), ErrorCode> {
-    let current = LeaderEpoch(asked.current_leader_epoch);
-    let partition = services.led_partition(topic, asked.partition, current)?;
+) -> Result<Option<Arc<Partition>>, ErrorCode> {
+    let partition = services.led_partition(topic, asked.partition, LeaderEpoch(asked.current_leader_epoch))?;
     let leads_in = partition.leader_epoch().ok_or(ErrorCode::NotLeaderOrFollower)?;
-    let asked = LeaderEpoch(asked.leader_epoch);
-    let unknown = (LeaderEpoch::NONE, Offset::NONE);
-    if asked > leads_in {
-        return Ok(unknown);
+    Ok((LeaderEpoch(asked.leader_epoch) <= leads_in).then_some(partition))
+}
+
+fn respond(partition: i32, end: Result<Option<(LeaderEpoch, Offset)>, ErrorCode>) -> EpochEndOffset {
+    let default = EpochEndOffset { partition, ..Default::default() };
+    match end.map(|end| end.unwrap_or((LeaderEpoch::NONE, Offset::NONE))) {
+        Ok((epoch, end)) => EpochEndOffset { leader_epoch: epoch.0, end_offset: end.0, ..default },
+        Err(error) => EpochEndOffset { error_code: error.code(), ..default },
     }
-    Ok(partition.view().epoch_end_offset(asked).unwrap_or(unknown))
 }

@@ -45,7 +45,7 @@ pub async fn acquire(
         let Some((offsets, committed_only)) = wanted(manager, queue, from, budget.demand.record_count) else { break };
         let request =
             ReadRequest { offsets, bytes_max: budget.bytes, at_least_one: budget.demand.is_first, committed_only };
-        let read = match log_reader::read(manager, &queue.partition, request).await {
+        let read = match log_reader::read(manager, queue, request).await {
             Err(code) if acquired.is_empty() => return Err(code),
             Ok(read) if !read.scan.offsets.is_empty() => read,
             Ok(_) | Err(_) => break,
@@ -100,7 +100,7 @@ fn wanted(
     record_count: i64,
 ) -> Option<(Range<Offset>, bool)> {
     queue.update(|machine| {
-        machine.skip_deleted_at(queue.partition.view().log_start_offset(), manager.clock.wall());
+        machine.skip_deleted_at(queue.partition.log_start_offset(), manager.clock.wall());
         let (offsets, committed_only) = (machine.wanted(from, record_count)?, machine.rules.committed_only);
         (offsets.start < readable_end(&queue.partition, committed_only)).then_some((offsets, committed_only))
     })?

@@ -22,6 +22,7 @@ use crate::cluster::rpc::{in_time, kafka_code};
 use crate::machine::image::Image;
 use crate::machine::share_partition::DeadLetter;
 use crate::partition::ack::{Acks, AppendOutcome};
+use crate::partition::remote::{Remote, client_id};
 use crate::partition::worker::{Append, RequiredAcks};
 use crate::share::dead_letter_topic::{ENABLE_KEY, is_enabled};
 use crate::share::log_reader::{self, ReadRequest};
@@ -159,7 +160,13 @@ async fn read_originals(
     }
     let request =
         ReadRequest { offsets: first..first.plus(1), bytes_max: 0, at_least_one: true, committed_only: false };
-    let read = log_reader::read(services, &queue.partition, request).await.map_err(|code| code.to_string())?;
+    let remote = Remote::new(services, &queue.partition, client_id(&queue.group));
+    let cached = remote.wait(tokio::time::Instant::now() + WRITE_TIMEOUT, || remote.place(first)).await;
+    cached.map_err(|_| format!("offset {first} cannot be read from the bucket"))?;
+    let read = log_reader::read(services, queue, request).await.map_err(|code| code.to_string())?;
+    if read.scan.offsets.is_empty() {
+        return Err(format!("offset {first} is not readable yet"));
+    }
     let count = letters.partition_point(|letter| letter.offset < read.scan.offsets.end).max(1);
     let letters = letters[..count].to_vec();
     let unpack = move || {

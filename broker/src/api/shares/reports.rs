@@ -9,6 +9,7 @@ use thalweg_proto::v1;
 use thalweg_wire::ApiKey;
 use thalweg_wire::messages::InspectRequest;
 use thalweg_wire::queues::QueueReport;
+use tokio::time::Instant;
 
 use super::topic_id;
 use crate::api::access::Access;
@@ -17,6 +18,7 @@ use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::{self, Failure};
 use crate::machine::share_partition::SharePartition;
+use crate::partition::remote::{Remote, UNREAD_TIMEOUT, client_id};
 use crate::partition::unread::{FirstUnread, first_unread};
 use crate::share::log_reader::readable_end;
 use crate::share::peers::KIND_OF_LEADER;
@@ -89,7 +91,7 @@ pub async fn local_reports(services: &Services, group: &str) -> Result<Vec<(Queu
         let mut machine =
             live.unwrap_or_else(|| SharePartition::new(record, NodeId::NONE, LeaderEpoch::NONE, valid_end, rules));
         let end = partition.as_ref().map(|partition| {
-            machine.skip_deleted_at(partition.view().log_start_offset(), now);
+            machine.skip_deleted_at(partition.log_start_offset(), now);
             readable_end(partition, rules.committed_only)
         });
         let counts = machine.counts(end.unwrap_or(Offset::ZERO));
@@ -108,12 +110,17 @@ pub async fn local_reports(services: &Services, group: &str) -> Result<Vec<(Queu
         Some((report, end.is_some(), undelivered.filter(|(_, offsets)| !offsets.is_empty())))
     };
     let counted: Vec<_> = stored.results.into_iter().filter_map(report).collect();
-    let mut reports = Vec::new();
+    let (mut reports, deadline) = (Vec::new(), Instant::now() + UNREAD_TIMEOUT);
     for (mut report, is_complete, undelivered) in counted {
         // As for other groups, the rest of the log is no lag if it holds only markers.
         if let Some((partition, offsets)) = undelivered {
             let count = offsets.end.since(offsets.start).unsigned_abs();
-            let first = services.warmer.run(move || first_unread(&partition, offsets.start, offsets.end)).await;
+            let remote = Remote::new(services, &partition, client_id(&group));
+            let Err(start) = remote.first_unread(offsets.start, offsets.end, deadline).await else {
+                reports.push((report, is_complete));
+                continue;
+            };
+            let first = services.warmer.run(move || first_unread(&partition, start, offsets.end)).await;
             if matches!(first, Some(Some(FirstUnread::NoRecord))) {
                 report.waiting_count = report.waiting_count.map(|waiting| waiting.saturating_sub(count));
             }

@@ -169,6 +169,7 @@ pub const PROPERTIES: &[Property] = &[
     number("queued.max.requests", Int, "500", 1, Broker, "the maximum number of appends queued for each of the num.io.threads; a full queue delays producers"),
     number("quota.window.size.seconds", Int, "1", 1, Broker, "how many seconds of unused quota a client can save for a burst"),
     number("remote.backup.interval.ms", Long, "300000", 1, Running, "how often changed metadata, such as committed offsets, is copied to the bucket; changes of topics and users are copied sooner"),
+    number("remote.cache.bytes", Long, "1073741824", 1_048_576, Running, "disk space for records that consumers read from the bucket; more partitions than fit take turns"),
     number("remote.delete.delay.ms", Long, "3600000", 0, Running, "how long an object stays in the bucket after it is no longer needed, for reads in progress"),
     number("remote.object.bytes", Int, "33554432", 1_024, Running, "a partition uploads when this many bytes are waiting; at most 67108864 are used"),
     other("remote.storage.url", Text, "", Cluster, "the bucket of tiered storage: an s3://, az://, gs:// or file:// URL without credentials"),

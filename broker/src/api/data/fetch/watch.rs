@@ -3,11 +3,13 @@
 use thalweg_model::ErrorCode;
 use tokio::time::Instant;
 
+use super::Deadline;
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::api::state::session_watch::SessionWatch;
 use crate::machine::fetch_session::{FetchPlan, SessionRequest};
 use crate::partition::reader::{PartitionRead, ReadBounds, Reader};
+use crate::partition::remote::client_id;
 
 /// Reads the active partitions of a session, and waits until `deadline` for any of them to have records.
 pub(super) async fn read(
@@ -15,7 +17,7 @@ pub(super) async fn read(
     cx: &RequestContext,
     request: SessionRequest,
     bounds: ReadBounds,
-    deadline: Instant,
+    deadline: Deadline,
 ) -> Result<(FetchPlan, Vec<PartitionRead>), ErrorCode> {
     let (sessions, id, epoch) = (&services.fetch_sessions, request.session_id, request.session_epoch);
     let kept = sessions.take_watch(id).and_then(|watch| watch.continued(&request, &bounds));
@@ -24,11 +26,13 @@ pub(super) async fn read(
     loop {
         watch.refresh(services);
         let (plan, slots) = sessions.plan(id, watch.active());
-        let mut reader = Reader::new(services, watch.bounds.clone(), &plan.wanted);
+        let mut reader =
+            Reader::new(services, watch.bounds.clone(), &plan.wanted).for_client(client_id(cx.connection.peer));
         super::authorize(services, cx, id, &mut reader);
         // Before the read, so that no change is missed.
         watch.park(&reader, &slots);
         let reads = reader.read_all().await;
+        let deadline = deadline.after(&reader, &reads);
         if plan.incremental && (reads.is_empty() || !super::is_enough(&reads, 1)) && Instant::now() < deadline {
             let signalled = tokio::time::timeout_at(deadline, watch.parked.told()).await;
             watch.activate(signalled.unwrap_or_default());

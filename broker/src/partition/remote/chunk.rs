@@ -1,0 +1,141 @@
+//! One verified chunk of an object, which is read like a segment.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use thalweg_model::{Offset, ProducerId};
+use thalweg_storage::{AbortedTxn, LogSlice, ReadError};
+use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, Batches};
+use thalweg_world::disk::DiskFile;
+
+use super::footers::Footer;
+use super::spool::{MemoryFile, Spool};
+
+#[derive(Debug)]
+pub(crate) struct Chunk {
+    pub(super) object: Arc<Footer>,
+    pub(super) index: usize,
+    pub(super) extent: Extent,
+    pub(super) is_in_memory: bool,
+    /// Compaction has emptied some batches.
+    pub has_empty_batches: bool,
+    file: Arc<dyn DiskFile>,
+    /// The start, the end, and between them the first boundary after each [`STRIDE_BYTES`].
+    marks: Vec<Boundary>,
+}
+
+/// What the footer does not say of a chunk. Both offsets are exclusive.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Extent {
+    /// Of the last batch. A gap may follow.
+    pub end: Offset,
+    /// Of the last batch that is neither a marker nor empty.
+    pub records_end: Offset,
+}
+
+/// A position between two batches, and the end of the earlier one.
+#[derive(Clone, Copy, Debug)]
+struct Boundary {
+    position: u64,
+    offset: Offset,
+}
+
+impl Boundary {
+    fn after(self, header: &BatchHeader) -> Boundary {
+        Boundary { position: self.position + header.size_bytes() as u64, offset: header.next_offset() }
+    }
+}
+
+impl Chunk {
+    /// Verifies and stores the bytes. Blocks.
+    pub(super) fn new(object: Arc<Footer>, index: usize, bytes: Bytes, spool: &Spool) -> Result<Chunk, &'static str> {
+        if crc32c::crc32c(&bytes) != object.content.chunks[index].crc {
+            return Err("a chunk has a wrong checksum");
+        }
+        let mut end = Boundary { position: 0, offset: Offset::NONE };
+        let (mut marks, mut records_end, mut has_empty_batches) = (Vec::<Boundary>::new(), Offset::NONE, false);
+        for batch in Batches::new(&bytes) {
+            let (header, _) = batch.map_err(|_| "a chunk does not consist of whole batches")?;
+            if header.next_offset() <= end.offset || header.next_offset() > object.offsets_of(index).end {
+                return Err("the offsets of a chunk do not match its footer");
+            }
+            if marks.last().is_none_or(|mark| end.position - mark.position >= STRIDE_BYTES) {
+                marks.push(end);
+            }
+            end = end.after(&header);
+            has_empty_batches |= header.record_count == 0;
+            if header.record_count > 0 && !header.is_control() {
+                records_end = end.offset;
+            }
+        }
+        marks.push(end);
+        let extent = *object.extents[index].get_or_init(|| Extent { end: end.offset, records_end });
+        let file = spool.write(&bytes);
+        let is_in_memory = file.is_none();
+        let file = file.unwrap_or_else(|| Arc::new(MemoryFile(bytes)));
+        Ok(Chunk { object, index, extent, is_in_memory, has_empty_batches, file, marks })
+    }
+
+    /// As [`thalweg_storage::ReadView::read`]. Empty at the chunk's end.
+    pub fn read(
+        &self,
+        from: Offset,
+        bound: Offset,
+        bytes_max: usize,
+        at_least_one: bool,
+    ) -> Result<LogSlice, ReadError> {
+        let (start, first) = self.last_boundary(|at| at.offset <= from)?;
+        let mut stop = Boundary { offset: from, ..start };
+        if let Some(first) = first.filter(|first| first.next_offset() <= bound)
+            && (at_least_one || first.size_bytes() <= bytes_max)
+        {
+            let limit = start.position.saturating_add(bytes_max.max(first.size_bytes()) as u64);
+            (stop, _) = self.last_boundary(|at| at.position <= limit && at.offset <= bound)?;
+        }
+        Ok(LogSlice {
+            file: Arc::clone(&self.file),
+            position: start.position,
+            len: (stop.position - start.position) as usize,
+            first_offset: first.map_or(from, |first| first.base_offset),
+            next_offset: stop.offset,
+            to_segment_end: stop.position == self.size_bytes(),
+        })
+    }
+
+    /// The aborted transactions that overlap `from..to`, wherever their markers are.
+    pub fn aborted_transactions(&self, from: Offset, to: Offset) -> Vec<AbortedTxn> {
+        let all = self.object.content.aborted.iter();
+        let overlapping = all.filter(|range| range.first_offset < to.0 && range.last_offset >= from.0);
+        let found = overlapping.map(|range| AbortedTxn {
+            producer_id: ProducerId(range.producer_id),
+            first_offset: Offset(range.first_offset),
+            last_offset: Offset(range.last_offset),
+            // A lower bound: footers do not store it, and no reader uses it.
+            last_stable_offset: Offset::ZERO,
+        });
+        found.collect()
+    }
+
+    pub(super) fn size_bytes(&self) -> u64 {
+        self.marks.last().map_or(0, |end| end.position)
+    }
+
+    /// The last boundary that `fits`, or else the start, and the batch after it. No boundary may fit after one that does not.
+    fn last_boundary(&self, fits: impl Fn(Boundary) -> bool) -> Result<(Boundary, Option<BatchHeader>), ReadError> {
+        let mark = self.marks[self.marks.partition_point(|mark| fits(*mark)).saturating_sub(1)];
+        let mut window = [0; STRIDE_BYTES as usize + BATCH_HEADER_BYTES];
+        let count = self.file.read_at(&mut window, mark.position)?;
+        let mut at = mark;
+        while at.position < self.size_bytes() {
+            let rest = window[..count].get((at.position - mark.position) as usize..).unwrap_or_default();
+            let header = BatchHeader::read_partial(rest).map_err(|_| ReadError::Corrupt { offset: at.offset })?;
+            if !fits(at.after(&header)) {
+                return Ok((at, Some(header)));
+            }
+            at = at.after(&header);
+        }
+        Ok((at, None))
+    }
+}
+
+const STRIDE_BYTES: u64 = 4096;

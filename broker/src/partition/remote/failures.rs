@@ -1,0 +1,119 @@
+//! Downloads that failed: when each may be repeated, and what the partition's status says of them.
+
+use std::collections::BTreeMap;
+use std::ops::{RangeBounds, RangeInclusive};
+use std::sync::Weak;
+use std::time::Duration;
+
+use thalweg_bucket::BucketError;
+use thalweg_bucket::layout::{PartitionFolder, rank};
+use thalweg_model::MonoTime;
+use thalweg_proto::v1::ObjectEntry;
+use tracing::warn;
+
+use super::cache::Origin;
+use super::history;
+use crate::partition::partitions::Partition;
+use crate::partition::tier_state::Activity;
+
+/// A footer or a chunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Item {
+    folder: PartitionFolder,
+    end_offset: i64,
+    rank: Rank,
+    /// `None` for the footer.
+    chunk: Option<usize>,
+}
+
+pub(super) type Rank = (u64, u64, u32, u64, u32);
+
+#[derive(Default)]
+pub(super) struct Failures(BTreeMap<Item, Failure>);
+
+struct Failure {
+    error: BucketError,
+    at: MonoTime,
+    partition: Weak<Partition>,
+}
+
+impl Item {
+    pub fn new(folder: PartitionFolder, entry: &ObjectEntry, chunk: Option<usize>) -> Item {
+        Item { folder, end_offset: entry.end_offset, rank: rank(entry.id.unwrap_or_default()), chunk }
+    }
+
+    fn all_of(folder: PartitionFolder) -> RangeInclusive<Item> {
+        let bound = |end_offset| Item { folder, end_offset, rank: Rank::default(), chunk: None };
+        bound(i64::MIN)..=bound(i64::MAX)
+    }
+}
+
+impl Failure {
+    fn is_damage(&self) -> bool {
+        matches!(self.error, BucketError::Missing { .. } | BucketError::Corrupt { .. })
+    }
+}
+
+impl Failures {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn is_damaged(&self, item: Item) -> bool {
+        self.0.get(&item).is_some_and(Failure::is_damage)
+    }
+
+    pub fn may_download(&self, now: MonoTime, item: Item) -> bool {
+        let delay = |failure: &Failure| if failure.is_damage() { DAMAGE_RETRY_DELAY } else { RETRY_DELAY };
+        self.0.get(&item).is_none_or(|failure| now.since(failure.at) >= delay(failure))
+    }
+
+    pub fn failed(&mut self, now: MonoTime, origin: &Origin, item: Item, error: BucketError) {
+        let failure = Failure { error, at: now, partition: origin.partition.clone() };
+        let is_new = match failure.is_damage() {
+            true => !self.is_damaged(item),
+            false => self.0.range(Item::all_of(item.folder)).next().is_none(),
+        };
+        if is_new && let Some(partition) = origin.partition.upgrade() {
+            warn!(tp = %partition.tp(), error = %failure.error, "records cannot be read from the bucket");
+        }
+        self.0.insert(item, failure);
+        self.report(item.folder, &origin.partition);
+    }
+
+    /// Also shows that the bucket is available again.
+    pub fn succeeded(&mut self, item: Item) {
+        self.clear(Item::all_of(item.folder), |other, failure| *other == item || !failure.is_damage());
+    }
+
+    /// Damage is kept for as long as the log includes the object.
+    pub fn expire(&mut self, now: MonoTime) {
+        self.clear(.., |item, failure| {
+            let head = failure.partition.upgrade().and_then(|partition| history(&partition));
+            head.is_none_or(|head| head.log_start_offset >= item.end_offset)
+                || (!failure.is_damage() && now.since(failure.at) >= OUTAGE_KEPT)
+        });
+    }
+
+    fn clear(&mut self, among: impl RangeBounds<Item>, is_over: impl Fn(&Item, &Failure) -> bool) {
+        let over = self.0.range(among).filter(|(item, failure)| is_over(item, failure));
+        for item in Vec::from_iter(over.map(|(item, _)| *item)) {
+            if let Some(failure) = self.0.remove(&item) {
+                self.report(item.folder, &failure.partition);
+            }
+        }
+    }
+
+    fn report(&self, folder: PartitionFolder, partition: &Weak<Partition>) {
+        let failures = self.0.range(Item::all_of(folder)).map(|(_, failure)| failure);
+        let worst = failures.min_by_key(|failure| !failure.is_damage());
+        if let Some(partition) = partition.upgrade() {
+            partition.tier.report(Activity::Read, worst.map(|failure| failure.error.to_string()));
+        }
+    }
+}
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const DAMAGE_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// After the last attempt. It exceeds the time that a request to the bucket may take.
+const OUTAGE_KEPT: Duration = Duration::from_secs(300);
