@@ -4,7 +4,7 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BucketError {
-    /// The URL, the credentials or the store itself cannot be used.
+    /// The URL, the credentials or the store itself cannot be used until an operator changes them.
     #[error("{0}")]
     Unusable(String),
     /// The outcome is unknown, and the request may be repeated.

@@ -4,16 +4,24 @@
 #![doc(hidden)]
 
 pub mod backups;
+mod cause;
+mod connect;
+mod counters;
+mod directory;
 pub mod discovery;
+mod environment;
 mod error;
 pub mod footer;
 pub mod garbage;
 pub mod layout;
+mod location;
 pub mod manifest;
 pub mod object;
 pub mod owner;
 pub mod probe;
 mod store;
+mod threads;
 
+pub use counters::{Counter, counters};
 pub use error::BucketError;
 pub use store::{Bucket, Listed};

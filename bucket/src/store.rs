@@ -2,18 +2,29 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
+use std::{env, fmt, io};
 
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload};
+use object_store::{GetOptions, GetResult, GetResultPayload, ObjectStore, PutMode, PutPayload};
+use tokio::runtime::Handle;
+use tokio::time::error::Elapsed;
+use tokio::time::timeout;
 
-use crate::BucketError;
+use crate::counters::{DELETE, GET, Kind, LIST, PUT};
+use crate::directory::Directory;
+use crate::environment::Environment;
+use crate::location::Location;
+use crate::{BucketError, cause, connect, threads};
 
-/// Keys are relative to the prefix in the bucket's URL. Every request has a time limit.
-#[derive(Clone, Debug)]
+/// Keys are relative to the prefix in the bucket's URL. Every request has a time limit, and a few quick retries.
+/// A write that fails or is cancelled may still take effect.
+#[derive(Clone)]
 pub struct Bucket {
-    store: Arc<dyn ObjectStore>,
+    client: Arc<Client>,
+    timeout: Duration,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,78 +34,270 @@ pub struct Listed {
     pub bytes: u64,
 }
 
+struct Client {
+    url: String,
+    store: Arc<dyn ObjectStore>,
+    directory: Option<Directory>,
+    environment: Environment,
+    /// `None`: requests run in the caller's task.
+    threads: Option<Handle>,
+}
+
+/// Why a request failed, before its key is added and its secrets are removed.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error(transparent)]
+    Store(#[from] object_store::Error),
+    #[error(transparent)]
+    Directory(#[from] io::Error),
+    #[error("the store did not answer in time")]
+    Late(#[from] Elapsed),
+    #[error("{0}")]
+    Corrupt(&'static str),
+    #[error("{0}")]
+    Other(&'static str),
+}
+
 impl Bucket {
-    /// Sends no request.
+    /// Takes credentials from the process's environment. Sends no request, but creates the directory of a `file://` URL.
     pub fn open(url: &str) -> Result<Bucket, BucketError> {
-        let path = url.strip_prefix("file://").ok_or_else(|| BucketError::Unusable("not a file URL".to_owned()))?;
-        let store = object_store::local::LocalFileSystem::new_with_prefix(path).map_err(|cause| error("", cause))?;
-        Ok(Bucket { store: Arc::new(store) })
+        let variables = env::vars_os().map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        Bucket::open_with(url, variables.flatten())
+    }
+
+    /// As [`Bucket::open`], with these variables in place of the environment.
+    pub fn open_with(url: &str, variables: impl IntoIterator<Item = (String, String)>) -> Result<Bucket, BucketError> {
+        let environment = Environment::new(variables);
+        let unusable = |why: String| BucketError::Unusable(format!("cannot open {url}: {}", environment.redact(&why)));
+        let (store, directory): (Arc<dyn ObjectStore>, _) = match Location::parse(url)? {
+            Location::Directory(root) => {
+                let (directory, store) = Directory::open(&root).map_err(|cause| unusable(cause.to_string()))?;
+                (Arc::new(store), Some(directory))
+            }
+            Location::Remote(remote) => (connect::connect(&remote, &environment).map_err(unusable)?, None),
+        };
+        let client = Client { url: url.to_owned(), store, directory, environment, threads: Some(threads::start()?) };
+        Ok(Bucket { client: Arc::new(client), timeout: TIMEOUT })
     }
 
     pub fn in_memory() -> Bucket {
-        Bucket { store: Arc::new(object_store::memory::InMemory::new()) }
+        let store = Arc::new(object_store::memory::InMemory::new());
+        let (url, environment) = ("memory".to_owned(), Environment::default());
+        Bucket {
+            client: Arc::new(Client { url, store, directory: None, environment, threads: None }),
+            timeout: TIMEOUT,
+        }
+    }
+
+    /// Sets how long a request waits for an answer; 30 s by default. A transfer gets more time for its size.
+    pub fn with_timeout(self, timeout: Duration) -> Bucket {
+        Bucket { timeout, ..self }
     }
 
     /// Stores the concatenation of `parts` in one request. It is durable on success.
     pub async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), BucketError> {
-        let payload: PutPayload = parts.into_iter().collect();
-        self.store.put(&Path::from(key), payload).await.map(drop).map_err(|cause| error(key, cause))
+        self.write(key, parts.into_iter().collect(), PutMode::Overwrite).await
     }
 
     /// Stores `bytes` unless the key exists. Returns the object's content afterwards.
     pub async fn create(&self, key: &str, bytes: Bytes) -> Result<Bytes, BucketError> {
-        match self.store.put_opts(&Path::from(key), bytes.into(), PutMode::Create.into()).await {
-            Ok(_) | Err(object_store::Error::AlreadyExists { .. }) => self.get(key).await,
-            Err(cause) => Err(error(key, cause)),
-        }
+        let bytes_max = CREATED_BYTES_MAX.max(bytes.len() as u64);
+        self.write(key, bytes.into(), PutMode::Create).await?;
+        // A conflict may be with this request's own retry, or with a concurrent one that then failed.
+        self.get_at_most(key, bytes_max).await.map_err(|error| match error {
+            BucketError::Missing { key } => BucketError::Unavailable(format!("PUT {key}: the store kept no object")),
+            error => error,
+        })
     }
 
+    /// A whole object of up to 4 GiB.
     pub async fn get(&self, key: &str) -> Result<Bytes, BucketError> {
-        let found = self.store.get(&Path::from(key)).await.map_err(|cause| error(key, cause))?;
-        found.bytes().await.map_err(|cause| error(key, cause))
+        self.get_at_most(key, OBJECT_BYTES_MAX).await
     }
 
-    /// Exactly the bytes of `range`, which must not be empty.
+    /// A longer object is reported as corrupt, and is not downloaded.
+    pub async fn get_at_most(&self, key: &str, bytes_max: u64) -> Result<Bytes, BucketError> {
+        self.read(key, None, 0..bytes_max.saturating_add(1)).await
+    }
+
+    /// Exactly the bytes of `range`, which must not be empty. An object that ends earlier is reported as corrupt.
     pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, BucketError> {
-        self.store.get_range(&Path::from(key), range).await.map_err(|cause| error(key, cause))
+        let length = range.end.saturating_sub(range.start);
+        if !(1..=OBJECT_BYTES_MAX).contains(&length) {
+            return Err(BucketError::Corrupt { key: key.to_owned(), detail: "its index names an impossible range" });
+        }
+        self.read(key, Some(range), length..length + 1).await
     }
 
     /// All objects below `folder` with keys above `after`, in the order of keys.
     pub async fn list(&self, folder: &str, after: Option<&str>) -> Result<Vec<Listed>, BucketError> {
-        let prefix = Path::from(folder);
-        let found = match after {
-            Some(after) => self.store.list_with_offset(Some(&prefix), &Path::from(after)),
-            None => self.store.list(Some(&prefix)),
-        };
-        let found = found.map_ok(|object| Listed { key: object.location.into(), bytes: object.size });
-        let mut all: Vec<Listed> = found.try_collect().await.map_err(|cause| error(folder, cause))?;
-        all.sort_unstable_by(|a, b| a.key.cmp(&b.key));
-        Ok(all)
-    }
-
-    /// The names of the folders directly in `folder`.
-    pub async fn folders(&self, folder: &str) -> Result<Vec<String>, BucketError> {
-        let found = self.store.list_with_delimiter(Some(&Path::from(folder))).await;
-        let prefixes = found.map_err(|cause| error(folder, cause))?.common_prefixes;
-        Ok(prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
-    }
-
-    /// A missing object is no error.
-    pub async fn delete(&self, keys: Vec<String>) -> Result<(), BucketError> {
-        let mut results = self.store.delete_stream(stream::iter(keys).map(|key| Ok(Path::from(key))).boxed());
-        while let Some(result) = results.next().await {
-            match result {
-                Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
-                Err(cause) => return Err(error("", cause)),
+        let (prefix, after) = (path(folder)?, after.map(path).transpose()?);
+        self.request(&LIST, folder, |bucket| async move {
+            if let Some(directory) = &bucket.client.directory {
+                // A slow sweep must not fail the listing.
+                let _ = timeout(bucket.timeout, directory.sweep(prefix.as_ref())).await;
             }
+            let mut found = match &after {
+                Some(after) => bucket.client.store.list_with_offset(Some(&prefix), after),
+                None => bucket.client.store.list(Some(&prefix)),
+            };
+            let mut all = Vec::new();
+            while let Some(object) = timeout(bucket.timeout, found.next()).await?.transpose()? {
+                // Some stores ignore `after`, and some list a marker object for the folder itself.
+                if object.location != prefix && after.as_ref().is_none_or(|after| object.location > *after) {
+                    all.push(Listed { key: object.location.into(), bytes: object.size });
+                }
+            }
+            all.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+            all.dedup_by(|a, b| a.key == b.key);
+            Ok(all)
+        })
+        .await
+    }
+
+    /// The names of the folders directly in `folder`, in order. Some stores also name folders that have become empty.
+    pub async fn folders(&self, folder: &str) -> Result<Vec<String>, BucketError> {
+        let prefix = path(folder)?;
+        self.request(&LIST, folder, |bucket| async move {
+            // This call reads all pages.
+            let found = timeout(bucket.timeout * 4, bucket.client.store.list_with_delimiter(Some(&prefix))).await??;
+            Ok(found.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
+        })
+        .await
+    }
+
+    /// A missing object is no error. After an error, any of the objects may be gone.
+    pub async fn delete(&self, keys: Vec<String>) -> Result<(), BucketError> {
+        for batch in keys.chunks(DELETE_KEYS_MAX) {
+            let paths = batch.iter().map(|key| path(key)).collect::<Result<Vec<Path>, _>>()?;
+            self.request(&DELETE, &batch[0], |bucket| async move {
+                let client = &bucket.client;
+                client.directory.iter().for_each(Directory::note_change);
+                let mut results = client.store.delete_stream(stream::iter(paths).map(Ok).boxed());
+                while let Some(result) = timeout(bucket.timeout, results.next()).await? {
+                    let Err(cause) = result else { continue };
+                    if !matches!(
+                        cause::classify("DELETE", "", &cause, &client.environment),
+                        BucketError::Missing { .. }
+                    ) {
+                        return Err(cause.into());
+                    }
+                }
+                Ok(())
+            })
+            .await?;
         }
         Ok(())
     }
-}
 
-fn error(key: &str, cause: object_store::Error) -> BucketError {
-    match cause {
-        object_store::Error::NotFound { .. } => BucketError::Missing { key: key.to_owned() },
-        cause => BucketError::Unavailable(cause.to_string()),
+    /// With [`PutMode::Create`], a conflict is no error.
+    async fn write(&self, key: &str, payload: PutPayload, mode: PutMode) -> Result<(), BucketError> {
+        use object_store::Error::{AlreadyExists, Precondition};
+        let (path, bytes) = (path(key)?, payload.content_length());
+        self.request(&PUT, key, |bucket| async move {
+            let client = &bucket.client;
+            client.directory.iter().for_each(Directory::note_change);
+            // A concurrent deletion can remove the empty folder that a write to a directory has just created.
+            let mut retries = if client.directory.is_some() { 3 } else { 0 };
+            loop {
+                let put = client.store.put_opts(&path, payload.clone(), mode.clone().into());
+                match timeout(bucket.transfer_timeout(bytes as u64), put).await? {
+                    Ok(_) => break PUT.count_bytes(bytes),
+                    Err(AlreadyExists { .. } | Precondition { .. }) if mode == PutMode::Create => break,
+                    Err(_) if retries > 0 => retries -= 1,
+                    Err(cause) => return Err(cause.into()),
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// The object or its `range` must have one of the `lengths`.
+    async fn read(&self, key: &str, range: Option<Range<u64>>, lengths: Range<u64>) -> Result<Bytes, BucketError> {
+        let (path, options) = (path(key)?, GetOptions { range: range.map(Into::into), ..GetOptions::default() });
+        self.request(&GET, key, |bucket| async move {
+            let found = timeout(bucket.timeout, bucket.client.store.get_opts(&path, options)).await??;
+            let length = found.range.end - found.range.start;
+            if !lengths.contains(&length) {
+                return Err(Failure::Corrupt(if length < lengths.start { cause::TOO_SHORT } else { "it is too long" }));
+            }
+            let bytes = timeout(bucket.transfer_timeout(length), bucket.download(found, length)).await??;
+            if bytes.len() as u64 != length {
+                return Err(Failure::Other("the response differs from its announced length"));
+            }
+            GET.count_bytes(bytes.len());
+            Ok(bytes)
+        })
+        .await
+    }
+
+    /// Stops once the body exceeds `length`.
+    async fn download(&self, found: GetResult, length: u64) -> Result<Bytes, Failure> {
+        let GetResultPayload::Stream(mut parts) = found.payload else { return Ok(found.bytes().await?) };
+        let mut bytes = Vec::with_capacity(length.min(RESERVED_BYTES_MAX) as usize);
+        while bytes.len() as u64 <= length
+            && let Some(part) = timeout(self.timeout, parts.next()).await?
+        {
+            bytes.extend_from_slice(&part?);
+        }
+        Ok(bytes.into())
+    }
+
+    fn transfer_timeout(&self, bytes: u64) -> Duration {
+        self.timeout + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)
+    }
+
+    /// Runs and counts one request, and translates its error.
+    async fn request<T, F>(&self, kind: &Kind, key: &str, work: impl FnOnce(Bucket) -> F) -> Result<T, BucketError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Failure>> + Send + 'static,
+    {
+        kind.count_request();
+        let (bucket, work) = (self.clone(), Box::pin(work(self.clone())));
+        let checked = async move {
+            if let Some(directory) = &bucket.client.directory {
+                timeout(bucket.timeout, directory.check_present()).await??;
+            }
+            work.await
+        };
+        let result = match &self.client.threads {
+            Some(threads) => threads::run(threads, checked).await.unwrap_or(Err(Failure::Other("the client panicked"))),
+            None => checked.await,
+        };
+        result.map_err(|failure| {
+            kind.count_error();
+            let request = format!("{} {key}", kind.name.to_uppercase());
+            match failure {
+                Failure::Store(cause) => cause::classify(request.trim_end(), key, &cause, &self.client.environment),
+                Failure::Corrupt(detail) => BucketError::Corrupt { key: key.to_owned(), detail },
+                Failure::Directory(_) | Failure::Late(_) | Failure::Other(_) => {
+                    BucketError::Unavailable(format!("{}: {failure}", request.trim_end()))
+                }
+            }
+        })
     }
 }
+
+/// The clients of `object_store` would print credentials.
+impl fmt::Debug for Bucket {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("Bucket").field(&self.client.url).finish()
+    }
+}
+
+/// Does not escape the key, so a listed key names the same object again.
+fn path(key: &str) -> Result<Path, BucketError> {
+    Path::parse(key).map_err(|_| BucketError::Unusable(format!("{key:?} is not a valid key")))
+}
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// A slower transfer is given up.
+const BYTES_PER_SECOND_MIN: u64 = 256 << 10;
+const OBJECT_BYTES_MAX: u64 = 4 << 30;
+const CREATED_BYTES_MAX: u64 = 1 << 20;
+/// Beyond this, memory grows only as bytes arrive.
+const RESERVED_BYTES_MAX: u64 = 16 << 20;
+/// S3's limit for one request.
+const DELETE_KEYS_MAX: usize = 1000;

@@ -16,7 +16,11 @@ use crate::node::config::LogFormat;
 /// # Errors
 /// A filter that cannot be read; the configuration's fault.
 pub fn start(format: LogFormat, level: &str) -> Result<()> {
-    let (filter, unknown) = directives(level);
+    let (mut filter, unknown) = directives(level);
+    if !filter.contains("object_store") {
+        // It logs each retry of each request, which floods the log during an outage of the bucket.
+        filter.push_str(",object_store=off");
+    }
     let filter = EnvFilter::try_new(filter).with_context(|| format!("invalid log.level '{level}'; {LEVELS}"))?;
     let logs = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
     // A failed write would be reported with `eprintln!`, which panics if standard error is a file on a full disk.

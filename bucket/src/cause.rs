@@ -1,0 +1,80 @@
+//! Turns the errors of `object_store` into short [`BucketError`]s.
+//!
+//! That crate keeps the HTTP status and several causes in private types, so they are read from its messages. The
+//! contract tests cover each such message.
+
+use std::error::Error;
+
+use crate::BucketError;
+use crate::environment::Environment;
+
+/// `request` names what was asked, as in `PUT owner/1`.
+pub(crate) fn classify(request: &str, key: &str, cause: &object_store::Error, secrets: &Environment) -> BucketError {
+    let whole = secrets.redact(&cause.to_string());
+    let short = || BucketError::Corrupt { key: key.to_owned(), detail: TOO_SHORT };
+    // A 404 of a token service, or one for a write or a listing, says nothing about the object.
+    let is_missing = matches!(cause, object_store::Error::NotFound { .. })
+        && (request.starts_with("GET") || request.starts_with("DELETE"));
+    let Some((status, body)) = response(&whole) else {
+        let root = std::iter::successors(Some(cause as &dyn Error), |&error| error.source()).last();
+        let root = one_line(&secrets.redact(&root.map(ToString::to_string).unwrap_or_default()));
+        return match cause {
+            _ if is_missing => BucketError::Missing { key: key.to_owned() },
+            _ if root.contains("Wanted range starting at") => short(),
+            _ if whole.contains("non-partial response") => {
+                BucketError::Unusable(format!("{request}: the store ignores the Range header"))
+            }
+            _ if whole.contains("redirect without LOCATION") => {
+                BucketError::Unusable(format!("{request}: the bucket is in another region; {REGION}"))
+            }
+            _ if root.contains("invalid peer certificate") => {
+                BucketError::Unusable(format!("{request}: {root}; SSL_CERT_FILE names a file of trusted certificates"))
+            }
+            _ => BucketError::Unavailable(format!("{request}: {root}")),
+        };
+    };
+    // The rest of a body can repeat the request, with its session token.
+    let code = element(body, "Code").unwrap_or_default();
+    let message = element(body, "Message").and_then(|message| message.lines().next());
+    let said = format!("{request}: HTTP {status} {code} {}", message.unwrap_or_default().trim_end_matches('.'));
+    let said = one_line(&said);
+    match (status, code) {
+        (_, "NoSuchBucket" | "ContainerNotFound") => {
+            BucketError::Unusable(format!("{said}; create the bucket, or correct its name in the URL"))
+        }
+        _ if is_missing => BucketError::Missing { key: key.to_owned() },
+        (416, _) => short(),
+        (_, "AuthorizationHeaderMalformed") => BucketError::Unusable(format!("{said}; {REGION}")),
+        (_, "RequestTimeTooSkewed") => BucketError::Unusable(format!("{said}; correct this machine's clock")),
+        (401 | 403, _) => BucketError::Unusable(format!("{said}; check the credentials and their permissions")),
+        (408 | 409 | 429, _) | (_, "RequestTimeout") => BucketError::Unavailable(said),
+        (..=499 | 501, _) => BucketError::Unusable(said),
+        _ => BucketError::Unavailable(said),
+    }
+}
+
+/// The messages of `error` and its sources, without repeats.
+pub(crate) fn chain(error: &dyn Error) -> String {
+    let sources = std::iter::successors(error.source(), |&error| error.source()).map(ToString::to_string);
+    sources.fold(error.to_string(), |all, next| if all.contains(&next) { all } else { format!("{all}: {next}") })
+}
+
+/// The status and body of a refusal.
+fn response(message: &str) -> Option<(u16, &str)> {
+    let (_, rest) = message.split_once("non-2xx status code: ")?;
+    Some((rest.get(..3)?.parse().ok()?, rest))
+}
+
+fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
+    Some(rest.split_once('<')?.0)
+}
+
+fn one_line(text: &str) -> String {
+    let words = text.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
+    words.collect::<Vec<_>>().join(" ").chars().take(MESSAGE_CHARS_MAX).collect()
+}
+
+pub(crate) const TOO_SHORT: &str = "it is shorter than expected";
+const REGION: &str = "set the URL's parameter `region` to the bucket's region";
+const MESSAGE_CHARS_MAX: usize = 600;

@@ -1,0 +1,257 @@
+//! Builds the client of a remote store from its URL and the environment. The URL wins where both give a value.
+//!
+//! `object_store` asks the instance metadata service when it finds no other credentials. Each function here refuses
+//! that case unless the URL allows it.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
+use object_store::prefix::PrefixStore;
+use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
+use url::Url;
+
+use crate::environment::Environment;
+use crate::location::{Remote, Service, parse_endpoint};
+
+/// Sends no request. The error may contain a secret.
+pub(crate) fn connect(remote: &Remote, environment: &Environment) -> Result<Arc<dyn ObjectStore>, String> {
+    // reqwest takes the process's provider. An error means that it is installed already.
+    #[allow(deprecated, reason = "ring has no post-quantum key exchange, but it is the one provider of this build")]
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let store: Result<Box<dyn ObjectStore>, _> = match remote.service {
+        Service::S3 => s3(remote, environment)?.build().map(|store| Box::new(store) as _),
+        Service::Azure => azure(remote, environment)?.build().map(|store| Box::new(store) as _),
+        Service::Google => google(remote, environment)?.build().map(|store| Box::new(store) as _),
+    };
+    let store = store.map_err(|cause| crate::cause::chain(&cause))?;
+    Ok(Arc::new(PrefixStore::new(store, remote.prefix.clone())))
+}
+
+fn s3(remote: &Remote, environment: &Environment) -> Result<AmazonS3Builder, String> {
+    use AmazonS3ConfigKey as Key;
+    let settings = Settings(environment.settings::<Key>("AWS_")?);
+    let has_key = settings.has(&[Key::AccessKeyId, Key::SecretAccessKey]);
+    if !has_key && (settings.has(&[Key::AccessKeyId]) || settings.has(&[Key::SecretAccessKey])) {
+        return Err("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY".to_owned());
+    }
+    let has_credentials = has_key
+        || settings.has(&[Key::WebIdentityTokenFile, Key::RoleArn])
+        || settings.has(&[Key::ContainerCredentialsRelativeUri])
+        || settings.has(&[Key::ContainerCredentialsFullUri, Key::ContainerAuthorizationTokenFile]);
+    require(remote, has_credentials, "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")?;
+    let endpoint = endpoint(remote, settings.value(Key::S3Endpoint).or(settings.value(Key::Endpoint)))?;
+    // Amazon's certificates do not cover a name with dots.
+    let is_virtual_hosted = remote.is_virtual_hosted.unwrap_or(endpoint.is_none() && !remote.name.contains('.'));
+    let builder = AmazonS3Builder::new().with_client_options(options(endpoint.as_ref(), has_key));
+    let mut builder = settings
+        .without(&[Key::SkipSignature, Key::ConditionalPut])
+        .fold(builder, |builder, (key, value)| builder.with_config(key, value))
+        .with_bucket_name(&remote.name)
+        .with_virtual_hosted_style_request(is_virtual_hosted)
+        .with_retry(RETRY);
+    if let Some(region) = &remote.region {
+        builder = builder.with_region(region);
+    }
+    if let Some(mut endpoint) = endpoint {
+        if is_virtual_hosted {
+            let host = endpoint.domain().map(|domain| format!("{}.{domain}", remote.name));
+            let named = host.and_then(|host| endpoint.set_host(Some(&host)).ok());
+            named.ok_or("addressing=virtual needs an endpoint with a host name")?;
+        }
+        builder = builder.with_config(Key::S3Endpoint, endpoint.as_str().trim_end_matches('/'));
+    }
+    Ok(builder)
+}
+
+fn azure(remote: &Remote, environment: &Environment) -> Result<MicrosoftAzureBuilder, String> {
+    use AzureConfigKey as Key;
+    let mut settings = Settings(environment.settings::<Key>("AZURE_")?);
+    // The names that Azure's own tools use.
+    for (key, name) in [
+        (Key::AccountName, "AZURE_STORAGE_ACCOUNT"),
+        (Key::AccessKey, "AZURE_STORAGE_KEY"),
+        (Key::MsiEndpoint, "IDENTITY_ENDPOINT"),
+    ] {
+        if let Some(value) = environment.value(name) {
+            settings.0.insert(0, (key, value));
+        }
+    }
+    let account = remote.account.as_deref().or(settings.value(Key::AccountName));
+    let account = account.ok_or("add ?account=NAME to the URL, or set AZURE_STORAGE_ACCOUNT_NAME")?;
+    let has_key = [Key::AccessKey, Key::Token].into_iter().any(|key| settings.has(&[key]));
+    let has_credentials = has_key
+        || settings.has(&[Key::SasKey])
+        || settings.has(&[Key::ClientId, Key::AuthorityId, Key::ClientSecret])
+        || settings.has(&[Key::ClientId, Key::AuthorityId, Key::FederatedTokenFile]);
+    require(remote, has_credentials, "AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN")?;
+    let endpoint = endpoint(remote, settings.value(Key::Endpoint))?;
+    let builder = MicrosoftAzureBuilder::new().with_client_options(options(endpoint.as_ref(), has_key));
+    let builder = settings
+        .without(&[Key::SkipSignature, Key::CredentialType, Key::UseEmulator, Key::UseAzureCli])
+        .fold(builder, |builder, (key, value)| builder.with_config(key, value))
+        .with_account(account)
+        .with_container_name(&remote.name)
+        .with_retry(RETRY);
+    Ok(match endpoint {
+        Some(endpoint) => builder.with_endpoint(endpoint.as_str().trim_end_matches('/').to_owned()),
+        None => builder,
+    })
+}
+
+fn google(remote: &Remote, environment: &Environment) -> Result<GoogleCloudStorageBuilder, String> {
+    use GoogleConfigKey as Key;
+    let login = environment.value("HOME").map(|home| format!("{home}/{GCLOUD_LOGIN}"));
+    let mut settings = Settings(environment.settings::<Key>("GOOGLE_")?);
+    if let Some(login) = login.as_deref().filter(|login| Path::new(login).exists()) {
+        settings.0.insert(0, (Key::ApplicationCredentials, login));
+    }
+    let sources = [Key::ApplicationCredentials, Key::ServiceAccount, Key::ServiceAccountKey, Key::BearerToken];
+    require(remote, sources.into_iter().any(|key| settings.has(&[key])), "GOOGLE_APPLICATION_CREDENTIALS")?;
+    let endpoint = endpoint(remote, settings.value(Key::BaseUrl))?;
+    let options = options(endpoint.as_ref(), settings.has(&[Key::BearerToken]));
+    let builder = GoogleCloudStorageBuilder::new().with_client_options(options);
+    let builder = settings
+        .without(&[Key::SkipSignature])
+        .fold(builder, |builder, (key, value)| builder.with_config(key, value))
+        .with_bucket_name(&remote.name)
+        .with_retry(RETRY);
+    Ok(match endpoint {
+        Some(endpoint) => builder.with_base_url(endpoint.as_str().trim_end_matches('/')),
+        None => builder,
+    })
+}
+
+/// Of two values for one key, the later one counts.
+struct Settings<'a, K>(Vec<(K, &'a str)>);
+
+impl<'a, K: Copy + PartialEq> Settings<'a, K> {
+    fn value(&self, key: K) -> Option<&'a str> {
+        self.0.iter().rev().find(|(found, _)| *found == key).map(|(_, value)| *value)
+    }
+
+    fn has(&self, keys: &[K]) -> bool {
+        keys.iter().all(|key| self.value(*key).is_some())
+    }
+
+    fn without(self, keys: &[K]) -> impl Iterator<Item = (K, &'a str)> {
+        self.0.into_iter().filter(|(key, _)| !keys.contains(key))
+    }
+}
+
+fn require(remote: &Remote, has_credentials: bool, variables: &str) -> Result<(), String> {
+    if has_credentials || remote.allows_instance_credentials {
+        return Ok(());
+    }
+    Err(format!(
+        "there are no credentials; set {variables} in the environment, or add credentials=instance to the URL's \
+         parameters to ask the instance metadata service"
+    ))
+}
+
+fn endpoint(remote: &Remote, from_environment: Option<&str>) -> Result<Option<Url>, String> {
+    match (&remote.endpoint, from_environment) {
+        (None, Some(text)) => parse_endpoint(text).map(Some).map_err(|why| format!("in the environment, {why}")),
+        (endpoint, _) => Ok(endpoint.clone()),
+    }
+}
+
+/// `has_key`: no token service is needed.
+fn options(endpoint: Option<&Url>, has_key: bool) -> ClientOptions {
+    let is_plain = endpoint.is_some_and(|endpoint| endpoint.scheme() == "http");
+    ClientOptions::new()
+        .with_allow_http(is_plain)
+        // Loading them fails on a system that has none.
+        .with_no_system_certificates(is_plain && has_key)
+        // `Bucket` sets limits that depend on the size.
+        .with_timeout_disabled()
+}
+
+/// Covers a throttled request or a closed connection. Callers handle longer failures, and must see them soon.
+const RETRY: RetryConfig = RetryConfig {
+    backoff: BackoffConfig { init_backoff: Duration::from_millis(100), max_backoff: Duration::from_secs(1), base: 3.0 },
+    max_retries: 3,
+    retry_timeout: Duration::from_secs(10),
+};
+const GCLOUD_LOGIN: &str = ".config/gcloud/application_default_credentials.json";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::location::Location;
+    use crate::{Bucket, BucketError};
+
+    /// Opening sends no request, and these tests do nothing else with the bucket.
+    fn open(url: &str, variables: &str) -> Result<Bucket, BucketError> {
+        Bucket::open_with(url, pairs(variables))
+    }
+
+    fn pairs(variables: &str) -> Vec<(String, String)> {
+        let pairs = variables.split(' ').filter_map(|pair| pair.split_once('='));
+        pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    }
+
+    #[test]
+    fn incomplete_credentials_are_refused_instead_of_asking_the_metadata_service() {
+        for (url, variables) in [
+            ("s3://b", ""),
+            ("s3://b", "AWS_ACCESS_KEY_ID= AWS_SECRET_ACCESS_KEY= AWS_PROFILE=work"),
+            ("s3://b", "AWS_ROLE_ARN=role AWS_SESSION_TOKEN=token AWS_SKIP_SIGNATURE=true"),
+            ("s3://b", "AWS_CONTAINER_CREDENTIALS_FULL_URI=http://127.0.0.1:1"),
+            ("az://b?account=a", ""),
+            ("az://b?account=a", "AZURE_CLIENT_ID=id AZURE_TENANT_ID=id AZURE_CREDENTIAL_TYPE=managed_identity"),
+            ("gs://b", "HOME=/nonexistent GOOGLE_CLOUD_PROJECT=p"),
+        ] {
+            let error = open(url, variables).unwrap_err();
+            assert!(matches!(&error, BucketError::Unusable(why) if why.contains("credentials=instance")), "{error}");
+        }
+    }
+
+    #[test]
+    fn each_source_of_credentials_opens() {
+        for (url, variables) in [
+            ("s3://b?", "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=SECRETSECRET"),
+            ("s3://b?", "AWS_ROLE_ARN=role AWS_WEB_IDENTITY_TOKEN_FILE=/token"),
+            ("s3://b?credentials=instance&", "AWS_METADATA_ENDPOINT=http://127.0.0.1:1"),
+            ("az://b?", "AZURE_STORAGE_ACCOUNT=a AZURE_STORAGE_KEY=SECRETSECRET"),
+            ("az://b?account=a&", "AZURE_STORAGE_SAS_TOKEN=sv=1&sig=SECRETSECRET"),
+            ("gs://b?", "GOOGLE_BEARER_TOKEN=SECRETSECRET"),
+        ] {
+            let bucket = open(&format!("{url}endpoint=http://127.0.0.1:1"), variables).unwrap();
+            assert!(!format!("{bucket:?}").contains("SECRET"));
+        }
+    }
+
+    #[test]
+    fn a_bad_variable_is_named_and_not_shown() {
+        for (url, variables, expected) in [
+            ("s3://b", "AWS_SECRET_ACCESS_KEY=HIDDENHIDDEN", "set both"),
+            ("s3://b", "AWS_ACCESS_KEY_ID=HIDDEN\n AWS_SECRET_ACCESS_KEY=s", "AWS_ACCESS_KEY_ID contains a line break"),
+            ("s3://b", "AWS_ACCESS_KEY_ID=i AWS_SECRET_ACCESS_KEY=s AWS_ENDPOINT_URL=HIDDEN", "in the environment"),
+            ("az://b", "AZURE_STORAGE_KEY=HIDDENHIDDEN", "?account="),
+            ("gs://b", "GOOGLE_APPLICATION_CREDENTIALS={\"key\":\"HIDDEN\"}", "$GOOGLE_APPLICATION_CREDENTIALS"),
+        ] {
+            let message = open(url, variables).unwrap_err().to_string();
+            assert!(message.contains(expected) && !message.contains("HIDDEN"), "{message}");
+        }
+    }
+
+    #[test]
+    fn the_url_overrides_the_environment() {
+        let variables = "AWS_ACCESS_KEY_ID=i AWS_SECRET_ACCESS_KEY=s AWS_ENDPOINT_URL_S3=http://a.test AWS_REGION=a";
+        let environment = Environment::new(pairs(variables));
+        for (url, endpoint, region) in [
+            ("s3://logs", "http://a.test", "a"),
+            ("s3://logs?endpoint=http://b.test/&region=b", "http://b.test", "b"),
+            ("s3://logs?endpoint=https://b.test:9&addressing=virtual", "https://logs.b.test:9", "a"),
+        ] {
+            let Ok(Location::Remote(remote)) = Location::parse(url) else { panic!("{url}") };
+            let builder = s3(&remote, &environment).unwrap();
+            assert_eq!(builder.get_config_value(&AmazonS3ConfigKey::S3Endpoint).unwrap(), endpoint);
+            assert_eq!(builder.get_config_value(&AmazonS3ConfigKey::Region).unwrap(), region);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The upkeep of a `file://` bucket that `object_store` leaves to its user.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use object_store::local::LocalFileSystem;
+
+pub(crate) struct Directory {
+    root: PathBuf,
+    /// A process that only reads must leave the directory as it is.
+    was_changed: AtomicBool,
+}
+
+impl Directory {
+    /// Creates the directory if it is missing.
+    pub fn open(root: &Path) -> io::Result<(Directory, LocalFileSystem)> {
+        // Metadata backups hold password hashes.
+        create_durably(root, 0o700)?;
+        let store = LocalFileSystem::new_with_prefix(root)?.with_fsync(true).with_automatic_cleanup(true);
+        Ok((Directory { root: root.to_owned(), was_changed: AtomicBool::new(false) }, store))
+    }
+
+    /// Without this check, a directory on a lost mount would look empty, and a write would create it on the wrong disk.
+    pub async fn check_present(&self) -> io::Result<()> {
+        let found = tokio::fs::metadata(&self.root).await;
+        found.map(drop).map_err(|cause| io::Error::new(cause.kind(), format!("{}: {cause}", self.root.display())))
+    }
+
+    pub fn note_change(&self) {
+        self.was_changed.store(true, Relaxed);
+    }
+
+    /// Removes what killed writers left below `folder`. Listings do not show it, so garbage collection cannot.
+    pub async fn sweep(&self, folder: &str) {
+        if self.was_changed.load(Relaxed) {
+            let (root, folder) = (self.root.clone(), self.root.join(folder));
+            // The next listing tries again.
+            let _ = tokio::task::spawn_blocking(move || sweep(&root, &folder)).await;
+        }
+    }
+}
+
+fn create_durably(path: &Path, mode: u32) -> io::Result<()> {
+    let Some(parent) = path.parent().filter(|_| !path.is_dir()) else { return Ok(()) };
+    create_durably(parent, 0o777)?;
+    match DirBuilder::new().mode(mode).create(path) {
+        Err(error) if !path.is_dir() => Err(error),
+        _ => File::open(parent)?.sync_all(),
+    }
+}
+
+fn sweep(root: &Path, folder: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            let _ = sweep(root, &entry.path());
+        } else if entry.file_name().to_str().is_some_and(is_staging) && is_abandoned(&entry.path()) {
+            fs::remove_file(entry.path())?;
+            // Removing a folder fails unless it is empty.
+            let _ = folder.ancestors().take_while(|folder| *folder != root).try_for_each(fs::remove_dir);
+        }
+    }
+    Ok(())
+}
+
+/// `object_store` writes to `NAME#NUMBER` and then renames the file.
+fn is_staging(name: &str) -> bool {
+    name.split_once('#').is_some_and(|(_, number)| number.parse::<u32>().is_ok())
+}
+
+/// A wrong clock only makes a running write fail.
+fn is_abandoned(path: &Path) -> bool {
+    let modified = fs::metadata(path).and_then(|metadata| metadata.modified());
+    modified.is_ok_and(|modified| modified.elapsed().is_ok_and(|age| age > ABANDONED_AFTER))
+}
+
+const ABANDONED_AFTER: Duration = Duration::from_secs(15 * 60);
