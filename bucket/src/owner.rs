@@ -9,9 +9,10 @@ use crate::{Bucket, BucketError};
 /// The highest owner object and its number.
 pub async fn current(bucket: &Bucket) -> Result<Option<(u64, BucketOwner)>, BucketError> {
     let listed = bucket.list(OWNERS, None).await?;
-    let numbers = listed.iter().filter_map(|object| object.key.rsplit('/').next()?.parse::<u64>().ok());
+    let parse = |found: &str| found.rsplit('/').next()?.parse().ok().filter(|number| key(*number) == found);
+    let numbers = listed.iter().filter_map(|object| parse(&object.key));
     let Some(number) = numbers.max() else { return Ok(None) };
-    Ok(Some((number, decode(number, &bucket.get(&key(number)).await?)?)))
+    Ok(Some((number, decode(number, &bucket.get_at_most(&key(number), BYTES_MAX).await?)?)))
 }
 
 /// Makes `claimant` the owner, and returns its number. Repeating a claim changes nothing.
@@ -62,3 +63,5 @@ fn decode(number: u64, bytes: &[u8]) -> Result<BucketOwner, BucketError> {
 fn key(number: u64) -> String {
     format!("{OWNERS}/{number:020}")
 }
+
+const BYTES_MAX: u64 = 64 << 10;
