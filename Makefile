@@ -170,6 +170,12 @@ test-recovery: quick
 scale: quick
 	cargo test -p thalweg-tests --test limits scale:: -- --ignored --nocapture
 
+# Installs the server into the user's cache, once. BUCKET_SERVER=azurite runs Azure's emulator instead.
+.PHONY: test-bucket
+BUCKET_SERVER ?= minio
+test-bucket: quick
+	tests/storage/with-bucket $(BUCKET_SERVER) cargo test --workspace --test storage a_real_server -- --ignored || [ $$? = 77 ]
+
 # Builds the earlier releases from the git history, once.
 test-upgrade: test-packages quick
 	tests/releases/upgrade

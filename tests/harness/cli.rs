@@ -15,6 +15,7 @@ use crate::node::binary;
 pub struct Cli {
     home: TempDir,
     brokers: Option<String>,
+    variables: Vec<(String, String)>,
 }
 
 /// What a command left behind.
@@ -42,7 +43,12 @@ impl Cli {
 
     /// No command is told where the cluster is.
     pub fn nowhere() -> Cli {
-        Cli { home: tempfile::tempdir().expect("a temporary directory"), brokers: None }
+        Cli { home: tempfile::tempdir().expect("a temporary directory"), brokers: None, variables: Vec::new() }
+    }
+
+    /// Every command gets these environment variables, such as [`crate::S3::variables`].
+    pub fn with_variables(self, variables: Vec<(String, String)>) -> Cli {
+        Cli { variables, ..self }
     }
 
     pub fn home(&self) -> &Path {
@@ -113,6 +119,7 @@ impl Cli {
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new(binary());
         command.env_clear().env("HOME", self.home.path()).args(line.split(' '));
+        command.envs(self.variables.iter().cloned());
         if let Some(brokers) = &self.brokers {
             command.args(["-b", brokers]);
         }

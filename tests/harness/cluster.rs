@@ -16,7 +16,7 @@ use crate::calls::metadata;
 use crate::cli::Cli;
 use crate::node::{binary, free_addr, http_get};
 use crate::relay::Relay;
-use crate::{Conn, ErrorCode};
+use crate::{Conn, ErrorCode, variables};
 
 /// Dropped: every process is killed, and the directory removed unless the test failed.
 pub struct Cluster {
@@ -40,7 +40,18 @@ impl Cluster {
 
     /// Broker at position `n` has the id `n + 1`.
     pub fn start_with(coordinators: usize, brokers: usize, properties: &[&str]) -> Cluster {
+        Cluster::start_with_variables(coordinators, brokers, properties, &[])
+    }
+
+    /// Every node gets these environment variables, such as [`crate::S3::variables`]. Restarts keep them.
+    pub fn start_with_variables(
+        coordinators: usize,
+        brokers: usize,
+        properties: &[&str],
+        variables: &[(String, String)],
+    ) -> Cluster {
         let dir = tempfile::tempdir().expect("a temporary directory");
+        variables::store(dir.path(), variables);
         let properties = format!("[properties]\n{}\n", properties.join("\n"));
         let rpcs: Vec<String> = (0..coordinators).map(|_| free_addr()).collect();
         let peers: Vec<String> = (1..).zip(&rpcs).map(|(id, rpc)| format!("'{id}@{rpc}'")).collect();
@@ -287,7 +298,7 @@ pub fn kcat(args: &[&str]) -> Option<Command> {
 fn spawn(config: &Path) -> Child {
     let log = config.with_extension("log");
     let log_file = File::options().create(true).append(true).open(&log).expect("a log file");
-    Command::new(binary())
+    variables::apply(&mut Command::new(binary()), &variables::beside(config))
         .args(["start", "--config"])
         .arg(config)
         .stdin(Stdio::null())

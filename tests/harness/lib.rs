@@ -17,7 +17,9 @@ pub mod node;
 pub mod numbers;
 pub mod relay;
 pub mod restore;
+pub mod s3;
 pub mod target;
+pub mod variables;
 
 pub use batch::{Batch, Codec, Record};
 pub use cli::Cli;
@@ -25,5 +27,6 @@ pub use cluster::Cluster;
 pub use conn::Conn;
 pub use node::Node;
 pub use numbers::Numbers;
+pub use s3::S3;
 pub use target::{Target, target, unique};
 pub use thalweg_model::ErrorCode;

@@ -14,8 +14,8 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, soc
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::Conn;
 use crate::target::external;
+use crate::{Conn, variables};
 
 /// A running node. Dropped: killed, and its directory removed unless the test failed.
 pub struct Node {
@@ -33,8 +33,14 @@ impl Node {
     ///
     /// `settings` are `key=value` in Kafka's broker property names.
     pub fn start(settings: &[&str]) -> Node {
+        Node::start_with_variables(settings, &[])
+    }
+
+    /// As [`Node::start`], with environment variables such as [`crate::S3::variables`]. Restarts keep them.
+    pub fn start_with_variables(settings: &[&str], variables: &[(String, String)]) -> Node {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let data_dir = dir.path().join("data");
+        variables::store(dir.path(), variables);
         let mut node = Node::try_start_in(&data_dir, settings).unwrap_or_else(|why| panic!("{why}"));
         node.dir = Some(dir);
         node
@@ -167,6 +173,7 @@ pub fn binary() -> PathBuf {
 fn spawn(data_dir: &Path, addr: &str, http: &str, settings: &[String]) -> Result<Child, String> {
     let log = File::options().create(true).append(true).open(log_file(data_dir)).map_err(|e| e.to_string())?;
     let mut command = Command::new(binary());
+    variables::apply(&mut command, &variables::beside(data_dir));
     command.arg("dev").arg("--data-dir").arg(data_dir).args(["--listen", addr, "--http", http]);
     for setting in settings {
         command.args(["--set", setting]);

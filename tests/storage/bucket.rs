@@ -1,0 +1,289 @@
+//! The bucket's client: one contract for every kind of store, and its behaviour when a store fails.
+
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
+use std::time::{Duration, UNIX_EPOCH};
+
+use bytes::Bytes;
+use thalweg_bucket::{Bucket, BucketError};
+use thalweg_tests::S3;
+use thalweg_tests::s3::{self, Faults};
+use tokio::task::JoinSet;
+
+fn open(s3: &S3) -> Bucket {
+    Bucket::open_with(&s3.url(), s3.variables()).unwrap()
+}
+
+async fn put(bucket: &Bucket, key: &str, content: &'static str) -> Result<(), BucketError> {
+    bucket.put(key, vec![content.into()]).await
+}
+
+async fn keys(bucket: &Bucket, folder: &str, after: Option<&str>) -> Vec<String> {
+    bucket.list(folder, after).await.unwrap().into_iter().map(|object| object.key).collect()
+}
+
+#[track_caller]
+fn assert_unusable<T: std::fmt::Debug>(result: Result<T, BucketError>, expected: &str) {
+    assert!(matches!(&result, Err(BucketError::Unusable(why)) if why.contains(expected)), "{result:?}");
+}
+
+/// Leaves the bucket empty.
+async fn contract(bucket: &Bucket) {
+    assert!(keys(bucket, "", None).await.is_empty());
+    reads(bucket).await;
+    creates(bucket).await;
+    listings(bucket).await;
+    let mut all = keys(bucket, "", None).await;
+    all.insert(0, "never/written".to_owned());
+    bucket.delete(all).await.unwrap();
+    bucket.delete(Vec::new()).await.unwrap();
+    assert!(keys(bucket, "", None).await.is_empty());
+}
+
+async fn reads(bucket: &Bucket) {
+    put(bucket, "r/a", "old").await.unwrap();
+    bucket.put("r/a", vec!["0123".into(), "".into(), "456789".into()]).await.unwrap();
+    assert_eq!(bucket.get("r/a").await.unwrap(), "0123456789");
+    assert_eq!(bucket.get_at_most("r/a", 10).await.unwrap().len(), 10);
+    assert!(matches!(bucket.get_at_most("r/a", 9).await, Err(BucketError::Corrupt { .. })));
+    assert_eq!(bucket.get_range("r/a", 3..5).await.unwrap(), "34");
+    assert_eq!(bucket.get_range("r/a", 0..10).await.unwrap(), "0123456789");
+    for range in [9..11, 10..11, 50..60, 4..4, 0..u64::MAX] {
+        let result = bucket.get_range("r/a", range.clone()).await;
+        assert!(matches!(&result, Err(BucketError::Corrupt { key, .. }) if key == "r/a"), "{range:?}: {result:?}");
+    }
+    let missing = Err(BucketError::Missing { key: "r/none".to_owned() });
+    assert_eq!(bucket.get("r/none").await, missing);
+    assert_eq!(bucket.get_range("r/none", 0..1).await, missing);
+    put(bucket, "r/empty", "").await.unwrap();
+    assert_eq!(bucket.get("r/empty").await.unwrap(), "");
+    let block: Bytes = (0..=250).cycle().take(1 << 16).collect();
+    bucket.put("r/large", vec![block.clone(); 80]).await.unwrap();
+    assert!(bucket.get_range("r/large", 1 << 16..65 << 16).await.unwrap().chunks(1 << 16).all(|part| part == block));
+    assert_unusable(put(bucket, "r/../../outside", "x").await, "not a valid key");
+}
+
+async fn creates(bucket: &Bucket) {
+    assert_eq!(bucket.create("c/a", "first".into()).await.unwrap(), "first");
+    assert_eq!(bucket.create("c/a", "second".into()).await.unwrap(), "first");
+    let mut racing = JoinSet::new();
+    for number in 0..8 {
+        let bucket = bucket.clone();
+        racing.spawn(async move { bucket.create("c/race", vec![number].into()).await.unwrap() });
+    }
+    let seen = racing.join_all().await;
+    assert!(seen.iter().all(|content| *content == seen[0]), "{seen:?}");
+}
+
+async fn listings(bucket: &Bucket) {
+    for key in ["t/10/a", "t/1/c", "t/1/a", "t/1/b=~", "t/2/a", "tt/a"] {
+        put(bucket, key, "abc").await.unwrap();
+    }
+    assert_eq!(keys(bucket, "t/1", None).await, ["t/1/a", "t/1/b=~", "t/1/c"]);
+    assert_eq!(keys(bucket, "t/1", Some("t/1/a")).await, ["t/1/b=~", "t/1/c"]);
+    assert_eq!(keys(bucket, "t", Some("t/1/bz")).await, ["t/1/c", "t/10/a", "t/2/a"]);
+    assert!(keys(bucket, "t/1", Some("t/1/c")).await.is_empty());
+    assert!(keys(bucket, "none", None).await.is_empty());
+    assert_eq!(bucket.list("t/2", None).await.unwrap()[0].bytes, 3);
+    assert_eq!(bucket.folders("t").await.unwrap(), ["1", "10", "2"]);
+    assert!(bucket.folders("none").await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn memory_keeps_the_contract() {
+    contract(&Bucket::in_memory()).await;
+}
+
+#[tokio::test]
+async fn a_directory_keeps_the_contract_and_is_left_empty() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("new/my bucket");
+    contract(&Bucket::open_with(&format!("file://{}", root.display()), []).unwrap()).await;
+    assert_eq!(fs::read_dir(&root).unwrap().count(), 0);
+    assert_eq!(fs::metadata(&root).unwrap().permissions().mode() & 0o077, 0);
+}
+
+#[tokio::test]
+async fn the_s3_mock_keeps_the_contract() {
+    let s3 = S3::start();
+    contract(&open(&s3)).await;
+    s3.set_faults(Faults { ignores_start_after: true, ..Faults::default() });
+    listings(&open(&s3)).await;
+    assert_eq!(s3.keys("tt"), ["tt/a"]);
+}
+
+#[tokio::test]
+async fn googles_client_keeps_the_contract_with_the_mock() {
+    let s3 = S3::start();
+    let token = [("GOOGLE_BEARER_TOKEN".to_owned(), s3::ACCESS_KEY.to_owned())];
+    contract(&Bucket::open_with(&format!("gs://logs/a/b?endpoint={}", s3.endpoint()), token).unwrap()).await;
+}
+
+#[tokio::test]
+#[ignore = "make test-bucket"]
+async fn a_real_server_keeps_the_contract() {
+    let (url, variables) = s3::real_server();
+    let bucket = Bucket::open_with(&url, variables).unwrap();
+    contract(&bucket).await;
+    bucket.put("largest", vec![Bytes::from(vec![7; 1 << 20]); 128]).await.unwrap();
+    assert_eq!(bucket.get_range("largest", (128 << 20) - 2..128 << 20).await.unwrap(), [7, 7].as_slice());
+}
+
+#[tokio::test]
+#[ignore = "make test-bucket"]
+async fn a_real_server_refuses_a_wrong_key_or_bucket_with_the_cause() {
+    let (url, variables) = s3::real_server();
+    let absent = Bucket::open_with(&url.replacen("://", "://absent-", 1), variables.clone()).unwrap();
+    assert_unusable(put(&absent, "a", "x").await, "create the bucket");
+    assert_unusable(absent.get("a").await, "create the bucket");
+    assert_unusable(absent.list("", None).await, "create the bucket");
+    let wrong = variables.into_iter().map(|(name, value)| match name.ends_with("_KEY") {
+        true => (name, "d3Jvbmcga2V5".to_owned()),
+        false => (name, value),
+    });
+    assert_unusable(put(&Bucket::open_with(&url, wrong).unwrap(), "a", "x").await, "check the credentials");
+}
+
+#[tokio::test]
+async fn a_wrong_key_region_or_bucket_is_named_without_secrets() {
+    let s3 = S3::start();
+    let variables =
+        [("AWS_ACCESS_KEY_ID", "HIDDEN"), ("AWS_SECRET_ACCESS_KEY", "HIDDEN"), ("AWS_SESSION_TOKEN", "HIDDEN")];
+    let wrong_key = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
+    for (url, variables, expected) in [
+        (s3.url(), wrong_key, "InvalidAccessKeyId Unknown key; check the credentials"),
+        (s3.url().replace("mock-1", "mock-2"), s3.variables(), "another region"),
+        (s3.url().replace("logs", "absent"), s3.variables(), "create the bucket"),
+    ] {
+        let bucket = Bucket::open_with(&url, variables).unwrap();
+        for result in [
+            put(&bucket, "a", "x").await,
+            bucket.get("a").await.map(drop),
+            bucket.list("", None).await.map(drop),
+            bucket.folders("").await.map(drop),
+            bucket.delete(vec!["a".to_owned()]).await,
+        ] {
+            assert!(!format!("{result:?} {bucket:?}").contains("HIDDEN"), "{result:?}");
+            assert_unusable(result, expected);
+        }
+    }
+}
+
+#[tokio::test]
+async fn short_failures_are_retried() {
+    let s3 = S3::start();
+    let bucket = open(&s3);
+    s3.set_faults(Faults { throttled_requests: 2, ..Faults::default() });
+    put(&bucket, "a", "0123456789").await.unwrap();
+    assert_eq!((s3.counts().puts, s3.counts().put_bytes), (3, 30));
+    s3.set_faults(Faults { cut_bodies: 1, ..Faults::default() });
+    assert_eq!(bucket.get_range("a", 1..9).await.unwrap(), "12345678");
+    assert_eq!(s3.counts().gets, 2);
+    s3.set_faults(Faults { lost_replies: 1, ..Faults::default() });
+    assert_eq!(bucket.create("b", "mine".into()).await.unwrap(), "mine");
+    assert_eq!(s3.counts().puts, 5);
+}
+
+#[tokio::test]
+async fn an_outage_is_never_taken_for_a_missing_object_or_an_empty_folder() {
+    let s3 = S3::start();
+    let bucket = open(&s3);
+    put(&bucket, "a", "x").await.unwrap();
+    for faults in
+        [Faults { is_down: true, ..Faults::default() }, Faults { throttled_requests: u64::MAX, ..Faults::default() }]
+    {
+        s3.set_faults(faults);
+        let (written, read, listed, deleted) = tokio::join!(
+            put(&bucket, "a", "y"),
+            bucket.get_range("a", 0..1),
+            bucket.list("", None),
+            bucket.delete(vec!["a".to_owned()])
+        );
+        for result in [written, read.map(drop), listed.map(drop), deleted] {
+            assert!(matches!(result, Err(BucketError::Unavailable(_))), "{result:?}");
+        }
+    }
+    s3.heal();
+    assert_eq!(bucket.get("a").await.unwrap(), "x");
+}
+
+#[tokio::test]
+async fn a_silent_store_ends_a_request_whose_write_may_still_happen() {
+    let s3 = S3::start();
+    s3.set_faults(Faults { holds_puts: Some("held"), get_delay: Duration::from_secs(600), ..Faults::default() });
+    let bucket = open(&s3);
+    let patient = tokio::spawn({
+        let bucket = bucket.clone();
+        async move { put(&bucket, "held/a", "x").await }
+    });
+    let hasty = bucket.with_timeout(Duration::from_millis(50));
+    for result in [put(&hasty, "held/b", "x").await, hasty.get("a").await.map(drop)] {
+        assert!(matches!(&result, Err(BucketError::Unavailable(why)) if why.contains("in time")), "{result:?}");
+    }
+    s3.until(|counts| counts.held_puts > 0);
+    assert!(s3.keys("").is_empty());
+    s3.heal();
+    patient.await.unwrap().unwrap();
+    assert_eq!(s3.object("held/a").unwrap(), "x");
+}
+
+#[tokio::test]
+async fn a_store_that_lacks_a_feature_or_a_permission_is_noticed() {
+    let s3 = S3::start();
+    let bucket = open(&s3);
+    put(&bucket, "a", "0123").await.unwrap();
+    s3.set_faults(Faults { ignores_ranges: true, denies_puts: true, ..Faults::default() });
+    assert_unusable(bucket.get_range("a", 1..2).await, "ignores the Range header");
+    assert_unusable(put(&bucket, "a", "x").await, "PUT a: HTTP 403 AccessDenied");
+    s3.set_faults(Faults { ignores_conditions: true, ..Faults::default() });
+    assert_eq!(bucket.create("a", "second".into()).await.unwrap(), "second");
+}
+
+#[tokio::test]
+async fn listings_and_deletions_take_a_request_for_each_thousand_objects() {
+    let s3 = S3::start();
+    let all: Vec<String> = (0..2500).map(|number| format!("t/{number:04}")).collect();
+    all.iter().for_each(|key| s3.insert(key, Bytes::new()));
+    s3.insert("t/", Bytes::new());
+    let bucket = open(&s3);
+    assert_eq!(keys(&bucket, "t", None).await, all);
+    assert_eq!(keys(&bucket, "t", Some("t/2497")).await, all[2498..]);
+    bucket.delete(all).await.unwrap();
+    assert_eq!((s3.counts().lists, s3.counts().deletes, s3.keys("")), (4, 3, vec!["t/".to_owned()]));
+}
+
+#[tokio::test]
+async fn a_directory_that_disappears_is_an_outage() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("bucket");
+    let bucket = Bucket::open_with(&format!("file://{}", root.display()), []).unwrap();
+    fs::remove_dir(&root).unwrap();
+    for result in
+        [put(&bucket, "a/b", "x").await, bucket.get("a/b").await.map(drop), bucket.list("a", None).await.map(drop)]
+    {
+        assert!(matches!(result, Err(BucketError::Unavailable(_))), "{result:?}");
+    }
+    assert!(!root.exists());
+    fs::write(&root, "").unwrap();
+    assert_unusable(Bucket::open_with(&format!("file://{}", root.display()), []), "cannot open");
+}
+
+#[tokio::test]
+async fn only_a_writer_removes_the_files_of_killed_writers() {
+    let dir = tempfile::tempdir().unwrap();
+    let (old, new) = (dir.path().join("t/old/0/a#1"), dir.path().join("t/new/0/a#1"));
+    for path in [&old, &new] {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        File::create(path).unwrap();
+    }
+    let object = dir.path().join("t/object");
+    for path in [&old, &object] {
+        File::create(path).unwrap().set_modified(UNIX_EPOCH).unwrap();
+    }
+    let bucket = Bucket::open_with(&format!("file://{}", dir.path().display()), []).unwrap();
+    assert_eq!(keys(&bucket, "t", None).await, ["t/object"]);
+    assert!(old.exists());
+    put(&bucket, "other", "x").await.unwrap();
+    assert_eq!(keys(&bucket, "t", None).await, ["t/object"]);
+    assert!(!dir.path().join("t/old").exists() && new.exists());
+}
