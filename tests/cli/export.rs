@@ -11,7 +11,8 @@ use kafka_protocol::protocol::StrBytes;
 use rustix::process::Signal;
 use serde_json::Value;
 use thalweg_tests::calls::{group_id, text, topic_name};
-use thalweg_tests::{Cli, Conn, Node};
+use thalweg_tests::s3::Faults;
+use thalweg_tests::{Cli, Conn, Node, S3};
 
 /// A node, and a topic of 3 partitions with as many records in each.
 fn node_with(each: usize) -> Option<(Node, Cli)> {
@@ -184,4 +185,53 @@ fn a_range_by_offset_and_time_has_exactly_that() {
     assert_eq!(offsets("d", "--from 1h --to 2999-01-01"), Some((0, 99, 100)));
     assert_eq!(offsets("e", "--from 2999-01-01"), None);
     assert_eq!(offsets("a", "--from 50 --to 30"), Some((10, 29, 20)), "the group goes on where it was");
+}
+
+fn export_to(s3: &S3) -> String {
+    format!("export t -G load --format json --max-file-bytes 2000 --dir {}", s3.url())
+}
+
+/// Goal: a bucket gets each record once. Method: uploads are refused, then stored without a reply, then succeed.
+#[test]
+fn an_export_to_a_bucket_resumes_after_failed_uploads() {
+    let Some((_node, cli)) = node_with(40) else { return };
+    let s3 = S3::start();
+    let cli = cli.with_variables(s3.variables());
+    for (faults, cause) in [
+        (Faults { denies_puts: true, ..Faults::default() }, "AccessDenied"),
+        (Faults { lost_replies: u64::MAX, ..Faults::default() }, "repeat the command"),
+    ] {
+        s3.set_faults(faults);
+        let ran = cli.run(&export_to(&s3));
+        assert!(ran.code != 0 && ran.err.contains(cause), "{ran:?}");
+    }
+    assert!(!s3.keys("").is_empty());
+    s3.heal();
+    let ran = cli.run(&export_to(&s3));
+    let mut printed: Vec<&str> = ran.out.lines().filter_map(|line| line.strip_prefix("s3://logs/cluster/")).collect();
+    printed.sort_unstable();
+    assert_eq!(printed, s3.keys(""), "{ran:?}");
+    produce(&cli, 40, 5);
+    cli.ok(&export_to(&s3));
+    let copy = tempfile::tempdir().unwrap();
+    for key in s3.keys("") {
+        fs::write(copy.path().join(&key), s3.object(&key).unwrap()).unwrap();
+    }
+    assert_eq!(exported(copy.path()).values().map(Vec::len).collect::<Vec<_>>(), [45; 3]);
+}
+
+#[test]
+fn an_export_reports_files_that_another_one_wrote_to_its_bucket_meanwhile() {
+    let Some((_node, cli)) = node_with(5) else { return };
+    let s3 = S3::start();
+    let cli = cli.with_variables(s3.variables());
+    s3.set_faults(Faults { holds_puts: Some(""), ..Faults::default() });
+    let ran = std::thread::scope(|scope| {
+        let export = scope.spawn(|| cli.run(&export_to(&s3)));
+        s3.until(|counts| counts.held_puts > 0);
+        s3.insert(&format!("t-1-{:020}-{:020}.ndjson", 0, 2), "".into());
+        s3.heal();
+        export.join().unwrap()
+    });
+    assert!(ran.code != 0 && ran.err.contains("overlap"), "{ran:?}");
 }

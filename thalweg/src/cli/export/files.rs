@@ -110,10 +110,9 @@ impl Folder {
         self.handle.sync_all()
     }
 
-    /// The finished file's path. Names sort as offsets do.
+    /// The finished file's path.
     pub fn path_of(&self, tp: &TopicPartition, covered: Covered, format: Format) -> PathBuf {
-        let (first, last, ending) = (covered.first.0, covered.last.0, format.ending());
-        self.path.join(format!("{}-{first:020}-{last:020}.{ending}", prefix(tp, OFFSETS_BYTES + ending.len())))
+        self.path.join(finished_name(tp, covered, format))
     }
 }
 
@@ -126,8 +125,14 @@ impl Drop for Unfinished {
     }
 }
 
+/// Names sort as offsets do.
+pub fn finished_name(tp: &TopicPartition, covered: Covered, format: Format) -> String {
+    let (first, last, ending) = (covered.first.0, covered.last.0, format.ending());
+    format!("{}-{first:020}-{last:020}.{ending}", prefix(tp, OFFSETS_BYTES + ending.len()))
+}
+
 /// The offsets in a finished file's name; `None` if it is another partition's, or something else.
-fn covered_by(name: &str, tp: &TopicPartition, format: Format) -> Option<Covered> {
+pub fn covered_by(name: &str, tp: &TopicPartition, format: Format) -> Option<Covered> {
     let stem = name.strip_suffix(format.ending())?.strip_suffix('.')?;
     let offsets = stem.strip_prefix(&prefix(tp, OFFSETS_BYTES + format.ending().len()))?.strip_prefix('-')?;
     let (first, last) = offsets.split_once('-')?;

@@ -5,6 +5,7 @@
 //! behind it is stored. A crash before 3 leaves nothing that counts, one between 3 and 4 a file that the next export
 //! recognises by its name.
 
+mod destination;
 mod files;
 mod parquet_rows;
 mod partition;
@@ -25,7 +26,8 @@ use thalweg_client::{Client, ClientError, Isolation};
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
 use tokio::task::JoinSet;
 
-use self::files::{Covered, Folder};
+use self::destination::Destination;
+use self::files::Covered;
 use self::partition::Exporting;
 use self::progress::{Counts, Progress};
 use self::range::{Known, Task, Wanted, task};
@@ -47,7 +49,7 @@ pub struct Export {
     /// Topics, or topic:partition,partition
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<Selection>,
-    /// The output directory; created if missing
+    /// The output directory, created if missing, or a bucket such as s3://BUCKET/PREFIX
     #[arg(long, value_name = "FOLDER")]
     dir: PathBuf,
     /// The group that stores the export's progress; no consumer may use it
@@ -109,19 +111,18 @@ impl Export {
         crate::admin::group::intent::refuse_share_id(&admin, &self.group, "an export needs a --group of its own")
             .await?;
         let had_members = self.refuse_members(&admin).await?;
-        let at_dir = |error: std::io::Error| Failure::failed(format!("{}: {error}", self.dir.display()));
-        let folder = Folder::open(&self.dir).map_err(at_dir)?;
+        let destination = Destination::open(&self.dir, self.max_file_bytes).await?;
         let committed = admin.group_offsets(&self.group).await?;
-        self.refuse_foreign(&GroupHistory { had_members, offsets: &committed }, &partitions, &folder)?;
-        for tp in &partitions {
-            folder.remove_unfinished(tp).map_err(at_dir)?;
-        }
-        let tasks = self.tasks(&client, &committed, &partitions, &folder).await?;
-        self.begin(&admin, &committed, &tasks, &folder).await?;
+        self.refuse_foreign(&GroupHistory { had_members, offsets: &committed }, &partitions, &destination)?;
+        destination
+            .recover(&partitions)
+            .map_err(|error| Failure::failed(format!("{}: {error}", destination.name())))?;
+        let tasks = self.tasks(&client, &committed, &partitions, &destination).await?;
+        self.begin(&admin, &committed, &tasks, &destination).await?;
         let counts = Arc::new(Counts::default());
         let exporting = Exporting {
             client,
-            folder: Arc::new(folder),
+            destination: Arc::new(destination),
             group: self.group.clone(),
             format: self.format,
             file_bytes_max: self.max_file_bytes,
@@ -131,7 +132,8 @@ impl Export {
         let result = self.carry_out(&exporting, tasks, &mut progress).await;
         progress.end();
         note(&progress.sum(&counts));
-        result
+        result?;
+        exporting.destination.check_overlaps(&partitions, self.format).await
     }
 
     /// Members would commit their own offsets into the export's. Returns whether the group ever had members.
@@ -154,10 +156,10 @@ impl Export {
         &self,
         history: &GroupHistory,
         partitions: &BTreeSet<TopicPartition>,
-        folder: &Folder,
+        destination: &Destination,
     ) -> Result<(), Failure> {
         let has_files =
-            || partitions.iter().any(|tp| folder.finished(tp, self.format).is_ok_and(|files| !files.is_empty()));
+            || partitions.iter().any(|tp| destination.finished(tp, self.format).is_ok_and(|files| !files.is_empty()));
         if self.adopt_group || history.allows_export(partitions, has_files()) {
             return Ok(());
         }
@@ -174,11 +176,11 @@ impl Export {
         client: &Client,
         committed: &BTreeMap<TopicPartition, CommittedOffset>,
         partitions: &BTreeSet<TopicPartition>,
-        folder: &Folder,
+        destination: &Destination,
     ) -> Result<BTreeMap<TopicPartition, Task>, Failure> {
         let from = LogOffsets::ask(client, partitions, self.from, Isolation::ReadCommitted).await?;
         let to = LogOffsets::ask(client, partitions, self.to, Isolation::ReadCommitted).await?;
-        let dir = folder.path().to_string_lossy();
+        let dir = destination.name();
         let mut tasks = BTreeMap::new();
         for tp in partitions {
             for (flag, logs) in [("--from", &from), ("--to", &to)] {
@@ -188,7 +190,7 @@ impl Export {
                     return Err(beyond.refusal(flag));
                 }
             }
-            let files = folder.finished(tp, self.format)?;
+            let files = destination.finished(tp, self.format)?;
             let topic_id = client.topic(tp.topic.as_str(), false).await?.id.to_string();
             let task = self.task(tp, committed.get(tp), (&from, &to), &files, (&dir, &topic_id));
             tasks.insert(tp.clone(), task.map_err(|why| Failure::failed(format!("{tp}: {why}")))?);
@@ -226,10 +228,8 @@ impl Export {
         admin: &Admin,
         committed: &BTreeMap<TopicPartition, CommittedOffset>,
         tasks: &BTreeMap<TopicPartition, Task>,
-        folder: &Folder,
+        destination: &Destination,
     ) -> Result<(), Failure> {
-        // A file's name may have been seen before it was durable.
-        folder.sync()?;
         let is_changed = |task: &&Task| !task.found.is_empty() || (task.is_new && task.at.0 < task.begun.to);
         let is_adopted = |tp: &TopicPartition| committed.get(tp).is_some_and(|offset| !history::is_exported(offset));
         let changed: Vec<(&TopicPartition, Offset, String)> = tasks
@@ -243,7 +243,7 @@ impl Export {
         }
         for (tp, task) in tasks {
             for covered in &task.found {
-                let _ = print_line(&folder.path_of(tp, *covered, self.format).display().to_string());
+                let _ = print_line(&destination.name_of(tp, *covered, self.format));
             }
         }
         let unfinished: Vec<&Task> = tasks.values().filter(|task| !task.is_new).collect();

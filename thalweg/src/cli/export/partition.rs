@@ -1,6 +1,5 @@
 //! One partition's range into one file after the other.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -10,7 +9,8 @@ use thalweg_model::{Offset, TopicPartition};
 use tokio::task::block_in_place;
 
 use super::Format;
-use super::files::{Covered, Folder, Unfinished};
+use super::destination::{Destination, Pending};
+use super::files::Covered;
 use super::progress::Counts;
 use super::range::Task;
 use super::rows::Rows;
@@ -21,7 +21,7 @@ use crate::cli::shared::output::print_line;
 #[derive(Clone)]
 pub struct Exporting {
     pub client: Client,
-    pub folder: Arc<Folder>,
+    pub destination: Arc<Destination>,
     pub group: String,
     pub format: Format,
     pub file_bytes_max: u64,
@@ -38,7 +38,7 @@ struct Writing<'a> {
     first: Offset,
     /// Where the range ends, exclusive.
     end: Offset,
-    file: Option<(Rows, Unfinished)>,
+    file: Option<(Rows, Pending<'a>)>,
 }
 
 impl Exporting {
@@ -112,7 +112,7 @@ impl Writing<'_> {
         let (rows, _) = match &mut self.file {
             Some(file) => file,
             none => {
-                let (file, unfinished) = shared.folder.create(self.tp)?;
+                let (file, unfinished) = shared.destination.create(self.tp)?;
                 none.insert((Rows::new(file, self.tp, shared.format)?, unfinished))
             }
         };
@@ -137,17 +137,13 @@ impl Writing<'_> {
     async fn finish_file(&mut self, last: Offset) -> Result<(), Failure> {
         let Some((rows, unfinished)) = self.file.take() else { return Ok(()) };
         let (shared, covered) = (self.shared, Covered { first: self.first, last });
-        let path: PathBuf = shared.folder.path_of(self.tp, covered, shared.format);
-        let bytes = block_in_place(|| {
-            let bytes = rows.finish()?;
-            shared.folder.finish(unfinished, &path)?;
-            Ok::<u64, std::io::Error>(bytes)
-        })?;
+        let bytes = block_in_place(|| rows.finish())?;
+        unfinished.finish(self.tp, covered, shared.format).await?;
         shared.counts.add(&shared.counts.bytes, bytes);
         shared.counts.files.fetch_add(1, Ordering::Relaxed);
         self.store(last.plus(1)).await?;
         // Whoever read our output may be gone; the files are wanted all the same.
-        let _ = print_line(&path.display().to_string());
+        let _ = print_line(&shared.destination.name_of(self.tp, covered, shared.format));
         Ok(())
     }
 
