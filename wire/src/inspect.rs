@@ -173,6 +173,7 @@ pub struct SegmentReport {
     pub is_active: bool,
     pub is_held: bool,
     /// `retention.ms`, `retention.bytes`, `high watermark`, `delete-records`, `cleanup.policy`, `older segment`, `empty`.
+    /// In a tiered log also `local.retention.ms`, `local.retention.bytes` and `upload`.
     pub rule: String,
     /// One sentence.
     pub why: String,

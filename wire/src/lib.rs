@@ -26,6 +26,7 @@ pub mod queues;
 pub mod re2;
 pub mod records;
 pub mod replicas;
+pub mod tiering;
 
 pub use api::ApiKey;
 pub use codec::{DecodeError, DecodeErrorKind, EncodeError, Message, Reader, Request};

@@ -20,6 +20,7 @@ pub mod reader;
 pub(crate) mod remote;
 pub mod resources;
 pub mod scrubber;
+pub(crate) mod tier_report;
 pub(crate) mod tier_state;
 pub(crate) mod txn_write;
 pub(crate) mod unread;

@@ -10,6 +10,7 @@ use thalweg_wire::health::{
     BrokerHealth, KIND_BROKER, KIND_DELETE_STRAY, KIND_METADATA_LAG, KIND_QUORUM, MetadataLag, QuorumReport,
 };
 use thalweg_wire::messages::InspectRequest;
+use thalweg_wire::tiering::{BucketHealth, KIND_BUCKET, KIND_TIERS, PartitionTier};
 
 use super::Admin;
 use super::inspect::read;
@@ -55,6 +56,23 @@ impl Admin {
         self.health_report(node, clocks::INSPECT_KIND, Duration::ZERO).await
     }
 
+    /// A broker's uploads, and its problems with the cluster's bucket.
+    ///
+    /// # Errors
+    /// The broker does not respond.
+    pub async fn bucket_health(&self, node: NodeId) -> Result<Option<BucketHealth>> {
+        self.health_report(node, KIND_BUCKET, Duration::ZERO).await
+    }
+
+    /// Where the records of `topic` lie, for each partition that the broker leads. Empty if the topic is not tiered.
+    ///
+    /// # Errors
+    /// The broker does not respond, or denies the request.
+    pub async fn partition_tiers(&self, node: NodeId, topic: &str) -> Result<Vec<PartitionTier>> {
+        let request = InspectRequest { kind: KIND_TIERS, subject: topic.to_owned() };
+        Ok(self.optional_report(node, &request, Duration::ZERO).await?.unwrap_or_default())
+    }
+
     /// Permanently deletes one of [`BrokerHealth::strays`].
     ///
     /// # Errors
@@ -66,8 +84,16 @@ impl Admin {
     }
 
     async fn health_report<T: DeserializeOwned>(&self, node: NodeId, kind: i8, extra: Duration) -> Result<Option<T>> {
-        let request = InspectRequest { kind, subject: String::new() };
-        let response = match self.client.call_node(node, Lane::Control, &request, extra).await {
+        self.optional_report(node, &InspectRequest { kind, subject: String::new() }, extra).await
+    }
+
+    async fn optional_report<T: DeserializeOwned>(
+        &self,
+        node: NodeId,
+        request: &InspectRequest,
+        extra: Duration,
+    ) -> Result<Option<T>> {
+        let response = match self.client.call_node(node, Lane::Control, request, extra).await {
             Err(ClientError::UnsupportedApi { .. }) => return Ok(None),
             Ok(response) if response.error_code == ErrorCode::InvalidRequest.code() => return Ok(None),
             response => response?,

@@ -233,6 +233,7 @@ fn questions(topic_id: &Value) -> Vec<Sample> {
             "problems" | "extent" | "verify" => (40, replica, 0),
             "elect" => (40, replica, 84),
             "rebuild" => (40, replica, 19),
+            "tiers" => (50, json!("t"), 0),
             "cleaner" => (70, json!({"request": "status", "topic": "t"}), 0),
             "digest" => (70, replica, 0),
             "compact" => (70, json!({"request": "compact", "topic": "t", "partitions": [[0, 0]]}), 44),

@@ -276,6 +276,7 @@ impl Probe<'_> {
             "health" => (31, ""),
             "delete-stray" => (32, "none"),
             "problems" | "extent" | "verify" | "elect" | "rebuild" => (40, document.as_str()),
+            "tiers" => (50, "t"),
             "cleaner" | "digest" | "compact" => (70, document.as_str()),
             "access" => (90, ""),
             "exposure" => (107, ""),

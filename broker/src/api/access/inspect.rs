@@ -8,7 +8,7 @@ use thalweg_wire::compaction::{self, CompactionRequest};
 use thalweg_wire::inspect::{GroupReport, InspectKind};
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
 use thalweg_wire::replicas::{self, ReplicaRequest};
-use thalweg_wire::{ApiKey, group_rebalance, health, history};
+use thalweg_wire::{ApiKey, group_rebalance, health, history, tiering};
 
 use super::Access;
 use super::guard::{Admission, Guarded, whole};
@@ -70,6 +70,8 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, ResourceType, Str
         (None, health::KIND_BROKER | health::KIND_METADATA_LAG | thalweg_wire::clocks::INSPECT_KIND) => {
             on_cluster("health")
         }
+        (None, tiering::KIND_BUCKET) => on_cluster("health"),
+        (None, tiering::KIND_TIERS) => ("tiers", ResourceType::Topic, subject.clone()),
         (None, health::KIND_DELETE_STRAY) => on_cluster("delete-stray"),
         (None, thalweg_wire::access::INSPECT_KIND) => on_cluster("access"),
         (None, thalweg_wire::exposure::INSPECT_KIND) => on_cluster("exposure"),

@@ -127,6 +127,7 @@ pub static TABLE: &[Row] = &[
     row(Api(ApiKey::UnregisterBroker), &[(Cluster, Alter)]),
     row(Inspect("retention"), &[(Topic, DescribeConfigs)]),
     row(Inspect("cleaner"), &[(Topic, Describe)]),
+    row(Inspect("tiers"), &[(Topic, Describe)]),
     row(Inspect("verify"), &[(Topic, Read), (Cluster, Describe)]),
     row(Inspect("digest"), &[(Topic, Read), (Cluster, Describe)]),
     row(Inspect("node"), &[(Cluster, Describe)]),

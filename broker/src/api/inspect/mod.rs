@@ -9,6 +9,7 @@ mod compaction;
 mod group_rebalance;
 mod health;
 mod history;
+mod local_retention;
 mod node;
 mod placement;
 mod replicas;
@@ -26,13 +27,16 @@ use thalweg_wire::inspect::{
     RebalanceReport, SegmentReport, TopicReport, TrafficReport,
 };
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
+use thalweg_wire::tiering::{KIND_BUCKET, KIND_TIERS};
 
+use self::local_retention::LocalRetention;
 use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
 use crate::api::shares::reports;
 use crate::partition::partitions::Partition;
+use crate::partition::tier_report::{self, TierSurvey};
 use crate::partition::writer::PartitionWriter;
 use crate::share::peers::KIND_OF_LEADER;
 
@@ -81,6 +85,8 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
         None if request.kind == KIND_QUORUM => Ok(json!(health::quorum(services).await)),
         None if request.kind == KIND_BROKER => Ok(json!(health::broker(services).await)),
         None if request.kind == KIND_METADATA_LAG => Ok(json!(services.metadata_lag())),
+        None if request.kind == KIND_BUCKET => Ok(json!(TierSurvey::of(services).health)),
+        None if request.kind == KIND_TIERS => Ok(json!(tier_report::of_topic(services, &request.subject))),
         None if request.kind == KIND_DELETE_STRAY => health::delete_stray(services, request.subject)
             .await
             .map(|()| json!({}))
@@ -189,7 +195,7 @@ async fn topic(services: &Services, name: &str) -> Result<TopicReport, Refused> 
             return Err((ErrorCode::KafkaStorageError, Some(format!("{} cannot be read", partition.tp()))));
         };
         report.left_out_count += segments.len().saturating_sub(room) as u64;
-        report.partitions.push(partition_report(&partition, &segments, &config, &mut room));
+        report.partitions.push(partition_report(&partition, &segments, &config, now, &mut room));
     }
     Ok(report)
 }
@@ -198,17 +204,21 @@ fn partition_report(
     partition: &Partition,
     segments: &[(SegmentAge, Verdict)],
     config: &LogConfig,
+    now: Timestamp,
     room: &mut usize,
 ) -> PartitionReport {
     let view = partition.view();
     let active = segments.len().saturating_sub(1);
     let shown = segments.iter().enumerate().take(*room);
-    let segments: Vec<SegmentReport> =
-        shown.map(|(i, (age, verdict))| segment_report(age, *verdict, i == active, config)).collect();
+    let mut segments: Vec<SegmentReport> = match LocalRetention::of(partition) {
+        Some(local) => local.explain(&segments.iter().map(|(age, _)| *age).collect::<Vec<_>>(), now, config),
+        None => shown.map(|(i, (age, verdict))| segment_report(age, *verdict, i == active, config)).collect(),
+    };
+    segments.truncate(*room);
     *room -= segments.len();
     PartitionReport {
         partition: partition.index.0,
-        log_start_offset: view.log_start_offset().0,
+        log_start_offset: partition.log_start_offset().0,
         high_watermark: partition.high_watermark().0,
         log_end_offset: view.log_end_offset().0,
         segments,

@@ -1,6 +1,7 @@
 //! The health checks of a cluster.
 
 pub mod brokers;
+mod bucket;
 pub mod clocks;
 mod partitions;
 pub mod quorum;
@@ -105,8 +106,9 @@ pub async fn examine(admin: &Admin, commands: &Commands) -> Result<Examination, 
     }
     found.checks.extend(lags);
     let brokers = join_all(cluster.brokers.keys().map(|id| brokers::examine(admin, *id, commands)));
-    let (brokers, clocks) = tokio::join!(brokers, clocks::examine(admin, &cluster, commands));
-    for one in brokers.into_iter().chain([clocks]) {
+    let (brokers, clocks, bucket) =
+        tokio::join!(brokers, clocks::examine(admin, &cluster, commands), bucket::examine(admin, &cluster, commands));
+    for one in brokers.into_iter().chain([clocks, bucket]) {
         found.checks.extend(one.checks);
         found.warnings.extend(one.warnings);
     }

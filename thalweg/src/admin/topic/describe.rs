@@ -8,6 +8,7 @@ use thalweg_client::admin::{Admin, ConfigEntry, ConfigResource};
 use thalweg_client::{Isolation, PartitionInfo, TopicInfo};
 use thalweg_model::{ErrorCode, Offset};
 
+use super::tiers::Tiers;
 use crate::admin::Notes;
 use crate::admin::configs::config_value;
 use crate::admin::failure::Failure;
@@ -17,6 +18,7 @@ pub struct TopicDetails {
     pub configs: Vec<ConfigEntry>,
     /// By partition; missing where no leader answers.
     pub ends: BTreeMap<i32, Range<Offset>>,
+    pub tiers: Tiers,
 }
 
 impl TopicDetails {
@@ -29,12 +31,13 @@ impl TopicDetails {
             }
             configs => configs?,
         };
-        // Partitions without a leader are shown as such; the others' ends are asked for.
+        let tiers = Tiers::fetch(admin, &topic, notes).await;
+        // Partitions without a serving leader are shown as such; the others' ends are asked for.
         let mut led = topic.clone();
-        led.partitions.retain(|partition| partition.leader.is_some());
+        led.partitions.retain(|partition| partition.leader.is_some() && !tiers.is_opening(partition.index));
         let ends = admin.topic_ends(&led, Isolation::ReadUncommitted).await?;
         let ends = ends.into_iter().map(|(tp, range)| (tp.partition.0, range)).collect();
-        Ok(TopicDetails { topic, configs, ends })
+        Ok(TopicDetails { topic, configs, ends, tiers })
     }
 
     pub fn config(&self, name: &str) -> Option<&str> {
@@ -56,7 +59,7 @@ impl TopicDetails {
         let partition = |partition: &PartitionInfo| {
             let ends = self.ends.get(&partition.index);
             let ids = |nodes: &[thalweg_model::NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
-            json!({
+            let entry = json!({
                 "partition": partition.index,
                 "leader": partition.leader.map(|node| node.0),
                 "leader_epoch": partition.leader_epoch.0,
@@ -65,7 +68,8 @@ impl TopicDetails {
                 "offline_replicas": ids(&partition.offline),
                 "log_start_offset": ends.map(|range| range.start.0),
                 "log_end_offset": ends.map(|range| range.end.0),
-            })
+            });
+            self.tiers.annotate(partition.index, entry)
         };
         json!({
             "topic": self.topic.name,

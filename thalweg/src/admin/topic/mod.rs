@@ -4,3 +4,4 @@ pub mod change;
 pub mod describe;
 pub mod list;
 pub mod retention;
+pub mod tiers;

@@ -4,23 +4,28 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use thalweg_client::TopicInfo;
 use thalweg_client::admin::Admin;
 use thalweg_client::admin::report::TopicReport;
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::compaction::ReplicaCompaction;
 
+use super::tiers::Tiers;
 use crate::admin::Notes;
 use crate::admin::failure::Failure;
 
 pub struct Retention {
     pub report: TopicReport,
     pub replicas: Vec<ReplicaCompaction>,
+    pub tiers: Tiers,
 }
 
 impl Retention {
     pub async fn fetch(admin: &Admin, topic: &str, notes: &mut Notes) -> Result<Retention, Failure> {
         let report = admin.explain_topic(topic).await?;
-        Ok(Retention { report, replicas: compaction(admin, topic, notes).await? })
+        let info = admin.topic(topic).await?;
+        let replicas = compaction(admin, &info, notes).await?;
+        Ok(Retention { report, replicas, tiers: Tiers::fetch(admin, &info, notes).await })
     }
 
     /// A note if the brokers have left segments out of the report.
@@ -34,15 +39,15 @@ impl Retention {
             let mut entry = json!(partition);
             let own = self.replicas.iter().filter(|replica| replica.partition == partition.partition);
             entry["compaction"] = own.map(|replica| json!(replica)).collect();
-            entry
+            self.tiers.annotate(partition.partition, entry)
         });
         entries.collect()
     }
 }
 
 /// The compacted replicas on the brokers that respond.
-async fn compaction(admin: &Admin, topic: &str, notes: &mut Notes) -> Result<Vec<ReplicaCompaction>, Failure> {
-    let (live, info) = (admin.cluster().await?.brokers, admin.topic(topic).await?);
+async fn compaction(admin: &Admin, info: &TopicInfo, notes: &mut Notes) -> Result<Vec<ReplicaCompaction>, Failure> {
+    let (live, topic) = (admin.cluster().await?.brokers, info.name.as_str());
     let nodes: BTreeSet<NodeId> = info.partitions.iter().flat_map(|partition| &partition.replicas).copied().collect();
     let calls = nodes.iter().filter(|node| live.contains_key(node)).map(|node| admin.compaction_status(*node, topic));
     let mut replicas = Vec::new();

@@ -3,6 +3,7 @@
 use clap::Args;
 use thalweg_model::Offset;
 
+use super::tiers::print_tiers;
 use crate::admin::failure::Failure;
 use crate::admin::topic::describe::TopicDetails;
 use crate::cli::shared::configs::print_configs;
@@ -57,6 +58,7 @@ fn print(details: &TopicDetails, is_wide: bool, all_configs: bool) -> Result<(),
     summary.print()?;
     print_line("")?;
     print_partitions(details, is_wide)?;
+    print_tiers(&details.tiers)?;
     print_line("")?;
     print_configs(&details.configs, is_wide || all_configs)
 }

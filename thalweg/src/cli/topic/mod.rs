@@ -13,6 +13,7 @@ mod lines;
 mod list;
 mod produce;
 mod start;
+mod tiers;
 mod trim;
 mod why_kept;
 

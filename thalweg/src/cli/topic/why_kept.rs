@@ -5,6 +5,7 @@ use thalweg_client::admin::report::{PartitionReport, SegmentReport, TopicReport}
 use thalweg_model::Timestamp;
 use thalweg_wire::compaction::ReplicaCompaction;
 
+use super::tiers::print_tiers;
 use crate::admin::failure::Failure;
 use crate::admin::topic::retention::Retention;
 use crate::cli::shared::connection::Connection;
@@ -15,7 +16,8 @@ use crate::common::time;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Retention deletes whole segments, oldest first. For a compacted topic, this also shows the\n\
-                        cleaner's state on each replica.")]
+                        cleaner's state on each replica. For a tiered topic, it shows the segments on the leaders' disks and\n\
+                        what the bucket holds.")]
 pub struct WhyKept {
     topic: String,
     #[command(flatten)]
@@ -33,6 +35,7 @@ impl WhyKept {
         } else {
             print(&retention.report, self.output.format.is_wide())?;
             print_compaction(&retention.replicas)?;
+            print_tiers(&retention.tiers)?;
         }
         retention.left_out().iter().for_each(|line| note(line));
         Ok(())

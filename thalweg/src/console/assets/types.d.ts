@@ -15,7 +15,11 @@ type Broker = {
 };
 type Partition = {
   partition: number; leader: number | null; replicas: number[]; isr: number[];
-  log_start_offset: Int64 | null; log_end_offset: Int64 | null;
+  log_start_offset: Int64 | null; log_end_offset: Int64 | null; tier?: Tier;
+};
+type Tier = {
+  partition: number; state: string; local_start_offset: Int64; uploaded_end_offset: Int64 | null;
+  local_bytes: number; bucket_bytes: number; pending_bytes: number; pending_ms: number | null; is_backup: boolean;
 };
 type Config = { name: string; value: string | null; source: string; read_only: boolean };
 type Segment = {
@@ -62,7 +66,7 @@ interface Routes {
   }[];
   "topic/usage": Record<string, { size_bytes: number; bytes_in: number; bytes_out: number }>;
   "topic/describe": { durability: string | null; partitions: Partition[]; configs: Config[] }[];
-  "topic/why-kept": { partition: number; segments: Segment[]; compaction: Cleaner[] }[];
+  "topic/why-kept": { partition: number; segments: Segment[]; compaction: Cleaner[]; tier?: Tier }[];
   "topic/consume": { records: KafkaRecord[]; cursor: string; ends: string; remaining: Int64; scanned: number; partial: boolean };
   "topic/produce": { partition: number; offset: Int64 };
   "topic/create": { topic: string }[];

@@ -41,7 +41,7 @@ function list() {
 
 /** @param {string} topic */
 function partitions(topic) {
-  const table = new Table();
+  const [table, tiered] = [new Table(), new Table({ none: "" })];
   const length = (/** @type {Partition} */ { log_start_offset: start, log_end_offset: end }) =>
     start === null || end === null ? null : BigInt(end) - BigInt(start);
   const replicas = (/** @type {Partition} */ row) =>
@@ -62,6 +62,23 @@ function partitions(topic) {
       offset("End offset", (row) => row.log_end_offset),
       figure("Offsets in the log", length),
     ]),
+    tiers(tiered, data.partitions),
+  ]);
+}
+
+/** Where the records of tiered partitions lie. @param {Table} table @param {{tier?: Tier}[]} all */
+function tiers(table, all) {
+  /** @type {Record<string, Tone>} */
+  const tones = { current: "good", behind: "warn", failing: "bad", opening: "bad" };
+  return table.show(all.flatMap((partition) => partition.tier ?? []), [
+    text("Partition", (row) => row.partition),
+    text("Uploads", (row) => row.state, ({ state, is_backup }) => [badge(tones[state] ?? "info", sentence(state)), is_backup && muted(" as a backup")]),
+    offset("Local start", (row) => row.local_start_offset),
+    offset("Uploaded end", (row) => row.uploaded_end_offset),
+    figure("On disk", (row) => row.local_bytes, bytes),
+    figure("In the bucket", (row) => row.bucket_bytes, bytes),
+    figure("To upload", (row) => row.pending_bytes, bytes),
+    figure("Waiting for", (row) => row.pending_ms, span),
   ]);
 }
 
@@ -86,6 +103,7 @@ function configuration(topic) {
 /** @param {string} topic */
 function retention(topic) {
   const [segments, cleaners] = [new Table({ none: empty("No segments") }), new Table({ none: "", pageSize: 12 })];
+  const tiered = new Table({ none: "", pageSize: 12 });
   return panel("Why each segment is kept", new Feed("topic/why-kept", { topic }, 15_000), (data) => [
     segments.show(data.flatMap(({ partition, segments: all }) => all.map((segment) => ({ partition, ...segment }))), [
       text("Partition", (row) => row.partition),
@@ -103,6 +121,7 @@ function retention(topic) {
       figure("Not compacted", (row) => row.dirty_bytes, bytes),
       text("Cleaner", (row) => row.why, (row) => prose(row.why)),
     ]),
+    tiers(tiered, data),
   ]);
 }
 
