@@ -88,3 +88,40 @@ tests:
       - expr: count(ALERTS{alertname="ThalwegMetadataBehind", alertstate="firing"})
         eval_time: 3m
         exp_samples: [{labels: "{}", value: 1}]
+  - name: overdue uploads are reported only if they stay overdue
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_tier_overdue_seconds{instance="a"}', values: 70+60x12}
+      - {series: 'thalweg_tier_overdue_seconds{instance="b"}', values: 70+60x4 0 70+60x6}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="ThalwegUploadsOverdue", alertstate="firing"})
+        eval_time: 11m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]
+  - name: failing reads and waiting leaders are critical soon, failing deletions warn late, and failing uploads alone do not
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_tier_partitions_failing{activity="read"}', values: 1x70}
+      - {series: 'thalweg_tier_partitions_failing{activity="opening"}', values: 1x70}
+      - {series: 'thalweg_tier_partitions_failing{activity="deletion"}', values: 1x70}
+      - {series: 'thalweg_tier_partitions_failing{activity="upload"}', values: 1x70}
+    promql_expr_test:
+      - expr: count by (alertname, activity) (ALERTS{activity!="", alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="ThalwegBucketUnreadable",activity="read"}', value: 1}
+          - {labels: '{alertname="ThalwegLeadersAwaitBucket",activity="opening"}', value: 1}
+      - expr: count by (alertname) (ALERTS{activity!="", severity="warning", alertstate="firing"})
+        eval_time: 61m
+        exp_samples: [{labels: '{alertname="ThalwegObjectsNotDeleted"}', value: 1}]
+  - name: a fenced cluster is reported at once, and failing metadata backups after a while
+    interval: 1m
+    input_series:
+      - {series: thalweg_bucket_fenced, values: 0 1x3 0x16}
+      - {series: thalweg_bucket_upkeep_failing, values: 1x20}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"ThalwegBucket.*", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{alertname="ThalwegBucketFenced"}', value: 1}]
+      - expr: count by (alertname) (ALERTS{alertname=~"ThalwegBucket.*", alertstate="firing"})
+        eval_time: 16m
+        exp_samples: [{labels: '{alertname="ThalwegBucketUpkeepFails"}', value: 1}]

@@ -194,3 +194,51 @@ groups:
         for: 1m
         labels:
           severity: warning
+      - alert: ThalwegUploadsOverdue
+        annotations:
+          remedy: thalweg cluster health names a partition and the cause
+          summary: uploads from {{ $labels.instance }} are {{ $value }} s overdue, so its disks fill and a restore would lose more
+        expr: thalweg_tier_overdue_seconds > 0
+        for: 10m
+        labels:
+          severity: warning
+      - alert: ThalwegBucketUnreadable
+        annotations:
+          remedy: thalweg cluster health names the objects and the cause
+          summary: "{{ $labels.instance }} cannot read older records of {{ $value }} partitions from the bucket"
+        expr: thalweg_tier_partitions_failing{activity="read"} > 0
+        for: 2m
+        labels:
+          severity: critical
+      - alert: ThalwegLeadersAwaitBucket
+        annotations:
+          remedy: thalweg cluster health gives the cause
+          summary: "{{ $value }} partitions led by {{ $labels.instance }} serve nothing until it has read the bucket"
+        expr: thalweg_tier_partitions_failing{activity="opening"} > 0
+        for: 2m
+        labels:
+          severity: critical
+      - alert: ThalwegBucketFenced
+        annotations:
+          remedy: thalweg cluster health; move the clients to the restored cluster and stop this one
+          summary: another cluster has claimed the bucket of {{ $labels.instance }}, which uploads and evicts nothing
+        expr: thalweg_bucket_fenced == 1
+        for: 1m
+        labels:
+          severity: critical
+      - alert: ThalwegBucketUpkeepFails
+        annotations:
+          remedy: thalweg cluster health gives the cause
+          summary: "{{ $labels.instance }} cannot claim the bucket, back up the metadata or remove a deleted topic"
+        expr: thalweg_bucket_upkeep_failing == 1
+        for: 15m
+        labels:
+          severity: warning
+      - alert: ThalwegObjectsNotDeleted
+        annotations:
+          remedy: thalweg cluster health gives the cause; check the permission to list and delete
+          summary: "{{ $labels.instance }} cannot delete expired objects of {{ $value }} partitions"
+        expr: thalweg_tier_partitions_failing{activity="deletion"} > 0
+        for: 1h
+        labels:
+          severity: warning

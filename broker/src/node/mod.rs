@@ -10,4 +10,5 @@ pub mod log_report;
 pub mod maintenance;
 mod sampler;
 pub mod shutdown;
+mod tier_metrics;
 pub mod topic_metrics;

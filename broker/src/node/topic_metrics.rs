@@ -92,9 +92,10 @@ pub(super) struct Lag {
     queue: Option<QueueReport>,
 }
 
-/// The tiers above [`MetricsDetail::Node`], ready to be written out.
+/// The metrics of tiered storage and the tiers above [`MetricsDetail::Node`], ready to be written out.
 pub async fn read(services: &Services, detail: MetricsDetail) -> Registry {
     let mut registry = Registry::with_prefix("thalweg");
+    super::tier_metrics::register(&mut registry, services, detail);
     if detail == MetricsDetail::Node {
         return registry;
     }

@@ -90,6 +90,21 @@ pub const PANELS: &[Panel] = &[
     lines("Rebalances of groups", "cps", &[("sum(rate(thalweg_coordinator_rebalances_total[1m]))", "")]),
     lines("Memory", "bytes", &[("process_resident_memory_bytes{job=\"thalweg\"}", "{{instance}}")]),
     lines("Processors", "none", &[("rate(process_cpu_seconds_total{job=\"thalweg\"}[1m])", "{{instance}}")]),
+    lines(
+        "Bytes in the bucket",
+        "bytes",
+        &[("sum(thalweg_tier_bucket_bytes)", "uploaded"), ("sum(thalweg_tier_pending_bytes)", "to upload")],
+    ),
+    lines("Longest wait for an upload", "s", &[("thalweg_tier_pending_seconds", "{{instance}}")]),
+    lines("Traffic with the bucket", "Bps", &[("sum by (kind) (rate(thalweg_bucket_bytes_total[1m]))", "{{kind}}")]),
+    lines(
+        "Requests to the bucket",
+        "reqps",
+        &[
+            ("sum by (kind) (rate(thalweg_bucket_requests_total[1m]))", "{{kind}}"),
+            ("sum(rate(thalweg_bucket_errors_total[1m]))", "failed"),
+        ],
+    ),
 ];
 
 pub const ALERTS: &[Alert] = &[
@@ -285,5 +300,53 @@ pub const ALERTS: &[Alert] = &[
         severity: "warning",
         summary: "{{ $labels.instance }} turns clients away: max.connections or max.connections.per.ip",
         remedy: "thalweg doctor; raise the limit, or find who connects so often",
+    },
+    Alert {
+        name: "ThalwegUploadsOverdue",
+        expression: "thalweg_tier_overdue_seconds > 0",
+        lasting: "10m",
+        severity: "warning",
+        summary: "uploads from {{ $labels.instance }} are {{ $value }} s overdue, so its disks fill and a restore would lose more",
+        remedy: "thalweg cluster health names a partition and the cause",
+    },
+    Alert {
+        name: "ThalwegBucketUnreadable",
+        expression: "thalweg_tier_partitions_failing{activity=\"read\"} > 0",
+        lasting: "2m",
+        severity: "critical",
+        summary: "{{ $labels.instance }} cannot read older records of {{ $value }} partitions from the bucket",
+        remedy: "thalweg cluster health names the objects and the cause",
+    },
+    Alert {
+        name: "ThalwegLeadersAwaitBucket",
+        expression: "thalweg_tier_partitions_failing{activity=\"opening\"} > 0",
+        lasting: "2m",
+        severity: "critical",
+        summary: "{{ $value }} partitions led by {{ $labels.instance }} serve nothing until it has read the bucket",
+        remedy: "thalweg cluster health gives the cause",
+    },
+    Alert {
+        name: "ThalwegBucketFenced",
+        expression: "thalweg_bucket_fenced == 1",
+        lasting: "1m",
+        severity: "critical",
+        summary: "another cluster has claimed the bucket of {{ $labels.instance }}, which uploads and evicts nothing",
+        remedy: "thalweg cluster health; move the clients to the restored cluster and stop this one",
+    },
+    Alert {
+        name: "ThalwegBucketUpkeepFails",
+        expression: "thalweg_bucket_upkeep_failing == 1",
+        lasting: "15m",
+        severity: "warning",
+        summary: "{{ $labels.instance }} cannot claim the bucket, back up the metadata or remove a deleted topic",
+        remedy: "thalweg cluster health gives the cause",
+    },
+    Alert {
+        name: "ThalwegObjectsNotDeleted",
+        expression: "thalweg_tier_partitions_failing{activity=\"deletion\"} > 0",
+        lasting: "1h",
+        severity: "warning",
+        summary: "{{ $labels.instance }} cannot delete expired objects of {{ $value }} partitions",
+        remedy: "thalweg cluster health gives the cause; check the permission to list and delete",
     },
 ];
