@@ -1,5 +1,6 @@
 //! The metrics of tiered storage, computed for each scrape. Only a partition's leader reports its sizes.
 
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
@@ -12,6 +13,7 @@ use crate::partition::tier_report::TierSurvey;
 pub(super) fn register(registry: &mut Registry, manager: &ReplicaManager, detail: MetricsDetail) {
     let survey = TierSurvey::of(manager);
     register_node(registry, &survey);
+    register_requests(registry);
     if detail >= MetricsDetail::Topic {
         register_topics(registry, &survey);
     }
@@ -53,6 +55,23 @@ fn register_node(registry: &mut Registry, survey: &TierSurvey) {
     ] {
         let count = problem(cause).map_or(0, |problem| problem.partition_count);
         failing.get_or_create(&vec![("activity", activity.to_owned())]).set(signed(count));
+    }
+}
+
+fn register_requests(registry: &mut Registry) {
+    let mut counter = |name, help| {
+        let family = Family::<Labels, Counter>::default();
+        registry.register(name, help, family.clone());
+        family
+    };
+    let requests = counter("bucket_requests", "requests to the bucket, each with its quick retries");
+    let errors = counter("bucket_errors", "requests to the bucket that failed");
+    let bytes = counter("bucket_bytes", "bytes of objects that were written or read");
+    for total in thalweg_bucket::counters() {
+        let labels = vec![("kind", total.kind.to_owned())];
+        requests.get_or_create(&labels).inc_by(total.requests);
+        errors.get_or_create(&labels).inc_by(total.errors);
+        bytes.get_or_create(&labels).inc_by(total.bytes);
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use thalweg_bucket::BucketError;
 use thalweg_model::topic_config::TierConfig;
 use thalweg_model::{NodeId, Timestamp};
 use thalweg_wire::tiering::{BucketHealth, BucketProblem, PartitionTier, ProblemCause, UploadState};
@@ -10,6 +11,7 @@ use thalweg_wire::tiering::{BucketHealth, BucketProblem, PartitionTier, ProblemC
 use super::manager::ReplicaManager;
 use super::partitions::Partition;
 use super::tier_state::{Activity, TierStatus};
+use crate::cluster::bucket::{BucketStatus, Duty};
 use crate::machine::image::Image;
 
 /// All tiered replicas of one broker at one moment.
@@ -40,6 +42,9 @@ impl TierSurvey {
                 survey.led.push((partition, replica.report));
             }
         }
+        let status = manager.bucket_status().clone();
+        health.backup_age_ms = status.backed_up_at.map(|at| now.ms_since(at).max(0));
+        problems.add_duties(&status);
         health.problems = problems.0.into_values().collect();
         survey
     }
@@ -157,6 +162,18 @@ impl Problems {
         }
     }
 
+    fn add_duties(&mut self, status: &BucketStatus) {
+        for (duty, error) in &status.problems {
+            match error {
+                // That duty concerns a bucket which the cluster does not have yet.
+                BucketError::NotOwner(_) if *duty != Duty::Settings => {
+                    self.add(ProblemCause::Fenced, || error.to_string())
+                }
+                _ => self.add(ProblemCause::Upkeep, || format!("{} fails: {error}", duty.describe())),
+            };
+        }
+    }
+
     fn add(&mut self, cause: ProblemCause, example: impl FnOnce() -> String) -> &mut BucketProblem {
         // Each failed read may name another object, while an outage gives all partitions the same error.
         let examples_max = if matches!(cause, ProblemCause::Read | ProblemCause::Upkeep) { EXAMPLES_MAX } else { 1 };
@@ -241,6 +258,23 @@ mod tests {
             ]
         );
         assert_eq!(problems.0[&ProblemCause::Read].examples[1], "1: the error");
+    }
+
+    #[test]
+    fn only_a_refused_claim_on_the_bucket_in_use_means_that_the_cluster_is_fenced() {
+        let (taken, down) = (BucketError::NotOwner("taken".to_owned()), BucketError::Unavailable("503".to_owned()));
+        for (duty, error, cause) in [
+            (Duty::Ownership, &taken, ProblemCause::Fenced),
+            (Duty::Backup, &taken, ProblemCause::Fenced),
+            (Duty::Settings, &taken, ProblemCause::Upkeep),
+            (Duty::Ownership, &down, ProblemCause::Upkeep),
+        ] {
+            let (mut status, mut problems) = (BucketStatus::default(), Problems::default());
+            status.problems.insert(duty, error.clone());
+            problems.add_duties(&status);
+            assert_eq!(Vec::from_iter(problems.0.keys()), [&cause], "{duty:?} {error}");
+            assert!(problems.0[&cause].examples[0].ends_with(&error.to_string()));
+        }
     }
 
     const DAY: i64 = 86_400_000;

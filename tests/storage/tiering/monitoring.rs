@@ -85,6 +85,7 @@ fn the_tools_show_where_records_lie_and_what_waits_for_an_upload() {
     assert_eq!(tiered.metric(r#"thalweg_topic_bucket_bytes{topic="t"}"#), bucket_bytes);
     assert_eq!(tiered.metric(r#"thalweg_partition_uploaded_end_offset{topic="t",partition="0"}"#), Some(3));
     assert!(tiered.metric(r#"thalweg_partition_local_start_offset{topic="t",partition="0"}"#) > Some(0));
+    assert!(tiered.metric(r#"thalweg_bucket_bytes_total{kind="put"}"#) > bucket_bytes);
     assert!(tiered.cli.ok("topic describe t").out.contains("UPLOADED-END"));
     until("a good check", || tiered.health().contains("the bucket works: 1.7 MiB in 1 partition(s)"));
 
