@@ -84,8 +84,13 @@ impl LogDir {
     /// # Errors
     /// It cannot be renamed.
     pub fn keep_damaged_copy(&self, tp: &TopicPartition, path: &Path) -> io::Result<()> {
+        self.state.disk.rename(path, &self.new_stray_path(tp))
+    }
+
+    /// An unused path for stray data of this partition.
+    pub fn new_stray_path(&self, tp: &TopicPartition) -> PathBuf {
         let number = self.delete_count.fetch_add(1, Ordering::Relaxed);
-        self.state.disk.rename(path, &self.path().join(aside_name(tp, self.incarnation, number, STRAY_DIR_SUFFIX)))
+        self.path().join(aside_name(tp, self.incarnation, number, STRAY_DIR_SUFFIX))
     }
 
     /// Removes the checkpoint entries of partitions that have no directory, unless `is_kept`.

@@ -59,8 +59,21 @@ impl PartitionLog {
     /// # Errors
     /// [`LogError::LogDirOffline`].
     pub fn apply_retention(&mut self, now: Timestamp, high_watermark: Offset) -> Result<Vec<DeletedSegment>, LogError> {
-        self.ensure_arrivals_noted(now, high_watermark);
-        let (gone, kept) = self.decide_retention(now, high_watermark)?;
+        self.apply_limits(now, high_watermark, &self.config.clone())
+    }
+
+    /// As [`PartitionLog::apply_retention`], with the retention of `limits` instead of the log's own. Deletes nothing from `end` on.
+    ///
+    /// # Errors
+    /// [`LogError::LogDirOffline`].
+    pub fn apply_limits(
+        &mut self,
+        now: Timestamp,
+        end: Offset,
+        limits: &LogConfig,
+    ) -> Result<Vec<DeletedSegment>, LogError> {
+        self.ensure_arrivals_noted(now, end);
+        let (gone, kept) = self.decide_retention(now, end, limits)?;
         self.check_plausible(gone.len()).map_err(|cause| self.dir.log_error("looking at a segment's age", cause))?;
         if gone.is_empty() {
             debug!(tp = %self.tp, ?kept, "retention keeps every segment");
@@ -125,7 +138,7 @@ impl PartitionLog {
     /// # Errors
     /// [`LogError::LogDirOffline`] if the disk cannot be asked.
     pub fn why_kept(&self, now: Timestamp, high_watermark: Offset) -> Result<Option<KeepReason>, LogError> {
-        let (gone, kept) = self.decide_retention(now, high_watermark)?;
+        let (gone, kept) = self.decide_retention(now, high_watermark, &self.config)?;
         Ok(kept.filter(|_| gone.is_empty()))
     }
 
@@ -158,18 +171,19 @@ impl PartitionLog {
         &self,
         now: Timestamp,
         high_watermark: Offset,
+        limits: &LogConfig,
     ) -> Result<(Vec<(SegmentAge, DeleteReason)>, Option<KeepReason>), LogError> {
         let mut ages: Vec<SegmentAge> = self.segments.iter().map(|segment| extent_of(segment)).collect();
         // A segment's age costs a look at its files: only as far as it matters.
         for (number, segment) in self.segments.iter().enumerate() {
             ages[number].newest =
                 self.dated(segment, now).map_err(|cause| self.dir.log_error("looking at a segment's age", cause))?;
-            let decided = retention::decide(&ages, now, high_watermark, self.log_start_offset(), &self.config);
+            let decided = retention::decide(&ages, now, high_watermark, self.log_start_offset(), limits);
             if decided.0.len() <= number {
                 return Ok(decided);
             }
         }
-        Ok(retention::decide(&ages, now, high_watermark, self.log_start_offset(), &self.config))
+        Ok(retention::decide(&ages, now, high_watermark, self.log_start_offset(), limits))
     }
 }
 

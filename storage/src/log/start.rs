@@ -1,8 +1,8 @@
 //! The start of a log.
 //!
-//! The log start is the first offset that clients may read; producer state and leader epochs are kept back to it. The files on this
-//! disk begin at [`super::segments::SegmentList::first_base`]. Every record is local, so deleting segments raises the log start. A
-//! log that keeps older records elsewhere needs a second, local start, which belongs in [`LogStart`] and takes over its marker.
+//! The log start is the first offset that can be read from this disk; producer state and leader epochs are kept back to it. The files
+//! begin at [`super::segments::SegmentList::first_base`], and deleting segments raises the log start. For a tiered partition this is
+//! the local start: the broker reads older records from the bucket.
 
 use std::io;
 use std::sync::Arc;

@@ -1,15 +1,20 @@
 //! Truncates a log at its end, when the leader has other records than this replica.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use thalweg_model::invariant::InvariantId;
 use thalweg_model::{Offset, check};
-use tracing::info;
+use tracing::{info, warn};
 
 use super::snapshots::ProducerSnapshots;
 use super::{PartitionLog, active_of};
+use crate::checkpoint;
 use crate::error::{LogError, OpenError};
+use crate::index::txn_index::Digests;
+use crate::partition_dir::{self, LOG, SNAPSHOT};
+use crate::producers::snapshot;
 use crate::recovery::{self, Recovered, RecoveryPoint};
 use crate::segment::Segment;
 use crate::segment::batch_reader;
@@ -91,7 +96,22 @@ impl PartitionLog {
     /// # Errors
     /// [`LogError::LogDirOffline`].
     pub fn truncate_fully_and_start_at(&mut self, offset: Offset) -> Result<(), LogError> {
+        self.restart_at(offset, &[], None)
+    }
+
+    /// Empties the log and lets it begin at `offset` with the snapshot `producers`, which may be empty (REPLICATION S6, S7). With
+    /// `stray`, the `.log` files move to that new directory. Durable on return.
+    ///
+    /// A crash leaves a prefix of the old log, an empty log at its old start or below, or the new log with its producer state.
+    ///
+    /// # Errors
+    /// [`LogError::LogDirOffline`].
+    pub fn restart_at(&mut self, offset: Offset, producers: &[u8], stray: Option<&Path>) -> Result<(), LogError> {
         info!(tp = %self.tp, %offset, log_end_offset = %self.active.next_offset, "emptying the log");
+        let state = snapshot::decode(producers, offset, &self.config);
+        if state.is_none() && !producers.is_empty() {
+            warn!(tp = %self.tp, %offset, "the producer snapshot cannot be read; the log begins without producer state");
+        }
         let epoch_file = self.epochs.file();
         let _alone = epoch_file.cut();
         self.change(|log| {
@@ -101,11 +121,26 @@ impl PartitionLog {
             log.snapshots.remove(|_| true)?;
             log.start.remove_marker()?;
             for segment in log.segments.iter().rev() {
+                if let Some(stray) = stray {
+                    log.move_log_file(segment.base_offset, stray)?;
+                }
                 log.partition_dir.remove_segment(segment.base_offset)?;
             }
-            Ok(())
+            // Before the first segment, which `reload` creates: recovery removes a snapshot beyond the log's end.
+            let Some((state, _)) = state else { return Ok(()) };
+            let path = log.partition_dir.file_path(offset, SNAPSHOT);
+            checkpoint::replace(&*log.partition_dir.disk, &path, &snapshot::encode(&state, &Digests::new()))
         })?;
         self.reload(offset, offset)
+    }
+
+    fn move_log_file(&self, base_offset: Offset, to: &Path) -> io::Result<()> {
+        let disk = &self.partition_dir.disk;
+        disk.create_dir_all(to)?;
+        disk.sync_dir(&self.dir.path)?;
+        let name = partition_dir::file_name(base_offset, LOG);
+        disk.rename(&self.partition_dir.path.join(&name), &to.join(name))?;
+        disk.sync_dir(to)
     }
 
     /// Makes sure that neither a checkpoint nor the journal promises more than `end`, before the log is cut there.
