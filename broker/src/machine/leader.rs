@@ -28,6 +28,8 @@ pub struct Leader {
     /// As configured; see [`Leader::min_isr`].
     min_insync_replicas: usize,
     recovering: bool,
+    /// An empty follower may begin anywhere up to here (REPLICATION S6).
+    uploaded_end: Option<Offset>,
 }
 
 /// How far a follower has come in this epoch.
@@ -98,6 +100,7 @@ impl Leader {
             followers: BTreeMap::new(),
             min_insync_replicas,
             recovering: registration.recovering,
+            uploaded_end: None,
         };
         leader.set_replicas(registration, &[], log_end_offset, now);
         leader
@@ -117,6 +120,21 @@ impl Leader {
 
     pub fn set_min_insync_replicas(&mut self, count: usize) {
         self.min_insync_replicas = count;
+    }
+
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.recovering
+    }
+
+    pub(super) fn set_uploaded_end(&mut self, uploaded_end: Option<Offset>) {
+        self.uploaded_end = uploaded_end;
+    }
+
+    /// The epoch begins anew at `log_end_offset`, and each follower gets the full time to fetch.
+    pub(super) fn resumed(&mut self, now: MonoTime, log_end_offset: Offset) {
+        self.epoch_start_offset = log_end_offset;
+        let fresh = Progress { fetched: None, caught_up_at: now, mark: (log_end_offset, now) };
+        self.followers.values_mut().for_each(|progress| *progress = fresh);
     }
 
     /// `min.insync.replicas` beyond the number of replicas, moves left out, counts as that number, as at the coordinator.
@@ -174,7 +192,9 @@ impl Leader {
         if fetch.fetch_offset < log.log_start_offset {
             return Err(ErrorCode::OffsetOutOfRange);
         }
-        if let Some(diverging) = diverging(fetch, log, self.may_be_elected(follower.id), end_of_epoch) {
+        let is_uploaded =
+            self.uploaded_end.is_some_and(|end| fetch.fetch_offset <= end || mutant!("place-of-uploaded"));
+        if let Some(diverging) = diverging(fetch, log, self.may_be_elected(follower.id) || is_uploaded, end_of_epoch) {
             return Ok(FetchVerdict::Diverging(diverging));
         }
         let unknown = Progress { fetched: None, caught_up_at: MonoTime::ZERO, mark: (log.log_end_offset, now) };
@@ -349,18 +369,19 @@ impl Progress {
 ///
 /// An empty log has nothing to compare but its place. Whoever may be elected keeps that: what was below is committed and deleted. From
 /// anybody else it proves nothing, since an operator may have accepted a loss. Else: 1. we give those offsets to other records; 2. the
-/// follower copies what comes after them, and joins; 3. it leads, and they are gone.
+/// follower copies what comes after them, and joins; 3. it leads, and they are gone. A place at or below the uploaded end is kept too: the
+/// bucket has what is below it.
 fn diverging(
     fetch: &FetchPosition,
     log: LogEnds,
-    may_be_elected: bool,
+    is_place_proved: bool,
     end_of_epoch: impl FnOnce(LeaderEpoch) -> Option<(LeaderEpoch, Offset)>,
 ) -> Option<EpochEnd> {
     let asked = fetch.last_fetched_epoch;
     let is_beyond = fetch.fetch_offset > log.log_end_offset;
     if asked == LeaderEpoch::NONE {
         let keeps_place =
-            may_be_elected || fetch.fetch_offset == log.log_start_offset || mutant!("place-of-candidates");
+            is_place_proved || fetch.fetch_offset == log.log_start_offset || mutant!("place-of-candidates");
         // One that begins beyond our end must not leave out what we have.
         return (is_beyond || !keeps_place).then_some(EpochEnd { epoch: asked, end_offset: log.log_start_offset });
     }

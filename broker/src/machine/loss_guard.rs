@@ -94,6 +94,12 @@ impl LeaderCheck {
         self.deadline.take_if(|deadline| *deadline <= now);
     }
 
+    /// The leader waited for the bucket, so no follower could fetch, and its log may have been replaced.
+    pub fn resumed(&mut self, log_end_offset: Offset, uploaded_epoch: LeaderEpoch, deadline: Option<MonoTime>) {
+        (self.log_end_offset, self.deadline) = (log_end_offset, deadline);
+        self.last_epoch = self.last_epoch.max(uploaded_epoch);
+    }
+
     pub fn elr_changed(&mut self, elr: &[NodeId]) {
         self.unheard.retain(|id| elr.contains(id));
     }

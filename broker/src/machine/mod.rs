@@ -52,6 +52,8 @@ pub mod replica;
 pub mod share_partition;
 pub(crate) mod share_sessions;
 pub mod suspects;
+#[doc(hidden)]
+pub mod tiered_replica;
 pub mod tombstones;
 pub mod traffic;
 pub mod txn_gate;

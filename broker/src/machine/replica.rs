@@ -358,7 +358,7 @@ impl Replica {
         moved.then_some(high_watermark)
     }
 
-    /// A follower's log was cut, or emptied and begun elsewhere.
+    /// The log was cut, or emptied and begun elsewhere.
     pub fn truncated(&mut self, log: LogEnds) {
         self.log_end_offset = log.log_end_offset;
         self.flushed_offset = log.flushed_offset;
@@ -367,6 +367,23 @@ impl Replica {
         self.high_watermark = self.high_watermark.min(log.log_end_offset).max(log.log_start_offset);
         if let Role::Follower(follower) = &mut self.role {
             follower.abandon();
+        }
+    }
+
+    /// Tells a leader how far the bucket's records go (REPLICATION S6). To be repeated in each leader epoch.
+    #[doc(hidden)]
+    pub fn set_uploaded_end(&mut self, uploaded_end: Option<Offset>) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.set_uploaded_end(uploaded_end);
+        }
+    }
+
+    /// A leader that waited for the bucket serves from now on (REPLICATION S7). If its log was replaced meanwhile,
+    /// [`Replica::truncated`] has reported that, and the driver begins the epoch in the log again.
+    #[doc(hidden)]
+    pub fn resumed(&mut self, now: MonoTime) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.resumed(now, self.log_end_offset);
         }
     }
 

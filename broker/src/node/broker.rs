@@ -203,6 +203,8 @@ async fn run(
     let services = &life.services;
     let maintenance = maintenance::run(Arc::clone(services), Arc::clone(&dirs), life.ready.clone(), life.stop.clone());
     life.tasks.spawn(maintenance);
+    let tiered_replicas = crate::tier::replica::run(services.replica_manager(), Arc::clone(&dirs));
+    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(tiered_replicas));
     life.tasks.spawn(super::sampler::run(Arc::clone(services), life.stop.clone()));
     for dir in dirs.all() {
         life.tasks.spawn(super::journals::run(Arc::clone(services), Arc::clone(dir), life.stop.clone()));

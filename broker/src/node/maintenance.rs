@@ -118,10 +118,7 @@ async fn retain(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
             let now = clock.bounds();
             writer.log_mut().note_arrivals(now, clock.mono(), high_watermark, may_store);
             let rolled = writer.log_mut().roll_if_due(now.latest);
-            let gone = match writer.partition().leader_epoch() {
-                Some(_) => writer.log_mut().apply_retention(now.earliest, high_watermark),
-                None => writer.log_mut().delete_below_start(now.earliest, high_watermark),
-            };
+            let gone = writer.apply_retention(now.earliest);
             if gone.as_ref().is_err_and(|error| error.shortage().is_none()) {
                 // The scrubber tells a shortened index, which is rebuilt, from lost records.
                 writer.partition().integrity().suspect(writer.partition().tp(), writer.log().log_start_offset());

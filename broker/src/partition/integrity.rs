@@ -1,7 +1,7 @@
 //! What is known or suspected to be wrong with this broker's replicas. Workers and readers report here; the scrubber and the
 //! repair task act on it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -19,6 +19,7 @@ pub(crate) struct Integrity {
     state: Mutex<IntegrityState>,
     pub repair_wanted: Notify,
     pub scrub_wanted: Notify,
+    pub restart_wanted: Notify,
 }
 
 /// At most one entry per replica in each map.
@@ -34,6 +35,8 @@ pub(crate) struct IntegrityState {
     pub ahead: BTreeMap<TopicPartition, String>,
     /// Leaders that have found a longer log in the ELR.
     pub handovers: BTreeMap<TopicPartition, WithdrawnReplica>,
+    /// Replicas whose logs are to restart from the bucket.
+    pub restarts: BTreeSet<TopicPartition>,
 }
 
 /// Why a replica was taken out of service.
@@ -84,6 +87,11 @@ impl Integrity {
     pub fn suspect(&self, tp: TopicPartition, offset: Offset) {
         self.state().suspects.insert(tp, offset);
         self.scrub_wanted.notify_one();
+    }
+
+    pub fn want_restart(&self, tp: TopicPartition) {
+        self.state().restarts.insert(tp);
+        self.restart_wanted.notify_one();
     }
 
     /// The first cause is kept.

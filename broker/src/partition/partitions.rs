@@ -217,7 +217,7 @@ impl Partition {
 
     /// Bounds of what consumers see. The start is taken first and may lag; it never lies above the watermark.
     pub fn visible(&self) -> Visible {
-        let log_start_offset = self.view.log_start_offset();
+        let log_start_offset = self.log_start_offset();
         let high_watermark = self.high_watermark().max(log_start_offset);
         Visible {
             high_watermark,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_model::{Durability, ErrorCode, MonoTime, NodeId, Timestamp, TopicConfig};
+use thalweg_model::{Durability, ErrorCode, MonoTime, NodeId, Offset, Timestamp, TopicConfig};
 use thalweg_storage::{FlushOutcome, FlushTicket, LogConfig, PartitionLog};
 use tracing::error;
 
@@ -29,10 +29,12 @@ mod guard;
 mod leading;
 #[cfg(test)]
 mod testing;
+mod tiering;
 mod transactions;
 
 pub use following::Copied;
 pub(crate) use following::Fetched;
+pub(crate) use tiering::{Restart, StepError, TierMetadata};
 
 /// A validated batch on its way into a log.
 #[derive(Debug)]
@@ -86,6 +88,7 @@ pub struct PartitionWriter {
     link: Option<FetchLink>,
     guard: guard::LossGuard,
     tombstones: TombstoneGuard,
+    tiering: Option<Box<tiering::Tiering>>,
     env: WorkerEnv,
 }
 
@@ -126,6 +129,7 @@ impl PartitionWriter {
             link: None,
             guard: guard::LossGuard::default(),
             tombstones,
+            tiering: None,
             env,
         }
     }
@@ -255,7 +259,12 @@ impl PartitionWriter {
         }
         let is_arriving = registration.adding.contains(&node) && !registration.isr.contains(&node);
         match self.replica.registered(now, registration) {
-            Change::Nothing => return,
+            Change::Nothing if self.tiering.is_none() => return,
+            // The head may have changed.
+            Change::Nothing => {
+                self.check_opening();
+                return self.announce_role(now);
+            }
             Change::News => {}
             Change::Leads { epoch, goes_on, must_flush } => {
                 self.unfollow();
@@ -284,12 +293,18 @@ impl PartitionWriter {
             }
         }
         self.guard_registered(registration, now);
+        self.check_opening();
         let has_arrived = self.partition.is_arriving() && !is_arriving;
         self.partition.publish_arriving(is_arriving);
         if has_arrived {
             // It may be leaving off; from now on it is waited for.
             self.ask_again();
         }
+        self.announce_role(now);
+    }
+
+    /// Publishes the role, and does what follows from a change of it or of the ISR.
+    fn announce_role(&mut self, now: MonoTime) {
         self.publish_leader();
         if self.replica.leader().is_some_and(|leader| !leader.has_min_isr()) {
             // The records stay and may still commit; who waits is told what is known.
@@ -325,6 +340,7 @@ impl PartitionWriter {
     }
 
     pub fn configured(&mut self) {
+        self.check_opening();
         self.publish_leader();
         self.advance();
     }
@@ -335,6 +351,16 @@ impl PartitionWriter {
         self.partition.publish_high_watermark(self.replica.high_watermark());
         self.partition.waiters.tell();
         self.partition.followers.tell();
+    }
+
+    /// A shortage leaves the start as it is. `false`: the disk failed.
+    fn raise_log_start(&mut self, start: Offset) -> bool {
+        if self.log.advance_log_start(start).is_err_and(|error| error.shortage().is_none()) {
+            self.fail();
+            return false;
+        }
+        self.log_started();
+        true
     }
 
     /// Stops serving. If the log directory still works, the replica is repaired; otherwise it waits for a restart.
@@ -371,8 +397,13 @@ impl PartitionWriter {
         self.replica.log_end_offset().since(self.replica.high_watermark())
     }
 
+    /// Whether this replica has been elected and must not serve yet (REPLICATION L10, S7).
+    fn is_waiting(&self) -> bool {
+        self.guard.is_waiting() || self.is_held()
+    }
+
     fn publish_leader(&self) {
-        let leader = self.replica.leader().filter(|_| !self.guard.is_waiting());
+        let leader = self.replica.leader().filter(|_| !self.is_waiting());
         let has_min_isr = leader.is_some_and(Leader::has_min_isr);
         self.partition.publish_follower(self.replica.follower().map(Follower::epoch));
         self.partition.publish_leader(leader.map(Leader::epoch), has_min_isr, self.replica.knows_latest());

@@ -24,7 +24,7 @@ use crate::machine::replica::ReplicaSettings;
 use crate::partition::log_dirs::{FoundLog, LogDirs};
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
 use crate::partition::partitions::Partition;
-use crate::partition::writer::{Configuration, PartitionWriter};
+use crate::partition::writer::{Configuration, PartitionWriter, TierMetadata};
 
 /// Owner of the set of local partitions.
 pub struct Reconciler {
@@ -249,8 +249,10 @@ impl Reconciler {
             let link = registered.leader.filter(|leader| *leader != node).map(|leader| self.fetchers.link(leader));
             let manager = Arc::clone(&self.manager);
             let configuration = configurations.get(&partition.topic).cloned();
+            let tier = tier_metadata(image, &partition);
             told.push(async move {
                 let order = move |writer: &mut PartitionWriter| {
+                    writer.set_tier(tier);
                     let is_configured = configuration.is_some();
                     if let Some(configuration) = configuration {
                         writer.configure(configuration);
@@ -295,9 +297,10 @@ impl Reconciler {
             let Some(topic) = self.manager.partitions.topic(name.as_str()) else { continue };
             for partition in topic.partitions().filter(|partition| !is_registered(partition)) {
                 let (manager, partition) = (Arc::clone(&self.manager), Arc::clone(partition));
-                let configuration = configuration.clone();
+                let (configuration, tier) = (configuration.clone(), tier_metadata(&self.image, &partition));
                 told.push(async move {
                     let order = move |writer: &mut PartitionWriter| {
+                        writer.set_tier(tier);
                         writer.configure(configuration);
                         writer.configured();
                     };
@@ -316,6 +319,15 @@ pub fn log_config(manager: &ReplicaManager, config: &TopicConfig) -> LogConfig {
         producer_id_expiration_ms: manager.config.properties.number("producer.id.expiration.ms"),
         ..LogConfig::from_topic(config)
     }
+}
+
+/// `None` if the cluster has no bucket.
+fn tier_metadata(image: &Image, partition: &Partition) -> Option<TierMetadata> {
+    image.bucket_url().map(|_| TierMetadata {
+        config: image.tier_config(partition.topic.as_str()),
+        head: image.head(partition.topic_id, partition.index).cloned(),
+        is_read_only: image.bucket.is_read_only,
+    })
 }
 
 fn replica_settings(manager: &ReplicaManager, config: &TopicConfig) -> ReplicaSettings {

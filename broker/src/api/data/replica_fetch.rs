@@ -314,9 +314,8 @@ impl Place {
                 Err(cause) => error(error_map::read(&cause)),
             };
         }
-        let visible = partition.visible();
-        let knows_more =
-            visible.high_watermark > position.high_watermark || visible.log_start_offset > position.log_start_offset;
+        let (log_start_offset, high_watermark) = marks(partition);
+        let knows_more = high_watermark > position.high_watermark || log_start_offset > position.log_start_offset;
         if knows_more { Look::News(Share::Marks) } else { Look::Quiet }
     }
 
@@ -328,9 +327,8 @@ impl Place {
             ..Default::default()
         };
         if let Ok(partition) = &self.partition {
-            let visible = partition.visible();
-            data.high_watermark = visible.high_watermark.0;
-            data.log_start_offset = visible.log_start_offset.0;
+            let (log_start_offset, high_watermark) = marks(partition);
+            (data.log_start_offset, data.high_watermark) = (log_start_offset.0, high_watermark.0);
             if partition.is_compacted() {
                 // Taken after the records were found, so it covers every removal that they reflect.
                 let mark = partition.compaction.mark();
@@ -359,6 +357,12 @@ impl Place {
         };
         (FetchAnswerPartition { data, records }, outcome)
     }
+}
+
+/// The local start and the high watermark. Followers copy only what the leader's disk holds.
+fn marks(partition: &Partition) -> (Offset, Offset) {
+    let log_start_offset = partition.view().log_start_offset();
+    (log_start_offset, partition.high_watermark().max(log_start_offset))
 }
 
 fn follower_request(follower: FollowerId, request: FetchRequest) -> FollowerRequest {

@@ -7,6 +7,7 @@ use thalweg_storage::{AppendError, AppendInfo, AppendOrigin};
 use super::{Append, Moment, PartitionWriter, RequiredAcks, Written};
 use crate::partition::ack::AppendOutcome;
 use crate::partition::error_map;
+use crate::partition::txn_write::TxnWrite;
 
 impl PartitionWriter {
     /// Puts a batch aside for the next [`PartitionWriter::write`]; whether it is the first.
@@ -72,13 +73,21 @@ impl PartitionWriter {
             refuse_all(appends, ErrorCode::KafkaStorageError);
             return None;
         }
-        let epoch = match self.replica.admit(moment.may_lead && !self.guard.is_waiting(), false) {
+        let epoch = match self.replica.admit(moment.may_lead && !self.is_waiting(), false) {
             Ok(epoch) => epoch,
             Err(error) => {
                 refuse_all(appends, error);
                 return None;
             }
         };
+        if self.is_read_only() {
+            // Markers end the transactions that were open in the restored log.
+            let is_produced =
+                |append: &mut Append| !matches!(append.ack.transactional.as_deref(), Some(TxnWrite::Marker(_)));
+            for append in appends.extract_if(.., is_produced) {
+                append.ack.answer(AppendOutcome::failed_because(ErrorCode::PolicyViolation, READ_ONLY.to_owned()));
+            }
+        }
         if let Err(error) = self.replica.admit(moment.may_lead, true) {
             let (refused, kept) = appends.drain(..).partition(|append| append.required == RequiredAcks::All);
             *appends = kept;
@@ -105,7 +114,7 @@ impl PartitionWriter {
             record_indexes: Vec::new(),
             base_offset: info.base_offset,
             log_append_time: info.log_append_time,
-            log_start_offset: self.partition.view().log_start_offset(),
+            log_start_offset: self.partition.log_start_offset(),
         };
         let until = info.last_offset.plus(1);
         match append.required {
@@ -115,6 +124,8 @@ impl PartitionWriter {
         }
     }
 }
+
+const READ_ONLY: &str = "this cluster was restored with --read-only, so its tiered topics take no records; restore it without that flag to write";
 
 #[cfg(test)]
 mod tests {

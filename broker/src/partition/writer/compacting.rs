@@ -35,13 +35,16 @@ impl PartitionWriter {
     }
 
     pub(crate) fn cleaning_job(&mut self, is_forced: bool) -> Result<Option<CleaningJob>, LogError> {
+        if !self.may_clean() {
+            return Ok(None);
+        }
         self.log.cleaning_job(&self.cleaner_input(is_forced))
     }
 
     /// The mark changes before the segments do, so a response that lacks a tombstone carries the new mark. A follower that restarts
     /// its copy for that mark cannot be served the old segments, because its next fetch passes through this writer first.
     pub(crate) fn install_cleaned(&mut self, step: CleanedStep) -> Result<Progress, CleanError> {
-        if self.partition.is_offline() || self.partition.compaction.is_paused() {
+        if self.partition.is_offline() || self.partition.compaction.is_paused() || !self.may_clean() {
             return Err(CleanError::Cancelled);
         }
         if let Some(end) = step.removed_below() {
@@ -49,10 +52,15 @@ impl PartitionWriter {
             if end > self.removal_offset() {
                 return Err(CleanError::Stale);
             }
-            self.tombstones.removing(end);
-            self.store_removal_state()?;
+            self.note_removals_below(end)?;
         }
         self.log.install_cleaned(step)
+    }
+
+    /// Raises the removed offset (C2). Durable on return.
+    pub(super) fn note_removals_below(&mut self, end: Offset) -> Result<(), LogError> {
+        self.tombstones.removing(end);
+        self.store_removal_state()
     }
 
     /// Has the replica copied again if an unclean election invalidated its compaction. Comes before the registration is applied.
@@ -76,7 +84,9 @@ impl PartitionWriter {
     /// `None` if the leader's records may be appended. Otherwise they are dropped, and the result says what to fetch next.
     pub(super) fn check_copy(&mut self, leader: RemovalMark, leader_start: Offset) -> Option<Next> {
         let epoch = self.replica.follower()?.epoch();
-        match self.tombstones.records_arrived(epoch, leader, self.local_log(self.guard.is_eligible)) {
+        // After a restore, empty replicas are in the ISR. If one is elected before its copy is complete, it downloads the backup.
+        let log = self.local_log(self.guard.is_eligible && self.agrees_with_bucket());
+        match self.tombstones.records_arrived(epoch, leader, log) {
             CopyAction::Append => {
                 self.store_removal_state().err()?;
                 self.partition.publish_stalled(true);

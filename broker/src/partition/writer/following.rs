@@ -63,6 +63,7 @@ impl PartitionWriter {
     pub(super) fn unfollow(&mut self) {
         self.partition.publish_stalled(false);
         self.end_refusal();
+        self.forget_leader_start();
         if let Some(link) = self.link.take() {
             link.forget(&self.partition);
         }
@@ -81,7 +82,7 @@ impl PartitionWriter {
     }
 
     /// Repeats the standing fetch if the log start has moved since: DeleteRecords waits for that on the leader.
-    fn report_log_start(&self) {
+    pub(super) fn report_log_start(&self) {
         if let (Some(link), Some(follower)) = (&self.link, self.replica.follower())
             && let Some((id, mut position)) = follower.asked()
             && position.log_start_offset < self.log.log_start_offset()
@@ -122,6 +123,7 @@ impl PartitionWriter {
                 self.cut(|writer| writer.log.truncate_committed_to(to).map(drop))
             }
             FollowerAction::TruncateTo(to) => self.cut(|writer| writer.log.truncate_to(to).map(drop)),
+            FollowerAction::StartAt(at) if self.keeps_place(at) => Next::Later,
             FollowerAction::StartAt(at) => self.cut(|writer| writer.log.truncate_fully_and_start_at(at)),
             FollowerAction::Wait(error) => {
                 debug!(tp = %self.partition.tp(), %error, "the leader does not serve us, waiting");
@@ -147,6 +149,16 @@ impl PartitionWriter {
     }
 
     fn append_copy(&mut self, records: &[u8], high_watermark: Offset, leader_start: Offset) -> Next {
+        // The leader could compare none of our records, so they go first. Else: 1. we append behind records of a deposed leader; 2. we
+        // crash; 3. our last records match, so the earlier ones pass for the same too.
+        if leader_start == self.log.log_end_offset() {
+            if !self.start_as(leader_start) {
+                return Next::Gone;
+            }
+            if self.reported_log_start() < leader_start {
+                return Next::Later;
+            }
+        }
         // The leader's log start lies inside this batch. The empty log takes the whole batch, and then that log start.
         if let Some(base) = self.overlap(records) {
             let next = self.cut(|writer| writer.log.truncate_fully_and_start_at(base));
@@ -190,17 +202,10 @@ impl PartitionWriter {
         if self.start_as(leader_start) { self.next_fetch() } else { Next::Gone }
     }
 
-    /// Lets go of records that the leader has let go of; never of more than is committed (G9). `false`: the disk failed.
+    /// Deletes the committed records (G9) below the leader's local start, unless S5 keeps them. `false`: the disk failed.
     fn start_as(&mut self, leader_start: Offset) -> bool {
         let start = leader_start.min(self.replica.high_watermark());
-        if start > self.partition.view().log_start_offset() {
-            if self.log.advance_log_start(start).is_err_and(|error| error.shortage().is_none()) {
-                self.fail();
-                return false;
-            }
-            self.log_started();
-        }
-        true
+        start <= self.log.log_start_offset() || self.keep_below(leader_start) || self.raise_log_start(start)
     }
 
     fn copied_up_to(&mut self, log_end_offset: Offset, leader_high_watermark: Offset) {
@@ -216,23 +221,32 @@ impl PartitionWriter {
         &mut self,
         cut: impl FnOnce(&mut PartitionWriter) -> Result<(), thalweg_storage::LogError>,
     ) -> Next {
+        self.try_cut(cut).err().unwrap_or_else(|| self.next_fetch())
+    }
+
+    /// [`Next::Later`]: there is no room. [`Next::Gone`]: the disk failed.
+    pub(super) fn try_cut(
+        &mut self,
+        cut: impl FnOnce(&mut PartitionWriter) -> Result<(), thalweg_storage::LogError>,
+    ) -> Result<(), Next> {
         if self.log.check_room().is_err_and(|error| error.shortage().is_some()) {
             self.partition.publish_stalled(true);
-            return Next::Later;
+            return Err(Next::Later);
         }
         if let Err(error) = cut(self) {
             warn!(tp = %self.partition.tp(), %error, "the log cannot be cut");
             self.fail();
-            return Next::Gone;
+            return Err(Next::Gone);
         }
         self.end_refusal();
+        self.forget_leader_start();
         self.mark_log_start();
         self.replica.truncated(super::ends_of(&self.partition));
         self.log.advance_high_watermark(self.replica.high_watermark());
         self.publish_synced_counted();
         self.partition.publish_high_watermark(self.replica.high_watermark());
         self.partition.waiters.tell();
-        self.next_fetch()
+        Ok(())
     }
 
     /// The leader epoch of the last record.
@@ -243,7 +257,10 @@ impl PartitionWriter {
     }
 
     fn next_fetch(&mut self) -> Next {
-        match self.replica.next_fetch(self.log.log_start_offset(), self.last_epoch()) {
+        if self.tiering.is_some() && self.awaits_footer() {
+            return Next::Later;
+        }
+        match self.replica.next_fetch(self.reported_log_start(), self.last_epoch()) {
             Some((id, position)) => Next::Ask(id, position),
             None => Next::Gone,
         }

@@ -98,6 +98,19 @@ impl PartitionWriter {
         }
     }
 
+    /// The leader's wait for the bucket is over, and the comparison with the ELR begins.
+    pub(super) fn guard_resumed(&mut self, now: MonoTime, uploaded_epoch: LeaderEpoch) {
+        if let Some(check) = &mut self.guard.check {
+            let deadline = self.guard.unverified.filter(|wait| !wait.is_zero()).map(|wait| now.plus(wait));
+            check.resumed(self.replica.log_end_offset(), uploaded_epoch, deadline);
+        }
+    }
+
+    /// The bucket has overruled this leader's log. Followers with the same records prove no loss.
+    pub(super) fn end_leader_check(&mut self) {
+        (self.guard.check, self.guard.unverified) = (None, None);
+    }
+
     pub(super) fn guard_tick(&mut self, now: MonoTime) {
         if let Some(check) = &mut self.guard.check {
             check.tick(now);
@@ -154,9 +167,10 @@ impl PartitionWriter {
         }
     }
 
-    /// Whether an operator may have given up committed records that this log holds.
+    /// Whether an operator may have given up committed records that this log holds, or the bucket overrules them (S7).
     fn may_lose_committed(&self) -> bool {
-        !self.guard.is_eligible && self.guard.accepted.may_cover(self.last_epoch().unwrap_or(LeaderEpoch::NONE))
+        let is_accepted = self.guard.accepted.may_cover(self.last_epoch().unwrap_or(LeaderEpoch::NONE));
+        (!self.guard.is_eligible && is_accepted) || !self.agrees_with_bucket()
     }
 
     /// Whether consumers may have been served records from `offset` on. After a restart the high watermark is only a lower bound.

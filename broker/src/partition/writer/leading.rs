@@ -19,6 +19,9 @@ impl PartitionWriter {
         follower: FollowerId,
         position: &FetchPosition,
     ) -> Result<FetchVerdict, ErrorCode> {
+        if self.is_held() {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         self.guard_fetch(follower.id, position)?;
         let view = self.partition.view();
         let log_start_offset = view.log_start_offset();
@@ -39,6 +42,7 @@ impl PartitionWriter {
             fail_all(&mut self.by_high_watermark, ErrorCode::NotLeaderOrFollower);
         }
         self.guard_tick(now);
+        self.footer_tick();
         self.consider_isr(now);
         let ends = super::ends_of(&self.partition);
         self.partition.publish_replica_lag(self.replica.leader().map_or(0, |leader| leader.replica_lag(ends)));
@@ -54,7 +58,8 @@ impl PartitionWriter {
     }
 
     pub(super) fn consider_isr(&mut self, now: MonoTime) {
-        if self.replica.leader().is_none() || !self.env.lease.may_lead(now) {
+        // No follower can fetch from a held leader.
+        if self.replica.leader().is_none() || self.is_held() || !self.env.lease.may_lead(now) {
             return;
         }
         let image = self.env.image.load();

@@ -27,9 +27,13 @@ use crate::transport::request_budget::ByteBudget;
 
 /// On broker 2, of a topic whose records may wait for their flush, with an empty log.
 pub fn writer() -> (LogDir, PartitionWriter) {
+    writer_on(SimDisk::new())
+}
+
+pub fn writer_on(disk: SimDisk) -> (LogDir, PartitionWriter) {
     let (topic, topic_id) = (TopicName::new("t").unwrap(), TopicId([1; 16]));
     let identity = DirIdentity { cluster_id: "c".into(), node_id: NodeId(2), new_directory_id: TopicId([2; 16]) };
-    let dir = LogDir::open(Arc::new(SimDisk::new()), Path::new("/data"), &identity, LogDirConfig::default()).unwrap();
+    let dir = LogDir::open(Arc::new(disk), Path::new("/data"), &identity, LogDirConfig::default()).unwrap();
     let tp = TopicPartition::new(topic.clone(), PartitionIndex(0));
     let log = dir.create_partition(&tp, topic_id, LogConfig::default()).unwrap();
     let partition = Arc::new(Partition::new(NewPartition {

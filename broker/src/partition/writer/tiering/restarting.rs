@@ -1,0 +1,321 @@
+//! Restarts a log from the bucket (REPLICATION S6, S7, S12), and holds a leader until that is done. `crate::tier::replica` sends the
+//! requests, and each of its steps is checked again here.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, Offset, Timestamp};
+use thalweg_proto::v1::{BucketHead, ObjectFooter};
+use thalweg_storage::{AppendError, AppendOrigin, LogError};
+use thalweg_wire::batch::{self, BatchHeader, Batches};
+use tracing::{info, warn};
+
+use crate::machine::tiered_replica::{Agreement, FollowerRestart, Leading, Opening};
+use crate::partition::fetch_link::Next;
+use crate::partition::tier_state::Activity;
+use crate::partition::writer::PartitionWriter;
+
+/// What a replica needs from the bucket.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Restart {
+    pub head: Arc<BucketHead>,
+    /// `None` for a follower.
+    pub leading: Option<(LeaderEpoch, Opening)>,
+    pub is_read_only: bool,
+}
+
+/// Why a leader serves nothing. It lasts while the epoch and the head do, so a half-replaced log is never judged.
+#[derive(Debug)]
+pub(super) struct Hold {
+    epoch: LeaderEpoch,
+    head: Arc<BucketHead>,
+    opening: Opening,
+}
+
+/// A follower's request for the newest footer.
+#[derive(Debug, Default)]
+pub(super) struct FooterRequest {
+    /// When the open request was made.
+    asked_at: Option<MonoTime>,
+    /// The follower does not fetch meanwhile.
+    is_paused: bool,
+    /// After a request: until this time, only a head beyond this offset is worth another.
+    backoff: Option<(MonoTime, Offset)>,
+}
+
+/// Why a step of a restart was not done.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum StepError {
+    #[error("the replica's role or head has changed")]
+    Outdated,
+    #[error("the log directory has no room")]
+    NoRoom,
+    #[error("the downloaded records cannot be appended: {0}")]
+    Refused(String),
+}
+
+impl PartitionWriter {
+    pub(in crate::partition::writer) fn is_held(&self) -> bool {
+        self.tiering.as_ref().is_some_and(|tiering| tiering.hold.is_some())
+    }
+
+    /// Holds or releases a leader after a change of its role or head (S7, S10). The caller publishes the role.
+    pub(in crate::partition::writer) fn check_opening(&mut self) {
+        let (Some(tiering), Some(leader)) = (&self.tiering, self.replica.leader()) else { return self.release() };
+        let (epoch, tier) = (leader.epoch(), tiering.metadata.view());
+        if tiering.hold.as_ref().is_some_and(|hold| hold.epoch == epoch && Some(&*hold.head) == tier.head) {
+            return;
+        }
+        let has_served = self.partition.leader_epoch() == Some(epoch);
+        let opening = tier.opening(self.log_facts(), Leading { has_served, is_recovering: leader.is_recovering() });
+        self.replica.set_uploaded_end(self.uploaded_end());
+        let Some(head) = self.head().cloned() else { return self.release() };
+        let (log_end_offset, uploaded_end) = (self.log.log_end_offset(), Offset(head.end_offset));
+        let reason = match opening {
+            Opening::Serve => {
+                self.trim_to_head(true);
+                return self.release();
+            }
+            Opening::DropUploaded => {
+                warn!(tp = %self.partition.tp(), %uploaded_end, "the bucket has other records below its end; clients read those");
+                self.raise_log_start(uploaded_end);
+                return;
+            }
+            Opening::AwaitHead => "the metadata was recovered, and the bucket has not been checked for later uploads",
+            Opening::Restart | Opening::Download => "the log lacks records that the bucket has",
+            Opening::PreferBucket => "after an unclean election, the bucket's records replace those on the disk",
+        };
+        info!(tp = %self.partition.tp(), %log_end_offset, %uploaded_end, reason, "the leader waits for the bucket");
+        self.partition.tier.report(Activity::Opening, Some(reason.to_owned()));
+        if let Some(tiering) = &mut self.tiering {
+            tiering.hold = Some(Hold { epoch, head, opening });
+        }
+        self.fail_waiters(ErrorCode::NotLeaderOrFollower);
+        if opening != Opening::AwaitHead {
+            self.partition.integrity().want_restart(self.partition.tp());
+        }
+    }
+
+    fn release(&mut self) {
+        if self.tiering.as_mut().and_then(|tiering| tiering.hold.take()).is_none() {
+            return;
+        }
+        self.partition.tier.report(Activity::Opening, None);
+        let Some(epoch) = self.replica.leader().map(|leader| leader.epoch()) else { return };
+        if self.log.begin_epoch(epoch).is_err() {
+            return self.fail();
+        }
+        let now = self.env.clock.mono();
+        self.replica.resumed(now);
+        self.guard_resumed(now, self.head().map_or(LeaderEpoch::NONE, |head| LeaderEpoch(head.last_epoch)));
+        self.partition.publish_stalled(false);
+    }
+
+    /// Returns whether this follower waits for a footer instead of fetching (S6).
+    pub(in crate::partition::writer) fn awaits_footer(&mut self) -> bool {
+        let wanted = self.follower_restart();
+        let uploaded_end = self.uploaded_end().unwrap_or_default();
+        let Some(request) = self.tiering.as_mut().map(|tiering| &mut tiering.footer_request) else { return false };
+        request.is_paused = false;
+        if wanted == FollowerRestart::No {
+            return false;
+        }
+        let now = self.env.clock.mono();
+        if request.asked_at.is_none() && request.backoff.is_none_or(|(until, end)| now >= until || uploaded_end > end) {
+            request.asked_at = Some(now);
+            self.partition.integrity().want_restart(self.partition.tp());
+        }
+        request.is_paused = wanted == FollowerRestart::BeforeFetching
+            && request.asked_at.is_some_and(|asked_at| now.since(asked_at) < FOOTER_WAIT);
+        request.is_paused
+    }
+
+    /// Lets a follower fetch again whose footer takes too long.
+    pub(in crate::partition::writer) fn footer_tick(&mut self) {
+        if self.tiering.as_ref().is_some_and(|tiering| tiering.footer_request.is_paused) {
+            self.ask_again();
+        }
+    }
+
+    fn follower_restart(&self) -> FollowerRestart {
+        let tier = self.tier_view().filter(|_| self.replica.follower().is_some());
+        tier.map_or(FollowerRestart::No, |tier| tier.follower_restart(self.log_facts()))
+    }
+
+    /// Also ends a follower's request that is no longer needed.
+    pub(crate) fn wanted_restart(&mut self) -> Option<Restart> {
+        let tiering = self.tiering.as_ref().filter(|_| !self.partition.is_offline())?;
+        let is_read_only = tiering.metadata.is_read_only;
+        if let Some(hold) = tiering.hold.as_ref().filter(|hold| hold.opening != Opening::AwaitHead) {
+            let leading = Some((hold.epoch, hold.opening));
+            return Some(Restart { head: Arc::clone(&hold.head), leading, is_read_only });
+        }
+        tiering.footer_request.asked_at?;
+        if self.follower_restart() == FollowerRestart::No {
+            self.end_footer_request(Offset::ZERO);
+            return None;
+        }
+        Some(Restart { head: Arc::clone(self.head()?), leading: None, is_read_only })
+    }
+
+    /// Goes on without the bucket if the replica may. Returns whether it has to try again instead.
+    pub(crate) fn restart_failed(&mut self, restart: &Restart, error: &str) -> bool {
+        let is_current = self.check_step(restart).is_ok();
+        match restart.leading {
+            None => self.end_footer_request(Offset::MAX),
+            Some(_) if !is_current => {}
+            Some((_, Opening::PreferBucket)) => self.open(),
+            Some(_) => {
+                let problem = format!("the log lacks records that the bucket has, and {error}");
+                self.partition.tier.report(Activity::Opening, Some(problem));
+                return true;
+            }
+        }
+        false
+    }
+
+    fn end_footer_request(&mut self, useless_up_to: Offset) {
+        let Some(tiering) = &mut self.tiering else { return };
+        let backoff = Some((self.env.clock.mono().plus(FOOTER_BACKOFF), useless_up_to));
+        tiering.footer_request = FooterRequest { asked_at: None, is_paused: false, backoff };
+        self.ask_again();
+    }
+
+    /// Restarts a follower at the end of the head whose `footer` has arrived. That head may no longer be the newest.
+    pub(crate) fn restart_follower(&mut self, head: &BucketHead, footer: &ObjectFooter) -> Result<(), StepError> {
+        let end = Offset(head.end_offset);
+        let is_wanted = self.follower_restart() != FollowerRestart::No;
+        if is_wanted && self.log.log_end_offset() <= end && self.uploaded_end() >= Some(end) {
+            self.replace_log(|writer| writer.log.restart_at(end, &footer.producers, None))?;
+        }
+        self.end_footer_request(end);
+        Ok(())
+    }
+
+    /// Carries out [`Opening::Restart`] or [`Opening::PreferBucket`]. `stray`: for records that the bucket may lack.
+    pub(crate) fn restart_leader(
+        &mut self,
+        restart: &Restart,
+        footer: &ObjectFooter,
+        stray: &Path,
+    ) -> Result<(), StepError> {
+        self.check_step(restart)?;
+        let end = Offset(restart.head.end_offset);
+        if self.agrees_with_bucket() {
+            self.raise_log_start(end);
+        } else {
+            self.empty_leader(end, &footer.producers, footer, stray)?;
+        }
+        self.open();
+        Ok(())
+    }
+
+    /// Empties the log for [`Opening::Download`]. After a crash it is shorter than the head, so the download begins again.
+    pub(crate) fn begin_download(
+        &mut self,
+        restart: &Restart,
+        footer: &ObjectFooter,
+        stray: &Path,
+    ) -> Result<(), StepError> {
+        self.check_step(restart)?;
+        self.empty_leader(Offset(restart.head.log_start_offset), &[], footer, stray)
+    }
+
+    /// `records`: whole batches whose checksums were verified.
+    pub(crate) fn append_downloaded(&mut self, restart: &Restart, records: &[u8]) -> Result<(), StepError> {
+        self.check_step(restart)?;
+        let (start, end) = (Offset(restart.head.log_start_offset), Offset(restart.head.end_offset));
+        // Each object was compacted at another time, so a tombstone may be missing anywhere (C2).
+        self.note_removals_below(end).map_err(|error| self.step_failed(&error))?;
+        let next = self.log.log_end_offset();
+        let batches = Batches::new(records).map_while(Result::ok);
+        let (headers, batches): (Vec<BatchHeader>, Vec<&[u8]>) =
+            batches.filter(|(header, _)| header.next_offset() > next).unzip();
+        let newest_epoch = restart.leading.map_or(LeaderEpoch::NONE, |(epoch, _)| epoch);
+        if headers.iter().any(|header| header.next_offset() > end || header.leader_epoch > newest_epoch) {
+            return Err(StepError::Refused("a batch lies beyond the head, or is of a later leader epoch".to_owned()));
+        }
+        // The log start lies inside the first batch.
+        if let Some(first) =
+            headers.first().filter(|first| next == start && (0..start.0).contains(&first.base_offset.0))
+        {
+            self.replace_log(|writer| writer.log.truncate_fully_and_start_at(first.base_offset))?;
+        }
+        let now = self.env.clock.bounds().latest;
+        let results = self.log.append_many(&batches, now, LeaderEpoch::NONE, AppendOrigin::Replica);
+        self.replica.appended(self.env.clock.mono(), self.log.log_end_offset());
+        self.flush_soon();
+        match results.into_iter().find_map(Result::err) {
+            None if start > self.log.log_start_offset() && !self.raise_log_start(start) => Err(StepError::Outdated),
+            None => Ok(()),
+            Some(AppendError::DiskFull { .. }) => Err(StepError::NoRoom),
+            Some(AppendError::LogDirOffline) => Err(self.step_failed(&LogError::LogDirOffline)),
+            Some(error) => Err(StepError::Refused(error.to_string())),
+        }
+    }
+
+    /// All objects were appended.
+    pub(crate) fn end_download(&mut self, restart: &Restart) -> Result<(), StepError> {
+        self.check_step(restart)?;
+        let (next, end) = (self.log.log_end_offset(), Offset(restart.head.end_offset));
+        // The last object may end in a compaction gap.
+        if next < end {
+            let delta = i32::try_from(end.since(next) - 1).map_err(|error| StepError::Refused(error.to_string()))?;
+            let epoch = LeaderEpoch(restart.head.last_epoch).max(self.last_epoch().unwrap_or(LeaderEpoch(0)));
+            self.append_downloaded(restart, &batch::without_records(next, delta, epoch, Timestamp::NONE))?;
+        }
+        self.replica.log_started(end);
+        self.log.advance_high_watermark(end);
+        self.partition.publish_high_watermark(self.replica.high_watermark());
+        self.open();
+        Ok(())
+    }
+
+    fn check_step(&self, restart: &Restart) -> Result<(), StepError> {
+        let hold = self.tiering.as_ref().and_then(|tiering| tiering.hold.as_ref());
+        let is_current = |hold: &Hold| restart.leading == Some((hold.epoch, hold.opening)) && restart.head == hold.head;
+        (hold.is_some_and(is_current) && !self.partition.is_offline()).then_some(()).ok_or(StepError::Outdated)
+    }
+
+    fn empty_leader(
+        &mut self,
+        start: Offset,
+        producers: &[u8],
+        footer: &ObjectFooter,
+        stray: &Path,
+    ) -> Result<(), StepError> {
+        let last = self.log.log_end_offset().plus(-1);
+        let uploaded_epoch = footer.epochs.iter().rfind(|entry| entry.start_offset <= last.0).map(|entry| entry.epoch);
+        let conflicts = self.tier_view().is_some_and(|tier| tier.agreement(self.log_facts()) == Agreement::Conflicts)
+            || self.last_epoch().zip(uploaded_epoch).is_some_and(|(own, uploaded)| own.0 != uploaded);
+        self.replace_log(|writer| writer.log.restart_at(start, producers, conflicts.then_some(stray)))?;
+        if conflicts {
+            warn!(tp = %self.partition.tp(), stray = %stray.display(), "the log had other records than the bucket; they are kept as stray data");
+            self.end_leader_check();
+        }
+        Ok(())
+    }
+
+    fn replace_log(&mut self, cut: impl FnOnce(&mut PartitionWriter) -> Result<(), LogError>) -> Result<(), StepError> {
+        self.try_cut(cut).map_err(|next| if next == Next::Later { StepError::NoRoom } else { StepError::Outdated })
+    }
+
+    fn step_failed(&mut self, error: &LogError) -> StepError {
+        if error.shortage().is_some() {
+            return StepError::NoRoom;
+        }
+        self.fail();
+        StepError::Outdated
+    }
+
+    /// Releases the leader and lets it serve.
+    fn open(&mut self) {
+        self.release();
+        self.announce_role(self.env.clock.mono());
+    }
+}
+
+/// Then a follower copies the leader's disk.
+const FOOTER_WAIT: Duration = Duration::from_secs(5);
+const FOOTER_BACKOFF: Duration = Duration::from_secs(60);
