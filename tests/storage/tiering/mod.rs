@@ -4,5 +4,6 @@ mod bucket_maintenance;
 mod monitoring;
 mod reads;
 mod registries;
+mod replicas;
 mod restore;
 mod uploads;
