@@ -191,7 +191,7 @@ impl NodeConfig {
         Ok(self.parsed_properties()?.size("coordinator.store.memory.bytes"))
     }
 
-    /// Logs one line with the settings that have no effect, `not_needed` among them.
+    /// Logs the settings that have no effect, `not_needed` among them.
     ///
     /// # Errors
     /// As [`NodeConfig::parsed_properties`].
@@ -202,6 +202,9 @@ impl NodeConfig {
         let names: Vec<&str> = keys.chain(not_needed).map(String::as_str).collect();
         if !names.is_empty() {
             tracing::warn!("these Kafka settings are not needed and have no effect: {}", names.join(", "));
+        }
+        for warning in properties::warnings(&texts) {
+            tracing::warn!("{warning}");
         }
         for dir in self.broker.log_dirs.iter().chain([&self.data_dir]).filter(|dir| dir.starts_with("~")) {
             tracing::warn!("using the existing directory ./{}, which is not in the home directory", dir.display());

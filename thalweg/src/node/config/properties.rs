@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, anyhow, bail};
 use thalweg_broker::config::Properties;
 
-use super::kafka::keys::{Support, matches_any, support};
+use super::kafka::keys::{Support, is_optional, matches_any, support};
 use crate::common::text::without_secret;
 use crate::common::values;
 
@@ -30,18 +30,29 @@ pub fn pairs(texts: &[String]) -> Result<Vec<(String, String)>> {
 /// Converts units and paths, and skips Kafka's properties that are not needed.
 ///
 /// # Errors
-/// Lists every property that is unknown, invalid or refused.
+/// Lists every property that is unknown, invalid or refused, except those of [`warnings`].
 pub fn parse(texts: &BTreeMap<String, String>) -> Result<Properties> {
     let mut properties = Properties::default();
     let problems: Vec<String> = texts
         .iter()
-        .filter_map(|(key, value)| set(&mut properties, key, value).err().map(|cause| without_secret(cause, value)))
+        .filter_map(|(key, value)| problem(&mut properties, key, value).filter(|_| !is_optional(key)))
         .collect();
     match problems.as_slice() {
         [] => Ok(properties),
         [problem] => bail!("{problem}"),
         _ => bail!("{} settings cannot be used:\n  {}", problems.len(), problems.join("\n  ")),
     }
+}
+
+/// One line for each unusable setting that [`parse`] skips.
+pub fn warnings(texts: &BTreeMap<String, String>) -> Vec<String> {
+    let optional = texts.iter().filter(|(key, _)| is_optional(key));
+    let problems = optional.filter_map(|(key, value)| problem(&mut Properties::default(), key, value));
+    problems.map(|problem| format!("ignoring a setting: {problem}")).collect()
+}
+
+fn problem(properties: &mut Properties, key: &str, value: &str) -> Option<String> {
+    set(properties, key, value).err().map(|cause| without_secret(cause, value))
 }
 
 /// Explains a Kafka setting that Thalweg does not have. `None` for its own properties and for unknown keys.

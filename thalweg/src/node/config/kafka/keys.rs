@@ -21,8 +21,8 @@ pub fn support(key: &str, value: &str) -> Support {
     if !matches!(Properties::default().set(key, value), Err(PropertyError::UnknownKey { .. })) {
         return Support::Supported;
     }
-    let of_listener = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
-    let key = of_listener.map_or(key, |(_, key)| key);
+    let of_listener = without_listener(key);
+    let key = of_listener.unwrap_or(key);
     let value = value.replace(' ', "");
     // A login module without options holds no users.
     if key.ends_with("sasl.jaas.config") && !value.contains('=') {
@@ -35,6 +35,17 @@ pub fn support(key: &str, value: &str) -> Support {
         None if of_listener.is_some() => Support::Refused("it cannot be set for one listener"),
         None => Support::Unknown,
     }
+}
+
+/// Whether a node starts although it cannot use this key or its value. Releases without tiered storage skipped these keys.
+pub fn is_optional(key: &str) -> bool {
+    let key = without_listener(key).unwrap_or(key);
+    key != "remote.log.storage.system.enable"
+        && matches_any("remote.* log.remote.* log.local.retention.* rsm.config.* rlmm.config.*", key)
+}
+
+fn without_listener(key: &str) -> Option<&str> {
+    Some(key.strip_prefix("listener.name.")?.split_once('.')?.1)
 }
 
 /// `patterns` are separated by white space, and each may have one `*`.

@@ -59,9 +59,6 @@ fn unsafe_settings_are_refused_without_showing_secrets() {
         ("node.id=3 controller.quorum.voters=1@a:1", "node.id"),
         ("num.partitons=3", "num.partitions"),
         ("remote.log.storage.system.enable=true", "remote.storage.url"),
-        ("rsm.config.storage.key=secret", "remote.storage.url"),
-        ("remote.storage.uri=file:///a", "remote.storage.url"),
-        ("remote.storage.enable=true", "log.remote.storage.enable"),
     ] {
         let error = of_file(text).unwrap_err().to_string();
         assert!(error.contains(reason) && !error.contains("secret"), "{text}: {error}");
