@@ -109,8 +109,11 @@ pub fn check_brokers(state: &State, name: &str, before: &Values, after: &Values)
             TierConfig::from_overrides(&one).map_err(|cause| invalid(cause.to_string()))?;
         }
     }
-    if !name.is_empty() || url_in(after).is_some() {
+    if !name.is_empty() {
         return Ok(());
+    }
+    if url_in(after).is_some() {
+        return check_nothing_deleted(state, before, after);
     }
     if url_in(before).is_some() {
         check_unused(state)?;
@@ -146,6 +149,24 @@ fn check_retention(settings: TopicSettings<'_>, local_key: &str, total_key: &str
         ))),
         _ => Ok(()),
     }
+}
+
+/// A topic's confirmation may be left from an earlier switch, or copied from another cluster. So a default never acts on it.
+fn check_nothing_deleted(state: &State, before: &Values, after: &Values) -> Checked {
+    let is_on = |common| TopicSettings { own: None, common: Some(common) }.is_enabled();
+    if !is_on(before) || is_on(after) {
+        return Ok(());
+    }
+    let found = state.topics().find(|(name, _)| {
+        let settings = TopicSettings::of(state, name);
+        settings.own(ENABLE).is_none() && is_true(settings.own(DELETE_ON_DISABLE))
+    });
+    found.map_or(Ok(()), |(name, _)| {
+        Err(invalid(format!(
+            "this would delete the records of topic '{name}' in the bucket, because it has {DELETE_ON_DISABLE}=true; unset \
+             that key to keep them, or set {ENABLE}=false on the topic first"
+        )))
+    })
 }
 
 /// Without the URL, no broker could read or delete the objects that remain.
