@@ -1,7 +1,11 @@
 //! Checks that a cluster can use a bucket, before the cluster stores its URL.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use futures_util::future::join_all;
 use thalweg_proto::v1::BucketOwner;
+use tokio::time::timeout;
 
 use crate::{Bucket, BucketError, owner};
 
@@ -33,6 +37,31 @@ pub async fn probe(bucket: &Bucket, cluster: &BucketOwner, purpose: Purpose, non
     require(bucket.list(&folder, None).await.map_err(during("list"))?.is_empty(), "lists objects that were deleted")
 }
 
+/// Checks that `copy` has each of `keys` that `original` still serves. A lost original therefore blocks no change of the URL.
+///
+/// # Errors
+/// An object was not copied, or `copy` cannot be read.
+pub async fn check_copy(original: &Bucket, copy: &Bucket, keys: &[String]) -> Result<(), BucketError> {
+    let mut missing = Vec::new();
+    for batch in keys.chunks(READS_AT_ONCE) {
+        for read in join_all(batch.iter().map(|key| copy.get_range(key, 0..1))).await {
+            match read {
+                Ok(_) => {}
+                Err(BucketError::Missing { key } | BucketError::Corrupt { key, .. }) => missing.push(key),
+                Err(error) => return Err(during("read")(error)),
+            }
+        }
+    }
+    let reads = missing.iter().take(READS_AT_ONCE).map(|key| timeout(ORIGINAL_WAIT, original.get_range(key, 0..1)));
+    let reads = join_all(reads).await;
+    match missing.iter().zip(reads).find(|(_, read)| matches!(read, Ok(Ok(_)))) {
+        Some((key, _)) => Err(BucketError::Unusable(format!(
+            "the new location lacks the object {key}; pause the uploads, copy all objects and try again (docs/TIERING.md)"
+        ))),
+        None => Ok(()),
+    }
+}
+
 fn check_owner(found: Option<(u64, BucketOwner)>, cluster: &BucketOwner, purpose: Purpose) -> Result<(), BucketError> {
     let is_usable = match (found, purpose) {
         (Some((_, holder)), _) if holder.cluster_id != cluster.cluster_id => {
@@ -51,8 +80,8 @@ fn check_owner(found: Option<(u64, BucketOwner)>, cluster: &BucketOwner, purpose
         (Some((found, holder)), Purpose::Continue(number)) => found == number && holder == *cluster,
         (None, Purpose::Continue(_) | Purpose::Read) => false,
     };
-    let message = "the new location lacks this cluster's owner object; copy all objects there first. To start with an empty \
-                   bucket, delete the tiered topics and unset remote.storage.url";
+    let message = "the new location lacks this cluster's owner object; copy all objects there first. If the old bucket is \
+                   lost, run `thalweg cluster claim-bucket URL` with the new URL first";
     is_usable.then_some(()).ok_or_else(|| BucketError::Unusable(message.to_owned()))
 }
 
@@ -86,6 +115,8 @@ fn during(verb: &'static str) -> impl Fn(BucketError) -> BucketError {
 }
 
 const PROBES: &str = "probe";
+const READS_AT_ONCE: usize = 64;
+const ORIGINAL_WAIT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {

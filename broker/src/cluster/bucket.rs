@@ -1,11 +1,13 @@
 //! This broker's access to the cluster's bucket.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use thalweg_bucket::probe::{Purpose, probe};
+use thalweg_bucket::layout::PartitionFolder;
+use thalweg_bucket::probe::{Purpose, check_copy, probe};
 use thalweg_bucket::{Bucket, BucketError, owner};
 use thalweg_model::Timestamp;
 use thalweg_proto::v1::BucketOwner;
@@ -19,6 +21,8 @@ pub(crate) struct BucketAccess {
     /// The client for the URL that was last used.
     opened: Mutex<Option<(String, Bucket)>>,
     confirmations: SharedRequest<Ownership, Result<(), BucketError>>,
+    /// The ownership under which this cluster was found to be an outdated copy.
+    outdated: Mutex<Option<Ownership>>,
     status: Mutex<BucketStatus>,
 }
 
@@ -107,6 +111,11 @@ impl ClusterContext {
         if own.number == 0 {
             return Err(BucketError::Unavailable("this cluster has not claimed it yet".to_owned()));
         }
+        if self.outdated().as_ref() == Some(own) {
+            let error = BucketError::NotOwner(OUTDATED.to_owned());
+            self.report_duty(Duty::Ownership, Err(error.clone()));
+            return Err(error);
+        }
         let request = async {
             let result = async { owner::confirm(&self.bucket_at(&own.url)?, own.number, &own.claimant).await }.await;
             if Ownership::of(&self.next_image()).as_ref() == Some(own) {
@@ -115,6 +124,16 @@ impl ClusterContext {
             result
         };
         self.bucket_access.confirmations.run(own, request).await
+    }
+
+    /// Fails all later confirmations of `own`. A copy of the data directories has the original's owner object, and its metadata
+    /// stays outdated when its index catches up.
+    pub(crate) fn mark_outdated(&self, own: &Ownership) {
+        *self.outdated() = Some(own.clone());
+    }
+
+    fn outdated(&self) -> MutexGuard<'_, Option<Ownership>> {
+        self.bucket_access.outdated.lock().expect("no code panics while it holds this lock")
     }
 
     /// Checks that the cluster can make `url` its bucket. The image must be current.
@@ -126,8 +145,13 @@ impl ClusterContext {
             None => Purpose::Claim,
         };
         let (bucket, cluster) = (Bucket::open(url)?, claimant(&image));
+        let (original, keys) = (self.bucket().ok(), last_uploaded(&image));
         // The task deletes its objects even if the caller stops waiting.
-        let task = tokio::spawn(async move { probe(&bucket, &cluster, purpose, rand::random()).await });
+        let task = tokio::spawn(async move {
+            probe(&bucket, &cluster, purpose, rand::random()).await?;
+            let Some(original) = original else { return Ok(()) };
+            check_copy(&original, &bucket, &keys).await
+        });
         match tokio::time::timeout(PROBE_TIMEOUT, task).await {
             Ok(Ok(result)) => result,
             Ok(Err(cause)) => Err(BucketError::Unavailable(cause.to_string())),
@@ -158,6 +182,16 @@ impl ClusterContext {
             }
         }
     }
+}
+
+/// The keys of the newest objects of the partitions that uploaded last, which an early copy of the bucket lacks.
+fn last_uploaded(image: &Image) -> Vec<String> {
+    let mut objects = Vec::from_iter(image.heads.iter().filter_map(|((topic, index), head)| {
+        let newest = head.newest?;
+        Some((newest.uploaded_at_ms, PartitionFolder::new(*topic, *index), newest.id?))
+    }));
+    objects.sort_unstable_by_key(|(uploaded_at_ms, ..)| Reverse(*uploaded_at_ms));
+    objects.into_iter().take(CHECKED_OBJECTS_MAX).map(|(_, folder, id)| folder.key(id)).collect()
 }
 
 fn no_bucket() -> BucketError {
@@ -193,6 +227,9 @@ impl<K: Clone + PartialEq, V: Clone> SharedRequest<K, V> {
     }
 }
 
+const OUTDATED: &str = "the bucket has newer metadata than this cluster, which runs on an older copy of its data \
+                        directories; stop the copy, or run `thalweg coordinator recover` if the original is gone";
+const CHECKED_OBJECTS_MAX: usize = 1_000;
 /// Below the 30 s for which clients wait by default.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -1,5 +1,6 @@
 //! Copies the cluster's metadata from the leading coordinator to the bucket.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +24,15 @@ pub(super) struct Backups<'a> {
     schedule: BackupSchedule,
     /// As of the last step.
     image: Arc<Image>,
+}
+
+/// The coordinators' metadata, compared with the newest backup in the bucket.
+enum Download {
+    /// A backup has every change that was committed before it was requested, so another cluster stored the bucket's.
+    Older,
+    Skipped,
+    /// A whole backup with its index.
+    Newer(u64, Bytes),
 }
 
 impl<'a> Backups<'a> {
@@ -60,12 +70,18 @@ impl<'a> Backups<'a> {
         let Maintenance { cluster, own } = self.task;
         let bucket = cluster.bucket_at(&own.url)?;
         let mut listed = backups::list(&bucket).await?;
-        if !self.schedule.listed(&listed, cluster.clock.mono(), rank, interval) {
+        let is_turn = self.schedule.listed(&listed, cluster.clock.mono(), rank, interval);
+        let (as_of, mut stored) = (cluster.clock.wall(), None);
+        let download = self.download(is_turn).await?;
+        if matches!(download, Download::Older) {
+            cluster.mark_outdated(own);
+            return cluster.confirm(own).await;
+        }
+        if !is_turn {
             cluster.bucket_status().backed_up_at = None;
             return Ok(());
         }
-        let (as_of, mut stored) = (cluster.clock.wall(), None);
-        if let Some((index, file)) = self.download().await? {
+        if let Download::Newer(index, file) = download {
             let (id, bytes) = (BackupId { owner: own.number, index }, file.len());
             bucket.put(&id.key(), vec![file]).await?;
             debug!(index, bytes, "the metadata is backed up in the bucket");
@@ -82,9 +98,9 @@ impl<'a> Backups<'a> {
         Ok(())
     }
 
-    /// A whole backup with its index, or `None` if the bucket's newest is current. Offset commits do not pass through the feed, so
-    /// only the backup's header tells whether the metadata has changed.
-    async fn download(&self) -> Result<Option<(u64, Bytes)>, BucketError> {
+    /// Reads only the header, unless it is this broker's turn and the metadata has changed. Offset commits do not pass through the
+    /// feed, so only the header tells that.
+    async fn download(&self, is_turn: bool) -> Result<Download, BucketError> {
         let call = self.task.cluster.coordinators.call_on(Lane::Backups, CALL_TIMEOUT, |channel| async move {
             in_time(PART_TIMEOUT, TieringClient::new(channel).backup_for_bucket(BackupRequest {})).await
         });
@@ -99,13 +115,18 @@ impl<'a> Backups<'a> {
                 return Err(failure(format!("the metadata exceeds the {} MiB of one backup", BYTES_MAX >> 20)));
             }
             file.extend_from_slice(&part.bytes);
-            if backup_file::split_header(&file).is_some_and(|(header, _)| header.index <= self.schedule.newest()) {
-                return Ok(None);
+            match backup_file::split_header(&file).map(|(header, _)| header.index.cmp(&self.schedule.newest())) {
+                Some(Ordering::Less) => return Ok(Download::Older),
+                Some(Ordering::Equal) => return Ok(Download::Skipped),
+                Some(Ordering::Greater) if !is_turn => return Ok(Download::Skipped),
+                Some(Ordering::Greater) | None => {}
             }
         }
         let verified = tokio::task::spawn_blocking(|| Some((backup_file::verified_index(&file)?, Bytes::from(file))));
         let backup = verified.await.map_err(failure)?;
-        backup.map(Some).ok_or_else(|| failure("the coordinator's backup is incomplete"))
+        backup
+            .map(|(index, file)| Download::Newer(index, file))
+            .ok_or_else(|| failure("the coordinator's backup is incomplete"))
     }
 }
 

@@ -256,3 +256,21 @@ async fn a_fenced_cluster_stores_and_deletes_nothing() {
         assert!(matches!(world.problem(duty), Some(BucketError::NotOwner(_))), "{duty:?}");
     }
 }
+
+#[tokio::test]
+async fn a_cluster_that_was_behind_the_buckets_backups_stores_and_deletes_nothing() {
+    let (world, own) = World::claimed().await;
+    let task = Maintenance { cluster: &world.cluster, own: &own };
+    world.put(DELETED, "0/a").await;
+    world.delete_topic(50);
+    let original = thalweg_bucket::backups::BackupId { owner: 1, index: 101 };
+    world.bucket.put(&original.key(), vec![backup(101).into()]).await.unwrap();
+    let (mut backups, mut deletions) = (Backups::new(task), Deletions::new(task));
+    for index in 100..103 {
+        *world.coordinator.backup.lock().unwrap() = backup(index);
+        world.clock.advance_ms(INTERVAL_MS);
+        deletions.step(backups.step().await).await;
+    }
+    assert_eq!((world.backups().await, world.object_count(DELETED).await), (vec![101], 1));
+    assert!(matches!(world.problem(Duty::Ownership), Some(BucketError::NotOwner(_))));
+}
