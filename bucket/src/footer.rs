@@ -42,3 +42,7 @@ pub async fn read(bucket: &Bucket, folder: PartitionFolder, entry: &ObjectEntry)
 pub const BYTES_MAX: u32 = 64 << 20;
 pub const TRAILER_BYTES: u64 = 16;
 pub(crate) const MAGIC: &[u8; 8] = b"thalweg1";
+
+/// A footer's `configs` include these properties if the leader's own configuration sets them. No metadata backup has them, and their
+/// defaults would delete restored records.
+pub const NODE_DEFAULTS: [&str; 2] = ["log.cleanup.policy", "log.retention.ms"];

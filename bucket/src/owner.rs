@@ -4,7 +4,7 @@ use prost::Message;
 use thalweg_proto::v1::BucketOwner;
 
 use crate::layout::OWNERS;
-use crate::{Bucket, BucketError};
+use crate::{Bucket, BucketError, backups};
 
 /// The highest owner object and its number.
 pub async fn current(bucket: &Bucket) -> Result<Option<(u64, BucketOwner)>, BucketError> {
@@ -22,7 +22,8 @@ pub async fn current(bucket: &Bucket) -> Result<Option<(u64, BucketOwner)>, Buck
 pub async fn claim(bucket: &Bucket, claimant: &BucketOwner) -> Result<u64, BucketError> {
     let (mut number, mut holder) = match current(bucket).await? {
         Some((number, holder)) => (number, Some(holder)),
-        None => (0, None),
+        // The owner objects may be lost, and new objects must outrank the old ones.
+        None => (last_backed_up(bucket).await?, None),
     };
     while holder.as_ref() != Some(claimant) {
         if let Some(holder) =
@@ -35,6 +36,25 @@ pub async fn claim(bucket: &Bucket, claimant: &BucketOwner) -> Result<u64, Bucke
         holder = Some(decode(number, &bucket.create(&key(number), claimant.encode_to_vec().into()).await?)?);
     }
     Ok(number)
+}
+
+/// Writes a cluster's owner object again, to a bucket that has none.
+///
+/// # Errors
+/// [`BucketError::NotOwner`] if the bucket has another owner, or backups of a later one.
+pub async fn reinstate(bucket: &Bucket, number: u64, own: &BucketOwner) -> Result<(), BucketError> {
+    if current(bucket).await?.is_none() {
+        if last_backed_up(bucket).await? > number {
+            return Err(refusal(own, own));
+        }
+        bucket.create(&key(number), own.encode_to_vec().into()).await?;
+    }
+    confirm(bucket, number, own).await
+}
+
+/// The highest owner number among the backups; 0 without one.
+async fn last_backed_up(bucket: &Bucket) -> Result<u64, BucketError> {
+    Ok(backups::list(bucket).await?.last().map_or(0, |id| id.owner))
 }
 
 /// Succeeds if the highest owner object has this number and content.

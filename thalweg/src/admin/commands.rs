@@ -64,6 +64,7 @@ const USE_GRPC: &[&str] = &[
     "cluster upgrade",
     "cluster backup",
     "cluster accept-clocks",
+    "cluster claim-bucket",
     "security revoke",
     "security reset-password",
 ];

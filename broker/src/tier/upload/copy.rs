@@ -187,11 +187,17 @@ fn describe_topic(term: &Term) -> Result<ObjectFooter, Failure> {
     let (image, name) = (term.manager.next_image(), term.partition.topic.as_str());
     let topic = image.topic_by_id(term.partition.topic_id).ok_or(Failure::Interrupted)?;
     let factor = topic.partitions.get(&term.partition.index).ok_or(Failure::Interrupted)?.factor();
+    let mut configs = image.overrides(&ConfigScope::Topic(name.to_owned())).clone();
+    for property in footer::NODE_DEFAULTS {
+        if let Some((value, true)) = term.manager.config.properties.text(property) {
+            configs.insert(property.to_owned(), value.to_owned());
+        }
+    }
     Ok(ObjectFooter {
         topic: name.to_owned(),
         partition_count: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
         replication_factor: i32::try_from(factor).unwrap_or(i32::MAX),
-        configs: image.overrides(&ConfigScope::Topic(name.to_owned())).clone(),
+        configs,
         ..ObjectFooter::default()
     })
 }

@@ -30,6 +30,8 @@ pub struct Contents {
     pub heads: Vec<BucketHead>,
     /// The newest footer of each partition whose head in the backup is older or missing. Only the head and the topic's fields count.
     pub footers: Vec<ObjectFooter>,
+    /// Defaults of topic keys that the brokers had in their own configuration.
+    pub node_defaults: BTreeMap<String, String>,
 }
 
 /// The registries of the backup, with the bucket's newer facts and with replicas on the brokers that will start.
@@ -43,6 +45,8 @@ pub struct Merged {
     pub displaced: BTreeMap<TopicId, String>,
     /// The consumer and share groups that had read beyond a restored end.
     pub lowered_groups: BTreeSet<String>,
+    /// The brokers' own defaults that have become the cluster's.
+    pub added_defaults: BTreeMap<String, String>,
 }
 
 /// Orders uploads and backups: the owner number, then the wall time.
@@ -63,6 +67,7 @@ impl Merged {
             adopted: BTreeSet::new(),
             displaced: BTreeMap::new(),
             lowered_groups: BTreeSet::new(),
+            added_defaults: BTreeMap::new(),
         };
         let backup_moment = (contents.backup_owner, source.time.map_or(0, |time| time.0));
         let described = descriptions(contents, &deleted_topics(backup))?;
@@ -77,6 +82,12 @@ impl Merged {
             }
         }
         set(&mut merged.state, Resource::Broker, "", BUCKET_URL_KEY, Some(contents.url.clone()));
+        for (key, value) in &contents.node_defaults {
+            if backup.config(Resource::Broker, "").is_none_or(|set| !set.contains_key(key)) {
+                set(&mut merged.state, Resource::Broker, "", key, Some(value.clone()));
+                merged.added_defaults.insert(key.clone(), value.clone());
+            }
+        }
         merged.lower_offsets();
         merged.lower_share_offsets();
         Ok(merged)

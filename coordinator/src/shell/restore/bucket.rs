@@ -79,6 +79,15 @@ pub fn heads(backup: &Registries) -> impl Iterator<Item = BucketHead> {
     })
 }
 
+/// The cluster's claim on its bucket, as of the backup.
+pub fn record(backup: &Registries) -> BucketRecord {
+    let found = extended_records(&backup.state).find_map(|record| match record {
+        ExtendedRecord::Bucket(bucket) => Some(bucket),
+        _ => None,
+    });
+    found.unwrap_or_default()
+}
+
 /// The topics that were deleted before the backup.
 pub fn deleted(backup: &Registries) -> BTreeSet<TopicId> {
     deleted_topics(&backup.state)

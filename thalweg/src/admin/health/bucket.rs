@@ -83,8 +83,8 @@ fn describe(id: NodeId, problem: &BucketProblem, commands: &Commands) -> Fault {
     let (what, remedy) = match problem.cause {
         ProblemCause::Fenced => (
             "may not change the bucket".to_owned(),
-            "if another cluster was restored from this bucket, move the clients there and stop this one; \
-             see docs/TIERING.md"
+            "if another cluster was restored from this bucket, move the clients there and stop this one. \
+             To undo a mistaken restore, see docs/TIERING.md"
                 .to_owned(),
         ),
         ProblemCause::Opening => (
@@ -112,11 +112,17 @@ fn describe(id: NodeId, problem: &BucketProblem, commands: &Commands) -> Fault {
         ),
         ProblemCause::Deletion => (
             format!("cannot delete expired objects of {partitions}"),
-            "check that its credentials may list and delete objects; no record is at risk".to_owned(),
+            "put a missing or corrupt object back in the bucket, because a restore needs it; otherwise check that the \
+             broker's credentials may list and delete objects"
+                .to_owned(),
         ),
         ProblemCause::Upkeep => (
             "cannot maintain the bucket".to_owned(),
-            format!("{CHECK_ACCESS}; while backups fail, a restore would get older offsets, users and ACLs"),
+            format!(
+                "{CHECK_ACCESS}; while backups fail, a restore would get older offsets, users and ACLs. If the owner object \
+                 is lost for good, run {}",
+                commands.line("cluster claim-bucket URL")
+            ),
         ),
         _ => ("has a problem with the bucket".to_owned(), "read its log".to_owned()),
     };

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use thalweg_broker::config::Properties;
+use thalweg_bucket::footer::NODE_DEFAULTS;
 use thalweg_bucket::layout::{PartitionFolder, TOPICS, rank, topic_folder};
 use thalweg_bucket::{Bucket, BucketError, backups, discovery, owner};
 use thalweg_coordinator::shell::backup::Registries;
@@ -30,15 +32,19 @@ type PartitionKey = (TopicId, i32);
 
 /// Changes nothing. The backup is read first, so the listing has every object that its heads name.
 pub async fn survey(bucket: &Bucket, url: &str) -> Result<Survey, Failure> {
-    let (_, owner) = owner::current(bucket).await.map_err(failed)?.ok_or_else(|| {
-        Failure::not_found("no cluster has used this bucket; give the value of remote.storage.url, with its prefix")
-    })?;
+    let owner = owner::current(bucket).await.map_err(failed)?.map(|(_, owner)| owner);
     let mut warnings = Notes::new();
-    let (backup_owner, backup) = newest_backup(bucket, &owner, &mut warnings).await?;
+    let (backup_owner, backup) = newest_backup(bucket, owner.as_ref(), &mut warnings).await?;
+    let owner = owner.unwrap_or_else(|| {
+        warnings.push("the bucket has no owner object, so other old objects may be missing too".to_owned());
+        let cluster_id = backup.state().cluster_id().unwrap_or_default().to_owned();
+        BucketOwner { cluster_id, life: bucket::record(&backup).life }
+    });
     let key = |head: &BucketHead| Some((TopicId(head.topic_id[..].try_into().ok()?), head.partition));
     let stale = bucket::heads(&backup).filter_map(|head| Some((key(&head)?, head))).collect();
-    let found = footers(bucket, &backup).await?;
-    let mut contents = Contents { url: url.to_owned(), backup_owner, ..Contents::default() };
+    let mut found = footers(bucket, &backup).await?;
+    let node_defaults = take_node_defaults(&mut found);
+    let mut contents = Contents { url: url.to_owned(), backup_owner, node_defaults, ..Contents::default() };
     for (id, index) in roll_forward(stale, found, &mut contents) {
         let name = backup.state().topic_name(id).unwrap_or_default();
         warnings.push(format!("{name}:{index} had newer objects at the time of the backup, and they are missing"));
@@ -50,16 +56,25 @@ pub fn failed(cause: BucketError) -> Failure {
     Failure::failed(cause.to_string())
 }
 
+/// The cluster of the newest intact backup; `None` if the bucket has none.
+pub async fn backed_up_cluster(bucket: &Bucket) -> Result<Option<String>, Failure> {
+    if backups::list(bucket).await.map_err(failed)?.is_empty() {
+        return Ok(None);
+    }
+    let (_, backup) = newest_backup(bucket, None, &mut Notes::new()).await?;
+    Ok(backup.state().cluster_id().map(str::to_owned))
+}
+
 /// With the owner number in its name.
 async fn newest_backup(
     bucket: &Bucket,
-    owner: &BucketOwner,
+    owner: Option<&BucketOwner>,
     warnings: &mut Notes,
 ) -> Result<(u64, Registries), Failure> {
     for id in backups::list(bucket).await.map_err(failed)?.into_iter().rev() {
         let key = id.key();
         let cause = match bucket.get(&key).await.map(|bytes| Registries::from_backup(&bytes[..])) {
-            Ok(Ok(backup)) if backup.state().cluster_id() == Some(owner.cluster_id.as_str()) => {
+            Ok(Ok(backup)) if owner.is_none_or(|owner| backup.state().cluster_id() == Some(&owner.cluster_id)) => {
                 return Ok((id.owner, backup));
             }
             Ok(Ok(_)) => "it is of another cluster".to_owned(),
@@ -69,6 +84,11 @@ async fn newest_backup(
             Err(cause) => return Err(failed(cause)),
         };
         warnings.push(format!("the backup {key} is skipped: {cause}"));
+    }
+    if owner.is_none() && warnings.is_empty() {
+        return Err(Failure::not_found(
+            "no cluster has used this bucket; give the value of remote.storage.url, with its prefix",
+        ));
     }
     let skipped: String = warnings.iter().map(|warning| format!("; {warning}")).collect();
     Err(Failure::not_found(format!("the bucket has no usable backup of the metadata{skipped}")))
@@ -120,6 +140,18 @@ async fn footer(bucket: &Bucket, (id, index): PartitionKey) -> Result<Option<Obj
         let head = head.map(|head| BucketHead { topic_id: id.0.to_vec().into(), partition: index, ..head });
         ObjectFooter { head, topic, partition_count, replication_factor, configs, ..ObjectFooter::default() }
     }))
+}
+
+/// Leaves only topic keys in the footers, and returns the valid properties of the one that was uploaded last.
+fn take_node_defaults(found: &mut BTreeMap<PartitionKey, ObjectFooter>) -> BTreeMap<String, String> {
+    let taken = found.values_mut().map(|footer| {
+        let newest = footer.head.as_ref().and_then(|head| head.newest).unwrap_or_default();
+        let defaults = NODE_DEFAULTS.into_iter().filter_map(|key| footer.configs.remove_entry(key));
+        ((newest.id.unwrap_or_default().owner, newest.uploaded_at_ms), BTreeMap::from_iter(defaults))
+    });
+    let (_, mut defaults) = taken.max().unwrap_or_default();
+    defaults.retain(|key, value| Properties::default().set(key, value).is_ok());
+    defaults
 }
 
 /// Fills the heads and footers of `contents`. Returns the partitions whose head in the backup names an object that is gone.

@@ -1,5 +1,7 @@
 //! What a restore from the bucket brings back.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use thalweg_coordinator::shell::backup::Registries;
 use thalweg_coordinator::shell::restore::bucket::Merged;
@@ -16,6 +18,8 @@ pub struct Report {
     pub lowered_groups: Vec<String>,
     /// Not restored, because a newer topic has the name.
     pub displaced_topics: Vec<Displaced>,
+    /// From the old brokers' own configuration. They are now set for the whole cluster.
+    pub added_defaults: BTreeMap<String, String>,
 }
 
 #[derive(Debug, PartialEq, Serialize)]
@@ -63,6 +67,7 @@ impl Report {
             topics: topics.collect(),
             lowered_groups: merged.lowered_groups.iter().cloned().collect(),
             displaced_topics: displaced.collect(),
+            added_defaults: merged.added_defaults.clone(),
         }
     }
 }

@@ -47,7 +47,7 @@ impl Backup {
     }
 }
 
-async fn download(channel: Channel) -> Result<Response<Vec<u8>>, Status> {
+pub(super) async fn download(channel: Channel) -> Result<Response<Vec<u8>>, Status> {
     let mut parts = RecoveryClient::new(channel).backup(with_timeout(BackupRequest {})).await?.into_inner();
     let mut bytes = Vec::new();
     let stalled = |_| Status::deadline_exceeded("the download has stalled");

@@ -2,6 +2,7 @@
 
 mod accept_clocks;
 mod backup;
+mod claim_bucket;
 mod config;
 mod health;
 mod info;
@@ -27,6 +28,8 @@ pub enum ClusterCommand {
     Backup(backup::Backup),
     /// Make this stopped node the only coordinator, with the metadata of a backup or the contents of a bucket
     Restore(Box<restore::Restore>),
+    /// Write the cluster's owner object to a bucket that has lost it, or to the replacement of a lost bucket
+    ClaimBucket(claim_bucket::ClaimBucket),
     /// Trust the clocks that jumped or restarted, so that data expires by them again
     AcceptClocks(accept_clocks::AcceptClocks),
     /// Show and change broker settings and topic defaults
@@ -47,6 +50,7 @@ pub async fn run(command: ClusterCommand) -> Result<(), Failure> {
         ClusterCommand::Restart(verb) => verb.run().await,
         ClusterCommand::Backup(verb) => verb.run().await,
         ClusterCommand::Restore(verb) => verb.run().await,
+        ClusterCommand::ClaimBucket(verb) => verb.run().await,
         ClusterCommand::AcceptClocks(verb) => verb.run().await,
         ClusterCommand::Config(command) => config::run(command).await,
         ClusterCommand::Token(command) => token::run(command).await,

@@ -64,7 +64,12 @@ fn footer(id: TopicId, name: &str, ms_after_backup: i64) -> ObjectFooter {
 
 fn merge(backup: &State, footers: Vec<ObjectFooter>, broker_count: Option<usize>) -> Result<Merged, String> {
     let heads = footers.iter().filter_map(|footer| footer.head.clone()).collect();
-    Merged::new(backup, SOURCE, &Contents { url: "file:///copy".into(), backup_owner: 1, heads, footers }, broker_count)
+    Merged::new(
+        backup,
+        SOURCE,
+        &Contents { url: "file:///copy".into(), backup_owner: 1, heads, footers, ..Contents::default() },
+        broker_count,
+    )
 }
 
 fn records(merged: &Merged) -> Vec<Record> {

@@ -1,5 +1,6 @@
 //! `thalweg cluster restore --from URL`.
 
+use thalweg_broker::config::Properties;
 use thalweg_bucket::{Bucket, owner};
 use thalweg_coordinator::shell::restore::bucket::Restoration;
 use thalweg_model::Timestamp;
@@ -24,14 +25,16 @@ struct Prepared {
 impl Restore {
     pub(super) async fn run_from(&self, url: &str) -> Result<(), Failure> {
         let bucket = Bucket::open(url).map_err(|cause| Failure::usage(cause.to_string()).at("--from"))?;
-        let node = StoppedNode::open(self.target.config()?)?;
+        let config = self.target.config()?;
+        let own = config.parsed_properties().map_err(|cause| Failure::usage(format!("{cause:#}")))?;
+        let node = StoppedNode::open(config)?;
         if node.broker.is_some() {
             return Err(Failure::failed(
                 "this node has logs, and a restore from the bucket is for empty disks; move its data aside. To keep the \
                  brokers' records, run `thalweg coordinator recover`, or restore the newest file in the bucket's folder metadata",
             ));
         }
-        let mut prepared = self.prepare(&bucket, url).await?;
+        let mut prepared = self.prepare(&bucket, url, &own).await?;
         check_cluster(&node, &prepared.survey.backup)?;
         self.target.check_others(&node, &prepared.survey.backup).await?;
         self.show(&prepared)?;
@@ -45,7 +48,7 @@ impl Restore {
             record.owner = owner::claim(&bucket, &claimant).await.map_err(failed)?;
             note("The bucket is claimed. If this command fails now, run it again.");
             // The earlier owner could delete objects until the claim (REPLICATION S9).
-            let after = self.prepare(&bucket, url).await?;
+            let after = self.prepare(&bucket, url, &own).await?;
             if after.report != prepared.report || after.survey.warnings != prepared.survey.warnings {
                 note("\nThe bucket has changed since the first listing. This is restored:");
                 self.show(&after)?;
@@ -57,8 +60,10 @@ impl Restore {
         node.replace(|store, own| prepared.restoration.write(store, own, record, time::now()))
     }
 
-    async fn prepare(&self, bucket: &Bucket, url: &str) -> Result<Prepared, Failure> {
-        let survey = survey(bucket, url).await?;
+    /// `own` are this node's properties.
+    async fn prepare(&self, bucket: &Bucket, url: &str, own: &Properties) -> Result<Prepared, Failure> {
+        let mut survey = survey(bucket, url).await?;
+        survey.contents.node_defaults.retain(|key, _| !own.text(key).is_some_and(|(_, is_given)| is_given));
         let restoration = Restoration::new(&survey.backup, &survey.contents, self.broker_count.map(usize::from))?;
         let report = Report::new(&survey.backup, &restoration.merged);
         Ok(Prepared { survey, restoration, report })
@@ -90,6 +95,11 @@ impl Restore {
         }
         for topic in &report.displaced_topics {
             note(&format!("An earlier topic {} is not restored; its objects stay in {}.", topic.name, topic.folder));
+        }
+        for (key, value) in &report.added_defaults {
+            note(&format!(
+                "The old brokers' own configuration had {key}={value}; it is now set for the whole cluster."
+            ));
         }
         survey.warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
         Ok(())
