@@ -1,6 +1,7 @@
 //! Tiered storage, with a bucket in a directory.
 
 mod bucket_maintenance;
+mod mistakes;
 mod monitoring;
 mod reads;
 mod registries;
