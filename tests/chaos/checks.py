@@ -3,18 +3,22 @@
 import json
 import time
 from functools import partial
+from itertools import pairwise
 
 import protocol
 from cluster import NODES, Broken
 from idle import IdleProducers
 from protocol import Partition
+from tiered import PARTITIONS as TIERED_PARTITIONS
+from tiered import TieredTopic
 from watched import WatchedCluster, name
 from workload import Workload, record_of
 
 
 class Checks:
-    def __init__(self, cluster: WatchedCluster, load: Workload, idle: IdleProducers | None = None) -> None:
-        self.cluster, self.load, self.idle = cluster, load, idle
+    def __init__(self, cluster: WatchedCluster, load: Workload, idle: IdleProducers | None = None,
+                 tiered: TieredTopic | None = None) -> None:
+        self.cluster, self.load, self.idle, self.tiered = cluster, load, idle, tiered
         # Health may trail the facts by the time that it takes to detect them: a session timeout, or a pass of the scrub.
         self.health_delay_s = cluster.patience_s / 2
         self.last_health: list[str] = []
@@ -24,6 +28,8 @@ class Checks:
         self.load.until_written()
         with self.load.paused():
             self.until_healed()
+            if self.tiered:
+                self.tiered.until_settled()
             if self.idle:
                 self.idle.write_again()
             self.records()
@@ -96,7 +102,8 @@ class Checks:
         return []
 
     def file_problems(self) -> list[str]:
-        """Every replica has every batch on disk, with equal bytes. Segment boundaries may differ."""
+        """Every replica has every batch on disk, with equal bytes. Segment boundaries may differ, and so may the local
+        starts of a tiered partition."""
         problems = []
         for tp in self.load.logs:
             try:
@@ -104,7 +111,8 @@ class Checks:
             except (OSError, ValueError) as error:
                 problems.append(str(error))
                 continue
-            if differing := [same[0].first for same in zip(*copies, strict=False) if len(set(same)) > 1]:
+            distinct = sorted(set().union(*copies))
+            if differing := [batch.first for before, batch in pairwise(distinct) if batch.first <= before.last]:
                 problems.append(f"the replicas of {name(tp)} differ in the batch at offset {differing[0]}")
         return problems
 
@@ -117,7 +125,7 @@ class Checks:
                 found += [batch for batch in protocol.batches(path.read_bytes()) if batch.last >= log.start]
             except ValueError as error:
                 raise ValueError(f"node {node} has an {error} of {name(tp)}/{path.name}") from None
-        offset = log.start
+        offset = max(log.start, int(paths[0].stem)) if paths and tp in TIERED_PARTITIONS else log.start
         for batch in found:
             if not batch.first <= offset <= batch.last:
                 raise ValueError(f"node {node} has offset {batch.first} of {name(tp)} on disk in place of {offset}")
@@ -147,6 +155,7 @@ class Checks:
             ends = [self.cluster.ask_leader(protocol.list_offset, tp, end) for end in (protocol.EARLIEST, protocol.LATEST)]
             if ends != [log.start, log.end]:
                 raise Broken(f"wrong data: {name(tp)} has the offsets {ends}, not {[log.start, log.end]}")
+        evicted_count = sum(map(self.tiered.evicted_count, TIERED_PARTITIONS)) if self.tiered else 0
         positions = {tp: log.start for tp, log in logs.items()}
         consumer = self.load.consumer(positions, 20)
 
@@ -164,12 +173,15 @@ class Checks:
             self.cluster.wait("reading back", unread)
         finally:
             consumer.close()
+        if evicted_count:
+            self.cluster.note(f"{evicted_count} records were read from the bucket")
+            self.tiered.bucket_read_count += evicted_count
 
     def lookups(self, tp: Partition, offsets: range) -> None:
         """The leader's indexes find these records by offset and by timestamp."""
         log = self.load.logs[tp]
         for offset in map(log.next_record, offsets):
-            data = self.cluster.ask_leader(protocol.fetch, tp, offset)
+            data = self.cluster.ask_leader(fetch_downloaded if tp in TIERED_PARTITIONS else protocol.fetch, tp, offset)
             try:
                 found = any(batch.first <= offset <= batch.last for batch in protocol.batches(data))
             except ValueError:
@@ -192,3 +204,10 @@ class Checks:
             for key, value in self.load.configs[topic["topic"]].items():
                 if values.get(key) != value:
                     raise Broken(f"lost config: {key} of {topic['topic']} is {values.get(key)}, not {value}")
+
+
+def fetch_downloaded(address: protocol.Address, tp: Partition, offset: int) -> bytes:
+    """A fetch that does not wait returns nothing until the broker has read the records from the bucket."""
+    if not (data := protocol.fetch(address, tp, offset)):
+        raise OSError("the response has no records")
+    return data

@@ -60,9 +60,10 @@ class Workload:
         self.closing = threading.Event()
         self.thread: threading.Thread | None = None
 
-    def create_topic(self, topic: str, partition_count: int) -> None:
-        self.cluster.operate(f"topic create {topic} --if-not-exists -p {partition_count} -r 3 -c segment.ms=2000")
-        self.configs[topic] = {"segment.ms": "2000"}
+    def create_topic(self, topic: str, partition_count: int, configs: dict[str, str] | None = None) -> None:
+        self.configs[topic] = {"segment.ms": "2000", **(configs or {})}
+        options = " ".join(f"-c {key}={value}" for key, value in self.configs[topic].items())
+        self.cluster.operate(f"topic create {topic} --if-not-exists -p {partition_count} -r 3 {options}")
         self.logs |= {(topic, index): Log() for index in range(partition_count)}
 
     def delete_topic(self, topic: str) -> None:

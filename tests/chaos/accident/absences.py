@@ -47,11 +47,6 @@ def paused_consumer(step: Step) -> None:
     """A fetch response stays unread in its socket until the broker has deleted the segment that it came from."""
     cluster, load, tp = step.cluster, step.load, step.tp
     step.checks.until_in_sync()
-    with load.paused():
-        offset = load.logs[tp].end
-        load.send(tp, [step.pick(range(400_000, 700_000))])
-        load.until_written()
-    expected = cluster.ask_leader(protocol.fetch, tp, offset)
 
     def start_fetch() -> tuple[int, socket.socket]:
         leader, connection = cluster.placement(tp).leader, socket.socket()
@@ -64,10 +59,17 @@ def paused_consumer(step: Step) -> None:
             raise OSError(f"node {leader} does not return the batch")
         return leader, connection
 
-    leader, connection = cluster.retry("fetch", start_fetch)
+    # With further records, local retention could delete the segment of a tiered partition before it is opened here.
+    with load.paused():
+        offset = load.logs[tp].end
+        load.send(tp, [step.pick(range(400_000, 700_000))])
+        load.until_written()
+        expected = cluster.ask_leader(protocol.fetch, tp, offset)
+        leader, connection = cluster.retry("fetch", start_fetch)
+        path = max(path for path in cluster.folder(leader, tp).glob("*.log") if int(path.stem) <= offset)
+        segment = open(path, "rb")
     cluster.note(f"a consumer of {name(tp)}@{offset} on node {leader} pauses")
-    path = max(path for path in cluster.folder(leader, tp).glob("*.log") if int(path.stem) <= offset)
-    with connection, open(path, "rb") as segment:
+    with connection, segment:
         step.checks.until_green()
         if step.pick([True, False, False]):
             actions.move_off(step, tp, leader)

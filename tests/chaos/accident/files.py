@@ -107,6 +107,9 @@ def segment(step: Step, damage: Damage) -> None:
         paths = sorted(step.cluster.folder(step.node, step.tp).glob("*.log"))
         return paths[sum(int(path.stem) <= step.load.logs[step.tp].start for path in paths[1:]):]
 
+    # A new replica of a tiered partition starts without records.
+    step.checks.until_in_sync()
+    step.load.until_written()
     lead_and_look_up(step, int(damage_one(step, untrimmed, damage).stem))
 
 

@@ -10,6 +10,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import protocol
+import tiered
 from cluster import NODES, Broken, run
 
 from . import actions
@@ -87,6 +88,9 @@ def few_descriptors(step: Step) -> None:
 def slow_disk(step: Step) -> None:
     nodes = step.pick([[step.node], NODES])
     trace = step.cluster.directory / "syncs.log"
+    # A roll and an eviction take several syncs each. Every two seconds, they would exceed the 3 s after which a disk counts as hung.
+    segment_ms = step.load.configs[tiered.TOPIC]["segment.ms"]
+    step.load.alter(tiered.TOPIC, "segment.ms", 3_600_000)
     with step.in_state():
         step.cluster.note(f"syncs of {list(nodes)} take {SYNC_DELAY_MS} ms")
     if step.state != "running":
@@ -102,6 +106,7 @@ def slow_disk(step: Step) -> None:
         finally:
             strace.terminate()
     step.cluster.note("syncs are fast again")
+    step.load.alter(tiered.TOPIC, "segment.ms", segment_ms)
 
 
 def slow_link(step: Step) -> None:

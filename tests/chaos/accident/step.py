@@ -9,6 +9,8 @@ from typing import TypeVar
 from checks import Checks
 from cluster import NODES
 from faults import others
+from protocol import Partition
+from watched import name
 
 T = TypeVar("T")
 ONE_DOWN = ("stopped", "killed")
@@ -50,6 +52,16 @@ class Step:
             if time.monotonic() >= deadline:
                 return
             time.sleep(0.3)
+
+    def serve_until_evicted(self, tp: Partition) -> None:
+        """Afterwards only the bucket has the first records of this tiered partition."""
+        def problems() -> list[str]:
+            if self.checks.tiered.evicted_count(tp):
+                return []
+            self.serve()
+            return [f"a disk still has the first record of {name(tp)}"]
+
+        self.cluster.wait("eviction", problems)
 
     @contextmanager
     def in_state(self) -> Iterator[None]:
