@@ -4,7 +4,7 @@
 # make chaos    faults on a real cluster; most need root (docs/CHAOS.md)     make chaos-full    also the long runs
 # make compat   unmodified Kafka clients against a node (docs/COMPAT.md)     make compat-full   also other projects' suites
 # make verify   formatting, lints, architecture rules; changes nothing       make fix           apply automatic fixes
-# make apps     Kafka Streams, Connect and MirrorMaker under faults; APPS=streams runs one (docs/TESTING.md)
+# make apps     Kafka Streams, Connect and MirrorMaker under faults and a restore; APPS=streams runs one (docs/TESTING.md)
 # make sim      SIM_SEEDS (10000) simulated clusters (docs/SIMULATION.md)
 # make fuzz     each fuzz target for FUZZ_SECONDS (60)
 # make bench    measure beside Kafka and others, into docs/BENCHMARKS.md     make bench-full    every experiment

@@ -24,6 +24,7 @@ class Test(Scenario):
         self.output = self.watch(self.client, "balances", PARTITION_COUNT)
         self.changelog = Topic(self.client, "bank-store-changelog", PARTITION_COUNT)
         self.balances, self.random = {}, random.Random(1)
+        self.payment_count = 0
 
     def run(self):
         instances = [self.start_instance() for _ in range(2)]
@@ -35,6 +36,9 @@ class Test(Scenario):
         self.await_compaction(self.changelog)
         self.replace(instances)
         self.finish()
+        self.check_changelog()
+
+    def check_changelog(self):
         expected = {account: str(balance) for account, balance in self.balances.items()}
         self.until("the changelog is stable", lambda: self.changelog.open_transactions() == set(), load=False)
         check_equal("the changelog", last_values(self.changelog.read()).items(), expected.items())
@@ -58,7 +62,7 @@ class Test(Scenario):
             raise Broken(summary)
         say(summary)
 
-    def start_instance(self):
+    def start_instance(self, properties=None):
         name = f"instance-{len(self.jvms) + 1}"
         return self.start_jvm(name, self.class_path, "Balances", {
             "application.id": "bank",
@@ -76,6 +80,7 @@ class Test(Scenario):
             "heartbeat.interval.ms": 500,
             "topic.segment.ms": 1000,
             "topic.min.cleanable.dirty.ratio": 0,
+            **(properties or {}),
         })
 
     def both_have_tasks(self):
@@ -90,12 +95,21 @@ class Test(Scenario):
 
     def pay(self, account):
         key = account.upper()
-        if key in self.balances and self.random.random() < 0.1:
-            del self.balances[key]
-            self.client.send("payments", account, "close")
-            self.output.expect(key, None)
-        else:
-            amount = self.random.randrange(1, 1_000_000)
-            self.balances[key] = self.balances.get(key, 0) + amount
-            self.client.send("payments", account, str(amount))
-            self.output.expect(key, str(self.balances[key]))
+        is_close = key in self.balances and self.random.random() < 0.1
+        payment = "close" if is_close else str(self.random.randrange(1, 1_000_000))
+        self.payment_count += 1
+        # Streams copies the header to the payment's output.
+        self.client.send("payments", account, payment, headers={"number": str(self.payment_count)})
+        self.expect(key, payment)
+
+    def expect(self, key, payment):
+        self.output.expect(key, apply(self.balances, key, payment))
+
+
+def apply(balances, key, payment):
+    """Does what Balances.java does, and returns the output's value."""
+    if payment == "close":
+        balances.pop(key, None)
+        return None
+    balances[key] = balances.get(key, 0) + int(payment)
+    return str(balances[key])

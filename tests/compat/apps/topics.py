@@ -19,6 +19,10 @@ class Client:
         self.settings = {"bootstrap.servers": brokers, "log_level": 0, "reconnect.backoff.max.ms": 200,
                          "retry.backoff.max.ms": 200, "topic.metadata.refresh.interval.ms": 1000,
                          "metadata.max.age.ms": 900_000, "allow.auto.create.topics": False}
+        self.connect()
+
+    def connect(self):
+        """Replaces the librdkafka handles, with what they have cached."""
         self.admin = AdminClient(self.settings)
         self.producer = Producer({**self.settings, "enable.idempotence": True})
 
@@ -43,7 +47,13 @@ class Topic:
 
     def end_offsets(self, isolation=IsolationLevel.READ_UNCOMMITTED):
         """By partition: the high watermark, or with READ_COMMITTED the last stable offset. None during a leader change."""
-        wanted = {TopicPartition(self.name, partition): OffsetSpec.latest() for partition in self.partitions}
+        return self._offsets(OffsetSpec.latest(), isolation)
+
+    def start_offsets(self):
+        return self._offsets(OffsetSpec.earliest(), IsolationLevel.READ_UNCOMMITTED)
+
+    def _offsets(self, spec, isolation):
+        wanted = {TopicPartition(self.name, partition): spec for partition in self.partitions}
         futures = self.client.admin.list_offsets(wanted, isolation_level=isolation)
         if any(future.exception() for future in futures.values()):
             return None

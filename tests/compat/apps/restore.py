@@ -1,0 +1,317 @@
+"""Kafka Streams with exactly_once_v2 and a plain consumer group, through the loss of every disk and a restore from the bucket.
+
+The cluster is lost twice: with a metadata backup that is older than the partitions' ends, and with one that is newer.
+"""
+
+import json
+import shutil
+import subprocess
+import time
+from collections import Counter, defaultdict
+from typing import NamedTuple
+
+import streams
+from cluster import NODES, Broken, say
+from confluent_kafka import OFFSET_BEGINNING, ConsumerGroupTopicPartitions, KafkaException
+from streams import PARTITION_COUNT
+from topics import Topic, check_equal, checked, fields, last_values
+
+PAYMENTS, REPARTITION, CHANGELOG, BALANCES = TOPICS = "payments", "bank-store-repartition", "bank-store-changelog", "balances"
+GROUPS = STREAMS_GROUP, PLAIN_GROUP = "bank", "audit"
+UPLOAD_INTERVAL, BACKUP_INTERVAL = "log.remote.upload.interval.ms", "remote.backup.interval.ms"
+SHORT_MS, LONG_MS = 1000, 3_600_000
+# Each thread has a producer, so transactions interleave in the repartition topic, and the end of an upload can tear one.
+THREAD_COUNT = 2
+# The least time between the backup and the partitions' ends.
+GAP_MS = 2000
+UNCOMMITTED = {"isolation.level": "read_uncommitted"}
+
+
+class Sample(NamedTuple):
+    """A group had these committed offsets at some moment between the two times."""
+
+    began_ms: int
+    ended_ms: int
+    offsets: dict
+
+
+class Witness:
+    """Keeps every record of the topics, including those that compaction or Streams deletes later."""
+
+    def __init__(self, topics, settings):
+        self.consumer, self.records = topics[0].client.consumer(settings), defaultdict(dict)
+        self.consumer.assign([tp for topic in topics for tp in topic.at(OFFSET_BEGINNING)])
+
+    def poll(self):
+        for record in map(checked, self.consumer.consume(100_000, 0)):
+            self.records[place(record)][record.offset()] = content(record)
+
+    def below(self, tp, end):
+        return {offset: record for offset, record in self.records[tp].items() if offset < end}
+
+    def end(self, tp):
+        return max(self.records[tp], default=-1) + 1
+
+
+class PlainGroup:
+    """One member that reads the payments, commits what it has read, and must get each offset from `positions` on once."""
+
+    def __init__(self, client, positions):
+        self.positions = dict(positions)
+        reset = "error" if positions else "earliest"
+        self.consumer = client.consumer({"group.id": PLAIN_GROUP, "auto.offset.reset": reset, "session.timeout.ms": 6000,
+                                         "heartbeat.interval.ms": 500})
+        self.consumer.subscribe([PAYMENTS])
+
+    def poll(self):
+        records = self.consumer.consume(1000, 0)
+        for record in map(checked, records):
+            if record.offset() != (expected := self.positions.get(place(record), 0)):
+                raise Broken(f"the group {PLAIN_GROUP} got offset {record.offset()} of {place(record)}, not {expected}")
+            self.positions[place(record)] = expected + 1
+        if records:
+            self.consumer.commit(asynchronous=False)
+
+
+class Test(streams.Test):
+    def __init__(self, cluster, cleanup):
+        super().__init__(cluster, cleanup)
+        self.url = f"file://{self.directory / 'bucket'}"
+        self.topics = {name: Topic(self.client, name, PARTITION_COUNT) for name in TOPICS}
+        self.plain, self.witnesses, self.samples = None, [], defaultdict(list)
+        self.accounts = []
+        cleanup.callback(self.close_consumers)
+
+    def run(self):
+        self.configure("remote.storage.url", self.url)
+        self.configure("log.remote.storage.enable", "true")
+        self.instance = self.start_instance({"num.stream.threads": THREAD_COUNT, "repartition.purge.interval.ms": 1000})
+        self.until("Streams creates its topics", lambda: set(TOPICS) <= self.client.topics().keys(), load=False)
+        for topic in TOPICS:
+            self.cluster.until_in_sync(topic)
+        self.open_consumers({})
+        self.lose_cluster("older", BACKUP_INTERVAL)
+        self.lose_cluster("newer", UPLOAD_INTERVAL)
+        self.finish()
+        self.check_changelog()
+
+    def lose_cluster(self, age, delayed):
+        """`delayed` is the interval that becomes long shortly before the loss."""
+        say(f"a backup that is {age} than the partitions' ends")
+        # New accounts, so that the figures of one loss do not include those of another.
+        self.accounts = [f"{age}-{number}" for number in range(50)]
+        self.fill_bucket(delayed)
+        self.kill_all()
+        report = self.restore("--yes")
+        for node in NODES:
+            self.cluster.start(node)
+        for topic in TOPICS:
+            self.cluster.until_in_sync(topic)
+        # librdkafka's admin client can keep waiting for a group coordinator of the lost cluster.
+        self.client.connect()
+
+        ranges = {(topic["name"], one["partition"]): range(one["start_offset"], one["end_offset"])
+                  for topic in report["topics"] for one in topic["partitions"]}
+        committed = self.check_records(ranges, self.check_ends(ranges))
+        offsets = {group: self.check_group(group, report, ranges) for group in GROUPS}
+        if delayed == UPLOAD_INTERVAL:
+            check_equal("the lowered groups", report["lowered_groups"], sorted(GROUPS))
+        self.resume(committed, offsets)
+        self.describe_effects()
+
+    def fill_bucket(self, delayed):
+        for key in (UPLOAD_INTERVAL, BACKUP_INTERVAL):
+            self.configure(key, SHORT_MS)
+        self.advance()
+        self.await_compaction(self.changelog)
+        self.await_bucket(now_ms(), UPLOAD_INTERVAL, BACKUP_INTERVAL)
+        self.configure(delayed, LONG_MS)
+        self.await_bucket(now_ms() + SHORT_MS + GAP_MS, *{UPLOAD_INTERVAL, BACKUP_INTERVAL} - {delayed})
+        self.advance()
+
+    def await_bucket(self, time_ms, *intervals):
+        """Waits under load until the uploads or backups that these intervals govern are newer than `time_ms`."""
+        def is_newer():
+            self.advance()
+            if now_ms() < time_ms or not (report := self.restore()):
+                return False
+            uploads = [one["newest_record_ms"] for topic in report["topics"] for one in topic["partitions"]]
+            times = {UPLOAD_INTERVAL: uploads, BACKUP_INTERVAL: [report["backup_time_ms"]]}
+            return all((moment or 0) > time_ms for interval in intervals for moment in times[interval])
+
+        self.until("the bucket is up to date", is_newer)
+
+    def kill_all(self):
+        say("killing all nodes and the applications, and wiping all disks")
+        self.write_step()
+        self.cluster.kill(*NODES)
+        self.instance.kill()
+        self.client.producer.purge()
+        for node in self.cluster.nodes.values():
+            shutil.rmtree(node.home)
+        for witness in self.witnesses:
+            witness.poll()
+        self.close_consumers()
+        self.outputs.pop().consumer.close()
+
+    def restore(self, *flags):
+        """Returns the command's last report. Without --yes it changes nothing, and has no report before the first backup."""
+        target = ["--config", self.cluster.config_file(self.cluster.nodes[1])] if flags else ["--data-dir", self.directory / "unused"]
+        words = [self.cluster.binary, "cluster", "restore", "--from", self.url, "--format", "json", *target, *flags]
+        done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        if flags:
+            with open(self.directory / "restore.log", "a") as log:
+                log.write(done.stdout + done.stderr)
+            if done.returncode:
+                raise Broken(f"the restore exited with {done.returncode}: {done.stderr}")
+        return json.loads(done.stdout.splitlines()[-1]) if done.stdout else None
+
+    def check_ends(self, ranges):
+        """Only the markers of transactions that the loss has torn may follow an announced end. Returns the actual ends."""
+        ends = {}
+        for name, topic in self.topics.items():
+            self.cluster.until(lambda topic=topic: topic.open_transactions() == set(), f"the transactions of {name} do not end")
+            starts = self.cluster.until(topic.start_offsets, f"{name} has no leaders")
+            for partition, end in self.cluster.until(topic.end_offsets, f"{name} has no leaders").items():
+                announced, marker_count_max = ranges[name, partition], 0 if name == PAYMENTS else THREAD_COUNT
+                if starts[partition] != announced.start or not 0 <= end - announced.stop <= marker_count_max:
+                    raise Broken(f"{name}-{partition} has {range(starts[partition], end)}, and {announced} was announced")
+                ends[name, partition] = end
+        return ends
+
+    def check_records(self, ranges, ends):
+        """Compares the restored records with those from before the loss. Returns the committed ones, by topic."""
+        written, decided = self.witnesses
+        committed, counts = {}, defaultdict(Counter)
+        for name, topic in self.topics.items():
+            committed[name], everything = topic.read(), topic.read(UNCOMMITTED)
+            for tp in ((name, partition) for partition in topic.partitions):
+                found, visible = ({one.offset(): content(one) for one in records if place(one) == tp}
+                                  for records in (everything, committed[name]))
+                announced = ranges[tp]
+                if beyond := [offset for offset in found if offset not in announced]:
+                    raise Broken(f"{tp} has records outside the announced {announced}: {beyond[:5]}")
+                # An upload can be a little ahead of a consumer.
+                end, decided_end = min(announced.stop, written.end(tp)), min(announced.stop, decided.end(tp))
+                expected = {offset: record for offset, record in written.below(tp, end).items() if offset >= announced.start}
+                were_visible = {offset: record for offset, record in decided.below(tp, end).items() if offset >= announced.start}
+                if name == CHANGELOG:
+                    expected = without_compacted(expected, found, were_visible)
+                check_equal(f"{tp}", sorted(item for item in found.items() if item[0] < end), sorted(expected.items()))
+                if aborted := [offset for offset in visible if offset < decided_end and offset not in were_visible]:
+                    raise Broken(f"{tp} shows aborted records: {aborted[:5]}")
+                torn = [offset for offset in were_visible if offset in found and offset not in visible]
+                # Uploads end at the last stable offset, so only a partition with several producers can lack a commit marker.
+                if torn and (name != REPARTITION or ends[tp] == announced.stop):
+                    raise Broken(f"{tp} hides committed records: {torn[:5]}")
+                counts[name].update(intact=len(expected), unseen=len(found) - len(expected), torn=len(torn),
+                                    lost=sum(offset >= announced.stop for offset in written.records[tp]))
+            say(f"{name}: " + ", ".join(f"{count} {kind}" for kind, count in counts[name].items()))
+        if not sum(count["lost"] for count in counts.values()) or not counts[PAYMENTS]["intact"]:
+            raise Broken("the test needs both lost and restored records")
+        return committed
+
+    def check_group(self, group, report, ranges):
+        """The group is where it was at the announced time of the backup, or at the announced end if that is lower."""
+        time_ms, samples = report["backup_time_ms"], self.samples.pop(group)
+        before = [sample.offsets for sample in samples if sample.ended_ms < time_ms][-1]
+        after = next((sample.offsets for sample in samples if sample.began_ms > time_ms), None)
+        offsets = self.cluster.until(lambda: self.committed(group), f"{group} has no offsets")
+        check_equal(f"the partitions of {group}", sorted(offsets), sorted(before))
+        for tp, offset in offsets.items():
+            end = ranges[tp].stop
+            low, high = min(before[tp], end), min(after[tp], end) if after else end
+            if not low <= offset <= high:
+                raise Broken(f"{group} is at offset {offset} of {tp}, not between {low} and {high}")
+            if before[tp] > end and group not in report["lowered_groups"]:
+                raise Broken(f"{group} had read {tp} beyond its restored end, and the command did not say so")
+        repeated = Counter()
+        for tp, offset in offsets.items():
+            repeated[tp[0]] += ranges[tp].stop - offset
+        say(f"{group} resumes before the ends by these numbers of offsets: {dict(repeated)}")
+        return offsets
+
+    def resume(self, committed, offsets):
+        """The restored changelog, the unread restored input and the new input together determine every further output."""
+        self.output = self.watch(self.client, BALANCES, PARTITION_COUNT)
+        for _, _, key, value in map(fields, committed[BALANCES]):
+            self.output.expect(key, value)
+        self.balances = {key: int(value) for key, value in last_values(committed[CHANGELOG]).items()}
+        for name in (REPARTITION, PAYMENTS):
+            for partition, offset, key, payment in map(fields, committed[name]):
+                if offset >= offsets[STREAMS_GROUP][name, partition]:
+                    self.expect(key.upper(), payment)
+        self.open_consumers(offsets[PLAIN_GROUP])
+        self.instance.start()
+        for _ in range(3):
+            self.advance()
+        self.drain()
+        ends = {(PAYMENTS, partition): end for partition, end in self.topics[PAYMENTS].end_offsets().items()}
+        self.until(f"{PLAIN_GROUP} reads all payments", lambda: self.plain.positions == ends, load=False)
+        self.check_changelog()
+
+    def describe_effects(self):
+        """How far the results differ from processing each surviving payment once. docs/RECOVERY.md allows a difference."""
+        accounts = {account.upper() for account in self.accounts}
+        payments, outputs = ([record for record in self.topics[name].read() if record.key().decode().upper() in accounts]
+                             for name in (PAYMENTS, BALANCES))
+        output_counts = Counter(tuple(record.headers()) for record in outputs)
+        counts = Counter(output_counts.pop(tuple(record.headers()), 0) for record in payments)
+        balances = {}
+        for _, _, account, payment in map(fields, payments):
+            streams.apply(balances, account.upper(), payment)
+        wrong_count = sum(balances.get(key) != self.balances.get(key) for key in accounts)
+        say(f"of {len(payments)} payments, {counts[0]} have no output and {len(payments) - counts[0] - counts[1]} have several; "
+            f"{len(output_counts)} lost payments have an output; {wrong_count} of {len(accounts)} balances differ from the payments' sums")
+
+    def open_consumers(self, positions):
+        self.plain = PlainGroup(self.client, positions)
+        self.witnesses = [Witness(list(self.topics.values()), settings) for settings in (UNCOMMITTED, {})]
+
+    def close_consumers(self):
+        for one in filter(None, [self.plain, *self.witnesses]):
+            one.consumer.close()
+
+    def check(self):
+        super().check()
+        for one in filter(None, [self.plain, *self.witnesses]):
+            one.poll()
+        for group in GROUPS:
+            began_ms = now_ms()
+            if offsets := self.committed(group):
+                self.samples[group].append(Sample(began_ms, now_ms() + 1, offsets))
+
+    def committed(self, group):
+        """None while the group has no coordinator."""
+        future = self.client.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group]
+        try:
+            return {(tp.topic, tp.partition): tp.offset for tp in future.result().topic_partitions}
+        except KafkaException:
+            return None
+
+    def configure(self, key, value):
+        self.cluster.tool("cluster", "config", "set", key, str(value))
+
+    def write_input(self, number):
+        self.pay(self.random.choice(self.accounts))
+
+
+def without_compacted(written, found, committed):
+    """The records that a compacted log must have: those that it does have, and the last committed value of each key."""
+    last = {key: (offset, value) for offset, (key, value, *_) in sorted(committed.items())}
+    needed = {offset for offset, value in last.values() if value is not None}
+    # A tombstone may go only after all earlier records of its key.
+    needed |= {last[key][0] for offset, (key, *_) in committed.items() if offset in found}
+    return {offset: record for offset, record in written.items() if offset in found or offset in needed}
+
+
+def place(record):
+    return record.topic(), record.partition()
+
+
+def content(record):
+    return record.key(), record.value(), record.timestamp(), tuple(record.headers() or ())
+
+
+def now_ms():
+    return time.time_ns() // 1_000_000
