@@ -51,6 +51,11 @@ impl Cli {
         Cli { variables, ..self }
     }
 
+    /// Another user with the same variables, whose commands are not told where the cluster is.
+    pub fn without_brokers(&self) -> Cli {
+        Cli::nowhere().with_variables(self.variables.clone())
+    }
+
     pub fn home(&self) -> &Path {
         self.home.path()
     }

@@ -157,12 +157,18 @@ impl Cluster {
         self.brokers[broker].kill();
     }
 
-    /// SIGSTOP: it answers nothing, and others notice only in time. Ended by [`Cluster::kill`].
+    /// SIGSTOP: it answers nothing, and others notice only in time. Ended by [`Cluster::resume`] or [`Cluster::kill`].
     pub fn pause(&self, broker: usize) {
         let pid = Pid::from_raw(self.brokers[broker].child.id() as i32).expect("a process id is not zero");
         kill_process(pid, Signal::STOP).expect("the node is ours to pause");
         // Its other threads run on until the one that takes the signal gets a processor.
         waitpid(Some(pid), WaitOptions::UNTRACED).expect("the node was started here");
+    }
+
+    /// SIGCONT.
+    pub fn resume(&self, broker: usize) {
+        let pid = Pid::from_raw(self.brokers[broker].child.id() as i32).expect("a process id is not zero");
+        kill_process(pid, Signal::CONT).expect("the node is ours to resume");
     }
 
     /// SIGTERM; the exit code.
@@ -222,6 +228,18 @@ impl Cluster {
     /// After [`Cluster::kill`] or [`Cluster::stop`]: again, over the same directory, until it serves.
     pub fn restart(&mut self, broker: usize) {
         self.brokers[broker].restart();
+    }
+
+    /// Kills every node, empties its disk, runs `cluster restore --from` for the first coordinator, and starts all again.
+    pub fn wipe_and_restore(&mut self, url: &str) {
+        for process in self.brokers.iter_mut().chain(&mut self.coordinators) {
+            process.kill();
+            fs::remove_dir_all(process.config.with_extension("")).expect("the directory is ours to remove");
+        }
+        let config = &self.coordinators[0].config;
+        let cli = Cli::nowhere().with_variables(variables::beside(config));
+        cli.ok(&format!("cluster restore --from {url} --config {} --yes", config.display()));
+        self.coordinators.iter_mut().chain(&mut self.brokers).for_each(Process::restart);
     }
 
     /// The bytes of partition 0's only segment on one broker's disk.

@@ -11,7 +11,7 @@ use crate::{Cli, unique};
 pub fn await_restorable(cluster: &Cli, url: &str, ends: &[(&str, i64)]) {
     let marker = unique("marker");
     cluster.ok(&format!("topic create {marker}"));
-    let (cli, deadline) = (Cli::nowhere(), Instant::now() + Duration::from_secs(180));
+    let (cli, deadline) = (cluster.without_brokers(), Instant::now() + Duration::from_secs(180));
     loop {
         // Without --yes the command only reports.
         let ran = cli.run(&format!("cluster restore --from {url} --data-dir {} --format json", cli.home().display()));

@@ -39,6 +39,8 @@ pub struct Faults {
     pub denies_puts: bool,
     /// PUTs of keys that start with this wait until it changes. They then take effect, even if their client is gone.
     pub holds_puts: Option<&'static str>,
+    /// The same for GETs, which then see the objects as they are at that time.
+    pub holds_gets: Option<&'static str>,
     pub ignores_conditions: bool,
     pub ignores_ranges: bool,
     pub ignores_start_after: bool,
@@ -55,6 +57,8 @@ pub struct Counts {
     pub get_bytes: u64,
     /// PUTs that wait now.
     pub held_puts: u64,
+    /// GETs that wait now.
+    pub held_gets: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -76,6 +80,7 @@ struct State {
     objects: BTreeMap<String, Bytes>,
     faults: Faults,
     counts: Counts,
+    gets_by_path: BTreeMap<String, u64>,
     is_stopped: bool,
 }
 
@@ -120,6 +125,11 @@ impl S3 {
 
     pub fn counts(&self) -> Counts {
         self.shared.lock().counts
+    }
+
+    /// The number of GETs of one object.
+    pub fn gets_of(&self, key: &str) -> u64 {
+        self.shared.lock().gets_by_path.get(&path_of(key)).copied().unwrap_or(0)
     }
 
     /// Waits until the counts satisfy `is_reached`.
@@ -167,6 +177,12 @@ impl Drop for S3 {
     }
 }
 
+impl Counts {
+    fn held(&mut self, operation: Operation) -> &mut u64 {
+        if operation == Operation::Put { &mut self.held_puts } else { &mut self.held_gets }
+    }
+}
+
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
@@ -181,7 +197,7 @@ impl Shared {
             let operation = api::operation(&request);
             thread::sleep(self.count(operation, &request));
             let mut state = self.hold(operation, &request);
-            let State { objects, faults, counts, is_stopped } = &mut *state;
+            let State { objects, faults, counts, is_stopped, .. } = &mut *state;
             if faults.is_down || *is_stopped {
                 return None;
             }
@@ -206,13 +222,16 @@ impl Shared {
     /// Returns the request's delay.
     fn count(&self, operation: Operation, request: &Request) -> Duration {
         let mut state = self.lock();
-        let State { faults, counts, .. } = &mut *state;
+        let State { faults, counts, gets_by_path, .. } = &mut *state;
         let (count, delay) = match operation {
             Operation::Put => {
                 counts.put_bytes += request.body.len() as u64;
                 (&mut counts.puts, faults.put_delay)
             }
-            Operation::Get => (&mut counts.gets, faults.get_delay),
+            Operation::Get => {
+                *gets_by_path.entry(request.path.clone()).or_default() += 1;
+                (&mut counts.gets, faults.get_delay)
+            }
             Operation::List => (&mut counts.lists, Duration::ZERO),
             Operation::Delete => (&mut counts.deletes, Duration::ZERO),
         };
@@ -223,15 +242,19 @@ impl Shared {
 
     fn hold(&self, operation: Operation, request: &Request) -> MutexGuard<'_, State> {
         let is_held = |state: &mut State| {
-            let start = state.faults.holds_puts.filter(|_| operation == Operation::Put);
-            start.is_some_and(|start| request.path.starts_with(&format!("/{BUCKET}/{PREFIX}{start}")))
+            let start = match operation {
+                Operation::Put => state.faults.holds_puts,
+                Operation::Get => state.faults.holds_gets,
+                Operation::List | Operation::Delete => None,
+            };
+            start.is_some_and(|start| request.path.starts_with(&path_of(start)))
         };
         let mut state = self.lock();
         if is_held(&mut state) {
-            state.counts.held_puts += 1;
+            *state.counts.held(operation) += 1;
             self.changed.notify_all();
             state = self.changed.wait_while(state, is_held).unwrap_or_else(PoisonError::into_inner);
-            state.counts.held_puts -= 1;
+            *state.counts.held(operation) -= 1;
         }
         state
     }
@@ -243,6 +266,10 @@ pub fn real_server() -> (String, Vec<(String, String)>) {
     let (place, query) = url.split_once('?').expect("the URL names an endpoint");
     let variables = env::vars().filter(|(name, _)| crate::variables::is_of_a_cloud(name)).collect();
     (format!("{place}/{}?{query}", uuid::Uuid::new_v4()), variables)
+}
+
+fn path_of(key: &str) -> String {
+    format!("/{BUCKET}/{PREFIX}{key}")
 }
 
 fn take_one(count: &mut u64) -> bool {
