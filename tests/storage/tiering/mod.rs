@@ -1,10 +1,16 @@
-//! Tiered storage, with a bucket in a directory.
+//! Tiered storage, with a bucket in a directory or on the S3 mock.
 
 mod bucket_maintenance;
+mod failed_reads;
+mod failed_uploads;
+mod fixture;
+mod lost_disks;
 mod mistakes;
 mod monitoring;
 mod reads;
 mod registries;
 mod replicas;
 mod restore;
+mod transactions;
 mod uploads;
+mod wrong_settings;
