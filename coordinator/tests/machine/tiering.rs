@@ -212,6 +212,23 @@ fn a_trim_only_rises_and_survives_an_upload_that_it_overtook() {
     assert_eq!(cluster.extent(), (25, 25, -1, 200));
 }
 
+/// Each upload has one object, so the commit number counts them.
+#[test]
+fn a_million_objects_take_one_record_and_expire_with_one_change_of_it() {
+    let mut cluster = Cluster::tiered();
+    assert_eq!(cluster.change_head(append(0, head(1, 10))), 0);
+    let record_count = cluster.state().records().count();
+    let topic_id = cluster.topic_id("t");
+    cluster.plant(ExtendedRecord::BucketHead(BucketHead { topic_id, ..head(999_000, 9_990_000) }));
+    for commit in 999_001..=1_000_000 {
+        let end = 10 * commit as i64;
+        assert_eq!(cluster.send(cluster.request([append(end - 10, head(commit, end))])), (vec![0], 1));
+    }
+    assert_eq!(cluster.send(cluster.request([trim(10_000_000, 100_000_000)])), (vec![0], 1));
+    assert_eq!(cluster.state().records().count(), record_count);
+    assert_eq!(cluster.extent(), (10_000_000, 10_000_000, 0, 100_000_000));
+}
+
 #[test]
 fn a_trim_needs_a_tiered_partition_but_no_owner() {
     let mut cluster = Cluster::unclaimed();

@@ -336,6 +336,14 @@ fn retention_counts_each_byte_once_and_leaves_at_least_the_limit() {
 }
 
 #[test]
+fn a_million_objects_expire_with_one_trim() {
+    let topic = TopicConfig { retention_ms: -1, retention_bytes: 1_000, ..TopicConfig::default() };
+    let mut expiry = Expiry::new(&head(1_000_001), 0, &topic, TimeBounds::exact(Timestamp(0)));
+    assert_eq!((0..).take_while(|number| expiry.object(&entry(*number))).count(), 1_000_000);
+    assert_eq!(expiry.trim(), Some(HeadTrim { log_start_offset: 10_000_000, trimmed_bytes: 1_000_000_000 }));
+}
+
+#[test]
 fn retention_expires_by_the_earliest_time_and_only_from_the_front() {
     let by_age = |now| trim(&head(3), (100, -1), now, true);
     assert_eq!([100, 101, 2_101, 9_000].map(by_age), [None, Some((10, 1_000)), Some((30, 3_000)), Some((45, 3_000))]);

@@ -232,6 +232,48 @@ async fn more_partitions_than_the_cache_holds_download_each_byte_once() {
     assert!(!broker.manager.remote.tick(), "an idle cache is empty, and has no timer");
 }
 
+/// Reads the only chunk, of 20 kB, of each tiered partition in one session with idle ones. Returns the most bytes that were downloaded
+/// and not yet served.
+async fn replay(broker: &Broker, tiered_count: i32, idle_count: i32) -> u64 {
+    let (batches, mut logs) = (plain_batches(0..2, 10_000), Vec::new());
+    for index in 0..tiered_count {
+        let mut log = broker.log(index, &plain_batches(0..2, 1));
+        log.upload(broker, &batches, 2, 2).await;
+        log.evict(2);
+        logs.push(log);
+    }
+    logs.extend((0..idle_count).map(|number| broker.log(tiered_count + number, &[])));
+    let mut session = Vec::from_iter((0..tiered_count + idle_count).map(|index| wanted(index, 0, 1 << 20)));
+    let (mut served_bytes, mut held_bytes_max) = (0, 0);
+    while session.len() > idle_count as usize {
+        let mut reads = fetch(broker, &session).await.into_iter();
+        held_bytes_max = held_bytes_max.max(broker.downloaded_bytes() - served_bytes);
+        session.retain(|_| {
+            let read = reads.next().unwrap();
+            assert_eq!(read.error, ErrorCode::None);
+            served_bytes += read.bytes();
+            read.bytes() == 0
+        });
+    }
+    let bytes = (tiered_count as usize * batches.concat().len()) as u64;
+    assert_eq!((broker.downloaded_bytes(), served_bytes), (bytes, bytes));
+    held_bytes_max
+}
+
+#[tokio::test]
+async fn a_replay_of_1200_partitions_through_a_small_cache_downloads_each_byte_once() {
+    let broker = Broker::new(&[("remote.cache.bytes", "1048576")]);
+    assert!(replay(&broker, 1_200, 0).await <= 1 << 20);
+}
+
+/// The disk is full, so the chunks stay in memory.
+#[tokio::test]
+async fn remote_reads_among_idle_partitions_take_bounded_memory() {
+    let broker = Broker::new(&[("queued.max.request.bytes", "1048576")]);
+    broker.disk.set_free_bytes(50 << 20);
+    assert!(replay(&broker, 100, 100).await <= 512 << 10);
+}
+
 #[tokio::test]
 async fn a_sequential_reader_gets_read_ahead_up_to_the_local_start() {
     let (broker, batches) = (Broker::new(&[]), plain_batches(0..20, 10));
