@@ -93,6 +93,8 @@ impl PartitionWriter {
         let limits = LogConfig { delete: true, retention_ms, retention_bytes, ..self.log.config().clone() };
         let now = self.env.clock.bounds();
         self.log.note_arrivals(now, self.env.clock.mono(), self.replica.high_watermark(), true);
+        // The log names the limits as `retention.*`.
+        let _span = tracing::info_span!("local_retention").entered();
         let evicted = self.log.apply_limits(now.earliest, end.min(Offset(confirmed.end_offset)), &limits);
         if !evicted.as_ref().is_ok_and(Vec::is_empty) {
             self.log_started();
