@@ -201,7 +201,9 @@ impl TierView<'_> {
             return if self.head.is_some() { Opening::AwaitHead } else { Opening::Serve };
         };
         let has_served = leading.has_served && !mutant!("restart-in-served-epoch");
-        if self.is_counted_on(log) || mutant!("bucket-wins") {
+        // A salvage that found no segment leaves an empty log at the old end, and the backup would be trimmed to it.
+        let is_emptied = leading.is_recovering && log.is_empty() && head.is_backup && holds_records(head);
+        if (self.is_counted_on(log) && !is_emptied) || mutant!("bucket-wins") {
             // A salvage leaves batches without records where the bucket still has the records.
             let may_have_holes = leading.is_recovering && !leading.has_served && log.log_start_offset < end_of(head);
             let prefers_bucket = may_have_holes && !self.is_read_only && self.lasting_history().is_some();

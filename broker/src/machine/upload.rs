@@ -72,7 +72,8 @@ pub enum Step {
     Verify,
     /// List the objects above the head, and fail if the bucket is ahead.
     Check,
-    /// The local log starts above the uploaded end. Trim the head to this offset, if [`verification::may_skip`] allows it.
+    /// The local log starts above the uploaded end. Move that end to this offset, if [`verification::may_skip`] allows it: by a trim
+    /// if the head holds no records, and otherwise by an object with one empty batch, so that those records stay.
     Skip(Offset),
     /// Trim a backup to the start of its log.
     Trim(Offset),

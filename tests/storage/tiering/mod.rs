@@ -11,6 +11,7 @@ mod reads;
 mod registries;
 mod replicas;
 mod restore;
+mod salvage;
 mod transactions;
 mod uploads;
 mod wrong_settings;

@@ -134,6 +134,7 @@ fn a_leader_serves_only_a_log_that_agrees_with_the_head() {
         (log(0, 150, 6), served, [DropUploaded, Serve]),
         (log(0, 100, 6), served, [Restart, Serve]),
         (log(0, 150, 5), unclean, [PreferBucket, Serve]),
+        (log(150, 150, 5), unclean, [Serve, Download]),
     ] {
         assert_eq!([&head, &backup].map(|head| view(head).opening(log, leading)), expected, "{log:?} {leading:?}");
     }

@@ -4,7 +4,7 @@ use thalweg_proto::v1::{HeadTrim, ObjectId};
 use thalweg_storage::retention::SegmentAge;
 
 use super::retention::Expiry;
-use super::verification::{Conflict, LeaderLog, may_skip};
+use super::verification::{Conflict, LeaderLog, explains_start, may_skip};
 use super::*;
 
 /// Offsets `10 * number..10 * number + 10` in 1,000 bytes, from second `number`.
@@ -255,6 +255,9 @@ fn a_head_below_the_local_start_is_skipped_only_if_it_cannot_be_outdated() {
     let empty = BucketHead { log_start_offset: 30, ..head(3) };
     assert!(may_skip(&[], &head(3), 1, 3) && may_skip(&[next], &empty, 1, 3) && may_skip(&[next], &head(3), 2, 3));
     assert!(!may_skip(&[next], &head(3), 1, 3) && !may_skip(&[later], &empty, 1, 3));
+    let skipped = BucketHead { last_epoch: -1, ..head(4) };
+    assert!(explains_start(&head(4), Offset(40)));
+    assert!(!explains_start(&head(4), Offset(41)) && !explains_start(&skipped, Offset(40)));
 }
 
 #[test]

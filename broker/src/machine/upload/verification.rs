@@ -1,4 +1,4 @@
-//! Decides which head a leader takes from the bucket (REPLICATION S10), and whether it may give up the head's records (S8).
+//! Decides which head a leader takes from the bucket (REPLICATION S10), and whether it may skip offsets above the head (S8).
 
 use thalweg_bucket::discovery::roll_forward;
 use thalweg_bucket::garbage::{self, Standing};
@@ -79,11 +79,17 @@ impl<F: Fn(Offset) -> Option<LeaderEpoch>> LeaderLog<F> {
     }
 }
 
-/// Whether a head that ends below the local start may be trimmed to it.
+/// Whether the end of a head may skip to a local start above it.
 ///
-/// A log leaves a head with records behind only if the head is outdated or a trim was lost in a recovery. In the first case, this
-/// owner's objects above the head may be committed ones, even if they are only one commit ahead.
+/// A log leaves a head with records behind if a salvage has lost its first segments, a trim was lost in a recovery, or the head is
+/// outdated. In the last case, this owner's objects above the head may be committed ones, even if they are only one commit ahead.
 pub fn may_skip(listed: &[ObjectId], head: &BucketHead, owner: u64, leader_epoch: u32) -> bool {
     let may_be_outdated = holds_records(head) && garbage::above(listed, head).any(|id| id.owner == owner);
     !may_be_outdated && garbage::standing(listed, head, owner, leader_epoch) != Standing::Ahead
+}
+
+/// Whether the bucket's newest head, `found`, may be a commit that the metadata lacks, and below which the log was evicted up to
+/// `start`. A shorter upload is not, nor is an earlier attempt to skip, which has no epoch.
+pub(crate) fn explains_start(found: &BucketHead, start: Offset) -> bool {
+    found.end_offset >= start.0 && found.last_epoch >= 0
 }

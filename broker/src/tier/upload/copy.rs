@@ -77,6 +77,8 @@ struct LogCopy {
     replacing: Option<RemovalMark>,
     /// The attempt must cover the offsets up to here.
     covers: Offset,
+    /// The log has no records below `covers`.
+    skips: bool,
     is_complete: bool,
 }
 
@@ -107,7 +109,10 @@ impl LogCopy {
             }
         };
         attempt.set_backup(upload::is_backup(head, &partition.config()));
-        let from = attempt.end_offset();
+        let (from, snapshot, skips) = match step {
+            Step::Skip(start) => (start, None, true),
+            _ => (attempt.end_offset(), snapshot, false),
+        };
         // The writer changes the mark before the segments, so only its own view of the mark matches them.
         let asked = term.ask(move |writer| (writer.log().producer_source(from), writer.partition().compaction.mark()));
         let (source, mark) = asked.await?;
@@ -115,12 +120,12 @@ impl LogCopy {
             source.start(snapshot.as_deref()).map_err(|error| term.damaged(from, &error))
         });
         let covers = match step {
-            Step::Append(until) => until,
+            Step::Append(until) | Step::Skip(until) => until,
             Step::Replace => Offset(head.end_offset).max(mark.removed_offset),
             _ => Offset::ZERO,
         };
         let (producers, replacing) = (producers.await?, (step == Step::Replace).then_some(mark));
-        Ok(LogCopy { attempt, producers, topic: describe_topic(term)?, replacing, covers, is_complete: false })
+        Ok(LogCopy { attempt, producers, topic: describe_topic(term)?, replacing, covers, skips, is_complete: false })
     }
 
     /// Without `until`, it reads towards the present last stable offset.
@@ -146,7 +151,10 @@ impl LogCopy {
     }
 
     fn read(&mut self, term: &Term, range: Range) -> Result<Object, Failure> {
-        let read = source::read(term.partition.view(), range, &mut self.producers);
+        let read = match self.skips {
+            true => source::gap(range.from, range.covers),
+            false => source::read(term.partition.view(), range, &mut self.producers),
+        };
         let Content { data, aborted, is_last } = read.map_err(|error| match error {
             SourceError::Read(error) => term.read_failed(range.from, error),
             SourceError::Batch(error) => term.damaged(error.offset, &error),

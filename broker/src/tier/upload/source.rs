@@ -53,13 +53,24 @@ pub(super) fn read(view: &ReadView, range: Range, producers: &mut ProducerReplay
             return Err(ReadError::Corrupt { offset: end }.into());
         }
         // Compaction has removed the last batches.
-        let base = end.max(covers.plus(-i64::from(i32::MAX)));
-        let delta = i32::try_from(covers.since(base) - 1).unwrap_or(i32::MAX);
-        let epoch = view.epoch_for(covers.plus(-1)).unwrap_or(LeaderEpoch::NONE);
-        push(&mut data, Bytes::copy_from_slice(&without_records(base, delta, epoch, Timestamp::NONE)))?;
+        push(&mut data, empty_batch(end, covers, view.epoch_for(covers.plus(-1)).unwrap_or(LeaderEpoch::NONE)))?;
     }
     let aborted = if data.size_bytes() > 0 { aborted(view, range.from, data.end_offset())? } else { Vec::new() };
     Ok(Content { data, aborted, is_last })
+}
+
+/// Covers offsets whose records are lost. Their epoch is unknown.
+pub(super) fn gap(from: Offset, to: Offset) -> Result<Content, SourceError> {
+    let mut data = ObjectData::new(from);
+    data.push(empty_batch(from, to, LeaderEpoch::NONE), true, |_| None)?;
+    Ok(Content { data, aborted: Vec::new(), is_last: true })
+}
+
+/// It ends at `to`, and begins as near to `from` as a batch can.
+fn empty_batch(from: Offset, to: Offset, epoch: LeaderEpoch) -> Bytes {
+    let base = from.max(to.plus(-i64::from(i32::MAX)));
+    let delta = i32::try_from(to.since(base) - 1).unwrap_or(i32::MAX);
+    Bytes::copy_from_slice(&without_records(base, delta, epoch, Timestamp::NONE))
 }
 
 fn aborted(view: &ReadView, from: Offset, to: Offset) -> Result<Vec<AbortedRange>, ReadError> {

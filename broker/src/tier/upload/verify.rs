@@ -1,5 +1,7 @@
 //! Compares a partition's head with the bucket (REPLICATION S8, S10).
 
+use std::sync::Arc;
+
 use thalweg_bucket::discovery;
 use thalweg_bucket::garbage::{self, Standing};
 use thalweg_bucket::object::holds_records;
@@ -8,8 +10,9 @@ use thalweg_proto::v1::head_change::Kind;
 use thalweg_proto::v1::{BucketHead, ObjectId};
 use tracing::{info, warn};
 
-use super::expire;
 use super::term::{Failure, Term};
+use super::{copy, expire};
+use crate::machine::upload::Step;
 use crate::machine::upload::verification::{self, LeaderLog};
 
 /// Replaces a missing or unverified head.
@@ -48,18 +51,26 @@ pub(super) async fn check(term: &Term, head: &BucketHead) -> Result<(), Failure>
     }
 }
 
-/// Trims a head that ends below the local log's `start`.
-pub(super) async fn skip(term: &Term, head: &BucketHead, start: Offset) -> Result<(), Failure> {
+/// Moves the end of a head up to the local log's `start`. Returns the head in the object, if it has committed one.
+pub(super) async fn skip(term: &Arc<Term>, head: &BucketHead, start: Offset) -> Result<Option<BucketHead>, Failure> {
     let listed = list_above(term, head).await?;
-    // With a later head, `start` might come from an eviction, and the trim would delete the only copy of records.
+    // With a later head, `start` might come from an eviction, and the only copy of the skipped records would be deleted.
     let head = term.same_head(head)?;
     if !verification::may_skip(&listed, &head, term.owner, term.epoch_number()) {
-        return Err(Failure::Ahead);
+        if garbage::standing(&listed, &head, term.owner, term.epoch_number()) == Standing::Ahead {
+            return Err(Failure::Ahead);
+        }
+        let found = discovery::newest(&term.manager.bucket()?, term.partition.bucket_folder()).await?;
+        if found.and_then(|footer| footer.head).is_some_and(|found| verification::explains_start(&found, start)) {
+            return Err(Failure::Ahead);
+        }
     }
-    if holds_records(&head) {
-        warn!(tp = %term.partition.tp(), head.end_offset, %start, "dropping uploads that end below the local log");
+    if !holds_records(&head) {
+        return expire::trim_to(term, start).await.map(|()| None);
     }
-    expire::trim_to(term, start).await
+    let footer = copy::upload(term, Step::Skip(start), &head, 0).await?;
+    warn!(tp = %term.partition.tp(), from = head.end_offset, to = %start, "neither the log nor the bucket has these offsets; consumers skip them");
+    Ok(Some(footer))
 }
 
 async fn list_above(term: &Term, head: &BucketHead) -> Result<Vec<ObjectId>, Failure> {

@@ -31,6 +31,8 @@ pub(super) struct Hold {
     epoch: LeaderEpoch,
     head: Arc<BucketHead>,
     opening: Opening,
+    /// Where a downloaded log ends. It lies above the head's end if a salvage left an empty log there.
+    end: Offset,
 }
 
 /// A follower's request for the newest footer.
@@ -88,8 +90,11 @@ impl PartitionWriter {
         };
         info!(tp = %self.partition.tp(), %log_end_offset, %uploaded_end, reason, "the leader waits for the bucket");
         self.partition.tier.report(Activity::Opening, Some(reason.to_owned()));
+        let is_emptied = self.log.log_start_offset() == log_end_offset;
+        let keeps_end = is_emptied && (0..LOST_OFFSETS_MAX).contains(&log_end_offset.since(uploaded_end));
         if let Some(tiering) = &mut self.tiering {
-            tiering.hold = Some(Hold { epoch, head, opening });
+            let end = if keeps_end { log_end_offset } else { uploaded_end };
+            tiering.hold = Some(Hold { epoch, head, opening, end });
         }
         self.fail_waiters(ErrorCode::NotLeaderOrFollower);
         if opening != Opening::AwaitHead {
@@ -224,8 +229,7 @@ impl PartitionWriter {
 
     /// `records`: whole batches whose checksums were verified.
     pub(crate) fn append_downloaded(&mut self, restart: &Restart, records: &[u8]) -> Result<(), StepError> {
-        self.check_step(restart)?;
-        let (start, end) = (Offset(restart.head.log_start_offset), Offset(restart.head.end_offset));
+        let (start, end) = (Offset(restart.head.log_start_offset), self.check_step(restart)?);
         // Each object was compacted at another time, so a tombstone may be missing anywhere (C2).
         self.note_removals_below(end).map_err(|error| self.step_failed(&error))?;
         let next = self.log.log_end_offset();
@@ -257,9 +261,8 @@ impl PartitionWriter {
 
     /// All objects were appended.
     pub(crate) fn end_download(&mut self, restart: &Restart) -> Result<(), StepError> {
-        self.check_step(restart)?;
-        let (next, end) = (self.log.log_end_offset(), Offset(restart.head.end_offset));
-        // The last object may end in a compaction gap.
+        let (next, end) = (self.log.log_end_offset(), self.check_step(restart)?);
+        // The last object may end in a compaction gap, and lost offsets may follow it.
         if next < end {
             let delta = i32::try_from(end.since(next) - 1).map_err(|error| StepError::Refused(error.to_string()))?;
             let epoch = LeaderEpoch(restart.head.last_epoch).max(self.last_epoch().unwrap_or(LeaderEpoch(0)));
@@ -272,10 +275,13 @@ impl PartitionWriter {
         Ok(())
     }
 
-    fn check_step(&self, restart: &Restart) -> Result<(), StepError> {
+    /// Returns the end of the hold's download.
+    fn check_step(&self, restart: &Restart) -> Result<Offset, StepError> {
         let hold = self.tiering.as_ref().and_then(|tiering| tiering.hold.as_ref());
-        let is_current = |hold: &Hold| restart.leading == Some((hold.epoch, hold.opening)) && restart.head == hold.head;
-        (hold.is_some_and(is_current) && !self.partition.is_offline()).then_some(()).ok_or(StepError::Outdated)
+        let is_current =
+            |hold: &&Hold| restart.leading == Some((hold.epoch, hold.opening)) && restart.head == hold.head;
+        let hold = hold.filter(is_current).filter(|_| !self.partition.is_offline());
+        hold.map(|hold| hold.end).ok_or(StepError::Outdated)
     }
 
     fn empty_leader(
@@ -319,3 +325,5 @@ impl PartitionWriter {
 /// Then a follower copies the leader's disk.
 const FOOTER_WAIT: Duration = Duration::from_secs(5);
 const FOOTER_BACKOFF: Duration = Duration::from_secs(60);
+/// One empty batch must cover them.
+const LOST_OFFSETS_MAX: i64 = 1 << 30;

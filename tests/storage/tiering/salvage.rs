@@ -1,0 +1,58 @@
+//! The bucket keeps its records when the only replica has lost its files.
+
+use std::fs;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use thalweg_tests::{Cli, Cluster};
+
+#[test]
+fn a_lost_partition_folder_costs_only_the_records_that_were_not_uploaded() {
+    let properties = ["broker.heartbeat.interval.ms = 200", "log.retention.check.interval.ms = 100"];
+    let (mut cluster, bucket) = (Cluster::start(1, &properties), tempfile::tempdir().unwrap());
+    let cli = Cli::at(&cluster.addrs());
+    cli.ok(&format!("cluster config set remote.storage.url file://{}", bucket.path().display()));
+    let topics = ["delete", "compact"];
+    for topic in topics {
+        cli.ok(&format!(
+            "topic create {topic} -p 1 -r 1 -c cleanup.policy={topic} -c remote.storage.enable=true \
+             -c remote.upload.interval.ms=100"
+        ));
+        produce(&cli, topic, 0..10);
+        until_uploaded(&cli, topic, 10);
+        cli.ok(&format!("topic alter {topic} --set remote.log.copy.disable=true"));
+        produce(&cli, topic, 10..20);
+    }
+    cluster.stop(0);
+    for topic in topics {
+        fs::remove_dir_all(cluster.log_dir(0).join(format!("{topic}-0"))).unwrap();
+    }
+    cluster.restart(0);
+    for topic in topics {
+        until("the election", || cli.run(&format!("partition elect --unclean {topic}:0 --yes")).code == 0);
+        cli.ok(&format!("topic alter {topic} --set remote.log.copy.disable=false"));
+        produce(&cli, topic, 20..30);
+        until_uploaded(&cli, topic, 30);
+        let expected: String = (0..10).chain(20..30).map(|number| format!("{number}\n")).collect();
+        assert_eq!(cli.ok(&format!("topic consume {topic} -e")).out, expected, "{topic}");
+    }
+}
+
+fn produce(cli: &Cli, topic: &str, numbers: Range<i64>) {
+    let lines: String = numbers.map(|number| format!("{number}:{number}\n")).collect();
+    cli.ok_with(&format!("topic produce {topic} -K :"), lines.as_bytes());
+}
+
+fn until_uploaded(cli: &Cli, topic: &str, end: i64) {
+    let uploaded_end =
+        || cli.json(&format!("topic describe {topic}"))[0]["partitions"][0]["tier"]["uploaded_end_offset"].clone();
+    until("the upload", || uploaded_end() == end);
+}
+
+fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !holds() {
+        assert!(began.elapsed() < Duration::from_secs(120), "timed out waiting for: {what}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
