@@ -117,7 +117,7 @@ pub struct Uploader {
     backoff: Duration,
     /// The records above the uploaded end had waited for that long at that time.
     waiting: Option<(MonoTime, Duration)>,
-    /// When the running step began, and the last stable offset then.
+    /// When the running step began, and the offset that ends the wait if the step reaches it.
     began: (MonoTime, Offset),
     has_served_move: bool,
     /// Records below it have passed `remote.copy.lag.*`.
@@ -139,7 +139,8 @@ impl Uploader {
     /// Starts and stops the timers.
     pub fn observe(&mut self, at: &Situation) {
         let end = at.head.map_or(at.log.start, |head| Offset(head.end_offset));
-        if at.log.high_watermark <= end || !at.tier.is_enabled {
+        let is_held_back = self.lag_end <= end && CopyLag::of(at.tier, at.topic).is_some();
+        if at.log.high_watermark <= end || is_held_back || !at.tier.is_enabled {
             self.waiting = None;
         } else if self.waiting.is_none() {
             self.waiting = Some((at.now, if at.log.is_inherited { inherited_wait(at) } else { Duration::ZERO }));
@@ -171,7 +172,7 @@ impl Uploader {
         if step.writes_objects() && !self.is_checked {
             return Some(Step::Check);
         }
-        self.began = (at.now, at.log.last_stable_offset);
+        self.began = (at.now, if let Step::Append(until) = step { until } else { at.log.last_stable_offset });
         self.leaves_garbage = self.footer_stale_since.is_some()
             || head.newest.is_some_and(|newest| newest.data_bytes == 0 || newest.end_offset <= head.log_start_offset);
         Some(step)
@@ -197,8 +198,8 @@ impl Uploader {
         if self.leaves_garbage || matches!(step, Step::Replace | Step::Erase) {
             self.sweeps.want();
         }
-        let (began, stable) = self.began;
-        if step != Step::Footer && footer.end_offset >= stable.0 {
+        let (began, goal) = self.began;
+        if step != Step::Footer && footer.end_offset >= goal.0 {
             (self.waiting, self.has_served_move) = (Some((began, Duration::ZERO)), true);
         }
     }
@@ -220,12 +221,10 @@ impl Uploader {
         self.lag_end = end;
     }
 
-    /// How long the oldest record above the uploaded end has waited. `None` also while `remote.copy.lag.*` holds it back.
+    /// How long the oldest record above the uploaded end has waited. The time for which `remote.copy.lag.*` holds it back does not
+    /// count.
     pub fn waited(&self, at: &Situation) -> Option<Duration> {
-        let end = at.head.map_or(at.log.start, |head| Offset(head.end_offset));
-        let (since, before) =
-            self.waiting.filter(|_| CopyLag::of(at.tier, at.topic).is_none() || self.lag_end > end)?;
-        Some(before + at.now.since(since))
+        self.waiting.map(|(since, before)| before + at.now.since(since))
     }
 
     /// Whether total retention is applied through the head. A backup follows its log instead.

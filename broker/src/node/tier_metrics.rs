@@ -32,7 +32,7 @@ fn register_node(registry: &mut Registry, survey: &TierSurvey) {
         ("tier_bucket_bytes", "their record bytes in the bucket", signed(health.bucket_bytes)),
         ("tier_pending_bytes", "their committed bytes that are not uploaded", signed(health.pending_bytes)),
         ("tier_pending_seconds", "how long the oldest of those has waited", pending_ms / 1_000),
-        ("tier_overdue_seconds", "the largest excess over a topic's upload interval or lag", survey.overdue_ms / 1_000),
+        ("tier_overdue_seconds", "the largest excess over a topic's upload interval", survey.overdue_ms / 1_000),
         (
             "bucket_fenced",
             "1 if another cluster has claimed the bucket",

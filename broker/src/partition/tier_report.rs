@@ -78,7 +78,7 @@ impl Replica {
             return None;
         }
         let config = partition.config();
-        let mut replica = Replica::judge(status, &tier.config, config.retention_ms, image.bucket.is_read_only, now);
+        let mut replica = Replica::judge(status, &tier.config, image.bucket.is_read_only, now);
         replica.leads =
             image.partition(partition.topic.as_str(), partition.index).is_some_and(|found| found.leader == Some(node));
         let report = &mut replica.report;
@@ -93,16 +93,10 @@ impl Replica {
     }
 
     /// Fills in the state and the backlog.
-    fn judge(
-        status: TierStatus,
-        config: &TierConfig,
-        retention_ms: i64,
-        is_read_only: bool,
-        now: Timestamp,
-    ) -> Replica {
+    fn judge(status: TierStatus, config: &TierConfig, is_read_only: bool, now: Timestamp) -> Replica {
         let uploads = config.is_enabled && !config.is_copy_disabled && !is_read_only;
         let pending_ms = status.pending_since.map(|since| now.ms_since(since).max(0));
-        let overdue_ms = pending_ms.filter(|_| uploads).map_or(0, |waited| overdue_ms(waited, config, retention_ms));
+        let overdue_ms = pending_ms.filter(|_| uploads).map_or(0, |waited| overdue_ms(waited, config));
         let mut report = PartitionTier::default();
         (report.pending_bytes, report.pending_ms) = (status.pending_bytes, pending_ms);
         report.state = if status.problems.contains_key(&Activity::Opening) {
@@ -123,14 +117,8 @@ impl Replica {
 }
 
 /// By how much a wait exceeds what the topic allows. 0 while the upload that was due may still be under way.
-fn overdue_ms(waited_ms: i64, config: &TierConfig, retention_ms: i64) -> i64 {
-    let lag_ms = match (config.copy_lag_ms, config.local_retention_ms) {
-        (-1, -2) => retention_ms,
-        (-1, local_retention_ms) => local_retention_ms,
-        (lag_ms, _) => lag_ms,
-    };
-    // A lag without a time limit leaves the interval: the leader reports no wait while the lag holds records back.
-    let excess_ms = waited_ms.saturating_sub(lag_ms.max(config.upload_interval_ms));
+fn overdue_ms(waited_ms: i64, config: &TierConfig) -> i64 {
+    let excess_ms = waited_ms.saturating_sub(config.upload_interval_ms);
     if excess_ms > config.upload_interval_ms.clamp(GRACE_MS_MIN, GRACE_MS_MAX) { excess_ms } else { 0 }
 }
 
@@ -203,23 +191,20 @@ mod tests {
         let mut status = TierStatus::default();
         (status.pending_bytes, status.pending_since) = (7, Some(Timestamp(0)));
         status.problems.extend(failing.iter().map(|activity| (*activity, "the error".to_owned())));
-        Replica { leads: true, ..Replica::judge(status, config, DAY, false, Timestamp(waited_ms)) }
+        Replica { leads: true, ..Replica::judge(status, config, false, Timestamp(waited_ms)) }
     }
 
     #[test]
-    fn an_upload_is_overdue_after_its_interval_or_lag_and_a_grace_period() {
+    fn an_upload_is_overdue_after_its_interval_and_a_grace_period() {
         let (interval, lag) = (("remote.upload.interval.ms", "100"), ("remote.copy.lag.ms", "-1"));
         for (keys, waited_ms, expected) in [
             (vec![], 660_000, 0),
             (vec![], 660_001, 60_001),
             (vec![interval], 10_100, 0),
             (vec![interval], 10_101, 10_001),
-            (vec![("remote.copy.lag.ms", "3600000")], 3_700_000, 100_000),
-            (vec![lag], DAY + 100_000, 100_000),
-            (vec![lag, ("local.retention.ms", "3600000")], 3_700_000, 100_000),
-            (vec![lag, ("local.retention.ms", "-1")], 700_000, 100_000),
+            (vec![lag], 700_000, 100_000),
         ] {
-            assert_eq!(overdue_ms(waited_ms, &config(&keys), DAY), expected, "{keys:?} {waited_ms}");
+            assert_eq!(overdue_ms(waited_ms, &config(&keys)), expected, "{keys:?} {waited_ms}");
         }
     }
 
@@ -233,7 +218,7 @@ mod tests {
             (leader(&paused, DAY, &[]), UploadState::Paused, false),
             (leader(&on, DAY, &[Activity::Upload]), UploadState::Failing, true),
             (leader(&on, 0, &[Activity::Upload, Activity::Opening]), UploadState::Opening, false),
-            (Replica::judge(TierStatus::default(), &on, DAY, true, Timestamp(0)), UploadState::ReadOnly, false),
+            (Replica::judge(TierStatus::default(), &on, true, Timestamp(0)), UploadState::ReadOnly, false),
         ] {
             assert_eq!((replica.report.state, replica.overdue_ms > 0), (state, is_overdue));
         }

@@ -316,6 +316,20 @@ fn a_copy_lag_holds_segments_back_until_they_pass_either_limit() {
     assert_eq!(leader.next(DELAY), APPEND);
 }
 
+#[test]
+fn the_wait_under_a_copy_lag_begins_when_records_pass_the_lag() {
+    let mut leader = Leader::new();
+    leader.tier.copy_lag_ms = 1;
+    leader.grow(900, 5_000);
+    for (now, end) in [(DELAY, 40), (2 * DELAY, 50)] {
+        assert_eq!(leader.at(now - DELAY / 2, |one, at| one.waited(at)), None);
+        leader.uploader.lag_passed(Offset(end));
+        let step = leader.next(now).unwrap();
+        assert_eq!(leader.at(now + 3, |one, at| one.waited(at)), Some(Duration::from_secs(3)));
+        leader.commit(step);
+    }
+}
+
 /// Three objects, and local segments from 25 to 55, of which 2,500 bytes lie above the uploaded end.
 fn trim(head: &BucketHead, limits: (i64, i64), now: i64, has_manifest: bool) -> Option<(i64, u64)> {
     let topic = TopicConfig { retention_ms: limits.0, retention_bytes: limits.1, ..TopicConfig::default() };
