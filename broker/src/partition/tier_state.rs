@@ -84,7 +84,10 @@ impl Partition {
     pub(crate) fn log_start_offset(&self) -> Offset {
         let local = self.view().log_start_offset();
         let tier = self.tier.0.load();
-        tier.as_deref().and_then(Tier::history).map_or(local, |head| Offset(head.log_start_offset))
+        let Some(head) = tier.as_deref().and_then(Tier::history) else { return local };
+        // Such a head lags behind a log whose tiering was just switched on again. A follower's may only be late.
+        let is_unused = head.log_start_offset == head.end_offset && self.leader_epoch().is_some();
+        if is_unused { local.max(Offset(head.log_start_offset)) } else { Offset(head.log_start_offset) }
     }
 
     pub(crate) fn bucket_folder(&self) -> PartitionFolder {

@@ -77,7 +77,7 @@ impl<'a> Remote<'a> {
 
     pub fn place(self, mut offset: Offset) -> Result<Place, Miss> {
         let Some(head) = history(self.partition) else { return Ok(Place::Local(offset)) };
-        if offset.0 < head.log_start_offset {
+        if offset < self.partition.log_start_offset() {
             return Ok(Place::Deleted);
         }
         while offset < self.local_start() {

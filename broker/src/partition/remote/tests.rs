@@ -125,6 +125,18 @@ async fn only_offsets_below_the_log_start_are_out_of_range() {
 }
 
 #[tokio::test]
+async fn a_leader_whose_head_has_no_records_begins_at_its_local_start() {
+    let broker = Broker::new(&[]);
+    let mut log = broker.log(0, &plain_batches(0..20, 10));
+    log.evict(10);
+    log.publish(log.footer.head.clone().unwrap());
+    assert_eq!(log.partition.log_start_offset(), Offset(10));
+    assert!(matches!(broker.remote(&log.partition).place(Offset(7)), Ok(Place::Deleted)));
+    log.partition.publish_leader(None, false, false);
+    assert!(matches!(broker.remote(&log.partition).place(Offset(7)), Err(Miss::Pending)));
+}
+
+#[tokio::test]
 async fn a_damaged_object_is_error_56_and_is_named_until_it_is_repaired_or_trimmed() {
     let damages: [fn(&mut Vec<u8>); 3] =
         [|bytes| bytes[70] ^= 1, |bytes| *bytes.iter_mut().nth_back(20).unwrap() ^= 1, Vec::clear];
