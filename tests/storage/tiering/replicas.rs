@@ -71,7 +71,7 @@ fn every_replica_evicts_across_elections_and_restarts() {
     tiered.until_evicted(0, 40);
     tiered.cluster.until_in_sync("t", 2);
     tiered.check_records(0..40);
-    tiered.cli.ok("partition verify t");
+    assert_eq!(tiered.cli.json("partition verify t")[0]["from"], 40, "no disk has a record to compare");
 }
 
 #[test]

@@ -144,8 +144,11 @@ impl Comparison {
             }
             let Some(&(start, next, size, _)) = groups.keys().next_back() else { return };
             if start > from.0 {
-                // Retention has moved a log start.
+                // Retention has moved a log start, or a replica has these records only in the bucket.
                 from = Offset(start);
+                if self.bytes == 0 {
+                    self.offsets.start = from.min(to);
+                }
             } else if groups.len() > 1 && self.is_compacted(admin, tp).await {
                 return self.compare_compacted(admin, tp, from).await;
             } else if groups.len() > 1 {
