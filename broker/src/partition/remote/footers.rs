@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use thalweg_bucket::layout::{PartitionFolder, rank};
-use thalweg_bucket::{BucketError, footer, manifest};
+use thalweg_bucket::{BucketError, discovery, footer, manifest};
 use thalweg_model::{MonoTime, Offset};
 use thalweg_proto::v1::{BucketHead, ObjectChunk, ObjectEntry, ObjectFooter};
 
@@ -186,7 +186,15 @@ impl Remote<'_> {
 async fn download(cache: Arc<RemoteCache>, origin: Origin, role: Role, entry: ObjectEntry) {
     let _turn = cache.footer_requests.acquire().await;
     let read = async {
-        let content = footer::read(&origin.bucket.clone()?, origin.folder, &entry).await?;
+        let bucket = origin.bucket.clone()?;
+        let content = match footer::read(&bucket, origin.folder, &entry).await {
+            // Otherwise one lost object would hide all that it lists.
+            Err(error @ (BucketError::Missing { .. } | BucketError::Corrupt { .. })) if role == Role::Manifest => {
+                let rebuilt = discovery::manifest_before(&bucket, origin.folder, entry).await;
+                return rebuilt.ok().flatten().map(|content| Footer::new(role, entry, content)).ok_or(error);
+            }
+            read => read?,
+        };
         // A read skips the offsets that no chunk covers, so a short table would hide records.
         let next = |position: u64, chunk: &ObjectChunk| {
             (chunk.position == position && chunk.bytes > 0).then(|| position + u64::from(chunk.bytes))

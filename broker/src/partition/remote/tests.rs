@@ -125,6 +125,21 @@ async fn only_offsets_below_the_log_start_are_out_of_range() {
 }
 
 #[tokio::test]
+async fn a_lost_object_does_not_hide_the_objects_that_it_lists() {
+    let (broker, batches) = (Broker::new(&[]), plain_batches(0..25, 10));
+    let mut log = broker.log(0, &batches);
+    log.upload(&broker, &batches, 5, 5).await;
+    log.evict(25);
+    // The last of a page, and the newest.
+    for lost in [1, 4] {
+        fs::remove_file(broker.bucket_dir.path().join(&log.keys[lost])).unwrap();
+    }
+    for (offset, is_lost) in [(0, false), (5, true), (10, false), (15, false), (20, true)] {
+        assert_eq!(broker.load(&log.partition, Offset(offset)).await.is_err(), is_lost, "{offset}");
+    }
+}
+
+#[tokio::test]
 async fn a_leader_whose_head_has_no_records_begins_at_its_local_start() {
     let broker = Broker::new(&[]);
     let mut log = broker.log(0, &plain_batches(0..20, 10));
