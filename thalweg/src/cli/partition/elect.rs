@@ -2,7 +2,7 @@
 
 use clap::Args;
 use serde_json::{Value, json};
-use thalweg_client::admin::Admin;
+use thalweg_client::admin::{Admin, ConfigResource};
 use thalweg_model::{ErrorCode, NodeId, TopicPartition};
 use thalweg_wire::replicas::ReplicaExtent;
 
@@ -42,6 +42,7 @@ struct Election {
     /// Replicas on a broker or a disk that is down.
     down: Vec<NodeId>,
     chosen: (NodeId, ReplicaExtent),
+    is_tiered: bool,
 }
 
 impl Elect {
@@ -102,12 +103,21 @@ impl Elect {
                 None => best(&candidates),
             };
             match chosen.cloned() {
-                Some(chosen) => elections.push(Election { tp, candidates, down, chosen }),
+                Some(chosen) => {
+                    let is_tiered = is_tiered(admin, &tp).await;
+                    elections.push(Election { tp, candidates, down, chosen, is_tiered });
+                }
                 None => impossible.push(tp),
             }
         }
         Ok((elections, impossible))
     }
+}
+
+/// It only changes the wording, so an error must not stop an election.
+async fn is_tiered(admin: &Admin, tp: &TopicPartition) -> bool {
+    let configs = admin.describe_configs(&ConfigResource::Topic(tp.topic.to_string())).await.unwrap_or_default();
+    configs.iter().any(|entry| entry.name == "remote.storage.enable" && entry.value.as_deref() == Some("true"))
 }
 
 /// `None`: the broker cannot read the replica at all.
@@ -192,6 +202,12 @@ impl Election {
         print_line(
             "New records take those offsets: move groups that have committed beyond them back; see `thalweg group seek --help`.",
         )?;
+        if self.is_tiered {
+            print_line(
+                "The topic is tiered, and this does not count the bucket: uploaded offsets are never reused. Move no group \
+                 back further than the end that `thalweg topic describe` shows after the election.",
+            )?;
+        }
         if !self.down.is_empty() {
             print_line("A replica that is down may be complete: if its broker can be started, do that instead.")?;
         }
