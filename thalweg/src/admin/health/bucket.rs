@@ -94,7 +94,8 @@ fn describe(id: NodeId, problem: &BucketProblem, commands: &Commands) -> Fault {
         ProblemCause::Read => (
             format!("cannot read older records of {partitions}"),
             format!(
-                "{CHECK_ACCESS}; put a missing or corrupt object back, or give its records up with {}",
+                "{CHECK_ACCESS}; put a missing or corrupt object back. If it is lost for good, delete its records and all \
+                 earlier ones with {}",
                 commands.line("topic trim TOPIC --to OFFSET")
             ),
         ),
@@ -130,7 +131,7 @@ fn describe(id: NodeId, problem: &BucketProblem, commands: &Commands) -> Fault {
 }
 
 const NAME: &str = "the bucket works";
-const CHECK_ACCESS: &str = "check the object store, the broker's network path to it and its credentials";
+const CHECK_ACCESS: &str = "check the object store or its mount, the broker's network path to it and its credentials";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
