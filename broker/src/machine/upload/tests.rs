@@ -383,10 +383,14 @@ fn log(start: i64, end: i64, epoch: i32) -> LeaderLog<impl Fn(Offset) -> Option<
 
 #[test]
 fn only_records_of_a_later_leader_than_the_uploader_supersede_a_footer() {
+    let head = |count| BucketHead { last_epoch: 3, ..head(count) };
     assert!(log(0, 26, 4).supersedes(&head(3)) && log(0, 90, 4).supersedes(&head(3)));
     assert!(!log(0, 25, 4).supersedes(&head(3)), "the later epoch has no records");
     assert!(!log(0, 90, 3).supersedes(&head(3)) && !log(0, 90, 4).supersedes(&head(2)));
     assert!(!log(30, 90, 4).supersedes(&head(3)), "the log has no record there");
+    let other = BucketHead { last_epoch: 2, ..head(2) };
+    assert!(log(0, 90, 4).supersedes(&other), "a later leader has written after other records");
+    assert!(!log(0, 90, 3).supersedes(&other), "no later leader has written");
 }
 
 #[test]

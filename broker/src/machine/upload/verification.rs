@@ -33,10 +33,13 @@ pub enum Conflict {
 }
 
 impl<F: Fn(Offset) -> Option<LeaderEpoch>> LeaderLog<F> {
-    /// Whether `found` was never committed. A later leader than its uploader has written below its end, which S7 would have prevented.
+    /// Whether `found` was never committed. A later leader than its uploader has written below its end, or after other records than
+    /// it has. S7 would have prevented both.
     pub fn supersedes(&self, found: &BucketHead) -> bool {
-        let last = Offset(found.end_offset).min(self.end).plus(-1);
-        let epoch = (last >= self.start).then(|| (self.epoch_for)(last)).flatten();
+        let epoch_before = |end: Offset| (end > self.start).then(|| (self.epoch_for)(end.plus(-1))).flatten();
+        let shared = epoch_before(Offset(found.end_offset).min(self.end));
+        let differs = found.last_epoch >= 0 && shared.is_some_and(|epoch| epoch.0 != found.last_epoch);
+        let epoch = if differs { epoch_before(self.end) } else { shared };
         let uploader = found.newest.and_then(|newest| newest.id).map(|id| i64::from(id.leader_epoch));
         epoch.zip(uploader).is_some_and(|(epoch, uploader)| i64::from(epoch.0) > uploader)
             && !mutant!("adopt-superseded")
