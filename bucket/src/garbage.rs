@@ -42,7 +42,7 @@ pub fn find(listed: &[ObjectId], footer: &ObjectFooter, manifest: &[ObjectEntry]
 pub fn standing(listed: &[ObjectId], head: &BucketHead, owner: u64, leader_epoch: u32) -> Standing {
     let next_commit = head.commit.saturating_add(1);
     let next = (owner, next_commit, leader_epoch, u64::MAX, u32::MAX);
-    let standing = |id: ObjectId| match (id.commit > next_commit || rank(id) > next) && !mutant!("bucket-ahead") {
+    let standing = |id: ObjectId| match id.commit > next_commit || rank(id) > next {
         true => Standing::Ahead,
         false => Standing::Uncommitted,
     };

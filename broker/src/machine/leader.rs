@@ -192,8 +192,7 @@ impl Leader {
         if fetch.fetch_offset < log.log_start_offset {
             return Err(ErrorCode::OffsetOutOfRange);
         }
-        let is_uploaded =
-            self.uploaded_end.is_some_and(|end| fetch.fetch_offset <= end || mutant!("place-of-uploaded"));
+        let is_uploaded = self.uploaded_end.is_some_and(|end| fetch.fetch_offset <= end);
         if let Some(diverging) = diverging(fetch, log, self.may_be_elected(follower.id) || is_uploaded, end_of_epoch) {
             return Ok(FetchVerdict::Diverging(diverging));
         }

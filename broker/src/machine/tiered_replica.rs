@@ -143,10 +143,9 @@ impl TierView<'_> {
     /// The offset below which segments may be deleted (S4), provided that the owner was confirmed after this view was taken.
     pub fn evictable_end(&self, log: LogFacts) -> Option<Offset> {
         let head = self.lasting_history().filter(|_| !self.is_read_only)?;
-        let end = if mutant!("evict-uploaded-only") { log.high_watermark } else { end_of(head) };
         // The bucket has other records than a conflicting log, which may be their last copy.
         let is_uploaded = self.agreement(log) != Agreement::Conflicts;
-        Some(end.min(log.high_watermark)).filter(|end| is_uploaded && *end > log.log_start_offset)
+        Some(end_of(head).min(log.high_watermark)).filter(|end| is_uploaded && *end > log.log_start_offset)
     }
 
     pub fn local_retention(&self, topic: &TopicConfig, is_disk_nearly_full: bool) -> LocalRetention {
@@ -166,7 +165,7 @@ impl TierView<'_> {
     pub fn keeps_below(&self, log: LogFacts, leader_start: Offset) -> bool {
         let Some(head) = self.history() else { return false };
         let is_proved = log.log_end_offset >= end_of(head) && log.epoch_at_head == Some(LeaderEpoch(head.last_epoch));
-        (leader_start <= end_of(head) || mutant!("keep-below-uploaded")) && (is_proved || mutant!("keep-proved-only"))
+        leader_start <= end_of(head) && (is_proved || mutant!("keep-proved-only"))
     }
 
     /// Whether an empty follower waits instead of moving down to `offset`. Its leader has not heard of the head yet (S6).
@@ -180,7 +179,7 @@ impl TierView<'_> {
             return FollowerRestart::No;
         };
         // Records above the head's end may have been counted.
-        if log.log_end_offset > end_of(head) && !mutant!("restart-below-uploaded") {
+        if log.log_end_offset > end_of(head) {
             return FollowerRestart::No;
         }
         match self.agreement(log) {
@@ -200,7 +199,6 @@ impl TierView<'_> {
         let Some(head) = self.trusted() else {
             return if self.head.is_some() { Opening::AwaitHead } else { Opening::Serve };
         };
-        let has_served = leading.has_served && !mutant!("restart-in-served-epoch");
         // A salvage that found no segment leaves an empty log at the old end, and the backup would be trimmed to it.
         let is_emptied = leading.is_recovering && log.is_empty() && head.is_backup && holds_records(head);
         if (self.is_counted_on(log) && !is_emptied) || mutant!("bucket-wins") {
@@ -209,7 +207,7 @@ impl TierView<'_> {
             let prefers_bucket = may_have_holes && !self.is_read_only && self.lasting_history().is_some();
             return if prefers_bucket && has_footer_at_end(head) { Opening::PreferBucket } else { Opening::Serve };
         }
-        match (head.is_backup, has_served) {
+        match (head.is_backup, leading.has_served) {
             (true, true) => Opening::Serve,
             (true, false) => Opening::Download,
             (false, true) if log.log_end_offset > end_of(head) => Opening::DropUploaded,
@@ -222,8 +220,7 @@ impl TierView<'_> {
     }
 
     fn history(&self) -> Option<&BucketHead> {
-        let is_read = |head: &BucketHead| !head.is_backup || mutant!("backup-stays-whole");
-        self.trusted().filter(|head| is_read(head) && (self.config.is_enabled || holds_records(head)))
+        self.trusted().filter(|head| !head.is_backup && (self.config.is_enabled || holds_records(head)))
     }
 
     /// Unless the leader is about to discard the objects.

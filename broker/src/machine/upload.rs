@@ -239,7 +239,7 @@ impl Uploader {
     /// The object whose footer decides the next sweep; `Some(None)` for a head without objects. That footer was committed at least
     /// `delete_delay` ago, so readers have had time to leave the objects that it dropped.
     pub fn next_sweep(&mut self, at: &Situation) -> Option<Option<ObjectEntry>> {
-        let head = at.head.filter(|head| at.may_write && (!head.is_unverified || mutant!("sweep-unverified")))?;
+        let head = at.head.filter(|head| at.may_write && !head.is_unverified)?;
         self.sweeps.due(at.now, head.newest, at.delete_delay)
     }
 
@@ -333,7 +333,7 @@ pub fn may_continue(from: Offset, mark: RemovalMark, replacing: Option<RemovalMa
 }
 
 fn may_join(from: Offset, removed_offset: Offset) -> bool {
-    removed_offset <= from || mutant!("backup-misses-tombstone")
+    removed_offset <= from
 }
 
 fn is_tiered(tier: &TierConfig, head: &BucketHead) -> bool {
