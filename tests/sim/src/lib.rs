@@ -33,6 +33,7 @@ pub mod rng;
 pub mod run;
 pub mod serving;
 pub mod shares;
+pub mod tiering;
 pub mod transactions;
 pub mod untimely;
 pub mod well;

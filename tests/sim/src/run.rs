@@ -79,6 +79,7 @@ fn run_scenarios(seed: u64, world: &mut World) -> Result<(), Violation> {
     compaction::run(seed, world.story.as_mut())?;
     crate::producers::run(seed, world.story.as_mut())?;
     crate::shares::run(seed, world.story.as_mut())?;
+    crate::tiering::run(seed, world.story.as_mut())?;
     transactions::run(seed, world.story.as_mut()).map(drop)
 }
 

@@ -1,0 +1,295 @@
+//! A leader's jobs, in the order of `broker/src/tier/upload`: the steps of its [`Uploader`], sweeps and retention.
+
+use std::cell::RefMut;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use thalweg_broker::machine::upload::retention::Expiry;
+use thalweg_broker::machine::upload::verification::{self, LeaderLog};
+use thalweg_broker::machine::upload::{LocalExtent, Situation, Step, StepError, Swept, Uploader};
+use thalweg_bucket::garbage::{self, Standing};
+use thalweg_bucket::manifest;
+use thalweg_bucket::object::{Attempt, ObjectData, holds_records};
+use thalweg_model::{LeaderEpoch, Offset, Timestamp};
+use thalweg_proto::v1::head_change::Kind;
+use thalweg_proto::v1::{BucketHead, HeadTrim, ObjectEntry, ObjectFooter, ObjectId};
+use thalweg_wire::batch::without_records;
+
+use super::checker::STABLE;
+use super::log::{Log, RECORD_BYTES, bytes_between, last_stable_offset};
+use super::store::Stored;
+use super::tasks::{Node, Tasks};
+
+/// Lasts for one leader epoch and owner number.
+#[derive(Default)]
+pub(super) struct Leadership {
+    uploader: Uploader,
+    /// Owns the jobs.
+    term: Rc<()>,
+    attempt_count: u64,
+    is_stepping: bool,
+    is_sweeping: bool,
+    is_expiring: bool,
+}
+
+pub(super) fn start_jobs(node: &Node, tasks: &mut Tasks) {
+    let world = &mut *node.world();
+    let (now, time) = (world.now(), world.time());
+    let broker = &mut world.clusters[node.cluster].brokers[node.id];
+    let (image, log, high_watermark) = (&broker.image, &broker.log, broker.replica.high_watermark());
+    if broker.replica.leader().is_none() || !(image.tier.is_enabled || image.head.is_some()) {
+        broker.leadership = None;
+        return;
+    }
+    let end = image.head.as_ref().map_or(log.start, |head| Offset(head.end_offset));
+    let stable = last_stable_offset(high_watermark).max(log.start);
+    let at = Situation {
+        now,
+        wall: Timestamp(time.0 + broker.clock_error_ms),
+        head: image.head.as_ref(),
+        may_write: image.owner > 0,
+        is_serving: broker.serving.is_some(),
+        is_adding: !image.partition.adding.is_empty(),
+        tier: &image.tier,
+        topic: &world.plan.topic,
+        log: LocalExtent {
+            start: log.start,
+            last_stable_offset: stable,
+            high_watermark,
+            size_bytes: bytes_between(log.start, log.end()),
+            stable_bytes: bytes_between(end, stable),
+            is_inherited: log.epoch_for(end).is_some_and(|epoch| epoch < image.partition.leader_epoch),
+            ..LocalExtent::default()
+        },
+        object_bytes: (world.plan.object_records * RECORD_BYTES) as u64,
+        delete_delay: DELETE_DELAY,
+    };
+    let leadership = broker.leadership.get_or_insert_default();
+    leadership.uploader.observe(&at);
+    if !leadership.is_stepping
+        && let Some(step) = leadership.uploader.next(&at)
+    {
+        leadership.is_stepping = true;
+        tasks.spawn(&leadership.term, node.clone().run_step(step, image.head.clone()));
+    }
+    if !leadership.is_sweeping
+        && let Some(footer) = leadership.uploader.next_sweep(&at)
+    {
+        leadership.is_sweeping = true;
+        tasks.spawn(&leadership.term, node.clone().run_sweep(footer));
+    }
+    if !leadership.is_expiring && world.rng.chance(150) && leadership.uploader.may_expire(&at) {
+        leadership.is_expiring = true;
+        let node = node.clone();
+        tasks.spawn(&leadership.term, async move {
+            node.expire().await;
+            node.leadership().is_expiring = false;
+        });
+    }
+}
+
+impl Node {
+    async fn run_step(self, step: Step, head: Option<BucketHead>) {
+        self.tell(format_args!("begins {step:?}"));
+        let done = match (step, &head) {
+            (Step::Verify, _) | (_, None) => self.verify().await.map(|()| None),
+            (Step::Check, Some(head)) => self.check(head).await.map(|()| None),
+            (Step::Skip(start), Some(head)) => self.skip(head, start).await.map(|()| None),
+            (Step::Append(_) | Step::Footer | Step::Erase, Some(head)) => self.upload(step, head).await.map(Some),
+            (Step::Trim(_) | Step::Replace, _) => unreachable!("the log is not compacted"),
+        };
+        self.tell(format_args!("ends {step:?}: {:?}", done.as_ref().map(drop)));
+        let now = self.world().now();
+        let mut leadership = self.leadership();
+        leadership.is_stepping = false;
+        match done {
+            Ok(footer) => leadership.uploader.succeeded(step, footer.as_ref()),
+            Err(error) => leadership.uploader.failed(step, error, head.map_or(0, |head| head.commit), now),
+        }
+    }
+
+    async fn verify(&self) -> Result<(), StepError> {
+        self.confirm_owner().await?;
+        let (cluster, id) = (self.cluster, self.id);
+        let found = self.ask(move |world| {
+            let log = leader_log(&world.clusters[cluster].brokers[id].log);
+            world.store.discover(|head| log.supersedes(head))
+        });
+        let (found, stale) = (found.await?, self.head());
+        if stale.as_ref().is_some_and(|stale| !stale.is_unverified) {
+            return Ok(());
+        }
+        let verified = {
+            let broker = self.broker();
+            leader_log(&broker.log).verified(stale.as_ref(), found.as_ref(), &broker.image.tier)
+        };
+        self.propose(Kind::Verified(verified.map_err(|_| StepError::Other)?)).await
+    }
+
+    async fn check(&self, decided: &BucketHead) -> Result<(), StepError> {
+        self.confirm_owner().await?;
+        let (listed, (owner, epoch)) = (self.list().await?, self.term());
+        match garbage::standing(&listed, &self.same_head(decided)?, owner, epoch) {
+            Standing::Level | Standing::Uncommitted => Ok(()),
+            Standing::Ahead => Err(StepError::Ahead),
+        }
+    }
+
+    async fn skip(&self, decided: &BucketHead, start: Offset) -> Result<(), StepError> {
+        self.confirm_owner().await?;
+        let (listed, (owner, epoch)) = (self.list().await?, self.term());
+        if !verification::may_skip(&listed, &self.same_head(decided)?, owner, epoch) {
+            return Err(StepError::Ahead);
+        }
+        self.propose(Kind::Trim(HeadTrim { log_start_offset: start.0, trimmed_bytes: 0 })).await?;
+        self.world().counts.skipped_uploads += u64::from(holds_records(decided));
+        Ok(())
+    }
+
+    /// Returns the head in the last object.
+    async fn upload(&self, step: Step, decided: &BucketHead) -> Result<BucketHead, StepError> {
+        if step == Step::Erase {
+            self.world().erasing(self.cluster, self.id, Offset(decided.end_offset));
+        }
+        self.confirm_owner().await?;
+        let mut attempt = self.begin_attempt(step, &self.same_head(decided)?).await?;
+        let until = if let Step::Append(until) = step { until } else { Offset::ZERO };
+        let mut is_stored = true;
+        for _ in 0..PARTS_MAX {
+            let object = Rc::new(self.seal(&mut attempt, until)?);
+            // PUTs overlap, so a part may be stored although an earlier one has failed.
+            is_stored &= self.ask(move |world| world.store.put(&object)).await.is_ok();
+            if attempt.end_offset() >= until {
+                break;
+            }
+        }
+        if !is_stored || !step.is_allowed(&self.broker().image.tier) {
+            return Err(StepError::Other);
+        }
+        let footer = attempt.head().clone();
+        self.propose(Kind::Upload(attempt.into_proposal())).await?;
+        self.world().counts.uploads += 1;
+        Ok(footer)
+    }
+
+    async fn begin_attempt(&self, step: Step, head: &BucketHead) -> Result<Attempt, StepError> {
+        let (owner, leader_epoch) = self.term();
+        self.leadership().attempt_count += 1;
+        let id = ObjectId { owner, leader_epoch, attempt: self.leadership().attempt_count, ..ObjectId::default() };
+        if step == Step::Erase {
+            return Ok(Attempt::replace(head, Offset::ZERO, id));
+        }
+        let previous = match head.newest.filter(|newest| newest.end_offset == head.end_offset) {
+            Some(newest) => match self.get(newest).await {
+                Err(StepError::FooterLost) if !holds_records(head) => None,
+                read => Some(read?.footer.clone()),
+            },
+            None => None,
+        };
+        Attempt::append(head, previous, id).ok_or(StepError::FooterLost)
+    }
+
+    fn seal(&self, attempt: &mut Attempt, until: Offset) -> Result<Stored, StepError> {
+        let world = &mut *self.world();
+        let (broker, from) = (&world.clusters[self.cluster].brokers[self.id], attempt.end_offset());
+        let to = until.min(from.plus(world.plan.object_records));
+        let mut batches = Vec::new();
+        for offset in (from.0..to.0).map(Offset) {
+            let record = broker.log.get(offset).ok_or(StepError::Other)?;
+            batches.extend_from_slice(&without_records(offset, 0, record.epoch, record.time));
+        }
+        world.highest_uploader = world.highest_uploader.max(broker.serving.ok_or(StepError::Other)?);
+        let mut data = ObjectData::new(from);
+        data.push(Bytes::from(batches), false, |offset| broker.log.epoch_for(offset)).expect("consecutive batches");
+        let object = attempt.seal(data, ObjectFooter::default(), broker.time_bounds(world.time()).latest);
+        if to > from.max(last_stable_offset(broker.replica.high_watermark())) {
+            world.fail(STABLE, format!("offsets {from} to {to} are uploaded within an open transaction"));
+        }
+        Ok(Stored::of(&object))
+    }
+
+    async fn run_sweep(self, committed: Option<ObjectEntry>) {
+        let (done, now) = (self.sweep(committed).await, self.world().now());
+        let mut leadership = self.leadership();
+        leadership.is_sweeping = false;
+        match done {
+            Ok(swept) => leadership.uploader.swept(swept, now, DELETE_DELAY),
+            Err(error) => leadership.uploader.sweep_failed(error, now),
+        }
+    }
+
+    async fn sweep(&self, committed: Option<ObjectEntry>) -> Result<Swept, StepError> {
+        let (listed, (owner, epoch)) = (self.list().await?, self.term());
+        let head = self.head().ok_or(StepError::Other)?;
+        let standing = garbage::standing(&listed, &head, owner, epoch);
+        let swept = Swept { footer: None, standing, commit: head.commit };
+        let is_gone = listed.is_empty() && !holds_records(&head);
+        let Some(entry) = committed.filter(|_| standing != Standing::Ahead && !is_gone) else { return Ok(swept) };
+        let object = self.get(entry).await?;
+        let needed: Vec<ObjectEntry> = manifest::entries(&object.footer).copied().collect();
+        let garbage = garbage::find(&listed, &object.footer, &needed).ok_or(StepError::FooterLost)?;
+        if !garbage.is_empty() {
+            self.confirm_owner().await?;
+            self.ask(move |world| world.delete(&garbage)).await?;
+        }
+        let footer = object.footer.head.as_ref().map(|head| (head.commit, Offset(head.log_start_offset)));
+        Ok(Swept { footer, ..swept })
+    }
+
+    async fn expire(&self) {
+        let (time, topic) = {
+            let world = self.world();
+            (world.time(), Rc::clone(&world.plan.topic))
+        };
+        let (start, high_watermark, now) = {
+            let broker = self.broker();
+            (broker.log.start.0, broker.replica.high_watermark(), broker.time_bounds(time))
+        };
+        let missing = BucketHead { log_start_offset: start, end_offset: start, ..BucketHead::default() };
+        let head = self.head().unwrap_or(missing);
+        let end = Offset(head.end_offset);
+        let mut expiry = Expiry::new(&head, bytes_between(end.max(Offset(start)), high_watermark), &topic, now);
+        if !expiry.has_passed_bucket()
+            && let Ok(newest) = self.get(head.newest.unwrap_or_default()).await
+        {
+            manifest::entries(&newest.footer).all(|entry| expiry.object(entry));
+        }
+        expiry.segments(&self.broker().log.segments(), high_watermark);
+        if let Some(trim) = expiry.trim().filter(|_| self.broker().serving.is_some()) {
+            // The next check repeats a refused trim.
+            let _ = self.propose(Kind::Trim(trim)).await;
+        }
+    }
+
+    async fn list(&self) -> Result<Vec<ObjectId>, StepError> {
+        self.ask(|world| world.store.list()).await
+    }
+
+    fn head(&self) -> Option<BucketHead> {
+        self.broker().image.head.clone()
+    }
+
+    /// The present head, if only its log start differs from the one that a step was decided on.
+    fn same_head(&self, decided: &BucketHead) -> Result<BucketHead, StepError> {
+        let is_same = |head: &BucketHead| (head.commit, head.end_offset) == (decided.commit, decided.end_offset);
+        self.head().filter(is_same).ok_or(StepError::Other)
+    }
+
+    /// The owner number and the leader epoch.
+    fn term(&self) -> (u64, u32) {
+        let broker = self.broker();
+        (broker.image.owner, broker.image.partition.leader_epoch.0.unsigned_abs())
+    }
+
+    fn leadership(&self) -> RefMut<'_, Leadership> {
+        RefMut::map(self.broker(), |broker| broker.leadership.as_mut().expect("a job ends with its leadership"))
+    }
+}
+
+fn leader_log(log: &Log) -> LeaderLog<impl Fn(Offset) -> Option<LeaderEpoch>> {
+    LeaderLog { start: log.start, end: log.end(), epoch_for: move |offset| log.epoch_for(offset), is_compacted: false }
+}
+
+const DELETE_DELAY: Duration = Duration::from_millis(500);
+const PARTS_MAX: u32 = 3;

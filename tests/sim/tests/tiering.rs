@@ -1,0 +1,52 @@
+//! The tiered storage scenario alone. `THALWEG_SIM_SEEDS` sets the number of seeds, and `THALWEG_SIM_FROM` the first one.
+
+use thalweg_sim::tiering::{Counts, run};
+
+fn number(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |number| number.parse().expect("a number"))
+}
+
+/// Prints the events of the first seed that fails.
+#[test]
+fn no_kept_record_is_lost_and_the_bucket_converges() {
+    let (first, seed_count) = (number("THALWEG_SIM_FROM", 0), number("THALWEG_SIM_SEEDS", 200));
+    let (mut sum, mut failures) = (Counts::default(), Vec::new());
+    for seed in first..first + seed_count {
+        match run(seed, None) {
+            Ok(counts) => {
+                sum.uploads += counts.uploads;
+                sum.deletions += counts.deletions;
+                sum.skipped_uploads += counts.skipped_uploads;
+            }
+            Err(violation) => failures.push((seed, violation.to_string())),
+        }
+    }
+    println!("{sum:?}");
+    if let Some((seed, _)) = failures.first() {
+        let mut trace = Vec::new();
+        assert!(run(*seed, Some(&mut trace)).is_err(), "seed {seed} is not deterministic");
+        let failures: Vec<String> = failures.iter().map(|(seed, text)| format!("seed {seed}: {text}")).collect();
+        panic!("{}\n{}", trace.join("\n"), failures.join("\n"));
+    }
+    assert!(seed_count < 100 || (sum.uploads > 5 * seed_count && sum.deletions > 2 * seed_count), "{sum:?}");
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+fn each_deleted_rule_of_tiered_storage_is_detected() {
+    let mut survivors = Vec::new();
+    for mutant in thalweg_sim::zoo::ZOO.iter().filter(|mutant| mutant.deletes.contains("(S")) {
+        let is_detected = |seed: &u64| {
+            thalweg_model::mutant::choose(mutant.switches);
+            let has_failed = run(*seed, None).is_err();
+            thalweg_model::mutant::choose(&[]);
+            has_failed && run(*seed, None).is_ok()
+        };
+        let first = number("THALWEG_SIM_FROM", 0);
+        match (first..first + number("THALWEG_SIM_SEEDS", 3_000)).find(is_detected) {
+            Some(seed) => println!("{}: seed {seed}", mutant.name()),
+            None => survivors.push(mutant.name()),
+        }
+    }
+    assert!(survivors.is_empty(), "{survivors:?} survive");
+}
