@@ -72,8 +72,9 @@ pub fn candidates(ids: &[ObjectId]) -> impl Iterator<Item = usize> {
 
 /// The verified head, from the one in recovered registries and the one in the newest footer. Trims of either one stay.
 pub fn roll_forward(stale: &BucketHead, found: Option<&BucketHead>) -> BucketHead {
-    let rank_of = |head: &BucketHead| head.newest.and_then(|newest| newest.id).map(rank);
-    let Some(found) = found.filter(|found| rank_of(found) > rank_of(stale)) else {
+    // Another attempt at the commit that the registries have may rank higher if they adopted theirs, and may be shorter.
+    let commit_of = |head: &BucketHead| head.newest.and_then(|newest| newest.id).map(|id| (id.owner, id.commit));
+    let Some(found) = found.filter(|found| commit_of(found) > commit_of(stale)) else {
         return BucketHead { is_unverified: false, ..stale.clone() };
     };
     let mut head = BucketHead { is_unverified: false, ..found.clone() };

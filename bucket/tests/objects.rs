@@ -274,6 +274,9 @@ async fn rolling_forward_keeps_the_trims_of_both_heads() {
     assert_eq!(rolled(&leader.head, Some(&stale)), (2, 0, 6, 0));
     let carried = BucketHead { log_start_offset: 9, end_offset: 9, ..stale.clone() };
     assert_eq!(rolled(&carried, Some(&leader.head)), (2, 9, 9, -1));
+    let mut late_attempt = BucketHead { end_offset: 3, ..leader.head.clone() };
+    late_attempt.newest.as_mut().unwrap().id.as_mut().unwrap().attempt += 1;
+    assert_eq!(rolled(&leader.head, Some(&late_attempt)), (2, 0, 6, 0));
 }
 
 /// Random commits, failed attempts, elections and trims, with a deletion by a footer of any age after each.

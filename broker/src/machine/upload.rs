@@ -38,6 +38,8 @@ pub struct Situation<'a> {
     pub head: Option<&'a BucketHead>,
     /// The cluster has claimed the bucket and is not read-only.
     pub may_write: bool,
+    /// The number of the cluster's owner object.
+    pub owner: u64,
     /// The leader has its lease and is not held (L10, S7, S10).
     pub is_serving: bool,
     /// A move is adding a replica.
@@ -271,7 +273,10 @@ impl Uploader {
             return Some(Step::Skip(at.log.start));
         }
         let patience = upload_interval(at).min(at.delete_delay);
-        let is_footer_due = self.footer_stale_since.is_some_and(|since| at.now.since(since) >= patience);
+        // An adopted attempt may never have been committed, so a late PUT of an earlier owner could still outrank it.
+        let is_adopted = head.newest.and_then(|newest| newest.id).is_some_and(|id| id.owner < at.owner);
+        let is_footer_due = (is_adopted && holds_records(head))
+            || self.footer_stale_since.is_some_and(|since| at.now.since(since) >= patience);
         let upload = copies(at.tier).then(|| self.upload(at, head, is_footer_due)).flatten();
         upload.or(is_footer_due.then_some(Step::Footer))
     }

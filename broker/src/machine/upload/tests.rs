@@ -52,6 +52,7 @@ struct Leader {
     topic: TopicConfig,
     log: LocalExtent,
     may_write: bool,
+    owner: u64,
     is_serving: bool,
     is_adding: bool,
 }
@@ -70,7 +71,7 @@ impl Leader {
         uploader.succeeded(Step::Check, None);
         let (head, topic, log) = (Some(head(3)), TopicConfig::default(), LocalExtent::default());
         let mut leader =
-            Leader { uploader, head, tier, topic, log, may_write: true, is_serving: true, is_adding: false };
+            Leader { uploader, head, tier, topic, log, may_write: true, owner: 1, is_serving: true, is_adding: false };
         leader.grow(30, 0);
         leader
     }
@@ -96,6 +97,7 @@ impl Leader {
             wall: Timestamp(1_000 * now as i64),
             head: self.head.as_ref(),
             may_write: self.may_write,
+            owner: self.owner,
             is_serving: self.is_serving,
             is_adding: self.is_adding,
             tier: &self.tier,
@@ -129,6 +131,17 @@ impl Leader {
 }
 
 const APPEND: Option<Step> = Some(Step::Append(Offset(40)));
+
+#[test]
+fn a_new_owner_outranks_the_adopted_objects_at_once() {
+    let mut leader = Leader::new();
+    assert_eq!(leader.next(0), None);
+    leader.owner = 2;
+    assert_eq!(leader.next(0), Some(Step::Footer));
+    leader.commit(Step::Footer);
+    leader.head().newest.as_mut().unwrap().id.as_mut().unwrap().owner = 2;
+    assert_eq!(leader.next(0), None);
+}
 
 #[test]
 fn an_upload_starts_by_size_by_age_or_for_a_move_and_an_idle_log_has_none() {

@@ -142,6 +142,7 @@ impl Leadership {
             wall: settings.wall,
             head: head.map(Arc::as_ref),
             may_write: settings.may_lead && term.owner > 0 && !image.bucket.is_read_only,
+            owner: term.owner,
             is_serving: settings.may_lead && partition.leader_epoch() == Some(term.epoch),
             is_adding: !registration.adding.is_empty(),
             tier: &tier.config,

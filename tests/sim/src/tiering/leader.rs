@@ -49,6 +49,7 @@ pub(super) fn start_jobs(node: &Node, tasks: &mut Tasks) {
         wall: Timestamp(time.0 + broker.clock_error_ms),
         head: image.head.as_ref(),
         may_write: image.owner > 0,
+        owner: image.owner,
         is_serving: broker.serving.is_some(),
         is_adding: !image.partition.adding.is_empty(),
         tier: &image.tier,
