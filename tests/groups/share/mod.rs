@@ -173,6 +173,8 @@ fn a_reset_and_a_deletion_need_an_empty_group_and_reach_the_leader() {
         AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
     };
     let node = start(&[], &["share.auto.offset.reset=by_duration:PT1H"]);
+    // Until a new node trusts its clock, any record may be recent.
+    until(|| node.data_dir().join("thalweg.clock").exists().then_some(()));
     let conn = &mut node.conn();
     append(conn, "t", Batch::of(vec![Record::of("recent").at(now_ms() - 60_000)]).encode());
     let partitions = vec![AlterShareGroupOffsetsRequestPartition::default().with_start_offset(2)];
