@@ -1,5 +1,7 @@
 //! What can be set on a topic, under Kafka's names.
 
+mod codecs;
+mod keys;
 mod tiering;
 mod unsupported;
 
@@ -7,8 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
+pub use codecs::CodecConfig;
+pub use keys::{KEYS, UNLISTED_KEYS};
 pub use tiering::{TierConfig, is_tier_key};
-pub use unsupported::{check_untiered, is_fixed, is_removed, why_ignored};
+pub use unsupported::{check_untiered, is_fixed, is_removed, is_unlisted, why_ignored, why_untiered};
 
 /// When a record counts as stored (REPLICATION 3.1, 3.8).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -137,14 +141,31 @@ impl TopicConfig {
     /// # Errors
     /// An unknown key (with the nearest known one) or a value that its key does not take; the caller's fault.
     pub fn from_overrides(overrides: &BTreeMap<String, String>) -> Result<TopicConfig, TopicConfigError> {
+        TopicConfig::read(overrides, false)
+    }
+
+    /// As [`TopicConfig::from_overrides`], but refuses what clusters below level 12 refuse.
+    ///
+    /// # Errors
+    /// Also some keys and values that Kafka accepts.
+    pub fn from_overrides_strictly(overrides: &BTreeMap<String, String>) -> Result<TopicConfig, TopicConfigError> {
+        TopicConfig::read(overrides, true)
+    }
+
+    fn read(overrides: &BTreeMap<String, String>, is_strict: bool) -> Result<TopicConfig, TopicConfigError> {
         for name in overrides.keys() {
-            if key(name).is_none() {
+            if key(name).is_none() && (is_strict || !is_unlisted(name)) {
                 return Err(TopicConfigError::UnknownKey { key: name.clone(), nearest: nearest_key(name) });
             }
         }
-        unsupported::check_fixed(overrides)?;
+        if is_strict {
+            unsupported::check_fixed(overrides)?;
+        }
+        CodecConfig::from_overrides(overrides)?;
         TierConfig::from_overrides(overrides)?;
         let values = Values { overrides };
+        values.read("errors.deadletterqueue.group.enable", parse_bool)?;
+        let (retention_bytes_min, index_bytes_min) = if is_strict { (-1, INDEX_BYTES_MIN) } else { (i64::MIN, 4) };
         let config = TopicConfig {
             cleanup_policy: values.read("cleanup.policy", parse_cleanup_policy)?,
             compression_type: values.read("compression.type", parse_compression_type)?,
@@ -159,14 +180,17 @@ impl TopicConfig {
             message_timestamp_after_max_ms: values.at_least("message.timestamp.after.max.ms", 0)?,
             message_timestamp_before_max_ms: values.at_least("message.timestamp.before.max.ms", 0)?,
             message_timestamp_type: values.read("message.timestamp.type", parse_timestamp_type)?,
-            min_cleanable_dirty_ratio: values.read("min.cleanable.dirty.ratio", parse_ratio)?,
+            min_cleanable_dirty_ratio: values.read("min.cleanable.dirty.ratio", |text| {
+                // Java reads `0.5f` and `0.5d` as numbers.
+                parse_ratio(text.strip_suffix(['f', 'F', 'd', 'D']).filter(|_| !is_strict).unwrap_or(text))
+            })?,
             min_compaction_lag_ms: values.at_least("min.compaction.lag.ms", 0)?,
             min_insync_replicas: values.at_least("min.insync.replicas", 1)?,
             preallocate: values.read("preallocate", parse_bool)?,
-            retention_bytes: values.at_least("retention.bytes", -1)?,
+            retention_bytes: values.at_least("retention.bytes", retention_bytes_min)?.max(-1),
             retention_ms: values.at_least("retention.ms", -1)?,
             segment_bytes: values.at_least("segment.bytes", SEGMENT_BYTES_MIN)?,
-            segment_index_bytes: values.at_least("segment.index.bytes", 12)?,
+            segment_index_bytes: values.at_least("segment.index.bytes", index_bytes_min)?.max(INDEX_BYTES_MIN),
             segment_jitter_ms: values.at_least("segment.jitter.ms", 0)?,
             segment_ms: values.at_least("segment.ms", 1)?,
             unclean_leader_election_enable: values.read("unclean.leader.election.enable", parse_bool)?,
@@ -175,7 +199,7 @@ impl TopicConfig {
     }
 }
 
-/// Looks a key up by its exact name.
+/// Looks a key of [`KEYS`] up by its exact name.
 pub fn key(name: &str) -> Option<&'static ConfigKey> {
     KEYS.iter().find(|key| key.name == name)
 }
@@ -322,109 +346,9 @@ fn edit_distance(a: &str, b: &str) -> usize {
     row[b.len()]
 }
 
-const fn entry(name: &'static str, kind: ConfigType, default: &'static str, doc: &'static str) -> ConfigKey {
-    ConfigKey { name, kind, default, doc }
-}
-
 const SEGMENT_BYTES_MIN: i32 = 1 << 20;
-
-/// Every key a topic takes, in the order of names. `durability` is ours; the others are Kafka's (4.4).
-pub const KEYS: &[ConfigKey] = &[
-    entry("cleanup.policy", ConfigType::List, "delete", "delete old segments, compact by key, or both"),
-    entry("compression.gzip.level", ConfigType::Int, "-1", "fixed: brokers compress at the default level"),
-    entry("compression.lz4.level", ConfigType::Int, "9", "fixed: brokers compress at the default level"),
-    entry(
-        "compression.type",
-        ConfigType::String,
-        "producer",
-        "what batches are stored as; producer leaves them as sent",
-    ),
-    entry("compression.zstd.level", ConfigType::Int, "3", "fixed: brokers compress at the default level"),
-    entry("delete.retention.ms", ConfigType::Long, "86400000", "how long compaction keeps a tombstone"),
-    entry(
-        "durability",
-        ConfigType::String,
-        "flushed",
-        "flushed: acknowledged means on disk; replicated: in the page cache of the in-sync replicas",
-    ),
-    entry("errors.deadletterqueue.group.enable", ConfigType::Boolean, "false", "share groups may write dead letters"),
-    entry("file.delete.delay.ms", ConfigType::Long, "60000", "how long a deleted segment's file stays"),
-    entry("flush.messages", ConfigType::Long, "9223372036854775807", "flush after this many records"),
-    entry("flush.ms", ConfigType::Long, "5", "flush at the latest this long after the first unflushed record"),
-    entry(
-        "follower.replication.throttled.replicas",
-        ConfigType::List,
-        "",
-        "has no effect and gives a warning: the throttle rates apply to every replica that is being moved",
-    ),
-    entry("index.interval.bytes", ConfigType::Int, "4096", "bytes of log between two index entries"),
-    entry(
-        "leader.replication.throttled.replicas",
-        ConfigType::List,
-        "",
-        "has no effect and gives a warning: the throttle rates apply to every replica that is being moved",
-    ),
-    entry("local.retention.bytes", ConfigType::Long, "-2", "uploaded bytes kept on disk; -2 for retention.bytes"),
-    entry("local.retention.ms", ConfigType::Long, "-2", "how long uploaded records stay on disk; -2 for retention.ms"),
-    entry(
-        "max.compaction.lag.ms",
-        ConfigType::Long,
-        "9223372036854775807",
-        "the longest that a record stays uncompacted",
-    ),
-    entry("max.decompressed.message.bytes", ConfigType::Int, "2147483639", "fixed: the limit is 128 MiB per batch"),
-    entry("max.message.bytes", ConfigType::Int, "1048588", "the largest batch accepted, as sent"),
-    entry("message.timestamp.after.max.ms", ConfigType::Long, "3600000", "how far a timestamp may lie in the future"),
-    entry(
-        "message.timestamp.before.max.ms",
-        ConfigType::Long,
-        "9223372036854775807",
-        "how far a timestamp may lie in the past",
-    ),
-    entry(
-        "message.timestamp.type",
-        ConfigType::String,
-        "CreateTime",
-        "whose clock stamps records: the producer's or the broker's",
-    ),
-    entry(
-        "min.cleanable.dirty.ratio",
-        ConfigType::Double,
-        "0.5",
-        "how much of a log must be uncompacted before compaction runs",
-    ),
-    entry("min.compaction.lag.ms", ConfigType::Long, "0", "the shortest that a record stays uncompacted"),
-    entry("min.insync.replicas", ConfigType::Int, "1", "fewer in-sync replicas than this refuse acks=all"),
-    entry(
-        "preallocate",
-        ConfigType::Boolean,
-        "false",
-        "true has no effect and gives a warning: segment files grow as records are appended",
-    ),
-    entry(
-        "remote.copy.lag.bytes",
-        ConfigType::Long,
-        "-1",
-        "a delayed upload starts at this backlog; -1 for local.retention.bytes",
-    ),
-    entry("remote.copy.lag.ms", ConfigType::Long, "0", "delays uploads by this long; -1 for local.retention.ms"),
-    entry("remote.log.copy.disable", ConfigType::Boolean, "false", "pauses uploads; the bucket stays readable"),
-    entry("remote.log.delete.on.disable", ConfigType::Boolean, "false", "switching tiering off deletes the objects"),
-    entry("remote.storage.enable", ConfigType::Boolean, "false", "copy records to the bucket"),
-    entry("remote.upload.interval.ms", ConfigType::Long, "600000", "the longest that a record waits for its upload"),
-    entry("retention.bytes", ConfigType::Long, "-1", "bytes kept per partition; -1 for no limit"),
-    entry("retention.ms", ConfigType::Long, "604800000", "how long records are kept; -1 for ever"),
-    entry("segment.bytes", ConfigType::Int, "1073741824", "a segment is closed at this size"),
-    entry("segment.index.bytes", ConfigType::Int, "10485760", "the largest index of a segment"),
-    entry("segment.jitter.ms", ConfigType::Long, "0", "spreads closing by time over this long"),
-    entry("segment.ms", ConfigType::Long, "604800000", "a segment is closed at this age"),
-    entry(
-        "unclean.leader.election.enable",
-        ConfigType::Boolean,
-        "false",
-        "true has no effect and gives a warning: only an operator starts an unclean election",
-    ),
-];
+/// One entry of the time index.
+const INDEX_BYTES_MIN: i32 = 12;
 
 #[cfg(test)]
 mod tests {
@@ -462,6 +386,11 @@ mod tests {
             ("durability", "maybe"),
             ("min.insync.replicas", "0"),
             ("preallocate", "yes"),
+            ("compression.gzip.level", "0"),
+            ("compression.lz4.level", "18"),
+            ("compression.zstd.level", "23"),
+            ("errors.deadletterqueue.group.enable", "maybe"),
+            ("max.decompressed.message.bytes", "0"),
             ("max.message.bytes", "4294967296"),
         ] {
             match TopicConfig::from_overrides(&overrides(&[(key, value)])) {
@@ -469,6 +398,29 @@ mod tests {
                 other => panic!("{key}={value}: {other:?}"),
             }
         }
+    }
+
+    #[test]
+    fn values_that_kafka_accepts_are_refused_only_strictly() {
+        let pairs = [
+            ("compression.gzip.level", "9"),
+            ("compression.lz4.level", "17"),
+            ("compression.zstd.level", "-131072"),
+            ("internal.segment.bytes", "100"),
+            ("max.decompressed.message.bytes", "1"),
+            ("message.format.version", "3.0-IV1"),
+            ("min.cleanable.dirty.ratio", "0.25d"),
+            ("retention.bytes", "-5"),
+            ("segment.index.bytes", "4"),
+        ];
+        for pair in pairs {
+            assert!(TopicConfig::from_overrides_strictly(&overrides(&[pair])).is_err(), "{pair:?}");
+        }
+        let config = TopicConfig::from_overrides(&overrides(&pairs)).unwrap();
+        assert_eq!((config.retention_bytes, config.segment_index_bytes), (-1, 12));
+        assert_eq!((config.min_cleanable_dirty_ratio, config.segment_bytes), (0.25, 1 << 30));
+        let codecs = CodecConfig::from_overrides(&overrides(&pairs)).unwrap();
+        assert_eq!((codecs.gzip_level, codecs.lz4_level, codecs.zstd_level), (9, 17, -131_072));
     }
 
     /// Stored Raft entries are applied with this function, so its results must not change.

@@ -64,6 +64,9 @@ pub const LEVEL_OF_LAGS: u32 = 12;
 /// The level of tiered storage.
 pub const LEVEL_OF_TIERING: u32 = 12;
 
+/// From this level on, a topic accepts every configuration that Kafka 4.4 accepts.
+pub const LEVEL_OF_KAFKA_VALUES: u32 = 12;
+
 /// The cluster-wide property that names the bucket.
 pub const BUCKET_URL_KEY: &str = "remote.storage.url";
 

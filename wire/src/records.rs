@@ -17,7 +17,7 @@ mod control;
 mod rewrite;
 
 pub use builder::{BuildError, RecordBatchBuilder};
-pub use check::{CheckedBatch, ProduceRules, TimestampWindow, check_produced};
+pub use check::{CheckedBatch, ProduceRules, TimestampWindow, check_produced, first_record_above};
 pub use control::ControlRecord;
 pub use rewrite::{RawRecord, UnpackedBatch, replace_header, rewrite_batch, stored_unpacked_bytes_max};
 

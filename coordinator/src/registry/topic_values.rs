@@ -15,8 +15,8 @@ pub(super) fn check(
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,
 ) -> Result<TopicConfig, KafkaError> {
-    let config =
-        TopicConfig::from_overrides(after).map_err(|cause| error(ErrorCode::InvalidConfig, cause.to_string()))?;
+    let config = TopicConfig::from_overrides_strictly(after)
+        .map_err(|cause| error(ErrorCode::InvalidConfig, cause.to_string()))?;
     let takes_dead_letters = after.get(DEAD_LETTERS).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     if takes_dead_letters && state.feature_level(features::VERSION) < thalweg_proto::LEVEL_OF_ASSIGNMENT {
         return Err(not_finalized(DEAD_LETTERS, thalweg_proto::LEVEL_OF_ASSIGNMENT));

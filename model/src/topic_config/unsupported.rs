@@ -1,20 +1,33 @@
-//! Kafka's topic keys for features that Thalweg does not have.
+//! Topic keys that have no effect, and the values that clusters below level 12 refuse.
 //!
-//! Tools such as MirrorMaker send all keys of a topic in one request, so one unknown key fails them all. Each key here is known and
-//! accepts only the values that describe what Thalweg does, or accepts any value with a warning.
+//! Tools such as MirrorMaker send all keys of a topic in one request, so one refused key fails them all. A topic therefore accepts
+//! every value that Kafka accepts, and a value without effect gives a warning.
 
 use std::collections::BTreeMap;
 
-use super::TopicConfigError;
+use super::{TopicConfigError, UNLISTED_KEYS, is_tier_key, key};
 
-/// Whether the key accepts only the values that describe what Thalweg does. Such a key has no broker property.
+/// Whether the key is unknown below level 9, and restricted to a few values below level 12.
 pub fn is_fixed(key: &str) -> bool {
     FIXED.iter().any(|(name, _, _)| *name == key)
 }
 
-/// Whether Kafka 3 had this topic key and Kafka 4.0 removed it. It cannot be set, but deleting it succeeds.
+/// Whether Kafka 3 had this topic key and Kafka 4.0 removed it.
 pub fn is_removed(key: &str) -> bool {
     matches!(key, "message.downconversion.enable" | "message.format.version" | "message.timestamp.difference.max.ms")
+}
+
+/// Whether the key is one of [`UNLISTED_KEYS`].
+pub fn is_unlisted(key: &str) -> bool {
+    UNLISTED_KEYS.iter().any(|unlisted| unlisted.name == key)
+}
+
+/// Why a topic's value has no effect in a cluster without a bucket; `None` if it makes no difference there.
+pub fn why_untiered(name: &str, value: &str) -> Option<&'static str> {
+    let is_default = key(name).is_some_and(|key| value.trim().eq_ignore_ascii_case(key.default));
+    (is_tier_key(name) && !is_default).then_some(
+        "the cluster has no bucket (remote.storage.url), so all records stay on the brokers' disks until retention deletes them",
+    )
 }
 
 /// Why an accepted value has no effect; `None` if it has one. `key` is a topic key or a broker property.
@@ -30,7 +43,7 @@ pub fn why_ignored(key: &str, value: &str) -> Option<&'static str> {
         {
             Some("the throttle rates apply to every replica that is being moved, and to no other")
         }
-        _ => None,
+        _ => UNLISTED_KEYS.iter().find(|unlisted| unlisted.name == key).map(|unlisted| unlisted.doc),
     }
 }
 
@@ -64,13 +77,12 @@ fn check(
 const DEFAULT_LEVEL: &str = "brokers compress at the codec's default level; set the level on the producer instead";
 const NO_TIERS: &str = "tiered storage needs level 12: upgrade every node, then run `thalweg cluster upgrade finalize`";
 
-/// Key, accepted values, and the reason for refusing the others.
+/// Key, accepted values, and the reason for refusing the others. Stored commands are decided with these texts.
 const FIXED: &[(&str, &[&str], &str)] = &[
     ("compression.gzip.level", &["-1", "6"], DEFAULT_LEVEL),
     // At this level Kafka uses LZ4's fast compressor, as Thalweg does.
     ("compression.lz4.level", &["9"], DEFAULT_LEVEL),
     ("compression.zstd.level", &["3"], DEFAULT_LEVEL),
-    // Supported. Listed because it has no broker property and levels below 9 do not know it.
     ("errors.deadletterqueue.group.enable", &["false", "true"], "it is a boolean"),
     (
         "max.decompressed.message.bytes",

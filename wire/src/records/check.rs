@@ -83,6 +83,26 @@ pub fn check_produced(records: &[u8], rules: &ProduceRules) -> Result<CheckedBat
     check_records(&header, codec, &records[BATCH_HEADER_BYTES..], rules)
 }
 
+/// The index and size of the first record that takes more than `bytes_max` decompressed, without its length field.
+///
+/// # Errors
+/// None for a batch that passed [`check_produced`].
+pub fn first_record_above(batch: &[u8], bytes_max: u32) -> Result<Option<(i32, u64)>, BatchError> {
+    let header = BatchHeader::read(batch)?;
+    let codec = codec_of(&header)?;
+    let packed = &batch[BATCH_HEADER_BYTES..header.size_bytes()];
+    let unpacked = Decompressor::new(codec, packed, ProduceRules::UNPACKED_BYTES_MAX)?;
+    let mut stream = RecordStream { source: BufReader::with_capacity(BUFFER_BYTES, unpacked), taken: 0 };
+    for index in 0..header.record_count {
+        let size = stream.varint().map_err(|error| error.at(index, codec))?.unsigned_abs();
+        if size > u64::from(bytes_max) {
+            return Ok(Some((index, size)));
+        }
+        stream.skip(size).map_err(|error| error.at(index, codec))?;
+    }
+    Ok(None)
+}
+
 fn check_header(header: &BatchHeader, rules: &ProduceRules) -> Result<Compression, BatchError> {
     if header.base_offset.0 != 0 {
         return Err(BatchError::BaseOffsetNotZero { base_offset: header.base_offset.0 });
