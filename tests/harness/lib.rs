@@ -19,6 +19,7 @@ pub mod relay;
 pub mod restore;
 pub mod s3;
 pub mod target;
+pub mod transaction;
 pub mod variables;
 
 pub use batch::{Batch, Codec, Record};

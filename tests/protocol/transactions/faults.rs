@@ -6,7 +6,7 @@ use thalweg_tests::calls::{create_replicated_topic, create_topic};
 use thalweg_tests::{Batch, Cli, Cluster, Conn, Node};
 
 use crate::transactions::NOTHING;
-use crate::transactions::producer::{Producer, committed, read_committed, until};
+use thalweg_tests::transaction::{Producer, committed, read_committed, until};
 
 const QUICK_FAILOVER: [&str; 2] = ["broker.session.timeout.ms = 3000", "broker.heartbeat.interval.ms = 300"];
 

@@ -2,7 +2,6 @@
 
 mod faults;
 mod origins;
-mod producer;
 
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -11,8 +10,8 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, BrokerId, DeleteRecordsRequest, DescribeTransactionsRequest, FetchRequest,
     FindCoordinatorRequest, ListOffsetsRequest, ListTransactionsRequest, OffsetFetchRequest, ProduceRequest,
 };
-use producer::{Producer, committed, read_committed, until};
 use thalweg_tests::calls::{Fetch, append, delete_topic, group_id, produce, text, topic_name};
+use thalweg_tests::transaction::{Producer, committed, read_committed, until};
 use thalweg_tests::{Batch, Conn, target, unique};
 use uuid::Uuid;
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use thalweg_tests::calls::{create_topic, produce};
 use thalweg_tests::{Batch, Cli, Cluster, Conn, Node};
 
-use crate::transactions::producer::{Producer, committed, until};
+use thalweg_tests::transaction::{Producer, committed, until};
 
 const SEGMENT: &str = "logs/t-0/00000000000000000000.log";
 

@@ -12,9 +12,10 @@ use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, ProduceRequest,
     ProducerId, TransactionalId, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
 };
-use thalweg_tests::batch::read_batches;
-use thalweg_tests::calls::{Fetch, group_id, produce_request, text, topic_name};
-use thalweg_tests::{Batch, Conn, unique};
+
+use crate::batch::read_batches;
+use crate::calls::{Fetch, group_id, produce_request, text, topic_name};
+use crate::{Batch, Conn, unique};
 
 /// Writes to partition 0 of each topic. Methods return Kafka's error code.
 #[derive(Clone, Debug)]
