@@ -3,6 +3,7 @@
 mod coordinator_liveness;
 mod health;
 mod joining;
+mod links;
 mod metadata_lag;
 mod metrics;
 mod moves;

@@ -1,0 +1,1 @@
+//! Links between two clusters. [`thalweg_tests::link`] starts them.
