@@ -95,7 +95,7 @@ apis! {
     /// Kafka marks 6 as unstable.
     22 InitProducerId known 0..=5, flexible 2, served 0..=5;
     23 OffsetForLeaderEpoch known 2..=4, flexible 4, served 2..=4;
-    24 AddPartitionsToTxn known 0..=5, flexible 3, served 0..=3;
+    24 AddPartitionsToTxn known 0..=5, flexible 3, served 0..=5;
     25 AddOffsetsToTxn known 0..=4, flexible 3, served 0..=4;
     26 EndTxn known 0..=5, flexible 3, served 0..=5;
     27 WriteTxnMarkers known 1..=2, flexible 1, served 1..=2;

@@ -94,7 +94,9 @@ pub fn samples(key: ApiKey, server: &mut Server) -> Vec<Sample> {
                 .unwrap()
                 .iter()
                 .map(|(name, value)| (format!("v3_and_below_{name}"), value.clone()));
-            new(merged(fields.collect(), json!({"v3_and_below_topics": [{"name": "t", "partitions": [0]}]})))
+            let topics = json!([{"name": "t", "partitions": [0]}]);
+            let transaction = merged(producer.clone(), json!({"topics": topics}));
+            new(merged(fields.collect(), json!({"v3_and_below_topics": topics, "transactions": [transaction]})))
         }
         AddOffsetsToTxn => new(merged(producer(server), json!({"group_id": name}))),
         EndTxn => new(producer(server)),

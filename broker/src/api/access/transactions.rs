@@ -51,6 +51,15 @@ impl Guarded for AddOffsetsToTxnRequest {
 /// If one topic is denied, no partition is added.
 impl Guarded for AddPartitionsToTxnRequest {
     fn admit(&mut self, access: &Access<'_>) -> Admission<Self::Response> {
+        if !self.transactions.is_empty() {
+            let is_denied = self.transactions.iter().any(|transaction| {
+                access.denial(TransactionalId, &transaction.transactional_id).is_some()
+                    || transaction.topics.iter().any(|topic| access.denial(Topic, &topic.name).is_some())
+            });
+            // Kafka refuses these versions to every client with this code.
+            let denial = is_denied.then_some(Cluster.denial());
+            return whole(denial, |error_code| AddPartitionsToTxnResponse { error_code, ..Default::default() });
+        }
         let denial = access.denial(TransactionalId, &self.v3_and_below_transactional_id);
         let topics = &self.v3_and_below_topics;
         let denials: Vec<_> = topics.iter().map(|topic| denial.or_else(|| access.denial(Topic, &topic.name))).collect();
