@@ -10,6 +10,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "registry",
         "admin",
         "group",
+        "group_changes",
         "command",
         "snapshot",
         "raft",

@@ -18,6 +18,7 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Raft", &["Identify"], COORDINATOR | ADMIN),
     ("Group", &["Commit", "Heartbeat", "Join", "Sync", "Leave", "FetchOffsets", "Describe", "List", "Explain", "Delete", "DeleteOffsets"], BROKER),
     ("Lags", &["FetchPositions"], BROKER),
+    ("GroupChanges", &["Follow"], BROKER),
     ("ConsumerGroups", &["Heartbeat", "Describe", "Rebalance", "ReportLoad"], BROKER),
     ("Shares", &["Heartbeat", "Describe", "Read", "Claim", "Write", "ListPendingDeadLetters", "Reset"], BROKER),
     ("ShareRetention", &["ListOverdue", "ReportDrained"], BROKER),
