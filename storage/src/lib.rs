@@ -54,6 +54,8 @@ pub use log::producer_replay::{ProducerReplay, ProducerSource};
 pub use log::removal_state::RemovalState;
 pub use log::{PartitionLog, ProducerInfo};
 pub use partition_dir::tail_buffer::without_tail_buffer;
+#[doc(hidden)]
+pub use producers::CLEARING_PRODUCER_ID;
 pub use producers::recent_batches::StoredBatch;
 pub use producers::{Marker, ProducedBatch, ProducerState, TransactionState, Verdict};
 pub use recovery::salvage::Survey;

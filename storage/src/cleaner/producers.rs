@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use thalweg_model::{Offset, ProducerId};
 use thalweg_wire::batch::BatchHeader;
 
-use crate::producers::ProducerState;
 use crate::producers::replay::parse_marker;
+use crate::producers::{CLEARING_PRODUCER_ID, ProducerState};
 
 #[derive(Default)]
 pub(super) struct ProducerBatches {
@@ -39,5 +39,7 @@ impl ProducerBatches {
         let reaches = |epoch: &i32| parse_marker(batch).is_some_and(|marker| marker.coordinator_epoch >= *epoch);
         self.last_offsets.binary_search(&header.last_offset()).is_ok()
             || (header.is_control() && self.marker_epochs.get(&header.producer_id).is_some_and(reaches))
+            // Records of the producers that it cleared may stay for ever.
+            || (header.is_control() && header.producer_id == CLEARING_PRODUCER_ID)
     }
 }

@@ -27,6 +27,22 @@ pub enum AppendOrigin {
     Replica,
 }
 
+/// [`AppendOrigin`], which is closed, and its addition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Client,
+    Replica,
+    /// Another cluster's log: only the leader epoch is replaced (REPLICATION K1).
+    Link,
+}
+
+impl Origin {
+    /// Whether the batches have their offsets already.
+    pub fn is_copy(self) -> bool {
+        self != Origin::Client
+    }
+}
+
 /// Where a batch went.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendInfo {
@@ -88,6 +104,32 @@ impl PartitionLog {
         leader_epoch: LeaderEpoch,
         origin: AppendOrigin,
     ) -> Vec<Result<AppendInfo, AppendError>> {
+        let origin = match origin {
+            AppendOrigin::Client => Origin::Client,
+            AppendOrigin::Replica => Origin::Replica,
+        };
+        self.append_from(batches, now, leader_epoch, origin)
+    }
+
+    /// Appends verified batches of another cluster's log as [`AppendOrigin::Replica`] does, but with `leader_epoch` in place of their
+    /// own.
+    #[doc(hidden)]
+    pub fn append_linked(
+        &mut self,
+        batches: &[&[u8]],
+        now: Timestamp,
+        leader_epoch: LeaderEpoch,
+    ) -> Vec<Result<AppendInfo, AppendError>> {
+        self.append_from(batches, now, leader_epoch, Origin::Link)
+    }
+
+    fn append_from(
+        &mut self,
+        batches: &[&[u8]],
+        now: Timestamp,
+        leader_epoch: LeaderEpoch,
+        origin: Origin,
+    ) -> Vec<Result<AppendInfo, AppendError>> {
         let mut results = Vec::with_capacity(batches.len());
         let mut staged = Staged { position: self.active.size, ..Staged::default() };
         let mut has_hole = false;
@@ -106,8 +148,8 @@ impl PartitionLog {
                 continue;
             }
             let result = self.stage(batches, number, &mut staged, &mut results, now, leader_epoch, origin);
-            has_hole = origin == AppendOrigin::Replica && result.is_err();
-            is_refused = origin == AppendOrigin::Client && matches!(result, Err(AppendError::DiskFull { .. }));
+            has_hole = origin.is_copy() && result.is_err();
+            is_refused = origin == Origin::Client && matches!(result, Err(AppendError::DiskFull { .. }));
             results.push(result);
         }
         // A failure is in `results`.
@@ -123,13 +165,13 @@ impl PartitionLog {
         results: &mut [Result<AppendInfo, AppendError>],
         now: Timestamp,
         leader_epoch: LeaderEpoch,
-        origin: AppendOrigin,
+        origin: Origin,
     ) -> Result<AppendInfo, AppendError> {
-        let header = self.validate(batches[number], origin)?;
+        let header = self.validate(batches[number], leader_epoch, origin)?;
         self.change(PartitionLog::finish_rollback).map_err(|error| self.dir.append_error(&error))?;
         let header = match origin {
-            AppendOrigin::Client => BatchHeader { base_offset: self.active.next_offset, leader_epoch, ..header },
-            AppendOrigin::Replica => header,
+            Origin::Client => BatchHeader { base_offset: self.active.next_offset, leader_epoch, ..header },
+            Origin::Replica | Origin::Link => header,
         };
         let marker = if header.is_control() && header.size_bytes() <= CONTROL_BATCH_MAX {
             parse_marker(batches[number])
@@ -137,7 +179,7 @@ impl PartitionLog {
             None
         };
         let mut produced = produced(&header, marker);
-        if origin == AppendOrigin::Client
+        if origin == Origin::Client
             && let Verdict::Duplicate(stored) = self.producers.check(&produced)?
         {
             let (base_offset, last_offset) = (stored.base_offset(), stored.last_offset);
@@ -165,9 +207,9 @@ impl PartitionLog {
         self.epochs.assign(header.leader_epoch, if is_first { self.active.next_offset } else { header.base_offset });
         let mut log_append_time = Timestamp::NONE;
         let mut stamped = None;
-        if origin == AppendOrigin::Client {
+        if origin != Origin::Replica {
             let bytes = stamped.insert(batch::stamped(batches[number], header.base_offset, leader_epoch));
-            if self.config.timestamp_type == TimestampType::LogAppendTime {
+            if origin == Origin::Client && self.config.timestamp_type == TimestampType::LogAppendTime {
                 let records = &batches[number][BATCH_HEADER_BYTES..];
                 batch::set_max_timestamp(bytes, records, TimestampType::LogAppendTime, now);
                 (produced.max_timestamp, log_append_time) = (now, now);
@@ -184,16 +226,19 @@ impl PartitionLog {
     }
 
     /// The checks that need no more than the batch and the log's end.
-    fn validate(&self, batch: &[u8], origin: AppendOrigin) -> Result<BatchHeader, AppendError> {
+    fn validate(&self, batch: &[u8], leader_epoch: LeaderEpoch, origin: Origin) -> Result<BatchHeader, AppendError> {
         if self.dir.is_offline() {
             return Err(AppendError::LogDirOffline);
         }
-        let header = BatchHeader::read(batch).map_err(|error| AppendError::Malformed(error.to_string()))?;
+        let mut header = BatchHeader::read(batch).map_err(|error| AppendError::Malformed(error.to_string()))?;
+        if origin == Origin::Link {
+            header.leader_epoch = leader_epoch;
+        }
         if header.size_bytes() != batch.len() || header.last_offset_delta < 0 {
             return Err(AppendError::Malformed("not exactly one batch".to_owned()));
         }
         // `segment.bytes` may have been larger when the leader wrote the batch.
-        if origin == AppendOrigin::Client && header.size_bytes() > self.config.segment_bytes as usize {
+        if origin == Origin::Client && header.size_bytes() > self.config.segment_bytes as usize {
             let (batch_bytes, segment_bytes) = (batch.len(), self.config.segment_bytes);
             return Err(AppendError::BatchTooLarge { batch_bytes, segment_bytes });
         }
@@ -202,7 +247,7 @@ impl PartitionLog {
         let is_stale = self.epochs.latest().is_some_and(|last| header.leader_epoch < last.epoch);
         // No segment could hold it. The cleaner leaves no such gap, because it keeps the last batch of each segment.
         let is_too_far = header.last_offset().since(log_end_offset) > i64::from(i32::MAX);
-        if origin == AppendOrigin::Replica && (header.base_offset < log_end_offset || is_stale || is_too_far) {
+        if origin.is_copy() && (header.base_offset < log_end_offset || is_stale || is_too_far) {
             return Err(AppendError::OffsetOutOfOrder { base_offset: header.base_offset, log_end_offset });
         }
         Ok(header)
@@ -215,7 +260,7 @@ impl PartitionLog {
         batches: &[&[u8]],
         staged: &mut Staged,
         results: &mut [Result<AppendInfo, AppendError>],
-        origin: AppendOrigin,
+        origin: Origin,
     ) -> Result<(), AppendError> {
         let Some(before) = staged.before.take() else { return Ok(()) };
         let written = self.try_write(batches, staged).map_err(|cause| self.dir.log_error("a write", cause));
@@ -228,7 +273,7 @@ impl PartitionLog {
             }
             if error.shortage().is_some() {
                 self.roll_back(before);
-                if origin == AppendOrigin::Replica {
+                if origin == Origin::Replica {
                     self.forget_empty_epochs();
                 }
             }

@@ -9,7 +9,7 @@ use tracing::debug;
 
 use super::PartitionLog;
 use super::active::ActiveSegment;
-use super::append::AppendOrigin;
+use super::append::Origin;
 use crate::error::AppendError;
 use crate::index::builder::IndexBuilder;
 use crate::index::entry_file::EntryFile;
@@ -28,10 +28,10 @@ impl PartitionLog {
         Ok(due)
     }
 
-    pub(super) fn must_roll(&self, header: &BatchHeader, now: Timestamp, origin: AppendOrigin) -> bool {
+    pub(super) fn must_roll(&self, header: &BatchHeader, now: Timestamp, origin: Origin) -> bool {
         self.active.is_full_for(header.size_bytes(), header.last_offset(), &self.config)
             || self.active.is_due(now, &self.config)
-            || (origin == AppendOrigin::Replica && self.active.is_outdated_by(header.max_timestamp, now, &self.config))
+            || (origin.is_copy() && self.active.is_outdated_by(header.max_timestamp, now, &self.config))
     }
 
     /// Closes the active segment and begins one at the log's end.

@@ -20,6 +20,10 @@ use crate::error::ProducerError;
 use crate::index::txn_index::AbortedTxn;
 use crate::producers::recent_batches::{RecentBatches, StoredBatch};
 
+/// A marker with this id, which no cluster issues, makes a log forget its producers (REPLICATION K6). To every other reader it is
+/// the end of a transaction without records.
+pub const CLEARING_PRODUCER_ID: ProducerId = ProducerId(i64::MAX);
+
 /// Every producer that a log remembers, and its transactions that are not decided below the high watermark.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerState {
@@ -173,6 +177,13 @@ impl ProducerState {
         if !batch.producer_id.is_some() {
             return None;
         }
+        if batch.producer_id == CLEARING_PRODUCER_ID && batch.marker.is_some() {
+            self.forget_closed();
+            // A client of the source may have opened a transaction with this id.
+            if !self.producers.contains_key(&CLEARING_PRODUCER_ID) {
+                return None;
+            }
+        }
         let producer = self.touch(batch);
         // A leader that had forgotten the producer may have accepted a lower epoch.
         let is_lower = batch.producer_epoch < producer.epoch && !batch.transactional && batch.base_sequence >= 0;
@@ -262,6 +273,17 @@ impl ProducerState {
         }
         page.has_more = rest.next().is_some();
         page
+    }
+
+    /// Whether no producer is remembered.
+    pub fn is_empty(&self) -> bool {
+        self.producers.is_empty()
+    }
+
+    /// Forgets every producer that has no open transaction.
+    fn forget_closed(&mut self) {
+        self.producers.retain(|_, producer| producer.open_txn.is_some());
+        self.by_age.retain(|(_, id)| self.producers.contains_key(id));
     }
 
     fn touch(&mut self, batch: &ProducedBatch) -> &mut Producer {

@@ -4,6 +4,7 @@ mod cleaning;
 mod faults;
 mod gaps;
 mod harness;
+mod linked;
 mod model;
 mod readers;
 #[path = "../support/mod.rs"]
