@@ -20,6 +20,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "replicas",
         "security",
         "share",
+        "streams",
         "tiering",
         "transaction",
     ]
@@ -33,6 +34,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .skip_debug(with_secrets)
         .boxed(".thalweg.v1.ConsumerMemberRecord.member")
         .boxed(".thalweg.v1.ChangeConsumerGroup.classic")
+        .boxed(".thalweg.v1.StreamsMemberChange.member")
+        .boxed(".thalweg.v1.ConsumerHeartbeats.streams")
+        .boxed(".thalweg.v1.ConsumerHeartbeatResults.streams")
         .type_attribute(".thalweg.v1.CommandExtension", "#[doc(hidden)]")
         .type_attribute(".thalweg.v1.RecordExtension", "#[doc(hidden)]")
         .bytes(".")

@@ -82,6 +82,9 @@ pub const LEVEL_OF_JOURNAL: u32 = 11;
 /// The level of consumer groups (KIP-848), share groups (KIP-932) and group configs.
 pub const LEVEL_OF_ASSIGNMENT: u32 = 11;
 
+/// The level of streams groups (KIP-1071).
+pub const LEVEL_OF_STREAMS_GROUPS: u32 = 12;
+
 /// The level at which empty share groups expire.
 pub const LEVEL_OF_SHARE_EXPIRY: u32 = 12;
 

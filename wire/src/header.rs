@@ -6,6 +6,7 @@ use thiserror::Error;
 
 use crate::api::ApiKey;
 use crate::codec::{DecodeError, DecodeErrorKind, EncodeError, Message, Reader, put_uvarint};
+use crate::extended_api::ExtendedApiKey;
 use crate::frame::{FrameError, finish_frame, start_frame};
 
 /// Who asks what.
@@ -36,6 +37,24 @@ pub enum RequestError {
 /// # Errors
 /// The version is outside [`ApiKey::accepted_versions`], the key is not served, or the header is cut short.
 pub fn decode_request_header(frame: &Bytes) -> Result<(RequestHeader, Bytes), RequestError> {
+    read_request_header(frame, None)
+}
+
+/// As [`decode_request_header`], for a frame that begins with `key`. The header holds the key's carrier.
+///
+/// # Errors
+/// [`RequestError::UnknownApi`] for another key, or a version outside [`ExtendedApiKey::versions`]; or the header is cut short.
+pub fn decode_extended_request_header(
+    frame: &Bytes,
+    key: ExtendedApiKey,
+) -> Result<(RequestHeader, Bytes), RequestError> {
+    read_request_header(frame, Some(key))
+}
+
+fn read_request_header(
+    frame: &Bytes,
+    extended: Option<ExtendedApiKey>,
+) -> Result<(RequestHeader, Bytes), RequestError> {
     let mut reader = Reader::new(frame.clone());
     reader.enter("api_key");
     let code = reader.i16()?;
@@ -43,12 +62,15 @@ pub fn decode_request_header(frame: &Bytes) -> Result<(RequestHeader, Bytes), Re
     let api_version = reader.i16()?;
     reader.enter("correlation_id");
     let correlation_id = reader.i32()?;
-    let api_key = ApiKey::from_code(code).filter(|key| key.advertised_versions().is_some());
+    let api_key = match extended {
+        Some(key) => (key.code() == code && key.versions().contains(&api_version)).then(|| key.carrier()),
+        None => ApiKey::from_code(code).filter(|key| key.advertised_versions().is_some()),
+    };
     let Some(api_key) = api_key else {
         return Err(RequestError::UnknownApi { api_key: code, api_version, correlation_id });
     };
     // The rest of the header depends on the version, so an unknown one cannot be read any further.
-    if !api_key.accepts(api_version) {
+    if extended.is_none() && !api_key.accepts(api_version) {
         return Err(RequestError::UnsupportedVersion { api_key, api_version, correlation_id });
     }
     let client_id = read_client_id(&mut reader)?;
@@ -70,7 +92,7 @@ pub fn encode_request<M: Message>(
     request: &M,
 ) -> Result<(), EncodeFrameError> {
     let start = start_frame(out);
-    out.put_i16(M::KEY.code());
+    out.put_i16(M::api_code());
     out.put_i16(version);
     out.put_i32(correlation_id);
     // 16-bit length even where everything else is compact.
@@ -160,6 +182,21 @@ mod tests {
             assert_eq!(header.client_id.as_deref(), client_id);
             assert_eq!(MetadataRequest::decode_body(&body, version).unwrap(), MetadataRequest::default());
         }
+    }
+
+    #[test]
+    fn an_extended_request_has_its_own_key_on_the_wire_and_its_own_entry_point() {
+        let mut out = BytesMut::new();
+        encode_request(&mut out, 1, 7, Some("c"), &crate::messages::StreamsGroupDescribeRequest::default()).unwrap();
+        let mut frame = out.split_off(4);
+        let unknown = |api_version| Err(RequestError::UnknownApi { api_key: 89, api_version, correlation_id: 7 });
+        let read = |frame: &[u8], key| decode_extended_request_header(&Bytes::copy_from_slice(frame), key);
+        let (decoded, _) = read(&frame, ExtendedApiKey::StreamsGroupDescribe).unwrap();
+        assert_eq!((decoded.api_key, decoded.client_id.as_deref()), (ApiKey::ConsumerGroupDescribe, Some("c")));
+        assert_eq!(header(&frame), unknown(1));
+        assert_eq!(read(&frame, ExtendedApiKey::StreamsGroupHeartbeat), unknown(1));
+        frame[3] = 2;
+        assert_eq!(read(&frame, ExtendedApiKey::StreamsGroupDescribe), unknown(2));
     }
 
     #[test]

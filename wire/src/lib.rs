@@ -13,6 +13,7 @@ pub mod compaction;
 pub mod compression;
 pub mod error;
 pub mod exposure;
+pub mod extended_api;
 pub mod fetch_response;
 pub mod frame;
 pub mod group_rebalance;
@@ -30,3 +31,4 @@ pub mod tiering;
 
 pub use api::ApiKey;
 pub use codec::{DecodeError, DecodeErrorKind, EncodeError, Message, Reader, Request};
+pub use extended_api::ExtendedApiKey;

@@ -28,7 +28,9 @@ impl ConsumerCalls {
             let coordinators = Arc::clone(&shared);
             Box::pin(async move {
                 let send = |mut client: Client, request| async move { client.heartbeat(request).await };
-                Ok(call(&coordinators, Lane::Batches, v1::ConsumerHeartbeats { members }, send).await?.members)
+                Ok(call(&coordinators, Lane::Batches, v1::ConsumerHeartbeats { members, streams: None }, send)
+                    .await?
+                    .members)
             })
         };
         let size = v1::ConsumerHeartbeat::encoded_len;

@@ -25,6 +25,7 @@ pub const LEVEL: u32 = *thalweg_proto::LEVELS.end();
 pub fn level_of(kind: &Kind) -> u32 {
     if let Some(extended) = ExtendedCommand::of(kind) {
         return match extended {
+            ExtendedCommand::ChangeStreamsGroup(_) => thalweg_proto::LEVEL_OF_STREAMS_GROUPS,
             ExtendedCommand::CommitHeads(_) | ExtendedCommand::ClaimBucket(_) | ExtendedCommand::ForgetTopics(_) => {
                 thalweg_proto::LEVEL_OF_TIERING
             }

@@ -4,6 +4,7 @@ use prost::Message;
 use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::Record;
 use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::streams_record::Part;
 
 use super::state::ReplayError;
 
@@ -41,6 +42,16 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
     let kind = record.kind.as_ref().ok_or(ReplayError::UnknownKind)?;
     if let Some(extended) = ExtendedRecord::of(kind) {
         return Ok(match extended {
+            ExtendedRecord::Streams(record) => {
+                let key = |part| Key::new(STREAMS_GROUP).text(&record.group_id).raw(&[part]);
+                vec![match record.part.as_ref().ok_or(ReplayError::UnknownKind)? {
+                    Part::Header(_) => put(key(0).end()),
+                    Part::Topology(_) => put(key(1).end()),
+                    Part::Member(change) if change.member.is_some() => put(key(2).rest(&change.member_id)),
+                    Part::Member(change) => Op::Delete { key: key(2).rest(&change.member_id) },
+                    Part::Removed(_) => Op::DeleteRange { from: key(0).end(), to: key(3).end() },
+                }]
+            }
             // Within the topic's range of partition keys, so that it is removed with the topic.
             ExtendedRecord::BucketHead(head) => {
                 vec![put(Key::new(PARTITION).raw(&head.topic_id).int(head.partition).rest("head"))]
@@ -212,6 +223,7 @@ const STAGED_OFFSET: u8 = 78;
 const CONSUMER_GROUP: u8 = 111;
 const CONSUMER_MEMBER: u8 = 112;
 const CONSUMER_SUBSCRIPTION: u8 = 113;
+const STREAMS_GROUP: u8 = 114;
 const SHARE_GROUP: u8 = 119;
 const SHARE_MEMBER: u8 = 120;
 const SHARE_PARTITION: u8 = 121;

@@ -43,6 +43,8 @@ pub(crate) fn check(kind: &Kind) -> Checked {
 fn check_sizes(kind: &Kind) -> Checked {
     if let Some(extended) = ExtendedCommand::of(kind) {
         return match extended {
+            // The session checks it.
+            ExtendedCommand::ChangeStreamsGroup(_) => Ok(()),
             ExtendedCommand::CommitHeads(request) => check_count(request.changes.len(), PARTITIONS_MAX, "changes"),
             ExtendedCommand::ForgetTopics(emptied) => check_count(emptied.topic_ids.len(), PARTITIONS_MAX, "topics"),
             // These store no new names.

@@ -37,6 +37,7 @@ pub(crate) mod revocations;
 mod security;
 pub(crate) mod shares;
 pub mod state;
+pub(crate) mod streams;
 mod tiering;
 pub mod tokens;
 mod topic_values;
@@ -218,6 +219,7 @@ impl Machine {
 pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Record>) {
     if let Some(extended) = ExtendedCommand::of(kind) {
         return match extended {
+            ExtendedCommand::ChangeStreamsGroup(command) => streams::change(state, context, command),
             ExtendedCommand::ExpireShareGroups(command) => shares::expire(state, context, &command),
             ExtendedCommand::CommitHeads(request) => tiering::heads::commit(state, &request),
             ExtendedCommand::ClaimBucket(claim) => tiering::ownership::claim(state, &claim),

@@ -31,6 +31,7 @@ use super::election::Partition;
 use super::persistent::{Map, shrink, upsert};
 use super::security::Security;
 use super::shares::table::ShareTable;
+use super::streams::StreamsGroups;
 use super::tiering::table::TierTable;
 use super::transactions::Transactions;
 use super::usage::Usage;
@@ -48,6 +49,7 @@ pub struct State {
     configs: Map<(i32, String), BTreeMap<String, String>>,
     groups: Map<String, GroupRecord>,
     pub(crate) consumers: ConsumerGroups,
+    pub(crate) streams: StreamsGroups,
     offsets: OffsetTable,
     next_producer_id: i64,
     coordinators: Map<u64, CoordinatorRecord>,
@@ -225,6 +227,7 @@ impl State {
         let kind = record.kind.as_ref().ok_or(ReplayError::UnknownKind)?;
         if let Some(extended) = ExtendedRecord::of(kind) {
             return match extended {
+                ExtendedRecord::Streams(record) => self.streams.replay(record),
                 ExtendedRecord::BucketHead(head) => self.tiering.replay_head(head),
                 ExtendedRecord::Bucket(bucket) => {
                     self.tiering.bucket = bucket;

@@ -30,10 +30,14 @@ use std::ops::RangeInclusive;
 use bytes::{Bytes, BytesMut};
 
 use crate::api::ApiKey;
+use crate::extended_api::ExtendedApiKey;
 
 /// A request or response body: what follows the header in a frame.
 pub trait Message: Structure {
+    /// For a message with an [`Message::EXTENDED_KEY`], that key's carrier.
     const KEY: ApiKey;
+    /// The message's own key, if [`ApiKey`] does not have it.
+    const EXTENDED_KEY: Option<ExtendedApiKey> = None;
     /// Versions that can be read and written here.
     const VERSIONS: RangeInclusive<i16>;
     /// First version with compact lengths and tagged fields; `i16::MAX` for none.
@@ -68,6 +72,16 @@ pub trait Message: Structure {
             return Err(EncodeError::UnsupportedVersion { api: Self::KEY, version });
         }
         self.write_structure(out, Self::context(version))
+    }
+
+    /// The API's number on the wire.
+    fn api_code() -> i16 {
+        Self::EXTENDED_KEY.map_or(Self::KEY.code(), ExtendedApiKey::code)
+    }
+
+    /// Kafka's name of the API.
+    fn api_name() -> &'static str {
+        Self::EXTENDED_KEY.map_or(Self::KEY.name(), ExtendedApiKey::name)
     }
 
     fn is_flexible(version: i16) -> bool {

@@ -60,6 +60,8 @@ pub mod share_acknowledge;
 pub mod share_fetch;
 pub mod share_group_describe;
 pub mod share_group_heartbeat;
+pub mod streams_group_describe;
+pub mod streams_group_heartbeat;
 pub mod sync_group;
 pub mod txn_offset_commit;
 pub mod unregister_broker;
@@ -70,6 +72,7 @@ use bytes::{Bytes, BytesMut};
 
 use crate::api::ApiKey;
 use crate::codec::{DecodeError, EncodeError, FieldSpec, Message, Request, Structure};
+use crate::extended_api::ExtendedApiKey;
 
 /// One message as data: for tests, fuzzers and dumps that go over all of them.
 #[derive(Clone, Copy)]
@@ -127,7 +130,7 @@ macro_rules! apis {
             }
         )+
 
-        /// Every message, by key, request before response.
+        /// Every message of an [`ApiKey`], by key, request before response.
         pub fn all() -> Vec<MessageInfo> {
             vec![$(
                 info::<$request>(stringify!($request), true),
@@ -201,4 +204,29 @@ apis! {
     alter_share_group_offsets: AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
     delete_share_group_offsets: DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
     inspect: InspectRequest => InspectResponse;
+}
+
+macro_rules! extended_apis {
+    ($($key:ident $module:ident: $request:ident => $response:ident;)+) => {
+        $(
+            pub use $module::{$request, $response};
+
+            impl Request for $request {
+                type Response = $response;
+            }
+        )+
+
+        /// As [`all`], for the extended keys. [`MessageInfo::key`] is the carrier.
+        pub fn extended() -> Vec<(ExtendedApiKey, MessageInfo)> {
+            vec![$(
+                (ExtendedApiKey::$key, info::<$request>(stringify!($request), true)),
+                (ExtendedApiKey::$key, info::<$response>(stringify!($response), false)),
+            )+]
+        }
+    };
+}
+
+extended_apis! {
+    StreamsGroupHeartbeat streams_group_heartbeat: StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse;
+    StreamsGroupDescribe streams_group_describe: StreamsGroupDescribeRequest => StreamsGroupDescribeResponse;
 }

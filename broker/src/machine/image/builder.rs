@@ -76,6 +76,7 @@ impl ImageBuilder {
     fn record(&mut self, kind: &Kind, touched: &mut Touched) {
         if let Some(extended) = ExtendedRecord::of(kind) {
             return match extended {
+                ExtendedRecord::Streams(_) => {}
                 ExtendedRecord::DeletedTopic(topic) => self.deleted_topic(&topic),
                 ExtendedRecord::BucketHead(head) => self.head(head, touched),
                 ExtendedRecord::Bucket(bucket) => self.image.bucket = bucket,

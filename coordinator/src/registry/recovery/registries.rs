@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::streams_record::Part;
 
 use crate::registry::state::State;
 use crate::registry::tiering::recovery::takeover_warning;
@@ -107,6 +108,8 @@ impl Registry {
     pub fn of(kind: &Kind) -> Registry {
         if let Some(extended) = ExtendedRecord::of(kind) {
             return match extended {
+                ExtendedRecord::Streams(record) if matches!(record.part, Some(Part::Member(_))) => Registry::Members,
+                ExtendedRecord::Streams(_) => Registry::Groups,
                 ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) => Registry::Bucket,
                 ExtendedRecord::BucketTopic(_) => Registry::BucketTopics,
                 ExtendedRecord::DeletedTopic(_) => Registry::DeletedTopics,

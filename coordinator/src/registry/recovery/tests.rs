@@ -37,6 +37,9 @@ fn one_of_each() -> Vec<Kind> {
 
 fn filled_extension(mut extended: ExtendedRecord) -> Kind {
     match &mut extended {
+        ExtendedRecord::Streams(record) => {
+            record.part = Some(thalweg_proto::v1::streams_record::Part::Header(Default::default()));
+        }
         ExtendedRecord::BucketHead(head) => head.topic_id = id_bytes(TOPIC),
         ExtendedRecord::Bucket(bucket) => bucket.owner = 1,
         ExtendedRecord::BucketTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),

@@ -29,6 +29,7 @@ impl State {
             partitions,
             groups,
             consumers,
+            streams,
             offsets,
             next_producer_id,
             coordinators,
@@ -54,6 +55,7 @@ impl State {
             .into_iter()
             .chain(groups.values().cloned().map(Kind::Group))
             .chain(consumers.records())
+            .chain(streams.records())
             .chain(offsets.records())
             .chain(coordinators.values().cloned().map(Kind::Coordinator));
         let after_plan = (tokens.values().cloned().map(Kind::Token))
@@ -97,6 +99,7 @@ impl State {
 pub fn is_fed(record: &Record) -> bool {
     if let Some(extended) = record.kind.as_ref().and_then(ExtendedRecord::of) {
         return match extended {
+            ExtendedRecord::Streams(_) => false,
             ExtendedRecord::BucketHead(_)
             | ExtendedRecord::Bucket(_)
             | ExtendedRecord::BucketTopic(_)

@@ -155,7 +155,10 @@ impl Consumers {
                 if *held_count == 0
                     && let Some((members, _)) = self.batches.remove(&batch)
                 {
-                    out.push(Effect::Reply(batch, Reply::ConsumerHeartbeats(ConsumerHeartbeatResults { members })));
+                    out.push(Effect::Reply(
+                        batch,
+                        Reply::ConsumerHeartbeats(ConsumerHeartbeatResults { members, streams: None }),
+                    ));
                 }
             }
         }

@@ -26,6 +26,7 @@ impl EntryTime {
             Some(Kind::Transaction(command)) => matches!(command.action, Some(transaction_command::Action::Expire(_))),
             Some(kind) => match ExtendedCommand::of(kind) {
                 Some(ExtendedCommand::ExpireShareGroups(_)) => true,
+                Some(ExtendedCommand::ChangeStreamsGroup(_)) => false,
                 Some(
                     ExtendedCommand::CommitHeads(_)
                     | ExtendedCommand::ClaimBucket(_)

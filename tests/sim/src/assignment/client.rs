@@ -139,7 +139,7 @@ impl Client {
             settings: Some(coordinator.settings),
             ..Default::default()
         };
-        Call::ConsumerHeartbeats(v1::ConsumerHeartbeats { members: vec![heartbeat] })
+        Call::ConsumerHeartbeats(v1::ConsumerHeartbeats { members: vec![heartbeat], streams: None })
     }
 
     fn handle(&mut self, coordinator: &Coordinator, result: &ConsumerHeartbeatResult, lease_end_ms: u64) {

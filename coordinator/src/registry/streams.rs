@@ -1,0 +1,132 @@
+//! Stored streams groups (KIP-1071). The leader's session decides each change; the registries order them and fence commits.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use thalweg_model::ErrorCode;
+use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::streams_record::Part;
+use thalweg_proto::v1::{
+    ChangeStreamsGroup, GroupRecord, KafkaError, Record, StreamsHeader, StreamsMember, StreamsMemberChange,
+    StreamsRecord, StreamsTopology,
+};
+
+use super::consumers::check_not_share;
+use super::context::Context;
+use super::persistent::{Map, upsert};
+use super::state::{ReplayError, State};
+use super::{Outcome, error};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct StreamsGroups(Map<String, StoredGroup>);
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct StoredGroup {
+    pub header: StreamsHeader,
+    pub topology: Arc<StreamsTopology>,
+    pub members: BTreeMap<String, Arc<StreamsMember>>,
+}
+
+impl StreamsGroups {
+    pub fn get(&self, id: &str) -> Option<&StoredGroup> {
+        self.0.get(id)
+    }
+
+    /// 0 if the id is not a streams group's.
+    pub fn version(&self, id: &str) -> u64 {
+        self.get(id).map_or(0, |group| group.header.version)
+    }
+
+    pub(super) fn replay(&mut self, record: StreamsRecord) -> Result<(), ReplayError> {
+        let id = &record.group_id;
+        match record.part.ok_or(ReplayError::UnknownKind)? {
+            Part::Header(header) => upsert(&mut self.0, id, |group| group.header = header),
+            Part::Topology(topology) => upsert(&mut self.0, id, |group| group.topology = Arc::new(topology)),
+            Part::Member(change) => upsert(&mut self.0, id, |group| match change.member {
+                Some(member) => drop(group.members.insert(change.member_id, Arc::new(*member))),
+                None => drop(group.members.remove(&change.member_id)),
+            }),
+            Part::Removed(_) => drop(self.0.remove_mut(id)),
+        }
+        Ok(())
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = Kind> {
+        self.0.iter().flat_map(|(id, group)| {
+            let members = group.members.iter().map(|(id, member)| {
+                let member = Some(Box::new(StreamsMember::clone(member)));
+                Part::Member(StreamsMemberChange { member_id: id.clone(), member })
+            });
+            let first = [Part::Header(group.header.clone()), Part::Topology(StreamsTopology::clone(&group.topology))];
+            first.into_iter().chain(members).map(|part| kind(id, part))
+        })
+    }
+}
+
+pub(super) fn change(state: &State, context: &Context, command: ChangeStreamsGroup) -> (Outcome, Vec<Record>) {
+    let refuse = |refused| (Outcome::Refused(refused), Vec::new());
+    let id = &command.group_id;
+    let Some(header) = command.header else { return refuse(error(ErrorCode::InvalidRequest, "no group")) };
+    if let Err(refused) = check_convertible(state, id) {
+        return refuse(refused);
+    }
+    if state.streams.version(id).checked_add(1) != Some(header.version)
+        || state.last_generation(id) != command.previous_epoch
+        || (header.version == 1 && command.topology.is_none())
+    {
+        return refuse(error(ErrorCode::CoordinatorNotAvailable, format!("group '{id}' changed meanwhile; retry")));
+    }
+    // The last member's departure raises the epoch, so `changed_at_ms` starts the retention of an empty group.
+    let base = (header.version == 1 || command.epoch != command.previous_epoch).then(|| {
+        Kind::Group(GroupRecord {
+            group_id: id.clone(),
+            protocol_type: PROTOCOL_TYPE.to_owned(),
+            generation_id: command.epoch,
+            assigned: true,
+            changed_at_ms: context.time.0,
+            ..GroupRecord::default()
+        })
+    });
+    let parts = [Part::Header(header)]
+        .into_iter()
+        .chain(command.topology.map(Part::Topology))
+        .chain(command.members.into_iter().map(Part::Member));
+    let kinds = base.into_iter().chain(parts.map(|part| kind(id, part)));
+    (Outcome::Done, kinds.map(|kind| Record { kind: Some(kind) }).collect())
+}
+
+/// Of the other types, only a classic group without members becomes a streams group.
+pub(crate) fn check_convertible(state: &State, id: &str) -> Result<(), KafkaError> {
+    check_not_share(state, id)?;
+    let message = if state.consumers.get(id).is_some() {
+        format!("group '{id}' is a consumer group; use another application.id")
+    } else if state.group(id).is_some_and(|group| !group.members.is_empty()) {
+        format!("classic group '{id}' has members; stop them all before a start with group.protocol=streams")
+    } else {
+        return Ok(());
+    };
+    Err(error(ErrorCode::GroupIdNotFound, message))
+}
+
+/// What remains of a record after a recovery. Members join again, and an old shutdown request must not stop them.
+pub(super) fn recovered(record: StreamsRecord, epoch_floor: i32) -> Option<Kind> {
+    let part = match record.part? {
+        Part::Header(header) => Part::Header(StreamsHeader {
+            assignment_epoch: epoch_floor,
+            endpoint_epoch: epoch_floor,
+            shutdown_member_id: None,
+            ..header
+        }),
+        Part::Member(_) => return None,
+        kept @ (Part::Topology(_) | Part::Removed(_)) => kept,
+    };
+    Some(kind(&record.group_id, part))
+}
+
+fn kind(id: &str, part: Part) -> Kind {
+    ExtendedRecord::Streams(StreamsRecord { group_id: id.to_owned(), part: Some(part) }).into_kind()
+}
+
+/// The protocol type and the group type.
+pub(crate) const PROTOCOL_TYPE: &str = "streams";
