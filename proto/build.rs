@@ -16,6 +16,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "raft",
         "nodes",
         "certificates",
+        "rebalancing",
         "recovery",
         "replicas",
         "security",

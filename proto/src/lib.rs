@@ -73,6 +73,15 @@ pub const LEVEL_OF_KAFKA_VALUES: u32 = 12;
 /// The cluster-wide property that names the bucket.
 pub const BUCKET_URL_KEY: &str = "remote.storage.url";
 
+/// The level of automatic rebalancing.
+pub const LEVEL_OF_AUTO_REBALANCE: u32 = 12;
+
+/// The cluster-wide property that turns automatic rebalancing on. Its other properties have this prefix.
+pub const AUTO_REBALANCE_KEY: &str = "rebalance.auto";
+
+/// The most replicas in a broker's report of its disk.
+pub const DISK_REPORT_REPLICAS_MAX: usize = 2_000;
+
 /// The level of client quotas.
 pub const LEVEL_OF_QUOTAS: u32 = 11;
 

@@ -265,3 +265,30 @@ fn a_cluster_grows_and_shrinks_by_plans_that_end_by_themselves() {
     assert_eq!(cli.run("broker drain 5").code, 3, "it is forgotten");
     numbers.finish();
 }
+
+/// Goal: with `rebalance.auto`, a broker that stays down loses its replicas and gets a share again when it returns, and both
+/// causes are on record.
+#[test]
+fn replicas_follow_a_broker_that_stays_down_and_returns() {
+    let properties = ["broker.session.timeout.ms = 3000", "broker.heartbeat.interval.ms = 300"];
+    let mut cluster = Cluster::start_with(1, 3, &properties);
+    let cli = Cli::at(&cluster.addrs());
+    let topic = unique("t");
+    assert_eq!(create_replicated_topic(&mut cluster.conn(), &topic, 6, 2, &[]).error_code, 0);
+    cli.ok("cluster config set rebalance.auto.delay.ms 1000");
+    cli.ok("cluster config set rebalance.auto.disk.percent 100");
+    cli.ok("cluster config set rebalance.auto true");
+    let held_by_third = || {
+        let partitions = cli.json(&format!("partition list {topic}"));
+        let partitions = partitions.as_array().expect("a list").iter();
+        partitions.filter(|partition| ids(&partition["replicas"]).contains(&3)).count()
+    };
+    assert_eq!(held_by_third(), 4);
+    cluster.kill(2);
+    until("the repair", || held_by_third() == 0);
+    cluster.restart(2);
+    until("the balance", || held_by_third() == 4);
+    let history = cli.json("rebalance history");
+    assert_eq!(history[0]["cause"], "broker 3 has been down for more than 1 s");
+    assert!(cli.ok("rebalance history").out.contains("broker 3 has 0 replicas, and the mean is 4"), "{history}");
+}

@@ -23,6 +23,20 @@ pub enum ReplicaRequest {
     Rebuild { topic: String, partition: i32 },
     /// Returns the [`ReplicaProducers`] with ids above `after`, up to a number that the broker chooses.
     Producers { topic: String, partition: i32, after: i64 },
+    /// Returns a list of [`AutomaticPlan`], oldest first.
+    AutomaticPlans,
+}
+
+/// A plan that `rebalance.auto` started.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct AutomaticPlan {
+    pub id: u64,
+    pub started_at_ms: i64,
+    pub cause: String,
+    pub moves: u64,
+    pub bytes: u64,
 }
 
 /// A replica that is damaged, or that refuses to follow its leader.

@@ -61,6 +61,7 @@ pub struct Image {
     pub features: Arc<BTreeMap<String, u32>>,
     /// Moves under way that belong together.
     pub plan: Option<Arc<v1::PlanRecord>>,
+    pub(crate) automatic_plans: Arc<v1::AutomaticPlans>,
     pub(crate) edits: Edits,
     /// Empty, except in the image that is in effect on a broker.
     pub(crate) unopened: Unopened,

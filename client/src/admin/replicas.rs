@@ -7,7 +7,7 @@ use serde_json::json;
 use thalweg_model::{NodeId, Offset, TopicPartition};
 use thalweg_wire::messages::InspectRequest;
 use thalweg_wire::replicas::{
-    INSPECT_KIND, ReplicaChecksum, ReplicaExtent, ReplicaProblem, ReplicaProducers, ReplicaRequest,
+    AutomaticPlan, INSPECT_KIND, ReplicaChecksum, ReplicaExtent, ReplicaProblem, ReplicaProducers, ReplicaRequest,
 };
 
 use super::Admin;
@@ -21,6 +21,14 @@ impl Admin {
     /// [`ClientError::UnsupportedApi`] from Apache Kafka; error 42 from an earlier release; the broker does not respond.
     pub async fn replica_problems(&self, node: NodeId) -> Result<Vec<ReplicaProblem>> {
         self.call_replica(node, ReplicaRequest::Problems).await
+    }
+
+    /// The latest plans that `rebalance.auto` started, oldest first.
+    ///
+    /// # Errors
+    /// As [`Admin::replica_problems`].
+    pub async fn automatic_plans(&self, node: NodeId) -> Result<Vec<AutomaticPlan>> {
+        self.call_replica(node, ReplicaRequest::AutomaticPlans).await
     }
 
     /// The offsets that a replica holds. With `survey`, a damaged one is read whole: call again while the result is pending.

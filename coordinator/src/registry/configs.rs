@@ -89,6 +89,7 @@ pub(super) fn precheck(state: &State, resources: &[ConfigResource]) -> Result<Op
             Ok(records) => {
                 check_lengths(state, &records)?;
                 tiering::settings::check_level(state, &records)?;
+                super::plans::check_automatic_level(state, &records)?;
                 record_count += records.len();
                 usage = records.iter().flat_map(|record| &record.kind).fold(usage, |sum, kind| sum.with(state, kind));
             }

@@ -26,6 +26,7 @@ pub fn level_of(kind: &Kind) -> u32 {
     if let Some(extended) = ExtendedCommand::of(kind) {
         return match extended {
             ExtendedCommand::ChangeStreamsGroup(_) => thalweg_proto::LEVEL_OF_STREAMS_GROUPS,
+            ExtendedCommand::StartAutomaticPlan(_) => thalweg_proto::LEVEL_OF_AUTO_REBALANCE,
             ExtendedCommand::CommitHeads(_) | ExtendedCommand::ClaimBucket(_) | ExtendedCommand::ForgetTopics(_) => {
                 thalweg_proto::LEVEL_OF_TIERING
             }

@@ -52,6 +52,7 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
                     Part::Removed(_) => Op::DeleteRange { from: key(0).end(), to: key(3).end() },
                 }]
             }
+            ExtendedRecord::AutomaticPlans(_) => vec![put(vec![AUTOMATIC_PLANS])],
             // Within the topic's range of partition keys, so that it is removed with the topic.
             ExtendedRecord::BucketHead(head) => {
                 vec![put(Key::new(PARTITION).raw(&head.topic_id).int(head.partition).rest("head"))]
@@ -211,6 +212,7 @@ const GROUP: u8 = 10;
 const OFFSET: u8 = 12;
 const COORDINATOR: u8 = 14;
 const PLAN: u8 = 15;
+const AUTOMATIC_PLANS: u8 = 16;
 const TOKEN: u8 = 17;
 const NODE_IDS: u8 = 19;
 const DELETED_TOPIC: u8 = 41;

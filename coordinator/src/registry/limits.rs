@@ -45,6 +45,7 @@ fn check_sizes(kind: &Kind) -> Checked {
         return match extended {
             // The session checks it.
             ExtendedCommand::ChangeStreamsGroup(_) => Ok(()),
+            ExtendedCommand::StartAutomaticPlan(plan) => check_bytes(&plan, ADMIN_BYTES_MAX),
             ExtendedCommand::CommitHeads(request) => check_count(request.changes.len(), PARTITIONS_MAX, "changes"),
             ExtendedCommand::ForgetTopics(emptied) => check_count(emptied.topic_ids.len(), PARTITIONS_MAX, "topics"),
             // These store no new names.

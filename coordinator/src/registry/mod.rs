@@ -220,6 +220,7 @@ pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Re
     if let Some(extended) = ExtendedCommand::of(kind) {
         return match extended {
             ExtendedCommand::ChangeStreamsGroup(command) => streams::change(state, context, command),
+            ExtendedCommand::StartAutomaticPlan(command) => plans::start_automatic(state, context, command),
             ExtendedCommand::ExpireShareGroups(command) => shares::expire(state, context, &command),
             ExtendedCommand::CommitHeads(request) => tiering::heads::commit(state, &request),
             ExtendedCommand::ClaimBucket(claim) => tiering::ownership::claim(state, &claim),

@@ -5,16 +5,20 @@
 use std::collections::BTreeSet;
 
 use thalweg_model::{ErrorCode, NodeId};
+use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::elect_leaders_request::Election;
 use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{AutomaticPlan, StartAutomaticPlan};
 use thalweg_proto::v1::{EndPlan, KafkaError, PlanRecord, PlanRemoved, PlanStep, Reassignment, Record, StartPlan};
+use thalweg_proto::{AUTO_REBALANCE_KEY, LEVEL_OF_AUTO_REBALANCE};
 
 use super::context::Context;
 use super::election::Partition;
 use super::leaders;
 use super::reassignment;
 use super::state::{State, partition_record, topic_id};
-use super::{Outcome, error};
+use super::{Outcome, error, features, topic_values};
 
 /// How far one step has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +54,53 @@ pub fn start(state: &State, context: &Context, command: &StartPlan) -> (Outcome,
     }
     let plan = PlanRecord { id: context.index, started_at_ms: context.time.0, steps: command.steps.clone() };
     (Outcome::Done, vec![Record { kind: Some(Kind::Plan(plan)) }])
+}
+
+/// As [`start`], and records the cause.
+pub(super) fn start_automatic(state: &State, context: &Context, command: StartAutomaticPlan) -> (Outcome, Vec<Record>) {
+    if !is_automatic_on(state) {
+        return (
+            Outcome::Refused(error(ErrorCode::InvalidRequest, format!("{AUTO_REBALANCE_KEY} is off"))),
+            Vec::new(),
+        );
+    }
+    let entry = AutomaticPlan {
+        id: context.index,
+        started_at_ms: context.time.0,
+        cause: command.cause,
+        move_count: command.steps.len() as u64,
+        bytes: command.steps.iter().map(|step| step.bytes).fold(0, u64::saturating_add),
+    };
+    let (outcome, mut records) = start(state, context, &StartPlan { steps: command.steps });
+    if !records.is_empty() {
+        let mut history = state.automatic_plans.as_ref().clone();
+        history.plans.drain(..history.plans.len().saturating_sub(AUTOMATIC_PLANS_MAX - 1));
+        history.plans.push(entry);
+        records.push(Record { kind: Some(ExtendedRecord::AutomaticPlans(history).into_kind()) });
+    }
+    (outcome, records)
+}
+
+pub(crate) fn is_automatic_on(state: &State) -> bool {
+    let value = state.config(Resource::Broker, "").and_then(|set| set.get(AUTO_REBALANCE_KEY));
+    has_automatic(state) && value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+}
+
+/// Refuses the properties of `rebalance.auto` while they would have no effect.
+pub(super) fn check_automatic_level(state: &State, configs: &[Record]) -> Result<(), KafkaError> {
+    for record in configs.iter().filter(|_| !has_automatic(state)) {
+        if let Some(Kind::Config(config)) = &record.kind
+            && config.value.is_some()
+            && config.key.starts_with(AUTO_REBALANCE_KEY)
+        {
+            return Err(topic_values::not_finalized(&config.key, LEVEL_OF_AUTO_REBALANCE));
+        }
+    }
+    Ok(())
+}
+
+fn has_automatic(state: &State) -> bool {
+    state.feature_level(features::VERSION) >= LEVEL_OF_AUTO_REBALANCE
 }
 
 /// Ends a plan. Its partitions get their preferred leaders; or, cancelled, its moves under way are called off.
@@ -125,3 +176,5 @@ fn found<'a>(state: &'a State, step: &PlanStep) -> Option<(thalweg_model::TopicI
 fn ids(numbers: &[i32]) -> Vec<NodeId> {
     numbers.iter().copied().map(NodeId).collect()
 }
+
+const AUTOMATIC_PLANS_MAX: usize = 20;

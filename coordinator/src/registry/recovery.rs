@@ -101,6 +101,7 @@ fn reset(kind: Kind, source: &State, recovery: &RecoveryRecord, now: Timestamp) 
     if let Some(extended) = ExtendedRecord::of(&kind) {
         return match extended {
             ExtendedRecord::Streams(record) => super::streams::recovered(record, epoch_floor),
+            ExtendedRecord::AutomaticPlans(_) => None,
             // The bucket may hold later commits. A read-only cluster verifies no head, so it keeps trusting its own.
             ExtendedRecord::BucketHead(head) => {
                 let is_unverified = head.is_unverified || !source.tiering.bucket.is_read_only;

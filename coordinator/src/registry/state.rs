@@ -54,6 +54,7 @@ pub struct State {
     next_producer_id: i64,
     coordinators: Map<u64, CoordinatorRecord>,
     plan: Option<Arc<PlanRecord>>,
+    pub(crate) automatic_plans: Arc<thalweg_proto::v1::AutomaticPlans>,
     tokens: Map<String, TokenRecord>,
     revocations: Arc<BTreeMap<String, i64>>,
     node_ids: NodeIdsRecord,
@@ -228,6 +229,10 @@ impl State {
         if let Some(extended) = ExtendedRecord::of(kind) {
             return match extended {
                 ExtendedRecord::Streams(record) => self.streams.replay(record),
+                ExtendedRecord::AutomaticPlans(plans) => {
+                    self.automatic_plans = Arc::new(plans);
+                    Ok(())
+                }
                 ExtendedRecord::BucketHead(head) => self.tiering.replay_head(head),
                 ExtendedRecord::Bucket(bucket) => {
                     self.tiering.bucket = bucket;

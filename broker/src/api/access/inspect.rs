@@ -76,6 +76,7 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, ResourceType, Str
         (None, thalweg_wire::access::INSPECT_KIND) => on_cluster("access"),
         (None, thalweg_wire::exposure::INSPECT_KIND) => on_cluster("exposure"),
         (None, replicas::INSPECT_KIND) => match serde_json::from_str(subject).ok()? {
+            ReplicaRequest::AutomaticPlans => on_cluster("placement"),
             ReplicaRequest::Problems => on_cluster("problems"),
             ReplicaRequest::Extent { .. } => on_cluster("extent"),
             ReplicaRequest::Verify { topic, .. } | ReplicaRequest::Producers { topic, .. } => {

@@ -5,6 +5,7 @@ use thalweg_proto::v1;
 use thalweg_wire::placement::{
     Order, PlacedBroker, PlacedPartition, PlacedTopic, PlacementReport, PlanReport, PlanStep, StepProgress,
 };
+use thalweg_wire::replicas::AutomaticPlan;
 use v1::operate_request::Kind;
 
 use crate::api::admin_calls::{self, Refusal};
@@ -39,6 +40,16 @@ pub fn report(services: &Services) -> PlacementReport {
         plan,
         move_rate: crate::machine::move_pace::planned_rate(u64::try_from(move_rate).unwrap_or(1)),
     }
+}
+
+pub(super) fn automatic_plans(services: &Services) -> Vec<AutomaticPlan> {
+    let told = |plan: &v1::AutomaticPlan| {
+        let mut told = AutomaticPlan::default();
+        (told.id, told.started_at_ms, told.cause) = (plan.id, plan.started_at_ms, plan.cause.clone());
+        (told.moves, told.bytes) = (plan.move_count, plan.bytes);
+        told
+    };
+    services.image().automatic_plans.plans.iter().map(told).collect()
 }
 
 /// Sends an order to the coordinators; answers when this broker knows of its outcome.

@@ -25,6 +25,7 @@ pub(crate) async fn handle(services: &Services, subject: &str) -> Result<Value, 
         Err(error) => Err(invalid(error.to_string())),
     };
     Ok(match serde_json::from_str(subject).map_err(|error| invalid(error.to_string()))? {
+        ReplicaRequest::AutomaticPlans => json!(super::placement::automatic_plans(services)),
         ReplicaRequest::Problems => json!(problems(services)),
         ReplicaRequest::Extent { topic, partition, survey } => {
             json!(extent(services, &tp(&topic, partition)?, survey)?)

@@ -77,6 +77,7 @@ impl ImageBuilder {
         if let Some(extended) = ExtendedRecord::of(kind) {
             return match extended {
                 ExtendedRecord::Streams(_) => {}
+                ExtendedRecord::AutomaticPlans(plans) => self.image.automatic_plans = Arc::new(plans),
                 ExtendedRecord::DeletedTopic(topic) => self.deleted_topic(&topic),
                 ExtendedRecord::BucketHead(head) => self.head(head, touched),
                 ExtendedRecord::Bucket(bucket) => self.image.bucket = bucket,

@@ -16,6 +16,7 @@ pub(super) fn longest(kind: &Kind) -> usize {
     if let Some(extended) = ExtendedCommand::of(kind) {
         return match extended {
             ExtendedCommand::ChangeStreamsGroup(_) => 0,
+            ExtendedCommand::StartAutomaticPlan(plan) => plan.cause.len(),
             ExtendedCommand::ReportDrained(report) => most(&report.partitions, |partition| of_key(&partition.key)),
             ExtendedCommand::CommitHeads(request) => most(&request.changes, of_head_change),
             ExtendedCommand::ClaimBucket(claim) => claim.url.len(),

@@ -110,6 +110,7 @@ impl Registry {
             return match extended {
                 ExtendedRecord::Streams(record) if matches!(record.part, Some(Part::Member(_))) => Registry::Members,
                 ExtendedRecord::Streams(_) => Registry::Groups,
+                ExtendedRecord::AutomaticPlans(_) => Registry::Plan,
                 ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) => Registry::Bucket,
                 ExtendedRecord::BucketTopic(_) => Registry::BucketTopics,
                 ExtendedRecord::DeletedTopic(_) => Registry::DeletedTopics,

@@ -40,6 +40,7 @@ fn filled_extension(mut extended: ExtendedRecord) -> Kind {
         ExtendedRecord::Streams(record) => {
             record.part = Some(thalweg_proto::v1::streams_record::Part::Header(Default::default()));
         }
+        ExtendedRecord::AutomaticPlans(record) => record.plans.push(Default::default()),
         ExtendedRecord::BucketHead(head) => head.topic_id = id_bytes(TOPIC),
         ExtendedRecord::Bucket(bucket) => bucket.owner = 1,
         ExtendedRecord::BucketTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),

@@ -34,6 +34,7 @@ impl State {
             next_producer_id,
             coordinators,
             plan,
+            automatic_plans,
             tokens,
             revocations,
             node_ids,
@@ -71,6 +72,10 @@ impl State {
             .chain(self.config_records())
             .chain(before_plan.take_while(move |_| with_unfed))
             .chain(plan.iter().map(|plan| Kind::Plan(PlanRecord::clone(plan))))
+            .chain(
+                (!automatic_plans.plans.is_empty())
+                    .then(|| ExtendedRecord::AutomaticPlans(automatic_plans.as_ref().clone()).into_kind()),
+            )
             .chain(after_plan.take_while(move |_| with_unfed))
             .chain(security.records())
             .chain(deleted_topics.records())
@@ -100,6 +105,7 @@ pub fn is_fed(record: &Record) -> bool {
     if let Some(extended) = record.kind.as_ref().and_then(ExtendedRecord::of) {
         return match extended {
             ExtendedRecord::Streams(_) => false,
+            ExtendedRecord::AutomaticPlans(_) => true,
             ExtendedRecord::BucketHead(_)
             | ExtendedRecord::Bucket(_)
             | ExtendedRecord::BucketTopic(_)

@@ -27,6 +27,7 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Transactions", &["WatchMarkers", "ReportMarkers", "ResolveTransactions", "DescribeTransactions", "ListTransactions"], BROKER),
     ("Replicas", &["WithdrawReplicas", "ElectReplica"], BROKER),
     ("Tiering", &["CommitHeads", "ClaimBucket", "ForgetTopics", "BackupForBucket"], BROKER),
+    ("Rebalancing", &["ReportDisk"], BROKER),
     ("Security", &["AlterSecurity"], BROKER | ADMIN),
     // A coordinator that rebuilds its store finds a confirmed leader with an empty CreateTopics.
     ("Admin", &["DescribeCoordinators", "CreateTopics"], BROKER | COORDINATOR | ADMIN),

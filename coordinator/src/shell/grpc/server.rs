@@ -12,6 +12,7 @@ use thalweg_proto::v1::group_server::GroupServer;
 use thalweg_proto::v1::lags_server::LagsServer;
 use thalweg_proto::v1::nodes_server::NodesServer;
 use thalweg_proto::v1::raft_server::RaftServer;
+use thalweg_proto::v1::rebalancing_server::RebalancingServer;
 use thalweg_proto::v1::recovery_server::RecoveryServer;
 use thalweg_proto::v1::registry_server::RegistryServer;
 use thalweg_proto::v1::replicas_server::ReplicasServer;
@@ -69,6 +70,7 @@ pub async fn serve(
         .add_service(CertificatesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(ClocksServer::new(ClockService::new(services.clone())).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(NodesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
+        .add_service(RebalancingServer::new(services.clone()))
         .add_service(RecoveryServer::new(RecoveryService::new(services.clone())).max_decoding_message_size(limit))
         .add_service(AdminServer::new(services).max_decoding_message_size(limit))
         .serve_with_incoming_shutdown(fair_stream::incoming(incoming, stop.clone()), stop.cancelled_owned())

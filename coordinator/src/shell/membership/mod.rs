@@ -5,6 +5,7 @@ pub mod expiry;
 pub mod formation;
 pub mod lockout;
 pub mod members;
+pub mod rebalancing;
 pub mod recall;
 pub mod retirement;
 pub mod store_monitor;

@@ -25,6 +25,7 @@ impl EntryTime {
             Some(Kind::ExpireOffsets(_) | Kind::ExpireUnsubscribed(_) | Kind::AdmitNode(_)) => true,
             Some(Kind::Transaction(command)) => matches!(command.action, Some(transaction_command::Action::Expire(_))),
             Some(kind) => match ExtendedCommand::of(kind) {
+                Some(ExtendedCommand::StartAutomaticPlan(_)) => false,
                 Some(ExtendedCommand::ExpireShareGroups(_)) => true,
                 Some(ExtendedCommand::ChangeStreamsGroup(_)) => false,
                 Some(

@@ -2,6 +2,7 @@
 
 mod apply;
 mod cancel;
+mod history;
 mod plan;
 mod status;
 
@@ -19,6 +20,8 @@ pub enum RebalanceCommand {
     Status(status::Status),
     /// Cancel the running plan and its moves
     Cancel(cancel::Cancel),
+    /// List the latest plans that rebalance.auto started, with their causes
+    History(history::History),
 }
 
 pub async fn run(command: RebalanceCommand) -> Result<(), Failure> {
@@ -26,6 +29,7 @@ pub async fn run(command: RebalanceCommand) -> Result<(), Failure> {
         RebalanceCommand::Plan(verb) => verb.run().await,
         RebalanceCommand::Apply(verb) => verb.run().await,
         RebalanceCommand::Status(verb) => verb.run().await,
+        RebalanceCommand::History(verb) => verb.run().await,
         RebalanceCommand::Cancel(verb) => verb.run().await,
     }
 }

@@ -10,6 +10,7 @@ mod nodes;
 mod producer_ids;
 mod queries;
 pub mod raft;
+mod rebalancing;
 pub(crate) mod recovery;
 mod registry;
 mod replicas;

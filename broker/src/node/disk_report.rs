@@ -1,0 +1,63 @@
+//! Reports the fullest volume and the largest replicas to the coordinator, while `rebalance.auto` is on.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use thalweg_proto::v1::rebalancing_client::RebalancingClient;
+use thalweg_proto::{AUTO_REBALANCE_KEY, DISK_REPORT_REPLICAS_MAX, LEVEL_OF_AUTO_REBALANCE, v1};
+use tracing::debug;
+
+use crate::api::services::Services;
+use crate::cluster::rpc::in_time;
+use crate::machine::image::ConfigScope;
+
+/// Runs until it is dropped.
+pub(super) async fn run(services: Arc<Services>) {
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        if !is_on(&services) {
+            continue;
+        }
+        // A stalled volume takes its time.
+        let measuring = Arc::clone(&services);
+        let Ok(report) = tokio::task::spawn_blocking(move || measure(&measuring)).await else { continue };
+        let call = services.coordinators.call(PERIOD, |channel| {
+            let report = report.clone();
+            async move { in_time(PERIOD, RebalancingClient::new(channel).report_disk(report)).await }
+        });
+        if let Err(error) = call.await {
+            debug!(%error, "the disk report was not delivered; the next one replaces it");
+        }
+    }
+}
+
+fn is_on(services: &Services) -> bool {
+    let image = services.image();
+    let value = image.overrides(&ConfigScope::BrokerDefault).get(AUTO_REBALANCE_KEY);
+    image.level() >= LEVEL_OF_AUTO_REBALANCE && value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+}
+
+fn measure(services: &Services) -> v1::DiskReport {
+    let volumes = services.config.log_dirs.iter().filter_map(|path| {
+        let dirs = services.dirs()?;
+        Some((path, dirs.total_bytes(path).filter(|total| *total > 0)?, dirs.free_bytes(path)?))
+    });
+    let volumes: Vec<_> = volumes.collect();
+    let fullest = volumes.iter().min_by_key(|(_, total, free)| u128::from(*free) * 1_000 / u128::from(*total));
+    let (total_bytes, free_bytes) = fullest.map_or((0, 0), |(_, total, free)| (*total, *free));
+    let size = |partition: &Arc<crate::partition::partitions::Partition>| v1::ReplicaSize {
+        topic_id: Bytes::copy_from_slice(&partition.topic_id.0),
+        partition: partition.index.0,
+        bytes: partition.view().size_bytes(),
+        is_on_volume: fullest.is_some_and(|(path, ..)| **path == partition.dir),
+    };
+    let mut replicas: Vec<v1::ReplicaSize> = services.partitions.all().iter().map(size).collect();
+    replicas.retain(|replica| replica.bytes > 0);
+    replicas.sort_unstable_by_key(|replica| Reverse(replica.bytes));
+    replicas.truncate(DISK_REPORT_REPLICAS_MAX);
+    v1::DiskReport { broker_id: services.node_id().0, total_bytes, free_bytes, replicas }
+}
+
+const PERIOD: Duration = Duration::from_secs(5);

@@ -1,0 +1,135 @@
+//! Decides when `rebalance.auto` starts or cancels a plan. Pure: the registries, disk reports and the time go in.
+//!
+//! Every duration is measured on this leader's monotonic clock, so a new leader waits in full.
+
+mod moves;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_model::{MonoTime, NodeId};
+use thalweg_proto::v1::config_record::Resource;
+use thalweg_proto::v1::{DiskReport, PlanRecord, StartAutomaticPlan};
+
+use self::moves::Planning;
+use crate::registry::plans::{Progress, is_automatic_on, progress};
+use crate::registry::state::State;
+
+#[derive(Debug, PartialEq)]
+pub(crate) enum Action {
+    Start(StartAutomaticPlan),
+    /// The plan waits for a dead broker.
+    Cancel {
+        plan: u64,
+        broker: NodeId,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Settings {
+    delay_ms: u64,
+    threshold_percent: u64,
+    disk_percent: u64,
+}
+
+impl Settings {
+    /// `None` while `rebalance.auto` is off.
+    pub fn of(state: &State) -> Option<Settings> {
+        let set = state.config(Resource::Broker, "").filter(|_| is_automatic_on(state))?;
+        let number =
+            |key: &str, default: u64| set.get(key).and_then(|text| text.trim().parse().ok()).unwrap_or(default);
+        Some(Settings {
+            delay_ms: number("rebalance.auto.delay.ms", 600_000),
+            threshold_percent: number("rebalance.auto.threshold.percent", 20).min(100),
+            disk_percent: number("rebalance.auto.disk.percent", 85).min(100),
+        })
+    }
+
+    /// How long a broker must be alive before it is given replicas, and the pause before a repair.
+    fn settling_ms(self) -> u64 {
+        self.delay_ms.min(60_000)
+    }
+}
+
+/// What one leadership has observed.
+#[derive(Debug, Default)]
+pub(crate) struct Automatic {
+    /// Whether each broker is eligible, its epoch while it is, and since when both hold.
+    presence: BTreeMap<NodeId, (Option<i64>, MonoTime)>,
+    /// The last look that saw a plan or started one.
+    busy_at: Option<MonoTime>,
+    /// The last look that read all partitions.
+    planned_at: Option<MonoTime>,
+}
+
+impl Automatic {
+    /// Reads all partitions only if a trigger holds, and then at most once a minute or once per delay.
+    pub fn look(
+        &mut self,
+        now: MonoTime,
+        state: &State,
+        settings: Settings,
+        disks: &BTreeMap<NodeId, DiskReport>,
+    ) -> Option<Action> {
+        self.observe(now, state);
+        let is_past = |since: Option<MonoTime>, ms: u64| since.is_none_or(|since| since.plus_ms(ms) <= now);
+        let (mut dead, mut away, mut settled) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        for (id, (epoch, since)) in &self.presence {
+            match epoch {
+                Some(_) if is_past(Some(*since), settings.settling_ms()) => settled.insert(*id),
+                None if is_past(Some(*since), settings.delay_ms) => dead.insert(*id),
+                Some(_) | None => away.insert(*id),
+            };
+        }
+        if let Some(plan) = state.plan() {
+            self.busy_at = Some(now);
+            return awaited_broker(state, plan, &dead).map(|broker| Action::Cancel { plan: plan.id, broker });
+        }
+        if !is_past(self.busy_at.max(self.planned_at), settings.settling_ms()) {
+            return None;
+        }
+        // A cordon marks planned maintenance.
+        dead.retain(|id| state.replica_count(*id) > 0 && state.broker(*id).is_some_and(|broker| !broker.cordoned));
+        // With half of the brokers gone, the cause is more likely the network, and the rest could not hold the data.
+        if 2 * dead.len() >= dead.len() + settled.len() {
+            return None;
+        }
+        let open: BTreeSet<NodeId> =
+            settled.into_iter().filter(|id| state.takes_replicas(*id) && disks.contains_key(id)).collect();
+        let planning = Planning { state, settings, disks, open: &open };
+        let is_rested = is_past(self.busy_at, settings.delay_ms);
+        let full = planning.full_broker().filter(|_| is_rested);
+        let light = planning.light_broker().filter(|_| is_rested && away.is_empty());
+        if dead.is_empty() && full.is_none() && light.is_none() {
+            return None;
+        }
+        self.planned_at = Some(now);
+        let plan = planning.repair(&dead).or_else(|| planning.relieve(full?)).or_else(|| planning.even_out(light?))?;
+        self.busy_at = Some(now);
+        Some(Action::Start(plan))
+    }
+
+    fn observe(&mut self, now: MonoTime, state: &State) {
+        let before = std::mem::take(&mut self.presence);
+        for (id, broker) in state.brokers() {
+            let epoch = state.is_eligible(id).then_some(broker.epoch);
+            let since = before.get(&id).filter(|(known, _)| *known == epoch).map_or(now, |(_, since)| *since);
+            self.presence.insert(id, (epoch, since));
+        }
+    }
+}
+
+/// A dead broker that an unfinished move of an automatic plan needs. An operator's plan is never cancelled.
+fn awaited_broker(state: &State, plan: &PlanRecord, dead: &BTreeSet<NodeId>) -> Option<NodeId> {
+    if dead.is_empty() || state.automatic_plans.plans.last().is_none_or(|own| own.id != plan.id) {
+        return None;
+    }
+    let unfinished =
+        plan.steps.iter().filter(|step| matches!(progress(state, step), Progress::Waiting | Progress::Moving));
+    unfinished.into_iter().find_map(|step| {
+        let has_no_source = step.from.iter().all(|id| dead.contains(&NodeId(*id)));
+        let needed = if has_no_source { &step.from } else { &step.to };
+        needed.iter().copied().map(NodeId).find(|id| dead.contains(id))
+    })
+}

@@ -1,0 +1,183 @@
+use thalweg_model::TopicId;
+use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{AutomaticPlan, AutomaticPlans, BrokerRecord, PlanStep, Record, ReplicaSize, TopicRecord};
+
+use super::*;
+use crate::registry::election::Partition;
+use crate::registry::state::{id_bytes, partition_record};
+
+const TOPIC: TopicId = TopicId([1; 16]);
+const SETTINGS: Settings = Settings { delay_ms: 600_000, threshold_percent: 20, disk_percent: 85 };
+
+/// Twelve partitions of two replicas on the first three brokers. Each replica has 100 bytes.
+struct Cluster {
+    state: State,
+    automatic: Automatic,
+    now: MonoTime,
+    capacity: BTreeMap<i32, u64>,
+}
+
+impl Cluster {
+    fn new(brokers: i32) -> Cluster {
+        let mut cluster = Cluster {
+            state: State::default(),
+            automatic: Automatic::default(),
+            now: MonoTime(0),
+            capacity: BTreeMap::new(),
+        };
+        (1..=brokers).for_each(|id| cluster.broker(id, |_| {}));
+        cluster.put(Kind::Topic(TopicRecord { name: "t".into(), topic_id: id_bytes(TOPIC), ..Default::default() }));
+        (0..12).for_each(|index| cluster.place(index, &[index % 3 + 1, (index + 1) % 3 + 1]));
+        cluster
+    }
+
+    fn put(&mut self, kind: Kind) {
+        self.state.replay(&Record { kind: Some(kind) }).unwrap();
+    }
+
+    fn broker(&mut self, id: i32, change: impl FnOnce(&mut BrokerRecord)) {
+        let mut broker = BrokerRecord { id, epoch: 1, ..Default::default() };
+        change(&mut broker);
+        self.put(Kind::Broker(broker));
+    }
+
+    fn place(&mut self, index: i32, replicas: &[i32]) {
+        let mut partition = Partition::new(replicas.iter().copied().map(NodeId).collect());
+        partition.leader = partition.replicas.first().copied();
+        self.state.replay(&partition_record(TOPIC, index, &partition)).unwrap();
+    }
+
+    fn disks(&self) -> BTreeMap<NodeId, DiskReport> {
+        let report = |id: NodeId| {
+            let size = |(_, partition, _)| ReplicaSize {
+                topic_id: id_bytes(TOPIC),
+                partition,
+                bytes: 100,
+                is_on_volume: true,
+            };
+            let replicas: Vec<_> = self.state.partitions_on(id).map(size).collect();
+            let total_bytes = self.capacity.get(&id.0).copied().unwrap_or(10_000);
+            (
+                id,
+                DiskReport {
+                    broker_id: id.0,
+                    total_bytes,
+                    free_bytes: total_bytes - 100 * replicas.len() as u64,
+                    replicas,
+                },
+            )
+        };
+        self.state.brokers().map(|(id, _)| report(id)).collect()
+    }
+
+    /// Looks every ten seconds, and carries plans out at once. Returns their minutes and causes.
+    fn run(&mut self, minutes: u64) -> Vec<(u64, String)> {
+        let mut causes = Vec::new();
+        for _ in 0..minutes * 6 {
+            if let Some(Action::Start(plan)) = self.look() {
+                plan.steps.iter().for_each(|step| self.place(step.partition, &step.to));
+                causes.push((self.now.0 / MonoTime(0).plus_ms(60_000).0, plan.cause));
+            }
+            self.now = self.now.plus_ms(10_000);
+        }
+        causes
+    }
+
+    fn look(&mut self) -> Option<Action> {
+        let disks = self.disks();
+        self.automatic.look(self.now, &self.state, SETTINGS, &disks)
+    }
+
+    fn counts(&self) -> Vec<usize> {
+        self.state.brokers().map(|(id, _)| self.state.replica_count(id)).collect()
+    }
+}
+
+#[test]
+fn a_new_broker_gets_its_share_once() {
+    let mut cluster = Cluster::new(3);
+    assert_eq!(cluster.run(30), []);
+    cluster.broker(4, |_| {});
+    assert_eq!(cluster.run(60), [(31, "broker 4 has 0 replicas, and the mean is 6".to_owned())]);
+    assert_eq!(cluster.counts(), [6, 6, 6, 6]);
+}
+
+#[test]
+fn an_imbalance_below_the_threshold_stays() {
+    let mut cluster = Cluster::new(3);
+    cluster.place(0, &[1, 3]);
+    assert_eq!((cluster.run(60), cluster.counts()), (vec![], vec![8, 7, 9]));
+}
+
+#[test]
+fn only_a_broker_that_stays_down_loses_its_replicas() {
+    let mut cluster = Cluster::new(3);
+    for _ in 0..3 {
+        cluster.broker(3, |broker| broker.fenced = true);
+        assert_eq!(cluster.run(9), []);
+        cluster.broker(3, |_| {});
+        assert_eq!(cluster.run(1), []);
+    }
+    cluster.broker(3, |broker| broker.fenced = true);
+    assert_eq!(cluster.run(60), [(40, "broker 3 has been down for more than 600 s".to_owned())]);
+    assert_eq!(cluster.counts(), [12, 12, 0]);
+}
+
+#[test]
+fn nothing_moves_during_maintenance_or_with_half_of_the_brokers_down() {
+    let mut cluster = Cluster::new(3);
+    cluster.broker(3, |broker| (broker.fenced, broker.cordoned) = (true, true));
+    assert_eq!(cluster.run(60), []);
+
+    let mut cluster = Cluster::new(4);
+    cluster.place(0, &[4, 2]);
+    cluster.broker(3, |broker| broker.fenced = true);
+    cluster.broker(4, |broker| broker.fenced = true);
+    assert_eq!(cluster.run(60), []);
+}
+
+#[test]
+fn a_restarting_broker_delays_balancing() {
+    let mut cluster = Cluster::new(4);
+    for epoch in 0..20 {
+        cluster.broker(2, |broker| broker.epoch = epoch);
+        assert_eq!(cluster.run(1), []);
+    }
+    assert_eq!(cluster.run(2).len(), 1);
+}
+
+#[test]
+fn a_full_disk_is_relieved_and_the_replicas_do_not_return() {
+    let mut cluster = Cluster::new(3);
+    cluster.capacity.insert(1, 900);
+    assert_eq!(cluster.run(600), [(1, "a disk of broker 1 is 89 % full".to_owned())]);
+    assert_eq!(cluster.counts()[0], 6);
+}
+
+#[test]
+fn no_move_fills_another_disk() {
+    let mut cluster = Cluster::new(3);
+    cluster.capacity = BTreeMap::from([(1, 900), (2, 1_100), (3, 1_100)]);
+    assert_eq!(cluster.run(60), []);
+    cluster.broker(1, |broker| broker.fenced = true);
+    assert_eq!((cluster.run(60).len(), cluster.counts()), (1, vec![6, 9, 9]));
+}
+
+#[test]
+fn only_an_automatic_plan_is_cancelled_when_its_target_stays_down() {
+    let mut cluster = Cluster::new(4);
+    let step = PlanStep {
+        topic: "t".into(),
+        topic_id: id_bytes(TOPIC),
+        from: vec![1, 2],
+        to: vec![1, 4],
+        ..Default::default()
+    };
+    cluster.put(Kind::Plan(PlanRecord { id: 7, started_at_ms: 0, steps: vec![step] }));
+    cluster.broker(4, |broker| broker.fenced = true);
+    assert_eq!((cluster.run(20), cluster.look()), (vec![], None));
+    let plans = vec![AutomaticPlan { id: 7, ..Default::default() }];
+    cluster.put(ExtendedRecord::AutomaticPlans(AutomaticPlans { plans }).into_kind());
+    assert_eq!(cluster.look(), Some(Action::Cancel { plan: 7, broker: NodeId(4) }));
+}
