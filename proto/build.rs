@@ -6,6 +6,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "common",
         "consumer",
         "extension",
+        "link",
         "record",
         "registry",
         "admin",
@@ -40,6 +41,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".thalweg.v1.ConsumerHeartbeatResults.streams")
         .type_attribute(".thalweg.v1.CommandExtension", "#[doc(hidden)]")
         .type_attribute(".thalweg.v1.RecordExtension", "#[doc(hidden)]")
+        .boxed(".thalweg.v1.CommandExtension.kind.change_link")
+        .boxed(".thalweg.v1.LinkChange.kind.update")
         .bytes(".")
         .btree_map(".")
         .compile_fds(descriptors.clone())?;

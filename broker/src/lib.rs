@@ -1,12 +1,13 @@
 //! A Kafka broker: listens, appends, serves; holds log data and a copy of the cluster's image.
 //!
-//! Each folder uses only those after it: `node`, `network`, `api`, `share`, `tier`, `replication`, `partition`, `cluster`, `transport`, `machine`.
+//! Each folder uses only those after it: `node`, `network`, `api`, `share`, `link`, `tier`, `replication`, `partition`, `cluster`, `transport`, `machine`.
 
 pub mod api;
 mod cluster;
 mod compat;
 pub mod config;
 pub mod error;
+mod link;
 pub mod machine;
 pub mod metrics;
 mod network;

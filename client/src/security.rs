@@ -43,11 +43,16 @@ impl Security {
     /// # Errors
     /// [`ClientError::InvalidUse`]: a file is missing or not PEM, the key does not match, or the certificate has expired.
     pub fn tls(self, ca: Option<&Path>, identity: Option<&Identity>) -> Result<Security> {
-        let config = tls::client_config(ca, identity).map_err(|error| ClientError::InvalidUse {
-            what: "TLS cannot be set up".to_owned(),
-            remedy: error.to_string(),
-        })?;
-        Ok(Security { tls: Some(config.into()), ..self })
+        Ok(Security { tls: Some(tls::client_config(ca, identity).map_err(invalid_tls)?.into()), ..self })
+    }
+
+    /// As [`Security::tls`], from PEM text. `identity` holds the certificates and the key.
+    ///
+    /// # Errors
+    /// As [`Security::tls`].
+    #[doc(hidden)]
+    pub fn tls_from_pem(self, ca: Option<&str>, identity: Option<&str>) -> Result<Security> {
+        Ok(Security { tls: Some(tls::client_config_from_pem(ca, identity).map_err(invalid_tls)?.into()), ..self })
     }
 
     /// Logs in on every connection, and again before a session expires (KIP-368). Apache Kafka must be 2.2 or newer.
@@ -64,6 +69,10 @@ impl Security {
     pub fn oauth(self, source: TokenSource) -> Security {
         Security { sasl: Some(SaslCredentials::Token(source)), ..self }
     }
+}
+
+fn invalid_tls(error: tls::TlsError) -> ClientError {
+    ClientError::InvalidUse { what: "TLS cannot be set up".to_owned(), remedy: error.to_string() }
 }
 
 impl fmt::Debug for Security {

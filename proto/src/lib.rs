@@ -6,6 +6,7 @@ mod consumer;
 #[doc(hidden)]
 pub mod extension;
 pub mod headers;
+mod link;
 mod quota;
 mod security;
 
@@ -69,6 +70,9 @@ pub const LEVEL_OF_TIERING: u32 = 12;
 
 /// From this level on, a topic accepts every configuration that Kafka 4.4 accepts.
 pub const LEVEL_OF_KAFKA_VALUES: u32 = 12;
+
+/// The level of cluster links.
+pub const LEVEL_OF_LINKS: u32 = 12;
 
 /// The cluster-wide property that names the bucket.
 pub const BUCKET_URL_KEY: &str = "remote.storage.url";

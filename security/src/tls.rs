@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -16,7 +16,7 @@ use crate::algorithms;
 use crate::chain::{self, Certificate};
 use crate::client_verifier::ClientVerifier;
 use crate::key_store::{KeyEntry, KeyError};
-use crate::pem::Contents;
+use crate::pem::{self, Contents};
 use crate::subject::now;
 
 /// A certificate with its issuers, in any order, and its unencrypted private key. Both may be in one file.
@@ -148,27 +148,68 @@ impl Served {
 /// # Errors
 /// As [`ServerFiles::load`].
 pub fn client_config(ca: Option<&Path>, identity: Option<&Identity>) -> Result<Arc<ClientConfig>, TlsError> {
+    Ok(client_config_of(ca.map_or_else(system_roots, roots)?, identity.map(Identity::load).transpose()?))
+}
+
+/// As [`client_config`], from PEM text. `identity` holds the certificates and the key.
+///
+/// # Errors
+/// As [`ServerFiles::load`].
+#[doc(hidden)]
+pub fn client_config_from_pem(ca: Option<&str>, identity: Option<&str>) -> Result<Arc<ClientConfig>, TlsError> {
+    let parse = |name, text: &str| Contents::parse(text.as_bytes()).map_err(|cause| invalid(name, cause));
+    let (trust_store, key_store) = (Path::new("the trust store"), Path::new("the key store"));
+    let roots =
+        ca.map_or_else(system_roots, |text| root_store(trust_store, &parse(trust_store, text)?.certificates))?;
+    let entry = identity.map(|text| {
+        let contents = parse(key_store, text)?;
+        let entry = KeyEntry::find(&contents.certificates, &contents.keys, now());
+        check_dates(key_store, entry.map_err(|cause| invalid(key_store, cause))?)
+    });
+    Ok(client_config_of(roots, entry.transpose()?))
+}
+
+/// The certificates and unencrypted keys of a PEM file, without its other text.
+///
+/// # Errors
+/// The file is missing or malformed.
+#[doc(hidden)]
+pub fn read_pem(path: &Path) -> Result<String, TlsError> {
+    let Contents { certificates, keys } = contents(path)?;
+    let keys = keys.iter().map(|key| match key {
+        PrivateKeyDer::Pkcs1(_) => pem::encode("RSA PRIVATE KEY", key.secret_der()),
+        PrivateKeyDer::Sec1(_) => pem::encode("EC PRIVATE KEY", key.secret_der()),
+        _ => pem::encode("PRIVATE KEY", key.secret_der()),
+    });
+    Ok(certificates.iter().map(|one| pem::encode("CERTIFICATE", &one.der)).chain(keys).collect())
+}
+
+fn client_config_of(roots: RootCertStore, identity: Option<KeyEntry>) -> Arc<ClientConfig> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")
-        .with_root_certificates(ca.map_or_else(system_roots, roots)?);
-    Ok(Arc::new(match identity {
-        Some(identity) => builder.with_client_cert_resolver(resolver(&identity.load()?)),
+        .with_root_certificates(roots);
+    Arc::new(match identity {
+        Some(entry) => builder.with_client_cert_resolver(resolver(&entry)),
         None => builder.with_no_client_auth(),
-    }))
+    })
+}
+
+fn check_dates(path: &Path, entry: KeyEntry) -> Result<KeyEntry, TlsError> {
+    let now = now();
+    if now > entry.chain[0].not_after {
+        return Err(invalid(path, "the certificate has expired; renew it"));
+    }
+    if now < entry.chain[0].not_before {
+        return Err(invalid(path, "the certificate is not valid yet; check this machine's clock"));
+    }
+    Ok(entry)
 }
 
 impl Identity {
     /// Also checks the dates of the key's certificate.
     fn load(&self) -> Result<KeyEntry, TlsError> {
-        let (entry, now) = (self.entry()?, now());
-        if now > entry.chain[0].not_after {
-            return Err(invalid(&self.certificate, "the certificate has expired; renew it"));
-        }
-        if now < entry.chain[0].not_before {
-            return Err(invalid(&self.certificate, "the certificate is not valid yet; check this machine's clock"));
-        }
-        Ok(entry)
+        check_dates(&self.certificate, self.entry()?)
     }
 
     pub(crate) fn entry(&self) -> Result<KeyEntry, TlsError> {

@@ -21,6 +21,8 @@ pub mod header;
 pub mod health;
 pub mod history;
 pub mod inspect;
+#[doc(hidden)]
+pub mod link;
 pub mod messages;
 pub mod placement;
 pub mod queues;

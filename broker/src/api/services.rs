@@ -23,6 +23,7 @@ use crate::cluster::group_client::GroupCalls;
 use crate::cluster::producer_ids::ProducerIds;
 use crate::config::BrokerConfig;
 use crate::config::exposure::Exposure;
+use crate::link::Links;
 use crate::machine::authorizer::Authorizer;
 use crate::machine::clients::ClientKinds;
 use crate::metrics::Metrics;
@@ -40,6 +41,7 @@ pub struct Services {
     pub(crate) feed_lag: SharedFeedLag,
     pub groups: GroupCalls,
     pub(crate) queues: Queues,
+    pub(crate) links: Arc<Links>,
     pub(crate) consumers: ConsumerCalls,
     pub(super) patterns: Patterns,
     pub fetch_sessions: SharedSessions,
@@ -82,6 +84,7 @@ impl Services {
             denial_limit: DenialLimit::default(),
             feed_lag: SharedFeedLag::new(manager.config.properties.millis("metadata.max.lag.ms")),
             consumers: ConsumerCalls::new(Arc::clone(&manager.coordinators)),
+            links: Arc::new(Links::new(Arc::clone(&manager))),
             patterns: Patterns::default(),
             fetch_sessions,
             queues: Queues::new(manager.config.properties.size("group.share.max.share.sessions")),

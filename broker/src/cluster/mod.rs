@@ -11,6 +11,7 @@ pub mod group_client;
 pub(crate) mod head_client;
 pub(crate) mod lag_client;
 pub mod lease;
+pub(crate) mod link_client;
 pub mod producer_ids;
 pub mod quorum_probe;
 pub mod rpc;

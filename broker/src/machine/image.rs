@@ -6,6 +6,7 @@
 
 mod builder;
 pub(crate) mod edits;
+mod links;
 mod security;
 mod spares;
 mod tiering;
@@ -24,6 +25,7 @@ use thalweg_security::scram::Credential;
 
 pub use self::builder::ImageBuilder;
 use self::edits::Edits;
+use self::links::LinkTable;
 use super::authorizer::AclIndex;
 use super::loss_guard::AcceptedLoss;
 use super::quota::QuotaTable;
@@ -51,6 +53,7 @@ pub struct Image {
     pub(crate) bucket: v1::BucketRecord,
     /// Deleted topics that may still have objects.
     pub(crate) bucket_topics: SharedMap<TopicId, v1::BucketTopicRecord>,
+    pub(crate) link_table: LinkTable,
     pub(crate) acls: Arc<AclIndex>,
     /// `None` while no quota is set.
     pub(crate) quotas: Option<Arc<QuotaTable>>,

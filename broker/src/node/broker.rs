@@ -226,6 +226,7 @@ async fn run(
     }
     life.tasks.spawn(txn_markers::run(services.replica_manager(), life.stop.clone()));
     life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(crate::tier::upload::run(services.replica_manager())));
+    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(crate::link::run(Arc::clone(&services.links))));
     life.tasks.spawn(crate::api::shares::tasks::run(Arc::clone(services), life.stop.clone()));
     life.tasks.spawn(LogCleaner::new(services.replica_manager()).run(life.stop.clone()));
     let cluster = Arc::clone(services);

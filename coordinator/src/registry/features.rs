@@ -30,6 +30,7 @@ pub fn level_of(kind: &Kind) -> u32 {
             ExtendedCommand::CommitHeads(_) | ExtendedCommand::ClaimBucket(_) | ExtendedCommand::ForgetTopics(_) => {
                 thalweg_proto::LEVEL_OF_TIERING
             }
+            ExtendedCommand::ChangeLink(_) => thalweg_proto::LEVEL_OF_LINKS,
             ExtendedCommand::ExpireShareGroups(_) | ExtendedCommand::ReportDrained(_) => {
                 thalweg_proto::LEVEL_OF_SHARE_EXPIRY
             }

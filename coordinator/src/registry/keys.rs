@@ -57,6 +57,26 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
             ExtendedRecord::BucketHead(head) => {
                 vec![put(Key::new(PARTITION).raw(&head.topic_id).int(head.partition).rest("head"))]
             }
+            ExtendedRecord::Link(record) => {
+                let key = Key::new(LINK).raw(&record.link_id).end();
+                vec![if record.removed { Op::Delete { key } } else { put(key) }]
+            }
+            ExtendedRecord::LinkedTopic(record) => {
+                let key = Key::new(LINKED_TOPIC).raw(&record.link_id).rest(&record.name);
+                vec![if record.removed { Op::Delete { key } } else { put(key) }]
+            }
+            ExtendedRecord::LinkedPartition(record) => {
+                let key = Key::new(LINKED_PARTITION).raw(&record.topic_id).int(record.partition).end();
+                vec![if record.removed { Op::Delete { key } } else { put(key) }]
+            }
+            ExtendedRecord::LinkedGroup(record) => {
+                let key = Key::new(LINKED_GROUP).raw(&record.link_id).rest(&record.group_id);
+                vec![if record.removed { Op::Delete { key } } else { put(key) }]
+            }
+            ExtendedRecord::LinkedItem(record) => {
+                let key = Key::new(LINKED_ITEM).raw(&record.link_id).raw(&record.item_key()).end();
+                vec![if record.removed { Op::Delete { key } } else { put(key) }]
+            }
             ExtendedRecord::Bucket(_) => vec![put(vec![BUCKET])],
             ExtendedRecord::BucketTopic(record) => {
                 let key = Key::new(BUCKET_TOPIC).raw(&record.topic_id).end();
@@ -219,6 +239,11 @@ const DELETED_TOPIC: u8 = 41;
 const BUCKET: u8 = 42;
 const BUCKET_TOPIC: u8 = 43;
 const RECOVERY: u8 = 55;
+const LINK: u8 = 60;
+const LINKED_TOPIC: u8 = 61;
+const LINKED_PARTITION: u8 = 62;
+const LINKED_GROUP: u8 = 63;
+const LINKED_ITEM: u8 = 64;
 const TRANSACTIONAL_ID: u8 = 75;
 const TRANSACTION_PARTITION: u8 = 77;
 const STAGED_OFFSET: u8 = 78;

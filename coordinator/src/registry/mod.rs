@@ -19,6 +19,7 @@ pub mod isr;
 pub mod keys;
 pub mod leaders;
 pub(crate) mod limits;
+pub(crate) mod links;
 pub mod marks;
 pub mod min_isr;
 pub mod offline;
@@ -224,6 +225,7 @@ pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Re
             ExtendedCommand::ExpireShareGroups(command) => shares::expire(state, context, &command),
             ExtendedCommand::CommitHeads(request) => tiering::heads::commit(state, &request),
             ExtendedCommand::ClaimBucket(claim) => tiering::ownership::claim(state, &claim),
+            ExtendedCommand::ChangeLink(change) => links::decide(state, context, &change),
             ExtendedCommand::ForgetTopics(emptied) => tiering::removals::forget(state, &emptied),
             ExtendedCommand::ReportDrained(report) => shares::report_drained(state, &report),
         };

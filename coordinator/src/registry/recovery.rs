@@ -14,7 +14,7 @@ use thalweg_model::{NodeId, Timestamp};
 use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    BrokerRecord, BucketHead, BucketRecord, ConsumerGroupRecord, FeatureRecord, GroupRecord, NodeIdsRecord,
+    BrokerRecord, BucketHead, BucketRecord, ConsumerGroupRecord, FeatureRecord, GroupRecord, LinkRecord, NodeIdsRecord,
     OffsetRecord, PartitionRecord, ProducerIdsRecord, Record, RecoveryRecord, RegisterBrokerRequest,
     SharePartitionRecord,
 };
@@ -110,6 +110,14 @@ fn reset(kind: Kind, source: &State, recovery: &RecoveryRecord, now: Timestamp) 
             ExtendedRecord::Bucket(bucket) => {
                 Some(ExtendedRecord::Bucket(BucketRecord { owner: 0, life: recovery.index, ..bucket }).into_kind())
             }
+            // Topics may have been promoted since, and groups may have moved here.
+            ExtendedRecord::Link(link) => {
+                Some(ExtendedRecord::Link(LinkRecord { is_paused: true, ..link }).into_kind())
+            }
+            ExtendedRecord::LinkedTopic(_)
+            | ExtendedRecord::LinkedPartition(_)
+            | ExtendedRecord::LinkedGroup(_)
+            | ExtendedRecord::LinkedItem(_) => Some(kind),
             ExtendedRecord::BucketTopic(_) => Some(kind),
             // The logs that a broker still has of such a topic may be what the operator wants back.
             ExtendedRecord::DeletedTopic(_) => None,

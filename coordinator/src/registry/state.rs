@@ -28,6 +28,7 @@ use self::topics::TopicTable;
 use super::consumers::ConsumerGroups;
 use super::deleted_topics::DeletedTopics;
 use super::election::Partition;
+use super::links::table::LinkTable;
 use super::persistent::{Map, shrink, upsert};
 use super::security::Security;
 use super::shares::table::ShareTable;
@@ -64,6 +65,7 @@ pub struct State {
     pub(super) security: Arc<Security>,
     pub(super) deleted_topics: DeletedTopics,
     pub(super) tiering: TierTable,
+    pub(super) links: LinkTable,
     usage: Usage,
 }
 
@@ -238,6 +240,11 @@ impl State {
                     self.tiering.bucket = bucket;
                     Ok(())
                 }
+                ExtendedRecord::Link(record) => self.links.replay_link(record),
+                ExtendedRecord::LinkedTopic(record) => self.links.replay_topic(record),
+                ExtendedRecord::LinkedPartition(record) => self.links.replay_partition(record),
+                ExtendedRecord::LinkedGroup(record) => self.links.replay_group(record),
+                ExtendedRecord::LinkedItem(record) => self.links.replay_item(record),
                 ExtendedRecord::BucketTopic(record) => self.tiering.replay_deleted_topic(record),
                 ExtendedRecord::DeletedTopic(record) => self.deleted_topics.replay(&record),
             };

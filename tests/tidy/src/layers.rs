@@ -115,6 +115,7 @@ const LAYERS: &[(&str, &str, &[&str])] = &[
             "network",
             "api Services",
             "share",
+            "link",
             "tier",
             "replication",
             "partition",

@@ -49,7 +49,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("bucket", &["model", "proto", "wire"]),
     ("coordinator", &["model", "proto", "security", "node-tls", "world"]),
     ("coordinator/rocks", &["coordinator"]),
-    ("broker", &["model", "wire", "proto", "security", "node-tls", "storage", "bucket", "world"]),
+    ("broker", &["model", "wire", "proto", "security", "node-tls", "storage", "bucket", "client", "world"]),
     ("client", &["model", "security", "wire", "world"]),
     (
         "thalweg",

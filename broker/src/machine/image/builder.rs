@@ -82,6 +82,11 @@ impl ImageBuilder {
                 ExtendedRecord::BucketHead(head) => self.head(head, touched),
                 ExtendedRecord::Bucket(bucket) => self.image.bucket = bucket,
                 ExtendedRecord::BucketTopic(topic) => self.bucket_topic(topic),
+                ExtendedRecord::Link(link) => self.image.link_table.apply_link(link),
+                ExtendedRecord::LinkedTopic(topic) => self.image.link_table.apply_topic(topic),
+                ExtendedRecord::LinkedPartition(partition) => self.image.link_table.apply_partition(partition),
+                ExtendedRecord::LinkedItem(item) => self.image.link_table.apply_item(item),
+                ExtendedRecord::LinkedGroup(_) => {}
             };
         }
         match kind {

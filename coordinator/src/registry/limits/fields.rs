@@ -21,6 +21,7 @@ pub(super) fn longest(kind: &Kind) -> usize {
             ExtendedCommand::CommitHeads(request) => most(&request.changes, of_head_change),
             ExtendedCommand::ClaimBucket(claim) => claim.url.len(),
             ExtendedCommand::ForgetTopics(emptied) => most(&emptied.topic_ids, |id| [id.len()]),
+            ExtendedCommand::ChangeLink(change) => change.link_id.len(),
             ExtendedCommand::ExpireShareGroups(_) => 0,
         };
     }

@@ -76,6 +76,8 @@ registries! {
         "repeat later removals";
     BucketTopics: "pending deletions in a bucket", Origin::Source,
         "the objects of topics that were deleted later stay";
+    Links: "cluster links", Origin::Source,
+        "they are paused; repeat later promotions with `thalweg link promote --force` before you resume them";
     Topics: "topics and assignments", Origin::Catalog { level: 0 },
         "a topic in no catalog is adopted from its logs, with unlimited retention";
     Configs: "topic and broker configuration", Origin::Catalog { level: 0 },
@@ -112,6 +114,11 @@ impl Registry {
                 ExtendedRecord::Streams(_) => Registry::Groups,
                 ExtendedRecord::AutomaticPlans(_) => Registry::Plan,
                 ExtendedRecord::BucketHead(_) | ExtendedRecord::Bucket(_) => Registry::Bucket,
+                ExtendedRecord::Link(_)
+                | ExtendedRecord::LinkedTopic(_)
+                | ExtendedRecord::LinkedPartition(_)
+                | ExtendedRecord::LinkedGroup(_)
+                | ExtendedRecord::LinkedItem(_) => Registry::Links,
                 ExtendedRecord::BucketTopic(_) => Registry::BucketTopics,
                 ExtendedRecord::DeletedTopic(_) => Registry::DeletedTopics,
             };

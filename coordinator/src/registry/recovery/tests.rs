@@ -42,6 +42,11 @@ fn filled_extension(mut extended: ExtendedRecord) -> Kind {
         }
         ExtendedRecord::AutomaticPlans(record) => record.plans.push(Default::default()),
         ExtendedRecord::BucketHead(head) => head.topic_id = id_bytes(TOPIC),
+        ExtendedRecord::Link(link) => (link.link_id, link.is_paused) = (id_bytes(TOPIC), true),
+        ExtendedRecord::LinkedTopic(topic) => (topic.link_id, topic.topic_id) = (id_bytes(TOPIC), id_bytes(TOPIC)),
+        ExtendedRecord::LinkedPartition(partition) => partition.topic_id = id_bytes(TOPIC),
+        ExtendedRecord::LinkedGroup(group) => group.link_id = id_bytes(TOPIC),
+        ExtendedRecord::LinkedItem(item) => item.link_id = id_bytes(TOPIC),
         ExtendedRecord::Bucket(bucket) => bucket.owner = 1,
         ExtendedRecord::BucketTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),
         ExtendedRecord::DeletedTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),

@@ -44,6 +44,7 @@ impl State {
             security,
             deleted_topics,
             tiering,
+            links,
             configs: _,
             usage: _,
         } = self;
@@ -80,6 +81,8 @@ impl State {
             .chain(security.records())
             .chain(deleted_topics.records())
             .chain(tiering.records())
+            .chain(links.fed_records())
+            .chain(links.group_records().take_while(move |_| with_unfed))
             .chain(revocations.iter().map(|(role, until_ms)| {
                 Kind::Revocation(RevocationRecord { role: role.clone(), enrolled_until_ms: *until_ms })
             }))
@@ -106,6 +109,11 @@ pub fn is_fed(record: &Record) -> bool {
         return match extended {
             ExtendedRecord::Streams(_) => false,
             ExtendedRecord::AutomaticPlans(_) => true,
+            ExtendedRecord::Link(_)
+            | ExtendedRecord::LinkedTopic(_)
+            | ExtendedRecord::LinkedPartition(_)
+            | ExtendedRecord::LinkedItem(_) => true,
+            ExtendedRecord::LinkedGroup(_) => false,
             ExtendedRecord::BucketHead(_)
             | ExtendedRecord::Bucket(_)
             | ExtendedRecord::BucketTopic(_)

@@ -30,6 +30,7 @@ impl EntryTime {
                 Some(ExtendedCommand::ChangeStreamsGroup(_)) => false,
                 Some(
                     ExtendedCommand::CommitHeads(_)
+                    | ExtendedCommand::ChangeLink(_)
                     | ExtendedCommand::ClaimBucket(_)
                     | ExtendedCommand::ForgetTopics(_)
                     | ExtendedCommand::ReportDrained(_),

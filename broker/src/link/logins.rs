@@ -1,0 +1,110 @@
+//! The files in which a broker keeps its logins for the sources of links.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use thalweg_proto::v1;
+use thalweg_wire::link::LinkLogin;
+use tokio::sync::{Mutex, Notify};
+use tracing::warn;
+
+use crate::cluster::context::ClusterContext;
+
+/// Each log directory has a copy, so that the loss of one does not stop a link.
+pub(crate) struct Logins {
+    dirs: Arc<[PathBuf]>,
+    /// Held while files are written or removed.
+    changing: Mutex<()>,
+    has_new_file: AtomicBool,
+    stored: Notify,
+}
+
+impl Logins {
+    pub(super) fn new(dirs: Vec<PathBuf>) -> Logins {
+        Logins {
+            dirs: dirs.into(),
+            changing: Mutex::new(()),
+            has_new_file: AtomicBool::new(false),
+            stored: Notify::new(),
+        }
+    }
+
+    /// `None` unless a directory has the link's current login.
+    pub(super) async fn read(&self, link: &v1::LinkRecord) -> Option<LinkLogin> {
+        let (dirs, name) = (Arc::clone(&self.dirs), file_name(link));
+        let read = move || dirs.iter().find_map(|dir| serde_json::from_slice(&fs::read(dir.join(&name)).ok()?).ok());
+        tokio::task::spawn_blocking(read).await.ok()?
+    }
+
+    /// `link` must come from this broker's image.
+    ///
+    /// # Errors
+    /// No directory takes the file.
+    pub async fn store(&self, link: &v1::LinkRecord, login: &LinkLogin) -> io::Result<()> {
+        let _changing = self.changing.lock().await;
+        let (dirs, name, bytes) = (Arc::clone(&self.dirs), file_name(link), serde_json::to_vec(login)?);
+        let write =
+            move || dirs.iter().map(|dir| write_private(dir, &name, &bytes)).reduce(Result::or).unwrap_or(Ok(()));
+        let written = tokio::task::spawn_blocking(write).await?;
+        self.has_new_file.store(true, Ordering::Release);
+        self.stored.notify_one();
+        written
+    }
+
+    /// Removes the logins that were replaced and those of deleted links. Sleeps while there is no file. Never returns.
+    pub(super) async fn remove_unused(&self, cluster: &ClusterContext) {
+        let mut checked: Option<Vec<String>> = None;
+        loop {
+            let changing = self.changing.lock().await;
+            let used: Vec<String> =
+                cluster.image().links().filter(|link| link.has_login).map(|link| file_name(link)).collect();
+            if self.has_new_file.swap(false, Ordering::AcqRel) || checked.as_ref() != Some(&used) {
+                let (dirs, kept) = (Arc::clone(&self.dirs), used.clone());
+                let _ =
+                    tokio::task::spawn_blocking(move || dirs.iter().for_each(|dir| remove_others(dir, &kept))).await;
+            }
+            drop(changing);
+            if checked.insert(used).is_empty() {
+                self.stored.notified().await;
+            } else {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+        }
+    }
+}
+
+fn file_name(link: &v1::LinkRecord) -> String {
+    let id: String = link.link_id.iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("{PREFIX}{id}.{}", link.login_version)
+}
+
+fn write_private(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let temporary = dir.join(format!("{name}.tmp"));
+    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    fs::rename(&temporary, dir.join(name))?;
+    File::open(dir)?.sync_all()
+}
+
+fn remove_others(dir: &Path, kept: &[String]) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        // A partition's directory may have the same prefix.
+        if name.starts_with(PREFIX)
+            && !kept.contains(&name)
+            && entry.file_type().is_ok_and(|kind| kind.is_file())
+            && let Err(error) = fs::remove_file(entry.path())
+        {
+            warn!(%error, file = %entry.path().display(), "cannot remove the unused login of a link");
+        }
+    }
+}
+
+const PREFIX: &str = "thalweg.link.";
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,0 +1,66 @@
+//! Cluster links: the tasks that copy topics from another cluster, and their connections to it.
+
+#![allow(dead_code, reason = "the tasks that use these items follow")]
+
+pub(crate) mod copy;
+pub(crate) mod follow;
+pub(crate) mod logins;
+pub(crate) mod source;
+
+use std::sync::Arc;
+
+use thalweg_client::Client;
+use thalweg_proto::v1;
+
+use self::logins::Logins;
+use crate::partition::manager::ReplicaManager;
+
+/// One per broker.
+pub(crate) struct Links {
+    pub manager: Arc<ReplicaManager>,
+    pub logins: Logins,
+    pub copy: copy::Progress,
+    pub follow: follow::Progress,
+}
+
+impl Links {
+    pub fn new(manager: Arc<ReplicaManager>) -> Links {
+        let logins = Logins::new(manager.config.log_dirs.clone());
+        Links { manager, logins, copy: copy::Progress::default(), follow: follow::Progress::default() }
+    }
+
+    /// A new client of the source, whose cluster id has been checked. Connect again when the link's record changes.
+    ///
+    /// # Errors
+    /// The cause and the way out, without secrets.
+    pub async fn connect(&self, link: &v1::LinkRecord) -> Result<Client, String> {
+        let client = source::connect(&link.name, &link.bootstrap, self.login(link).await?.as_ref()).await?;
+        source::check_cluster_id(link, client.metadata().cluster_id.as_deref())?;
+        Ok(client)
+    }
+
+    /// `None` if the link needs none.
+    ///
+    /// # Errors
+    /// This broker lacks the link's current login.
+    pub async fn login(&self, link: &v1::LinkRecord) -> Result<Option<thalweg_wire::link::LinkLogin>, String> {
+        if !link.has_login {
+            return Ok(None);
+        }
+        self.logins.read(link).await.map(Some).ok_or_else(|| {
+            let (node, name) = (self.manager.node_id(), &link.name);
+            format!(
+                "broker {node} lacks the login for the source; run: thalweg link update {name} --command-config FILE"
+            )
+        })
+    }
+}
+
+/// Runs this broker's part of all links. Never returns.
+pub(crate) async fn run(links: Arc<Links>) {
+    tokio::join!(
+        copy::run(Arc::clone(&links)),
+        follow::run(Arc::clone(&links)),
+        links.logins.remove_unused(&links.manager)
+    );
+}

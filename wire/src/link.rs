@@ -1,0 +1,304 @@
+//! The Inspect documents on cluster links. The JSON only gains fields, and each has a default. The types promise nothing.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The subject is a link's name, or empty for all links. Returns a [`LinkReport`] for each.
+pub const KIND_LINKS: i8 = 60;
+/// The subject is a [`LinkOrder`].
+pub const KIND_LINK_ORDER: i8 = 61;
+/// The subject is a topic. Returns a [`TopicLink`], or `null` unless a link has the topic.
+pub const KIND_TOPIC_LINK: i8 = 62;
+
+/// Returns an empty document, except where stated.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[serde(tag = "order", rename_all = "snake_case")]
+pub enum LinkOrder {
+    /// Returns a [`CreatedLink`]. The broker tries the login, but does not store it.
+    Create {
+        name: String,
+        settings: LinkSettings,
+        login: Option<LinkLogin>,
+        is_dry_run: bool,
+    },
+    /// Returns the [`LinkSummary`]. The broker tries a new address or login first.
+    Update {
+        name: String,
+        changes: LinkChanges,
+        login: Option<LinkLogin>,
+    },
+    /// For each broker, after `Create` or `Update`.
+    StoreLogin {
+        link_id: String,
+        login_version: u32,
+        login: LinkLogin,
+    },
+    Promote {
+        name: String,
+        topics: Vec<String>,
+        force: bool,
+    },
+    CancelPromotion {
+        name: String,
+        topics: Vec<String>,
+    },
+    /// Clears the failures of these topics.
+    Retry {
+        name: String,
+        topics: Vec<String>,
+    },
+    Delete {
+        name: String,
+    },
+}
+
+/// What a link copies. The patterns are regular expressions that match whole names.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct LinkSettings {
+    /// host:port.
+    pub bootstrap: Vec<String>,
+    pub topics: Vec<String>,
+    pub excluded_topics: Vec<String>,
+    pub groups: Vec<String>,
+    pub copies_acls: bool,
+    pub copies_quotas: bool,
+    pub follows_trims: bool,
+}
+
+/// `None` keeps a setting.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct LinkChanges {
+    pub bootstrap: Option<Vec<String>>,
+    pub topics: Option<Vec<String>>,
+    pub excluded_topics: Option<Vec<String>>,
+    pub groups: Option<Vec<String>>,
+    pub copies_acls: Option<bool>,
+    pub copies_quotas: Option<bool>,
+    pub follows_trims: Option<bool>,
+    pub is_paused: Option<bool>,
+}
+
+/// The TLS and SASL settings for the source. It holds contents, never paths. `Debug` shows none of it.
+#[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct LinkLogin {
+    pub uses_tls: bool,
+    /// `None`: the CAs of the broker's system.
+    pub ca_pem: Option<String>,
+    /// A client certificate, its issuers and its key.
+    pub identity_pem: Option<String>,
+    /// `None`: no SASL.
+    pub mechanism: Option<String>,
+    /// With `token_url`, the client id.
+    pub user: String,
+    /// With `token_url`, the client secret.
+    pub password: String,
+    pub token_url: Option<String>,
+    pub token_scope: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct CreatedLink {
+    pub link: LinkSummary,
+    pub plan: LinkPlan,
+}
+
+/// What a link would copy now.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct LinkPlan {
+    pub topics: Vec<PlannedTopic>,
+    pub groups: Vec<String>,
+    pub acl_count: u64,
+    pub quota_count: u64,
+    pub warnings: Vec<LinkWarning>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct PlannedTopic {
+    pub name: String,
+    pub partition_count: i32,
+    /// End minus start offset, over all partitions; `None` if that is not known.
+    pub record_count: Option<i64>,
+}
+
+/// Something that does not carry over.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(default)]
+pub struct LinkWarning {
+    /// Such as `topic`, `config`, `group`, `acl`, `quota` or `user`.
+    pub kind: String,
+    /// The name of the topic, group or principal; may be empty.
+    pub subject: String,
+    /// The cause, and the way out if there is one.
+    pub text: String,
+}
+
+/// A link as the registries have it.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct LinkSummary {
+    pub name: String,
+    pub id: String,
+    pub source_cluster_id: String,
+    #[serde(flatten)]
+    pub settings: LinkSettings,
+    pub has_login: bool,
+    pub login_version: u32,
+    pub is_paused: bool,
+    pub created_at_ms: i64,
+}
+
+/// What one broker knows of a link.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct LinkReport {
+    pub link: LinkSummary,
+    /// The index of the broker's metadata, from which `link` and `topics` come.
+    pub metadata_index: u64,
+    pub topics: Vec<LinkedTopic>,
+    /// Why this broker cannot log in to the source.
+    pub login_error: Option<String>,
+    /// Those that this broker leads.
+    pub partitions: Vec<LinkedPartitionStatus>,
+    /// `None` unless this broker is the supervisor.
+    pub supervisor: Option<SupervisorStatus>,
+}
+
+/// A topic as the registries have it.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct LinkedTopic {
+    pub name: String,
+    pub state: LinkedState,
+    /// 0 if the topic was deleted after its promotion.
+    pub partition_count: i32,
+    /// Why no partition is copied.
+    pub failure: Option<String>,
+    pub failed_partitions: Vec<FailedPartition>,
+    /// By partition, the exclusive end of the source's records. Known from the last step of the promotion.
+    pub cleared_ends: BTreeMap<i32, i64>,
+    pub is_forced: bool,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct FailedPartition {
+    pub partition: i32,
+    pub failure: String,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct TopicLink {
+    pub link: String,
+    pub state: LinkedState,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LinkedState {
+    Promoting,
+    Clearing,
+    Promoted,
+    #[default]
+    #[serde(other)]
+    Copying,
+}
+
+/// A partition as its leader knows it.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct LinkedPartitionStatus {
+    pub topic: String,
+    pub partition: i32,
+    pub high_watermark: i64,
+    /// As last seen; `None` until this leader has reached the source.
+    pub source_start_offset: Option<i64>,
+    pub source_end_offset: Option<i64>,
+    /// Since the source last reported them.
+    pub source_age_ms: Option<i64>,
+    /// The source's end minus the high watermark.
+    pub lag_count: Option<i64>,
+    /// Since the copy was last complete.
+    pub lag_ms: Option<i64>,
+    /// In the local log.
+    pub open_transaction_count: u64,
+    /// By this leader.
+    pub copied_bytes: u64,
+    /// Of the last attempt. The leader tries again.
+    pub error: Option<String>,
+}
+
+/// What the broker that polls the source's metadata knows.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct SupervisorStatus {
+    /// Why the last poll failed.
+    pub source_error: Option<String>,
+    /// Since the last poll that succeeded.
+    pub poll_age_ms: Option<i64>,
+    pub warnings: Vec<LinkWarning>,
+    /// The groups at the source that have offsets in the link's topics.
+    pub group_count: u64,
+    /// Those of them that are behind or local.
+    pub groups: Vec<LinkedGroupStatus>,
+    pub waits: Vec<PromotionWait>,
+    pub late_writes: Vec<LateWrite>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct LinkedGroupStatus {
+    pub group: String,
+    /// It is in use here, so the link does not write its offsets.
+    pub is_local: bool,
+    /// The topics in which an offset differs from the source's.
+    pub topics: Vec<String>,
+    /// The sum of those differences.
+    pub behind_count: i64,
+}
+
+/// Why the promotion of a topic has not finished.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct PromotionWait {
+    pub topic: String,
+    pub reason: String,
+}
+
+/// Records that reached the source after the promotion, or that a forced promotion left there.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct LateWrite {
+    pub topic: String,
+    pub partition: i32,
+    /// The first offset that was not copied.
+    pub from_offset: i64,
+    /// The source's end; exclusive.
+    pub to_offset: i64,
+}
+
+impl LinkedState {
+    /// As in the JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            LinkedState::Copying => "copying",
+            LinkedState::Promoting => "promoting",
+            LinkedState::Clearing => "clearing",
+            LinkedState::Promoted => "promoted",
+        }
+    }
+}
+
+impl fmt::Debug for LinkLogin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LinkLogin").finish_non_exhaustive()
+    }
+}
