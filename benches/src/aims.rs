@@ -110,6 +110,19 @@ impl Aim {
         statement: "compaction of 50 million distinct keys: at most 128 MiB",
         bound: Bound::AtMost(128.0, "MiB"),
     };
+    pub const DRAIN: Aim = Aim { statement: "a drain with a bucket: under 15 s", bound: Bound::AtMost(15.0, "s") };
+    pub const DRAIN_GROWTH: Aim =
+        Aim { statement: "a drain with ten times the history: at most 1.2x the time", bound: Bound::TimesAtMost(1.2) };
+    pub const UPLOADS: Aim =
+        Aim { statement: "producers' p99 during uploads: within 10 %", bound: Bound::TimesAtMost(1.1) };
+    pub const BUCKET_REPLAY: Aim = Aim {
+        statement: "one consumer with 30 ms for each GET: at least 200 MB/s",
+        bound: Bound::AtLeast(200.0, "MB/s"),
+    };
+    pub const FETCHED_BYTES: Aim =
+        Aim { statement: "a replay fetches at most 1.2x the bytes that it serves", bound: Bound::TimesAtMost(1.2) };
+    pub const OBJECT_MEMORY: Aim =
+        Aim { statement: "a million objects: under 10 MB on a coordinator", bound: Bound::AtMost(10.0, "MB") };
 
     fn reached(&self, value: f64) -> bool {
         match self.bound {

@@ -1,7 +1,5 @@
 //! Three coordinators with the metadata of a very large cluster: idle cost, the cost of one change, and bursts of reads.
 
-mod stand_in;
-
 use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
@@ -17,7 +15,7 @@ use thalweg_proto::v1::admin_client::AdminClient;
 use thalweg_proto::v1::group_client::GroupClient;
 use tokio::time::sleep;
 
-use self::stand_in::{PATIENCE, StandIn, check};
+use super::stand_in::{PATIENCE, StandIn, check};
 use super::{Bench, Node};
 use crate::aims::Aim;
 use crate::process::Process;

@@ -23,10 +23,12 @@ mod replay;
 mod security;
 mod sendfile;
 mod slow_disk;
+mod stand_in;
 mod start;
 mod stock;
 mod syscalls;
 mod throughput;
+mod tiering;
 mod transactions;
 mod unbatched;
 
@@ -62,6 +64,10 @@ pub enum Experiment {
     SlowDisk,
     Memory,
     Throughput,
+    Drain,
+    Uploads,
+    BucketReplay,
+    Objects,
     Paper,
     Loops,
     Produce,
@@ -82,9 +88,26 @@ pub enum Experiment {
 
 impl Experiment {
     /// Those that have a section of the same name in docs/BENCHMARKS.md.
-    pub const DOCUMENTED: [Experiment; 12] = {
+    pub const DOCUMENTED: [Experiment; 16] = {
         use Experiment::*;
-        [Stock, Replicas, Failover, Start, Readers, Transactions, Queue, Replay, Network, SlowDisk, Memory, Throughput]
+        [
+            Stock,
+            Replicas,
+            Failover,
+            Start,
+            Readers,
+            Transactions,
+            Queue,
+            Replay,
+            Network,
+            SlowDisk,
+            Memory,
+            Throughput,
+            Drain,
+            Uploads,
+            BucketReplay,
+            Objects,
+        ]
     };
 
     pub fn is_documented(self) -> bool {
@@ -149,6 +172,10 @@ impl Experiment {
             Experiment::SlowDisk => slow_disk::run(bench, node()?, report),
             Experiment::Memory => memory::run(bench, node()?, report),
             Experiment::Throughput => throughput::run(bench, pairs.get(bench, node()?, 1)?, report),
+            Experiment::Drain => tiering::drain::run(bench, node()?, report),
+            Experiment::Uploads => tiering::uploads::run(bench, node()?, report),
+            Experiment::BucketReplay => tiering::replay::run(bench, node()?, report),
+            Experiment::Objects => tiering::objects::run(bench, node()?, report),
             Experiment::Paper => paper::run(bench, report),
             Experiment::Loops => loops::run(bench, report),
             Experiment::Produce => produce::run(bench, report),
