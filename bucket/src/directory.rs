@@ -16,10 +16,21 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// Creates the directory if it is missing.
-    pub fn open(root: &Path) -> io::Result<(Directory, LocalFileSystem)> {
+    /// Does nothing if the directory exists.
+    pub fn create(root: &Path) -> io::Result<()> {
         // Metadata backups hold password hashes.
-        create_durably(root, 0o700)?;
+        create_durably(root, 0o700)
+    }
+
+    pub fn open(root: &Path) -> io::Result<(Directory, LocalFileSystem)> {
+        match fs::metadata(root) {
+            Ok(metadata) if metadata.is_dir() => {}
+            Ok(_) => return Err(not_a_directory(root)),
+            Err(cause) if cause.kind() == io::ErrorKind::NotFound => {
+                return Err(io::Error::other("the directory does not exist; check the path, and that it is mounted"));
+            }
+            Err(cause) => return Err(cause),
+        }
         let store = LocalFileSystem::new_with_prefix(root)?.with_fsync(true).with_automatic_cleanup(true);
         Ok((Directory { root: root.to_owned(), was_changed: AtomicBool::new(false) }, store))
     }
@@ -48,9 +59,13 @@ fn create_durably(path: &Path, mode: u32) -> io::Result<()> {
     let Some(parent) = path.parent().filter(|_| !path.is_dir()) else { return Ok(()) };
     create_durably(parent, 0o777)?;
     match DirBuilder::new().mode(mode).create(path) {
-        Err(error) if !path.is_dir() => Err(error),
+        Err(error) if !path.is_dir() => Err(if path.exists() { not_a_directory(path) } else { error }),
         _ => File::open(parent)?.sync_all(),
     }
+}
+
+fn not_a_directory(path: &Path) -> io::Error {
+    io::Error::other(format!("{} is not a directory", path.display()))
 }
 
 fn sweep(root: &Path, folder: &Path) -> io::Result<()> {

@@ -59,10 +59,18 @@ enum Failure {
 }
 
 impl Bucket {
-    /// Takes credentials from the process's environment. Sends no request, but creates the directory of a `file://` URL.
+    /// Takes credentials from the process's environment. Sends no request. The directory of a `file://` URL must exist.
     pub fn open(url: &str) -> Result<Bucket, BucketError> {
         let variables = env::vars_os().map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
         Bucket::open_with(url, variables.flatten())
+    }
+
+    /// As [`Bucket::open`], for a location that need not hold objects yet: a missing directory is created.
+    pub fn open_new(url: &str) -> Result<Bucket, BucketError> {
+        if let Location::Directory(root) = Location::parse(url)? {
+            Directory::create(&root).map_err(|cause| BucketError::Unusable(format!("cannot open {url}: {cause}")))?;
+        }
+        Bucket::open(url)
     }
 
     /// As [`Bucket::open`], with these variables in place of the environment.

@@ -98,7 +98,7 @@ async fn memory_keeps_the_contract() {
 async fn a_directory_keeps_the_contract_and_is_left_empty() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("new/my bucket");
-    contract(&Bucket::open_with(&format!("file://{}", root.display()), []).unwrap()).await;
+    contract(&Bucket::open_new(&format!("file://{}", root.display())).unwrap()).await;
     assert_eq!(fs::read_dir(&root).unwrap().count(), 0);
     assert_eq!(fs::metadata(&root).unwrap().permissions().mode() & 0o077, 0);
 }
@@ -256,16 +256,20 @@ async fn listings_and_deletions_take_a_request_for_each_thousand_objects() {
 async fn a_directory_that_disappears_is_an_outage() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("bucket");
-    let bucket = Bucket::open_with(&format!("file://{}", root.display()), []).unwrap();
+    let url = format!("file://{}", root.display());
+    let bucket = Bucket::open_new(&url).unwrap();
     fs::remove_dir(&root).unwrap();
     for result in
         [put(&bucket, "a/b", "x").await, bucket.get("a/b").await.map(drop), bucket.list("a", None).await.map(drop)]
     {
         assert!(matches!(result, Err(BucketError::Unavailable(_))), "{result:?}");
     }
+    assert_unusable(Bucket::open(&url), "does not exist");
     assert!(!root.exists());
     fs::write(&root, "").unwrap();
-    assert_unusable(Bucket::open_with(&format!("file://{}", root.display()), []), "cannot open");
+    for opened in [Bucket::open(&url), Bucket::open_new(&url), Bucket::open_new(&format!("{url}/below"))] {
+        assert_unusable(opened, "bucket is not a directory");
+    }
 }
 
 #[tokio::test]

@@ -144,7 +144,8 @@ impl ClusterContext {
             Some(_) => Purpose::Continue(image.bucket.owner),
             None => Purpose::Claim,
         };
-        let (bucket, cluster) = (Bucket::open(url)?, claimant(&image));
+        let open = if matches!(purpose, Purpose::Claim) { Bucket::open_new } else { Bucket::open };
+        let (bucket, cluster) = (open(url)?, claimant(&image));
         let (original, keys) = (self.bucket().ok(), last_uploaded(&image));
         // The task deletes its objects even if the caller stops waiting.
         let task = tokio::spawn(async move {

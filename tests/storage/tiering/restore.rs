@@ -9,6 +9,8 @@ use tempfile::TempDir;
 use thalweg_tests::restore::{await_restorable, topic};
 use thalweg_tests::{Cli, Node};
 
+use super::fixture::until;
+
 /// A node whose bucket has the records a and b of the topic `t`.
 struct Original {
     node: Node,
@@ -95,6 +97,21 @@ fn a_restore_fences_a_cluster_that_still_runs_and_can_itself_be_restored() {
     node.kill();
     let (_, _node, cli) = old.restore("third", "--yes");
     assert_eq!(cli.ok("topic consume t -e").out, "a\nb\nc\n");
+}
+
+#[test]
+fn a_missing_directory_is_reported_and_does_not_come_back_empty() {
+    let Some(mut old) = Original::start() else { return };
+    let (bucket, aside) = (old.dir.path().join("bucket"), old.dir.path().join("aside"));
+    old.node.stop();
+    fs::rename(&bucket, &aside).unwrap();
+    assert!(Cli::nowhere().run(&old.command("new")).err.contains("does not exist"));
+    old.node.restart();
+    until("health names the directory", || old.cli.run("cluster health").out.contains("does not exist"));
+    assert!(!bucket.exists());
+    fs::rename(&aside, &bucket).unwrap();
+    old.cli.ok_with("topic produce t", b"c\n");
+    await_restorable(&old.cli, &old.url, &[("t", 3)]);
 }
 
 #[test]

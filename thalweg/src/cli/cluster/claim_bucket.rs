@@ -27,7 +27,7 @@ pub struct ClaimBucket {
 
 impl ClaimBucket {
     pub async fn run(self) -> Result<(), Failure> {
-        let store = Bucket::open(&self.url).map_err(|cause| Failure::usage(cause.to_string()))?;
+        let store = Bucket::open_new(&self.url).map_err(|cause| Failure::usage(cause.to_string()))?;
         let metadata = Registries::from_backup(&self.connect.find().await?.call(download).await?[..])?;
         let BucketRecord { owner, life, is_read_only } = bucket::record(&metadata);
         if is_read_only {

@@ -1,7 +1,7 @@
 //! `thalweg dev --bucket`: tiered storage for all topics, without a server.
 
-use std::fs;
-use std::path::Path;
+use std::io::{self, ErrorKind};
+use std::path::{self, Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow};
 use thalweg_proto::BUCKET_URL_KEY;
@@ -13,7 +13,7 @@ use crate::common::values;
 /// With `--bucket`, puts its properties before those of `--set`.
 ///
 /// # Errors
-/// The directory cannot be created.
+/// The path cannot name a directory.
 pub fn prepare(mut arguments: DevArguments) -> Result<DevArguments> {
     if let Some(bucket) = &arguments.bucket {
         let url = format!("{BUCKET_URL_KEY}={}", url(bucket)?);
@@ -28,10 +28,19 @@ fn url(bucket: &Path) -> Result<String> {
         return Ok(url.to_owned());
     }
     let dir = values::path(bucket.to_owned()).map_err(|cause| anyhow!(cause))?;
-    let dir = fs::create_dir_all(&dir)
-        .and_then(|()| dir.canonicalize())
+    let dir = path::absolute(&dir)
+        .and_then(|dir| resolve(&dir))
         .with_context(|| format!("cannot use {} as the bucket's directory", dir.display()))?;
     Url::from_file_path(&dir).map(String::from).map_err(|()| anyhow!("{} has no file URL", dir.display()))
+}
+
+/// Creates nothing: the directory of a cluster that has objects must not come back empty.
+fn resolve(dir: &Path) -> io::Result<PathBuf> {
+    match (dir.canonicalize(), dir.parent().zip(dir.file_name())) {
+        (Ok(found), _) if !found.is_dir() => Err(ErrorKind::NotADirectory.into()),
+        (Err(cause), Some((parent, name))) if cause.kind() == ErrorKind::NotFound => Ok(resolve(parent)?.join(name)),
+        (found, _) => found,
+    }
 }
 
 /// With the default interval, a first test would show an empty bucket for ten minutes.
@@ -39,6 +48,8 @@ const PROPERTIES: [&str; 2] = ["log.remote.storage.enable=true", "log.remote.upl
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
@@ -46,6 +57,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let plain = url(&dir.path().join("a b?")).unwrap();
         assert!(plain.starts_with("file:///") && plain.ends_with("/a%20b%3F"), "{plain}");
+        fs::create_dir(dir.path().join("a b?")).unwrap();
         assert_eq!(url(&dir.path().join("a b?/../a b?/")).unwrap(), plain);
         assert_eq!(url(Path::new(&plain)).unwrap(), plain);
         fs::write(dir.path().join("file"), "").unwrap();

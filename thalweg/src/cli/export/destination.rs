@@ -46,7 +46,7 @@ impl Destination {
         if file_bytes_max > UPLOAD_BYTES_MAX {
             return Err(Failure::usage("--max-file-bytes is at most 2GiB for a bucket"));
         }
-        let bucket = Bucket::open(url).map_err(|error| Failure::usage(error.to_string()))?;
+        let bucket = Bucket::open_new(url).map_err(|error| Failure::usage(error.to_string()))?;
         let earlier = keys(&bucket).await?;
         Ok(Destination::Bucket(Uploads { bucket, url: url.to_owned(), earlier, uploading: Mutex::new(()) }))
     }
