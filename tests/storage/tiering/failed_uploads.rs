@@ -26,6 +26,22 @@ fn uploads_without_a_reply_do_not_count_toward_retention_and_leave_no_objects() 
 }
 
 #[test]
+fn a_trim_that_overtakes_an_upload_is_no_failure() {
+    let s3 = S3::start();
+    let tiered = Tiered::start(&s3, 1, &[]);
+    tiered.write(0..1);
+    tiered.until_uploaded(1);
+    s3.set_faults(Faults { holds_puts: Some("topics/"), ..Faults::default() });
+    tiered.write(1..4);
+    s3.until(|counts| counts.held_puts > 0);
+    tiered.cli.ok("topic trim t --to 3 --yes");
+    s3.heal();
+    tiered.until_uploaded(4);
+    let log = std::fs::read_to_string(tiered.cluster.log_dir(0).parent().unwrap().with_extension("log")).unwrap();
+    assert!(!log.contains("tiered storage is failing"), "{log}");
+}
+
+#[test]
 fn retention_works_and_health_warns_while_puts_are_denied() {
     retention_works_during(Faults { denies_puts: true, ..Faults::default() }, "403 AccessDenied");
 }

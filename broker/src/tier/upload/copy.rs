@@ -62,7 +62,9 @@ pub(super) async fn upload(
         return Err(Failure::Interrupted);
     }
     let footer = copy.attempt.head().clone();
-    term.propose(Kind::Upload(copy.attempt.into_proposal())).await?;
+    let proposed = term.propose(Kind::Upload(copy.attempt.into_proposal())).await;
+    // A trim during the PUTs may have moved the uploaded end, which explains a refusal.
+    proposed.or_else(|failure| term.same_head(&head).and(Err(failure)))?;
     debug!(tp = %term.partition.tp(), ?step, footer.commit, footer.end_offset, "upload committed");
     Ok(footer)
 }
