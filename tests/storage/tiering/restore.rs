@@ -140,7 +140,10 @@ fn drills_and_refused_restores_leave_the_bucket_as_it_was() {
     cli.ok("topic delete t");
     drill.stop();
 
-    tool.ok(&format!("cluster restore {} --data-dir {own} --read-only --yes", backup.display()));
+    let from_file = |dir: &str| format!("cluster restore {} --data-dir {dir} --read-only --yes", backup.display());
+    let empty = tool.run(&from_file(&old.dir.path().join("empty").display().to_string()));
+    assert!(empty.code == 1 && empty.err.contains("--from URL --read-only"), "{empty:?}");
+    assert!(!tool.ok(&from_file(&own)).err.contains("takes"));
     old.node.restart();
     assert_eq!(old.cli.ok("topic consume t -e").out, "a\nb\n");
     old.node.stop();

@@ -99,7 +99,7 @@ registries! {
     Elections: "leaders", Origin::Derived,
         "the furthest log leads; records are lost if all their in-sync replicas are lost or unreadable";
     Bucket: "uploaded offsets and bucket owner", Origin::Derived,
-        "a cluster with a bucket takes it over, and tiered partitions serve once their leaders have read it";
+        "unless the cluster only reads its bucket, tiered partitions serve once their leaders have checked it";
     Counters: "epochs and ids", Origin::Derived,
         "they jump to values that derive from this machine's clock, which must be correct";
     Cluster: "cluster id and feature level", Origin::Derived,

@@ -81,6 +81,12 @@ impl Target {
         node.replace(|store, own| restore(store, registries, own, &self.without_brokers, time::now()))
     }
 
+    /// Whether the node will start as a broker with a new id, while the cluster waits for all old ones.
+    pub fn would_await_own_broker(&self, node: &StoppedNode) -> bool {
+        let is_new = node.config.has_role(Role::Broker) && node.broker.is_none() && node.config.broker.id.is_none();
+        is_new && self.without_brokers.is_empty()
+    }
+
     /// Refuses while the node's peers have a leader.
     pub async fn check_others(&self, node: &StoppedNode, registries: &Registries) -> Result<(), Failure> {
         let tls = match &self.identity_dir {

@@ -13,6 +13,7 @@ use thalweg_coordinator::shell::restore::bucket::make_read_only;
 use crate::admin::failure::Failure;
 use crate::cli::shared::output::{Format, note};
 use crate::cli::shared::stopped_node::{StoppedNode, Target};
+use crate::common::format::list;
 
 #[derive(Debug, Args)]
 pub struct Restore {
@@ -52,6 +53,14 @@ impl Restore {
         }
         let node = StoppedNode::open(self.target.config()?)?;
         check_cluster(&node, &backup)?;
+        if self.read_only && self.target.would_await_own_broker(&node) {
+            return Err(Failure::failed(format!(
+                "this node has no logs, and the cluster would wait for the backup's brokers. For a drill on empty disks, run \
+                 `thalweg cluster restore --from URL --read-only`. Otherwise copy a broker's data here first, or name the \
+                 brokers that will not start with --without-brokers; the backup has {}",
+                list(backup.state().brokers().map(|(id, _)| id.0))
+            )));
+        }
         self.target.replace_store(&node, &backup).await
     }
 }
