@@ -95,6 +95,14 @@ impl ProducerSource {
 }
 
 impl ProducerReplay {
+    /// The producers with transactions in `snapshot`, which was made at `offset`: each with the number in its last marker or -1, and
+    /// the first offset of its open transaction. Empty if the snapshot is damaged.
+    pub fn transactional_producers(snapshot: &[u8], offset: Offset) -> Vec<(ProducerId, i32, Option<Offset>)> {
+        let (state, _) = snapshot::decode(snapshot, offset, &LogConfig::default()).unwrap_or_default();
+        let all = state.producers.iter().map(|(id, producer)| (*id, producer.coordinator_epoch, producer.open_txn));
+        all.filter(|(_, last_marker, open)| *last_marker >= 0 || open.is_some()).collect()
+    }
+
     /// Applies the next whole, verified batches.
     pub fn apply(&mut self, batches: &[u8]) {
         for (header, batch) in Batches::new(batches).flatten() {

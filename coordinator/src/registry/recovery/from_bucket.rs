@@ -1,5 +1,6 @@
 //! Combines a backup with the bucket's heads into registries for brokers with empty disks (REPLICATION S9).
 
+mod groups;
 mod layout;
 #[cfg(test)]
 mod tests;
@@ -12,10 +13,11 @@ use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    BucketHead, BucketRecord, ConfigRecord, CoordinatorRecord, ObjectFooter, OffsetRecord, PartitionRecord, Record,
-    RecoveryRecord, SharePartitionRecord, ShareState, TopicRecord, TopicRef,
+    BucketHead, BucketRecord, ConfigRecord, CoordinatorRecord, ObjectFooter, PartitionRecord, Record, RecoveryRecord,
+    TopicRecord, TopicRef,
 };
 
+pub use self::groups::{Groups, Position};
 use super::{Source, vacancies};
 use crate::registry::state::{State, id_bytes, topic_id};
 use crate::registry::{tokens, topics};
@@ -43,8 +45,7 @@ pub struct Merged {
     pub adopted: BTreeSet<TopicId>,
     /// Topics whose name a newer topic has. Their objects stay in the bucket.
     pub displaced: BTreeMap<TopicId, String>,
-    /// The consumer and share groups that had read beyond a restored end.
-    pub lowered_groups: BTreeSet<String>,
+    pub groups: Groups,
     /// The brokers' own defaults that have become the cluster's.
     pub added_defaults: BTreeMap<String, String>,
 }
@@ -66,7 +67,7 @@ impl Merged {
             heads: BTreeMap::new(),
             adopted: BTreeSet::new(),
             displaced: BTreeMap::new(),
-            lowered_groups: BTreeSet::new(),
+            groups: Groups::default(),
             added_defaults: BTreeMap::new(),
         };
         let backup_moment = (contents.backup_owner, source.time.map_or(0, |time| time.0));
@@ -88,8 +89,7 @@ impl Merged {
                 merged.added_defaults.insert(key.clone(), value.clone());
             }
         }
-        merged.lower_offsets();
-        merged.lower_share_offsets();
+        merged.place_groups(source.time);
         Ok(merged)
     }
 
@@ -180,61 +180,6 @@ impl Merged {
             set(&mut self.state, Resource::Topic, &name, &key, Some(value));
         }
     }
-
-    /// Where the partition continues; `None` if it does not exist.
-    fn end(&self, id: TopicId, index: i32) -> Option<i64> {
-        self.has_partition(id, index).then(|| self.heads.get(&(id, index)).map_or(0, |head| head.end_offset))
-    }
-
-    /// A group beyond the end would skip new records. At the end, its leader epoch may be that of a lost record.
-    fn lower_offsets(&mut self) {
-        let before = self.state.clone();
-        for (group, topics) in before.offsets() {
-            for (topic, partitions) in topics {
-                for (partition, committed) in partitions {
-                    let end = before.topic(topic).and_then(|topic| self.end(topic.id, *partition));
-                    let Some(end) = end.filter(|end| committed.offset >= *end) else { continue };
-                    if committed.offset > end {
-                        self.lowered_groups.insert(group.to_owned());
-                    }
-                    let lowered = OffsetRecord {
-                        group_id: group.to_owned(),
-                        topic: topic.clone(),
-                        topic_id: committed.topic_id.clone(),
-                        partition: *partition,
-                        offset: end,
-                        leader_epoch: -1,
-                        metadata: committed.metadata.clone(),
-                        committed_at_ms: committed.committed_at_ms,
-                    };
-                    put(&mut self.state, Kind::Offset(lowered));
-                }
-            }
-        }
-    }
-
-    fn lower_share_offsets(&mut self) {
-        let before = self.state.shares.clone();
-        for (group, stored) in before.groups() {
-            for ((id, index), record) in &stored.partitions {
-                let Some((progress, end)) = record.state.as_ref().zip(self.end(*id, *index)) else { continue };
-                if progress.end_offset > end {
-                    self.lowered_groups.insert(group.clone());
-                }
-                let state = Some(cut(progress.clone(), end));
-                put(&mut self.state, Kind::SharePartition(SharePartitionRecord { state, ..record.clone() }));
-            }
-        }
-    }
-}
-
-/// The restored log has every record below the result's end, and possibly not the epoch in which it was written.
-fn cut(mut progress: ShareState, end: i64) -> ShareState {
-    progress.ranges.retain(|range| range.first_offset < end);
-    for range in &mut progress.ranges {
-        range.count = range.count.min(u32::try_from(end.saturating_sub(range.first_offset)).unwrap_or(u32::MAX));
-    }
-    ShareState { end_offset: progress.end_offset.min(end), leader_epoch: -1, ..progress }
 }
 
 /// What the footers say of one topic.

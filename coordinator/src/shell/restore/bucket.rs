@@ -10,7 +10,7 @@ use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::{BucketHead, BucketRecord, RecoveryRecord};
 
 use crate::registry::recovery::Source;
-pub use crate::registry::recovery::from_bucket::{Contents, Merged};
+pub use crate::registry::recovery::from_bucket::{Contents, Groups, Merged, Position};
 use crate::registry::recovery::from_bucket::{deleted_topics, extended_records, isolate};
 use crate::registry::{features, tokens};
 use crate::shell::backup::Registries;
@@ -35,6 +35,11 @@ impl Restoration {
         // New epochs lie above the term, and so above those of all objects.
         let source = Source { term: backup.source.term.max(merged.highest_epoch()), ..backup.source };
         Ok(Restoration { merged, source })
+    }
+
+    /// Moves consumer groups back to their offsets in the next older backup of the same owner, except those in `kept`.
+    pub fn rewind(&mut self, older: &Registries, kept: &[String]) {
+        self.merged.rewind(&older.state, older.source.time, kept);
     }
 
     /// The life of a cluster that is restored at `now`. It lies above `last_life`, that of the bucket's owner.

@@ -3,27 +3,32 @@
 pub mod report;
 #[cfg(test)]
 mod tests;
+pub mod transactions;
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use thalweg_broker::config::Properties;
+use thalweg_bucket::backups::BackupId;
 use thalweg_bucket::footer::NODE_DEFAULTS;
 use thalweg_bucket::layout::{PartitionFolder, TOPICS, rank, topic_folder};
 use thalweg_bucket::{Bucket, BucketError, backups, discovery, owner};
 use thalweg_coordinator::shell::backup::Registries;
-use thalweg_coordinator::shell::restore::bucket::{self, Contents};
+use thalweg_coordinator::shell::restore::bucket::{self, Contents, Restoration};
 use thalweg_model::{PartitionIndex, TopicId};
 use thalweg_proto::v1::{BucketHead, BucketOwner, ObjectFooter};
 
+use self::transactions::{Decided, Writer};
 use super::Notes;
 use super::failure::Failure;
 
 pub struct Survey {
     pub owner: BucketOwner,
     pub backup: Registries,
+    backup_id: BackupId,
     pub contents: Contents,
+    writers: BTreeMap<PartitionKey, Vec<Writer>>,
     /// Damage that makes the restore lose more than usual.
     pub warnings: Notes,
 }
@@ -34,7 +39,7 @@ type PartitionKey = (TopicId, i32);
 pub async fn survey(bucket: &Bucket, url: &str) -> Result<Survey, Failure> {
     let owner = owner::current(bucket).await.map_err(failed)?.map(|(_, owner)| owner);
     let mut warnings = Notes::new();
-    let (backup_owner, backup) = newest_backup(bucket, owner.as_ref(), &mut warnings).await?;
+    let (backup_id, backup) = newest_backup(bucket, owner.as_ref(), &mut warnings).await?;
     let owner = owner.unwrap_or_else(|| {
         warnings.push("the bucket has no owner object, so other old objects may be missing too".to_owned());
         let cluster_id = backup.state().cluster_id().unwrap_or_default().to_owned();
@@ -44,12 +49,44 @@ pub async fn survey(bucket: &Bucket, url: &str) -> Result<Survey, Failure> {
     let stale = bucket::heads(&backup).filter_map(|head| Some((key(&head)?, head))).collect();
     let mut found = footers(bucket, &backup).await?;
     let node_defaults = take_node_defaults(&mut found);
-    let mut contents = Contents { url: url.to_owned(), backup_owner, node_defaults, ..Contents::default() };
+    let writers = found.iter_mut().map(|(key, footer)| (*key, transactions::take_writers(footer))).collect();
+    let mut contents =
+        Contents { url: url.to_owned(), backup_owner: backup_id.owner, node_defaults, ..Contents::default() };
     for (id, index) in roll_forward(stale, found, &mut contents) {
         let name = backup.state().topic_name(id).unwrap_or_default();
         warnings.push(format!("{name}:{index} had newer objects at the time of the backup, and they are missing"));
     }
-    Ok(Survey { owner, backup, contents, warnings })
+    Ok(Survey { owner, backup, backup_id, contents, writers, warnings })
+}
+
+/// Takes the offsets of groups other than `kept` from ever older backups, until one precedes the end of every partition. Returns the
+/// transactions that this backup has as decided, or none without such a backup.
+pub async fn rewind(
+    bucket: &Bucket,
+    survey: &Survey,
+    restoration: &mut Restoration,
+    kept: &[String],
+) -> Result<Decided, Failure> {
+    if restoration.merged.groups.is_backup_safe {
+        return Ok(transactions::decided(&survey.backup));
+    }
+    // Under an earlier owner, the same offsets may have been those of other records.
+    let is_older = |id: &BackupId| id.owner == survey.backup_id.owner && *id < survey.backup_id;
+    for id in backups::list(bucket).await.map_err(failed)?.into_iter().rev().filter(is_older) {
+        let older = match bucket.get(&id.key()).await {
+            Ok(bytes) => Registries::from_backup(&bytes[..]).ok(),
+            Err(BucketError::Missing { .. } | BucketError::Corrupt { .. }) => None,
+            Err(cause) => return Err(failed(cause)),
+        };
+        let Some(older) = older.filter(|older| older.state().cluster_id() == survey.backup.state().cluster_id()) else {
+            continue;
+        };
+        restoration.rewind(&older, kept);
+        if restoration.merged.groups.is_backup_safe {
+            return Ok(transactions::decided(&older));
+        }
+    }
+    Ok(Decided::new())
 }
 
 pub fn failed(cause: BucketError) -> Failure {
@@ -65,17 +102,16 @@ pub async fn backed_up_cluster(bucket: &Bucket) -> Result<Option<String>, Failur
     Ok(backup.state().cluster_id().map(str::to_owned))
 }
 
-/// With the owner number in its name.
 async fn newest_backup(
     bucket: &Bucket,
     owner: Option<&BucketOwner>,
     warnings: &mut Notes,
-) -> Result<(u64, Registries), Failure> {
+) -> Result<(BackupId, Registries), Failure> {
     for id in backups::list(bucket).await.map_err(failed)?.into_iter().rev() {
         let key = id.key();
         let cause = match bucket.get(&key).await.map(|bytes| Registries::from_backup(&bytes[..])) {
             Ok(Ok(backup)) if owner.is_none_or(|owner| backup.state().cluster_id() == Some(&owner.cluster_id)) => {
-                return Ok((id.owner, backup));
+                return Ok((id, backup));
             }
             Ok(Ok(_)) => "it is of another cluster".to_owned(),
             Ok(Err(cause)) if cause.kind() == ErrorKind::Unsupported => return Err(Failure::from(cause).at(&key)),
@@ -136,9 +172,9 @@ async fn footer(bucket: &Bucket, (id, index): PartitionKey) -> Result<Option<Obj
             result => break result?,
         }
     };
-    Ok(found.map(|ObjectFooter { head, topic, partition_count, replication_factor, configs, .. }| {
+    Ok(found.map(|ObjectFooter { head, topic, partition_count, replication_factor, configs, producers, .. }| {
         let head = head.map(|head| BucketHead { topic_id: id.0.to_vec().into(), partition: index, ..head });
-        ObjectFooter { head, topic, partition_count, replication_factor, configs, ..ObjectFooter::default() }
+        ObjectFooter { head, topic, partition_count, replication_factor, configs, producers, ..ObjectFooter::default() }
     }))
 }
 

@@ -1,20 +1,29 @@
 //! What a restore from the bucket brings back.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::Serialize;
-use thalweg_coordinator::shell::backup::Registries;
-use thalweg_coordinator::shell::restore::bucket::Merged;
+use thalweg_coordinator::shell::restore::bucket::{Merged, Position};
 use thalweg_proto::v1::BucketHead;
+
+use super::Survey;
+use super::transactions::{self, Decided, Torn};
 
 #[derive(Debug, PartialEq, Serialize)]
 pub struct Report {
     pub cluster_id: String,
-    /// Later offsets and metadata are lost.
+    /// Later metadata is lost.
     pub backup_time_ms: Option<i64>,
     pub brokers: Vec<i32>,
     pub topics: Vec<Topic>,
-    /// They had read beyond a restored end, and continue there.
+    /// Of the oldest backup that offsets are taken from.
+    pub offsets_time_ms: Option<i64>,
+    /// Whether the bucket has everything that was committed to tiered topics before that backup.
+    pub offsets_precede_loss: bool,
+    pub groups: Vec<GroupPartition>,
+    pub torn_transactions: Vec<Torn>,
+    /// They had read beyond a restored end.
     pub lowered_groups: Vec<String>,
     /// Not restored, because a newer topic has the name.
     pub displaced_topics: Vec<Displaced>,
@@ -40,6 +49,26 @@ pub struct Partition {
     pub newest_record_ms: Option<i64>,
 }
 
+/// What one group reads of one partition. A share group also gets its unfinished records below `resume_offset`.
+#[derive(Debug, PartialEq, Serialize)]
+pub struct GroupPartition {
+    pub group: String,
+    pub is_share_group: bool,
+    pub topic: String,
+    pub partition: i32,
+    pub resume_offset: i64,
+    /// The newest backup has these as read.
+    pub read_again: Range<i64>,
+    /// The rest of the restored log, which the group may have read after that backup.
+    pub maybe_read_again: Range<i64>,
+    /// The group would resume here, but the records were deleted.
+    pub skipped: Range<i64>,
+    /// The group had read these, and they are not restored.
+    pub read_and_lost: Range<i64>,
+    /// Whether all that the group wrote to tiered topics for records below `skipped` and `resume_offset` is restored.
+    pub earlier_output_restored: bool,
+}
+
 #[derive(Debug, PartialEq, Serialize)]
 pub struct Displaced {
     pub name: String,
@@ -47,8 +76,9 @@ pub struct Displaced {
 }
 
 impl Report {
-    pub fn new(backup: &Registries, merged: &Merged) -> Report {
-        let state = &merged.state;
+    /// The transactions in `whole` are entirely in the bucket.
+    pub fn new(survey: &Survey, merged: &Merged, whole: &Decided) -> Report {
+        let (backup, state) = (&survey.backup, &merged.state);
         let topics = state.topics().map(|(name, topic)| Topic {
             name: name.to_owned(),
             newer_than_backup: merged.adopted.contains(&topic.id),
@@ -65,10 +95,44 @@ impl Report {
             backup_time_ms: backup.time().map(|time| time.0),
             brokers: state.brokers().map(|(id, _)| id.0).collect(),
             topics: topics.collect(),
-            lowered_groups: merged.lowered_groups.iter().cloned().collect(),
+            offsets_time_ms: merged.groups.backup_time_ms,
+            offsets_precede_loss: merged.groups.is_backup_safe,
+            groups: merged
+                .groups
+                .positions
+                .iter()
+                .map(|(key, position)| GroupPartition::new(key.clone(), position))
+                .collect(),
+            torn_transactions: transactions::torn(merged, &survey.writers, whole, &transactions::decided(backup)),
+            lowered_groups: merged.lowered_groups().into_iter().map(str::to_owned).collect(),
             displaced_topics: displaced.collect(),
             added_defaults: merged.added_defaults.clone(),
         }
+    }
+}
+
+impl GroupPartition {
+    fn new((group, topic, partition): (String, String, i32), position: &Position) -> GroupPartition {
+        let Position { is_share_group, committed, earliest, ref log, is_safe } = *position;
+        let resume_offset = position.resume_offset();
+        let read_end = committed.max(resume_offset).min(log.end);
+        GroupPartition {
+            group,
+            is_share_group,
+            topic,
+            partition,
+            resume_offset,
+            read_again: resume_offset..read_end,
+            maybe_read_again: read_end..log.end,
+            skipped: earliest.min(resume_offset)..resume_offset,
+            read_and_lost: log.end..committed.max(log.end),
+            earlier_output_restored: is_safe,
+        }
+    }
+
+    pub fn is_affected(&self) -> bool {
+        let ranges = [&self.read_again, &self.maybe_read_again, &self.skipped, &self.read_and_lost];
+        !self.earlier_output_restored || ranges.iter().any(|range| !range.is_empty())
     }
 }
 

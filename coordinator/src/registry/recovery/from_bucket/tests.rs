@@ -1,7 +1,8 @@
 use thalweg_model::NodeId;
 use thalweg_proto::v1::{
     AdoptLogs, BrokerRecord, ClusterRecord, DeletedTopicRecord, Endpoint, FeatureRecord, LogDir, LogReport,
-    ObjectEntry, ObjectId, RegisterBrokerRequest, ReportedLog, ShareKey, ShareRange, TopicLogs,
+    ObjectEntry, ObjectId, OffsetRecord, RegisterBrokerRequest, ReportedLog, ShareKey, SharePartitionRecord,
+    ShareRange, ShareState, TopicLogs,
 };
 
 use super::*;
@@ -268,5 +269,84 @@ fn no_group_stays_beyond_a_restored_end() {
     );
     let progress = merged.state.shares.partition(&key).unwrap().state.clone().unwrap();
     assert_eq!((progress.end_offset, progress.ranges), (10, vec![range(2, 1), range(8, 2)]));
-    assert_eq!(Vec::from_iter(merged.lowered_groups), ["ahead", "no-objects", "queue"]);
+    assert_eq!(Vec::from_iter(merged.lowered_groups()), ["ahead", "no-objects", "queue"]);
+}
+
+/// `orders` is tiered and uploads every minute. The groups have offsets in its partition 0.
+fn with_offsets(offsets: &[(&str, i64)]) -> State {
+    let mut state = backup();
+    set(&mut state, Resource::Topic, "orders", "remote.storage.enable", Some("true".into()));
+    set(&mut state, Resource::Broker, "", "log.remote.upload.interval.ms", Some("60000".into()));
+    for (group, offset) in offsets {
+        let (group_id, topic, metadata) = ((*group).into(), "orders".into(), format!("at {offset}"));
+        let record = OffsetRecord { group_id, topic, offset: *offset, leader_epoch: 2, metadata, ..Default::default() };
+        put(&mut state, Kind::Offset(record));
+    }
+    state
+}
+
+/// The offsets 2 to 9, whose last batch and upload were this long before the backup.
+fn uploaded(partition: i32, ms_before_backup: i64) -> ObjectFooter {
+    let mut footer = footer(ORDERS, "orders", -ms_before_backup);
+    let head = footer.head.as_mut().unwrap();
+    (head.partition, head.log_start_offset, head.expiry_time_ms) = (partition, 2, BACKUP_MS - ms_before_backup);
+    footer
+}
+
+#[test]
+fn the_bucket_is_complete_until_its_earliest_end_or_for_idle_partitions_until_their_upload_was_due() {
+    let age = |state: &State, ages: &[i64]| {
+        let footers = ages.iter().zip(0..).map(|(age, partition)| uploaded(partition, *age)).collect();
+        BACKUP_MS - merge(state, footers, None).unwrap().groups.complete_until_ms
+    };
+    let mut state = with_offsets(&[]);
+    assert_eq!(
+        [age(&state, &[5_000, 30_000]), age(&state, &[0, 900_000]), age(&state, &[0])],
+        [40_000, 120_000, 120_000]
+    );
+    set(&mut state, Resource::Topic, "orders", "remote.log.copy.disable", Some("true".into()));
+    assert_eq!([age(&state, &[0, 900_000]), age(&backup(), &[0, 900_000])], [910_000, 0]);
+}
+
+#[test]
+fn groups_go_back_to_a_backup_that_precedes_every_end() {
+    let newest = with_offsets(&[("busy", 14), ("kept", 9), ("new", 8), ("seeked", 3), ("trimmed", 6)]);
+    let mut merged = merge(&newest, vec![uploaded(0, 30_000), uploaded(1, 0)], None).unwrap();
+    for (age_ms, offsets, is_safe) in [
+        (20_000, vec![("busy", 10), ("new", 7)], false),
+        // Its time is early enough, but a group had read records that the bucket lacks.
+        (50_000, vec![("busy", 11)], false),
+        (60_000, vec![("busy", 5), ("deleted", 4), ("kept", 4), ("seeked", 9), ("trimmed", 1)], true),
+    ] {
+        assert!(!merged.groups.is_backup_safe);
+        merged.rewind(&with_offsets(&offsets), Some(Timestamp(BACKUP_MS - age_ms)), &["kept".to_owned()]);
+        assert_eq!(merged.groups.is_backup_safe, is_safe);
+    }
+    let found = merged.state.offsets().map(|(group, topics)| {
+        let (stored, position) = (&topics["orders"][&0], &merged.groups.positions[&(group.into(), "orders".into(), 0)]);
+        assert_eq!(stored.offset, position.resume_offset());
+        (group, stored.offset, stored.leader_epoch, stored.metadata.as_str(), position.is_safe)
+    });
+    let expected = [
+        ("busy", 5, 2, "at 5", true),
+        ("kept", 9, 2, "at 9", false),
+        ("new", 7, 2, "at 7", false),
+        ("seeked", 3, 2, "at 3", true),
+        ("trimmed", 2, -1, "at 1", true),
+    ];
+    assert_eq!(Vec::from_iter(found), expected);
+}
+
+#[test]
+fn no_offset_comes_from_an_earlier_topic_of_the_same_name() {
+    let mut merged = merge(&with_offsets(&[("group", 8)]), vec![uploaded(0, 0)], None).unwrap();
+    let mut older = State::default();
+    put(
+        &mut older,
+        Kind::Topic(TopicRecord { name: "orders".into(), topic_id: id_bytes(OTHER), ..Default::default() }),
+    );
+    let (group_id, topic) = ("group".into(), "orders".into());
+    put(&mut older, Kind::Offset(OffsetRecord { group_id, topic, offset: 3, ..Default::default() }));
+    merged.rewind(&older, Some(Timestamp(0)), &[]);
+    assert_eq!(merged.state.offset("group", "orders", 0).unwrap().offset, 8);
 }

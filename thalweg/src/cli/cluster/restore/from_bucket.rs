@@ -6,10 +6,10 @@ use thalweg_coordinator::shell::restore::bucket::Restoration;
 use thalweg_model::Timestamp;
 use thalweg_proto::v1::{BucketOwner, BucketRecord};
 
-use super::{Restore, check_cluster};
+use super::{Restore, check_cluster, effects};
 use crate::admin::failure::Failure;
 use crate::admin::restore::report::{Partition, Report, Topic};
-use crate::admin::restore::{Survey, failed, survey};
+use crate::admin::restore::{Survey, failed, rewind, survey};
 use crate::cli::shared::output::{Format, Table, note, print_value};
 use crate::cli::shared::stopped_node::StoppedNode;
 use crate::common::format::{bytes, grouped, list};
@@ -64,35 +64,32 @@ impl Restore {
     async fn prepare(&self, bucket: &Bucket, url: &str, own: &Properties) -> Result<Prepared, Failure> {
         let mut survey = survey(bucket, url).await?;
         survey.contents.node_defaults.retain(|key, _| !own.text(key).is_some_and(|(_, is_given)| is_given));
-        let restoration = Restoration::new(&survey.backup, &survey.contents, self.broker_count.map(usize::from))?;
-        let report = Report::new(&survey.backup, &restoration.merged);
+        let mut restoration = Restoration::new(&survey.backup, &survey.contents, self.broker_count.map(usize::from))?;
+        if let Some(group) = self.keep_offsets.iter().find(|group| survey.backup.state().offsets_of(group).is_none()) {
+            return Err(Failure::not_found(format!("the backup has no offsets of group {group}")).at("--keep-offsets"));
+        }
+        let whole = rewind(bucket, &survey, &mut restoration, &self.keep_offsets).await?;
+        let report = Report::new(&survey, &restoration.merged, &whole);
         Ok(Prepared { survey, restoration, report })
     }
 
     fn show(&self, Prepared { survey, report, .. }: &Prepared) -> Result<(), Failure> {
         match self.format.unwrap_or(Format::Table) {
-            Format::Table => by_topic(report).print()?,
-            Format::Wide => by_partition(report).print()?,
+            Format::Table => by_topic(report).print().and_then(|()| effects::print_tables(report, false))?,
+            Format::Wide => by_partition(report).print().and_then(|()| effects::print_tables(report, true))?,
             format => print_value(format, &serde_json::to_value(report)?)?,
         }
         let (cluster, time) = (&report.cluster_id, moment(report.backup_time_ms));
         note(&format!("\nCluster {cluster} loses:"));
         note("  - all records that are not in the bucket; their offsets are used again");
-        note(&format!("  - committed offsets and progress of share groups after {time}"));
+        note(&format!(
+            "  - committed offsets and progress of share groups after {time}; newer groups use auto.offset.reset"
+        ));
         note(
             "  - later changes of users, ACLs, quotas, revocations and configuration; topics that were deleted later return",
         );
         note("  - join tokens, cordons, drains and a rebalance plan");
-        note(
-            "  - atomicity near the end: transactions can be torn, and output can be missing or repeated for committed input",
-        );
-        if !report.lowered_groups.is_empty() {
-            let (count, examples) =
-                (report.lowered_groups.len(), list(report.lowered_groups.iter().take(EXAMPLES_MAX)));
-            note(&format!(
-                "Groups that had read lost records, and continue at the restored end: {count}, such as {examples}"
-            ));
-        }
+        effects::explain(report);
         for topic in &report.displaced_topics {
             note(&format!("An earlier topic {} is not restored; its objects stay in {}.", topic.name, topic.folder));
         }
@@ -165,8 +162,6 @@ fn remarks(topic: &Topic) -> String {
     Vec::from_iter(empty.into_iter().chain(newer)).join("; ")
 }
 
-fn moment(ms: Option<i64>) -> String {
+pub(super) fn moment(ms: Option<i64>) -> String {
     ms.map_or_else(|| "-".to_owned(), |ms| time::format(Timestamp(ms)))
 }
-
-const EXAMPLES_MAX: usize = 10;

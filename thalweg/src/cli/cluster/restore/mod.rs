@@ -1,5 +1,6 @@
 //! `thalweg cluster restore`.
 
+mod effects;
 mod from_bucket;
 
 use std::fs::File;
@@ -29,6 +30,9 @@ pub struct Restore {
     /// With --from: put all replicas on this many brokers [default: as many as before]
     #[arg(long, value_name = "N", conflicts_with = "file", value_parser = clap::value_parser!(u16).range(1..))]
     broker_count: Option<u16>,
+    /// With --from: these groups write nothing to the cluster, so they resume at their newest offsets and repeat less
+    #[arg(long, value_name = "GROUPS", conflicts_with = "file", value_delimiter = ',')]
+    keep_offsets: Vec<String>,
     /// With --from: the format of what is restored; wide has a row for each partition [default: table]
     #[arg(long, value_enum, ignore_case = true, conflicts_with = "file")]
     format: Option<Format>,
