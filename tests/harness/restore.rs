@@ -7,8 +7,9 @@ use serde_json::Value;
 
 use crate::{Cli, unique};
 
-/// Until the bucket has partition 0 of each topic up to its offset, and a backup that is newer than this call.
-pub fn await_restorable(cluster: &Cli, url: &str, ends: &[(&str, i64)]) {
+/// Until the bucket has partition 0 of each topic up to its offset, and a backup that is newer than this call. Returns the
+/// report of `cluster restore --from`.
+pub fn await_restorable(cluster: &Cli, url: &str, ends: &[(&str, i64)]) -> Value {
     let marker = unique("marker");
     cluster.ok(&format!("topic create {marker}"));
     let (cli, deadline) = (cluster.without_brokers(), Instant::now() + Duration::from_secs(180));
@@ -18,7 +19,7 @@ pub fn await_restorable(cluster: &Cli, url: &str, ends: &[(&str, i64)]) {
         let report: Value = serde_json::from_str(&ran.out).unwrap_or_default();
         let has_ends = ends.iter().all(|(name, end)| topic(&report, name)["partitions"][0]["end_offset"] == *end);
         if has_ends && topic(&report, &marker)["newer_than_backup"] == false {
-            return;
+            return report;
         }
         assert!(Instant::now() < deadline, "the bucket stays behind {ends:?}: {ran:?}");
         thread::sleep(Duration::from_millis(200));

@@ -1,6 +1,7 @@
 """Kafka Streams with exactly_once_v2 and a plain consumer group, through the loss of every disk and a restore from the bucket.
 
-The cluster is lost twice: with a metadata backup that is older than the partitions' ends, and with one that is newer.
+The cluster is lost twice: with a metadata backup that is older than the partitions' ends, and with one that is newer. The results must
+differ from those of an undisturbed run only as `cluster restore --from` has announced.
 """
 
 import json
@@ -22,8 +23,7 @@ UPLOAD_INTERVAL, BACKUP_INTERVAL = "log.remote.upload.interval.ms", "remote.back
 SHORT_MS, LONG_MS = 1000, 3_600_000
 # Each thread has a producer, so transactions interleave in the repartition topic, and the end of an upload can tear one.
 THREAD_COUNT = 2
-# The least time between the backup and the partitions' ends.
-GAP_MS = 2000
+KINDS = "read_again", "maybe_read_again", "skipped", "read_and_lost"
 UNCOMMITTED = {"isolation.level": "read_uncommitted"}
 
 
@@ -90,56 +90,74 @@ class Test(streams.Test):
         for topic in TOPICS:
             self.cluster.until_in_sync(topic)
         self.open_consumers({})
-        self.lose_cluster("older", BACKUP_INTERVAL)
-        self.lose_cluster("newer", UPLOAD_INTERVAL)
+        self.lose_cluster("older", [])
+        self.lose_cluster("newer", ["--keep-offsets", PLAIN_GROUP])
         self.finish()
         self.check_changelog()
 
-    def lose_cluster(self, age, delayed):
-        """`delayed` is the interval that becomes long shortly before the loss."""
+    def lose_cluster(self, age, flags):
         say(f"a backup that is {age} than the partitions' ends")
         # New accounts, so that the figures of one loss do not include those of another.
         self.accounts = [f"{age}-{number}" for number in range(50)]
-        self.fill_bucket(delayed)
+        self.fill_bucket()
+        if age == "newer":
+            self.stop_uploads()
+        self.advance()
         self.kill_all()
-        report = self.restore("--yes")
+        report = self.restore("--yes", *flags)
         for node in NODES:
             self.cluster.start(node)
         for topic in TOPICS:
             self.cluster.until_in_sync(topic)
-        # librdkafka's admin client can keep waiting for a group coordinator of the lost cluster.
+        # librdkafka never asks for a group's coordinator again once all brokers were down; see docs/COMPAT.md.
         self.client.connect()
 
         ranges = {(topic["name"], one["partition"]): range(one["start_offset"], one["end_offset"])
                   for topic in report["topics"] for one in topic["partitions"]}
-        committed = self.check_records(ranges, self.check_ends(ranges))
-        offsets = {group: self.check_group(group, report, ranges) for group in GROUPS}
-        if delayed == UPLOAD_INTERVAL:
+        committed = self.check_records(ranges, self.check_ends(ranges), report)
+        announced = {group: {(one["topic"], one["partition"]): one for one in report["groups"] if one["group"] == group} for group in GROUPS}
+        if not report["offsets_precede_loss"] or (report["offsets_time_ms"] < report["backup_time_ms"]) != (age == "newer"):
+            raise Broken(f"the offsets are of {report['offsets_time_ms']}, and the newest backup is of {report['backup_time_ms']}")
+        for group in GROUPS:
+            self.check_group(group, announced[group], report["backup_time_ms" if group in flags else "offsets_time_ms"])
+        self.check_plain_repeats(announced[PLAIN_GROUP])
+        if age == "newer":
             check_equal("the lowered groups", report["lowered_groups"], sorted(GROUPS))
-        self.resume(committed, offsets)
-        self.describe_effects()
+        forwarded = {tp: records for tp, records in self.witnesses[1].records.items() if tp[0] == REPARTITION}
+        self.resume(committed, {group: {tp: one["resume_offset"] for tp, one in rows.items()} for group, rows in announced.items()})
+        self.check_effects(committed, forwarded, announced[STREAMS_GROUP])
 
-    def fill_bucket(self, delayed):
+    def fill_bucket(self):
+        """In the end, backups have stopped, and every partition's uploads have passed the last one."""
         for key in (UPLOAD_INTERVAL, BACKUP_INTERVAL):
             self.configure(key, SHORT_MS)
         self.advance()
         self.await_compaction(self.changelog)
-        self.await_bucket(now_ms(), UPLOAD_INTERVAL, BACKUP_INTERVAL)
-        self.configure(delayed, LONG_MS)
-        self.await_bucket(now_ms() + SHORT_MS + GAP_MS, *{UPLOAD_INTERVAL, BACKUP_INTERVAL} - {delayed})
-        self.advance()
+        time_ms = self.back_up()
+        self.await_report(lambda report: report["offsets_precede_loss"] and report["offsets_time_ms"] >= time_ms)
 
-    def await_bucket(self, time_ms, *intervals):
-        """Waits under load until the uploads or backups that these intervals govern are newer than `time_ms`."""
-        def is_newer():
+    def stop_uploads(self):
+        """In the end, a backup has offsets beyond the partitions' ends."""
+        self.configure(UPLOAD_INTERVAL, LONG_MS)
+        for _ in range(3):
             self.advance()
-            if now_ms() < time_ms or not (report := self.restore()):
-                return False
-            uploads = [one["newest_record_ms"] for topic in report["topics"] for one in topic["partitions"]]
-            times = {UPLOAD_INTERVAL: uploads, BACKUP_INTERVAL: [report["backup_time_ms"]]}
-            return all((moment or 0) > time_ms for interval in intervals for moment in times[interval])
+        self.drain()
+        self.until(f"{PLAIN_GROUP} reads all payments", self.has_plain_read_all, load=False)
+        self.back_up()
 
-        self.until("the bucket is up to date", is_newer)
+    def back_up(self):
+        """A change of a setting is backed up at once. Returns the backup's time."""
+        began_ms = now_ms()
+        self.configure(BACKUP_INTERVAL, LONG_MS + self.input_count)
+        return self.await_report(lambda report: report["backup_time_ms"] >= began_ms)["backup_time_ms"]
+
+    def await_report(self, condition):
+        """Waits under load until a restore would announce what `condition` asks for."""
+        def report_if_met():
+            self.advance()
+            return (report := self.restore()) and condition(report) and report
+
+        return self.until("the bucket is up to date", report_if_met)
 
     def kill_all(self):
         say("killing all nodes and the applications, and wiping all disks")
@@ -179,10 +197,17 @@ class Test(streams.Test):
                 ends[name, partition] = end
         return ends
 
-    def check_records(self, ranges, ends):
+    def check_records(self, ranges, ends, report):
         """Compares the restored records with those from before the loss. Returns the committed ones, by topic."""
         written, decided = self.witnesses
-        committed, counts = {}, defaultdict(Counter)
+        committed, counts, unfinished = {}, defaultdict(Counter), defaultdict(list)
+        for producer in report["torn_transactions"]:
+            for one in producer["partitions"]:
+                if one["unfinished_from_offset"] is not None:
+                    unfinished[one["topic"], one["partition"]].append(one["unfinished_from_offset"])
+        names = [producer["transactional_id"] or "" for producer in report["torn_transactions"]]
+        if sum(name.startswith(f"{STREAMS_GROUP}-") for name in names) != THREAD_COUNT:
+            raise Broken(f"each thread's last transactions can be torn, and the command named {names}")
         for name, topic in self.topics.items():
             committed[name], everything = topic.read(), topic.read(UNCOMMITTED)
             for tp in ((name, partition) for partition in topic.partitions):
@@ -201,9 +226,10 @@ class Test(streams.Test):
                 if aborted := [offset for offset in visible if offset < decided_end and offset not in were_visible]:
                     raise Broken(f"{tp} shows aborted records: {aborted[:5]}")
                 torn = [offset for offset in were_visible if offset in found and offset not in visible]
-                # Uploads end at the last stable offset, so only a partition with several producers can lack a commit marker.
-                if torn and (name != REPARTITION or ends[tp] == announced.stop):
-                    raise Broken(f"{tp} hides committed records: {torn[:5]}")
+                if any(offset < min(unfinished[tp], default=end) for offset in torn):
+                    raise Broken(f"{tp} hides the committed records {torn[:5]}, and {unfinished[tp]} were announced")
+                if ends[tp] - announced.stop != len(unfinished[tp]):
+                    raise Broken(f"{tp} has got {ends[tp] - announced.stop} markers for the unfinished transactions {unfinished[tp]}")
                 counts[name].update(intact=len(expected), unseen=len(found) - len(expected), torn=len(torn),
                                     lost=sum(offset >= announced.stop for offset in written.records[tp]))
             say(f"{name}: " + ", ".join(f"{count} {kind}" for kind, count in counts[name].items()))
@@ -211,25 +237,30 @@ class Test(streams.Test):
             raise Broken("the test needs both lost and restored records")
         return committed
 
-    def check_group(self, group, report, ranges):
-        """The group is where it was at the announced time of the backup, or at the announced end if that is lower."""
-        time_ms, samples = report["backup_time_ms"], self.samples.pop(group)
+    def check_group(self, group, announced, time_ms):
+        """The group resumes as announced: where it was at `time_ms`, or at the nearest restored offset."""
+        samples = self.samples.pop(group)
         before = [sample.offsets for sample in samples if sample.ended_ms < time_ms][-1]
-        after = next((sample.offsets for sample in samples if sample.began_ms > time_ms), None)
+        after = next(sample.offsets for sample in samples if sample.began_ms > time_ms)
         offsets = self.cluster.until(lambda: self.committed(group), f"{group} has no offsets")
+        check_equal(f"the offsets of {group}", offsets.items(), {tp: one["resume_offset"] for tp, one in announced.items()}.items())
         check_equal(f"the partitions of {group}", sorted(offsets), sorted(before))
-        for tp, offset in offsets.items():
-            end = ranges[tp].stop
-            low, high = min(before[tp], end), min(after[tp], end) if after else end
-            if not low <= offset <= high:
-                raise Broken(f"{group} is at offset {offset} of {tp}, not between {low} and {high}")
-            if before[tp] > end and group not in report["lowered_groups"]:
-                raise Broken(f"{group} had read {tp} beyond its restored end, and the command did not say so")
-        repeated = Counter()
-        for tp, offset in offsets.items():
-            repeated[tp[0]] += ranges[tp].stop - offset
-        say(f"{group} resumes before the ends by these numbers of offsets: {dict(repeated)}")
-        return offsets
+        for tp, one in announced.items():
+            offset, end = one["skipped"]["start"], one["maybe_read_again"]["end"]
+            if not min(before[tp], end) <= offset <= after[tp]:
+                raise Broken(f"{group} is set to offset {offset} of {tp}, not between {before[tp]} and {after[tp]}")
+            if group == STREAMS_GROUP and not one["earlier_output_restored"]:
+                raise Broken(f"{group} may have lost output of {tp}")
+        for topic in sorted({topic for topic, _ in announced}):
+            counts = (f"{sum(len(span(one, kind)) for tp, one in announced.items() if tp[0] == topic)} {kind}" for kind in KINDS)
+            say(f"announced for {group} in {topic}: {', '.join(counts)}")
+
+    def check_plain_repeats(self, announced):
+        """The announcement lies around the position that the group's member really had."""
+        for tp, one in announced.items():
+            known_end = max((span(one, kind).stop for kind in ("read_again", "read_and_lost") if span(one, kind)), default=0)
+            if span(one, "skipped") or self.plain.positions[tp] < max(known_end, one["resume_offset"]):
+                raise Broken(f"{PLAIN_GROUP} had read {tp} up to {self.plain.positions[tp]}, and the command announced {one}")
 
     def resume(self, committed, offsets):
         """The restored changelog, the unread restored input and the new input together determine every further output."""
@@ -246,23 +277,32 @@ class Test(streams.Test):
         for _ in range(3):
             self.advance()
         self.drain()
-        ends = {(PAYMENTS, partition): end for partition, end in self.topics[PAYMENTS].end_offsets().items()}
-        self.until(f"{PLAIN_GROUP} reads all payments", lambda: self.plain.positions == ends, load=False)
+        self.until(f"{PLAIN_GROUP} reads all payments", self.has_plain_read_all, load=False)
         self.check_changelog()
 
-    def describe_effects(self):
-        """How far the results differ from processing each surviving payment once. docs/RECOVERY.md allows a difference."""
+    def has_plain_read_all(self):
+        ends = self.topics[PAYMENTS].end_offsets() or {}
+        return self.plain.positions == {(PAYMENTS, partition): end for partition, end in ends.items()}
+
+    def check_effects(self, restored, forwarded, announced):
+        """A payment has one output, except for the announced offsets. `forwarded` is the repartition topic from before the loss."""
+        def is_in(tp, offset, *kinds):
+            return any(offset in span(announced[tp], kind) for kind in kinds)
+
         accounts = {account.upper() for account in self.accounts}
         payments, outputs = ([record for record in self.topics[name].read() if record.key().decode().upper() in accounts]
                              for name in (PAYMENTS, BALANCES))
-        output_counts = Counter(tuple(record.headers()) for record in outputs)
-        counts = Counter(output_counts.pop(tuple(record.headers()), 0) for record in payments)
-        balances = {}
-        for _, _, account, payment in map(fields, payments):
-            streams.apply(balances, account.upper(), payment)
-        wrong_count = sum(balances.get(key) != self.balances.get(key) for key in accounts)
-        say(f"of {len(payments)} payments, {counts[0]} have no output and {len(payments) - counts[0] - counts[1]} have several; "
-            f"{len(output_counts)} lost payments have an output; {wrong_count} of {len(accounts)} balances differ from the payments' sums")
+        found, kept = Counter(map(number, outputs)), Counter(map(number, restored[BALANCES]))
+        again = Counter(number(record) for name in (PAYMENTS, REPARTITION) for record in restored[name]
+                        if is_in(place(record), record.offset(), "read_again", "maybe_read_again"))
+        skipped = {headers for tp, records in forwarded.items() for offset, (*_, headers) in records.items() if is_in(tp, offset, "skipped")}
+        old = set(map(number, restored[PAYMENTS]))
+        for payment in map(number, payments):
+            expected = kept[payment] + again[payment] if payment in old else 1
+            if found[payment] != expected or not (expected or payment in skipped):
+                raise Broken(f"the payment {payment} has {found[payment]} outputs: {kept[payment]} restored, {again[payment]} announced")
+        counts = Counter(min(found[number(record)], 2) for record in payments)
+        say(f"as announced, of {len(payments)} payments {counts[0]} have no output and {counts[2]} have several")
 
     def open_consumers(self, positions):
         self.plain = PlainGroup(self.client, positions)
@@ -292,7 +332,7 @@ class Test(streams.Test):
     def configure(self, key, value):
         self.cluster.tool("cluster", "config", "set", key, str(value))
 
-    def write_input(self, number):
+    def write_input(self, _number):
         self.pay(self.random.choice(self.accounts))
 
 
@@ -303,6 +343,15 @@ def without_compacted(written, found, committed):
     # A tombstone may go only after all earlier records of its key.
     needed |= {last[key][0] for offset, (key, *_) in committed.items() if offset in found}
     return {offset: record for offset, record in written.items() if offset in found or offset in needed}
+
+
+def span(announced, kind):
+    return range(announced[kind]["start"], announced[kind]["end"])
+
+
+def number(record):
+    """Identifies a payment, and the records that Streams derives from it."""
+    return tuple(record.headers())
 
 
 def place(record):

@@ -174,9 +174,10 @@ impl Tiered {
     }
 
     /// Once the bucket has the partition up to `end`.
-    pub fn wipe_and_restore(&mut self, end: i64) {
-        await_restorable(&self.cli, &self.url, &[("t", end)]);
+    pub fn wipe_and_restore(&mut self, end: i64) -> serde_json::Value {
+        let report = await_restorable(&self.cli, &self.url, &[("t", end)]);
         self.cluster.wipe_and_restore(&self.url);
+        report
     }
 }
 

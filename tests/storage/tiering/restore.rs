@@ -76,10 +76,38 @@ fn a_restore_loses_exactly_what_it_announces() {
     let end = |name| topic(&report, name)["partitions"][0]["end_offset"].as_i64();
     assert_eq!(["t", "table", "plain", "deleted"].map(end), [Some(2), Some(1), Some(0), None]);
     assert_eq!(report["lowered_groups"], serde_json::json!(["ahead"]));
+    let ranges = |group: &Value| {
+        let kinds = ["read_again", "maybe_read_again", "skipped", "read_and_lost"];
+        kinds.map(|kind| Vec::from_iter(group[kind]["start"].as_i64().unwrap()..group[kind]["end"].as_i64().unwrap()))
+    };
+    assert_eq!(ranges(&report["groups"][0]), [vec![], vec![], vec![], vec![2]]);
+    assert_eq!(ranges(&report["groups"][1]), [vec![], vec![1], vec![], vec![]]);
     cli.ok_with("topic produce t", b"c\n");
     let read = |words| cli.ok(&format!("topic consume {words} -e")).out;
     assert_eq!(["t", "t -G behind", "t -G ahead"].map(read), ["a\nb\nc\n", "b\nc\n", "c\n"]);
     assert_eq!(["table", "plain"].map(read), ["value\n", ""]);
+}
+
+/// The topic `out` has never uploaded, so no backup is known to precede its end.
+#[test]
+fn a_group_goes_back_to_an_older_backup_unless_it_is_to_keep_its_offsets() {
+    let Some(mut old) = Original::start() else { return };
+    old.cli.ok("topic create out -c remote.storage.enable=true");
+    for _ in 0..2 {
+        old.cli.ok("topic consume t -G writer -c 1");
+        old.cli.ok("topic consume t -G reader -c 1");
+        await_restorable(&old.cli, &old.url, &[]);
+    }
+    old.node.kill();
+
+    let shown = Cli::nowhere().run(&old.command("new"));
+    let row = shown.out.lines().find(|line| line.starts_with("writer")).unwrap();
+    assert_eq!(Vec::from_iter(row.split_whitespace()).join(" "), "writer t:0 1 1 - - - MAY BE LOST");
+    assert!(shown.err.contains("No backup is older than the end of every partition"), "{shown:?}");
+    let unknown = Cli::nowhere().run(&format!("{} --keep-offsets raeder", old.command("new")));
+    assert!(unknown.err.contains("no offsets of group raeder"), "{unknown:?}");
+    let (_, _node, cli) = old.restore("new", "--yes --keep-offsets reader");
+    assert_eq!(["writer", "reader"].map(|group| cli.ok(&format!("topic consume t -G {group} -e")).out), ["b\n", ""]);
 }
 
 #[test]

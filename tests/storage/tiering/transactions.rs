@@ -70,7 +70,10 @@ async fn aborted_records_stay_hidden_after_a_move_and_a_restore() {
     assert_eq!(committed(&tiered, 4), "");
 
     drop((aborting, open));
-    tiered.wipe_and_restore(9);
+    let report = tiered.wipe_and_restore(9);
+    let torn = report["torn_transactions"].as_array().unwrap().iter().find(|one| one["transactional_id"] == "aborting");
+    let end = serde_json::json!([{"topic": "t", "partition": 0, "last_transaction": 1, "unfinished_from_offset": 8}]);
+    assert_eq!(torn.map(|torn| (torn["last_transaction"].as_i64(), &torn["partitions"])), Some((Some(2), &end)));
     let mut producer = begin(&tiered, "aborting").await;
     send(&mut producer, "c").await;
     producer.commit().await.unwrap();
