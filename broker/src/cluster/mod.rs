@@ -12,6 +12,7 @@ pub(crate) mod head_client;
 pub(crate) mod lag_client;
 pub mod lease;
 pub(crate) mod link_client;
+pub(crate) mod peers;
 pub mod producer_ids;
 pub mod quorum_probe;
 pub mod rpc;

@@ -9,8 +9,9 @@ use thalweg_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use tokio::sync::Notify;
 
 use super::lock;
-use super::peers::PeerPool;
+use super::peers::CLIENT_ID;
 use super::queue::{Queue, WorkList};
+use crate::cluster::peers::PeerPool;
 use crate::machine::share_partition::SharePartition;
 use crate::machine::share_sessions::{INITIAL_EPOCH, Member, PartitionId, Session, ShareSessions};
 use crate::partition::manager::ReplicaManager;
@@ -40,7 +41,7 @@ impl Queues {
             opened: Notify::new(),
             claims: WorkList::default(),
             writes: Arc::default(),
-            peers: PeerPool::default(),
+            peers: PeerPool::new(CLIENT_ID),
         }
     }
 

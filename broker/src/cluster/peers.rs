@@ -1,0 +1,81 @@
+//! Requests to other brokers, over reused connections.
+
+use std::error::Error;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use thalweg_model::NodeId;
+use thalweg_wire::codec::Reader;
+use thalweg_wire::{Message, Request, header};
+
+use super::context::ClusterContext;
+use super::endpoints;
+use crate::transport::peer::Peer;
+
+pub struct PeerPool {
+    client_id: &'static str,
+    idle: Mutex<Vec<(NodeId, Peer)>>,
+}
+
+type CallResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+impl PeerPool {
+    pub fn new(client_id: &'static str) -> PeerPool {
+        PeerPool { client_id, idle: Mutex::default() }
+    }
+
+    /// The broker may get the request twice.
+    pub async fn call<Q: Request>(
+        &self,
+        cluster: &ClusterContext,
+        broker: NodeId,
+        version: i16,
+        request: &Q,
+    ) -> Result<Q::Response, String> {
+        let call = async {
+            let idle = self.idle().extract_if(.., |(id, _)| *id == broker).next();
+            // The broker may have closed an idle connection.
+            if let Some((_, peer)) = idle
+                && let Ok(response) = self.exchange(broker, peer, version, request).await
+            {
+                return Ok(response);
+            }
+            let peer = connect(cluster, broker).await?;
+            self.exchange(broker, peer, version, request).await
+        };
+        let result = tokio::time::timeout(CALL_TIMEOUT, call).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        result.map_err(|error| format!("broker {broker} did not respond: {error}"))
+    }
+
+    async fn exchange<Q: Request>(
+        &self,
+        broker: NodeId,
+        mut peer: Peer,
+        version: i16,
+        request: &Q,
+    ) -> CallResult<Q::Response> {
+        peer.send(version, self.client_id, request).await?;
+        let (_, body) = header::decode_response_header(&peer.next().await?, Q::KEY, version)?;
+        let response = Q::Response::decode(&mut Reader::new(body), version)?;
+        let mut idle = self.idle();
+        if idle.len() == IDLE_COUNT_MAX {
+            idle.remove(0);
+        }
+        idle.push((broker, peer));
+        Ok(response)
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<(NodeId, Peer)>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn connect(cluster: &ClusterContext, broker: NodeId) -> CallResult<Peer> {
+    let address = cluster.image().brokers.get(&broker).and_then(|broker| endpoints::between(cluster, broker));
+    let address = address.ok_or("it has no address")?;
+    Ok(Peer::connect_to(broker, &address.host, address.port, CONNECT_TIMEOUT, cluster.node_tls()).await?)
+}
+
+const IDLE_COUNT_MAX: usize = 32;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
