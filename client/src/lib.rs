@@ -76,6 +76,8 @@ mod share;
 
 pub mod admin;
 pub mod consumer;
+#[doc(hidden)]
+pub mod link;
 pub mod producer;
 
 pub use admin::{Admin, NewTopic};

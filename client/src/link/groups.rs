@@ -1,0 +1,151 @@
+//! Reads a source's groups and their offsets. Each call makes one attempt, and a broker that fails delays no other.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use thalweg_model::{ErrorCode, NodeId};
+use thalweg_wire::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup;
+use thalweg_wire::messages::offset_fetch::OffsetFetchRequestGroup;
+use thalweg_wire::messages::{DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest};
+
+use crate::admin::GroupListing;
+use crate::client::{Client, Lane};
+use crate::error::{ClientError, Result};
+use crate::net::Connection;
+
+/// A committed offset, or the start offset of a share group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupOffset {
+    pub topic: String,
+    pub partition: i32,
+    /// `None` while a transaction holds the offset, or the partition has another error.
+    pub offset: Option<i64>,
+    pub metadata: String,
+}
+
+type Offsets = BTreeMap<String, Result<Vec<GroupOffset>>>;
+
+/// The groups that these brokers list, and the error of one that lists none.
+pub async fn list_groups(client: &Client, brokers: &[NodeId]) -> (Vec<GroupListing>, Option<ClientError>) {
+    let (mut groups, mut failure) = (Vec::new(), None);
+    let calls: Vec<_> = brokers.iter().map(|broker| groups_of(client, *broker)).collect();
+    for listed in join_all(calls).await {
+        match listed {
+            Ok(listed) => groups.extend(listed),
+            Err(error) => failure = Some(error),
+        }
+    }
+    (groups, failure)
+}
+
+async fn groups_of(client: &Client, coordinator: NodeId) -> Result<Vec<GroupListing>> {
+    let response = client.call_node(coordinator, Lane::Control, &ListGroupsRequest::default(), Duration::ZERO).await?;
+    ClientError::check(response.error_code, || format!("ListGroups on broker {coordinator}"), None)?;
+    let listings = response.groups.into_iter().map(|group| GroupListing {
+        group_id: group.group_id,
+        protocol_type: group.protocol_type,
+        state: group.group_state,
+        kind: group.group_type,
+        coordinator,
+    });
+    Ok(listings.collect())
+}
+
+pub fn is_share_group(group: &GroupListing) -> bool {
+    group.kind.eq_ignore_ascii_case("share")
+}
+
+/// The offsets of each group, read with `require_stable` where the source has it (Kafka 2.5).
+pub async fn group_offsets(client: &Client, groups: &[GroupListing]) -> Offsets {
+    let mut batches: BTreeMap<(NodeId, bool), Vec<&str>> = BTreeMap::new();
+    for group in groups {
+        batches.entry((group.coordinator, is_share_group(group))).or_default().push(&group.group_id);
+    }
+    let calls: Vec<_> =
+        batches.iter().map(|((node, is_share), ids)| offsets_at(client, *node, *is_share, ids)).collect();
+    join_all(calls).await.into_iter().flatten().collect()
+}
+
+async fn offsets_at(client: &Client, coordinator: NodeId, is_share: bool, ids: &[&str]) -> Offsets {
+    let mut found = Offsets::new();
+    let read = async {
+        let connection = client.connection(coordinator, Lane::Control).await?;
+        let has_batches = is_share || connection.version_of::<OffsetFetchRequest>(VERSION_WITH_NAMES)? >= 8;
+        for ids in ids.chunks(if has_batches { GROUPS_PER_REQUEST } else { 1 }) {
+            let offsets =
+                if is_share { start_offsets(&connection, ids).await } else { committed(&connection, ids).await };
+            found.extend(offsets?);
+        }
+        Ok::<(), ClientError>(())
+    };
+    let error = read.await.err().unwrap_or_else(|| {
+        ClientError::from_code(ErrorCode::CoordinatorNotAvailable.code(), format!("broker {coordinator}"), None)
+    });
+    let result = |id: &&str| ((*id).to_owned(), found.remove(*id).unwrap_or_else(|| Err(error.clone())));
+    ids.iter().map(result).collect()
+}
+
+/// Below version 8, `ids` has one group.
+async fn committed(connection: &Connection, ids: &[&str]) -> Result<Offsets> {
+    let group = |id: &&str| OffsetFetchRequestGroup { group_id: (*id).to_owned(), topics: None, ..Default::default() };
+    let version = connection.version_of::<OffsetFetchRequest>(VERSION_WITH_NAMES)?;
+    let first = ids.first().copied().unwrap_or_default().to_owned();
+    let request = OffsetFetchRequest {
+        group_id: first.clone(),
+        topics: None,
+        groups: ids.iter().map(group).collect(),
+        require_stable: version >= 7,
+    };
+    let response = connection.call_at_most(&request, version, Duration::ZERO).await?;
+    let checked = |code| ClientError::check(code, || "OffsetFetch".to_owned(), None);
+    if version < 8 {
+        let offsets = response.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().filter_map(|one| {
+                offset(&topic.name, one.partition_index, one.error_code, one.committed_offset, one.metadata.as_deref())
+            })
+        });
+        return Ok(Offsets::from([(first, checked(response.error_code).map(|()| offsets.collect()))]));
+    }
+    let groups = response.groups.into_iter().map(|group| {
+        let offsets = group.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().filter_map(|one| {
+                offset(&topic.name, one.partition_index, one.error_code, one.committed_offset, one.metadata.as_deref())
+            })
+        });
+        let offsets = checked(group.error_code).map(|()| offsets.collect());
+        (group.group_id, offsets)
+    });
+    Ok(groups.collect())
+}
+
+async fn start_offsets(connection: &Connection, ids: &[&str]) -> Result<Offsets> {
+    let group = |id: &&str| DescribeShareGroupOffsetsRequestGroup { group_id: (*id).to_owned(), topics: None };
+    let request = DescribeShareGroupOffsetsRequest { groups: ids.iter().map(group).collect() };
+    let groups = connection.call(&request, Duration::ZERO).await?.groups.into_iter().map(|group| {
+        let offsets = group.topics.iter().flat_map(|topic| {
+            let partitions = topic.partitions.iter();
+            partitions.filter_map(|one| {
+                offset(&topic.topic_name, one.partition_index, one.error_code, one.start_offset, None)
+            })
+        });
+        let checked = ClientError::check(group.error_code, || "DescribeShareGroupOffsets".to_owned(), None);
+        let offsets = checked.map(|()| offsets.collect());
+        (group.group_id, offsets)
+    });
+    Ok(groups.collect())
+}
+
+/// `None` if the group has no offset there.
+fn offset(topic: &str, partition: i32, error_code: i16, offset: i64, metadata: Option<&str>) -> Option<GroupOffset> {
+    (error_code != 0 || offset >= 0).then(|| GroupOffset {
+        topic: topic.to_owned(),
+        partition,
+        offset: (error_code == 0).then_some(offset),
+        metadata: metadata.unwrap_or_default().to_owned(),
+    })
+}
+
+/// Later versions of OffsetFetch name topics by id.
+const VERSION_WITH_NAMES: i16 = 9;
+const GROUPS_PER_REQUEST: usize = 100;
