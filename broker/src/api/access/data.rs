@@ -19,6 +19,7 @@ use thalweg_wire::messages::{
 use super::Access;
 use super::guard::{Admission, Guarded, each};
 use super::table::Action;
+use crate::link;
 use crate::machine::fetch_session::TopicKey;
 
 impl Access<'_> {
@@ -65,7 +66,12 @@ impl Access<'_> {
 
 impl Guarded for ListOffsetsRequest {
     fn admit(&mut self, access: &Access<'_>) -> Admission<Self::Response> {
+        // A link's supervisor needs a follower's permission, not an ACL, for the high watermarks of linked topics.
+        let is_supervisor = access.cx.client_id() == link::follow::CLIENT_ID && access.follower_denial().is_none();
         let refuse = |topic: &ListOffsetsTopic| {
+            if is_supervisor && access.image.topic(&topic.name).is_some_and(|topic| access.image.is_linked(topic.id)) {
+                return None;
+            }
             let error_code = access.denial(Topic, &topic.name)?.code();
             let partitions = topic.partitions.iter().map(|one| ListOffsetsPartitionResponse {
                 partition_index: one.partition_index,

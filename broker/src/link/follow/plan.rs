@@ -1,0 +1,76 @@
+//! The dry run: one poll of the source through the supervisor's machines, which changes nothing.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use thalweg_client::Client;
+use thalweg_client::link::catalog::LogBound;
+use thalweg_proto::v1;
+use thalweg_wire::link::{LinkPlan, PlannedTopic};
+
+use super::source::{Denials, Source};
+use crate::link::Links;
+use crate::machine::link_follow::items::Items;
+use crate::machine::link_follow::offsets::{Offsets, Scope};
+use crate::machine::link_follow::topics::Topics;
+use crate::machine::link_follow::{Local, Selection, summarize, warning};
+
+/// What a new link would copy, and everything that would not carry over.
+///
+/// # Errors
+/// A pattern is invalid, or the source does not respond.
+pub(crate) async fn plan(links: &Links, client: &Client, link: &v1::LinkRecord) -> Result<LinkPlan, String> {
+    let cluster = &*links.manager;
+    let selection = Selection::of(link)?;
+    let source = Source::read(client, link).await?;
+    let local = Local::of(Arc::clone(&cluster.next_image()), Arc::new(link.clone()));
+    let (now, mut denials) = (cluster.clock.mono(), Denials::default());
+
+    let mut topics = Topics::default();
+    let names = topics.configs_to_read(&local, &selection, &source.catalog, true);
+    let mut warnings = source.configs(cluster, &names, &mut topics, &mut denials).await?;
+    topics.changes(now, &local, &selection, &source.catalog);
+    warnings.extend(topics.warnings());
+
+    let starts = source.log_offsets(&names, LogBound::Start).await;
+    let ends = source.log_offsets(&names, LogBound::HighWatermark).await;
+    let planned = names.iter().map(|name| {
+        let partition_count = source.catalog.get(*name).and_then(|topic| topic.partition_count).unwrap_or(0);
+        let record_count = (0..partition_count).try_fold(0_i64, |sum, partition| {
+            let (start, end) = (starts.get(*name)?.get(&partition)?, ends.get(*name)?.get(&partition)?);
+            Some(sum.saturating_add((end - start).max(0)))
+        });
+        PlannedTopic { name: (*name).to_owned(), partition_count, record_count }
+    });
+    let planned = planned.collect();
+    for name in source.unreadable(&names).await {
+        warnings.push(warning("topic", &name, "its records cannot be copied; allow Read on the topic at the source"));
+    }
+
+    let mut offsets = Offsets::default();
+    if !link.groups.is_empty() {
+        let (groups, listing) = source.groups(&selection, &mut denials).await;
+        let copied: BTreeSet<&str> = names.iter().copied().collect();
+        offsets.observe(
+            now,
+            groups,
+            listing,
+            |name| if copied.contains(name) { Scope::Copied } else { Scope::Outside },
+        );
+        warnings.extend(offsets.warnings());
+    }
+
+    let mut items = Items::default();
+    let wanted = source.items(cluster, &local, &selection, &mut denials).await;
+    let changes = items.changes(now, &local, wanted).unwrap_or_default();
+    warnings.extend(items.warnings());
+    Ok(LinkPlan {
+        topics: planned,
+        groups: offsets.group_ids().map(str::to_owned).collect(),
+        acl_count: changes.acls.len() as u64,
+        quota_count: changes.quotas.len() as u64,
+        warnings: summarize(warnings, WARNINGS_PER_KIND_MAX),
+    })
+}
+
+const WARNINGS_PER_KIND_MAX: usize = 10_000;

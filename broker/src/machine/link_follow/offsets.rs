@@ -1,0 +1,332 @@
+//! Follows the offsets of the source's groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::time::Duration;
+
+use prost::Message;
+use thalweg_model::MonoTime;
+use thalweg_proto::v1;
+use thalweg_wire::link::{LinkWarning, LinkedGroupStatus};
+
+use super::{Ends, Local, RETRY_PAUSE, batches, warning};
+
+/// A group as one poll saw it.
+#[derive(Clone, Debug)]
+pub(crate) struct SourceGroup {
+    pub id: String,
+    pub is_share: bool,
+    /// Also if the source does not tell.
+    pub has_members: bool,
+    pub offsets: Result<Vec<SourceOffset>, Unread>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct SourceOffset {
+    pub topic: String,
+    pub partition: i32,
+    /// `None` while a transaction holds it.
+    pub offset: Option<i64>,
+    pub metadata: String,
+}
+
+/// Why a poll did not get something from the source.
+#[derive(Clone, Debug)]
+pub(crate) enum Unread {
+    /// A later poll may get it, so a promotion waits.
+    Failed(String),
+    /// The source refuses it. That is a warning, and the rest goes on.
+    Denied(String),
+}
+
+/// What the coordinators did with a group's offsets.
+#[derive(Clone, Debug)]
+pub(crate) enum Outcome {
+    Written,
+    /// The group has joined or committed here.
+    Local,
+    Refused(String),
+}
+
+/// How a topic relates to the link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Copied,
+    Promoted,
+    Outside,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Offsets {
+    groups: BTreeMap<String, Group>,
+    /// Why the last list of groups may be incomplete.
+    listing: Option<Unread>,
+}
+
+#[derive(Debug, Default)]
+struct Group {
+    is_share: bool,
+    has_members: bool,
+    is_local: bool,
+    listed_at: Option<MonoTime>,
+    is_listed: bool,
+    unread: Option<Unread>,
+    refusal: Option<(String, MonoTime)>,
+    /// Only the topics that the link copies.
+    topics: BTreeMap<String, BTreeMap<i32, Entry>>,
+    outside_topics: BTreeSet<String>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    /// The last stable offset of the group and its metadata.
+    source: Option<(i64, String)>,
+    is_stable: bool,
+    changed_at: MonoTime,
+    written: Option<v1::SourceOffset>,
+}
+
+impl Entry {
+    /// What to write while the local high watermark is `end`.
+    fn wanted(&self, topic_id: &[u8], partition: i32, end: i64) -> Option<v1::SourceOffset> {
+        let (offset, metadata) = self.source.as_ref()?;
+        // Metadata such as Streams' stream time describes its own offset, and no lower one.
+        let metadata = if *offset <= end { metadata.clone() } else { String::new() };
+        Some(v1::SourceOffset { topic_id: topic_id.to_vec().into(), partition, offset: end.min(*offset), metadata })
+    }
+
+    fn is_equal(&self, topic_id: &[u8]) -> bool {
+        match (&self.source, &self.written) {
+            (None, _) => true,
+            (Some(_), None) => false,
+            (Some((offset, metadata)), Some(written)) => {
+                written.offset == *offset && written.metadata == *metadata && written.topic_id[..] == *topic_id
+            }
+        }
+    }
+}
+
+impl Offsets {
+    /// Takes one poll. `listing` says why `groups` may be incomplete.
+    pub fn observe(
+        &mut self,
+        now: MonoTime,
+        groups: Vec<SourceGroup>,
+        listing: Option<Unread>,
+        scope_of: impl Fn(&str) -> Scope,
+    ) {
+        self.groups.values_mut().for_each(|group| group.is_listed = false);
+        for source in groups {
+            let group = self.groups.entry(source.id).or_default();
+            (group.is_share, group.has_members) = (source.is_share, source.has_members);
+            (group.is_listed, group.listed_at) = (true, Some(now));
+            group.unread = source.offsets.map(|offsets| group.take_offsets(now, offsets, &scope_of)).err();
+        }
+        // A group is also missing from the lists while its coordinator changes.
+        let is_recent = |group: &Group| group.listed_at.is_some_and(|listed_at| now.since(listed_at) < SETTLING);
+        self.groups.retain(|_, group| matches!(listing, Some(Unread::Failed(_))) || is_recent(group));
+        self.listing = listing;
+    }
+
+    /// Makes the next [`Offsets::changes`] include every offset. The group may have been deleted here, or an earlier supervisor may have
+    /// written late.
+    pub fn forget_written(&mut self) {
+        for group in self.groups.values_mut() {
+            (group.is_local, group.refusal) = (false, None);
+            group.topics.values_mut().flat_map(BTreeMap::values_mut).for_each(|entry| entry.written = None);
+        }
+    }
+
+    /// The topics whose local high watermarks [`Offsets::changes`] needs.
+    pub fn differing_topics<'a>(&self, local: &'a Local) -> BTreeSet<&'a str> {
+        let topics = self.groups.values().filter(|group| !group.is_local).flat_map(|group| &group.topics);
+        let differing = topics.filter_map(|(name, entries)| {
+            let (name, topic) = local.topics.get_key_value(name)?;
+            entries.values().any(|entry| !entry.is_equal(&topic.record.topic_id)).then_some(name.as_str())
+        });
+        differing.collect()
+    }
+
+    /// The offsets to write, none above the local high watermark. A large group comes in several parts.
+    pub fn changes(&self, now: MonoTime, local: &Local, high_watermarks: &Ends) -> Vec<v1::SourceGroup> {
+        let mut changes = Vec::new();
+        for (id, group) in &self.groups {
+            if group.is_local || group.refusal.as_ref().is_some_and(|(_, at)| now.since(*at) < RETRY_PAUSE) {
+                continue;
+            }
+            let mut offsets = Vec::new();
+            for (name, entries) in &group.topics {
+                let topic = local.topics.get(name).filter(|topic| topic.is_copied() && topic.record.failure.is_empty());
+                let (Some(topic), Some(ends)) = (topic, high_watermarks.get(name)) else { continue };
+                offsets.extend(entries.iter().filter_map(|(partition, entry)| {
+                    let wanted = entry.wanted(&topic.record.topic_id, *partition, *ends.get(partition)?)?;
+                    (entry.written.as_ref() != Some(&wanted)).then_some(wanted)
+                }));
+            }
+            let part = |offsets| v1::SourceGroup { group_id: id.clone(), is_share_group: group.is_share, offsets };
+            changes.extend(batches(offsets, Message::encoded_len).into_iter().map(part));
+        }
+        changes
+    }
+
+    pub fn answered(&mut self, now: MonoTime, local: &Local, change: v1::SourceGroup, outcome: Outcome) {
+        let Some(group) = self.groups.get_mut(&change.group_id) else { return };
+        group.refusal = None;
+        match outcome {
+            Outcome::Local => group.is_local = true,
+            Outcome::Refused(refusal) => group.refusal = Some((refusal, now)),
+            Outcome::Written => {
+                let topics = group.topics.iter_mut();
+                let mut by_id: BTreeMap<&[u8], _> = topics
+                    .filter_map(|(name, entries)| Some((&local.topics.get(name)?.record.topic_id[..], entries)))
+                    .collect();
+                for offset in change.offsets {
+                    let entries = by_id.get_mut(&offset.topic_id[..]);
+                    if let Some(entry) = entries.and_then(|entries| entries.get_mut(&offset.partition)) {
+                        entry.written = Some(offset);
+                    }
+                }
+            }
+        }
+    }
+
+    /// For those topics of `ends` whose offsets are not final here, the reason. `ends` are the source's.
+    pub fn waits(&self, now: MonoTime, local: &Local, ends: &Ends) -> BTreeMap<String, String> {
+        let for_all = |reason: String| ends.keys().map(|name| (name.clone(), reason.clone())).collect();
+        if let Some(Unread::Failed(cause)) = &self.listing {
+            return for_all(format!("the source does not list all groups: {cause}"));
+        }
+        let mut waits = BTreeMap::new();
+        for (id, group) in self.groups.iter().filter(|(_, group)| !group.is_local) {
+            match &group.unread {
+                Some(Unread::Failed(cause)) if group.is_listed => {
+                    return for_all(format!("the offsets of group {id} could not be read: {cause}"));
+                }
+                Some(Unread::Denied(_)) => continue,
+                Some(Unread::Failed(_)) | None => {}
+            }
+            for (name, entries) in &group.topics {
+                let (Some(topic), Some(ends)) = (local.topics.get(name), ends.get(name)) else { continue };
+                if let Some(reason) = group.wait(now, &topic.record.topic_id, entries, ends) {
+                    waits.entry(name.clone()).or_insert_with(|| format!("group {id} {reason}"));
+                }
+            }
+        }
+        waits
+    }
+
+    /// The groups that have offsets in the link's topics.
+    pub fn group_ids(&self) -> impl Iterator<Item = &str> {
+        self.linked_groups().map(|(id, _)| id.as_str())
+    }
+
+    fn linked_groups(&self) -> impl Iterator<Item = (&String, &Group)> {
+        self.groups.iter().filter(|(_, group)| !group.topics.is_empty())
+    }
+
+    /// The groups that are behind or local.
+    pub fn statuses(&self, local: &Local) -> impl Iterator<Item = LinkedGroupStatus> {
+        self.linked_groups().filter_map(|(id, group)| {
+            let mut status = LinkedGroupStatus { group: id.clone(), is_local: group.is_local, ..Default::default() };
+            for (name, entries) in group.topics.iter().filter(|_| !group.is_local) {
+                let Some(topic) = local.topics.get(name) else { continue };
+                let mut behind = entries.values().filter(|entry| !entry.is_equal(&topic.record.topic_id)).peekable();
+                status.topics.extend(behind.peek().map(|_| name.clone()));
+                for entry in behind {
+                    let source = entry.source.as_ref().map_or(0, |(offset, _)| *offset);
+                    let written = entry.written.as_ref().map_or(0, |written| written.offset);
+                    status.behind_count = status.behind_count.saturating_add(source.saturating_sub(written).max(0));
+                }
+            }
+            (status.is_local || !status.topics.is_empty()).then_some(status)
+        })
+    }
+
+    pub fn warnings(&self) -> Vec<LinkWarning> {
+        let mut warnings = Vec::new();
+        if let Some(Unread::Denied(cause) | Unread::Failed(cause)) = &self.listing {
+            warnings.push(warning("group", "", format!("the source does not list all groups: {cause}")));
+        }
+        for (id, group) in self.groups.iter().filter(|(_, group)| !group.is_local) {
+            let mut warn = |text: String| warnings.push(warning("group", id, text));
+            if let Some(Unread::Denied(cause)) = &group.unread {
+                warn(format!("its offsets are not copied; allow Describe on the group at the source ({cause})"));
+            }
+            if let Some((refusal, _)) = &group.refusal {
+                warn(format!("this cluster refuses its offsets: {refusal}"));
+            }
+            if group.topics.is_empty() {
+                continue;
+            }
+            if let Some(first) = group.outside_topics.first() {
+                let more = group.outside_topics.len() - 1;
+                let more = if more == 0 { String::new() } else { format!(" and {more} more topics") };
+                warn(format!("it also has offsets in {first}{more}, which the link does not copy"));
+            }
+            if group.is_share {
+                warn("only its start offsets are copied, so it gets later acknowledged records again".to_owned());
+            }
+        }
+        warnings
+    }
+}
+
+impl Group {
+    fn take_offsets(&mut self, now: MonoTime, offsets: Vec<SourceOffset>, scope_of: &impl Fn(&str) -> Scope) {
+        let mut last = take(&mut self.topics);
+        self.outside_topics.clear();
+        for SourceOffset { topic, partition, offset, metadata } in offsets {
+            match scope_of(&topic) {
+                Scope::Copied => {
+                    let known = last.get_mut(&topic).and_then(|entries| entries.remove(&partition));
+                    let mut entry =
+                        known.unwrap_or(Entry { source: None, is_stable: false, changed_at: now, written: None });
+                    entry.is_stable = offset.is_some();
+                    if let Some(offset) = offset {
+                        if entry.source.as_ref().is_none_or(|(known, _)| *known != offset) {
+                            entry.changed_at = now;
+                        }
+                        entry.source = Some((offset, metadata));
+                    }
+                    self.topics.entry(topic).or_default().insert(partition, entry);
+                }
+                Scope::Outside => {
+                    self.outside_topics.insert(topic);
+                }
+                Scope::Promoted => {}
+            }
+        }
+    }
+
+    /// The rest of a sentence about the group, if its offsets in one topic are not final here.
+    fn wait(
+        &self,
+        now: MonoTime,
+        topic_id: &[u8],
+        entries: &BTreeMap<i32, Entry>,
+        ends: &BTreeMap<i32, i64>,
+    ) -> Option<String> {
+        if !self.is_listed {
+            return Some("has just disappeared from the source's list".to_owned());
+        }
+        entries.iter().find_map(|(partition, entry)| {
+            let end = *ends.get(partition)?;
+            let has_more = entry.source.as_ref().is_some_and(|(offset, _)| *offset < end);
+            if !entry.is_stable {
+                Some("has offsets in a transaction that is open at the source".to_owned())
+            } else if entry.wanted(topic_id, *partition, end) != entry.written {
+                Some(match &self.refusal {
+                    Some((refusal, _)) => format!("cannot get its offsets here: {refusal}"),
+                    None => "does not have its last offsets here yet".to_owned(),
+                })
+            } else if self.has_members && has_more && now.since(entry.changed_at) < SETTLING {
+                Some("is still consuming at the source; stop it there".to_owned())
+            } else {
+                None
+            }
+        })
+    }
+}
+
+/// Twice the clients' default of `auto.commit.interval.ms`.
+const SETTLING: Duration = Duration::from_secs(10);

@@ -1,0 +1,104 @@
+//! What a promotion waits for, and what the link reports after it.
+
+use thalweg_tests::calls::{append, produce, read_from};
+use thalweg_tests::link::{Pair, Site, commit, committed_offset, until};
+use thalweg_tests::transaction::{Producer, committed};
+use thalweg_tests::{Batch, Cluster, Node};
+
+#[test]
+fn topics_are_promoted_together_once_their_transaction_has_ended() {
+    let pair = Pair::start();
+    for topic in ["input", "output", "stays"] {
+        pair.old.ok(&format!("topic create {topic}"));
+    }
+    pair.write("input", &["a", "b"]);
+    let mut source = pair.source.conn();
+    let mut producer = Producer::new(&mut source);
+    assert_eq!(producer.add(&mut source, 3, "output", &[0]), [0]);
+    assert_eq!(producer.send(&mut source, 9, "output", 0, "A"), 0);
+    pair.link("--topics .*");
+    pair.until_copied("output");
+    pair.until_copied("input");
+
+    let promotion = pair.new.start("link promote old --topics input|output");
+    pair.until_status("open transaction at the source");
+    pair.until_status("promoted together with output");
+    let mut target = pair.target.conn();
+    assert_ne!(produce(&mut target, "input", Batch::values(&["early"]).encode()).error_code, 0);
+    assert_eq!(producer.add_group(&mut source, 3, "app"), 0);
+    assert_eq!(producer.stage_offset(&mut source, 3, "app", "input", 1), 0);
+    assert_eq!(producer.end(&mut source, 3, true), 0);
+    let ran = promotion.end();
+    assert_eq!(ran.code, 0, "{ran:?}");
+
+    assert_eq!(committed_offset(&mut target, "app", "input").0, 1);
+    let offset = append(&mut target, "output", Batch::values(&["B"]).encode());
+    assert_eq!(committed(&mut target, "output", 0, offset + 1), ["A", "B"]);
+    assert_ne!(produce(&mut pair.target.leader_conn("stays"), "stays", Batch::values(&["x"]).encode()).error_code, 0);
+
+    assert!(!pair.status().to_string().contains("from_offset"));
+    pair.write("input", &["late", "later"]);
+    let status = pair.until_status("\"from_offset\":2").to_string();
+    assert!(status.contains("\"to_offset\":4"), "{status}");
+    assert!(!pair.new.ok("topic consume input -e").out.contains("late"));
+}
+
+#[test]
+fn without_its_source_a_promotion_needs_force_and_keeps_offsets_within_the_copy() {
+    let mut pair = Pair::start();
+    pair.old.ok("topic create orders");
+    pair.write("orders", &["a", "b"]);
+    commit(&mut pair.source.conn(), "billing", "orders", 9, -1, "");
+    pair.link("--topics orders");
+    until(|| committed_offset(&mut pair.target.conn(), "billing", "orders").0, |offset| *offset == 2);
+    pair.source.kill();
+
+    let waiting = pair.new.start("link promote old");
+    pair.until_status("If the source is gone, use --force");
+    drop(waiting);
+    pair.new.ok("link promote old --force --yes");
+    append(&mut pair.target.leader_conn("orders"), "orders", Batch::values(&["c"]).encode());
+    assert_eq!(pair.new.ok("topic consume orders -G billing -c 1").out, "c\n");
+
+    pair.source.restart();
+    pair.write("orders", &["lost"]);
+    pair.until_status("\"from_offset\":2");
+}
+
+/// The brokers ask each other for the high watermarks of `private`, which the copied ACL closes to `User:ANONYMOUS`.
+#[test]
+fn another_broker_finishes_the_promotion_of_a_killed_supervisor() {
+    let source = Node::start(&["authorizer.enable=true", "super.users=User:ANONYMOUS"]);
+    let properties = [
+        "'authorizer.enable' = 'true'",
+        "'allow.everyone.if.no.acl.found' = 'true'",
+        "'default.replication.factor' = '3'",
+    ];
+    let mut pair = Pair::of(source, Cluster::start(3, &properties));
+    pair.old.ok("topic create orders");
+    pair.old.ok("topic create private -p 3");
+    pair.old.ok("acl add --principal alice --operation read --topic private");
+    pair.write("orders", &["a"]);
+    let mut source = pair.source.conn();
+    let mut producer = Producer::new(&mut source);
+    assert_eq!(producer.add(&mut source, 3, "private", &[0]), [0]);
+    assert_eq!(producer.send(&mut source, 9, "private", 0, "p"), 0);
+    pair.link("--topics .*");
+    pair.until_copied("orders");
+    pair.target.until_in_sync("orders", 3);
+
+    let waiting = pair.new.start("link promote old");
+    pair.until_status("open transaction at the source");
+    drop(waiting);
+    pair.target.kill(0);
+    pair.write("orders", &["b"]);
+    commit(&mut source, "billing", "orders", 2, -1, "");
+    assert_eq!(producer.end(&mut source, 3, false), 0);
+    until(|| pair.new.run("link promote old"), |ran| ran.code == 0);
+
+    let mut target = pair.target.leader_conn("orders");
+    assert_eq!(committed_offset(&mut target, "billing", "orders").0, 2);
+    let offset = append(&mut target, "orders", Batch::values(&["c"]).encode());
+    assert_eq!(read_from(&mut target, "orders", offset), ["c"]);
+    assert_eq!(pair.new.ok("topic consume orders -e").out, "a\nb\nc\n");
+}
