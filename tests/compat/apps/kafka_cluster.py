@@ -1,0 +1,129 @@
+"""Three nodes of Apache Kafka 4.4 on loopback, each a broker and a controller."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+from cluster import NODES, Broken, free_ports
+from jvm import FLAGS
+from peers import LIBS, ROOT
+
+sys.path.append(str(ROOT / "tests/clients"))
+
+import secured_node
+
+USER, PASSWORD = "link", "link-secret"
+SCRAM_MODULE = "org.apache.kafka.common.security.scram.ScramLoginModule"
+
+
+class KafkaCluster:
+    """`brokers` is a PLAINTEXT listener, on which everyone may do everything.
+
+    With `is_secured`, there is an authorizer, and `link_address` is a SASL_SSL listener for `USER`.
+    """
+
+    def __init__(self, directory: Path, is_secured):
+        if setup := subprocess.run([ROOT / "tests/clients/java/setup"]).returncode:
+            sys.exit(setup)
+        directory.mkdir()
+        self.directory, self.is_secured, self.processes = directory, is_secured, {}
+        self.ports = {node: dict(zip(("PLAINTEXT", "SECURED", "CONTROLLER"), free_ports(3), strict=True)) for node in NODES}
+        self.brokers = self.addresses("PLAINTEXT")
+        self.link_address = self.addresses("SECURED") if is_secured else self.brokers
+        if is_secured:
+            secured_node.issue(directory)
+
+    def addresses(self, listener):
+        return ",".join(f"127.0.0.1:{ports[listener]}" for ports in self.ports.values())
+
+    def found(self):
+        cluster_id = self.storage_tool("random-uuid").split()[-1]
+        user = ["--add-scram", f"SCRAM-SHA-512=[name={USER},password={PASSWORD}]"] if self.is_secured else []
+        for node in NODES:
+            write_properties(self.config_file(node), self.config(node))
+            self.storage_tool("format", "-t", cluster_id, "-c", self.config_file(node), *user)
+        for node in NODES:
+            self.start(node)
+
+    def config(self, node):
+        names = ["PLAINTEXT", *(["SECURED"] if self.is_secured else [])]
+        listeners = [f"{name}://127.0.0.1:{self.ports[node][name]}" for name in [*names, "CONTROLLER"]]
+        config = {
+            "process.roles": "broker,controller",
+            "node.id": node,
+            "controller.quorum.voters": ",".join(f"{peer}@127.0.0.1:{self.ports[peer]['CONTROLLER']}" for peer in NODES),
+            "controller.listener.names": "CONTROLLER",
+            "listeners": ",".join(listeners),
+            "advertised.listeners": ",".join(listeners[:-1]),
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SECURED:SASL_SSL,CONTROLLER:PLAINTEXT",
+            "log.dirs": self.log_dir(node),
+            "default.replication.factor": 3,
+            "min.insync.replicas": 2,
+            "auto.create.topics.enable": "false",
+            "offsets.topic.num.partitions": 3,
+            "transaction.state.log.num.partitions": 3,
+            # These only shorten waits.
+            "group.initial.rebalance.delay.ms": 0,
+            "log.cleaner.backoff.ms": 500,
+            "transaction.abort.timed.out.transaction.cleanup.interval.ms": 500,
+        }
+        if self.is_secured:
+            config |= {
+                "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+                "super.users": "User:ANONYMOUS",
+                "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+                "listener.name.secured.scram-sha-512.sasl.jaas.config": f"{SCRAM_MODULE} required;",
+                "ssl.keystore.type": "PEM",
+                "ssl.keystore.location": self.directory / "broker.pem",
+            }
+        return config
+
+    def link_flags(self):
+        """What `thalweg link create` needs to reach this cluster."""
+        if not self.is_secured:
+            return ["--from", self.link_address]
+        file = self.directory / "client.properties"
+        write_properties(file, {
+            "security.protocol": "SASL_SSL",
+            "ssl.truststore.type": "PEM",
+            "ssl.truststore.location": self.directory / "ca.pem",
+            "sasl.mechanism": "SCRAM-SHA-512",
+            "sasl.jaas.config": f'{SCRAM_MODULE} required username="{USER}" password="{PASSWORD}";',
+        })
+        return ["--from", self.link_address, "--command-config", str(file)]
+
+    def config_file(self, node):
+        return self.directory / f"{node}.properties"
+
+    def log_dir(self, node):
+        return self.directory / str(node)
+
+    def log_file(self, node):
+        return self.directory / f"{node}.log"
+
+    def storage_tool(self, *arguments):
+        return subprocess.run(java("kafka.tools.StorageTool", *arguments), check=True, capture_output=True, text=True).stdout
+
+    def start(self, node):
+        with self.log_file(node).open("a") as log:
+            command = java("kafka.Kafka", self.config_file(node))
+            self.processes[node] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def kill(self, *nodes):
+        for process in (self.processes.pop(node) for node in nodes if node in self.processes):
+            process.kill()
+            process.wait()
+
+    def check(self):
+        for node, process in self.processes.items():
+            if process.poll() is not None:
+                raise Broken(f"Kafka node {node} exited:\n{self.log_file(node).read_text()[-4000:]}")
+
+
+def java(*arguments):
+    return ["java", *FLAGS, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{LIBS}/*", *arguments]
+
+
+def write_properties(file, properties):
+    file.touch(0o600)
+    file.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))

@@ -1,0 +1,36 @@
+"""The migration from a Kafka that the link reaches over SASL_SSL, with only the permissions that docs/MIGRATING.md lists."""
+
+import migration
+from cluster import Broken
+from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType
+from kafka_cluster import PASSWORD, USER
+
+PERMISSIONS = [
+    (ResourceType.TOPIC, "*", [AclOperation.READ, AclOperation.DESCRIBE_CONFIGS]),
+    (ResourceType.GROUP, "*", [AclOperation.DESCRIBE]),
+    # librdkafka's name for the cluster resource.
+    (ResourceType.BROKER, "kafka-cluster", [AclOperation.DESCRIBE, AclOperation.DESCRIBE_CONFIGS]),
+]
+
+
+class Test(migration.Test):
+    IS_SECURED = True
+
+    def run(self):
+        for resource, name, operations in PERMISSIONS:
+            for operation in operations:
+                self.add_acl(resource, name, f"User:{USER}", operation, AclPermissionType.ALLOW)
+        super().run()
+        acls = self.cluster.tool("acl", "list")
+        if f"User:{USER}" not in acls or "deny" in acls.lower():
+            raise Broken(f"the link must copy the ACLs, except the one that closed the source:\n{acls}")
+        outputs = [self.cluster.log_file(node).read_text() for node in self.cluster.nodes]
+        if any(PASSWORD in output for output in [*outputs, self.link("status", "old", "--format", "json").stdout]):
+            raise Broken("the source's password is in a log or in the link's status")
+
+    def close_source(self):
+        self.add_acl(ResourceType.TOPIC, "*", "User:*", AclOperation.WRITE, AclPermissionType.DENY)
+
+    def add_acl(self, resource, name, principal, operation, permission):
+        acl = AclBinding(resource, name, ResourcePatternType.LITERAL, principal, "*", operation, permission)
+        self.until("Kafka takes an ACL", lambda: not self.source.admin.create_acls([acl])[acl].exception(), load=False)
