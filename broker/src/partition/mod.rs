@@ -22,6 +22,7 @@ pub mod resources;
 pub mod scrubber;
 pub(crate) mod tier_report;
 pub(crate) mod tier_state;
+pub(crate) mod trim;
 pub(crate) mod txn_write;
 pub(crate) mod unread;
 mod wakeups;

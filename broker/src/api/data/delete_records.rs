@@ -12,10 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use thalweg_bucket::object::holds_records;
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset};
-use thalweg_proto::v1::HeadTrim;
-use thalweg_proto::v1::head_change::Kind;
 use thalweg_wire::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
@@ -24,8 +21,8 @@ use tokio::time::Instant;
 
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
-use crate::partition::error_map;
 use crate::partition::partitions::Partition;
+use crate::partition::trim::raise_log_start;
 use crate::partition::writer::PartitionWriter;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
@@ -103,45 +100,8 @@ async fn move_start(
     if policy.compact && !policy.delete {
         return Err(ErrorCode::PolicyViolation);
     }
-    let (mut wanted, mut is_committed) = (Offset(asked.offset), false);
-    loop {
-        let moved = services.workers().ask(&partition, move |writer| move_local_start(writer, wanted, is_committed));
-        let (epoch, until) = match moved.await.map_err(|_| ErrorCode::NotLeaderOrFollower)?? {
-            Moved::To(start) => return Ok((partition, start)),
-            Moved::NeedsTrim(epoch, until) => (epoch, until),
-        };
-        let trim = Kind::Trim(HeadTrim { log_start_offset: until.0, trimmed_bytes: 0 });
-        let trimmed = Box::pin(services.change_head(partition.topic_id, partition.index, epoch, trim));
-        let deadline = deadline.max(Instant::now() + TRIM_WAIT_MIN);
-        let trimmed = tokio::time::timeout_at(deadline, trimmed).await.map_err(|_| ErrorCode::RequestTimedOut)?;
-        // The partition's leader or its tiering has changed, and the client's next try sees that.
-        trimmed.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
-        (wanted, is_committed) = (until, true);
-    }
-}
-
-enum Moved {
-    To(Offset),
-    /// Nothing has changed, because the head must be trimmed first.
-    NeedsTrim(LeaderEpoch, Offset),
-}
-
-/// Runs on the writer, so that tiering cannot be switched on between the check and the move.
-fn move_local_start(writer: &mut PartitionWriter, wanted: Offset, is_committed: bool) -> Result<Moved, ErrorCode> {
-    let (partition, high_watermark) = (writer.partition(), writer.replica().high_watermark());
-    let epoch = partition.check_leader(LeaderEpoch::NONE)?;
-    let until = if wanted == TO_HIGH_WATERMARK { high_watermark } else { wanted };
-    if until < Offset::ZERO || until > high_watermark {
-        return Err(ErrorCode::OffsetOutOfRange);
-    }
-    let tier = partition.tier.load();
-    let is_tiered = tier.is_some_and(|tier| tier.config.is_enabled || tier.head.as_deref().is_some_and(holds_records));
-    if is_tiered && !is_committed && until > partition.log_start_offset() {
-        return Ok(Moved::NeedsTrim(epoch, until));
-    }
-    let start = writer.log_mut().advance_log_start(until).map_err(|error| error_map::log(&error))?;
-    writer.log_started();
-    Ok(Moved::To(start))
+    let start = raise_log_start(services, &partition, Offset(asked.offset), deadline).await?;
+    Ok((partition, start))
 }
 
 async fn wait_for_followers(
@@ -168,8 +128,5 @@ async fn wait_for_followers(
 
 /// Older followers report their log start only after they receive records.
 const LEVEL_OF_REPORTED_LOG_START: u32 = 9;
-/// For a request whose timeout leaves no time for a commit.
-const TRIM_WAIT_MIN: Duration = Duration::from_secs(1);
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);
-const TO_HIGH_WATERMARK: Offset = Offset(-1);
