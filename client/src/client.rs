@@ -486,16 +486,7 @@ impl Client {
         if let Some(retry_at) = slot.retry_at {
             tokio::time::sleep_until(retry_at.into()).await;
         }
-        let config = &self.inner.config;
-        let settings = ConnectionConfig {
-            client_id: config.client_id.clone(),
-            connect_timeout: config.connect_timeout,
-            request_timeout: config.request_timeout,
-            in_flight_max: config.in_flight_max,
-            response_bytes_max: config.response_bytes_max,
-            security: self.inner.security.clone(),
-        };
-        match Connection::open(address, settings).await {
+        match Connection::open(address, self.connection_config()).await {
             Ok(connection) => {
                 slot.backoff.reset();
                 slot.retry_at = None;
@@ -506,6 +497,18 @@ impl Client {
                 slot.retry_at = Some(Instant::now() + slot.backoff.next(rand::random()));
                 Err(error)
             }
+        }
+    }
+
+    pub(crate) fn connection_config(&self) -> ConnectionConfig {
+        let config = &self.inner.config;
+        ConnectionConfig {
+            client_id: config.client_id.clone(),
+            connect_timeout: config.connect_timeout,
+            request_timeout: config.request_timeout,
+            in_flight_max: config.in_flight_max,
+            response_bytes_max: config.response_bytes_max,
+            security: self.inner.security.clone(),
         }
     }
 

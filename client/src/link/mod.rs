@@ -1,4 +1,5 @@
 //! The calls with which a broker reads the source of a cluster link. They promise nothing to other programs.
 
 pub mod catalog;
+pub mod fetch;
 pub mod groups;

@@ -1,0 +1,123 @@
+//! Connections of a link's own to the source's brokers. None reconnects by itself, and each checks the cluster id first.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use thalweg_model::NodeId;
+use thalweg_wire::codec::Request;
+use thalweg_wire::messages::MetadataRequest;
+use thalweg_wire::messages::metadata::MetadataRequestTopic;
+
+use crate::client::Client;
+use crate::error::{ClientError, Result};
+use crate::metadata::{BrokerInfo, Metadata};
+use crate::net::{Connection, ConnectionConfig};
+
+/// A source cluster.
+#[derive(Debug)]
+pub struct Source {
+    config: ConnectionConfig,
+    cluster_id: String,
+    bootstrap: Vec<String>,
+    /// As last listed.
+    brokers: Mutex<Vec<BrokerInfo>>,
+}
+
+/// One connection. It closes with its last clone.
+#[derive(Clone, Debug)]
+pub struct SourceBroker(Connection);
+
+impl Source {
+    /// With the addresses and the login of `client`.
+    pub fn new(client: &Client, cluster_id: &str) -> Source {
+        Source {
+            config: client.connection_config(),
+            cluster_id: cluster_id.to_owned(),
+            bootstrap: client.config().bootstrap.clone(),
+            brokers: Mutex::new(client.metadata().brokers.values().cloned().collect()),
+        }
+    }
+
+    /// Asks a random broker, and a further one whenever that has failed or stays silent.
+    ///
+    /// # Errors
+    /// No broker responds.
+    pub async fn look_up(&self, topics: &[String]) -> Result<Metadata> {
+        let mut addresses: Vec<String> = self.brokers().iter().take(BROKERS_MAX).map(BrokerInfo::address).collect();
+        let shift = rand::random::<u32>() as usize % addresses.len().max(1);
+        addresses.rotate_left(shift);
+        addresses.extend_from_slice(&self.bootstrap);
+        let mut addresses = addresses.iter();
+        let (mut calls, mut last_error) = (FuturesUnordered::new(), ClientError::Closed);
+        loop {
+            if let Some(address) = addresses.next() {
+                calls.push(self.open(address, topics));
+            }
+            let patience = if addresses.len() > 0 { NEXT_BROKER_AFTER } else { self.config.request_timeout };
+            match tokio::time::timeout(patience, calls.next()).await {
+                Ok(Some(Ok((_, metadata)))) => {
+                    *self.brokers() = metadata.brokers.values().cloned().collect();
+                    return Ok(metadata);
+                }
+                Ok(Some(Err(error))) => last_error = error,
+                Ok(None) => return Err(last_error),
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Connects to a broker of the last lookup.
+    ///
+    /// # Errors
+    /// It does not respond, or belongs to another cluster.
+    pub async fn connect(&self, node: NodeId) -> Result<SourceBroker> {
+        let address = self.brokers().iter().find(|broker| broker.node == node).map(BrokerInfo::address);
+        let address = address.ok_or_else(|| ClientError::Disconnected {
+            address: format!("broker {node}"),
+            cause: "it is not in the cluster's list of live brokers".to_owned(),
+        })?;
+        Ok(SourceBroker(self.open(&address, &[]).await?.0))
+    }
+
+    async fn open(&self, address: &str, topics: &[String]) -> Result<(Connection, Metadata)> {
+        let connection = Connection::open(address, self.config.clone()).await?;
+        let named = |name: &String| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() };
+        let topics = Some(topics.iter().map(named).collect());
+        let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+        let response = connection.call(&request, Duration::ZERO).await?;
+        ClientError::check(response.error_code, || format!("Metadata at {address}"), None)?;
+        if response.cluster_id.as_ref() != Some(&self.cluster_id) {
+            let cause = format!("that broker does not belong to the cluster {}", self.cluster_id);
+            return Err(ClientError::Disconnected { address: address.to_owned(), cause });
+        }
+        Ok((connection, Metadata::from_answer(&response)))
+    }
+
+    fn brokers(&self) -> std::sync::MutexGuard<'_, Vec<BrokerInfo>> {
+        self.brokers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl SourceBroker {
+    /// The highest version up to `version_max` that both sides know.
+    ///
+    /// # Errors
+    /// There is none.
+    pub fn version_of<R: Request>(&self, version_max: i16) -> Result<i16> {
+        self.0.version_of::<R>(version_max)
+    }
+
+    /// Makes one attempt, after the pause that the source's quotas demand. The broker may hold the response back for `wait`.
+    ///
+    /// # Errors
+    /// The connection has failed.
+    pub async fn call<R: Request>(&self, request: &R, version_max: i16, wait: Duration) -> Result<R::Response> {
+        self.0.call_at_most(request, version_max, wait).await
+    }
+}
+
+const NEXT_BROKER_AFTER: Duration = Duration::from_millis(500);
+/// That one lookup tries.
+const BROKERS_MAX: usize = 16;
