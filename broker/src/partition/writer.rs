@@ -27,6 +27,7 @@ mod compacting;
 mod following;
 mod guard;
 mod leading;
+mod linking;
 #[cfg(test)]
 mod testing;
 mod tiering;
@@ -34,6 +35,7 @@ mod transactions;
 
 pub use following::Copied;
 pub(crate) use following::Fetched;
+pub(crate) use linking::linked_refusal;
 pub(crate) use tiering::{Restart, StepError, TierMetadata};
 
 /// A validated batch on its way into a log.
@@ -86,6 +88,8 @@ pub struct PartitionWriter {
     is_behind: bool,
     /// While another broker leads: to the task that fetches from it.
     link: Option<FetchLink>,
+    /// As of the last registration; see [`PartitionWriter::is_linked`].
+    was_linked: bool,
     guard: guard::LossGuard,
     tombstones: TombstoneGuard,
     tiering: Option<Box<tiering::Tiering>>,
@@ -127,6 +131,7 @@ impl PartitionWriter {
             flush_retry: None,
             is_behind: false,
             link: None,
+            was_linked: false,
             guard: guard::LossGuard::default(),
             tombstones,
             tiering: None,

@@ -250,9 +250,11 @@ impl Reconciler {
             let manager = Arc::clone(&self.manager);
             let configuration = configurations.get(&partition.topic).cloned();
             let tier = tier_metadata(image, &partition);
+            let is_linked = image.is_linked(partition.topic_id);
             told.push(async move {
                 let order = move |writer: &mut PartitionWriter| {
                     writer.set_tier(tier);
+                    writer.set_linked(is_linked);
                     let is_configured = configuration.is_some();
                     if let Some(configuration) = configuration {
                         writer.configure(configuration);

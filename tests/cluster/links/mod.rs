@@ -1,4 +1,5 @@
 //! Links between two clusters. [`thalweg_tests::link`] starts them.
 
+mod copying;
 mod following;
 mod promotion;

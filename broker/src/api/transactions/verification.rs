@@ -19,6 +19,7 @@ use crate::cluster::txn_client;
 use crate::partition::ack::AppendOutcome;
 use crate::partition::txn_write::{TxnBatch, TxnWrite};
 use crate::partition::worker::Append;
+use crate::partition::writer::{PartitionWriter, linked_refusal};
 
 /// The batches of one producer that share a call.
 struct Call {
@@ -29,19 +30,24 @@ struct Call {
 
 /// Returns the appends that may proceed, in order, and answers the others.
 pub async fn verify(services: &Services, appends: Vec<Append>) -> Vec<Append> {
-    let mut calls = BTreeMap::new();
+    let (mut calls, mut refused) = (BTreeMap::new(), Vec::new());
     for (position, append) in appends.iter().enumerate() {
         let Some(TxnWrite::Batch(batch)) = append.ack.transactional.as_deref() else { continue };
         let (partition, asked) = (&append.partition, batch.clone());
         // If the replica is gone, the append reports it.
-        if services.workers().ask_inline(partition, move |writer| writer.start_verification(&asked)).await == Ok(true) {
+        let start =
+            move |writer: &mut PartitionWriter| (!writer.is_linked()).then(|| writer.start_verification(&asked));
+        let is_needed = services.workers().ask_inline(partition, start).await;
+        if is_needed == Ok(None) {
+            refused.push((position, Err(linked_refusal())));
+        } else if is_needed == Ok(Some(true)) {
             let key = (Arc::clone(&batch.transactional_id), batch.producer_id, batch.epoch, batch.produce_version);
             let call = calls.entry(key).or_insert_with(|| Call { first: batch.clone(), partitions: Vec::new() });
             call.partitions.push((position, txn_client::partition(partition.topic_id, partition.index)));
         }
     }
     let results = join_all(calls.into_values().map(|call| call.run(services))).await;
-    let mut results: BTreeMap<_, _> = results.into_iter().flatten().collect();
+    let mut results: BTreeMap<_, _> = results.into_iter().flatten().chain(refused).collect();
     let mut verified = Vec::with_capacity(appends.len());
     for (position, mut append) in appends.into_iter().enumerate() {
         match results.remove(&position).transpose() {

@@ -1,20 +1,68 @@
-//! Copies the records of the linked partitions that this broker leads.
+//! Copies the records of the linked partitions that this broker leads. [`crate::machine::link_copy`] decides.
 
-use std::sync::Arc;
+mod assignments;
+mod copier;
+mod local;
+mod remote;
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
 use thalweg_wire::link::LinkedPartitionStatus;
+use tokio::task::JoinSet;
+use tracing::error;
 
+use self::copier::Copier;
 use super::Links;
 
+/// The running copiers, by link id.
 #[derive(Default)]
-pub(crate) struct Progress {}
+pub(crate) struct Progress {
+    copiers: Mutex<BTreeMap<Bytes, Weak<Copier>>>,
+}
 
 impl Progress {
-    pub fn partitions(&self, _link_id: &[u8]) -> Vec<LinkedPartitionStatus> {
-        Vec::new()
+    pub fn partitions(&self, link_id: &[u8]) -> Vec<LinkedPartitionStatus> {
+        let copier = lock(&self.copiers).get(link_id).and_then(Weak::upgrade);
+        copier.map(|copier| copier.status()).unwrap_or_default()
     }
 }
 
-pub(super) async fn run(_links: Arc<Links>) {
-    std::future::pending::<()>().await;
+/// Keeps one task for each link. A task ends when its link is removed, or gets another address or login.
+pub(super) async fn run(links: Arc<Links>) {
+    let mut tasks = JoinSet::new();
+    let mut running = BTreeMap::new();
+    loop {
+        let applied = links.manager.applied_index();
+        for link in links.manager.image().links() {
+            running.entry(link.link_id.clone()).or_insert_with(|| {
+                let copier = Arc::new(Copier::new(Arc::clone(&links), Arc::clone(link)));
+                lock(&links.copy.copiers).insert(link.link_id.clone(), Arc::downgrade(&copier));
+                tasks.spawn(async move { copier.run().await }).id()
+            });
+        }
+        let ended = tokio::select! {
+            biased;
+            Some(ended) = tasks.join_next_with_id() => ended,
+            () = links.manager.reached(applied + 1) => continue,
+        };
+        let id = match ended {
+            Ok((id, ())) => id,
+            Err(cause) => {
+                error!(%cause, "the task that copies a link's records has failed, and starts again");
+                tokio::time::sleep(RESTART_PAUSE).await;
+                cause.id()
+            }
+        };
+        running.retain(|_, task| *task != id);
+        lock(&links.copy.copiers).retain(|link_id, _| running.contains_key(link_id));
+    }
 }
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+const RESTART_PAUSE: Duration = Duration::from_secs(1);

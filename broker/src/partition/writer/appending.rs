@@ -1,7 +1,7 @@
 //! A leader's appends, from its inbox to the acknowledgements that wait.
 
 use smallvec::SmallVec;
-use thalweg_model::{ErrorCode, LeaderEpoch};
+use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime};
 use thalweg_storage::{AppendError, AppendInfo, AppendOrigin};
 
 use super::{Append, Moment, PartitionWriter, RequiredAcks, Written};
@@ -47,11 +47,7 @@ impl PartitionWriter {
         let batches: SmallVec<[&[u8]; 8]> = appends.iter().map(|append| &append.batch[..]).collect();
         let results = self.log.append_many(&batches, moment.wall, epoch, AppendOrigin::Client);
         drop(batches);
-        let had_unflushed = self.unflushed() > 0;
-        self.replica.appended(moment.mono, self.partition.view().log_end_offset());
-        if !had_unflushed && self.unflushed() > 0 {
-            self.flush_due = self.due_after(moment.mono);
-        }
+        self.log_grew(moment.mono);
         for (append, result) in appends.drain(..).zip(results) {
             if result.as_ref().is_ok_and(|info| !info.duplicate) {
                 written.bytes += append.batch.len() as u64;
@@ -61,6 +57,14 @@ impl PartitionWriter {
                 }
             }
             self.conclude(append, result);
+        }
+    }
+
+    pub(super) fn log_grew(&mut self, now: MonoTime) {
+        let had_unflushed = self.unflushed() > 0;
+        self.replica.appended(now, self.partition.view().log_end_offset());
+        if !had_unflushed && self.unflushed() > 0 {
+            self.flush_due = self.due_after(now);
         }
     }
 
@@ -80,6 +84,9 @@ impl PartitionWriter {
                 return None;
             }
         };
+        if self.was_linked {
+            self.refuse_while_linked(appends);
+        }
         if self.is_read_only() {
             // Markers end the transactions that were open in the restored log.
             let is_produced =
@@ -132,7 +139,7 @@ mod tests {
     use std::sync::{Arc, OnceLock};
     use std::task::{Context, Wake, Waker};
 
-    use thalweg_model::{MonoTime, NodeId, Timestamp};
+    use thalweg_model::{NodeId, Timestamp};
 
     use super::*;
     use crate::partition::delayed_fetch::DelayedFetch;

@@ -21,9 +21,9 @@ impl PartitionWriter {
         is_needed
     }
 
-    /// Empty unless this replica leads.
+    /// Empty unless this replica leads. Those of a linked partition are the source's to end (REPLICATION K4).
     pub(crate) fn open_transactions(&self) -> Vec<OpenTransaction> {
-        let Some(leader_epoch) = self.partition.leader_epoch() else { return Vec::new() };
+        let Some(leader_epoch) = self.partition.leader_epoch().filter(|_| !self.is_linked()) else { return Vec::new() };
         let describe = |(first_offset, producer_id)| OpenTransaction {
             producer_id,
             first_offset,

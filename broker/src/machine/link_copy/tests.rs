@@ -1,0 +1,326 @@
+mod world;
+
+use proptest::prelude::*;
+use rand::RngExt;
+use thalweg_wire::batch::BATCH_HEADER_BYTES;
+use thalweg_wire::records::{UnpackedBatch, replace_header, rewrite_batch};
+
+use self::world::{World, chain, header};
+use super::*;
+
+/// One partition with three copied batches of three records.
+fn copied(tombstone_ms: Option<i64>) -> World {
+    let mut world = World::new(1, 1);
+    world.template.tombstone_ms = tombstone_ms;
+    (0..3).for_each(|_| world.write(0, 3, 0));
+    world.run(1000);
+    world.assert_copied(0);
+    world
+}
+
+fn pause(world: &mut World, ms: u64) {
+    world.template.mode = Mode::Hold;
+    world.run(ms);
+    world.template.mode = Mode::Copy;
+}
+
+fn without_record(batch: &Bytes, index: usize) -> Bytes {
+    let (unpacked, mut out) = (UnpackedBatch::open(batch).unwrap(), Vec::new());
+    let kept = unpacked.records().flatten().enumerate().filter(|(at, _)| *at != index);
+    rewrite_batch(header(batch), None, kept.map(|(_, record)| record), &mut out).unwrap();
+    out.into()
+}
+
+/// Writes, elections on both sides and failing calls, with `harm` at the source now and then. Then the faults end.
+fn history(seed: u64, harm: fn(&mut World, usize)) -> World {
+    let mut world = World::new(seed, 4);
+    (world.fault_percent, world.damage_count, world.delay_ms_max) = (5, 3, 10 + seed % 200);
+    for _ in 0..120 {
+        let index = world.rng.random_range(0..4);
+        match world.rng.random_range(0..40_i64) {
+            0 => world.fail_over(),
+            1 | 2 => world.elect(index),
+            3 => pause(&mut world, 200),
+            4 => harm(&mut world, index),
+            choice => world.write(index, 1 + choice % 4, if choice == 5 { 500 } else { 0 }),
+        }
+        let ms = world.rng.random_range(0..150);
+        world.run(ms);
+    }
+    (world.fault_percent, world.damage_count) = (0, 0);
+    world.run(20_000);
+    assert!(world.machine.held.is_empty(), "seed {seed}");
+    world
+}
+
+#[test]
+fn faults_that_lose_nothing_end_in_an_exact_copy() {
+    for seed in 0..40 {
+        println!("seed {seed}");
+        let world = history(seed, |_, _| {});
+        (0..4).for_each(|index| world.assert_copied(index));
+    }
+}
+
+#[test]
+fn a_source_that_loses_records_is_never_joined_to_the_copy() {
+    let harms: [fn(&mut World, usize); 2] =
+        [|world, index| world.truncate(index, 2), |world, index| world.sources[index].start = world.sources[index].end];
+    for harm in harms {
+        let mut failed_count = 0;
+        for seed in 0..30 {
+            let world = history(seed, harm);
+            for (source, local) in world.sources.iter().zip(&world.locals) {
+                let links: Vec<_> = local.records().iter().map(chain).collect();
+                assert!(links.windows(2).all(|pair| pair[0].1 == pair[1].0), "seed {seed}");
+                let is_copied = local.committed == source.end && source.batches.ends_with(&local.records());
+                assert!(is_copied || local.failure.is_some(), "seed {seed}");
+                failed_count += usize::from(local.failure.is_some());
+            }
+        }
+        assert!((5..115).contains(&failed_count), "{failed_count}");
+    }
+}
+
+#[test]
+fn a_source_that_ends_one_record_earlier_fails_and_one_that_has_not_committed_it_does_not() {
+    let mut world = copied(None);
+    world.write(0, 1, 0);
+    world.run(500);
+    world.elect(0);
+    world.sources[0].high_watermark = Some(Offset(9));
+    world.run(30_000);
+    world.sources[0].high_watermark = None;
+    world.run(3000);
+    world.assert_copied(0);
+    world.truncate(0, 1);
+    world.run(5000);
+    world.assert_failed(0, "the source ends at offset 9, but records up to 10");
+}
+
+#[test]
+fn a_recreated_topic_fails_and_keeps_its_records() {
+    let mut world = copied(None);
+    world.source_id = TopicId([3; 16]);
+    world.write(0, 1, 0);
+    world.run(5000);
+    world.assert_failed(0, "recreated");
+    assert_eq!(world.locals[0].end(), Offset(9));
+}
+
+#[test]
+fn a_new_copy_starts_where_its_source_does() {
+    for start in [1000, 1 << 36] {
+        for record_count in [0_i64, 3] {
+            let mut world = World::new(1, 1);
+            world.sources[0].end = Offset(start);
+            (0..record_count.min(1)).for_each(|_| world.write(0, record_count, 0));
+            // Inside the batch, if there is one.
+            world.sources[0].start = Offset(start + record_count / 2);
+            world.run(300);
+            world.fail_over();
+            world.run(3000);
+            world.assert_copied(0);
+            assert!((Offset(start)..=world.sources[0].start).contains(&world.locals[0].start));
+        }
+    }
+}
+
+#[test]
+fn retention_that_overtakes_the_copy_is_named_unless_records_may_be_skipped() {
+    // The source's start lies in the next batch, or in the one after it.
+    for (start, may_skip) in [(10, false), (13, false), (13, true)] {
+        let mut world = copied(None);
+        world.template.may_skip = may_skip;
+        pause(&mut world, 100);
+        (0..2).for_each(|_| world.write(0, 3, 0));
+        world.sources[0].start = Offset(start);
+        world.run(2000);
+        match (start, may_skip) {
+            (10, _) => world.assert_copied(0),
+            (_, false) => world.assert_failed(0, "deleted offsets 9 to 11 before"),
+            (_, true) => assert_eq!((world.locals[0].records().len(), world.locals[0].end()), (4, Offset(15))),
+        }
+        assert_eq!(world.locals[0].start, Offset::ZERO);
+    }
+}
+
+#[test]
+fn a_trim_is_followed_only_on_request() {
+    let mut world = copied(None);
+    world.sources[0].start = Offset(4);
+    world.run(2000);
+    assert_eq!(world.locals[0].start, Offset::ZERO);
+    world.template.follows_trims = true;
+    world.run(2000);
+    assert_eq!(world.locals[0].start, Offset(4));
+}
+
+#[test]
+fn gaps_above_2_31_and_at_the_end_are_filled() {
+    let mut world = copied(Some(60_000));
+    world.sources[0].end = Offset(1 << 35);
+    world.write(0, 1, 0);
+    world.sources[0].end.0 += 7;
+    world.run(10_000);
+    assert_eq!(world.locals[0].end(), Offset((1 << 35) + 1), "a slow read looks like a gap");
+    world.run(10_000);
+    world.write(0, 1, 0);
+    world.run(500);
+    world.assert_copied(0);
+    assert_eq!(header(&world.locals[0].batches[world.locals[0].batches.len() - 2]).last_offset_delta, 6);
+    world.sources[0].end = Offset(1 << 50);
+    world.write(0, 1, 0);
+    world.run(500);
+    world.assert_failed(0, "more than 2^44");
+}
+
+#[test]
+fn a_silent_source_leaves_no_gap_in_a_topic_without_compaction() {
+    let mut world = copied(None);
+    world.sources[0].end.0 += 7;
+    world.run(40_000);
+    let status = &world.machine.status(world.now(), |_| Some(world.locals[0].end()))[0];
+    assert_eq!(status.lag_count, Some(7));
+    assert!(status.error.as_ref().unwrap().contains("sends no records from offset 9") && status.lag_ms > Some(39_000));
+}
+
+#[test]
+fn a_copy_that_may_have_missed_tombstones_fails() {
+    for (paused_ms, is_compacted, is_new_leader) in
+        [(9000, true, false), (9000, true, true), (9000, false, true), (1000, true, false), (1000, true, true)]
+    {
+        let mut world = copied(Some(5000));
+        pause(&mut world, paused_ms);
+        (0..2).for_each(|_| world.write(0, 3, 0));
+        if is_compacted {
+            world.sources[0].batches[3] = without_record(&world.sources[0].batches[3], 1);
+        }
+        if is_new_leader {
+            world.fail_over();
+        }
+        world.run(2000);
+        if paused_ms > 5000 && is_compacted {
+            world.assert_failed(0, "longer than delete.retention.ms=5000");
+            assert_eq!(world.locals[0].end(), Offset(9));
+        } else {
+            world.assert_copied(0);
+        }
+    }
+}
+
+#[test]
+fn an_idle_copy_tells_its_successor_that_it_is_complete() {
+    let mut world = copied(Some(100_000));
+    world.run(200_000);
+    world.fail_over();
+    world.sources[0].end.0 += 5;
+    world.write(0, 1, 0);
+    world.run(2000);
+    world.assert_copied(0);
+}
+
+#[test]
+fn the_last_batch_may_differ_by_compaction_on_either_side() {
+    let mut world = copied(Some(60_000));
+    world.locals[0].batches[2] = without_record(&world.locals[0].batches[2], 0);
+    world.sources[0].batches[2] = without_record(&world.sources[0].batches[2], 2);
+    world.fail_over();
+    world.write(0, 1, 0);
+    world.run(2000);
+    assert_eq!((&world.locals[0].failure, world.locals[0].end()), (&None, Offset(10)));
+    // Other records in the same offsets.
+    world.truncate(0, 1);
+    (0..2).for_each(|_| world.write(0, 1, 0));
+    world.run(2000);
+    world.assert_failed(0, "other records at offset 9");
+}
+
+#[test]
+fn old_formats_and_lasting_damage_are_named_after_the_batches_before_them() {
+    for (position, byte, text) in [(16, 1, "offset 12 has message format 1"), (70, 99, "offset 12 is damaged")] {
+        let mut world = copied(None);
+        (0..2).for_each(|_| world.write(0, 3, 0));
+        let mut batch = world.sources[0].batches[4].to_vec();
+        batch[position] = byte;
+        world.run_with_bytes(0, 4, batch.into());
+        world.assert_failed(0, text);
+        assert_eq!(world.locals[0].end(), Offset(12));
+    }
+}
+
+#[test]
+fn a_frozen_broker_and_a_stuck_log_hold_up_no_other_partition() {
+    let mut world = World::new(1, 4);
+    (world.frozen_broker, world.stuck, world.response_bytes) = (Some(NodeId(1)), vec![0], 0);
+    for _ in 0..6 {
+        world.write(0, 1, 9 << 20);
+        (1..4).for_each(|index| world.write(index, 1, 0));
+    }
+    world.run(3000);
+    world.assert_copied(2);
+    assert_eq!(world.locals[0].batches.len(), partition::PENDING_MAX);
+}
+
+#[test]
+fn fetches_stop_when_the_uncommitted_responses_reach_their_limit() {
+    let mut world = World::new(1, 1);
+    let held = |broker, bytes| Held { broker: NodeId(broker), since: MonoTime::ZERO, bytes, user_count: 1 };
+    world.machine.held.insert(u64::MAX, held(0, BROKER_BYTES_MAX));
+    world.run(900);
+    assert_eq!(world.fetch_count, 0);
+    world.machine.held.insert(u64::MAX - 1, held(1, HELD_BYTES_MAX - BROKER_BYTES_MAX));
+    world.run(2000);
+    assert_eq!(world.fetch_count, 0);
+    world.machine.release(u64::MAX - 1);
+    world.run(10);
+    assert_eq!(world.fetch_count, 1);
+}
+
+#[test]
+fn the_tail_costs_one_fetch_per_broker_and_tick_and_a_backlog_waits_for_no_tick() {
+    let mut world = World::new(1, 100);
+    (world.response_bytes, world.delay_ms_max) = (1 << 20, 0);
+    world.run(1000);
+    world.fetch_count = 0;
+    for round in 0..100 {
+        (0..10).for_each(|step| world.write((round + 10 * step) % 100, 10, 0));
+        world.run(10);
+    }
+    assert_eq!(world.fetch_count, 20);
+    world.run(200);
+    (0..100).for_each(|index| world.assert_copied(index));
+    world.response_bytes = 0;
+    (0..50).for_each(|_| world.write(0, 1, 0));
+    world.run(700);
+    world.assert_copied(0);
+}
+
+#[test]
+fn the_clearing_is_repeated_until_it_is_reported() {
+    let mut world = copied(None);
+    (world.template.mode, world.template.epoch, world.fault_percent) = (Mode::Clear, LeaderEpoch(1), 50);
+    world.write(0, 1, 0);
+    world.run(120_000);
+    assert_eq!((world.template.mode, world.locals[0].end()), (Mode::Hold, Offset(9)));
+}
+
+proptest! {
+    /// The CRC is mended, so that the other checks see the changed header.
+    #[test]
+    fn no_header_or_end_of_the_source_breaks_the_log(
+        changes in prop::collection::vec((0..BATCH_HEADER_BYTES, any::<u8>()), 1..4),
+        end in prop_oneof![0..20_i64, any::<i64>().prop_map(i64::saturating_abs), Just(i64::MAX)],
+    ) {
+        let mut world = copied(Some(60_000));
+        world.write(0, 3, 0);
+        let mut batch = world.sources[0].batches[3].to_vec();
+        changes.into_iter().for_each(|(position, byte)| batch[position] = byte);
+        if let Ok(header) = BatchHeader::read(&batch) {
+            replace_header(&mut batch[..header.size_bytes()], &header);
+        }
+        world.sources[0].end = Offset(end);
+        world.run_with_bytes(0, 3, batch.into());
+        prop_assert!(world.locals[0].end() <= Offset(end.max(9)));
+    }
+}
