@@ -4,6 +4,7 @@
 
 pub mod load;
 pub mod range;
+pub mod sticky;
 #[cfg(test)]
 mod tests;
 pub mod uniform;

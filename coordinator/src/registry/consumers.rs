@@ -13,6 +13,7 @@ use super::context::Context;
 use super::groups::group_record;
 use super::persistent::{Map, upsert};
 use super::state::State;
+use super::streams::check_not_streams;
 use super::{Outcome, error};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -120,7 +121,7 @@ pub(super) fn change(state: &State, context: &Context, command: &ChangeConsumerG
         return refuse(error(ErrorCode::InvalidRequest, "no group"));
     };
     let id = &header.group_id;
-    if let Err(refused) = check_not_share(state, id) {
+    if let Err(refused) = check_not_share(state, id).and_then(|()| check_not_streams(state, id)) {
         return refuse(refused);
     }
     let follows = state.consumers.version(id).checked_add(1) == Some(header.version)
@@ -171,6 +172,9 @@ pub(crate) fn check_other_epoch(
 }
 
 pub(crate) fn check_fetch(state: &State, request: &FetchGroupOffsets) -> Result<(), KafkaError> {
+    if let Some(group) = state.streams.get(&request.group_id) {
+        return group.check_fetch(request);
+    }
     let Some(group) = state.consumers.get(&request.group_id) else { return Ok(()) };
     if request.member_id().is_empty() && request.member_epoch <= 0 {
         return Ok(());

@@ -16,7 +16,10 @@ use super::{Outcome, error, offsets};
 /// never given out twice.
 pub fn save_generation(state: &State, context: &Context, command: &SaveGeneration) -> (Outcome, Vec<Record>) {
     let Some(wanted) = &command.group else { return refused(ErrorCode::InvalidRequest, "no group") };
-    if state.consumers.has_members(&wanted.group_id) || state.has_share_group(&wanted.group_id) {
+    if state.consumers.has_members(&wanted.group_id)
+        || state.streams.has_members(&wanted.group_id)
+        || state.has_share_group(&wanted.group_id)
+    {
         return refused(
             ErrorCode::InconsistentGroupProtocol,
             format!("group '{}' is of another type", wanted.group_id),
@@ -39,7 +42,8 @@ pub fn save_generation(state: &State, context: &Context, command: &SaveGeneratio
         Some(stored) if was_empty == group.members.is_empty() => stored.changed_at_ms,
         Some(_) | None => context.time.0,
     };
-    (Outcome::Done, state.consumers.removals(&wanted.group_id).chain([group_record(group)]).collect())
+    let removals = state.consumers.removals(&wanted.group_id).chain(state.streams.removal(&wanted.group_id));
+    (Outcome::Done, removals.chain([group_record(group)]).collect())
 }
 
 /// The leader's assignment of the generation that is stored. Members that it left out get an empty one.
@@ -85,6 +89,7 @@ pub fn delete(state: &State, group_id: &str) -> (Outcome, Vec<Record>) {
         return refused(ErrorCode::GroupIdNotFound, format!("there is no group '{group_id}'"));
     };
     let member_count = state.consumers.get(group_id).map_or(group.members.len(), |group| group.members.len());
+    let member_count = state.streams.get(group_id).map_or(member_count, |group| group.members.len());
     if member_count > 0 {
         let message = format!("group '{group_id}' has {member_count} members; stop them first");
         return refused(ErrorCode::NonEmptyGroup, message);
@@ -92,6 +97,7 @@ pub fn delete(state: &State, group_id: &str) -> (Outcome, Vec<Record>) {
     let mut records = offsets::removals(state, group_id);
     records.extend(state.transactions().staged().group_removals(group_id));
     records.extend(state.consumers.removals(group_id));
+    records.extend(state.streams.removal(group_id));
     records.push(removed(group_id));
     (Outcome::Done, records)
 }

@@ -13,7 +13,7 @@ use thalweg_proto::extension::ExtendedCommand;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
     AlterConfigs, ConfigResource, ConsumerHeartbeat, GroupCommit, GrowTopic, JoinRequest, KafkaError, NewTopic,
-    RegisterBrokerRequest,
+    RegisterBrokerRequest, StreamsHeartbeat,
 };
 
 use super::brokers::is_same_storage;
@@ -43,7 +43,7 @@ pub(crate) fn check(kind: &Kind) -> Checked {
 fn check_sizes(kind: &Kind) -> Checked {
     if let Some(extended) = ExtendedCommand::of(kind) {
         return match extended {
-            // The session checks it.
+            // The session checks it with `check_streams`.
             ExtendedCommand::ChangeStreamsGroup(_) => Ok(()),
             ExtendedCommand::StartAutomaticPlan(plan) => check_bytes(&plan, ADMIN_BYTES_MAX),
             ExtendedCommand::CommitHeads(request) => check_count(request.changes.len(), PARTITIONS_MAX, "changes"),
@@ -163,6 +163,22 @@ pub(crate) fn check_consumer(state: &State, group_id: &str, request: &ConsumerHe
     let topics = request.topics.iter().flat_map(|topics| &topics.names);
     let pattern = request.pattern.iter().flat_map(|resolved| resolved.matches.iter().chain([&resolved.pattern]));
     check_strings(names.chain(&request.instance_id).chain(&request.rack).chain(topics).chain(pattern))?;
+    check_group(state, group_id)
+}
+
+pub(crate) fn check_streams(state: &State, group_id: &str, request: &StreamsHeartbeat) -> Checked {
+    let names = [&request.member_id, &request.client_id, &request.client_host];
+    let optional = [&request.instance_id, &request.rack, &request.process_id].into_iter().flatten();
+    check_strings(names.into_iter().chain(optional).chain(request.endpoint.iter().map(|endpoint| &endpoint.host)))?;
+    check_strings(request.tags.iter().flat_map(|all| all.tags.keys().chain(all.tags.values())))?;
+    check_strings(request.settings.iter().flat_map(|settings| &settings.rack_tags))?;
+    for one in request.topology.iter().flat_map(|topology| &topology.subtopologies) {
+        let joined = one.copartition_groups.iter().flat_map(|group| &group.topics);
+        check_strings(one.source_topics.iter().chain(&one.repartition_sinks).chain(joined))?;
+        for topic in one.repartition_sources.iter().chain(&one.changelogs) {
+            check_strings(topic.configs.keys().chain(topic.configs.values()).chain([&topic.name]))?;
+        }
+    }
     check_group(state, group_id)
 }
 

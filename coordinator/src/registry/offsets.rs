@@ -104,7 +104,9 @@ pub fn delete(state: &State, command: &DeleteOffsets) -> (Outcome, Vec<Record>) 
 pub fn expire(state: &State, context: &Context, command: &ExpireOffsets) -> (Outcome, Vec<Record>) {
     let mut records = Vec::new();
     let staged = state.transactions().staged();
-    for group_id in command.group_ids.iter().filter(|id| !state.consumers.has_members(id)) {
+    for group_id in
+        command.group_ids.iter().filter(|id| !state.consumers.has_members(id) && !state.streams.has_members(id))
+    {
         let Some(group) = state.group(group_id).filter(|group| group.members.is_empty()) else { continue };
         let since = |committed: &CommittedOffset| match group.protocol_type.is_empty() {
             true => committed.committed_at_ms,
@@ -127,6 +129,7 @@ pub fn expire(state: &State, context: &Context, command: &ExpireOffsets) -> (Out
         }
         if kept == 0 && is_old(group.changed_at_ms) && !staged.has_group(group_id) {
             records.extend(state.consumers.removals(group_id));
+            records.extend(state.streams.removal(group_id));
             records.push(removed(group_id));
         }
     }
@@ -175,6 +178,9 @@ pub fn removals(state: &State, group_id: &str) -> Vec<Record> {
 /// [`check_member`] for a group of any type.
 pub(crate) fn check_committer(state: &State, commit: &GroupCommit) -> Result<(), KafkaError> {
     consumers::check_not_share(state, &commit.group_id)?;
+    if let Some(group) = state.streams.get(&commit.group_id) {
+        return group.check_commit(commit);
+    }
     match state.consumers.get(&commit.group_id) {
         Some(group) => group.check_commit(state, commit),
         None => check_member(state.group(&commit.group_id), commit),

@@ -8,11 +8,11 @@ use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::streams_record::Part;
 use thalweg_proto::v1::{
-    ChangeStreamsGroup, GroupRecord, KafkaError, Record, StreamsHeader, StreamsMember, StreamsMemberChange,
-    StreamsRecord, StreamsTopology,
+    ChangeStreamsGroup, CommitOffset, FetchGroupOffsets, GroupCommit, GroupRecord, KafkaError, Record, StreamsHeader,
+    StreamsMember, StreamsMemberChange, StreamsRecord, StreamsSubtopology, StreamsTopology,
 };
 
-use super::consumers::check_not_share;
+use super::consumers::{check_not_share, unknown_member};
 use super::context::Context;
 use super::persistent::{Map, upsert};
 use super::state::{ReplayError, State};
@@ -31,6 +31,14 @@ pub(crate) struct StoredGroup {
 impl StreamsGroups {
     pub fn get(&self, id: &str) -> Option<&StoredGroup> {
         self.0.get(id)
+    }
+
+    pub fn ids(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
+    pub fn has_members(&self, id: &str) -> bool {
+        self.get(id).is_some_and(|group| !group.members.is_empty())
     }
 
     /// 0 if the id is not a streams group's.
@@ -52,6 +60,11 @@ impl StreamsGroups {
         Ok(())
     }
 
+    /// The record that removes a streams group, apart from its `GroupRecord` and offsets.
+    pub(super) fn removal(&self, id: &str) -> Option<Record> {
+        self.get(id).map(|_| Record { kind: Some(kind(id, Part::Removed(true))) })
+    }
+
     pub(super) fn records(&self) -> impl Iterator<Item = Kind> {
         self.0.iter().flat_map(|(id, group)| {
             let members = group.members.iter().map(|(id, member)| {
@@ -64,11 +77,60 @@ impl StreamsGroups {
     }
 }
 
+impl StoredGroup {
+    /// An earlier epoch may commit the input partitions of the active tasks that the member has owned since then (REPLICATION Q7).
+    pub(super) fn check_commit(&self, commit: &GroupCommit) -> Result<(), KafkaError> {
+        let epoch = commit.generation_id;
+        if epoch < 0 && self.members.is_empty() {
+            return Ok(());
+        }
+        let member = self.member(&commit.group_id, &commit.member_id)?;
+        if self.is_current(member, epoch) {
+            return Ok(());
+        }
+        let mut owned_since: BTreeMap<(&str, i32), i32> = BTreeMap::new();
+        for set in member.assigned.iter().chain(&member.revoking).flat_map(|tasks| &tasks.active) {
+            let tasks = set.partitions.iter().map(|partition| (set.subtopology.as_str(), *partition));
+            owned_since.extend(tasks.zip(set.epochs.iter().copied()));
+        }
+        let subtopologies = self.topology.subtopologies.iter();
+        let readers: BTreeMap<&str, &str> =
+            subtopologies.flat_map(|one| inputs_of(one).map(move |topic| (topic, one.id.as_str()))).collect();
+        let is_kept = |offset: &CommitOffset| {
+            let since = readers.get(offset.topic.as_str()).and_then(|id| owned_since.get(&(*id, offset.partition)));
+            since.is_some_and(|since| *since <= epoch)
+        };
+        if epoch < member.epoch && commit.offsets.iter().all(is_kept) {
+            Ok(())
+        } else {
+            Err(stale_epoch(member, epoch))
+        }
+    }
+
+    pub(super) fn check_fetch(&self, request: &FetchGroupOffsets) -> Result<(), KafkaError> {
+        let epoch = request.member_epoch;
+        if request.member_id().is_empty() && epoch <= 0 {
+            return Ok(());
+        }
+        let member = self.member(&request.group_id, request.member_id())?;
+        if self.is_current(member, epoch) { Ok(()) } else { Err(stale_epoch(member, epoch)) }
+    }
+
+    fn member(&self, group_id: &str, id: &str) -> Result<&StreamsMember, KafkaError> {
+        self.members.get(id).map(Arc::as_ref).ok_or_else(|| unknown_member(group_id, id))
+    }
+
+    /// The member has had the same tasks in all of these epochs.
+    fn is_current(&self, member: &StreamsMember, epoch: i32) -> bool {
+        member.epoch > 0 && (member.epoch..=self.header.assignment_epoch).contains(&epoch)
+    }
+}
+
 pub(super) fn change(state: &State, context: &Context, command: ChangeStreamsGroup) -> (Outcome, Vec<Record>) {
     let refuse = |refused| (Outcome::Refused(refused), Vec::new());
     let id = &command.group_id;
     let Some(header) = command.header else { return refuse(error(ErrorCode::InvalidRequest, "no group")) };
-    if let Err(refused) = check_convertible(state, id) {
+    if let Err(refused) = check_convertible(state, id, false) {
         return refuse(refused);
     }
     if state.streams.version(id).checked_add(1) != Some(header.version)
@@ -96,17 +158,35 @@ pub(super) fn change(state: &State, context: &Context, command: ChangeStreamsGro
     (Outcome::Done, kinds.map(|kind| Record { kind: Some(kind) }).collect())
 }
 
-/// Of the other types, only a classic group without members becomes a streams group.
-pub(crate) fn check_convertible(state: &State, id: &str) -> Result<(), KafkaError> {
+/// Of the other types, only a classic group without members becomes a streams group. Members are stored only with their
+/// first generation, so the session tells of earlier ones.
+pub(crate) fn check_convertible(state: &State, id: &str, has_new_members: bool) -> Result<(), KafkaError> {
     check_not_share(state, id)?;
     let message = if state.consumers.get(id).is_some() {
         format!("group '{id}' is a consumer group; use another application.id")
-    } else if state.group(id).is_some_and(|group| !group.members.is_empty()) {
+    } else if has_new_members || state.group(id).is_some_and(|group| !group.members.is_empty()) {
         format!("classic group '{id}' has members; stop them all before a start with group.protocol=streams")
     } else {
         return Ok(());
     };
     Err(error(ErrorCode::GroupIdNotFound, message))
+}
+
+/// For a consumer group, which an empty streams group does not become either.
+pub(crate) fn check_not_streams(state: &State, id: &str) -> Result<(), KafkaError> {
+    if state.streams.get(id).is_some() {
+        return Err(error(
+            ErrorCode::GroupIdNotFound,
+            format!("group '{id}' is a streams group; use another group.id"),
+        ));
+    }
+    Ok(())
+}
+
+/// The topics whose partitions the subtopology's tasks read.
+pub(crate) fn inputs_of(subtopology: &StreamsSubtopology) -> impl Iterator<Item = &str> {
+    let repartitions = subtopology.repartition_sources.iter().map(|topic| &topic.name);
+    subtopology.source_topics.iter().chain(repartitions).map(String::as_str)
 }
 
 /// What remains of a record after a recovery. Members join again, and an old shutdown request must not stop them.
@@ -122,6 +202,10 @@ pub(super) fn recovered(record: StreamsRecord, epoch_floor: i32) -> Option<Kind>
         kept @ (Part::Topology(_) | Part::Removed(_)) => kept,
     };
     Some(kind(&record.group_id, part))
+}
+
+fn stale_epoch(member: &StreamsMember, epoch: i32) -> KafkaError {
+    error(ErrorCode::StaleMemberEpoch, format!("the member's epoch is {}, not {epoch}", member.epoch))
 }
 
 fn kind(id: &str, part: Part) -> Kind {

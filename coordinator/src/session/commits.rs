@@ -70,6 +70,7 @@ impl Session {
         for (position, group_id) in request.group_ids.into_iter().enumerate() {
             let refused = if self.groups.get(&group_id).is_some_and(|group| group.has_members())
                 || self.consumers.epoch_with_members(&group_id).is_some()
+                || self.streams.has_members(state, &group_id)
             {
                 Some(error(ErrorCode::NonEmptyGroup, format!("group '{group_id}' has members; stop them first")))
             } else if state.group(&group_id).is_none() && !state.has_share_group(&group_id) {
@@ -105,7 +106,8 @@ impl Session {
         let mut refused = Vec::new();
         let mut allowed = topics;
         let classic = self.groups.get(&group_id).filter(|group| group.has_members());
-        let assigned = self.consumers.subscribed_topics(&group_id);
+        let assigned =
+            self.consumers.subscribed_topics(&group_id).or_else(|| Some(self.streams.subscription(&group_id)?.1));
         if classic.is_some() || assigned.is_some() {
             if classic.is_some_and(|group| group.protocol_type() != Some(PROTOCOL_TYPE)) {
                 let message = format!("group '{group_id}' has members that are no consumers; stop them first");

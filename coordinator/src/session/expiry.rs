@@ -52,13 +52,14 @@ impl Session {
         if state.feature_level(features::VERSION) >= LEVEL_OF_ASSIGNMENT {
             for (id, _) in &groups {
                 self.refresh_consumers(now, state, id);
+                self.streams.refresh(now, state, id);
                 if let Some(command) = self.unsubscribed(state, id) {
                     self.propose(Purpose::Unwatched, Kind::ExpireUnsubscribed(command), out);
                 }
             }
         }
         let empty = groups.iter().filter(|(id, stored)| stored.members.is_empty() && self.groups.get(id).is_none());
-        let empty = empty.filter(|(id, _)| self.consumers.state_name(id).is_none());
+        let empty = empty.filter(|(id, _)| self.consumers.state_name(id).or(self.streams.state_name(id)).is_none());
         let group_ids: Vec<String> = empty.map(|(id, _)| (*id).to_owned()).collect();
         if !group_ids.is_empty() {
             let command = ExpireOffsets { group_ids, retention_ms: self.settings.offsets_retention_ms };
@@ -72,7 +73,11 @@ impl Session {
             self.groups.get(id).filter(|group| group.is_stable() && group.protocol_type() == Some(PROTOCOL_TYPE));
         let (generation_id, subscribed) = match classic {
             Some(group) => (group.generation(), group.subscribed_topics()?),
-            None => (self.consumers.epoch_with_members(id)?, self.consumers.subscribed_topics(id)?),
+            None => self
+                .consumers
+                .epoch_with_members(id)
+                .zip(self.consumers.subscribed_topics(id))
+                .or_else(|| self.streams.subscription(id))?,
         };
         let topics: Vec<_> =
             state.offsets_of(id)?.keys().filter(|topic| !subscribed.contains(topic.as_str())).cloned().collect();

@@ -54,7 +54,7 @@ impl Groups {
         }
     }
 
-    /// Drops a group that becomes a consumer group. Its waiting members are told to join again.
+    /// Drops a group that becomes a consumer or streams group. Its waiting members are told to join again.
     pub fn dissolve(&mut self, id: &str, out: &mut Vec<Effect>) {
         for (ticket, reply) in self.groups.remove(id).map(Group::dissolve).unwrap_or_default() {
             self.waiting.remove(&ticket);
@@ -63,7 +63,7 @@ impl Groups {
         self.schedule(id);
     }
 
-    /// Adds a consumer group's notes to the journal.
+    /// Adds a consumer or streams group's notes to the journal.
     pub fn record(&mut self, now: MonoTime, id: &str, notes: Vec<Note>) {
         self.rebalances += notes.iter().filter(|note| matches!(note, Note::Targeted { .. })).count() as u64;
         self.journals.take(now, id, notes);
@@ -233,6 +233,10 @@ impl Session {
         limits::check_join(state, request)?;
         check_not_share(state, &request.group_id)
             .map_err(|refused| error(ErrorCode::InconsistentGroupProtocol, refused.message))?;
+        if self.streams.has_members(state, &request.group_id) {
+            let message = format!("streams group '{}' has members; stop them all first", request.group_id);
+            return Err(error(ErrorCode::InconsistentGroupProtocol, message));
+        }
         let (min, max) = (self.settings.group_min_session_timeout_ms, self.settings.group_max_session_timeout_ms);
         if !(min..=max).contains(&request.session_timeout_ms) {
             let message = format!(
@@ -286,7 +290,7 @@ impl Session {
 
     pub(crate) fn describe_group(&self, state: &State, id: &str) -> DescribedGroup {
         match (self.groups.get(id), state.group(id)) {
-            _ if self.is_consumer_group(state, id) || state.has_share_group(id) => {
+            _ if self.is_consumer_group(state, id) || self.is_streams_group(state, id) || state.has_share_group(id) => {
                 described_dead(id, format!("group '{id}' is not a classic group"))
             }
             (Some(group), stored) if group.has_members() || stored.is_none() => described(id, group),

@@ -36,12 +36,12 @@ pub(super) enum Note {
     },
     /// Everybody may know their partitions.
     Assigned(Vec<(Who, Bytes)>),
-    /// A consumer group needs a new target. The member is empty if no member is the cause.
+    /// A consumer or streams group needs a new target. The member is empty if no member is the cause.
     Changed(&'static str, Who),
     /// A consumer group has a new target. `moved` has the first moves.
     Targeted {
         epoch: i32,
-        assignor: &'static str,
+        protocol: String,
         moved: Vec<MovedPartition>,
         moved_count: u32,
     },
@@ -184,12 +184,12 @@ impl Journal {
                 }
             }
             Note::Changed(kind, member) => self.cause(now, Cause { kind, member, reason: String::new() }),
-            Note::Targeted { epoch, assignor, moved, moved_count } => {
+            Note::Targeted { epoch, protocol, moved, moved_count } => {
                 self.owners = None;
                 let entry = self.entry(now);
                 entry.closed_at = Some(now);
                 entry.generation_id = epoch;
-                entry.protocol = format!("consumer/{assignor}");
+                entry.protocol = protocol;
                 entry.moved.extend(moved);
                 entry.moved.truncate(MOVED_MAX);
                 entry.moved_count = entry.moved_count.saturating_add(moved_count);

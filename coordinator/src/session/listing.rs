@@ -10,6 +10,7 @@ use super::group::Group;
 use crate::registry::consumers::PROTOCOL_TYPE;
 use crate::registry::ok;
 use crate::registry::state::State;
+use crate::registry::streams::PROTOCOL_TYPE as STREAMS;
 
 /// What the session knows about groups and the registries do not.
 #[derive(Default)]
@@ -29,12 +30,16 @@ impl LiveGroups {
         let from = self.0.last_key_value().map_or(Bound::Unbounded, |(id, _)| Bound::Excluded(id.as_str()));
         let mut ids: BTreeSet<&str> = session.groups.ids_from(from).take(SLICE_GROUPS).collect();
         ids.extend(session.consumers.ids_from(from).take(SLICE_GROUPS));
+        ids.extend(session.streams.ids_from(from).take(SLICE_GROUPS));
         let is_last = ids.len() < SLICE_GROUPS;
         for id in ids.into_iter().take(SLICE_GROUPS) {
-            let (classic, consumer_state) = (session.groups.get(id), session.consumers.state_name(id));
+            let classic = session.groups.get(id);
+            let (state, group_type) = (session.consumers.state_name(id).zip(Some(PROTOCOL_TYPE)))
+                .or(session.streams.state_name(id).zip(Some(STREAMS)))
+                .unwrap_or((classic.map_or(EMPTY, Group::state_name), CLASSIC));
             let group = LiveGroup {
-                state: consumer_state.or(classic.map(Group::state_name)).unwrap_or(EMPTY),
-                group_type: if consumer_state.is_some() { PROTOCOL_TYPE } else { CLASSIC },
+                state,
+                group_type,
                 protocol_type: classic.and_then(Group::protocol_type).map(str::to_owned),
                 has_classic_session: classic.is_some(),
             };
@@ -50,6 +55,7 @@ impl LiveGroups {
         let groups =
             stored.chain(unstored.map(|(id, _)| (id.as_str(), ""))).map(|(id, protocol)| match self.0.get(id) {
                 Some(live) => [id, live.protocol_type.as_deref().unwrap_or(protocol), live.state, live.group_type],
+                None if state.streams.get(id).is_some() => [id, protocol, EMPTY, STREAMS],
                 None => [id, protocol, EMPTY, if state.consumers.get(id).is_some() { PROTOCOL_TYPE } else { CLASSIC }],
             });
         let shares = state.shares.groups().map(|(id, group)| [id.as_str(), SHARE, group.state_name(), SHARE]);

@@ -19,6 +19,7 @@ mod markers;
 mod plans;
 mod progress;
 mod shares;
+mod streams;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -229,6 +230,7 @@ enum Purpose {
     /// A group waits for it: its barrier closes, or its assignment is stored.
     Group(String),
     ConsumerGroup(String),
+    StreamsGroup(String),
     /// Part `position` of a call on many groups.
     Part {
         call: Ticket,
@@ -262,6 +264,7 @@ pub struct Session {
     groups: groups::Groups,
     shares: shares::ShareSessions,
     consumers: consumer::Consumers,
+    streams: streams::Streams,
     plan: plans::PlanRun,
     growth: growth::Growth,
     transactions: transactions::TransactionSessions,
@@ -281,6 +284,7 @@ impl Session {
             groups: groups::Groups::restore(machine.state(), now),
             shares: shares::ShareSessions::restore(machine.state(), now),
             consumers: consumer::Consumers::restore(machine.state(), now),
+            streams: streams::Streams::restore(machine.state(), now),
             plan: plans::PlanRun::restore(machine, now),
             growth: growth::Growth::restore(&settings, now),
             transactions: transactions::TransactionSessions::restore(machine.state(), now),
@@ -335,12 +339,13 @@ impl Session {
             .flatten()
             .chain(self.shares.next_deadline())
             .chain(self.consumers.next_deadline())
+            .chain(self.streams.next_deadline())
             .fold(self.expiry.next_slice, MonoTime::min)
     }
 
     /// Groups with members.
     pub fn group_count(&self) -> usize {
-        self.consumers.count() + self.groups.count()
+        self.consumers.count() + self.streams.count() + self.groups.count()
     }
 
     /// Rebalances completed under this leadership.
@@ -357,6 +362,9 @@ impl Session {
                 let errors =
                     request.members.iter().map(|member| self.classic_heartbeat(now, machine, member)).collect();
                 out.push(Effect::Reply(ticket, Reply::Heartbeat(v1::HeartbeatResponse { errors })));
+            }
+            Call::ConsumerHeartbeats(v1::ConsumerHeartbeats { streams: Some(request), .. }) => {
+                self.streams_heartbeat(now, machine, ticket, *request, out);
             }
             Call::ConsumerHeartbeats(request) => self.consumer_heartbeats(now, machine, ticket, request, out),
             Call::DescribeConsumers(request) => {
@@ -432,6 +440,7 @@ impl Session {
             }
             Purpose::Group(id) => self.group_settled(now, machine, &id, &outcome, out),
             Purpose::ConsumerGroup(id) => self.consumers_settled(now, machine, &id, &outcome, out),
+            Purpose::StreamsGroup(id) => self.streams_settled(now, machine.state(), id, &outcome, out),
             Purpose::Part { call, position } => self.part_settled(call, position, outcome, out),
             Purpose::DeleteOffsets { call, refused } => self.offsets_deleted(call, refused, outcome, out),
             Purpose::PlanMoves => self.plan_moves_settled(outcome),
@@ -455,6 +464,7 @@ impl Session {
         self.tick_groups(now, machine, out);
         self.expire_share_members(now, machine.state(), out);
         self.tick_consumers(now, machine, out);
+        self.tick_streams(now, machine, out);
         self.tick_plan(now, machine, out);
         self.tick_growth(now, machine, out);
         self.tick_transactions(now, machine, out);

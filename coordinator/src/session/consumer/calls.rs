@@ -11,6 +11,7 @@ use super::Held;
 use super::group::{Cx, Group};
 use crate::registry::consumers::{PROTOCOL_TYPE, check_not_share, unknown_member};
 use crate::registry::state::State;
+use crate::registry::streams::check_not_streams;
 use crate::registry::{Machine, error, features, limits};
 use crate::session::group::GroupCall;
 use crate::session::{Effect, Reply, Session, Ticket};
@@ -63,6 +64,7 @@ impl Session {
             return Err(error(ErrorCode::UnsupportedVersion, message));
         }
         check_not_share(state, id)?;
+        check_not_streams(state, id)?;
         if request.member_epoch != 0 {
             // Restored registries may predate the group. Clients join again after error 25, and stop after 69.
             let may_have_joined = state.consumers.get(id).is_some() || state.recovery().is_some();

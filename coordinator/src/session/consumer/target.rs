@@ -216,7 +216,7 @@ impl Group {
         self.unresolved.clear();
         self.notes.push(Note::Targeted {
             epoch: self.epoch,
-            assignor: self.header.assignor().name(),
+            protocol: format!("consumer/{}", self.header.assignor().name()),
             moved,
             moved_count,
         });

@@ -12,6 +12,7 @@ mod plans;
 mod rebalance;
 mod shares;
 mod statics;
+mod streams;
 mod transactions;
 mod walks;
 

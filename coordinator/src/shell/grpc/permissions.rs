@@ -20,6 +20,7 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Lags", &["FetchPositions"], BROKER),
     ("GroupChanges", &["Follow"], BROKER),
     ("ConsumerGroups", &["Heartbeat", "Describe", "Rebalance", "ReportLoad"], BROKER),
+    ("StreamsGroups", &["Heartbeat", "Describe"], BROKER),
     ("Shares", &["Heartbeat", "Describe", "Read", "Claim", "Write", "ListPendingDeadLetters", "Reset"], BROKER),
     ("ShareRetention", &["ListOverdue", "ReportDrained"], BROKER),
     ("Registry", &["RegisterBroker", "BrokerHeartbeat", "Feed", "AllocateProducerIds", "AlterIsr", "ReportUnreachable"], BROKER),

@@ -19,6 +19,7 @@ use thalweg_proto::v1::replicas_server::ReplicasServer;
 use thalweg_proto::v1::security_server::SecurityServer;
 use thalweg_proto::v1::share_retention_server::ShareRetentionServer;
 use thalweg_proto::v1::shares_server::SharesServer;
+use thalweg_proto::v1::streams_groups_server::StreamsGroupsServer;
 use thalweg_proto::v1::tiering_server::TieringServer;
 use thalweg_proto::v1::transactions_server::TransactionsServer;
 use tokio::net::TcpListener;
@@ -65,6 +66,7 @@ pub async fn serve(
         .add_service(TieringServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(TransactionsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(ConsumerGroupsServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(StreamsGroupsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(GroupServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(LagsServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(CertificatesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))

@@ -18,7 +18,8 @@ impl ConsumerGroups for Services {
         &self,
         request: Request<ConsumerHeartbeats>,
     ) -> Result<Response<ConsumerHeartbeatResults>, Status> {
-        match self.ask(Call::ConsumerHeartbeats(request.into_inner())).await? {
+        let request = ConsumerHeartbeats { streams: None, ..request.into_inner() };
+        match self.ask(Call::ConsumerHeartbeats(request)).await? {
             Reply::ConsumerHeartbeats(response) => Ok(Response::new(response)),
             _ => Err(mismatch("Heartbeat")),
         }

@@ -16,6 +16,7 @@ mod registry;
 mod replicas;
 mod security;
 mod shares;
+mod streams;
 mod tiering;
 mod transactions;
 

@@ -1,0 +1,289 @@
+//! What a topology comes to with the present topics: the number of tasks, and the partitions of its internal topics.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_model::ErrorCode;
+use thalweg_proto::v1::streams_status::Code;
+use thalweg_proto::v1::{KafkaError, StreamsStatus, StreamsSubtopology, StreamsTopic, StreamsTopology};
+
+use crate::registry::error;
+use crate::registry::hash::StateHash;
+use crate::registry::state::State;
+use crate::registry::streams::inputs_of;
+
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Layout {
+    /// Why no task can run.
+    pub problem: Option<StreamsStatus>,
+    /// Of each subtopology; empty while there is a problem.
+    pub task_counts: Vec<i32>,
+    /// Of every topic, also of missing internal ones. Empty unless the source topics exist and fit together.
+    pub partition_counts: BTreeMap<String, i32>,
+    /// The first internal topics to create.
+    pub missing: Vec<StreamsTopic>,
+}
+
+type Counts<'a> = BTreeMap<&'a str, i32>;
+
+impl Layout {
+    pub fn of(state: &State, topology: &StreamsTopology) -> Layout {
+        Layout::derive(topology, |name| i32::try_from(state.partitions_of(state.topic(name)?.id).count()).ok())
+    }
+
+    /// Changes whenever the tasks or their partitions do.
+    pub fn hash(&self) -> u64 {
+        let mut hash = StateHash::default();
+        for count in self.partition_counts.values().filter(|_| self.problem.is_none()) {
+            hash.feed(&count.to_be_bytes());
+        }
+        hash.0
+    }
+
+    fn derive(topology: &StreamsTopology, existing: impl Fn(&str) -> Option<i32>) -> Layout {
+        Layout::try_derive(topology, existing)
+            .unwrap_or_else(|problem| Layout { problem: Some(problem), ..Layout::default() })
+    }
+
+    fn try_derive(topology: &StreamsTopology, existing: impl Fn(&str) -> Option<i32>) -> Result<Layout, StreamsStatus> {
+        let subtopologies = &topology.subtopologies;
+        let absent: Vec<&str> = sources(topology).filter(|name| existing(name).is_none()).collect();
+        if !absent.is_empty() {
+            return Err(status(Code::MissingSourceTopics, format!("source topics are missing: {}", listed(absent))));
+        }
+        let given = sources(topology).filter_map(|name| Some((name, existing(name)?)));
+        let fixed: Counts<'_> = given.chain(fixed_repartitions(topology)).collect();
+        let mut counts = with_repartitions(topology, &fixed);
+        for group in subtopologies.iter().flat_map(|subtopology| &subtopology.copartition_groups) {
+            copartition(&group.topics, &fixed, &mut counts)?;
+        }
+        let most = |subtopology| inputs_of(subtopology).filter_map(|name| counts.get(name).copied()).max();
+        let task_counts: Vec<i32> = subtopologies.iter().map(|one| most(one).unwrap_or(0)).collect();
+        let task_count: i64 = task_counts.iter().map(|count| i64::from(*count)).sum();
+        if task_count > TASKS_MAX {
+            return Err(mispartitioned(format!("the topics give {task_count} tasks, and the limit is {TASKS_MAX}")));
+        }
+        for (subtopology, task_count) in subtopologies.iter().zip(&task_counts) {
+            for changelog in &subtopology.changelogs {
+                let count = counts.entry(&changelog.name).or_default();
+                *count = (*count).max(*task_count);
+            }
+        }
+        let mut missing = BTreeMap::new();
+        for topic in subtopologies.iter().flat_map(|one| one.repartition_sources.iter().chain(&one.changelogs)) {
+            let (name, wanted) = (topic.name.as_str(), counts.get(topic.name.as_str()).copied().unwrap_or(0));
+            match existing(name) {
+                None => _ = missing.insert(name, (topic, wanted)),
+                Some(count) if count == wanted => {}
+                Some(count) => {
+                    return Err(mispartitioned(format!(
+                        "internal topic '{name}' has {count} partitions and needs {wanted}; reset the application"
+                    )));
+                }
+            }
+        }
+        let partition_counts = counts.into_iter().map(|(name, count)| (name.to_owned(), count)).collect();
+        if missing.is_empty() {
+            return Ok(Layout { problem: None, task_counts, partition_counts, missing: Vec::new() });
+        }
+        let detail = format!("internal topics are missing: {}", listed(missing.keys().copied().collect()));
+        let first = missing.into_values().take(CREATIONS_MAX);
+        Ok(Layout {
+            problem: Some(status(Code::MissingInternalTopics, detail)),
+            task_counts: Vec::new(),
+            partition_counts,
+            missing: first.map(|(topic, partition_count)| StreamsTopic { partition_count, ..topic.clone() }).collect(),
+        })
+    }
+}
+
+/// The faults that no change of topics can mend.
+///
+/// # Errors
+/// STREAMS_INVALID_TOPOLOGY.
+pub(super) fn check(topology: &StreamsTopology) -> Result<(), KafkaError> {
+    let invalid = |message: String| Err(error(ErrorCode::StreamsInvalidTopology, message));
+    let subtopologies = &topology.subtopologies;
+    if subtopologies.len() > SUBTOPOLOGIES_MAX || subtopologies.iter().any(|one| one.id.len() > ID_BYTES_MAX) {
+        return invalid(format!(
+            "a topology has at most {SUBTOPOLOGIES_MAX} subtopologies, with ids of up to {ID_BYTES_MAX} bytes"
+        ));
+    }
+    if let Some([repeated, _]) = subtopologies.windows(2).find(|pair| pair[0].id >= pair[1].id) {
+        return invalid(format!("two subtopologies have the id '{}'", repeated.id));
+    }
+    let fixed: Counts<'_> = sources(topology).map(|name| (name, 1)).chain(fixed_repartitions(topology)).collect();
+    let (counts, mut read) = (with_repartitions(topology, &fixed), BTreeSet::new());
+    for subtopology in subtopologies {
+        let id = &subtopology.id;
+        if inputs_of(subtopology).next().is_none() {
+            return invalid(format!("subtopology '{id}' reads no topic"));
+        }
+        if let Some(name) = inputs_of(subtopology).find(|name| !read.insert(*name)) {
+            return invalid(format!("topic '{name}' is read twice"));
+        }
+        if let Some(name) = inputs_of(subtopology).find(|name| !counts.contains_key(name)) {
+            return invalid(format!("no source topic leads to repartition topic '{name}'; set its partition count"));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn status(code: Code, detail: impl Into<String>) -> StreamsStatus {
+    StreamsStatus { code: code.into(), detail: detail.into() }
+}
+
+fn sources(topology: &StreamsTopology) -> impl Iterator<Item = &str> {
+    topology.subtopologies.iter().flat_map(|subtopology| &subtopology.source_topics).map(String::as_str)
+}
+
+fn fixed_repartitions(topology: &StreamsTopology) -> impl Iterator<Item = (&str, i32)> {
+    let topics = topology.subtopologies.iter().flat_map(|subtopology| &subtopology.repartition_sources);
+    topics.filter(|topic| topic.partition_count > 0).map(|topic| (topic.name.as_str(), topic.partition_count))
+}
+
+/// Gives each other repartition topic the highest count among the inputs of the subtopologies that write to it.
+///
+/// The highest counts spread first, so each subtopology is visited once.
+fn with_repartitions<'a>(topology: &'a StreamsTopology, fixed: &Counts<'a>) -> Counts<'a> {
+    let inputs = |one: &'a StreamsSubtopology| inputs_of(one).map(move |name| (name, one));
+    let readers: BTreeMap<&str, &StreamsSubtopology> = topology.subtopologies.iter().flat_map(inputs).collect();
+    let mut waiting: BTreeSet<_> = fixed.iter().map(|(name, count)| (Reverse(*count), *name)).collect();
+    let (mut counts, mut visited) = (fixed.clone(), BTreeSet::new());
+    while let Some((Reverse(count), name)) = waiting.pop_first() {
+        let reader = readers.get(name).copied().filter(|reader| visited.insert(reader.id.as_str()));
+        for sink in reader.into_iter().flat_map(|reader| &reader.repartition_sinks) {
+            if !counts.contains_key(sink.as_str()) {
+                counts.insert(sink, count);
+                waiting.insert((Reverse(count), sink));
+            }
+        }
+    }
+    counts
+}
+
+/// Gives the topics one count: that of the fixed ones, or else the highest.
+fn copartition<'a>(topics: &'a [String], fixed: &Counts<'_>, counts: &mut Counts<'a>) -> Result<(), StreamsStatus> {
+    let given: Vec<(&String, i32)> =
+        topics.iter().filter_map(|name| Some((name, *fixed.get(name.as_str())?))).collect();
+    if let Some([(a, a_count), (b, b_count)]) = given.windows(2).find(|pair| pair[0].1 != pair[1].1) {
+        return Err(mispartitioned(format!(
+            "joined topics need equally many partitions, but '{a}' has {a_count} and '{b}' has {b_count}"
+        )));
+    }
+    let highest = || topics.iter().filter_map(|name| counts.get(name.as_str()).copied()).max();
+    if let Some(count) = given.first().map(|(_, count)| *count).or_else(highest) {
+        counts.extend(topics.iter().map(|name| (name.as_str(), count)));
+    }
+    Ok(())
+}
+
+fn mispartitioned(detail: String) -> StreamsStatus {
+    status(Code::IncorrectlyPartitionedTopics, detail)
+}
+
+fn listed(names: Vec<&str>) -> String {
+    let first = names[..names.len().min(NAMES_SHOWN)].join(", ");
+    if names.len() > NAMES_SHOWN { format!("{first} and {} more", names.len() - NAMES_SHOWN) } else { first }
+}
+
+/// With these three limits, the tasks of all members fit into one Raft entry. Kafka Streams numbers its subtopologies.
+const TASKS_MAX: i64 = 100_000;
+const SUBTOPOLOGIES_MAX: usize = 10_000;
+const ID_BYTES_MAX: usize = 40;
+/// For one heartbeat; the next ones get the rest.
+const CREATIONS_MAX: usize = 500;
+const NAMES_SHOWN: usize = 10;
+
+#[cfg(test)]
+mod tests {
+    use thalweg_proto::v1::StreamsCopartitionGroup;
+
+    use super::*;
+
+    fn names(text: &str) -> Vec<String> {
+        text.split_whitespace().map(str::to_owned).collect()
+    }
+
+    /// `r=3` is a repartition topic with a fixed count. Topics that start with `r` are repartition topics.
+    fn subtopology(id: &str, reads: &str, writes: &str, joined: &str) -> StreamsSubtopology {
+        let (internal, source_topics): (Vec<_>, _) = names(reads).into_iter().partition(|name| name.starts_with('r'));
+        let topic = |text: String| {
+            let (name, count) = text.split_once('=').unwrap_or((text.as_str(), "0"));
+            StreamsTopic { name: name.into(), partition_count: count.parse().unwrap(), ..Default::default() }
+        };
+        StreamsSubtopology {
+            id: id.into(),
+            source_topics,
+            repartition_sources: internal.into_iter().map(topic).collect(),
+            repartition_sinks: names(writes),
+            changelogs: vec![topic(format!("log{id}"))],
+            copartition_groups: vec![StreamsCopartitionGroup { topics: names(joined) }],
+        }
+    }
+
+    /// Topic `sN` has N partitions.
+    fn derive(subtopologies: Vec<StreamsSubtopology>, internal: &[(&str, i32)]) -> Layout {
+        let existing = |name: &str| {
+            let listed = internal.iter().find(|(known, _)| *known == name).map(|(_, count)| *count);
+            listed.or_else(|| name.strip_prefix('s')?.parse().ok())
+        };
+        Layout::derive(&StreamsTopology { epoch: 0, subtopologies }, existing)
+    }
+
+    #[test]
+    fn counts_follow_the_largest_input_unless_they_are_fixed_or_joined() {
+        let topology = vec![
+            subtopology("0", "s2 s5", "r1 r2 r3", ""),
+            subtopology("1", "r1", "r4", ""),
+            subtopology("2", "r2=7", "", ""),
+            subtopology("3", "s3 r3", "", "s3 r3"),
+            subtopology("4", "r4", "", ""),
+        ];
+        let layout = derive(topology.clone(), &[]);
+        let created: Vec<_> = layout.missing.iter().map(|one| (one.name.as_str(), one.partition_count)).collect();
+        let logs = [("log0", 5), ("log1", 5), ("log2", 7), ("log3", 3), ("log4", 5)];
+        assert_eq!(created, [&logs[..], &[("r1", 5), ("r2", 7), ("r3", 3), ("r4", 5)]].concat());
+        assert_eq!(
+            (layout.problem.as_ref().unwrap().code(), layout.task_counts.len()),
+            (Code::MissingInternalTopics, 0)
+        );
+        let ready = derive(topology, &created);
+        assert_ne!(ready.hash(), layout.hash());
+        assert_eq!((ready.problem, ready.task_counts), (None, vec![5, 5, 7, 3, 5]));
+    }
+
+    #[test]
+    fn topics_that_do_not_fit_give_a_status_and_no_creation() {
+        let cases = [
+            (subtopology("0", "s2 absent", "", ""), Code::MissingSourceTopics, "absent"),
+            (subtopology("0", "s2 s3", "", "s2 s3"), Code::IncorrectlyPartitionedTopics, "'s2' has 2 and 's3' has 3"),
+            (subtopology("0", "s2 r=3", "", "s2 r"), Code::IncorrectlyPartitionedTopics, "'r' has 3"),
+            (subtopology("1", "s2", "", ""), Code::IncorrectlyPartitionedTopics, "'log1' has 4 partitions and needs 2"),
+            (subtopology("0", "s100001", "", ""), Code::IncorrectlyPartitionedTopics, "limit"),
+        ];
+        for (subtopology, code, text) in cases {
+            let layout = derive(vec![subtopology], &[("log1", 4)]);
+            let problem = layout.problem.unwrap();
+            assert!(problem.code() == code && problem.detail.contains(text), "{problem:?}");
+            assert!(layout.missing.is_empty() && layout.task_counts.is_empty());
+        }
+    }
+
+    #[test]
+    fn a_topology_that_can_never_run_is_refused() {
+        let source = || subtopology("0", "s1", "", "");
+        let cases = [
+            (vec![source(), subtopology("0", "s2", "", "")], "the id '0'"),
+            (vec![subtopology("0", "", "", "")], "reads no topic"),
+            (vec![source(), subtopology("1", "s1", "", "")], "read twice"),
+            (vec![subtopology("0", "r1", "r2", ""), subtopology("1", "r2", "r1", "")], "no source topic leads"),
+            (vec![subtopology(&"0".repeat(41), "s1", "", "")], "40 bytes"),
+        ];
+        for (subtopologies, text) in cases {
+            let refused = check(&StreamsTopology { epoch: 0, subtopologies }).unwrap_err();
+            assert!(refused.code == 130 && refused.message.contains(text), "{refused:?}");
+        }
+        assert_eq!(check(&StreamsTopology { epoch: 0, subtopologies: vec![source()] }), Ok(()));
+    }
+}
