@@ -14,7 +14,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use thalweg_model::quota::QuotaKey;
-use thalweg_wire::ApiKey;
+use thalweg_wire::{ApiKey, ExtendedApiKey};
 
 /// Handles to every metric. Cheap to use from any thread.
 #[derive(Debug)]
@@ -221,7 +221,11 @@ impl Metrics {
     }
 
     pub fn count_request(&self, key: ApiKey) {
-        let slot = usize::try_from(key.code()).ok().and_then(|code| self.requests.get(code));
+        self.count_request_of(key.code());
+    }
+
+    pub(crate) fn count_request_of(&self, api_code: i16) {
+        let slot = usize::try_from(api_code).ok().and_then(|code| self.requests.get(code));
         if let Some(Some(counter)) = slot {
             counter.inc();
         }
@@ -251,12 +255,13 @@ fn by_quota<M: Default>() -> Family<QuotaLabel, M> {
 fn by_code(family: &Family<ApiLabel, Counter>) -> Vec<Option<Counter>> {
     let served = ApiKey::ALL.iter().filter(|key| key.advertised_versions().is_some());
     let mut slots = Vec::new();
-    for key in served {
-        let code = usize::try_from(key.code()).unwrap_or(0);
+    let extended = ExtendedApiKey::ALL.iter().map(|key| (key.code(), key.name()));
+    for (code, api) in served.map(|key| (key.code(), key.name())).chain(extended) {
+        let code = usize::try_from(code).unwrap_or(0);
         if slots.len() <= code {
             slots.resize(code + 1, None);
         }
-        slots[code] = Some(family.get_or_create(&ApiLabel { api: key.name() }).clone());
+        slots[code] = Some(family.get_or_create(&ApiLabel { api }).clone());
     }
     slots
 }

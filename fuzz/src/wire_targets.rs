@@ -9,8 +9,8 @@ use thalweg_wire::DecodeError;
 use thalweg_wire::batch::{BATCH_HEADER_BYTES, Batches};
 use thalweg_wire::compression::{Compression, compress, decompress};
 use thalweg_wire::frame::FrameDecoder;
-use thalweg_wire::header::{decode_request_header, decode_response_header};
-use thalweg_wire::messages::{MessageInfo, all};
+use thalweg_wire::header::{decode_extended_request_header, decode_request_header, decode_response_header};
+use thalweg_wire::messages::{MessageInfo, all, extended};
 use thalweg_wire::records::{ProduceRules, Records, check_produced};
 
 use super::counting_allocator::peak_bytes;
@@ -30,6 +30,11 @@ fn request(frame: &Bytes) {
     assert!(peak <= memory_bound(frame.len()), "the header took {peak} bytes");
     if let Ok((header, body)) = header {
         message(find(|info| info.is_request && info.key == header.api_key), &body, header.api_version);
+    }
+    for (key, info) in extended().iter().filter(|(_, info)| info.is_request) {
+        if let Ok((header, body)) = decode_extended_request_header(frame, *key) {
+            message(info, &body, header.api_version);
+        }
     }
 }
 

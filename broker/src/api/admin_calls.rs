@@ -30,6 +30,15 @@ pub async fn alter_configs(
     Ok(response.resources)
 }
 
+/// Creates topics, each on its own, without waiting for this broker's metadata.
+///
+/// # Errors
+/// As [`alter_configs`].
+pub async fn create_topics(services: &Services, topics: Vec<v1::NewTopic>) -> Result<Vec<v1::CreatedTopic>, Refusal> {
+    let send = |mut admin: AdminClient<Channel>, request| async move { admin.create_topics(request).await };
+    Ok(call(services, v1::CreateTopicsRequest { topics, ..Default::default() }, send).await?.topics)
+}
+
 /// Gives topics more partitions; answers when those that are placed here serve.
 ///
 /// # Errors

@@ -14,11 +14,11 @@
 
 use bytes::{Bytes, BytesMut};
 use thalweg_model::ErrorCode;
-use thalweg_proto::{LEVEL_OF_ASSIGNMENT, LEVEL_OF_TRANSACTIONS, LEVELS};
-use thalweg_wire::ApiKey;
+use thalweg_proto::{LEVEL_OF_ASSIGNMENT, LEVEL_OF_STREAMS_GROUPS, LEVEL_OF_TRANSACTIONS, LEVELS};
 use thalweg_wire::header::{self, EncodeFrameError};
 use thalweg_wire::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use thalweg_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use thalweg_wire::{ApiKey, ExtendedApiKey};
 
 use super::context::RequestContext;
 use super::services::Services;
@@ -47,6 +47,13 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: ApiVersio
 fn at_level(mut apis: Vec<ApiVersion>, level: u32) -> Vec<ApiVersion> {
     if level < LEVEL_OF_ASSIGNMENT {
         apis.retain(|api| !ASSIGNMENT_APIS.iter().any(|key| key.code() == api.api_key));
+    }
+    if level >= LEVEL_OF_STREAMS_GROUPS {
+        apis.extend(ExtendedApiKey::ALL.iter().map(|key| {
+            let (min_version, max_version) = key.versions().into_inner();
+            ApiVersion { api_key: key.code(), min_version, max_version }
+        }));
+        apis.sort_by_key(|api| api.api_key);
     }
     apis
 }
@@ -114,10 +121,11 @@ fn served(software: &str) -> Vec<ApiVersion> {
 }
 
 /// Kafka's features: the name, the level of thalweg.version that enables it, and its own level.
-const FEATURES: [(&str, u32, i16); 3] = [
+const FEATURES: [(&str, u32, i16); 4] = [
     ("transaction.version", LEVEL_OF_TRANSACTIONS, 2),
     ("group.version", LEVEL_OF_ASSIGNMENT, 1),
     ("share.version", LEVEL_OF_ASSIGNMENT, 2),
+    ("streams.version", LEVEL_OF_STREAMS_GROUPS, 1),
 ];
 const ASSIGNMENT_APIS: [ApiKey; 9] = [
     ApiKey::ConsumerGroupHeartbeat,
@@ -177,7 +185,9 @@ mod tests {
 
     #[test]
     fn new_kinds_of_groups_are_advertised_only_at_their_level() {
-        for (level, expected) in [(LEVEL_OF_ASSIGNMENT - 1, (0, 2)), (LEVEL_OF_ASSIGNMENT, (9, 4))] {
+        for (level, expected) in
+            [(LEVEL_OF_ASSIGNMENT - 1, (0, 2)), (LEVEL_OF_ASSIGNMENT, (9, 4)), (LEVEL_OF_STREAMS_GROUPS, (11, 5))]
+        {
             let apis = at_level(served(""), level).into_iter().filter(|api| matches!(api.api_key, 68 | 69 | 76..=92));
             let features = with_features(ApiVersionsResponse::default(), level).finalized_features;
             assert_eq!((apis.count(), features.len()), expected);

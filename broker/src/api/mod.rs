@@ -37,7 +37,7 @@ use std::ops::ControlFlow;
 use std::pin::Pin;
 
 use bytes::Bytes;
-use thalweg_wire::{ApiKey, messages};
+use thalweg_wire::{ApiKey, ExtendedApiKey, messages};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 
@@ -49,6 +49,21 @@ pub(crate) use state::denial_limit::DenialLimit;
 pub use crate::compat::api::*;
 
 use crate::api::services::Services;
+
+/// Decodes and authorizes a request, runs its handler, and encodes the response.
+macro_rules! handle {
+    ($($module:ident)::+($request:ident), $services:ident, $cx:ident, $body:ident, $muted_until:ident) => {{
+        let mut request = $cx.decode::<messages::$request>($body)?;
+        let admitted = match access::guard::begin($services, $cx, &mut request) {
+            ControlFlow::Continue(admitted) => admitted,
+            ControlFlow::Break(denial) => return $cx.encode(quotas::throttled(denial, $muted_until)),
+        };
+        // Boxed, so that a connection does not carry the largest of all handlers' states.
+        let mut response = Box::pin($($module)::+::handle($services, $cx, request)).await;
+        access::guard::finish($services, $cx, admitted, &mut response);
+        $cx.encode(quotas::throttled(response, $muted_until))
+    }};
+}
 
 macro_rules! handlers {
     ($($key:ident => $($module:ident)::+($request:ident);)+) => {
@@ -90,17 +105,7 @@ macro_rules! handlers {
                 Box::pin(services.catch_up.prefer()).await;
             }
             match cx.header.api_key {
-                $(ApiKey::$key => {
-                    let mut request = cx.decode::<messages::$request>(body)?;
-                    let admitted = match access::guard::begin(services, cx, &mut request) {
-                        ControlFlow::Continue(admitted) => admitted,
-                        ControlFlow::Break(denial) => return cx.encode(quotas::throttled(denial, muted_until)),
-                    };
-                    // Boxed, so that a connection does not carry the largest of all handlers' states.
-                    let mut response = Box::pin($($module)::+::handle(services, cx, request)).await;
-                    access::guard::finish(services, cx, admitted, &mut response);
-                    cx.encode(quotas::throttled(response, muted_until))
-                })+
+                $(ApiKey::$key => handle!($($module)::+($request), services, cx, body, muted_until),)+
                 api => Err(CloseReason::NotServed { api }),
             }
         }
@@ -174,6 +179,34 @@ handlers! {
     DescribeUserScramCredentials => admin::describe_user_scram_credentials(DescribeUserScramCredentialsRequest);
     AlterUserScramCredentials => admin::alter_user_scram_credentials(AlterUserScramCredentialsRequest);
     Inspect => inspect(InspectRequest);
+}
+
+/// As [`answer_throttled`], for a request whose header holds the carrier of `key`.
+pub(crate) async fn answer_extended(
+    services: &Services,
+    cx: &RequestContext,
+    key: ExtendedApiKey,
+    body: &Bytes,
+    muted_until: Option<Instant>,
+) -> Result<Reply, CloseReason> {
+    if services.feed_lag.refuses(cx, body) {
+        return Err(CloseReason::NotServed { api: key.carrier() });
+    }
+    if prefers_current_metadata(key.carrier()) {
+        Box::pin(services.catch_up.prefer()).await;
+    }
+    let answer = Box::pin(async {
+        match key {
+            ExtendedApiKey::StreamsGroupHeartbeat => {
+                handle!(groups::streams_group_heartbeat(StreamsGroupHeartbeatRequest), services, cx, body, muted_until)
+            }
+            ExtendedApiKey::StreamsGroupDescribe => {
+                handle!(groups::streams_group_describe(StreamsGroupDescribeRequest), services, cx, body, muted_until)
+            }
+            _ => Err(CloseReason::NotServed { api: key.carrier() }),
+        }
+    });
+    if body.len() >= LONG_REQUEST_BYTES { off_network_thread(answer).await } else { answer.await }
 }
 
 /// Hands the thread's other tasks to another thread during each poll, so that the broker's heartbeats do not wait for `answer`.

@@ -1,4 +1,4 @@
-//! The client of the coordinators' service for consumer groups (KIP-848).
+//! The client of the coordinators' services for consumer groups (KIP-848) and streams groups (KIP-1071).
 
 use std::sync::Arc;
 
@@ -6,6 +6,7 @@ use prost::Message;
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
 use thalweg_proto::v1::consumer_groups_client::ConsumerGroupsClient;
+use thalweg_proto::v1::streams_groups_client::StreamsGroupsClient;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
@@ -27,7 +28,7 @@ impl ConsumerCalls {
         let send = move |members| -> BatchCall<v1::ConsumerHeartbeatResult> {
             let coordinators = Arc::clone(&shared);
             Box::pin(async move {
-                let send = |mut client: Client, request| async move { client.heartbeat(request).await };
+                let send = |channel, request| async move { consumers(channel).heartbeat(request).await };
                 Ok(call(&coordinators, Lane::Batches, v1::ConsumerHeartbeats { members, streams: None }, send)
                     .await?
                     .members)
@@ -50,7 +51,7 @@ impl ConsumerCalls {
     }
 
     pub async fn describe(&self, group_ids: Vec<String>) -> Result<v1::DescribeConsumersResponse, ErrorCode> {
-        let send = |mut client: Client, request| async move { client.describe(request).await };
+        let send = |channel, request| async move { consumers(channel).describe(request).await };
         let request = v1::DescribeConsumersRequest { group_ids };
         call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))
     }
@@ -59,23 +60,43 @@ impl ConsumerCalls {
         &self,
         request: v1::RebalanceConsumersRequest,
     ) -> Result<v1::RebalanceConsumersResponse, ErrorCode> {
-        let send = |mut client: Client, request| async move { client.rebalance(request).await };
+        let send = |channel, request| async move { consumers(channel).rebalance(request).await };
         call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))
     }
 
     pub async fn report_load(&self, report: v1::LoadReport) -> Result<v1::LoadReportResponse, ErrorCode> {
-        let send = |mut client: Client, request| async move { client.report_load(request).await };
+        let send = |channel, request| async move { consumers(channel).report_load(request).await };
         call(&self.coordinators, Lane::Groups, report, send).await.map_err(|error| to_client(&error))
+    }
+
+    pub async fn streams_heartbeat(
+        &self,
+        member: v1::StreamsHeartbeat,
+    ) -> Result<v1::StreamsHeartbeatResult, ErrorCode> {
+        let send = |channel, request| async move { streams(channel).heartbeat(request).await };
+        call(&self.coordinators, Lane::Groups, member, send).await.map_err(|error| to_client(&error))
+    }
+
+    pub async fn describe_streams(&self, group_ids: Vec<String>) -> Result<v1::DescribeStreamsResponse, ErrorCode> {
+        let send = |channel, request| async move { streams(channel).describe(request).await };
+        let request = v1::DescribeStreamsRequest { group_ids };
+        call(&self.coordinators, Lane::Groups, request, send).await.map_err(|error| to_client(&error))
     }
 }
 
-type Client = ConsumerGroupsClient<Channel>;
+fn consumers(channel: Channel) -> ConsumerGroupsClient<Channel> {
+    ConsumerGroupsClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+}
+
+fn streams(channel: Channel) -> StreamsGroupsClient<Channel> {
+    StreamsGroupsClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+}
 
 async fn call<Q: Clone, A, Fut>(
     coordinators: &CoordinatorClient,
     lane: Lane,
     request: Q,
-    send: impl Fn(Client, Request<Q>) -> Fut,
+    send: impl Fn(Channel, Request<Q>) -> Fut,
 ) -> Result<A, CoordinatorError>
 where
     Fut: Future<Output = Result<Response<A>, Status>>,
@@ -83,7 +104,7 @@ where
     let attempt = |channel| {
         let mut request = Request::new(request.clone());
         request.set_timeout(SHORT_CALL_MAX);
-        send(Client::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX), request)
+        send(channel, request)
     };
     coordinators.call_on(lane, PATIENCE, attempt).await
 }

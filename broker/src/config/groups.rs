@@ -35,6 +35,8 @@ pub(super) fn check(key: &str, value: &str) -> Result<(), String> {
         "share.isolation.level" => {
             (matches!(value, "read_committed" | "read_uncommitted"), "read_committed or read_uncommitted")
         }
+        "streams.assignor.name" => (matches!(value, "" | "sticky"), "sticky"),
+        "group.streams.rack.aware.assignment.tags" => (value.split(',').count() <= 16, "a list of up to 16 tag names"),
         "errors.deadletterqueue.topic.name" => (
             value.is_empty() || (TopicName::new(value).is_ok() && !value.starts_with("__")),
             "a topic name that does not start with __",
@@ -66,6 +68,14 @@ const INHERITED_KEYS: &[&str] = &[
     "share.partition.max.record.locks",
     "share.record.lock.duration.ms",
     "share.session.timeout.ms",
+    "streams.acceptable.recovery.lag",
+    "streams.assignment.interval.ms",
+    "streams.heartbeat.interval.ms",
+    "streams.initial.rebalance.delay.ms",
+    "streams.num.standby.replicas",
+    "streams.rack.aware.assignment.tags",
+    "streams.session.timeout.ms",
+    "streams.task.offset.interval.ms",
 ];
 
 #[rustfmt::skip]
@@ -76,4 +86,5 @@ const OWN_KEYS: &[Property] = &[
     own("share.auto.offset.reset", ConfigType::String, "latest", "where a share group starts: earliest, latest or by_duration:PT2H"),
     own("share.isolation.level", ConfigType::String, "read_uncommitted", "read_committed skips aborted transactions and waits for open ones"),
     own("share.renew.acknowledge.enable", ConfigType::Boolean, "true", "members may renew their locks"),
+    own("streams.assignor.name", ConfigType::String, "", "sticky, the only assignor of streams groups"),
 ];

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use thalweg_model::NodeId;
 use thalweg_model::limits::prefix;
-use thalweg_proto::v1::{Assignor, ConfigRecord, ConsumerSettings};
+use thalweg_proto::v1::{Assignor, ConfigRecord, ConsumerSettings, StreamsSettings};
 
 use super::image::{ConfigScope, Image};
 pub(crate) use crate::config::groups::reset_duration_ms;
@@ -69,6 +69,27 @@ impl<'a> GroupConfig<'a> {
         }
     }
 
+    pub fn streams_settings(&self) -> StreamsSettings {
+        let number = |key| u32::try_from(self.number(key)).unwrap_or(u32::MAX);
+        let tags = self.text("streams.rack.aware.assignment.tags").split(',').map(str::trim);
+        StreamsSettings {
+            session_timeout_ms: number("streams.session.timeout.ms"),
+            assignment_interval_ms: number("streams.assignment.interval.ms"),
+            initial_delay_ms: number("streams.initial.rebalance.delay.ms"),
+            member_count_max: number("group.streams.max.size"),
+            standby_count: number("streams.num.standby.replicas"),
+            rack_tags: tags.filter(|tag| !tag.is_empty()).map(str::to_owned).collect(),
+        }
+    }
+
+    /// `kind` is `consumer` or `streams`.
+    pub fn heartbeat_interval_ms(&self, kind: &str) -> i32 {
+        let [interval_ms, timeout_ms] =
+            ["heartbeat.interval.ms", "session.timeout.ms"].map(|key| self.number(&format!("{kind}.{key}")));
+        // Node properties are set one by one, so they can contradict each other.
+        i32::try_from(if interval_ms < timeout_ms { interval_ms } else { timeout_ms / 3 }).unwrap_or(i32::MAX)
+    }
+
     /// Checks a new value of a group key. `None` is a deletion.
     pub fn check_value(&self, key: &str, value: Option<&str>) -> Result<(), String> {
         let Some(definition) = groups::definition(key) else {
@@ -83,20 +104,28 @@ impl<'a> GroupConfig<'a> {
             return Err(format!("{key} must start with '{prefix}' (errors.deadletterqueue.topic.name.prefix)"));
         }
         let (kind, rest) = key.split_once('.').unwrap_or_default();
-        let [min_key, max_key] = ["min", "max"].map(|bound| format!("group.{kind}.{bound}.{rest}"));
-        if properties::property(&min_key).is_some() {
-            let (min, max) = (self.number(&min_key), self.number(&max_key));
-            if !value.parse::<i64>().is_ok_and(|number| (min..=max).contains(&number)) {
-                return Err(format!("{key} must be from {min} to {max} ({min_key}, {max_key}), not {value}"));
+        let rest = rest.strip_prefix("num.").unwrap_or(rest);
+        let [min, max] = ["min", "max"].map(|bound| {
+            let name = properties::property(&format!("group.{kind}.{bound}.{rest}"))?.name;
+            Some((name, self.number(name)))
+        });
+        let number: i64 = value.parse().unwrap_or_default();
+        match (min, max) {
+            (Some((min_key, min)), Some((max_key, max))) if !(min..=max).contains(&number) => {
+                Err(format!("{key} must be from {min} to {max} ({min_key}, {max_key}), not {value}"))
             }
+            (Some((name, min)), _) if number < min => {
+                Err(format!("{key} must be at least {min} ({name}), not {value}"))
+            }
+            (_, Some((name, max))) if number > max => Err(format!("{key} must be at most {max} ({name}), not {value}")),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     /// Checks that a group's own values fit together.
     pub fn check_combination(&self, own: &BTreeMap<String, String>) -> Result<(), String> {
         let config = GroupConfig { own: Some(own), ..*self };
-        for kind in ["consumer", "share"] {
+        for kind in ["consumer", "share", "streams"] {
             let (interval, timeout) = (format!("{kind}.heartbeat.interval.ms"), format!("{kind}.session.timeout.ms"));
             let is_set = own.contains_key(&interval) || own.contains_key(&timeout);
             if is_set && config.number(&interval) >= config.number(&timeout) {

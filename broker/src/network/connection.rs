@@ -13,9 +13,9 @@ use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_security::subject::Subject;
-use thalweg_wire::ApiKey;
 use thalweg_wire::frame::FrameError;
 use thalweg_wire::header::{self, RequestError, RequestHeader};
+use thalweg_wire::{ApiKey, ExtendedApiKey};
 use thalweg_world::send::{Part, Sent};
 use thiserror::Error;
 use tokio::net::TcpStream;
@@ -69,6 +69,9 @@ enum Ended {
     Request(#[from] RequestError),
     #[error(transparent)]
     Close(#[from] CloseReason),
+    /// The reason names the key's carrier.
+    #[error("{}", .1.to_string().replacen(.0.carrier().name(), .0.name(), 1))]
+    CloseExtended(ExtendedApiKey, CloseReason),
     #[error("the client took nothing of its answer for {} s", .0.as_secs())]
     Stalled(Duration),
     #[error("{0} by socket.request.max.bytes, whose default follows node.memory.bytes")]
@@ -316,6 +319,9 @@ impl Connection {
 
     /// Runs a request to its end and sends the answer.
     async fn answer_alone(&mut self, frame: Frame, stop: &CancellationToken) -> Result<(), Ended> {
+        if let Some(key) = code(&frame.bytes).and_then(ExtendedApiKey::from_code) {
+            return Box::pin(self.answer_extended(key, frame)).await;
+        }
         let Frame { bytes, share } = frame;
         let is_renewal = |session: &Session| session.mechanism.is_some() && key(&bytes) == Some(ApiKey::SaslHandshake);
         if let Some(previous) = self.session.take_if(|session| is_renewal(session)) {
@@ -379,6 +385,19 @@ impl Connection {
         Ok(())
     }
 
+    /// None of these requests waits for other clients, so none needs to be cancelled.
+    async fn answer_extended(&mut self, key: ExtendedApiKey, frame: Frame) -> Result<(), Ended> {
+        let (header, body) = header::decode_extended_request_header(&frame.bytes, key)?;
+        let cx = self.context(header);
+        self.services.metrics.count_request_of(key.code());
+        let muted_until = self.throttle.charge_request(&self.services, &cx, frame.bytes.len());
+        let reply = api::answer_extended(&self.services, &cx, key, &body, muted_until).await;
+        drop((frame, body));
+        self.send(reply.map_err(|reason| Ended::CloseExtended(key, reason))?).await?;
+        self.last_active = Instant::now();
+        Ok(())
+    }
+
     /// Sends the answers of all begun requests at the front that are done, in one write.
     async fn write_done(&mut self) -> Result<(), Ended> {
         let frames = self.pending.take_done(&self.services)?;
@@ -436,7 +455,11 @@ async fn in_time(limit: Duration, sending: impl Future<Output = io::Result<Sent>
 
 /// What the frame asks for; `None` if that is not known here.
 fn key(frame: &[u8]) -> Option<ApiKey> {
-    frame.first_chunk().and_then(|code| ApiKey::from_code(i16::from_be_bytes(*code)))
+    code(frame).and_then(ApiKey::from_code)
+}
+
+fn code(frame: &[u8]) -> Option<i16> {
+    frame.first_chunk().map(|code| i16::from_be_bytes(*code))
 }
 
 /// Bytes of records, from which on nothing more is waited for: they should still be in the processor's cache when they are written.

@@ -3,8 +3,9 @@
 use bytes::{Buf, BufMut};
 use serde_json::{Map, Value, json};
 use thalweg_model::limits::STRING_BYTES_MAX;
-use thalweg_wire::ApiKey;
 use thalweg_wire::codec::{FieldSpec, Kind};
+
+use crate::large_requests::api::Api;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Inflation {
@@ -37,10 +38,16 @@ pub struct Encoder<'a> {
 
 impl<'a> Encoder<'a> {
     /// A field that `request` lacks is 0, empty or null, and an array that it lacks has one such element if it is inflated.
-    pub fn request(key: ApiKey, version: i16, request: &Value, target: Option<(&'a str, Inflation)>) -> Encoder<'a> {
+    pub fn request(
+        key: impl Into<Api>,
+        version: i16,
+        request: &Value,
+        target: Option<(&'a str, Inflation)>,
+    ) -> Encoder<'a> {
+        let key: Api = key.into();
         let is_flexible = key.is_flexible(version);
         let mut encoder = Encoder { out: Vec::new(), places: Vec::new(), version, is_flexible, target, variable: None };
-        encoder.structure("", &fields(key, true), request);
+        encoder.structure("", &key.fields(true), request);
         encoder
     }
 
@@ -206,11 +213,6 @@ fn bytes_of(value: &Value) -> Vec<u8> {
     }
 }
 
-fn fields(key: ApiKey, is_request: bool) -> Vec<FieldSpec> {
-    let mut all = thalweg_wire::messages::all().into_iter();
-    (all.find(|info| info.key == key && info.is_request == is_request).unwrap().fields)()
-}
-
 pub struct Decoder<'a> {
     rest: &'a [u8],
     version: i16,
@@ -222,10 +224,11 @@ pub struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    pub fn response(key: ApiKey, version: i16, body: &'a [u8]) -> (Value, Decoder<'a>) {
+    pub fn response(key: impl Into<Api>, version: i16, body: &'a [u8]) -> (Value, Decoder<'a>) {
+        let key: Api = key.into();
         let is_flexible = key.is_flexible(version);
         let mut decoder = Decoder { rest: body, version, is_flexible, error_codes: Vec::new(), overlong: Vec::new() };
-        let value = decoder.structure(&fields(key, false));
+        let value = decoder.structure(&key.fields(false));
         assert!(decoder.rest.is_empty(), "the response to {key} has bytes after its last field");
         (value, decoder)
     }

@@ -2,6 +2,7 @@
 //!
 //! The tests walk the API table and inflate each field of each request in turn. docs/TESTING.md has the rules.
 
+mod api;
 mod codec;
 mod samples;
 mod server;
@@ -14,6 +15,7 @@ use serde_json::json;
 use thalweg_model::limits::STRING_BYTES_MAX;
 use thalweg_wire::ApiKey;
 
+use crate::large_requests::api::Api;
 use crate::large_requests::codec::{Decoder, Encoder, Inflation};
 use crate::large_requests::samples::samples;
 use crate::large_requests::server::{Fault, Reply, Server};
@@ -23,7 +25,7 @@ fn every_string_is_served_or_refused_and_whatever_is_stored_can_be_listed() {
     let mut servers = [Server::start(10)];
     let (unit, mut findings) = (cost_unit(&mut servers[0]), Vec::new());
     for key in apis() {
-        let (oldest, newest) = key.accepted_versions().unwrap().into_inner();
+        let (oldest, newest) = key.versions().into_inner();
         let mut lengths = vec![(oldest, STRING_BYTES_MAX), (newest, STRING_BYTES_MAX)];
         lengths.extend(key.is_flexible(newest).then_some((newest, scale() << 20)));
         lengths.dedup();
@@ -54,7 +56,7 @@ fn the_cost_of_every_array_is_linear() {
     let mut servers = [Server::start(10), Server::start(20_000)];
     let (unit, mut findings) = (cost_unit(&mut servers[0]), Vec::new());
     for key in apis() {
-        for case in cases(key, *key.accepted_versions().unwrap().end(), true, &mut servers[0]) {
+        for case in cases(key, *key.versions().end(), true, &mut servers[0]) {
             let count = case.element_count * scale();
             // A listing costs more in a large cluster, whatever the request has. This comes first, because the work for an
             // inflated request can go on after its response.
@@ -75,7 +77,7 @@ fn the_cost_of_every_array_is_linear() {
 
 /// One field of one sample.
 struct Case {
-    key: ApiKey,
+    key: Api,
     version: i16,
     sample: usize,
     path: String,
@@ -122,7 +124,7 @@ impl Case {
     }
 }
 
-fn cases(key: ApiKey, version: i16, of_arrays: bool, server: &mut Server) -> Vec<Case> {
+fn cases(key: Api, version: i16, of_arrays: bool, server: &mut Server) -> Vec<Case> {
     let mut cases = BTreeMap::new();
     for (sample, one) in samples(key, server).into_iter().enumerate() {
         let places = Encoder::request(key, version, &one.request, None).places.into_iter();
@@ -134,8 +136,8 @@ fn cases(key: ApiKey, version: i16, of_arrays: bool, server: &mut Server) -> Vec
 }
 
 /// A sample that is refused early for another reason would test nothing.
-fn invalid_samples(key: ApiKey, server: &mut Server) -> Vec<String> {
-    let version = *key.accepted_versions().unwrap().end();
+fn invalid_samples(key: Api, server: &mut Server) -> Vec<String> {
+    let version = *key.versions().end();
     let invalid = samples(key, server).into_iter().filter_map(|sample| {
         let body = Encoder::request(key, version, &sample.request, None).out;
         let Ok((Reply::Body(body), _)) = server.measure(key, version, &body, Duration::MAX) else {
@@ -168,11 +170,10 @@ fn finish(servers: impl IntoIterator<Item = Server>, mut findings: Vec<String>) 
     assert!(findings.is_empty(), "{} findings:\n{}", findings.len(), findings.join("\n"));
 }
 
-fn apis() -> impl Iterator<Item = ApiKey> {
+fn apis() -> impl Iterator<Item = Api> {
     let only = env::var("WALK_API").ok();
-    assert!(only.as_ref().is_none_or(|name| ApiKey::ALL.iter().any(|key| key.name() == name)), "no such API");
-    let served = ApiKey::ALL.iter().copied().filter(|key| key.accepted_versions().is_some());
-    served.filter(move |key| only.as_ref().is_none_or(|name| key.name() == name))
+    assert!(only.as_ref().is_none_or(|name| Api::served().any(|key| key.to_string() == *name)), "no such API");
+    Api::served().filter(move |key| only.as_ref().is_none_or(|name| key.to_string() == *name))
 }
 
 fn scale() -> usize {

@@ -4,7 +4,9 @@ use serde_json::{Value, json};
 use thalweg_model::TopicId;
 use thalweg_tests::Batch;
 use thalweg_wire::ApiKey::{self, *};
+use thalweg_wire::ExtendedApiKey::{self, StreamsGroupDescribe, StreamsGroupHeartbeat};
 
+use crate::large_requests::api::Api;
 use crate::large_requests::server::Server;
 
 pub struct Sample {
@@ -31,7 +33,32 @@ impl Sample {
     }
 }
 
-pub fn samples(key: ApiKey, server: &mut Server) -> Vec<Sample> {
+pub fn samples(api: Api, server: &mut Server) -> Vec<Sample> {
+    match api.extended {
+        Some(key) => vec![extended_sample(key, server)],
+        None => released_samples(api.key, server),
+    }
+}
+
+fn extended_sample(key: ExtendedApiKey, server: &mut Server) -> Sample {
+    let name = server.new_name();
+    // One source topic is missing, so that no internal topic is created.
+    let subtopology = json!({"source_topics": ["missing"], "state_changelog_topics": [{"name": "log"}]});
+    let joining = json!({
+        "group_id": name, "member_id": "m", "rebalance_timeout_ms": 900_000, "topology": {"subtopologies": [subtopology]},
+        "active_tasks": [], "standby_tasks": [], "warmup_tasks": [],
+    });
+    Sample::new(match key {
+        StreamsGroupHeartbeat => joining,
+        StreamsGroupDescribe => {
+            server.ok(StreamsGroupHeartbeat, joining);
+            json!({"group_ids": [name]})
+        }
+        _ => panic!("{key} has no sample"),
+    })
+}
+
+fn released_samples(key: ApiKey, server: &mut Server) -> Vec<Sample> {
     let (name, id) = (server.new_name(), server.topic_id.clone());
     let offsets = json!([{"name": "t", "topic_id": id, "partitions": [{"committed_metadata": "m"}]}]);
     let new = Sample::new;

@@ -22,6 +22,7 @@ macro_rules! request {
 
 mod consumers;
 mod server;
+mod streams;
 mod table;
 
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;

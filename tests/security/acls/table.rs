@@ -8,8 +8,10 @@ use kafka_protocol::protocol::Request;
 use thalweg_model::acl::{CLUSTER_NAME, Operation, ResourceType};
 use thalweg_tests::calls::{self, Fetch};
 use thalweg_tests::{Batch, Conn};
+use thalweg_wire::Message;
 
 use crate::acls::server::Server;
+use crate::acls::streams;
 
 thread_local! {
     /// Of topic `t`, for the requests that cannot name it.
@@ -43,6 +45,9 @@ fn every_request_needs_exactly_its_documented_permissions() {
             server.grant(&Vec::from_iter(others.chain(needs.iter().copied().filter(|need| need != missing))));
             if *name == "ShareGroupDescribe" {
                 Probe::new(&mut server.admin()).send("ShareGroupHeartbeat");
+            }
+            if *name == "StreamsGroupDescribe" {
+                Probe::new(&mut server.admin()).send("StreamsGroupHeartbeat");
             }
             assert!(Probe::new(&mut alice).is_denied(name), "{name} without {missing:?}");
         }
@@ -85,6 +90,7 @@ fn rows() -> Vec<(&'static str, Vec<Need>, Option<Need>)> {
                     "Topic" if name.contains("CreateTopic") => "new",
                     "Topic" => "t",
                     "Group" if name.contains("Share") => "s",
+                    "Group" if name.contains("Streams") => "a",
                     "Group" => "g",
                     "TransactionalId" => "x",
                     _ => CLUSTER_NAME,
@@ -174,6 +180,10 @@ impl Probe<'_> {
                 group_id: "g", member_id: "m", member_epoch: (1), subscribed_topic_names: (Some(vec![calls::topic_name("t")]))
             }),
             "ConsumerGroupDescribe" => call!(1, ConsumerGroupDescribeRequest { group_ids: ["g"] }),
+            "StreamsGroupHeartbeat" => self.call_extended(&streams::joining(&[])),
+            "StreamsGroupDescribe" => self.call_extended(&thalweg_wire::messages::StreamsGroupDescribeRequest {
+                group_ids: vec!["a".into()], ..Default::default()
+            }),
             "ListGroups" => call!(4, ListGroupsRequest {}),
             "DeleteGroups" => call!(2, DeleteGroupsRequest { groups_names: ["g"] }),
             "ShareGroupHeartbeat" => call!(1, ShareGroupHeartbeatRequest {
@@ -257,6 +267,11 @@ impl Probe<'_> {
     fn call<R: Request<Response: Debug>>(&mut self, version: i16, request: &R) -> String {
         let id = self.conn.send(version, request);
         self.receive(|conn| format!("{:?}", conn.receive::<R>(version, id)))
+    }
+
+    fn call_extended<R: thalweg_wire::Request<Response: Debug>>(&mut self, request: &R) -> String {
+        let id = streams::send(self.conn, request);
+        self.receive(|conn| format!("{:?}", R::Response::decode_body(&conn.receive_body(1, id), 1).unwrap()))
     }
 
     fn inspect(&mut self, question: &str) -> String {

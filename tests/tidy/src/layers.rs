@@ -130,7 +130,7 @@ const LAYERS: &[(&str, &str, &[&str])] = &[
         "crate::api::",
         &[
             // ApiVersions lists the table of handlers, in which it has a line itself.
-            "api_versions documented is_served answer answer_throttled ends_with_input",
+            "api_versions documented is_served answer answer_extended answer_throttled ends_with_input",
             "topic_ids sasl",
             "inspect",
             "admin",

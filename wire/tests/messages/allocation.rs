@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use thalweg_wire::DecodeErrorKind;
-use thalweg_wire::messages::{MessageInfo, all};
+use thalweg_wire::messages::MessageInfo;
 
 use crate::counting_allocator::peak_bytes;
 use crate::support::{Form, Random, every_version, sample};
@@ -35,7 +35,7 @@ fn counting_sees_what_is_held_and_what_is_given_back() {
 fn many_small_elements_stay_within_the_bound() {
     let count: u32 = 10_000;
     let mut stopped = 0;
-    for (info, version) in every_version(all()) {
+    for (info, version) in every_version(crate::every_message()) {
         let sample = sample(&info, version, 1);
         for number in sample.numbers {
             let encoded = match number.form {
@@ -57,7 +57,7 @@ fn many_small_elements_stay_within_the_bound() {
 #[test]
 fn random_bodies_stay_within_the_bound() {
     let mut random = Random(7);
-    for (info, version) in every_version(all()) {
+    for (info, version) in every_version(crate::every_message()) {
         for length in [10, 1000, 20_000] {
             // Small values make plausible counts and lengths.
             let limit = [256, 16, 4][random.below(3) as usize];

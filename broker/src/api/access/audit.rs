@@ -20,7 +20,7 @@ macro_rules! audit {
             principal = ?$access.caller.principal,
             peer = %$access.cx.connection.peer,
             listener = %$access.cx.connection.listener.name,
-            api = %$access.cx.header.api_key,
+            api = %$access.api,
             $($fields)+
         )
     };
@@ -162,7 +162,7 @@ audited! {
     JoinGroupRequest HeartbeatRequest LeaveGroupRequest SyncGroupRequest DescribeGroupsRequest ListGroupsRequest
     ShareGroupHeartbeatRequest ShareGroupDescribeRequest ShareFetchRequest ShareAcknowledgeRequest
     DescribeShareGroupOffsetsRequest
-    ConsumerGroupHeartbeatRequest ConsumerGroupDescribeRequest
+    ConsumerGroupHeartbeatRequest ConsumerGroupDescribeRequest StreamsGroupHeartbeatRequest StreamsGroupDescribeRequest
     AddPartitionsToTxnRequest AddOffsetsToTxnRequest EndTxnRequest TxnOffsetCommitRequest DescribeTransactionsRequest
     ListTransactionsRequest DescribeConfigsRequest ListPartitionReassignmentsRequest DescribeLogDirsRequest
     DescribeProducersRequest DescribeClusterRequest DescribeQuorumRequest ListConfigResourcesRequest

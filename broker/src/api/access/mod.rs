@@ -14,6 +14,7 @@ mod inspect;
 mod proxy;
 mod quotas;
 mod shares;
+mod streams;
 pub mod table;
 mod transactions;
 
@@ -23,6 +24,7 @@ use arc_swap::Guard;
 use thalweg_model::acl::{CLUSTER_NAME, Operation, ResourceType, WILDCARD};
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_node_tls::Mode;
+use thalweg_wire::Message;
 
 use self::table::{Action, Row};
 use super::caller::Caller;
@@ -39,6 +41,8 @@ pub struct Access<'a> {
     /// The newest one, so that a revocation does not wait for logs to open.
     pub image: Guard<Arc<Image>>,
     row: Option<&'static Row>,
+    /// The request's API, for the audit log.
+    api: &'static str,
 }
 
 impl<'a> Access<'a> {
@@ -51,13 +55,22 @@ impl<'a> Access<'a> {
             caller,
             image: services.next_image(),
             row: Row::of(Action::Api(cx.header.api_key)),
+            api: cx.header.api_key.name(),
         })
+    }
+
+    /// The header of a request with an extended key names only its carrier, so [`Access::of`] needs this correction.
+    pub fn for_request<R: Message>(self) -> Access<'a> {
+        match R::EXTENDED_KEY {
+            Some(key) => Access { row: Row::of(Action::ExtendedApi(key)), api: key.name(), ..self },
+            None => self,
+        }
     }
 
     /// The same caller's permissions for another action.
     pub fn to(&self, action: Action) -> Access<'a> {
         let (caller, image) = (Arc::clone(&self.caller), Guard::from_inner(Arc::clone(&self.image)));
-        Access { services: self.services, cx: self.cx, caller, image, row: Row::of(action) }
+        Access { services: self.services, cx: self.cx, caller, image, row: Row::of(action), api: self.api }
     }
 
     /// For filtering listings: a denial is not audited.
@@ -80,7 +93,14 @@ impl<'a> Access<'a> {
         if services.node_tls().is_none() {
             return Access::of(services, cx)?.follower_denial();
         }
-        let access = Access { services, cx, caller: cx.caller(), image: services.next_image(), row: None };
+        let access = Access {
+            services,
+            cx,
+            caller: cx.caller(),
+            image: services.next_image(),
+            row: None,
+            api: cx.header.api_key.name(),
+        };
         if access.caller.broker.is_some_and(|id| id != follower) {
             return Some(access.deny_follower(&format!("no certificate of broker {follower}")));
         }

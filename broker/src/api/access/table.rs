@@ -4,14 +4,17 @@ use thalweg_model::acl::Operation::{
     self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
 };
 use thalweg_model::acl::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
-use thalweg_wire::ApiKey;
+use thalweg_wire::{ApiKey, ExtendedApiKey};
 
-use self::Action::{AlterSuperUser, Api, AutoCreateTopic, FollowerFetch, Http, IdempotentProducer, Inspect};
+use self::Action::{
+    AlterSuperUser, Api, AutoCreateTopic, ExtendedApi, FollowerFetch, Http, IdempotentProducer, Inspect,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Api(ApiKey),
-    /// Metadata for a missing topic that the broker would create.
+    ExtendedApi(ExtendedApiKey),
+    /// A missing topic that the broker would create for Metadata or for a streams group.
     AutoCreateTopic,
     FollowerFetch,
     /// AlterUserScramCredentials for a user in `super.users`.
@@ -76,6 +79,8 @@ pub static TABLE: &[Row] = &[
     row(Api(ApiKey::Heartbeat), &[(Group, Read)]),
     row(Api(ApiKey::LeaveGroup), &[(Group, Read)]),
     row(Api(ApiKey::ConsumerGroupHeartbeat), &[(Group, Read), (Topic, Describe)]),
+    row(ExtendedApi(ExtendedApiKey::StreamsGroupHeartbeat), &[(Group, Read), (Topic, Describe)]),
+    row(ExtendedApi(ExtendedApiKey::StreamsGroupDescribe), &[(Group, Describe), (Topic, Describe)]),
     row(Api(ApiKey::OffsetCommit), &[(Group, Read), (Topic, Read)]),
     row(Api(ApiKey::OffsetFetch), &[(Group, Describe), (Topic, Describe)]),
     row(Api(ApiKey::OffsetDelete), &[(Group, Delete), (Topic, Read)]),

@@ -135,10 +135,6 @@ fn forwarded(
         })?,
     };
     let settings = config.consumer_settings();
-    let (interval_ms, timeout_ms) =
-        (config.number("consumer.heartbeat.interval.ms"), i64::from(settings.session_timeout_ms));
-    // Node properties are set one by one, so they can contradict each other.
-    let interval_ms = if interval_ms < timeout_ms { interval_ms } else { timeout_ms / 3 };
     let topics = request.subscribed_topic_names.map(|mut names| {
         names.sort_unstable();
         names.dedup();
@@ -162,7 +158,7 @@ fn forwarded(
         settings: Some(settings),
         ..Default::default()
     };
-    Ok((heartbeat, i32::try_from(interval_ms).unwrap_or(i32::MAX)))
+    Ok((heartbeat, config.heartbeat_interval_ms("consumer")))
 }
 
 async fn resolve(
@@ -184,7 +180,7 @@ async fn resolve(
 }
 
 /// A moving partition has no consumer until its next owner's heartbeat, so that member is told to return sooner.
-const WAITING_INTERVAL_MS: i32 = 500;
+pub(super) const WAITING_INTERVAL_MS: i32 = 500;
 const TOPICS_WAIT: Duration = Duration::from_secs(3);
 const FORWARDED_BYTES_MAX: usize = 8 << 20;
 const OWNED_MAX: usize = 1_000_000;

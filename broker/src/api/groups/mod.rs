@@ -13,4 +13,7 @@ mod mentions;
 pub mod offset_commit;
 pub mod offset_delete;
 pub mod offset_fetch;
+pub(crate) mod streams_group_describe;
+pub(crate) mod streams_group_heartbeat;
+mod streams_topology;
 pub mod sync_group;
