@@ -8,14 +8,14 @@ use thalweg_wire::group_rebalance::{GroupPlan, KIND_APPLY, KIND_PLAN};
 use thalweg_wire::messages::consumer_group_describe::Assignment;
 use thalweg_wire::messages::{ConsumerGroupDescribeRequest, InspectRequest, ShareGroupDescribeRequest};
 
-use super::{Admin, GroupDescription, GroupMember, missing};
+use super::{Admin, GroupDescription, GroupMember, StreamsDetails, missing};
 use crate::consumer::protocol::TopicPartitions;
 use crate::error::{ClientError, Result};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupKind {
     Classic,
-    /// KIP-848.
+    /// KIP-848, or a streams group (KIP-1071), for which [`GroupDetails::streams`] is set.
     Consumer,
     /// KIP-932.
     Share,
@@ -31,6 +31,7 @@ pub struct GroupDetails {
     pub group_epoch: Option<i32>,
     /// By member id; only for [`GroupKind::Consumer`].
     pub members: BTreeMap<String, MemberDetails>,
+    pub streams: Option<StreamsDetails>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +57,13 @@ impl GroupKind {
     }
 }
 
+impl GroupDetails {
+    /// As in [`super::GroupListing::kind`]. Unlike [`GroupKind::name`], it tells streams groups from consumer groups.
+    pub fn type_name(&self) -> &'static str {
+        if self.streams.is_some() { "streams" } else { self.kind.name() }
+    }
+}
+
 impl Admin {
     /// # Errors
     /// [`ErrorCode::GroupIdNotFound`] if there is no such group.
@@ -63,13 +71,14 @@ impl Admin {
         // Each kind has its own API. Classic is asked again at the end, because a group can change its kind between two requests.
         for kind in [GroupKind::Classic, GroupKind::Consumer, GroupKind::Share] {
             match self.describe_as(group_id, kind).await {
-                Err(
-                    ClientError::UnsupportedApi { .. } | ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. },
-                ) => {}
+                Err(error) if is_other_kind(&error) => {}
                 result => return result,
             }
         }
-        self.describe_as(group_id, GroupKind::Classic).await
+        match self.describe_streams_group(group_id).await {
+            Err(error) if is_other_kind(&error) => self.describe_as(group_id, GroupKind::Classic).await,
+            result => result,
+        }
     }
 
     /// The moves that would even out the traffic of a consumer group's members. Thalweg only.
@@ -102,7 +111,7 @@ impl Admin {
         match kind {
             GroupKind::Classic => {
                 let description = self.describe_classic_group(group_id).await?;
-                Ok(GroupDetails { description, kind, group_epoch: None, members: BTreeMap::new() })
+                Ok(GroupDetails { description, kind, group_epoch: None, members: BTreeMap::new(), streams: None })
             }
             GroupKind::Consumer => self.describe_consumer_group(group_id).await,
             GroupKind::Share => self.describe_share_group(group_id).await,
@@ -149,6 +158,7 @@ impl Admin {
             kind: GroupKind::Consumer,
             group_epoch: Some(group.group_epoch),
             members: details,
+            streams: None,
         })
     }
 
@@ -181,12 +191,17 @@ impl Admin {
             kind: GroupKind::Share,
             group_epoch: Some(group.group_epoch),
             members: BTreeMap::new(),
+            streams: None,
         })
     }
 }
 
+fn is_other_kind(error: &ClientError) -> bool {
+    matches!(error, ClientError::UnsupportedApi { .. } | ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. })
+}
+
 /// Kafka lists these APIs even if their kind of group is disabled, and then responds with error 35.
-fn check_described(group_id: &str, code: i16, message: Option<String>) -> Result<()> {
+pub(super) fn check_described(group_id: &str, code: i16, message: Option<String>) -> Result<()> {
     let code = if code == ErrorCode::UnsupportedVersion.code() { ErrorCode::GroupIdNotFound.code() } else { code };
     ClientError::check(code, || format!("group {group_id}"), message)
 }

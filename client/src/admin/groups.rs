@@ -26,7 +26,7 @@ pub struct GroupListing {
     pub protocol_type: String,
     /// Empty from brokers before Kafka 2.6.
     pub state: String,
-    /// `classic`, `consumer` or `share`; empty from brokers before Kafka 3.8.
+    /// `classic`, `consumer`, `share` or `streams`; empty from brokers before Kafka 3.8.
     pub kind: String,
     /// The broker that coordinates it.
     pub coordinator: NodeId,

@@ -148,12 +148,12 @@ impl Connection {
     /// The version that a request would be sent in, at most `version_max`.
     pub(crate) fn version_of<R: Request>(&self, version_max: i16) -> Result<i16> {
         let ours = *R::VERSIONS.start()..=version_max.min(*R::VERSIONS.end());
-        self.shared.version(R::KEY, &ours)
+        self.shared.version::<R>(&ours)
     }
 
     /// The highest version in `ours` that the broker offers.
     pub(crate) fn version_in<R: Request>(&self, ours: &RangeInclusive<i16>) -> Result<i16> {
-        self.shared.version(R::KEY, ours)
+        self.shared.version::<R>(ours)
     }
 
     /// The cluster's `transaction.version` when the connection was opened.
@@ -208,7 +208,7 @@ impl<R: Request> Answer<R> {
         let shared = &self.connection.shared;
         match timeout_unthrottled(&shared.pending, self.timeout, self.receiver).await {
             Some(Ok(body)) => {
-                let mut response = decode::<R::Response>(&body?, self.version, R::KEY.name(), &address)?;
+                let mut response = decode::<R::Response>(&body?, self.version, R::api_name(), &address)?;
                 if let Some(ms @ 1..) = response.throttle_time_ms_mut().copied() {
                     shared.throttle(Duration::from_millis(ms.unsigned_abs().into()));
                 }
@@ -216,7 +216,7 @@ impl<R: Request> Answer<R> {
             }
             Some(Err(_)) => Err(shared.closed_error()),
             None => {
-                let error = ClientError::TimedOut { what: R::KEY.name(), address, after: self.timeout };
+                let error = ClientError::TimedOut { what: R::api_name(), address, after: self.timeout };
                 self.connection.close(error.clone());
                 Err(error)
             }
@@ -232,12 +232,12 @@ impl Shared {
         pending.throttled_until = pending.throttled_until.max(Some(Instant::now() + time));
     }
 
-    fn version(&self, key: ApiKey, ours: &RangeInclusive<i16>) -> Result<i16> {
-        self.offered.highest_common(key, ours).ok_or_else(|| ClientError::UnsupportedApi {
-            api: key.name(),
+    fn version<R: Request>(&self, ours: &RangeInclusive<i16>) -> Result<i16> {
+        self.offered.highest_common(R::api_code(), ours).ok_or_else(|| ClientError::UnsupportedApi {
+            api: R::api_name(),
             ours_min: *ours.start(),
             ours_max: *ours.end(),
-            theirs: self.offered.describe(key),
+            theirs: self.offered.describe(R::api_code()),
             address: self.address.clone(),
         })
     }
@@ -314,7 +314,7 @@ async fn negotiate(shared: &Shared) -> Result<OfferedVersions> {
             return Ok(OfferedVersions::from_answer(&answer));
         }
         let offered = OfferedVersions::from_answer(&answer);
-        version = offered.highest_common(ApiKey::ApiVersions, &(0..=API_VERSIONS_FIRST)).unwrap_or(0);
+        version = offered.highest_common(ApiKey::ApiVersions.code(), &(0..=API_VERSIONS_FIRST)).unwrap_or(0);
     }
     let offered = OfferedVersions::default();
     let ours = ApiVersionsRequest::VERSIONS;
@@ -322,7 +322,7 @@ async fn negotiate(shared: &Shared) -> Result<OfferedVersions> {
         api: name,
         ours_min: *ours.start(),
         ours_max: *ours.end(),
-        theirs: offered.describe(ApiKey::ApiVersions),
+        theirs: offered.describe(ApiKey::ApiVersions.code()),
         address: shared.address.clone(),
     })
 }
@@ -385,7 +385,7 @@ fn encode<R: Request>(request: &R, version: i16, correlation_id: i32, client_id:
     let mut frame = BytesMut::new();
     encode_request(&mut frame, version, correlation_id, Some(client_id), request).map_err(|error| {
         ClientError::InvalidUse {
-            what: format!("{} cannot be written: {error}", R::KEY),
+            what: format!("{} cannot be written: {error}", R::api_name()),
             remedy: "shorten its names or send less at once".to_owned(),
         }
     })?;

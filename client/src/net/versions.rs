@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use thalweg_wire::api::ApiKey;
 use thalweg_wire::messages::ApiVersionsResponse;
 
 /// What the broker at the other end offers.
@@ -23,15 +22,15 @@ impl OfferedVersions {
     }
 
     /// The highest version in both ranges; `None` if there is none.
-    pub(crate) fn highest_common(&self, api_key: ApiKey, ours: &RangeInclusive<i16>) -> Option<i16> {
-        let (min, max) = *self.ranges.get(&api_key.code())?;
+    pub(crate) fn highest_common(&self, api_code: i16, ours: &RangeInclusive<i16>) -> Option<i16> {
+        let (min, max) = *self.ranges.get(&api_code)?;
         let highest = max.min(*ours.end());
         (highest >= min && highest >= *ours.start()).then_some(highest)
     }
 
     /// The offered range as text, for errors.
-    pub(crate) fn describe(&self, api_key: ApiKey) -> String {
-        match self.ranges.get(&api_key.code()) {
+    pub(crate) fn describe(&self, api_code: i16) -> String {
+        match self.ranges.get(&api_code) {
             Some((min, max)) => format!("{min} to {max}"),
             None => "none".to_owned(),
         }
@@ -45,12 +44,12 @@ mod tests {
     #[test]
     fn the_highest_version_that_both_know_is_taken() {
         let offered = OfferedVersions { ranges: [(1, (4, 16)), (2, (5, 3))].into(), transaction_version: 0 };
-        assert_eq!(offered.highest_common(ApiKey::Fetch, &(0..=12)), Some(12));
-        assert_eq!(offered.highest_common(ApiKey::Fetch, &(4..=18)), Some(16));
-        assert_eq!(offered.highest_common(ApiKey::Fetch, &(0..=3)), None);
-        assert_eq!(offered.highest_common(ApiKey::Fetch, &(17..=18)), None);
-        assert_eq!(offered.highest_common(ApiKey::ListOffsets, &(0..=9)), None, "a range that is none");
-        assert_eq!(offered.highest_common(ApiKey::Metadata, &(0..=9)), None);
-        assert_eq!(offered.describe(ApiKey::Fetch), "4 to 16");
+        assert_eq!(offered.highest_common(1, &(0..=12)), Some(12));
+        assert_eq!(offered.highest_common(1, &(4..=18)), Some(16));
+        assert_eq!(offered.highest_common(1, &(0..=3)), None);
+        assert_eq!(offered.highest_common(1, &(17..=18)), None);
+        assert_eq!(offered.highest_common(2, &(0..=9)), None, "a range that is none");
+        assert_eq!(offered.highest_common(3, &(0..=9)), None);
+        assert_eq!(offered.describe(1), "4 to 16");
     }
 }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use thalweg_client::admin::{Admin, GroupDescription, GroupDetails, GroupKind, GroupMember, MemberDetails};
+use thalweg_client::admin::{
+    Admin, GroupDescription, GroupDetails, GroupKind, GroupMember, MemberDetails, StreamsDetails, StreamsMember,
+};
 use thalweg_client::consumer::{CommittedOffset, topic_partition};
 use thalweg_client::{Client, ClientError};
 use thalweg_model::TopicPartition;
@@ -16,6 +18,8 @@ use crate::admin::failure::Failure;
 pub struct GroupStatus {
     pub group: GroupDescription,
     pub kind: GroupKind,
+    pub type_name: &'static str,
+    pub streams: Option<StreamsDetails>,
     pub group_epoch: Option<i32>,
     pub details: BTreeMap<String, MemberDetails>,
     pub queues: Queues,
@@ -31,8 +35,9 @@ pub struct GroupStatus {
 impl GroupStatus {
     pub async fn fetch(client: &Client, group_id: &str, leaderless: Leaderless<'_>) -> Result<GroupStatus, Failure> {
         let admin = client.admin();
-        let GroupDetails { description: group, kind, group_epoch, members: details, .. } =
-            admin.group_details(group_id).await?;
+        let described = admin.group_details(group_id).await?;
+        let type_name = described.type_name();
+        let GroupDetails { description: group, kind, group_epoch, members: details, streams, .. } = described;
         let mut readers = BTreeMap::new();
         for (i, member) in group.members.iter().enumerate().filter(|_| kind != GroupKind::Share) {
             for (topic, partitions) in member.assignment.iter().flatten() {
@@ -44,7 +49,19 @@ impl GroupStatus {
         let Progress { committed, lags, queues } =
             Progress::measure(client, group_id, kind, readers.keys().cloned().collect(), leaderless).await?;
         let read_rate = if kind == GroupKind::Share { None } else { read_rate(&admin, group_id).await? };
-        Ok(GroupStatus { group, kind, group_epoch, details, queues, committed, lags, readers, read_rate })
+        Ok(GroupStatus {
+            group,
+            kind,
+            type_name,
+            streams,
+            group_epoch,
+            details,
+            queues,
+            committed,
+            lags,
+            readers,
+            read_rate,
+        })
     }
 
     /// Records per second that come in over all partitions, of the last minute.
@@ -69,7 +86,12 @@ impl GroupStatus {
 
     pub fn protocol(&self, member: &GroupMember) -> &'static str {
         let is_classic = self.details.get(&member.member_id).is_some_and(|details| details.is_classic);
-        if is_classic { GroupKind::Classic } else { self.kind }.name()
+        if is_classic { GroupKind::Classic.name() } else { self.type_name }
+    }
+
+    /// `None` unless it is a streams group.
+    pub fn stream_thread(&self, member: &GroupMember) -> Option<&StreamsMember> {
+        self.streams.as_ref()?.members.get(&member.member_id)
     }
 
     pub fn to_json(&self) -> Value {
@@ -89,7 +111,7 @@ impl GroupStatus {
         };
         let member = |member: &GroupMember| {
             let details = self.details.get(&member.member_id);
-            json!({
+            let mut value = json!({
                 "member": member.member_id,
                 "instance": member.group_instance_id,
                 "client": member.client_id,
@@ -101,11 +123,18 @@ impl GroupStatus {
                 "target_assignment": details.map(|details| &details.target_assignment),
                 "pattern": details.map(|details| &details.pattern),
                 "rack": details.map(|details| &details.rack),
-            })
+            });
+            if let Some(thread) = self.stream_thread(member) {
+                value["process"] = json!(thread.process_id);
+                value["endpoint"] = json!(thread.endpoint);
+                value["active_tasks"] = json!(thread.active_tasks);
+                value["standby_tasks"] = json!(thread.standby_tasks);
+            }
+            value
         };
-        let group = json!({
+        let mut group = json!({
             "group": self.group.group_id,
-            "type": self.kind.name(),
+            "type": self.type_name,
             "group_epoch": self.group_epoch,
             "state": self.group.state,
             "protocol_type": self.group.protocol_type,
@@ -119,6 +148,9 @@ impl GroupStatus {
             "partitions": self.lags.iter().map(partition).collect::<Vec<_>>(),
             "members": self.group.members.iter().map(member).collect::<Vec<_>>(),
         });
+        if let Some(streams) = &self.streams {
+            group["problem"] = json!(streams.problem);
+        }
         queues::with_totals(group, &self.queues)
     }
 }

@@ -1,4 +1,4 @@
-//! Classic, consumer and share groups.
+//! Classic, consumer, share and streams groups.
 
 pub mod describe;
 pub mod explain;

@@ -51,19 +51,21 @@ impl Seek {
             Some(group) => group.kind,
             None => self.kind_of_new_group(&admin, notes).await?,
         };
+        let type_name = group.as_ref().map_or(kind.name(), |group| group.type_name());
+        let can_fence = kind != GroupKind::Share && group.as_ref().is_none_or(|group| group.streams.is_none());
         if self.share && kind != GroupKind::Share {
             let delete = commands.line(&format!("group delete {}", last_argument(&self.group)));
             return Err(Failure::failed(format!(
                 "group {} is a {} group; leave out --share, use another id, or remove it with {delete}",
                 shell_word(&self.group),
-                kind.name()
+                type_name
             )));
         }
         let group = group.map(|group| group.description);
         let member_count = group.as_ref().map_or(0, |group| group.members.len());
-        if kind == GroupKind::Share && member_count > 0 && !self.dry_run {
+        if !can_fence && member_count > 0 && !self.dry_run {
             return Err(Failure::failed(format!(
-                "share group {} has {member_count} member(s); stop them first (--live does not apply to share groups)",
+                "{type_name} group {} has {member_count} member(s); stop them first (--live does not apply to {type_name} groups)",
                 shell_word(&self.group)
             )));
         }

@@ -59,8 +59,11 @@ fn drain_text(status: &GroupStatus) -> String {
 fn print(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
     let group = &status.group;
     let mut summary = Table::new(&["GROUP", &group.group_id]);
-    summary.row(vec!["type".into(), status.kind.name().into()]);
+    summary.row(vec!["type".into(), status.type_name.into()]);
     summary.row(vec!["state".into(), group.state.clone()]);
+    if let Some(problem) = status.streams.as_ref().and_then(|streams| streams.problem.clone()) {
+        summary.row(vec!["problem".into(), problem]);
+    }
     summary.row(vec!["assignor".into(), list(Some(&group.protocol).filter(|name| !name.is_empty()))]);
     summary.row(vec!["coordinator".into(), format!("broker {}", group.coordinator)]);
     summary.row(vec!["members".into(), group.members.len().to_string()]);
@@ -81,7 +84,7 @@ fn print(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
     }
     if !group.members.is_empty() {
         print_line("")?;
-        print_members(status, is_wide)?;
+        if status.streams.is_some() { print_threads(status, is_wide) } else { print_members(status, is_wide) }?;
     }
     Ok(())
 }
@@ -147,6 +150,26 @@ fn print_members(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
             row.push(assigned.collect::<Vec<_>>().join(" "));
             let pattern = details.and_then(|details| details.pattern.as_ref());
             row.push(list(member.subscription.iter().flatten().chain(pattern)));
+        }
+        table.row(row);
+    }
+    table.print()
+}
+
+/// The members of a streams group.
+fn print_threads(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
+    let mut headings = vec!["MEMBER", "CLIENT", "HOST", "EPOCH", "ACTIVE", "STANDBY"];
+    if is_wide {
+        headings.extend(["INSTANCE", "PROCESS", "ENDPOINT"]);
+    }
+    let mut table = Table::new(&headings);
+    for member in &status.group.members {
+        let Some(thread) = status.stream_thread(member) else { continue };
+        let mut row = vec![member.member_id.clone(), member.client_id.clone(), member.client_host.clone()];
+        row.push(list(status.details.get(&member.member_id).map(|details| details.member_epoch)));
+        row.extend([list(&thread.active_tasks), list(&thread.standby_tasks)]);
+        if is_wide {
+            row.extend([list(&member.group_instance_id), thread.process_id.clone(), list(&thread.endpoint)]);
         }
         table.row(row);
     }

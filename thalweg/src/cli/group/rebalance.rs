@@ -31,7 +31,9 @@ impl Rebalance {
     pub async fn run(self) -> Result<(), Failure> {
         let (admin, group) = (self.connection.open().await?.admin(), &self.group);
         let refuse = |reason: &str| Err(Failure::failed(format!("group {} is {reason}", shell_word(group))));
-        let plan = match admin.group_details(group).await?.kind {
+        let details = admin.group_details(group).await?;
+        let plan = match details.kind {
+            _ if details.streams.is_some() => return refuse("a streams group, whose tasks are balanced by count"),
             GroupKind::Classic => {
                 return refuse(
                     "a classic group, whose members assign its partitions; set group.protocol=consumer in them",

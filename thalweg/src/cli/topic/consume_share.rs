@@ -35,10 +35,11 @@ impl Worker<'_> {
     ) -> Result<(), Failure> {
         let (admin, group) = (self.client.admin(), self.group);
         let name = shell_word(group);
-        let is_new = match admin.group_details(group).await.map(|details| details.kind) {
-            Ok(GroupKind::Share) => false,
-            Ok(kind @ (GroupKind::Classic | GroupKind::Consumer)) => {
-                let message = format!("group {name} is a {} group; leave out --share, or use another id", kind.name());
+        let is_new = match admin.group_details(group).await {
+            Ok(details) if details.kind == GroupKind::Share => false,
+            Ok(details) => {
+                let message =
+                    format!("group {name} is a {} group; leave out --share, or use another id", details.type_name());
                 return Err(Failure::failed(message));
             }
             // The hidden topic belongs to another member, so the group exists.

@@ -33,7 +33,10 @@ type KafkaRecord = {
   headers: { key: Field; value: Field }[]; truncated: boolean;
 };
 type Lag = { records: Int64; seconds: number };
-type Member = { member: string; instance: string | null; client: string; host: string; assignment: Record<string, number[]> | null };
+type Member = {
+  member: string; instance: string | null; client: string; host: string; assignment: Record<string, number[]> | null;
+  active_tasks?: string[]; standby_tasks?: string[];
+};
 type Queue = { waiting?: Int64 | null; in_flight?: Int64; dead_lettered?: Int64; deleted?: Int64 };
 type GroupPartition = Queue & {
   topic: string; partition: number; committed_offset: Int64 | null; log_end_offset: Int64 | null;

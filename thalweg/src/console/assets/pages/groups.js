@@ -104,11 +104,17 @@ function partitions(feed) {
 /** @param {Feed<"group/describe">} feed */
 function members(feed) {
   const table = new Table({ none: empty("No members"), pageSize: 12 });
+  /** @type {import("../table.js").Column<Member>[]} */
+  const tasks = [
+    figure("Active tasks", (row) => row.active_tasks?.length),
+    figure("Standby tasks", (row) => row.standby_tasks?.length),
+  ];
   const render = (/** @type {Group[]} */ [data]) =>
     table.show(data.members, [
       text("Client", (row) => row.client, (row) => [h("div", "", row.client), h("small", "", row.instance ?? row.member)]),
       text("Host", (row) => row.host, (row) => h("span", "mono nowrap", row.host.replace(/^\//, ""))),
       figure("Partitions", (row) => Object.values(row.assignment ?? {}).flat().length),
+      ...(data.type === "streams" ? tasks : []),
     ]);
   return panel("Members", feed, render, { isSecondary: true });
 }
@@ -151,7 +157,7 @@ function seek(group, described) {
         field("Move to", input("to", { required: true, value: "earliest" }), "latest, 123, -10, 15m, or 2026-01-31T12:00Z"),
         field("Topic", input("topic", { placeholder: "All" }), "orders, or orders:0,3 for some partitions"),
       ]),
-      memberCount > 0 && described?.type !== "share" && checkbox("live", `Interrupt ${plural(memberCount, "running member")} to apply the new offsets`),
+      memberCount > 0 && described?.type !== "share" && described?.type !== "streams" && checkbox("live", `Interrupt ${plural(memberCount, "running member")} to apply the new offsets`),
     ],
     parameters: (form) => ({ ...form, group, live: Boolean(form.live) }),
     preview: (moves) =>
