@@ -16,6 +16,9 @@ IDLE_ACCOUNTS = [f"idle-{number}" for number in range(100)]
 
 
 class Test(Scenario):
+    # Tasks move at once, without a warm-up replica.
+    GROUP_PROPERTIES = (("acceptable.recovery.lag", 1_000_000_000), ("session.timeout.ms", 6000), ("heartbeat.interval.ms", 500))
+
     def __init__(self, cluster, cleanup):
         super().__init__(cluster, cleanup)
         self.class_path = compile_class("Balances", jars("streams"), self.directory / "classes")
@@ -74,10 +77,7 @@ class Test(Scenario):
             # Records reach the log well before their commit.
             "commit.interval.ms": 200,
             "producer.linger.ms": 5,
-            # Tasks move at once, without a warm-up replica.
-            "acceptable.recovery.lag": 1_000_000_000,
-            "session.timeout.ms": 6000,
-            "heartbeat.interval.ms": 500,
+            **dict(self.GROUP_PROPERTIES),
             "topic.segment.ms": 1000,
             "topic.min.cleanable.dirty.ratio": 0,
             **(properties or {}),

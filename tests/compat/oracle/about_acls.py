@@ -90,6 +90,9 @@ def requests(name, topic_id):
     for api, version in (("OffsetCommit", 10), ("ConsumerGroupHeartbeat", 1), ("ConsumerGroupDescribe", 1), ("ShareGroupHeartbeat", 1),
                          ("ShareGroupDescribe", 1), ("DescribeConfigs", 4), ("IncrementalAlterConfigs", 1)):
         yield api, version, by_id
+    topology = {"subtopologies": [{"sourceTopics": [name]}]}
+    yield "StreamsGroupHeartbeat", 1, {"groupId": name, "memberId": "m", "memberEpoch": 5, "topology": topology}
+    yield "StreamsGroupDescribe", 1, {"groupIds": [name]}
     yield "OffsetFetch", 10, {"groups": [by_id]}
     yield "DescribeShareGroupOffsets", 1, {"groups": [{"groupId": name, "topics": None}]}
     yield "Fetch", 13, fetch_body(name, 0, identity=topic_id, maxWaitMs=0)

@@ -15,7 +15,7 @@ pub struct Member {
     pub conn: Conn,
     pub epoch: i32,
     /// The next heartbeat, without its epoch.
-    next: ConsumerGroupHeartbeatRequest,
+    pub next: ConsumerGroupHeartbeatRequest,
 }
 
 impl Member {
