@@ -1,5 +1,7 @@
 //! The replicated machine: commands in, outcome and records out.
 
+#[path = "machine/links.rs"]
+mod links;
 #[path = "machine/tiering.rs"]
 mod tiering;
 

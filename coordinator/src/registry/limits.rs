@@ -3,6 +3,7 @@
 //! These checks do not run when an entry is applied. They hold at every feature level, and changing one needs no new level.
 
 mod fields;
+pub(crate) mod links;
 
 use std::collections::BTreeMap;
 
@@ -48,7 +49,7 @@ fn check_sizes(kind: &Kind) -> Checked {
             ExtendedCommand::StartAutomaticPlan(plan) => check_bytes(&plan, ADMIN_BYTES_MAX),
             ExtendedCommand::CommitHeads(request) => check_count(request.changes.len(), PARTITIONS_MAX, "changes"),
             ExtendedCommand::ForgetTopics(emptied) => check_count(emptied.topic_ids.len(), PARTITIONS_MAX, "topics"),
-            ExtendedCommand::ChangeLink(change) => check_bytes(&change, ADMIN_BYTES_MAX),
+            ExtendedCommand::ChangeLink(change) => links::check(&change),
             // These store no new names.
             ExtendedCommand::ExpireShareGroups(_)
             | ExtendedCommand::ReportDrained(_)

@@ -218,7 +218,19 @@ impl Machine {
 
 /// What a command comes to in this state. Changes nothing, so that "validate only" is the same code.
 pub fn decide(state: &State, context: &Context, kind: &Kind) -> (Outcome, Vec<Record>) {
-    if let Some(extended) = ExtendedCommand::of(kind) {
+    let extended = ExtendedCommand::of(kind);
+    let is_local = !matches!(extended, Some(ExtendedCommand::ChangeLink(_)));
+    let (outcome, records) = dispatch(state, context, kind, extended);
+    (outcome, if is_local { links::with_consequences(state, context, kind, records) } else { records })
+}
+
+fn dispatch(
+    state: &State,
+    context: &Context,
+    kind: &Kind,
+    extended: Option<ExtendedCommand>,
+) -> (Outcome, Vec<Record>) {
+    if let Some(extended) = extended {
         return match extended {
             ExtendedCommand::ChangeStreamsGroup(command) => streams::change(state, context, command),
             ExtendedCommand::StartAutomaticPlan(command) => plans::start_automatic(state, context, command),

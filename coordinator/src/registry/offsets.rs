@@ -104,9 +104,8 @@ pub fn delete(state: &State, command: &DeleteOffsets) -> (Outcome, Vec<Record>) 
 pub fn expire(state: &State, context: &Context, command: &ExpireOffsets) -> (Outcome, Vec<Record>) {
     let mut records = Vec::new();
     let staged = state.transactions().staged();
-    for group_id in
-        command.group_ids.iter().filter(|id| !state.consumers.has_members(id) && !state.streams.has_members(id))
-    {
+    let has_members = |id: &str| state.consumers.has_members(id) || state.streams.has_members(id);
+    for group_id in command.group_ids.iter().filter(|id| !has_members(id) && !state.links.holds_group(id)) {
         let Some(group) = state.group(group_id).filter(|group| group.members.is_empty()) else { continue };
         let since = |committed: &CommittedOffset| match group.protocol_type.is_empty() {
             true => committed.committed_at_ms,

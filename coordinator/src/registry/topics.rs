@@ -107,6 +107,17 @@ pub fn grow(
     topics: &[GrowTopic],
     partitions_max: i32,
 ) -> (Vec<GrownTopic>, Vec<Record>) {
+    grow_if(state, context, topics, partitions_max, |name| super::links::check_growth(state, name))
+}
+
+/// As [`grow`], for the topics that pass `check`.
+pub(super) fn grow_if(
+    state: &State,
+    context: &Context,
+    topics: &[GrowTopic],
+    partitions_max: i32,
+    check: impl Fn(&str) -> Result<(), KafkaError>,
+) -> (Vec<GrownTopic>, Vec<Record>) {
     let mut named: BTreeMap<&str, usize> = BTreeMap::new();
     topics.iter().for_each(|topic| *named.entry(&topic.name).or_default() += 1);
     let mut seed = context.seed;
@@ -117,7 +128,7 @@ pub fn grow(
         let result = if named.get(topic.name.as_str()).is_some_and(|count| *count > 1) {
             Err(error(ErrorCode::InvalidRequest, format!("topic '{}' is named more than once", topic.name)))
         } else {
-            growth(state, context, topic, partitions_max, &mut seed, &mut counts)
+            check(&topic.name).and_then(|()| growth(state, context, topic, partitions_max, &mut seed, &mut counts))
         };
         let outcome = match result {
             Ok(added) => {

@@ -199,4 +199,4 @@ const BOUND_TO_THE_SENDER: &str = "Raft/Append Raft/Vote Raft/TransferLeader Raf
     Admin/AddCoordinator Certificates/FetchCaKey Recovery/ReportLogs Replicas/WithdrawReplicas Transactions/WatchMarkers \
     Registry/RegisterBroker Registry/BrokerHeartbeat Registry/Feed Registry/AllocateProducerIds Registry/AlterIsr \
     Registry/ReportUnreachable Shares/Write Shares/ListPendingDeadLetters ShareRetention/ListOverdue \
-    ShareRetention/ReportDrained Tiering/CommitHeads";
+    ShareRetention/ReportDrained Tiering/CommitHeads Links/ChangeLink";

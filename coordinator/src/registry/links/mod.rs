@@ -1,14 +1,208 @@
-//! Cluster links.
+//! Cluster links: their settings, and the topics, offsets, ACLs and quotas that they copy. See docs/MIGRATING.md.
 
+mod groups;
+mod items;
+mod promotion;
 pub(super) mod table;
+mod topics;
 
-use thalweg_model::ErrorCode;
-use thalweg_proto::v1::{LinkChange, Record};
+use thalweg_model::{ErrorCode, NodeId};
+use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::v1::link_change::Kind;
+use thalweg_proto::v1::{
+    AlterIsrResponse, KafkaError, LinkChange, LinkRecord, LinkUpdate, LinkedItemRecord, PartitionIsrResult, Record,
+    command,
+};
 
+use self::table::LinkId;
 use super::context::Context;
-use super::state::State;
-use super::{Outcome, error};
+use super::state::{State, topic_id};
+use super::{Outcome, error, ok};
 
-pub(super) fn decide(_: &State, _: &Context, _: &LinkChange) -> (Outcome, Vec<Record>) {
-    (Outcome::Refused(error(ErrorCode::InvalidRequest, "there is no such link")), Vec::new())
+type Checked = Result<(), KafkaError>;
+/// A result for each item of the change, or the refusal of all.
+type Decided = Result<Vec<Checked>, KafkaError>;
+
+/// One change of an existing link, and the records that it has come to so far.
+struct Change<'a> {
+    state: &'a State,
+    context: &'a Context,
+    id: LinkId,
+    link: &'a LinkRecord,
+    records: Vec<Record>,
 }
+
+/// [`Outcome`] takes no new variant, so the results have the form of AlterIsr's.
+pub(super) fn decide(state: &State, context: &Context, request: &LinkChange) -> (Outcome, Vec<Record>) {
+    match try_decide(state, context, request) {
+        Ok((results, records)) => {
+            let result = |checked: Checked| PartitionIsrResult { error: Some(checked.err().unwrap_or_else(ok)) };
+            let partitions = results.into_iter().map(result).collect();
+            (Outcome::AlteredIsr(AlterIsrResponse { error: Some(ok()), partitions, ..Default::default() }), records)
+        }
+        Err(refused) => (Outcome::Refused(refused), Vec::new()),
+    }
+}
+
+/// Adds what the `records` of a local command mean for the links.
+pub(super) fn with_consequences(
+    state: &State,
+    context: &Context,
+    kind: &command::Kind,
+    records: Vec<Record>,
+) -> Vec<Record> {
+    if state.links.links().next().is_none() {
+        return records;
+    }
+    let mut all = groups::consequences(state, context, kind, &records);
+    all.extend(topics::consequences(state, &records));
+    all.extend(items::consequences(state, &records));
+    // The command's own offsets replace those whose retention starts again.
+    all.extend(records);
+    all
+}
+
+/// Only its link adds partitions to a topic that is not promoted.
+pub(super) fn check_growth(state: &State, name: &str) -> Checked {
+    let Some((link, _)) = state.topic(name).and_then(|topic| state.links.unpromoted(name, topic.id)) else {
+        return Ok(());
+    };
+    let message =
+        format!("link '{}' copies topic '{name}'; add the partitions at the source, or promote the topic", link.name);
+    Err(error(ErrorCode::PolicyViolation, message))
+}
+
+fn try_decide(
+    state: &State,
+    context: &Context,
+    request: &LinkChange,
+) -> Result<(Vec<Checked>, Vec<Record>), KafkaError> {
+    let id = topic_id(&request.link_id).map_err(|_| invalid("a link's id has 16 bytes"))?;
+    let kind = request.kind.as_ref().ok_or_else(|| invalid("the change is of an unknown kind"))?;
+    if let Kind::Create(link) = kind {
+        return Ok((Vec::new(), vec![create(state, context, id, link)?]));
+    }
+    let link = state.links.link(id).ok_or_else(|| error(ErrorCode::ResourceNotFound, "the link was deleted"))?;
+    let mut change = Change { state, context, id, link, records: Vec::new() };
+    let sender = || check_sender(state, request);
+    // What was read before a pause must not arrive after it.
+    let supervisor = || sender().and_then(|_| check_running(link));
+    let results = match kind {
+        Kind::Create(_) => Ok(Vec::new()),
+        Kind::Update(update) => change.update(update),
+        Kind::Remove(_) => change.remove(),
+        Kind::Promote(promotion) => change.promote(promotion),
+        Kind::CancelPromotion(topics) => change.cancel_promotion(&topics.names),
+        Kind::Retry(topics) => change.retry(&topics.names),
+        Kind::FollowTopics(source) => supervisor().map(|()| change.follow_topics(request, &source.topics)),
+        Kind::FollowOffsets(source) => supervisor().map(|()| change.follow_offsets(&source.groups)),
+        Kind::FollowItems(source) => supervisor().and_then(|()| change.follow_items(source)),
+        Kind::StopCopying(topics) => supervisor().and_then(|()| change.stop_copying(&topics.names)),
+        Kind::Report(reports) => sender().map(|sender| change.report(sender, &reports.reports)),
+    };
+    Ok((results?, change.records))
+}
+
+fn create(state: &State, context: &Context, id: LinkId, link: &LinkRecord) -> Result<Record, KafkaError> {
+    link.check_settings().map_err(invalid)?;
+    if link.source_cluster_id.is_empty() || state.cluster_id() == Some(&link.source_cluster_id) {
+        return Err(invalid("the source must be another cluster, and must have a cluster id"));
+    }
+    if state.links.links().any(|(other_id, other)| other_id == id || other.name == link.name) {
+        return Err(error(ErrorCode::DuplicateResource, format!("link '{}' exists already", link.name)));
+    }
+    if state.links.links().count() >= LINKS_MAX {
+        return Err(error(ErrorCode::PolicyViolation, format!("a cluster has at most {LINKS_MAX} links; delete some")));
+    }
+    let link_id = super::state::id_bytes(id);
+    Ok(record(ExtendedRecord::Link(LinkRecord {
+        link_id,
+        created_at_ms: context.time.0,
+        removed: false,
+        ..link.clone()
+    })))
+}
+
+impl Change<'_> {
+    fn push(&mut self, extended: ExtendedRecord) {
+        self.records.push(record(extended));
+    }
+
+    fn update(&mut self, update: &LinkUpdate) -> Decided {
+        let LinkRecord { link_id, name, source_cluster_id, created_at_ms, .. } = self.link.clone();
+        let wanted = update.after.clone().unwrap_or_default();
+        let after = LinkRecord { link_id, name, source_cluster_id, created_at_ms, removed: false, ..wanted };
+        after.check_settings().map_err(invalid)?;
+        if update.before.as_ref() != Some(self.link) {
+            let message = format!("link '{}' was changed meanwhile; try again", after.name);
+            return Err(error(ErrorCode::InvalidUpdateVersion, message));
+        }
+        if after != *self.link {
+            self.push(ExtendedRecord::Link(after));
+        }
+        Ok(Vec::new())
+    }
+
+    /// The topics, offsets, ACLs and quotas stay, as local ones.
+    fn remove(&mut self) -> Decided {
+        let (state, name) = (self.state, &self.link.name);
+        let mut linked = state.links.topics_of(self.id).filter(|topic| topics::unpromoted_id(state, topic).is_some());
+        if let Some(first) = linked.next() {
+            return Err(invalid(format!(
+                "link '{name}' has {} topics that are not promoted, such as '{}'; promote them, or pause the link and delete them",
+                linked.count() + 1,
+                first.name
+            )));
+        }
+        for topic in state.links.topics_of(self.id) {
+            self.records.extend(topics::removals(state, topic));
+        }
+        self.release_groups();
+        for item in state.links.items_of(self.id) {
+            self.push(ExtendedRecord::LinkedItem(LinkedItemRecord { removed: true, ..item.clone() }));
+        }
+        self.push(ExtendedRecord::Link(LinkRecord {
+            link_id: self.link.link_id.clone(),
+            removed: true,
+            ..Default::default()
+        }));
+        Ok(Vec::new())
+    }
+}
+
+fn check_sender(state: &State, request: &LinkChange) -> Result<NodeId, KafkaError> {
+    let sender = NodeId(request.broker_id);
+    if state.broker(sender).is_some_and(|broker| broker.epoch == request.broker_epoch) {
+        return Ok(sender);
+    }
+    Err(error(
+        ErrorCode::StaleBrokerEpoch,
+        format!("broker {sender} is not registered at epoch {}", request.broker_epoch),
+    ))
+}
+
+fn check_running(link: &LinkRecord) -> Checked {
+    if link.is_paused {
+        return Err(invalid(format!("link '{0}' is paused; run: thalweg link resume {0}", link.name)));
+    }
+    Ok(())
+}
+
+fn record(extended: ExtendedRecord) -> Record {
+    Record { kind: Some(extended.into_kind()) }
+}
+
+fn invalid(message: impl Into<String>) -> KafkaError {
+    error(ErrorCode::InvalidRequest, message)
+}
+
+fn checked(result: Option<KafkaError>) -> Checked {
+    result.filter(|error| error.code != 0).map_or(Ok(()), Err)
+}
+
+fn shortened(failure: &str) -> String {
+    thalweg_model::limits::prefix(failure, FAILURE_BYTES_MAX).to_owned()
+}
+
+const LINKS_MAX: usize = 100;
+const FAILURE_BYTES_MAX: usize = 1_000;

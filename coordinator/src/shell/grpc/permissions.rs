@@ -27,6 +27,7 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Transactions", &["InitTransactions", "AddToTransaction", "StageOffsets", "EndTransaction", "AbortTransaction"], BROKER),
     ("Transactions", &["WatchMarkers", "ReportMarkers", "ResolveTransactions", "DescribeTransactions", "ListTransactions"], BROKER),
     ("Replicas", &["WithdrawReplicas", "ElectReplica"], BROKER),
+    ("Links", &["ChangeLink"], BROKER),
     ("Tiering", &["CommitHeads", "ClaimBucket", "ForgetTopics", "BackupForBucket"], BROKER),
     ("Rebalancing", &["ReportDisk"], BROKER),
     ("Security", &["AlterSecurity"], BROKER | ADMIN),

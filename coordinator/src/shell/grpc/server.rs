@@ -10,6 +10,7 @@ use thalweg_proto::v1::clocks_server::ClocksServer;
 use thalweg_proto::v1::consumer_groups_server::ConsumerGroupsServer;
 use thalweg_proto::v1::group_server::GroupServer;
 use thalweg_proto::v1::lags_server::LagsServer;
+use thalweg_proto::v1::links_server::LinksServer;
 use thalweg_proto::v1::nodes_server::NodesServer;
 use thalweg_proto::v1::raft_server::RaftServer;
 use thalweg_proto::v1::rebalancing_server::RebalancingServer;
@@ -63,6 +64,7 @@ pub async fn serve(
         .add_service(SecurityServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(ShareRetentionServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(SharesServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(LinksServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(TieringServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(TransactionsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(ConsumerGroupsServer::new(services.clone()).max_decoding_message_size(limit))

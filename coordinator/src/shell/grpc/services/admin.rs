@@ -303,7 +303,7 @@ impl Services {
     }
 
     /// With this cluster's defaults where the caller left counts open.
-    fn resolved(&self, mut topic: NewTopic) -> NewTopic {
+    pub(super) fn resolved(&self, mut topic: NewTopic) -> NewTopic {
         topic.default_factor = false;
         topic.configs.iter_mut().for_each(|config| trim(&mut config.value));
         if topic.assignments.is_empty() {

@@ -6,6 +6,7 @@ pub(crate) mod clocks;
 mod consumers;
 mod group;
 mod lags;
+mod links;
 mod nodes;
 mod producer_ids;
 mod queries;

@@ -1,0 +1,78 @@
+//! The limits on changes of cluster links. They equal those of the local requests with the same effect.
+
+use thalweg_proto::v1::link_change::Kind;
+use thalweg_proto::v1::{CommitOffset, GroupCommit, LinkChange};
+
+use super::{
+    ADMIN_BYTES_MAX, CHANGES_MAX, Checked, PARTITIONS_MAX, State, check_bytes, check_count, check_new_partitions,
+    check_strings,
+};
+
+pub(super) fn check(change: &LinkChange) -> Checked {
+    check_bytes(change, ADMIN_BYTES_MAX)?;
+    let names = match &change.kind {
+        Some(Kind::Create(link)) => return check_strings([&link.source_cluster_id]),
+        Some(Kind::FollowTopics(source)) => {
+            check_count(source.topics.len(), CHANGES_MAX, "topics")?;
+            let id_bytes = source.topics.iter().map(|topic| topic.source_topic_id.len());
+            check_count(id_bytes.max().unwrap_or(0), 16, "bytes for a topic id")?;
+            let settings = source.topics.iter().flat_map(|topic| &topic.configs).flat_map(|(key, value)| [key, value]);
+            return check_strings(source.topics.iter().map(|topic| &topic.name).chain(settings));
+        }
+        Some(Kind::FollowOffsets(source)) => {
+            let offsets = || source.groups.iter().flat_map(|group| &group.offsets);
+            check_count(offsets().count().max(source.groups.len()), PARTITIONS_MAX, "offsets")?;
+            return check_strings(
+                source.groups.iter().map(|group| &group.group_id).chain(offsets().map(|one| &one.metadata)),
+            );
+        }
+        Some(Kind::FollowItems(source)) => {
+            return check_count(source.acls.len().max(source.quotas.len()), CHANGES_MAX, "changes");
+        }
+        Some(Kind::Report(reports)) => return check_count(reports.reports.len(), PARTITIONS_MAX, "partitions"),
+        Some(Kind::Promote(promotion)) => &promotion.names,
+        Some(Kind::Retry(topics) | Kind::StopCopying(topics) | Kind::CancelPromotion(topics)) => &topics.names,
+        Some(Kind::Update(_) | Kind::Remove(_)) | None => return Ok(()),
+    };
+    check_count(names.len(), PARTITIONS_MAX, "topics")?;
+    check_strings(names)
+}
+
+/// The limits that depend on what the registries hold.
+pub(crate) fn check_room(state: &State, change: &LinkChange) -> Checked {
+    let mut after = state.usage();
+    match &change.kind {
+        Some(Kind::FollowTopics(source)) => {
+            let added = source.topics.iter().map(|topic| {
+                let stored = state.topic(&topic.name).map_or(0, |stored| state.partitions_of(stored.id).count());
+                usize::try_from(topic.partition_count).unwrap_or(0).saturating_sub(stored)
+            });
+            check_new_partitions(added, change.partitions_max)?;
+            for topic in source.topics.iter().filter(|topic| state.topic(&topic.name).is_none()) {
+                after = topic.configs.iter().fold(after, |sum, (key, value)| sum.with_setting(&topic.name, key, value));
+            }
+        }
+        Some(Kind::FollowOffsets(source)) => {
+            for group in &source.groups {
+                if state.group(&group.group_id).is_none() && !group.is_share_group {
+                    after = after.with_group(&group.group_id);
+                }
+                let with_metadata = group.offsets.iter().filter(|offset| !offset.metadata.is_empty());
+                let offsets = with_metadata.filter_map(|offset| {
+                    let topic = state.topic_name(crate::registry::state::topic_id(&offset.topic_id).ok()?)?.to_owned();
+                    Some(CommitOffset {
+                        topic,
+                        partition: offset.partition,
+                        metadata: offset.metadata.clone(),
+                        ..Default::default()
+                    })
+                });
+                let commit =
+                    GroupCommit { group_id: group.group_id.clone(), offsets: offsets.collect(), ..Default::default() };
+                state.usage().check_metadata(state, &commit)?;
+            }
+        }
+        _ => {}
+    }
+    state.usage().check(after)
+}

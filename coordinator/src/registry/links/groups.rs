@@ -1,0 +1,175 @@
+//! A link writes a group's offsets until the group is used here. Until then they do not expire.
+
+use std::collections::BTreeSet;
+
+use thalweg_model::ErrorCode;
+use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::share_command::Action;
+use thalweg_proto::v1::{
+    CommitOffset, GroupCommit, KafkaError, LinkedGroupRecord, OffsetRecord, Record, ShareCommand, ShareGroupRecord,
+    ShareKey, ShareOffset, ShareReset, SourceGroup, SourceOffset, command,
+};
+
+use super::table::LinkId;
+use super::{Change, Checked, invalid, record};
+use crate::registry::context::Context;
+use crate::registry::state::{State, id_bytes, topic_id};
+use crate::registry::{Outcome, consumers, error, offsets, shares};
+
+impl<'a> Change<'a> {
+    pub(super) fn follow_offsets(&mut self, groups: &[SourceGroup]) -> Vec<Checked> {
+        let mut seen = BTreeSet::new();
+        let results = groups.iter().map(|group| match seen.insert(&group.group_id) {
+            true => self.follow_group(group),
+            false => Err(invalid(format!("group '{}' is named more than once", group.group_id))),
+        });
+        results.collect()
+    }
+
+    /// For the removal of the link. The retention of the groups that it held starts now.
+    pub(super) fn release_groups(&mut self) {
+        let (state, link) = (self.state, self.id);
+        for id in state.links.groups_of(link) {
+            if state.links.holds_group(id) {
+                self.records.extend(restarted_retention(state, self.context, id));
+            }
+            self.records.push(group_record(link, id, Mark::Removed));
+        }
+    }
+
+    fn follow_group(&mut self, group: &SourceGroup) -> Checked {
+        let (state, id) = (self.state, &group.group_id);
+        let is_marked = state.links.links_of_group(id).any(|link| link == self.id);
+        let is_known =
+            state.group(id).is_some() || state.has_share_group(id) || state.links.links_of_group(id).next().is_some();
+        if is_known && !state.links.holds_group(id) {
+            // The mark outlasts the group's expiry.
+            self.records.extend((!is_marked).then(|| group_record(self.id, id, Mark::Local)));
+            return Err(error(ErrorCode::NonEmptyGroup, format!("group '{id}' is in use here")));
+        }
+        let offsets = group.offsets.iter().filter_map(|offset| Some((self.copied_topic_of(offset)?, offset)));
+        let records =
+            if group.is_share_group { self.start_offsets(id, offsets)? } else { self.committed_offsets(id, offsets)? };
+        if !is_marked && !records.is_empty() {
+            self.records.push(group_record(self.id, id, Mark::Held));
+        }
+        self.records.extend(records);
+        Ok(())
+    }
+
+    fn copied_topic_of(&self, offset: &SourceOffset) -> Option<&'a str> {
+        let topic = self.topic_by_id(topic_id(&offset.topic_id).ok()?)?;
+        (topic.follows_source() && offset.offset >= 0).then_some(&topic.name)
+    }
+
+    fn committed_offsets<'b>(
+        &self,
+        id: &str,
+        offsets: impl Iterator<Item = (&'b str, &'b SourceOffset)>,
+    ) -> Result<Vec<Record>, KafkaError> {
+        consumers::check_not_share(self.state, id)?;
+        let changed = offsets.filter(|(topic, new)| {
+            let stored = self.state.offset(id, topic, new.partition);
+            stored.is_none_or(|stored| stored.offset != new.offset || stored.metadata != new.metadata)
+        });
+        // A consumer that finds an epoch of the source waits for this cluster to reach it.
+        let offsets = changed.map(|(topic, new)| CommitOffset {
+            topic: topic.to_owned(),
+            partition: new.partition,
+            offset: new.offset,
+            leader_epoch: -1,
+            metadata: new.metadata.clone(),
+        });
+        let commit = GroupCommit { group_id: id.to_owned(), offsets: offsets.collect(), ..Default::default() };
+        Ok(offsets::commit_records(self.state, self.context, &commit).1)
+    }
+
+    fn start_offsets<'b>(
+        &self,
+        id: &str,
+        offsets: impl Iterator<Item = (&'b str, &'b SourceOffset)>,
+    ) -> Result<Vec<Record>, KafkaError> {
+        let changed = offsets.filter(|(_, new)| {
+            let key = ShareKey { group_id: id.to_owned(), topic_id: new.topic_id.clone(), partition: new.partition };
+            self.state.shares.partition(&key).is_none_or(|stored| stored.state != shares::starting_at(new.offset))
+        });
+        let offset = |(topic, new): (&str, &SourceOffset)| ShareOffset {
+            topic: topic.to_owned(),
+            partition: new.partition,
+            start_offset: new.offset,
+        };
+        let reset =
+            ShareReset { group_id: id.to_owned(), offsets: changed.map(offset).collect(), ..Default::default() };
+        if reset.offsets.is_empty() {
+            return Ok(Vec::new());
+        }
+        match shares::decide(self.state, self.context, &ShareCommand { action: Some(Action::Reset(reset)) }) {
+            (Outcome::Refused(refused), _) => Err(refused),
+            (_, records) => Ok(records),
+        }
+    }
+}
+
+/// A join, a commit or a reset makes a group local. Deleting a group lets the links write it again.
+pub(super) fn consequences(state: &State, context: &Context, kind: &command::Kind, records: &[Record]) -> Vec<Record> {
+    let marks =
+        |id: &str, mark| state.links.links_of_group(id).map(|link| group_record(link, id, mark)).collect::<Vec<_>>();
+    let reset = match kind {
+        _ if records.is_empty() => return Vec::new(),
+        command::Kind::DeleteGroup(deletion) => return marks(&deletion.group_id, Mark::Removed),
+        command::Kind::Share(ShareCommand { action: Some(Action::Reset(reset)) }) => Some(reset.group_id.as_str()),
+        _ => None,
+    };
+    let used = records.iter().filter_map(|record| match record.kind.as_ref()? {
+        Kind::Group(group) => Some(group.group_id.as_str()),
+        Kind::Offset(offset) => Some(offset.group_id.as_str()),
+        Kind::StagedOffset(staged) => Some(staged.offset.as_ref()?.group_id.as_str()),
+        Kind::ShareMember(member) => Some(member.group_id.as_str()),
+        _ => None,
+    });
+    let taken: BTreeSet<&str> = used.chain(reset).filter(|id| state.links.holds_group(id)).collect();
+    taken
+        .into_iter()
+        .flat_map(|id| [restarted_retention(state, context, id), marks(id, Mark::Local)])
+        .flatten()
+        .collect()
+}
+
+/// The link wrote the offsets of an idle group long ago, so they would otherwise expire at the next check.
+fn restarted_retention(state: &State, context: &Context, id: &str) -> Vec<Record> {
+    let offsets = state.offsets_of(id).into_iter().flatten().flat_map(|(topic, partitions)| {
+        partitions.iter().map(move |(partition, stored)| {
+            Kind::Offset(OffsetRecord {
+                group_id: id.to_owned(),
+                topic: topic.clone(),
+                topic_id: stored.topic_id.clone(),
+                partition: *partition,
+                offset: stored.offset,
+                leader_epoch: stored.leader_epoch,
+                metadata: stored.metadata.clone(),
+                committed_at_ms: context.time.0,
+            })
+        })
+    });
+    let share_group =
+        state.shares.group(id).map(|group| ShareGroupRecord { empty_since_ms: context.time.0, ..group.record(id) });
+    offsets.chain(share_group.map(Kind::ShareGroup)).map(|kind| Record { kind: Some(kind) }).collect()
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Mark {
+    Held,
+    Local,
+    Removed,
+}
+
+fn group_record(link: LinkId, id: &str, mark: Mark) -> Record {
+    let (is_local, removed) = (mark == Mark::Local, mark == Mark::Removed);
+    record(ExtendedRecord::LinkedGroup(LinkedGroupRecord {
+        link_id: id_bytes(link),
+        group_id: id.to_owned(),
+        is_local,
+        removed,
+    }))
+}

@@ -1,0 +1,77 @@
+//! ACLs and quotas that a link copies. It changes and removes only those that it has created.
+
+use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::v1::alter_security_request::Change as SecurityChange;
+use thalweg_proto::v1::linked_item_record::Item;
+use thalweg_proto::v1::record::Kind;
+use thalweg_proto::v1::{
+    AlterSecurityRequest, CreateAcls, KafkaError, LinkedItemRecord, QuotaRecord, Record, SourceItems,
+};
+
+use super::{Change, Checked, Decided, checked, record};
+use crate::registry::Outcome;
+use crate::registry::state::State;
+
+impl Change<'_> {
+    /// A limit refuses the whole change, so that no Allow is stored without the Deny that came with it.
+    pub(super) fn follow_items(&mut self, source: &SourceItems) -> Decided {
+        let (mut results, mut changes) = self.acl_changes(source)?;
+        let quotas = &self.state.security.quotas;
+        let mut wanted = Vec::new();
+        for quota in &source.quotas {
+            let removal = quotas.alter(&[QuotaRecord { value: None, ..quota.clone() }]);
+            let is_local = removal.is_ok_and(|records| !records.is_empty()) && !self.owns(Item::Quota(quota.clone()));
+            let result = quotas.alter(std::slice::from_ref(quota)).map(drop);
+            wanted.extend((result.is_ok() && !is_local).then(|| quota.clone()));
+            results.push(result);
+        }
+        changes.extend(quotas.alter(&wanted)?);
+        for kind in changes {
+            if let Some(item) = item_of(&kind) {
+                self.push(ExtendedRecord::LinkedItem(LinkedItemRecord { link_id: self.link.link_id.clone(), ..item }));
+            }
+            self.records.push(Record { kind: Some(kind) });
+        }
+        Ok(results)
+    }
+
+    fn acl_changes(&self, source: &SourceItems) -> Result<(Vec<Checked>, Vec<Kind>), KafkaError> {
+        let acls = source.acls.iter().filter(|acl| !acl.removed).cloned().collect();
+        let request = AlterSecurityRequest { change: Some(SecurityChange::CreateAcls(CreateAcls { acls })) };
+        let (mut created, records) = match self.state.security.decide(&request) {
+            (Outcome::Refused(refused), _) => return Err(refused),
+            (Outcome::AlteredSecurity(results), records) => (results.into_iter(), records),
+            (_, records) => (Vec::new().into_iter(), records),
+        };
+        let mut result =
+            |is_removal| if is_removal { Ok(()) } else { checked(created.next().and_then(|one| one.error)) };
+        let results = source.acls.iter().map(|acl| result(acl.removed)).collect();
+        let removals = source.acls.iter().filter(|acl| acl.removed && self.owns(Item::Acl((*acl).clone())));
+        Ok((
+            results,
+            removals.cloned().map(Kind::Acl).chain(records.into_iter().filter_map(|record| record.kind)).collect(),
+        ))
+    }
+
+    fn owns(&self, item: Item) -> bool {
+        self.state.links.item(self.id, &LinkedItemRecord { item: Some(item), ..Default::default() }).is_some()
+    }
+}
+
+/// An ACL or quota that is changed or deleted here is no longer the link's.
+pub(super) fn consequences(state: &State, records: &[Record]) -> Vec<Record> {
+    let changed: Vec<_> = records.iter().filter_map(|record| item_of(record.kind.as_ref()?)).collect();
+    let owned =
+        changed.iter().flat_map(|item| state.links.links().filter_map(move |(link, _)| state.links.item(link, item)));
+    owned.map(|item| record(ExtendedRecord::LinkedItem(LinkedItemRecord { removed: true, ..item.clone() }))).collect()
+}
+
+/// Without a link id.
+fn item_of(kind: &Kind) -> Option<LinkedItemRecord> {
+    let (item, removed) = match kind {
+        Kind::Acl(acl) => (Item::Acl(acl.clone()), acl.removed),
+        Kind::Quota(quota) => (Item::Quota(quota.clone()), quota.value.is_none()),
+        _ => return None,
+    };
+    Some(LinkedItemRecord { item: Some(item), removed, ..Default::default() })
+}

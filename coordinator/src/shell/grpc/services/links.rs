@@ -1,0 +1,36 @@
+//! The gRPC service through which brokers change cluster links.
+
+use thalweg_proto::extension::ExtendedCommand;
+use thalweg_proto::v1::links_server::Links;
+use thalweg_proto::v1::{LinkChange, LinkResults, NewTopic};
+use tonic::{Request, Response, Status};
+
+use super::{Services, refusal};
+use crate::registry::{Outcome, limits, ok};
+use crate::shell::grpc::access::require_broker;
+
+#[tonic::async_trait]
+impl Links for Services {
+    async fn change_link(&self, request: Request<LinkChange>) -> Result<Response<LinkResults>, Status> {
+        require_broker(&request, request.get_ref().broker_id)?;
+        let change = LinkChange {
+            replication_factor: self
+                .resolved(NewTopic { replication_factor: -1, ..Default::default() })
+                .replication_factor,
+            partitions_max: self.settings.partitions_per_topic_max,
+            ..request.into_inner()
+        };
+        let room = limits::links::check_room(self.shared.machine().state(), &change);
+        if let Err(refused) = room {
+            return Ok(Response::new(LinkResults { error: Some(refused), ..Default::default() }));
+        }
+        let settled = self.propose(ExtendedCommand::ChangeLink(Box::new(change)).into_kind()).await?;
+        let (error, results) = match settled.outcome {
+            Outcome::AlteredIsr(decided) => {
+                (ok(), decided.partitions.into_iter().map(|result| result.error.unwrap_or_default()).collect())
+            }
+            other => (refusal(other), Vec::new()),
+        };
+        Ok(Response::new(LinkResults { error: Some(error), index: settled.feed_index, results }))
+    }
+}

@@ -1,0 +1,332 @@
+//! Cluster links: topics, promotion, offsets, ACLs and quotas.
+
+use bytes::Bytes;
+use thalweg_proto::extension::ExtendedCommand;
+use thalweg_proto::v1::link_change::Kind as Change;
+use thalweg_proto::v1::linked_partition_report::Kind as Report;
+
+use super::*;
+
+const LINK: Bytes = Bytes::from_static(&[7; 16]);
+const EXISTS: i32 = 36;
+const INVALID: i32 = 42;
+const IN_USE: i32 = 68;
+const FENCED: i32 = 74;
+
+fn link(name: &str) -> LinkRecord {
+    let (bootstrap, topics) = (vec!["source:9092".to_owned()], vec![".*".to_owned()]);
+    LinkRecord { name: name.into(), bootstrap, topics, source_cluster_id: "source".into(), ..Default::default() }
+}
+
+fn source(name: &str, partition_count: i32, configs: &[(&str, &str)]) -> SourceTopic {
+    let configs = configs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    SourceTopic {
+        name: name.into(),
+        source_topic_id: vec![1; 16].into(),
+        partition_count,
+        configs,
+        failure: String::new(),
+    }
+}
+
+fn names(names: &[&str]) -> LinkedTopicNames {
+    LinkedTopicNames { names: names.iter().map(|name| (*name).to_owned()).collect() }
+}
+
+fn promotion(topics: &[&str], force: bool) -> Change {
+    Change::Promote(LinkPromotion { names: names(topics).names, force })
+}
+
+impl Cluster {
+    /// With one broker, and a link that copies the two partitions of `t`.
+    fn linked() -> Cluster {
+        let mut cluster = Cluster::new(1);
+        cluster.link(Change::Create(link("old"))).unwrap();
+        assert_eq!(cluster.follow(vec![source("t", 2, &[("retention.ms", "5"), ("segment.ms", "70000")])]), [0]);
+        cluster
+    }
+
+    fn link(&mut self, kind: Change) -> Result<Vec<i32>, String> {
+        self.other_link(LINK, kind)
+    }
+
+    fn other_link(&mut self, link_id: Bytes, kind: Change) -> Result<Vec<i32>, String> {
+        let broker_epoch = self.state().broker(NodeId(1)).unwrap().epoch;
+        let change = LinkChange {
+            link_id,
+            broker_id: 1,
+            broker_epoch,
+            kind: Some(kind),
+            replication_factor: 1,
+            partitions_max: 10,
+        };
+        match self.apply(ExtendedCommand::ChangeLink(Box::new(change)).into_kind()) {
+            (Outcome::AlteredIsr(decided), _) => {
+                Ok(decided.partitions.into_iter().map(|one| told(one.error).0).collect())
+            }
+            (Outcome::Refused(refused), records) if records.is_empty() => Err(refused.message),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn follow(&mut self, topics: Vec<SourceTopic>) -> Vec<i32> {
+        self.link(Change::FollowTopics(SourceTopics { topics })).unwrap()
+    }
+
+    /// Also checks that a snapshot has the whole state.
+    fn link_records(&self) -> Vec<ExtendedRecord> {
+        let mut copy = State::default();
+        self.state().records().for_each(|record| copy.replay(&record).unwrap());
+        assert_eq!(copy, *self.state());
+        let extended = self.state().records().filter_map(|record| ExtendedRecord::of(&record.kind?));
+        extended.filter(|record| format!("{record:?}").starts_with("Link")).collect()
+    }
+
+    fn linked_topic(&self, name: &str) -> LinkedTopicRecord {
+        let named = |record| match record {
+            ExtendedRecord::LinkedTopic(topic) if topic.name == name => Some(topic),
+            _ => None,
+        };
+        self.link_records().into_iter().find_map(named).unwrap()
+    }
+
+    fn pause(&mut self, is_paused: bool) {
+        let ExtendedRecord::Link(before) = self.link_records().remove(0) else { panic!() };
+        let after = Some(LinkRecord { is_paused, ..before.clone() });
+        let update = Change::Update(Box::new(LinkUpdate { before: Some(before), after }));
+        self.link(update.clone()).unwrap();
+        assert!(self.link(update).unwrap_err().contains("changed meanwhile"));
+    }
+
+    fn report_at(&mut self, partition: i32, leader_epoch: i32, kind: Report) -> i32 {
+        let topic_id = self.linked_topic("t").topic_id;
+        let reports = vec![LinkedPartitionReport { topic_id, partition, leader_epoch, kind: Some(kind) }];
+        self.link(Change::Report(LinkedPartitionReports { reports })).unwrap()[0]
+    }
+
+    fn report(&mut self, partition: i32, kind: Report) -> i32 {
+        self.report_at(partition, self.partition("t", partition).leader_epoch, kind)
+    }
+
+    fn force_promotion(&mut self) {
+        self.link(promotion(&["t"], true)).unwrap();
+        assert_eq!([0, 1].map(|partition| self.report(partition, Report::ClearedEndOffset(9))), [0, 0]);
+    }
+
+    /// In both partitions of `t`.
+    fn copy_offset(&mut self, group_id: &str, is_share_group: bool, offset: i64) -> i32 {
+        let topic_id = self.linked_topic("t").topic_id;
+        let offset = |partition| SourceOffset { topic_id: topic_id.clone(), partition, offset, metadata: "m".into() };
+        let groups =
+            vec![SourceGroup { group_id: group_id.into(), is_share_group, offsets: vec![offset(0), offset(1)] }];
+        self.link(Change::FollowOffsets(SourceOffsets { groups })).unwrap()[0]
+    }
+
+    fn offsets(&self, group: &str) -> [Option<i64>; 2] {
+        [0, 1].map(|partition| self.state().offset(group, "t", partition).map(|stored| stored.offset))
+    }
+
+    fn delete_linked(&mut self) {
+        self.apply(Kind::DeleteTopics(DeleteTopics {
+            topics: vec![TopicRef { name: "t".into(), ..Default::default() }],
+        }));
+    }
+
+    fn grow_linked(&mut self) -> i32 {
+        let topics = vec![GrowTopic { name: "t".into(), partitions: 9, assignments: Vec::new() }];
+        let (outcome, _) = self.apply(Kind::CreatePartitions(CreatePartitions { topics, partitions_max: 10 }));
+        let Outcome::GrownTopics(mut grown) = outcome else { panic!() };
+        told(grown.remove(0).error).0
+    }
+}
+
+#[test]
+fn a_link_needs_level_12_a_free_name_and_another_cluster() {
+    assert!(Cluster::at_level(11, 1).link(Change::Create(link("old"))).unwrap_err().contains("level 12"));
+    let mut cluster = Cluster::linked();
+    let own_id = cluster.state().cluster_id().unwrap().to_owned();
+    for (wrong, cause) in [
+        (link("old"), "exists already"),
+        (link("a b"), "a link's name"),
+        (link(""), "a link's name"),
+        (LinkRecord { source_cluster_id: own_id, ..link("new") }, "another cluster"),
+        (LinkRecord { topics: Vec::new(), ..link("new") }, "a pattern of topics"),
+    ] {
+        assert!(cluster.other_link(vec![8; 16].into(), Change::Create(wrong)).unwrap_err().contains(cause), "{cause}");
+    }
+}
+
+#[test]
+fn topics_follow_the_source_and_one_that_cannot_does_not_stop_the_others() {
+    let mut cluster = Cluster::linked();
+    cluster.create_one(topic("local", 1, 1));
+    cluster.alter(vec![on_topic("t", vec![change("retention.ms", Op::Set, Some("6"))])]);
+    assert_eq!(cluster.grow_linked(), 44);
+    let grown = source("t", 3, &[("retention.ms", "5"), ("retention.bytes", "8")]);
+    assert_eq!(cluster.follow(vec![source("local", 1, &[]), grown.clone(), source("u", 1, &[])]), [EXISTS, 0, 0]);
+    let values = ["retention.ms", "retention.bytes", "segment.ms"].map(|key| cluster.config("t", key));
+    assert_eq!(values, [Some("6"), Some("8"), None]);
+    assert_eq!(cluster.partition("t", 2).leader, 1);
+
+    let recreated = SourceTopic { source_topic_id: vec![2; 16].into(), partition_count: 4, ..grown };
+    cluster.follow(vec![recreated.clone()]);
+    assert!(cluster.link(promotion(&["u", "t"], false)).unwrap_err().contains("created again"));
+    let old_id = cluster.linked_topic("t").topic_id;
+    cluster.delete_linked();
+    cluster.follow(vec![recreated]);
+    let fresh = cluster.linked_topic("t");
+    assert!(fresh.failure.is_empty() && fresh.topic_id != old_id);
+}
+
+#[test]
+fn a_promotion_raises_the_epochs_and_ends_with_the_last_cleared_partition() {
+    let mut cluster = Cluster::linked();
+    let epoch = cluster.partition("t", 0).leader_epoch;
+    assert_eq!(cluster.report(0, Report::ClearedEndOffset(9)), INVALID);
+    cluster.link(promotion(&["t"], false)).unwrap();
+    cluster.link(Change::CancelPromotion(names(&["t"]))).unwrap();
+    assert!(cluster.link(Change::StopCopying(names(&["t"]))).unwrap_err().contains("cancelled"));
+    cluster.link(promotion(&["t"], false)).unwrap();
+    assert_eq!(cluster.report(1, Report::Failure("diverged".into())), 0);
+    assert!(cluster.link(Change::StopCopying(names(&["t"]))).unwrap_err().contains("diverged"));
+    cluster.link(Change::Retry(names(&["t"]))).unwrap();
+    for _ in 0..2 {
+        cluster.link(Change::StopCopying(names(&["t"]))).unwrap();
+        assert_eq!([0, 1].map(|index| cluster.partition("t", index).leader_epoch), [epoch + 1; 2]);
+    }
+    assert!(cluster.link(Change::CancelPromotion(names(&["t"]))).is_err());
+    assert_eq!(cluster.report_at(0, epoch, Report::ClearedEndOffset(9)), FENCED);
+    cluster.follow(vec![source("t", 3, &[])]);
+    cluster.report(0, Report::ClearedEndOffset(9));
+    assert_eq!(cluster.linked_topic("t").state(), LinkedTopicState::Clearing);
+    assert!(cluster.link(Change::Remove(LinkRemoval {})).unwrap_err().contains("not promoted"));
+    cluster.report(1, Report::ClearedEndOffset(9));
+    assert!(cluster.linked_topic("t").is_promoted());
+    assert_eq!((cluster.grow_linked(), cluster.config("t", "retention.ms")), (0, Some("5")));
+
+    cluster.delete_linked();
+    cluster.follow(vec![source("t", 2, &[])]);
+    assert!(cluster.state().topic("t").is_none());
+    cluster.link(Change::Remove(LinkRemoval {})).unwrap();
+    assert_eq!(cluster.link_records(), []);
+}
+
+#[test]
+fn a_paused_link_takes_nothing_from_the_source_but_can_be_promoted_by_force() {
+    let mut cluster = Cluster::linked();
+    cluster.report(0, Report::Failure("diverged".into()));
+    cluster.pause(true);
+    for refused in [Change::FollowTopics(SourceTopics::default()), promotion(&["t"], false)] {
+        assert!(cluster.link(refused).unwrap_err().contains("thalweg link resume old"));
+    }
+    cluster.force_promotion();
+    let topic = cluster.linked_topic("t");
+    assert!(topic.is_promoted() && topic.is_forced);
+}
+
+#[test]
+fn a_local_join_or_commit_ends_the_copying_of_a_group_until_the_group_is_deleted() {
+    let mut cluster = Cluster::linked();
+    cluster.commit("early", 1);
+    for group in ["joins", "commits"] {
+        assert_eq!([5, 4].map(|offset| cluster.copy_offset(group, false, offset)), [0, 0]);
+    }
+    let stored = cluster.state().offset("joins", "t", 0).unwrap();
+    assert_eq!((stored.leader_epoch, stored.metadata.as_str()), (-1, "m"));
+    cluster.commit("commits", 1);
+    for (generation_id, members) in [(1, vec![GroupMember::default()]), (2, Vec::new())] {
+        let group = Some(GroupRecord { group_id: "joins".into(), generation_id, members, ..Default::default() });
+        assert_eq!(cluster.apply(Kind::SaveGeneration(SaveGeneration { group })).0, Outcome::Done);
+    }
+    let groups = ["early", "joins", "commits"];
+    assert_eq!(groups.map(|group| cluster.copy_offset(group, false, 7)), [IN_USE; 3]);
+    assert_eq!(groups.map(|group| cluster.offsets(group)), [[Some(1), None], [Some(4); 2], [Some(1), Some(4)]]);
+
+    cluster.apply(Kind::DeleteGroup(DeleteGroup { group_id: "commits".into() }));
+    cluster.time_ms += 100;
+    cluster.expire(&groups, 50);
+    assert_eq!(groups.map(|group| cluster.copy_offset(group, false, 7)), [IN_USE, IN_USE, 0]);
+    cluster.force_promotion();
+    cluster.copy_offset("commits", false, 8);
+    assert_eq!(cluster.offsets("commits"), [Some(7); 2]);
+}
+
+#[test]
+fn copied_offsets_expire_only_a_whole_retention_after_the_link_has_released_them() {
+    let mut cluster = Cluster::linked();
+    let groups = ["idle", "moves"];
+    assert_eq!(groups.map(|group| cluster.copy_offset(group, false, 4)), [0, 0]);
+    assert_eq!(cluster.copy_offset("queue", true, 4), 0);
+    let left_after = |cluster: &mut Cluster, ms| {
+        cluster.time_ms += ms;
+        cluster.expire(&groups, 50);
+        let expiry = ShareExpiry { group_ids: vec!["queue".into()], retention_ms: 50 };
+        let is_overdue = !cluster.apply(ExtendedCommand::ExpireShareGroups(expiry).into_kind()).1.is_empty();
+        (groups.map(|group| cluster.offsets(group)[1]), is_overdue)
+    };
+    assert_eq!(left_after(&mut cluster, 100), ([Some(4); 2], false));
+    cluster.commit("moves", 5);
+    cluster.force_promotion();
+    cluster.link(Change::Remove(LinkRemoval {})).unwrap();
+    assert_eq!(left_after(&mut cluster, 49), ([Some(4); 2], false));
+    assert_eq!(left_after(&mut cluster, 1), ([None; 2], true));
+}
+
+#[test]
+fn a_share_group_is_copied_until_a_member_joins() {
+    let mut cluster = Cluster::linked();
+    assert_eq!([3, 4].map(|offset| cluster.copy_offset("queue", true, offset)), [0, 0]);
+    let member = Some(ShareMemberRecord { member_id: "m".into(), ..Default::default() });
+    let update = ShareGroupUpdate { group_id: "queue".into(), member, member_count_max: 1, ..Default::default() };
+    cluster.apply(Kind::Share(ShareCommand { action: Some(share_command::Action::Update(update)) }));
+    assert_eq!(cluster.copy_offset("queue", true, 5), IN_USE);
+    let starts = cluster.state().records().filter_map(|record| match record.kind? {
+        Record::SharePartition(partition) => Some(partition.state?.end_offset),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(starts), [4, 4]);
+}
+
+#[test]
+fn a_link_changes_only_the_acls_and_quotas_that_it_created() {
+    let mut cluster = Cluster::linked();
+    let acl = |name: &str, removed| AclRecord {
+        resource_type: 2,
+        name: name.into(),
+        pattern: 3,
+        principal: "User:a".into(),
+        host: "*".into(),
+        operation: 3,
+        permission: 3,
+        removed,
+    };
+    let quota = |user: &str, value| QuotaRecord {
+        user: Some(user.into()),
+        client_id: None,
+        key: "producer_byte_rate".into(),
+        value,
+    };
+    let alter = |cluster: &mut Cluster, change| {
+        cluster.apply(Kind::AlterSecurity(AlterSecurityRequest { change: Some(change) }))
+    };
+    let set_quota =
+        |user| alter_security_request::Change::AlterQuotas(AlterQuotas { quotas: vec![quota(user, Some(1.0))] });
+    let follow = |cluster: &mut Cluster, value: Option<f64>| {
+        let acls = ["local", "copied"].map(|name| acl(name, value.is_none())).to_vec();
+        let quotas = ["local", "copied", "edited"].map(|user| quota(user, value)).to_vec();
+        assert_eq!(cluster.link(Change::FollowItems(SourceItems { acls, quotas })).unwrap(), [0; 5]);
+        let items = cluster.state().records().filter_map(|record| match record.kind? {
+            Record::Acl(acl) => Some(acl.name),
+            Record::Quota(quota) => Some(format!("{}={}", quota.user(), quota.value())),
+            _ => None,
+        });
+        Vec::from_iter(items).join(" ")
+    };
+    alter(&mut cluster, alter_security_request::Change::CreateAcls(CreateAcls { acls: vec![acl("local", false)] }));
+    alter(&mut cluster, set_quota("local"));
+    assert_eq!(follow(&mut cluster, Some(2.0)), "copied local copied=2 edited=2 local=1");
+    alter(&mut cluster, set_quota("edited"));
+    assert_eq!(follow(&mut cluster, Some(3.0)), "copied local copied=3 edited=1 local=1");
+    assert_eq!(follow(&mut cluster, None), "local edited=1 local=1");
+    assert_eq!(cluster.link_records().len(), 2);
+}
