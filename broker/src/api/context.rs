@@ -8,7 +8,7 @@ use thalweg_model::limits::STRING_BYTES_MAX;
 use thalweg_wire::codec::Reader;
 use thalweg_wire::header::{EncodeFrameError, RequestHeader};
 use thalweg_wire::inspect::InspectKind;
-use thalweg_wire::{ApiKey, DecodeError, Message, compaction, header};
+use thalweg_wire::{ApiKey, DecodeError, Message, compaction, header, link};
 use thalweg_world::send::Part;
 use thiserror::Error;
 
@@ -96,11 +96,11 @@ pub(super) fn inspect_kind(body: &[u8]) -> Option<i8> {
     body.first().map(|kind| i8::from_be_bytes([*kind]))
 }
 
-/// Two documents of Inspect list partitions. The second is parsed before the caller is authorized.
+/// Some documents of Inspect list partitions, topics or certificates. That of compaction is parsed before the caller is authorized.
 fn string_bytes_max(key: ApiKey, body: &[u8]) -> usize {
     match inspect_kind(body).filter(|_| key == ApiKey::Inspect) {
         Some(kind) if InspectKind::from_code(kind) == Some(InspectKind::Order) => 64 << 20,
-        Some(compaction::INSPECT_KIND) => 4 << 20,
+        Some(compaction::INSPECT_KIND | link::KIND_LINK_ORDER) => 4 << 20,
         Some(_) | None => STRING_BYTES_MAX,
     }
 }

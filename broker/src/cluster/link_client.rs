@@ -1,7 +1,5 @@
 //! Proposes changes of cluster links to the coordinators.
 
-#![allow(dead_code, reason = "the tasks that use these items follow")]
-
 use std::time::Duration;
 
 use bytes::Bytes;

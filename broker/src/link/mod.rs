@@ -5,6 +5,8 @@
 pub(crate) mod copy;
 pub(crate) mod follow;
 pub(crate) mod logins;
+pub(crate) mod orders;
+pub(crate) mod report;
 pub(crate) mod source;
 
 use std::sync::Arc;

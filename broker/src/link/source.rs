@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use thalweg_client::{Client, ClientConfig, OAuthEndpoint, SaslMechanism, Security, TokenSource};
+use thalweg_client::{Client, ClientConfig, ClientError, OAuthEndpoint, SaslMechanism, Security, TokenSource};
 use thalweg_proto::v1;
 use thalweg_wire::link::LinkLogin;
 
@@ -17,7 +17,14 @@ pub(crate) async fn connect(name: &str, bootstrap: &[String], login: Option<&Lin
         }
         None => Security::default(),
     };
-    Client::connect_secure(config, security).await.map_err(|error| format!("cannot connect to the source: {error}"))
+    Client::connect_secure(config, security).await.map_err(|error| {
+        let remedy = match (&error, login.is_some()) {
+            (ClientError::Broker { .. }, _) => "check the user, password and mechanism in the file of --command-config",
+            (_, true) => "the brokers must reach that address, and the file of --command-config must fit its listener",
+            (_, false) => "the brokers must reach that address; a listener with TLS or a login needs --command-config",
+        };
+        format!("cannot connect to the source: {error}; {remedy}")
+    })
 }
 
 /// # Errors

@@ -87,7 +87,7 @@ impl Admin {
         self.optional_report(node, &InspectRequest { kind, subject: String::new() }, extra).await
     }
 
-    async fn optional_report<T: DeserializeOwned>(
+    pub(super) async fn optional_report<T: DeserializeOwned>(
         &self,
         node: NodeId,
         request: &InspectRequest,

@@ -9,6 +9,7 @@ mod groups;
 mod health;
 mod history;
 mod inspect;
+mod links;
 mod log_dirs;
 mod moves;
 mod quorum;

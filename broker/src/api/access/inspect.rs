@@ -8,7 +8,7 @@ use thalweg_wire::compaction::{self, CompactionRequest};
 use thalweg_wire::inspect::{GroupReport, InspectKind};
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
 use thalweg_wire::replicas::{self, ReplicaRequest};
-use thalweg_wire::{ApiKey, group_rebalance, health, history, tiering};
+use thalweg_wire::{ApiKey, group_rebalance, health, history, link, tiering};
 
 use super::Access;
 use super::guard::{Admission, Guarded, whole};
@@ -47,6 +47,11 @@ impl Access<'_> {
 pub(super) fn change(request: &InspectRequest) -> Option<String> {
     let (question, ..) = classify(request)?;
     let is_change = Row::of(Action::Inspect(question))?.is_explicit || request.kind == group_rebalance::KIND_APPLY;
+    if request.kind == link::KIND_LINK_ORDER {
+        // Unlike the subject, this form has no login.
+        let order = serde_json::from_str::<link::LinkOrder>(&request.subject).ok()?;
+        return Some(format!("{question} {order:?}"));
+    }
     is_change.then(|| format!("{question} {}", request.subject))
 }
 
@@ -72,6 +77,9 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, ResourceType, Str
         }
         (None, tiering::KIND_BUCKET) => on_cluster("health"),
         (None, tiering::KIND_TIERS) => ("tiers", ResourceType::Topic, subject.clone()),
+        (None, link::KIND_LINKS) => on_cluster("links"),
+        (None, link::KIND_LINK_ORDER) => on_cluster("link-order"),
+        (None, link::KIND_TOPIC_LINK) => ("topic-link", ResourceType::Topic, subject.clone()),
         (None, health::KIND_DELETE_STRAY) => on_cluster("delete-stray"),
         (None, thalweg_wire::access::INSPECT_KIND) => on_cluster("access"),
         (None, thalweg_wire::exposure::INSPECT_KIND) => on_cluster("exposure"),

@@ -26,6 +26,7 @@ use thalweg_wire::inspect::{
     CauseReport, GroupReport, InspectKind, MemberReport, MoveReport, PartitionReport, PartitionTraffic, ProgressReport,
     RebalanceReport, SegmentReport, TopicReport, TrafficReport,
 };
+use thalweg_wire::link::{KIND_LINK_ORDER, KIND_LINKS, KIND_TOPIC_LINK};
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
 use thalweg_wire::tiering::{KIND_BUCKET, KIND_TIERS};
 
@@ -35,6 +36,7 @@ use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
 use crate::api::shares::reports;
+use crate::link;
 use crate::partition::partitions::Partition;
 use crate::partition::tier_report::{self, TierSurvey};
 use crate::partition::writer::PartitionWriter;
@@ -87,6 +89,15 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
         None if request.kind == KIND_METADATA_LAG => Ok(json!(services.metadata_lag())),
         None if request.kind == KIND_BUCKET => Ok(json!(TierSurvey::of(services).health)),
         None if request.kind == KIND_TIERS => Ok(json!(tier_report::of_topic(services, &request.subject))),
+        None if request.kind == KIND_LINKS => {
+            Ok(json!(link::report::of_links(&services.links, &request.subject).await))
+        }
+        None if request.kind == KIND_TOPIC_LINK => {
+            Ok(json!(link::report::of_topic(&services.image(), &request.subject)))
+        }
+        None if request.kind == KIND_LINK_ORDER => Box::pin(link::orders::carry_out(&services.links, &request.subject))
+            .await
+            .map_err(|(code, message)| (code, Some(message))),
         None if request.kind == KIND_DELETE_STRAY => health::delete_stray(services, request.subject)
             .await
             .map(|()| json!({}))

@@ -1,0 +1,193 @@
+//! Carries out an operator's orders about links. A new source or login is tried before the registries change.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use thalweg_client::{Client, ClientConfig};
+use thalweg_model::ErrorCode;
+use thalweg_proto::LEVEL_OF_LINKS;
+use thalweg_proto::v1::link_change::Kind;
+use thalweg_proto::v1::{LinkPromotion, LinkRecord, LinkRemoval, LinkUpdate, LinkedTopicNames};
+use thalweg_wire::link::{CreatedLink, LinkChanges, LinkLogin, LinkOrder, LinkSettings};
+use thalweg_wire::re2::{Alphabet, translate};
+use tokio::time::timeout;
+
+use super::report::summary;
+use super::{Links, follow, source};
+use crate::cluster::link_client;
+use crate::cluster::rpc::kafka_code;
+use crate::config::Advertised;
+
+type Refused = (ErrorCode, String);
+
+pub(crate) async fn carry_out(links: &Links, subject: &str) -> Result<Value, Refused> {
+    // The parser's message could quote a secret.
+    let order =
+        serde_json::from_str(subject).map_err(|_| invalid("this order about a link is unknown or malformed"))?;
+    links.manager.catch_up.require().await?;
+    if links.manager.image().level() < LEVEL_OF_LINKS {
+        let message = format!(
+            "links need level {LEVEL_OF_LINKS} of thalweg.version: upgrade every node, then run `thalweg cluster upgrade finalize`"
+        );
+        return Err((ErrorCode::UnsupportedVersion, message));
+    }
+    let (name, kind) = match order {
+        LinkOrder::Create { name, settings, login, is_dry_run } => {
+            return Ok(json!(create(links, name, settings, login.filter(is_needed), is_dry_run).await?));
+        }
+        LinkOrder::Update { name, changes, login } => {
+            return Ok(json!(summary(&update(links, &name, changes, login).await?)));
+        }
+        LinkOrder::StoreLogin { link_id, login_version, login } => {
+            return store_login(links, &link_id, login_version, &login).await.map(|()| json!({}));
+        }
+        LinkOrder::Promote { name, topics, force } => (name, Kind::Promote(LinkPromotion { names: topics, force })),
+        LinkOrder::CancelPromotion { name, topics } => {
+            (name, Kind::CancelPromotion(LinkedTopicNames { names: topics }))
+        }
+        LinkOrder::Retry { name, topics } => (name, Kind::Retry(LinkedTopicNames { names: topics })),
+        LinkOrder::Delete { name } => (name, Kind::Remove(LinkRemoval {})),
+    };
+    change(links, &*find(links, &name)?, kind).await.map(|()| json!({}))
+}
+
+async fn create(
+    links: &Links,
+    name: String,
+    settings: LinkSettings,
+    login: Option<LinkLogin>,
+    is_dry_run: bool,
+) -> Result<CreatedLink, Refused> {
+    if find(links, &name).is_ok() {
+        return Err((
+            ErrorCode::DuplicateResource,
+            format!("link '{name}' exists already; see `thalweg link status {name}`"),
+        ));
+    }
+    let LinkSettings { bootstrap, topics, excluded_topics, groups, copies_acls, copies_quotas, follows_trims } =
+        settings;
+    let mut link = checked(LinkRecord {
+        link_id: rand::random::<[u8; 16]>().to_vec().into(),
+        name,
+        bootstrap,
+        topics,
+        excluded_topics,
+        groups,
+        copies_acls,
+        copies_quotas,
+        follows_trims,
+        has_login: login.is_some(),
+        ..LinkRecord::default()
+    })?;
+    let source = try_source(&link, login.as_ref()).await?;
+    link.source_cluster_id = source.metadata().cluster_id.clone().unwrap_or_default();
+    if link.source_cluster_id.is_empty() {
+        return Err(invalid("the source has no cluster id, so a link could not tell it from another cluster"));
+    }
+    if link.source_cluster_id == *links.manager.image().cluster_id {
+        let (address, id) = (link.bootstrap.join(","), &link.source_cluster_id);
+        return Err(invalid(format!(
+            "the source at {address} has this cluster's own id, {id}; a cluster cannot link to itself"
+        )));
+    }
+    let plan = timeout(PLAN_TIMEOUT, follow::plan(links, &source, &link)).await;
+    let plan = plan.map_err(|_| silent(&link, PLAN_TIMEOUT))?.map_err(invalid)?;
+    if !is_dry_run {
+        change(links, &link, Kind::Create(link.clone())).await?;
+    }
+    let stored = links.manager.image().link(&link.link_id).map(|stored| summary(stored));
+    Ok(CreatedLink { link: stored.unwrap_or_else(|| summary(&link)), plan })
+}
+
+async fn update(
+    links: &Links,
+    name: &str,
+    changes: LinkChanges,
+    login: Option<LinkLogin>,
+) -> Result<LinkRecord, Refused> {
+    let before = LinkRecord::clone(&*find(links, name)?);
+    let kept = before.clone();
+    let mut after = checked(LinkRecord {
+        bootstrap: changes.bootstrap.unwrap_or(kept.bootstrap),
+        topics: changes.topics.unwrap_or(kept.topics),
+        excluded_topics: changes.excluded_topics.unwrap_or(kept.excluded_topics),
+        groups: changes.groups.unwrap_or(kept.groups),
+        copies_acls: changes.copies_acls.unwrap_or(kept.copies_acls),
+        copies_quotas: changes.copies_quotas.unwrap_or(kept.copies_quotas),
+        follows_trims: changes.follows_trims.unwrap_or(kept.follows_trims),
+        is_paused: changes.is_paused.unwrap_or(kept.is_paused),
+        ..kept
+    })?;
+    let has_moved = after.bootstrap != before.bootstrap;
+    // Otherwise an operator who does not know the password could have it sent to any address.
+    if has_moved && before.has_login && login.is_none() {
+        return Err(invalid("a stored login is never sent to a new address; give --command-config again"));
+    }
+    if has_moved || login.is_some() {
+        let login = login.filter(is_needed);
+        let source = try_source(&after, login.as_ref()).await?;
+        source::check_cluster_id(&after, source.metadata().cluster_id.as_deref()).map_err(invalid)?;
+        // An unchanged login keeps its version, so that brokers which are down keep theirs.
+        if links.login(&before).await.as_ref() != Ok(&login) {
+            (after.has_login, after.login_version) = (login.is_some(), before.login_version.wrapping_add(1));
+        }
+    }
+    let update = LinkUpdate { before: Some(before), after: Some(after.clone()) };
+    change(links, &after, Kind::Update(Box::new(update))).await.map(|()| after)
+}
+
+async fn store_login(links: &Links, link_id: &str, version: u32, login: &LinkLogin) -> Result<(), Refused> {
+    let is_meant =
+        |link: &&Arc<LinkRecord>| link.has_login && link.login_version == version && summary(link).id == link_id;
+    let link = links.manager.image().links().find(is_meant).cloned();
+    let link = link.ok_or_else(|| invalid("the link or its login was replaced meanwhile"))?;
+    let stored = links.logins.store(&link, login).await;
+    stored.map_err(|error| (ErrorCode::KafkaStorageError, format!("no log directory takes the login: {error}")))
+}
+
+/// Gives addresses their default port.
+fn checked(mut link: LinkRecord) -> Result<LinkRecord, Refused> {
+    link.bootstrap = ClientConfig::new(&link.bootstrap.join(",")).bootstrap;
+    link.check_settings().map_err(invalid)?;
+    link.bootstrap.iter().try_for_each(|address| address.parse::<Advertised>().map(drop)).map_err(invalid)?;
+    let topics = link.topics.iter().chain(&link.excluded_topics).map(|pattern| (pattern, Alphabet::Ascii));
+    for (pattern, alphabet) in topics.chain(link.groups.iter().map(|pattern| (pattern, Alphabet::Unicode))) {
+        if translate(pattern, alphabet).is_none_or(|translated| regex::bytes::Regex::new(&translated).is_err()) {
+            return Err(invalid(format!("'{pattern:.200}' is not a regular expression; '.*' matches any text")));
+        }
+    }
+    Ok(link)
+}
+
+async fn try_source(link: &LinkRecord, login: Option<&LinkLogin>) -> Result<Client, Refused> {
+    let connected = timeout(CONNECT_TIMEOUT, source::connect(&link.name, &link.bootstrap, login)).await;
+    connected.map_err(|_| silent(link, CONNECT_TIMEOUT))?.map_err(invalid)
+}
+
+async fn change(links: &Links, link: &LinkRecord, kind: Kind) -> Result<(), Refused> {
+    let results = link_client::change(&links.manager, &link.link_id, kind).await;
+    results.map(drop).map_err(|refusal| (kafka_code(Some(&refusal)), refusal.message))
+}
+
+fn find(links: &Links, name: &str) -> Result<Arc<LinkRecord>, Refused> {
+    let found = links.manager.image().links().find(|link| link.name == name).cloned();
+    found.ok_or_else(|| {
+        (ErrorCode::ResourceNotFound, format!("link '{name:.100}' does not exist; see `thalweg link list`"))
+    })
+}
+
+fn is_needed(login: &LinkLogin) -> bool {
+    login.uses_tls || login.mechanism.is_some()
+}
+
+fn silent(link: &LinkRecord, waited: Duration) -> Refused {
+    invalid(format!("the source at {} did not answer within {} s", link.bootstrap.join(","), waited.as_secs()))
+}
+
+fn invalid(message: impl Into<String>) -> Refused {
+    (ErrorCode::InvalidRequest, message.into())
+}
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+const PLAN_TIMEOUT: Duration = Duration::from_secs(120);

@@ -1,0 +1,93 @@
+//! What this broker knows of the links, for Inspect and the metrics.
+
+use thalweg_model::TopicId;
+use thalweg_proto::v1::{LinkRecord, LinkedTopicRecord, LinkedTopicState};
+use thalweg_wire::link::{FailedPartition, LinkReport, LinkSettings, LinkSummary, LinkedState, LinkedTopic, TopicLink};
+
+use super::Links;
+use crate::machine::image::Image;
+
+/// In the order of names. An empty `name` selects all links.
+pub(crate) async fn of_links(links: &Links, name: &str) -> Vec<LinkReport> {
+    let image = links.manager.image().clone();
+    let mut reports = Vec::new();
+    for link in image.links().filter(|link| name.is_empty() || link.name == name) {
+        reports.push(LinkReport {
+            link: summary(link),
+            metadata_index: image.index,
+            login_error: links.login(link).await.err(),
+            topics: image.linked_topics(&link.link_id).map(|record| topic(&image, record)).collect(),
+            partitions: links.copy.partitions(&link.link_id),
+            supervisor: links.follow.status(&link.link_id),
+        });
+    }
+    reports.sort_by(|a, b| a.link.name.cmp(&b.link.name));
+    reports
+}
+
+pub(crate) fn of_topic(image: &Image, name: &str) -> Option<TopicLink> {
+    let record = image.linked_topic(image.topic(name)?.id)?;
+    Some(TopicLink { link: image.link(&record.link_id)?.name.clone(), state: state(record) })
+}
+
+pub(super) fn summary(link: &LinkRecord) -> LinkSummary {
+    let LinkRecord { name, bootstrap, source_cluster_id, topics, excluded_topics, groups, .. } = link.clone();
+    let LinkRecord {
+        copies_acls,
+        copies_quotas,
+        follows_trims,
+        has_login,
+        login_version,
+        is_paused,
+        created_at_ms,
+        ..
+    } = *link;
+    LinkSummary {
+        name,
+        id: link.link_id[..].try_into().map(|id| TopicId(id).to_base64()).unwrap_or_default(),
+        source_cluster_id,
+        settings: LinkSettings {
+            bootstrap,
+            topics,
+            excluded_topics,
+            groups,
+            copies_acls,
+            copies_quotas,
+            follows_trims,
+        },
+        has_login,
+        login_version,
+        is_paused,
+        created_at_ms,
+    }
+}
+
+fn topic(image: &Image, record: &LinkedTopicRecord) -> LinkedTopic {
+    // Also a topic whose logs this broker is still opening.
+    let stored = image.topics.get(record.name.as_str()).filter(|topic| topic.id.0[..] == record.topic_id);
+    let mut topic = LinkedTopic {
+        name: record.name.clone(),
+        state: state(record),
+        partition_count: stored.map_or(0, |topic| topic.partitions.len().try_into().unwrap_or(i32::MAX)),
+        failure: Some(record.failure.clone()).filter(|failure| !failure.is_empty()),
+        is_forced: record.is_forced,
+        ..LinkedTopic::default()
+    };
+    let partitions = stored.into_iter().flat_map(|topic| topic.partitions.keys().map(|index| (topic.id, *index)));
+    for one in partitions.filter_map(|(id, index)| image.linked_partition(id, index)) {
+        topic.cleared_ends.extend(one.cleared_end_offset.map(|end| (one.partition, end)));
+        if !one.failure.is_empty() {
+            topic.failed_partitions.push(FailedPartition { partition: one.partition, failure: one.failure.clone() });
+        }
+    }
+    topic
+}
+
+fn state(record: &LinkedTopicRecord) -> LinkedState {
+    match record.state() {
+        LinkedTopicState::Copying => LinkedState::Copying,
+        LinkedTopicState::Promoting => LinkedState::Promoting,
+        LinkedTopicState::Clearing => LinkedState::Clearing,
+        LinkedTopicState::Promoted => LinkedState::Promoted,
+    }
+}

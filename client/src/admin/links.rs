@@ -1,0 +1,52 @@
+//! Cluster links, for the command line and the console. Thalweg only.
+
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use thalweg_model::NodeId;
+use thalweg_wire::link::{KIND_LINK_ORDER, KIND_LINKS, KIND_TOPIC_LINK, LinkOrder, LinkReport, TopicLink};
+use thalweg_wire::messages::InspectRequest;
+
+use super::Admin;
+use super::inspect::read;
+use crate::client::Lane;
+use crate::error::{ClientError, Result};
+
+#[doc(hidden)]
+impl Admin {
+    /// What a broker knows of one link, or with an empty `name` of all. Empty from a broker that has no links.
+    ///
+    /// # Errors
+    /// The broker does not respond, or denies the request.
+    pub async fn link_reports(&self, node: NodeId, name: &str) -> Result<Vec<LinkReport>> {
+        let request = InspectRequest { kind: KIND_LINKS, subject: name.to_owned() };
+        Ok(self.optional_report(node, &request, Duration::ZERO).await?.unwrap_or_default())
+    }
+
+    /// # Errors
+    /// As [`Admin::link_reports`].
+    pub async fn topic_link(&self, node: NodeId, topic: &str) -> Result<Option<TopicLink>> {
+        let request = InspectRequest { kind: KIND_TOPIC_LINK, subject: topic.to_owned() };
+        Ok(self.optional_report(node, &request, Duration::ZERO).await?.flatten())
+    }
+
+    /// Sends the order once, to `node` or else to the broker that takes admin requests.
+    ///
+    /// # Errors
+    /// [`ClientError::UnsupportedApi`] from Apache Kafka; the order is refused.
+    pub async fn order_link<T: DeserializeOwned>(&self, node: Option<NodeId>, order: &LinkOrder) -> Result<T> {
+        let request = InspectRequest { kind: KIND_LINK_ORDER, subject: json!(order).to_string() };
+        let reads_source = matches!(order, LinkOrder::Create { .. } | LinkOrder::Update { login: Some(_), .. });
+        let extra = if reads_source { SOURCE_TIME_MAX } else { self.timeout() };
+        let response = match node {
+            Some(node) => self.client.call_node(node, Lane::Control, &request, extra).await?,
+            None => self.client.call_controller(&request, extra).await?,
+        };
+        ClientError::check(response.error_code, || "the link".to_owned(), response.error_message)?;
+        read(node.unwrap_or(NodeId::NONE), &response.document)
+    }
+}
+
+/// How long a broker may wait for the source.
+const SOURCE_TIME_MAX: Duration = Duration::from_secs(150);
