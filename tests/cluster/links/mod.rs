@@ -1,5 +1,6 @@
 //! Links between two clusters. [`thalweg_tests::link`] starts them.
 
+mod commands;
 mod copying;
 mod following;
 mod promotion;

@@ -21,6 +21,9 @@ impl Commands {
 
     fn flags_of(&self, words: &str) -> String {
         let uses_grpc = USE_GRPC.iter().any(|command| words.starts_with(command));
+        if NAME_A_SOURCE.iter().any(|command| words.starts_with(command)) {
+            return self.flags.replacen(" --command-config ", " --local-config ", 1);
+        }
         format!("{}{}", self.flags, if uses_grpc { &self.grpc_flags } else { "" })
     }
 
@@ -68,6 +71,9 @@ const USE_GRPC: &[&str] = &[
     "security revoke",
     "security reset-password",
 ];
+
+/// Their --command-config is the login for a link's source.
+const NAME_A_SOURCE: &[&str] = &["link create", "link update"];
 
 /// Commands without connection flags.
 const OFFLINE: &[&str] = &[

@@ -9,6 +9,7 @@ pub mod failure;
 pub mod figures;
 pub mod group;
 pub mod health;
+pub mod link;
 pub mod position;
 pub mod rebalance;
 pub mod restore;

@@ -14,6 +14,7 @@ mod export;
 mod generate;
 mod group;
 mod health;
+mod link;
 mod log;
 mod man;
 mod parser;
@@ -87,6 +88,9 @@ enum Command {
     /// Plan and apply an even distribution of replicas, bytes and leaders
     #[command(subcommand)]
     Rebalance(rebalance::RebalanceCommand),
+    /// Copy topics and offsets from another cluster, to move from it or to stand by
+    #[command(subcommand)]
+    Link(link::LinkCommand),
     /// Export records to JSON or Parquet files, exactly once
     Export(export::Export),
     /// Measure throughput and latency from this machine
@@ -150,6 +154,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Broker(command) => in_runtime(broker::run(command)),
         Command::Partition(command) => in_runtime(partition::run(command)),
         Command::Rebalance(command) => in_runtime(rebalance::run(command)),
+        Command::Link(command) => in_runtime(link::run(command)),
         Command::Export(verb) => in_runtime(verb.run()),
         Command::Perf(command) => in_runtime(perf::run(command)),
         Command::Doctor(verb) => in_runtime(verb.run()),
@@ -230,6 +235,9 @@ mod tests {
             "rebalance apply p.json --no-wait",
             "rebalance status --watch",
             "rebalance cancel",
+            "link create old --from kafka-1:9092 --topics orders.* --dry-run",
+            "link update old --acls false --follow-trims",
+            "link promote old --topics a,b --force --yes",
             "broker drain 3",
             "broker remove 3",
             "partition list a:0,1 --moving --format wide",
@@ -284,6 +292,8 @@ mod tests {
             "partition move a",
             "rebalance plan --goals everything",
             "broker drain",
+            "link create old --from a:1",
+            "link promote old --force --cancel",
             "broker cordon one",
             "partition move a --to 1 --cancel",
             "partition move --to 1",

@@ -3,6 +3,7 @@
 pub mod brokers;
 mod bucket;
 pub mod clocks;
+mod links;
 mod partitions;
 pub mod quorum;
 mod replicas;
@@ -106,9 +107,13 @@ pub async fn examine(admin: &Admin, commands: &Commands) -> Result<Examination, 
     }
     found.checks.extend(lags);
     let brokers = join_all(cluster.brokers.keys().map(|id| brokers::examine(admin, *id, commands)));
-    let (brokers, clocks, bucket) =
-        tokio::join!(brokers, clocks::examine(admin, &cluster, commands), bucket::examine(admin, &cluster, commands));
-    for one in brokers.into_iter().chain([clocks, bucket]) {
+    let (brokers, clocks, bucket, links) = tokio::join!(
+        brokers,
+        clocks::examine(admin, &cluster, commands),
+        bucket::examine(admin, &cluster, commands),
+        links::examine(admin, &cluster, commands)
+    );
+    for one in brokers.into_iter().chain([clocks, bucket, links]) {
         found.checks.extend(one.checks);
         found.warnings.extend(one.warnings);
     }

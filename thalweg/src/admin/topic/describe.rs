@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use thalweg_client::admin::{Admin, ConfigEntry, ConfigResource};
 use thalweg_client::{Isolation, PartitionInfo, TopicInfo};
 use thalweg_model::{ErrorCode, Offset};
+use thalweg_wire::link::{LinkedState, TopicLink};
 
 use super::tiers::Tiers;
 use crate::admin::Notes;
@@ -19,6 +20,8 @@ pub struct TopicDetails {
     /// By partition; missing where no leader answers.
     pub ends: BTreeMap<i32, Range<Offset>>,
     pub tiers: Tiers,
+    /// `None` also once the topic is promoted.
+    pub link: Option<TopicLink>,
 }
 
 impl TopicDetails {
@@ -37,7 +40,11 @@ impl TopicDetails {
         led.partitions.retain(|partition| partition.leader.is_some() && !tiers.is_opening(partition.index));
         let ends = admin.topic_ends(&led, Isolation::ReadUncommitted).await?;
         let ends = ends.into_iter().map(|(tp, range)| (tp.partition.0, range)).collect();
-        Ok(TopicDetails { topic, configs, ends, tiers })
+        let link = match led.partitions.iter().find_map(|partition| partition.leader) {
+            Some(leader) => admin.topic_link(leader, name).await?.filter(|link| link.state != LinkedState::Promoted),
+            None => None,
+        };
+        Ok(TopicDetails { topic, configs, ends, tiers, link })
     }
 
     pub fn config(&self, name: &str) -> Option<&str> {
@@ -75,6 +82,7 @@ impl TopicDetails {
             "topic": self.topic.name,
             "id": self.topic.id.to_string(),
             "internal": self.topic.is_internal,
+            "link": self.link,
             "durability": self.durability().map(|(level, _)| level),
             "partitions": self.topic.partitions.iter().map(partition).collect::<Vec<_>>(),
             "configs": self.configs.iter().map(config_value).collect::<Vec<_>>(),

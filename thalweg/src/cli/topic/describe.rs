@@ -55,6 +55,12 @@ fn print(details: &TopicDetails, is_wide: bool, all_configs: bool) -> Result<(),
     if let Some((level, meaning)) = details.durability() {
         summary.row(vec!["durability".into(), format!("{level}: {meaning}")]);
     }
+    if let Some(link) = &details.link {
+        summary.row(vec![
+            "link".into(),
+            format!("{}: {}; it refuses writes until it is promoted", link.link, link.state.name()),
+        ]);
+    }
     summary.print()?;
     print_line("")?;
     print_partitions(details, is_wide)?;

@@ -173,7 +173,7 @@ impl Connection {
 }
 
 /// Removes listener names, as in `PLAINTEXT://host:9092`. Returns the addresses, and the names in upper case.
-fn split_listener_names(brokers: &str) -> Result<(String, Vec<String>), Failure> {
+pub fn split_listener_names(brokers: &str) -> Result<(String, Vec<String>), Failure> {
     let (mut addresses, mut names) = (Vec::new(), Vec::new());
     for item in brokers.split([',', ' ']).filter(|item| !item.is_empty()) {
         let (name, address) = item.split_once("://").unwrap_or(("", item));

@@ -8,6 +8,8 @@ use clap::Args;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thalweg_client::{Identity, OAuthEndpoint, SaslMechanism, Security, TokenSource};
 use thalweg_security::Secret;
+use thalweg_security::tls::read_pem;
+use thalweg_wire::link::LinkLogin;
 
 use super::variable;
 use crate::admin::failure::Failure;
@@ -206,6 +208,30 @@ impl Credentials {
         let endpoint = endpoint
             .ok_or_else(|| Failure::usage("--oauth-token-url takes an https: or http: URL without a password"))?;
         Ok(security.oauth(TokenSource::client_credentials(endpoint, user, &password, self.oauth_scope.as_deref())))
+    }
+
+    /// With the contents of the files, for brokers that log in to the source of a link.
+    pub fn for_link(&self) -> Result<LinkLogin, Failure> {
+        if self.oauth_token_file.is_some() {
+            return Err(Failure::usage("a link cannot renew a token from a file; give it the URL of a token endpoint"));
+        }
+        if self.sasl_user.is_some() && self.sasl_password.is_none() {
+            return Err(Failure::usage("the login has no password; add it to sasl.jaas.config"));
+        }
+        self.load()?;
+        let read = |path: &PathBuf| read_pem(path).map_err(|error| Failure::usage(error.to_string()));
+        let identity = self.tls_cert.iter().chain(&self.tls_key).map(read).collect::<Result<String, _>>()?;
+        let mechanism = self.mechanism()?;
+        Ok(LinkLogin {
+            uses_tls: self.uses_tls(),
+            ca_pem: self.tls_ca.as_ref().map(read).transpose()?,
+            identity_pem: Some(identity).filter(|text| !text.is_empty()),
+            mechanism: self.sasl_user.as_ref().map(|_| mechanism.name().to_owned()),
+            user: self.sasl_user.clone().unwrap_or_default(),
+            password: self.sasl_password.as_ref().map(Secret::expose).unwrap_or_default().to_owned(),
+            token_url: self.oauth_token_url.clone(),
+            token_scope: self.oauth_scope.clone(),
+        })
     }
 
     /// Also checks that the login's settings fit together.

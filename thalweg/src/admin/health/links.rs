@@ -1,0 +1,30 @@
+//! The health checks of cluster links.
+
+use thalweg_client::Metadata;
+use thalweg_client::admin::Admin;
+
+use super::{Check, Examination};
+use crate::admin::Notes;
+use crate::admin::commands::Commands;
+use crate::admin::link::problems::problems;
+use crate::admin::link::status::LinkStatus;
+
+/// Empty for a cluster without a link. A broker that does not respond fails another check.
+pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Examination {
+    let mut found = Examination::default();
+    for status in LinkStatus::fetch_from(admin, cluster, "", &mut Notes::new()).await.unwrap_or_default() {
+        let lag = status.lag().map_or_else(String::new, |lag| format!(", {} record(s) behind", lag.count));
+        let check = Check::new(
+            NAME,
+            format!("{}: {}, {} topic(s){lag}", status.link.name, status.state(), status.topics.len()),
+        );
+        let (serious, others): (Vec<_>, Vec<_>) =
+            problems(&status, commands).into_iter().partition(|one| one.is_serious);
+        found.warnings.extend(others.into_iter().map(|one| one.fault));
+        found.checks.extend(serious.is_empty().then(|| check.clone()));
+        found.checks.extend(serious.into_iter().map(|one| Check { fault: Some(one.fault), ..check.clone() }));
+    }
+    found
+}
+
+const NAME: &str = "the link works";
