@@ -88,6 +88,19 @@ tests:
       - expr: count(ALERTS{alertname="ThalwegMetadataBehind", alertstate="firing"})
         eval_time: 3m
         exp_samples: [{labels: "{}", value: 1}]
+  - name: a link that stays behind warns, and one that keeps failing is critical
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_link_lag_seconds{instance="a"}', values: 310+60x8}
+      - {series: 'thalweg_link_topics_failed{instance="a"}', values: 0x8}
+      - {series: 'thalweg_link_sources_failing{instance="a"}', values: 1x8}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname=~"ThalwegLink.*", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count(ALERTS{alertname=~"ThalwegLink.*", alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: "{}", value: 2}]
   - name: overdue uploads are reported only if they stay overdue
     interval: 1m
     input_series:

@@ -194,6 +194,22 @@ groups:
         for: 1m
         labels:
           severity: warning
+      - alert: ThalwegLinkBehind
+        annotations:
+          remedy: thalweg link list, then thalweg link status NAME
+          summary: linked partitions on {{ $labels.instance }} have been behind their source for {{ $value }} s
+        expr: thalweg_link_lag_seconds > 300
+        for: 5m
+        labels:
+          severity: warning
+      - alert: ThalwegLinkFails
+        annotations:
+          remedy: thalweg cluster health gives the cause
+          summary: a link cannot read its source, or has stopped copying a topic
+        expr: max(thalweg_link_topics_failed + thalweg_link_sources_failing) > 0
+        for: 5m
+        labels:
+          severity: critical
       - alert: ThalwegUploadsOverdue
         annotations:
           remedy: thalweg cluster health names a partition and the cause

@@ -6,6 +6,7 @@ pub mod catalog;
 mod disk_report;
 mod journals;
 pub mod lifecycle;
+mod link_metrics;
 mod load_report;
 pub mod log_report;
 pub mod maintenance;

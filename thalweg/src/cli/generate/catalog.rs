@@ -105,6 +105,8 @@ pub const PANELS: &[Panel] = &[
             ("sum(rate(thalweg_bucket_errors_total[1m]))", "failed"),
         ],
     ),
+    lines("Lag of links, in records", "short", &[("sum(thalweg_link_lag_records)", "")]),
+    lines("Lag of links, in time", "s", &[("max(thalweg_link_lag_seconds)", "")]),
 ];
 
 pub const ALERTS: &[Alert] = &[
@@ -300,6 +302,22 @@ pub const ALERTS: &[Alert] = &[
         severity: "warning",
         summary: "{{ $labels.instance }} turns clients away: max.connections or max.connections.per.ip",
         remedy: "thalweg doctor; raise the limit, or find who connects so often",
+    },
+    Alert {
+        name: "ThalwegLinkBehind",
+        expression: "thalweg_link_lag_seconds > 300",
+        lasting: "5m",
+        severity: "warning",
+        summary: "linked partitions on {{ $labels.instance }} have been behind their source for {{ $value }} s",
+        remedy: "thalweg link list, then thalweg link status NAME",
+    },
+    Alert {
+        name: "ThalwegLinkFails",
+        expression: "max(thalweg_link_topics_failed + thalweg_link_sources_failing) > 0",
+        lasting: "5m",
+        severity: "critical",
+        summary: "a link cannot read its source, or has stopped copying a topic",
+        remedy: "thalweg cluster health gives the cause",
     },
     Alert {
         name: "ThalwegUploadsOverdue",

@@ -90,6 +90,10 @@ interface Routes {
   "rebalance/cancel": null;
   "broker/drain": null;
   "broker/undrain": null;
+  "link/list": {
+    link: string; state: string; settings: { bootstrap: string[] }; topic_count: number; promoted_count: number;
+    lag_records: Int64 | null; lag_ms: number | null;
+  }[];
   "txn/list": { transactional_id: string; state: string; producer_id: Int64 }[];
   "txn/describe": {
     state: string; producer_id: Int64; producer_epoch: number; timeout_ms: number; open_ms: number | null;

@@ -7,6 +7,7 @@ mod broker;
 mod cluster;
 mod flags;
 mod group;
+mod link;
 mod rebalance;
 mod records;
 mod topic;
@@ -54,7 +55,7 @@ async fn live_brokers(call: &Call) -> Result<Metadata> {
     Ok(call.link.client.fetch_brokers().await?)
 }
 
-static ROUTES: [Route; 30] = [
+static ROUTES: [Route; 31] = [
     route(Method::GET, "cluster/health", |call| Box::pin(cluster::health(call))),
     route(Method::GET, "cluster/brokers", |call| Box::pin(cluster::brokers(call))),
     route(Method::GET, "cluster/coordinators", |call| Box::pin(cluster::coordinators(call))),
@@ -81,6 +82,7 @@ static ROUTES: [Route; 30] = [
     route(Method::POST, "rebalance/cancel", |call| Box::pin(rebalance::cancel(call))),
     route(Method::POST, "broker/drain", |call| Box::pin(broker::drain(call))),
     route(Method::POST, "broker/undrain", |call| Box::pin(broker::undrain(call))),
+    route(Method::GET, "link/list", |call| Box::pin(link::list(call))),
     route(Method::GET, "txn/list", |call| Box::pin(txn::list(call))),
     route(Method::GET, "txn/describe", |call| Box::pin(txn::describe(call))),
     route(Method::GET, "user/list", |call| Box::pin(access::users(call))),

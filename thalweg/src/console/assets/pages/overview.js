@@ -1,7 +1,7 @@
 // Health, throughput, brokers, disks and coordinators.
 
 import { badge, bar, empty, fill, h, heading, mono, muted, prose } from "../dom.js";
-import { NONE, bytes, compact, plural, rate, sentence } from "../format.js";
+import { NONE, bytes, compact, plural, rate, sentence, span } from "../format.js";
 import { Feed, panel } from "../panel.js";
 import { binaryCeiling, plot } from "../plot.js";
 import { Table, figure, text } from "../table.js";
@@ -13,7 +13,7 @@ export function overview() {
     fill(summary, `${plural(data.topics, "topic")} · ${plural(data.partitions, "partition")} · cluster `, mono(data.cluster_id));
     return brokers.show(data.brokers, BROKER_COLUMNS);
   });
-  return [heading("Overview", summary), health(), queueProblems(), throughput(), brokerPanel, h("div", "columns", disks(cluster), coordinators())];
+  return [heading("Overview", summary), health(), queueProblems(), links(), throughput(), brokerPanel, h("div", "columns", disks(cluster), coordinators())];
 }
 
 /** @type {import("../table.js").Column<Broker>[]} */
@@ -51,6 +51,27 @@ function health() {
     );
     return [details, failed.map(fault("bad")), warnings.map(fault("warn"))];
   });
+}
+
+/** Hidden in a cluster without links. */
+function links() {
+  const [feed, table] = [new Feed("link/list"), new Table()];
+  /** @type {Record<string, Tone>} */
+  const tones = { copying: "good", promoting: "info", promoted: "plain", paused: "warn" };
+  const element = panel("Links", feed, (rows) =>
+    table.show(rows, [
+      text("Link", (row) => row.link),
+      text("State", (row) => row.state, ({ state }) => badge(tones[state] ?? "bad", sentence(state))),
+      text("Source", (row) => row.settings.bootstrap.join(), (row) => mono(row.settings.bootstrap.join(", "))),
+      figure("Topics", (row) => row.topic_count),
+      figure("Promoted", (row) => row.promoted_count),
+      figure("Lag", (row) => row.lag_records),
+      figure("Time lag", (row) => row.lag_ms, span),
+    ]),
+  );
+  element.hidden = true;
+  feed.listeners.push(() => (element.hidden = !feed.reply?.data.length));
+  return element;
 }
 
 function throughput() {
