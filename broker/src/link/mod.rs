@@ -1,7 +1,5 @@
 //! Cluster links: the tasks that copy topics from another cluster, and their connections to it.
 
-#![allow(dead_code, reason = "the tasks that use these items follow")]
-
 pub(crate) mod copy;
 pub(crate) mod follow;
 pub(crate) mod logins;

@@ -1,7 +1,5 @@
 //! What an image says of cluster links.
 
-#![allow(dead_code, reason = "the tasks that use these items follow")]
-
 use std::sync::Arc;
 
 use bytes::Bytes;
