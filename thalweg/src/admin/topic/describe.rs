@@ -41,9 +41,14 @@ impl TopicDetails {
         let ends = admin.topic_ends(&led, Isolation::ReadUncommitted).await?;
         let ends = ends.into_iter().map(|(tp, range)| (tp.partition.0, range)).collect();
         let link = match led.partitions.iter().find_map(|partition| partition.leader) {
-            Some(leader) => admin.topic_link(leader, name).await?.filter(|link| link.state != LinkedState::Promoted),
-            None => None,
+            Some(leader) => admin.topic_link(leader, name).await,
+            None => Ok(None),
         };
+        let link = link.unwrap_or_else(|error| {
+            notes.push(format!("it is unknown whether a link copies the topic: {error}"));
+            None
+        });
+        let link = link.filter(|link| link.state != LinkedState::Promoted);
         Ok(TopicDetails { topic, configs, ends, tiers, link })
     }
 
