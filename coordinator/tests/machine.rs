@@ -210,12 +210,6 @@ fn each_reason_not_to_create_a_topic_has_its_own_code() {
         (topic("x", 11, 1), 37, "at most 10"),
         (topic("x", 1, 0), 38, "at least 1"),
         (topic("x", 1, 3), 38, "there are 2"),
-        (configured("x", 2, &[("min.insync.replicas", "3")]), 40, "2 or less"),
-        (
-            NewTopic { configs: configured("x", 1, &[("min.insync.replicas", "2")]).configs, ..assigned("x", &[&[1]]) },
-            40,
-            "1 or less",
-        ),
         (configured("x", 1, &[("retention.m", "1")]), 40, "retention.ms"),
         (configured("x", 1, &[("segment.bytes", "1")]), 40, "segment.bytes"),
         (configured("x", 1, &[("retention.ms", "1"), ("retention.ms", "2")]), 40, "more than once"),
@@ -375,6 +369,31 @@ fn kafkas_topic_rules_begin_at_level_9() {
             vec![TopicRef { topic_id, ..TopicRef::default() }, TopicRef { name: "t".into(), ..TopicRef::default() }];
         cluster.apply(Kind::DeleteTopics(DeleteTopics { topics }));
         assert_eq!(cluster.state().topic("t").is_some(), is_kept);
+    }
+}
+
+/// Goal: before level 12, old and new coordinators decide alike.
+#[test]
+fn topics_accept_every_value_of_kafka_from_level_12() {
+    for (level, code) in [(11, 40), (12, 0)] {
+        let mut cluster = Cluster::at_level(level, 1);
+        cluster.create_one(topic("t", 1, 1));
+        for (key, value) in [
+            ("compression.zstd.level", "6"),
+            ("internal.segment.bytes", "100"),
+            ("max.decompressed.message.bytes", "1000"),
+            ("message.format.version", "2.8"),
+            ("min.insync.replicas", "2"),
+            ("remote.storage.enable", "true"),
+            ("retention.bytes", "-2"),
+            ("segment.index.bytes", "4"),
+        ] {
+            assert_eq!(cluster.create_one(configured(key, 1, &[(key, value)])).0, code, "{key}");
+            assert_eq!(cluster.alter(vec![on_topic("t", vec![change(key, Op::Set, Some(value))])])[0].0, code, "{key}");
+        }
+        for (key, code) in [("message.format.version", code), ("retention.m", 40)] {
+            assert_eq!(cluster.alter(vec![on_topic("t", vec![change(key, Op::Delete, None)])])[0].0, code, "{key}");
+        }
     }
 }
 

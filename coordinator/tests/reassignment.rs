@@ -19,8 +19,12 @@ struct World {
 
 impl World {
     fn new(replicas: &[i32]) -> World {
+        World::at_level(features::LEVEL, replicas)
+    }
+
+    fn at_level(level: u32, replicas: &[i32]) -> World {
         let mut world = World { machine: Machine::default(), index: 0 };
-        world.apply(features::first_command([3; 16]));
+        world.apply(features::founding([3; 16], level));
         for id in 1..=5 {
             let request = RegisterBrokerRequest {
                 broker_id: id,
@@ -216,7 +220,6 @@ fn what_cannot_be_is_refused_and_changes_nothing() {
         (&[1, 2, 9], false, 39, "9 is not registered"),
         (&[1, 2, -1], false, 39, "not registered"),
         (&[1, 2], true, 38, "the number is to stay"),
-        (&[1], false, 38, "min.insync.replicas is 2"),
     ] {
         let (told, message) = world.reassign(replicas, false, is_fixed);
         assert_eq!(told, code, "{replicas:?}: {message}");
@@ -229,6 +232,14 @@ fn what_cannot_be_is_refused_and_changes_nothing() {
     let codes: Vec<i32> = answers.into_iter().map(|one| one.error.unwrap().code).collect();
     assert_eq!(codes, [3, 3, 3, 42]);
     assert_eq!(*world.machine.state(), before);
+}
+
+#[test]
+fn from_level_12_a_move_may_leave_fewer_replicas_than_the_minimum() {
+    assert_eq!(World::at_level(11, &[1, 2, 3]).move_to(&[1]), 38);
+    let mut world = World::new(&[1, 2, 3]);
+    assert_eq!(world.move_to(&[1]), 0);
+    assert_eq!(world.seen(), (vec![1], vec![], vec![], vec![1], 1));
 }
 
 #[test]

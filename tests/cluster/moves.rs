@@ -111,7 +111,6 @@ fn impossible_moves_are_refused_with_the_reason() {
     for (line, reason) in [
         ("partition move t:0 --to 1,7", "broker 7 is not registered"),
         ("partition move t:0 --to 1,1", "more than once"),
-        ("partition move t:0 --to 2", "min.insync.replicas is 2"),
         ("partition move t --cancel", "is being moved"),
         ("partition transfer-leader t:0 --to 9", "not in sync"),
         ("partition move t:4 --to 1,2", "partitions 0 to 0"),
@@ -154,7 +153,6 @@ fn plans_edited_into_nonsense_and_the_last_brokers_end_are_refused_with_the_reas
         (with("to", json!([kept, -1])), 1, "broker -1, which it is to go to, is not alive"),
         (with("to", json!([kept, kept])), 1, "more than once"),
         (with("to", json!([])), 1, "at least one replica"),
-        (with("to", json!([kept])), 1, "min.insync.replicas is 2"),
         (with("partition", json!(7)), 1, "has no such partition"),
         (with("topic", json!("u")), 1, "make a new plan"),
         (with("bytes", json!(-1)), 2, "is not a valid plan"),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::limits::{CHANGES_MAX, STRING_BYTES_MAX};
 use thalweg_model::topic_config::{ConfigType, edited_list, key};
-use thalweg_model::{Durability, ErrorCode, TopicConfig};
+use thalweg_model::{Durability, ErrorCode};
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::config_change::Op;
 use thalweg_proto::v1::config_record::Resource;
@@ -154,7 +154,7 @@ fn alter_one(state: &State, request: &ConfigResource) -> Result<Vec<Record>, Kaf
         if resource == Resource::Topic && change.op == Op::Delete as i32 {
             topic_values::check_key(state, &change.key)?;
         }
-        apply(resource, change, &mut after)?;
+        apply(state, resource, change, &mut after)?;
     }
     if resource == Resource::Broker && state.feature_level(features::VERSION) >= features::LEVEL_OF_CLUSTER_KEYS {
         check_cluster_keys(&request.name, before, &after)?;
@@ -171,7 +171,8 @@ fn alter_one(state: &State, request: &ConfigResource) -> Result<Vec<Record>, Kaf
     }
     if resource == Resource::Topic {
         let config = topic_values::check(state, state.topic(&request.name).map(|topic| topic.id), before, &after)?;
-        if after.contains_key(MIN_ISR) && after.get(MIN_ISR) != before.get(MIN_ISR) {
+        if !topic_values::are_kafkas(state) && after.contains_key(MIN_ISR) && after.get(MIN_ISR) != before.get(MIN_ISR)
+        {
             min_isr::check(config.min_insync_replicas, replication_factor(state, &request.name))?;
         }
     }
@@ -283,7 +284,12 @@ fn resource(state: &State, request: &ConfigResource) -> Result<Resource, KafkaEr
     }
 }
 
-fn apply(resource: Resource, change: &ConfigChange, after: &mut BTreeMap<String, String>) -> Result<(), KafkaError> {
+fn apply(
+    state: &State,
+    resource: Resource,
+    change: &ConfigChange,
+    after: &mut BTreeMap<String, String>,
+) -> Result<(), KafkaError> {
     let name = &change.key;
     if name.is_empty() || name.len() > KEY_LENGTH_MAX {
         return Err(error(ErrorCode::InvalidConfig, format!("a key has 1 to {KEY_LENGTH_MAX} characters")));
@@ -302,9 +308,7 @@ fn apply(resource: Resource, change: &ConfigChange, after: &mut BTreeMap<String,
             if resource == Resource::Topic && key(name).is_none() {
                 // Refused as setting it would be, so that a typing error does not look like success.
                 let one = BTreeMap::from([(name.clone(), String::new())]);
-                let cause = TopicConfig::from_overrides(&one).err();
-                let message = cause.map_or_else(|| format!("unknown key '{name}'"), |cause| cause.to_string());
-                return Err(error(ErrorCode::InvalidConfig, message));
+                topic_values::read(state, &one).map_err(|cause| error(ErrorCode::InvalidConfig, cause.to_string()))?;
             }
             after.remove(name);
         }

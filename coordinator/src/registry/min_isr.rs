@@ -29,7 +29,7 @@ pub fn of_topic(state: &State, context: &Context, topic: TopicId) -> i32 {
     parsed(config.and_then(|config| config.get(MIN_ISR)), default(state, context))
 }
 
-/// A partition never has more replicas in sync than it has replicas, so a larger minimum would refuse every acks=all.
+/// Refuses a minimum above the number of replicas, as levels below 12 do. From then on it is only [`bounded`].
 ///
 /// # Errors
 /// Whoever sets it is at fault.

@@ -147,7 +147,8 @@ fn check_target(
         return Err(error(ErrorCode::InvalidReplicationFactor, message));
     }
     let min_isr = min_isr::of_topic(state, context, topic);
-    if target.len() < before && usize::try_from(min_isr).is_ok_and(|min_isr| target.len() < min_isr) {
+    let is_limited = !super::topic_values::are_kafkas(state);
+    if is_limited && target.len() < before && usize::try_from(min_isr).is_ok_and(|min_isr| target.len() < min_isr) {
         let message = format!(
             "min.insync.replicas is {min_isr}: with {} replicas no write with acks=all could succeed; lower it first, or \
              keep {min_isr} replicas",

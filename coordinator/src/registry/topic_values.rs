@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_model::{ErrorCode, TopicConfig, TopicId, topic_config};
+use thalweg_model::{ErrorCode, TopicConfig, TopicConfigError, TopicId, topic_config};
 use thalweg_proto::v1::KafkaError;
 
 use super::state::State;
@@ -15,8 +15,7 @@ pub(super) fn check(
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,
 ) -> Result<TopicConfig, KafkaError> {
-    let config = TopicConfig::from_overrides_strictly(after)
-        .map_err(|cause| error(ErrorCode::InvalidConfig, cause.to_string()))?;
+    let config = read(state, after).map_err(|cause| error(ErrorCode::InvalidConfig, cause.to_string()))?;
     let takes_dead_letters = after.get(DEAD_LETTERS).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     if takes_dead_letters && state.feature_level(features::VERSION) < thalweg_proto::LEVEL_OF_ASSIGNMENT {
         return Err(not_finalized(DEAD_LETTERS, thalweg_proto::LEVEL_OF_ASSIGNMENT));
@@ -40,6 +39,19 @@ pub(super) fn check(
         return Err(error(ErrorCode::InvalidConfig, format!("{MIN_LAG} ({min}) must not exceed {MAX_LAG} ({max})")));
     }
     Ok(config)
+}
+
+/// Whether topics accept everything that Kafka accepts.
+pub(super) fn are_kafkas(state: &State) -> bool {
+    state.feature_level(features::VERSION) >= thalweg_proto::LEVEL_OF_KAFKA_VALUES
+}
+
+pub(super) fn read(state: &State, overrides: &BTreeMap<String, String>) -> Result<TopicConfig, TopicConfigError> {
+    if are_kafkas(state) {
+        TopicConfig::from_overrides(overrides)
+    } else {
+        TopicConfig::from_overrides_strictly(overrides)
+    }
 }
 
 /// Refuses a key that older coordinators do not know, while they may still apply the same entry.

@@ -214,7 +214,8 @@ fn plan(
         assigned(state, &topic.assignments, 0, None)?
     };
     let factor = replicas.first().map_or(0, Vec::len);
-    if topic.configs.iter().any(|entry| entry.key == MIN_ISR && entry.value.is_some()) {
+    let sets_min_isr = topic.configs.iter().any(|entry| entry.key == MIN_ISR && entry.value.is_some());
+    if sets_min_isr && !topic_values::are_kafkas(state) {
         min_isr::check(config.min_insync_replicas, factor)?;
     }
     let mut id = seed.next_topic_id();

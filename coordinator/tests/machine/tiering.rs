@@ -352,9 +352,10 @@ fn tiering_needs_a_bucket_of_the_whole_cluster() {
     let mut cluster = Cluster::new(1);
     cluster.create_one(topic("t", 1, 1));
     let way_out = "cluster config set remote.storage.url";
-    refused(cluster.set("t", &[(ENABLE, "TRUE")]), way_out);
     refused(cluster.set_defaults(&[(DEFAULT_ENABLE, "true")]), way_out);
-    assert!(cluster.create_one(configured("new", 1, &[(ENABLE, "true")])).1.contains(way_out));
+    assert_eq!(cluster.create_one(configured("waiting", 1, &[(ENABLE, "true")])).0, 0);
+    cluster.delete("waiting");
+    assert_eq!(cluster.extended().count(), 0, "without a bucket the topic has no objects to delete");
     for value in [(BUCKET_URL_KEY, URL), ("log.local.retention.ms", "5")] {
         let one_broker = ConfigResource { kind: 4, name: "1".into(), changes: sets(&[value]), replace_all: false };
         refused(cluster.alter_one(one_broker), "whole cluster");

@@ -70,8 +70,9 @@ pub(super) fn url(state: &State) -> Option<&str> {
 pub fn check_topic(state: &State, topic: Option<TopicId>, before: &Values, after: &Values) -> Checked {
     let (old, new) = (TopicSettings::with(state, before), TopicSettings::with(state, after));
     let is_changed = |key: &str| before.get(key) != after.get(key);
+    // The keys take effect when the cluster gets a bucket. Until then brokers keep all records, and warn.
     if url(state).is_none() {
-        return if is_changed(ENABLE) && is_true(new.own(ENABLE)) { Err(needs_bucket(ENABLE)) } else { Ok(()) };
+        return Ok(());
     }
     for (local_key, total_key) in [("local.retention.ms", "retention.ms"), ("local.retention.bytes", "retention.bytes")]
     {
