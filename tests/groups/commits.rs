@@ -218,9 +218,9 @@ fn only_members_commit_to_a_group_that_has_some() {
     leave(&mut conn, &member);
     assert_eq!(Commit { generation: 1, ..own }.call(&mut conn), unknown, "the member is gone");
     assert_eq!(Commit::simple(&group, &topic, 8).call(&mut conn), 0);
-    // Kafka still takes commits without a group from the oldest consumers; nobody could ask for them by a name.
-    let nameless = Commit::simple("", &topic, 1).call(&mut conn);
-    assert_eq!(nameless, target.ours_or_kafkas(ErrorCode::InvalidGroupId.code(), 0));
+    // Old consumers have the empty group id by default.
+    assert_eq!(Commit::simple("", &topic, 1).call(&mut conn), 0);
+    assert_eq!(committed(&mut conn, 8, "", &topic).0, 1);
 }
 
 fn leave(conn: &mut Conn, member: &Member) {

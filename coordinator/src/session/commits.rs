@@ -205,9 +205,6 @@ impl Session {
     }
 
     fn check_commit(&mut self, now: MonoTime, state: &State, commit: &GroupCommit) -> Result<(), KafkaError> {
-        if commit.group_id.is_empty() {
-            return Err(error(ErrorCode::InvalidGroupId, "a group id cannot be empty; set group.id"));
-        }
         check_size(&commit.group_id, commit.offsets.len())?;
         limits::check_commit(state, commit)?;
         self.consumers.check_commit(state, commit).unwrap_or_else(|| self.groups.check_commit(now, state, commit))
