@@ -137,11 +137,7 @@ fn advertised_ranges_hold_what_old_clients_test_for() {
         let (got_min, got_max) = range(&mut conn, key);
         assert!(got_min <= min && max <= got_max, "key {key}: {got_min}-{got_max} lacks part of {min}-{max}");
     }
-    // Kafka shows its share-state APIs (83-87) on the clients' listener too.
-    let internal: Vec<i16> = [4, 5, 6, 7, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82]
-        .into_iter()
-        .chain(if target.is_kafka() { 0..0 } else { 83..88 })
-        .collect();
+    let internal = [4, 5, 6, 7, 52, 53, 54, 56, 58, 59, 62, 63, 67, 70, 73, 82];
     for api in api_versions(&mut conn, 0).api_keys {
         assert!(!internal.contains(&api.api_key), "key {} is between brokers", api.api_key);
     }

@@ -5,6 +5,7 @@
 //! - From version 3 on the client names itself; a name or version that breaks Kafka's pattern is error 42.
 //! - In version 5 the client may name the cluster and the node that it expects; a mismatch is error 129 (KIP-1242).
 //! - The APIs of consumer groups and share groups are listed once thalweg.version allows them.
+//! - The APIs of missing features are listed too, and metadata.version is that of Kafka 4.4: tools tell the release by both.
 //! - Inspect, which is our own, is listed to our own client only: no other need cope with a key that it does not know.
 //! - Our own client is answered once this broker's metadata is current. Each command of the command line opens its own
 //!   connections, so its login, Metadata and Produce requests see what the command before it changed.
@@ -39,7 +40,9 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: ApiVersio
         return ApiVersionsResponse { error_code: ErrorCode::RebootstrapRequired.code(), ..Default::default() };
     }
     services.clients.note(&request.client_software_name, &request.client_software_version);
-    let api_keys = at_level(served(&request.client_software_name), image.level());
+    let mut api_keys = at_level(served(&request.client_software_name), image.level());
+    api_keys.extend(super::switched_off::listed());
+    api_keys.sort_by_key(|api| api.api_key);
     let response = ApiVersionsResponse { api_keys, ..Default::default() };
     if cx.version() >= 3 { with_features(response, image.level()) } else { response }
 }
@@ -121,7 +124,10 @@ fn served(software: &str) -> Vec<ApiVersion> {
 }
 
 /// Kafka's features: the name, the level of thalweg.version that enables it, and its own level.
-const FEATURES: [(&str, u32, i16); 4] = [
+const FEATURES: [(&str, u32, i16); 6] = [
+    // 4.4-IV2.
+    ("metadata.version", 1, 33),
+    ("eligible.leader.replicas.version", 1, 1),
     ("transaction.version", LEVEL_OF_TRANSACTIONS, 2),
     ("group.version", LEVEL_OF_ASSIGNMENT, 1),
     ("share.version", LEVEL_OF_ASSIGNMENT, 2),
@@ -186,7 +192,7 @@ mod tests {
     #[test]
     fn new_kinds_of_groups_are_advertised_only_at_their_level() {
         for (level, expected) in
-            [(LEVEL_OF_ASSIGNMENT - 1, (0, 2)), (LEVEL_OF_ASSIGNMENT, (9, 4)), (LEVEL_OF_STREAMS_GROUPS, (11, 5))]
+            [(LEVEL_OF_ASSIGNMENT - 1, (0, 4)), (LEVEL_OF_ASSIGNMENT, (9, 6)), (LEVEL_OF_STREAMS_GROUPS, (11, 7))]
         {
             let apis = at_level(served(""), level).into_iter().filter(|api| matches!(api.api_key, 68 | 69 | 76..=92));
             let features = with_features(ApiVersionsResponse::default(), level).finalized_features;

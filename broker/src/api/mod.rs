@@ -28,6 +28,7 @@ mod sasl;
 pub(crate) mod services;
 pub(crate) mod shares;
 pub(crate) mod state;
+pub(crate) mod switched_off;
 #[cfg(test)]
 pub(crate) mod testing;
 mod topic_ids;

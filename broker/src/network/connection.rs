@@ -337,6 +337,11 @@ impl Connection {
                 self.send(Reply::Frame(frame)).await?;
                 return Ok(());
             }
+            Err(error @ RequestError::UnknownApi { api_key, api_version, correlation_id }) => {
+                let is_logged_in = self.session.as_ref().is_some_and(|session| session.user.is_some());
+                let frame = api::switched_off::response(api_key, api_version, correlation_id, is_logged_in);
+                return self.send(Reply::Frame(frame.ok_or(error)?)).await;
+            }
             Err(error) => return Err(error.into()),
         };
         let key = header.api_key;

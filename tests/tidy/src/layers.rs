@@ -131,7 +131,7 @@ const LAYERS: &[(&str, &str, &[&str])] = &[
         &[
             // ApiVersions lists the table of handlers, in which it has a line itself.
             "api_versions documented is_served answer answer_extended answer_throttled ends_with_input",
-            "topic_ids sasl",
+            "topic_ids sasl switched_off",
             "inspect",
             "admin",
             "shares",
