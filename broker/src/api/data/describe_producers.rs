@@ -1,8 +1,8 @@
-//! DescribeProducers (key 61, version 0): what a partition remembers of its producers (KIP-664). Only the leader answers: 6.
+//! DescribeProducers (key 61, version 0): what a partition remembers of its producers (KIP-664). Every replica answers for its own log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_model::{ErrorCode, LeaderEpoch};
+use thalweg_model::{ErrorCode, PartitionIndex};
 use thalweg_storage::ProducerInfo;
 use thalweg_wire::messages::describe_producers::{PartitionResponse, ProducerState, TopicResponse};
 use thalweg_wire::messages::{DescribeProducersRequest, DescribeProducersResponse};
@@ -42,7 +42,11 @@ pub async fn handle(
 }
 
 async fn producers(services: &Services, topic: &str, index: i32) -> Result<Vec<ProducerState>, ErrorCode> {
-    let partition = services.led_partition(topic, index, LeaderEpoch::NONE)?;
+    let index = PartitionIndex(index);
+    let partition = services.partitions.partition(topic, index).ok_or_else(|| services.absent(topic, index))?;
+    if partition.is_offline() {
+        return Err(ErrorCode::KafkaStorageError);
+    }
     let known = services.workers().ask(&partition, |writer| writer.log().producer_state()).await;
     let known = known.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
     Ok(known.iter().map(state).collect())
