@@ -158,7 +158,8 @@ fn quotas_are_validated_filtered_and_kept_across_a_crash() {
         ("user", "b", "producer_byte_rate", 1.5, invalid),
         ("user", "b", "request_percentage", f64::NAN, invalid),
         ("user", "b", "request_percentage", 0.0, invalid),
-        ("user", "b", "controller_mutation_rate", 1.0, invalid),
+        ("user", "b", "controller_mutation_rate", 1.0, 0),
+        ("user", "b", "no_such_rate", 1.0, invalid),
         ("ip", "127.0.0.1", "connection_creation_rate", 1.0, invalid),
     ] {
         let entity = EntityData::default().with_entity_type(text(entity_type)).with_entity_name(Some(text(name)));

@@ -1,4 +1,6 @@
 //! AlterClientQuotas (key 49, versions 0-1). An invalid entry gets error 42 and changes nothing; the others are applied together.
+//!
+//! Kafka's quotas on topic creation and on new connections are accepted with a warning, and neither stored nor enforced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +34,16 @@ pub async fn handle(
     }
     let quotas = entries.values().flatten().flatten().cloned().collect();
     let refusal = store(services, quotas, request.validate_only).await.err();
+    let mut ops = request.entries.iter().flat_map(|entry| &entry.ops);
+    if let Some(op) = ops.find(|op| !op.remove && [MUTATION_RATE, CONNECTION_RATE].contains(&op.key.as_str()))
+        && !request.validate_only
+    {
+        tracing::warn!(
+            key = op.key,
+            reason = "this quota is neither stored nor enforced",
+            "this setting has no effect"
+        );
+    }
     let results = entries.into_iter().map(|(parts, changes)| {
         let invalid = changes.err().map(|message| (ErrorCode::InvalidRequest, message));
         let (code, error_message) = invalid.or_else(|| refusal.clone()).unzip();
@@ -42,6 +54,12 @@ pub async fn handle(
 }
 
 fn records(entry: &QuotaAlteration) -> Result<Vec<v1::QuotaRecord>, String> {
+    if let [only] = &entry.entity[..]
+        && only.entity_type == "ip"
+    {
+        let is_valid = entry.ops.iter().all(|op| op.key == CONNECTION_RATE && (op.remove || op.value > 0.0));
+        return if is_valid { Ok(Vec::new()) } else { Err(format!("an ip takes only {CONNECTION_RATE}, above 0")) };
+    }
     let entity = QuotaEntity::from_parts(entry.entity.iter().map(EntityData::pair))?;
     entity.check()?;
     let (mut records, mut seen) = (Vec::new(), BTreeSet::new());
@@ -54,6 +72,7 @@ fn records(entry: &QuotaAlteration) -> Result<Vec<v1::QuotaRecord>, String> {
                 key.check(op.value)?;
                 records.push(v1::QuotaRecord::new(&entity, key, Some(op.value)));
             }
+            None if op.key == MUTATION_RATE && op.value > 0.0 => {}
             None => {
                 let supported = QuotaKey::ALL.map(QuotaKey::name).join(", ");
                 return Err(format!("the quota '{:.64}' is not supported; use one of {supported}", op.key));
@@ -74,3 +93,6 @@ async fn store(services: &Services, quotas: Vec<v1::QuotaRecord>, validate_only:
     }
     Ok(())
 }
+
+const MUTATION_RATE: &str = "controller_mutation_rate";
+const CONNECTION_RATE: &str = "connection_creation_rate";
