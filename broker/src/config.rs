@@ -15,6 +15,9 @@ pub(crate) mod authorizer;
 pub mod exposure;
 pub(crate) mod groups;
 mod http;
+#[doc(hidden)]
+pub mod kafka_keys;
+pub mod log_levels;
 mod memory;
 pub mod network;
 pub(crate) mod oauth;

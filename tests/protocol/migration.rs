@@ -1,28 +1,56 @@
 //! What migration tools need: every topic key of Kafka, no key of ours in a copy, and Kafka's responses to unusual requests.
 
+use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{DeleteTopicsRequest, IncrementalAlterConfigsRequest, MetadataRequest};
+use kafka_protocol::messages::{
+    AddPartitionsToTxnRequest, ApiVersionsRequest, CreateDelegationTokenRequest, DeleteTopicsRequest,
+    DescribeConfigsRequest, DescribeDelegationTokenRequest, DescribeProducersRequest, ExpireDelegationTokenRequest,
+    IncrementalAlterConfigsRequest, MetadataRequest, ReadShareGroupStateRequest, RemoveRaftVoterRequest,
+    RenewDelegationTokenRequest,
+};
 use serde_json::Value;
-use thalweg_tests::batch::read_batches;
-use thalweg_tests::calls::{Fetch, append, create_topic, init_producer_id, metadata, text, topic_id, topic_name};
-use thalweg_tests::{Batch, Cli, Node, Record, target};
+use thalweg_tests::batch::{Codec, read_batches};
+use thalweg_tests::calls::{
+    Fetch, append, create_replicated_topic, create_topic, init_producer_id, list_offset, metadata, produce,
+    produce_request, read_from, text, topic_id, topic_name,
+};
+use thalweg_tests::transaction::{Producer, until};
+use thalweg_tests::{Batch, Cli, Cluster, Conn, Node, Record, target};
 
-/// Key, Kafka's default, and a value that Kafka accepts and Thalweg cannot honour.
-const FIXED: [(&str, &str, Option<&str>); 12] = [
-    ("compression.gzip.level", "-1", Some("9")),
-    ("compression.lz4.level", "9", Some("17")),
-    ("compression.zstd.level", "3", Some("19")),
-    ("errors.deadletterqueue.group.enable", "false", None),
-    ("local.retention.bytes", "-2", None),
-    ("local.retention.ms", "-2", None),
-    ("max.decompressed.message.bytes", "2147483639", Some("1000")),
-    ("remote.copy.lag.bytes", "-1", None),
-    ("remote.copy.lag.ms", "0", None),
-    ("remote.log.copy.disable", "false", None),
-    ("remote.log.delete.on.disable", "false", None),
-    ("remote.storage.enable", "false", None),
+/// Values that Kafka accepts, at the ends of their ranges or for features that are missing here.
+const ACCEPTED: [(&str, &str); 15] = [
+    ("compression.gzip.level", "9"),
+    ("compression.lz4.level", "17"),
+    ("compression.zstd.level", "-131072"),
+    ("internal.segment.bytes", "100"),
+    ("local.retention.bytes", "1"),
+    ("local.retention.ms", "1"),
+    ("max.decompressed.message.bytes", "1"),
+    ("message.downconversion.enable", "false"),
+    ("message.format.version", "2.8-IV1"),
+    ("message.timestamp.difference.max.ms", "1000"),
+    ("min.insync.replicas", " 2 "),
+    ("remote.copy.lag.ms", "-1"),
+    ("remote.storage.enable", "true"),
+    ("retention.bytes", "-2"),
+    ("segment.index.bytes", "4"),
 ];
+
+/// Sets each key, or deletes it if it has no value. Returns the error code.
+fn alter(conn: &mut Conn, kind: i8, name: &str, changes: &[(&str, Option<&str>)]) -> i16 {
+    let change = |(key, value): &(&str, Option<&str>)| {
+        AlterableConfig::default()
+            .with_name(text(key))
+            .with_config_operation(value.is_none().into())
+            .with_value(value.map(text))
+    };
+    let resource = AlterConfigsResource::default().with_resource_type(kind).with_resource_name(text(name));
+    let resources = vec![resource.with_configs(changes.iter().map(change).collect())];
+    conn.call(1, &IncrementalAlterConfigsRequest::default().with_resources(resources)).responses[0].error_code
+}
 
 fn configs(cli: &Cli, topic: &str) -> Vec<Value> {
     cli.json(&format!("topic describe {topic}"))[0]["configs"].as_array().unwrap().clone()
@@ -37,34 +65,171 @@ fn mirrored(cli: &Cli, topic: &str) -> Vec<String> {
 }
 
 #[test]
-fn keys_of_missing_features_accept_their_default_and_refuse_other_values_with_a_reason() {
+fn a_topic_with_unusual_values_of_kafka_is_created_and_takes_records() {
     let Some(node) = Node::own(&[]) else { return };
     let (mut conn, cli) = (node.conn(), Cli::at(node.addr()));
-    assert_eq!(create_topic(&mut conn, "t", 1, &FIXED.map(|(key, default, _)| (key, default))).error_code, 0);
-    assert_eq!(configs(&cli, "t").len(), 37 + 2);
-    for (key, _, other) in FIXED {
-        let Some(other) = other else { continue };
-        let refused = create_topic(&mut conn, "refused", 1, &[(key, other)]);
-        let message = refused.error_message.unwrap_or_default();
-        assert!(refused.error_code == 40 && message.contains(key) && message.contains("because"), "{message}");
+    assert_eq!(create_topic(&mut conn, "t", 1, &ACCEPTED).error_code, 0);
+    let described = configs(&cli, "t");
+    assert_eq!(described.len(), 37 + 2 + 4);
+    for (key, value) in ACCEPTED {
+        assert!(described.iter().any(|entry| entry["name"] == key && entry["value"] == value.trim()), "{key}");
     }
-    // MirrorMaker's request for a topic of Kafka 3 or 4: one key set, all others deleted.
-    let removed = ["message.format.version", "message.downconversion.enable", "message.timestamp.difference.max.ms"];
-    let keys: Vec<&str> = FIXED.iter().map(|(key, ..)| *key).chain(removed).collect();
-    cli.ok(&format!("topic alter t --set retention.ms=-1 --unset {}", keys.join(" --unset ")));
-    assert_eq!(mirrored(&cli, "t"), ["retention.ms"]);
+    let value = "x".repeat(5_000);
+    for _ in 0..3 {
+        let request = produce_request(-1, "t", &[(0, Some(Batch::values(&[&value]).encode()))]).with_timeout_ms(0);
+        assert_eq!(conn.call(9, &request).responses[0].partition_responses[0].error_code, 0);
+    }
+    assert_eq!(read_from(&mut conn, "t", 0).len(), 3);
+    // MirrorMaker's request: one key set, and all others deleted, a vendor's among them.
+    let deleted = ACCEPTED.iter().map(|(key, _)| *key).chain(["confluent.tier.enable"]).map(|key| (key, None));
+    assert_eq!(alter(&mut conn, 2, "t", &deleted.chain([("retention.ms", Some("-1"))]).collect::<Vec<_>>()), 0);
+    assert_eq!((mirrored(&cli, "t"), configs(&cli, "t").len()), (vec!["retention.ms".to_owned()], 37 + 2));
+    assert!(cli.run("topic alter t --unset retention.m").err.contains("did you mean 'retention.ms'"));
 }
 
-/// A topic whose tiering was switched off in Kafka keeps these values.
 #[test]
-fn without_a_bucket_only_switching_tiering_on_is_refused() {
+fn without_a_bucket_a_tiered_topic_keeps_its_records_on_disk_and_warns() {
+    let Some(mut node) = Node::own(&["log.retention.check.interval.ms=50"]) else { return };
+    let (mut conn, cli) = (node.conn(), Cli::at(node.addr()));
+    for command in [
+        "topic create t -c remote.storage.enable=true -c retention.ms=-1 -c segment.ms=1",
+        "topic alter t --set local.retention.ms=1 --set local.retention.bytes=1",
+        "topic describe t",
+    ] {
+        assert!(cli.ok(command).err.contains("no effect: the cluster has no bucket"), "{command}");
+    }
+    assert!(cli.run("doctor").out.contains("1 topic(s) enable tiered storage"));
+    assert!(!cli.ok("topic create expiring -c retention.ms=1 -c remote.storage.enable=false").err.contains("warning"));
+    for topic in ["t", "t", "t", "expiring"] {
+        append(&mut conn, topic, Batch::values(&["x"]).encode());
+    }
+    until(|| (list_offset(&mut conn, "expiring", 0, -2).1 == 1).then_some(()));
+    assert_eq!(read_from(&mut conn, "t", 0).len(), 3);
+    node.stop();
+    assert_eq!(node.log().matches("the cluster has no bucket").count(), 3, "{}", node.log());
+}
+
+#[test]
+fn the_broker_compresses_at_the_level_of_the_topic_or_else_its_own() {
+    let Some(node) = Node::own(&["compression.zstd.level=-131072"]) else { return };
+    let mut conn = node.conn();
+    assert_eq!(create_topic(&mut conn, "t", 1, &[("compression.type", "zstd")]).error_code, 0);
+    let value: String = (0..10_000_u32).map(|number| (number * number % 977).to_string()).collect();
+    let mut stored_size = |change: Option<(i8, &str, &str)>| {
+        if let Some((kind, name, level)) = change {
+            assert_eq!(alter(&mut conn, kind, name, &[("compression.zstd.level", Some(level))]), 0);
+        }
+        let offset = append(&mut conn, "t", Batch::values(&[&value]).encode());
+        let batch = read_batches(&Fetch::default().one(&mut conn, "t", offset).records.unwrap()).remove(0);
+        assert_eq!(batch.records[0].value.as_deref(), Some(value.as_bytes()));
+        batch.size
+    };
+    let sizes = [None, Some((4, "", "22")), Some((2, "t", "-131072"))].map(&mut stored_size);
+    assert!(sizes[1] < sizes[0] / 2 && sizes[2] == sizes[0], "{sizes:?}");
+}
+
+#[test]
+fn only_records_of_compressed_batches_are_limited_by_their_decompressed_size() {
+    let target = target();
+    let mut conn = target.conn();
+    let topic = target.topic_with(&mut conn, 1, &[("max.decompressed.message.bytes", "1000")]);
+    for (codec, length, code) in [(Codec::Gzip, 900, 0), (Codec::Gzip, 1_001, 87), (Codec::None, 1_001, 0)] {
+        let batch = Batch::values(&[&"x".repeat(900), &"x".repeat(length)]).codec(codec).encode();
+        assert_eq!(produce(&mut conn, &topic, batch).error_code, code, "{codec:?} {length}");
+    }
+}
+
+#[test]
+fn a_client_changes_the_log_levels_of_a_running_broker() {
     let Some(node) = Node::own(&[]) else { return };
     let mut conn = node.conn();
-    let kept = [("local.retention.ms", "1000"), ("remote.copy.lag.ms", "1000"), ("remote.log.copy.disable", "true")];
-    assert_eq!(create_topic(&mut conn, "t", 1, &kept).error_code, 0);
-    let refused = create_topic(&mut conn, "refused", 1, &[("remote.storage.enable", "true")]);
-    let message = refused.error_message.unwrap_or_default();
-    assert!(refused.error_code == 40 && message.contains("remote.storage.url"), "{message}");
+    let id = metadata(&mut conn, 12, Some(&[]), false).brokers[0].node_id.0.to_string();
+    let logger = "thalweg_broker::config";
+    for (topic, level, shown) in [("hidden", Some("ERROR"), Some("ERROR")), ("logged", None, None)] {
+        assert_eq!(alter(&mut conn, 8, &id, &[(logger, level)]), 0);
+        let resource = DescribeConfigsResource::default().with_resource_type(8).with_resource_name(text(&id));
+        let described =
+            conn.call(4, &DescribeConfigsRequest::default().with_resources(vec![resource])).results.remove(0);
+        assert!(described.configs.iter().any(|entry| &*entry.name == "root" && entry.config_source == 6));
+        let entry = described.configs.iter().find(|entry| &*entry.name == logger);
+        assert_eq!(entry.and_then(|entry| entry.value.as_deref()), shown);
+        create_topic(&mut conn, topic, 1, &[("preallocate", "true")]);
+    }
+    let log = node.log();
+    let warnings: Vec<&str> = log.lines().filter(|line| line.contains("this setting has no effect")).collect();
+    assert!(matches!(warnings[..], [only] if only.contains("logged")), "{log}");
+    for (name, change, code) in
+        [(&*id, ("root", None), 42), (&id, ("kafka", Some("INFO")), 40), ("77", (logger, None), 42)]
+    {
+        assert_eq!(alter(&mut conn, 8, name, &[change]), code, "{change:?}");
+    }
+}
+
+#[test]
+fn keys_that_only_kafka_needs_do_not_fail_a_change_of_other_keys() {
+    let Some(node) = Node::own(&[]) else { return };
+    let (mut conn, cli) = (node.conn(), Cli::at(node.addr()));
+    assert_eq!(alter(&mut conn, 4, "", &[("num.replica.fetchers", Some("2")), ("log.retention.ms", Some("777"))]), 0);
+    let listed = cli.ok("cluster config list").out;
+    assert!(listed.contains("777") && !listed.contains("fetchers") && node.log().contains("fetchers"), "{listed}");
+    assert!(cli.ok("group alter g --set share.assignor.offload.enable=false").err.contains("has no effect"));
+}
+
+#[test]
+fn the_apis_of_missing_features_are_listed_and_answered_as_by_kafka() {
+    let mut conn = target().conn();
+    let software =
+        ApiVersionsRequest::default().with_client_software_name(text("t")).with_client_software_version(text("1"));
+    let versions = conn.call(4, &software);
+    let release = versions.finalized_features.iter().find(|feature| &*feature.name == "metadata.version");
+    assert_eq!(release.map(|feature| feature.max_version_level), Some(33));
+    for key in (38..=41).chain([80, 81]).chain(83..=87).chain([93, 94]) {
+        assert!(versions.api_keys.iter().any(|api| api.api_key == key), "{key}");
+    }
+    for version in 1..=3 {
+        assert_eq!(conn.call(version, &CreateDelegationTokenRequest::default()).error_code, 64);
+        assert_eq!(conn.call(version, &DescribeDelegationTokenRequest::default().with_owners(None)).error_code, 64);
+        assert_eq!(conn.call(version.min(2), &RenewDelegationTokenRequest::default()).error_code, 64);
+        assert_eq!(conn.call(version.min(2), &ExpireDelegationTokenRequest::default()).error_code, 64);
+    }
+    assert_ne!(conn.call(0, &RemoveRaftVoterRequest::default()).error_code, 0);
+    assert!(conn.call(0, &ReadShareGroupStateRequest::default()).results.is_empty());
+}
+
+#[test]
+fn version_5_of_add_partitions_verifies_or_adds() {
+    let target = target();
+    let mut conn = target.conn();
+    let (topic, producer) = (target.topic(&mut conn), Producer::new(&mut conn));
+    let codes = [true, false, true].map(|verify_only| {
+        let topic = AddPartitionsToTxnTopic::default().with_name(topic_name(&topic)).with_partitions(vec![0]);
+        let transaction = AddPartitionsToTxnTransaction::default()
+            .with_transactional_id(producer.name.clone())
+            .with_producer_id(producer.id)
+            .with_producer_epoch(producer.epoch)
+            .with_verify_only(verify_only)
+            .with_topics(vec![topic]);
+        let response = conn.call(5, &AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]));
+        response.results_by_transaction[0].topic_results[0].results_by_partition[0].partition_error_code
+    });
+    assert_eq!(codes, [120, 0, 0]);
+}
+
+#[test]
+fn followers_describe_the_producers_of_their_logs() {
+    let cluster = Cluster::start(2, &[]);
+    create_replicated_topic(&mut cluster.conn(), "t", 1, 2, &[]);
+    cluster.until_in_sync("t", 2);
+    let mut conns: Vec<Conn> = cluster.addrs().split(',').map(Conn::open).collect();
+    let (id, epoch) = init_producer_id(&mut conns[0]);
+    let batch = Batch::values(&["x"]).producer(id, epoch, 0).encode();
+    until(|| conns.iter_mut().any(|conn| produce(conn, "t", batch.clone()).error_code == 0).then_some(()));
+    let topic = TopicRequest::default().with_name(topic_name("t")).with_partition_indexes(vec![0]);
+    let request = DescribeProducersRequest::default().with_topics(vec![topic]);
+    for conn in &mut conns {
+        let first = until(|| conn.call(0, &request).topics[0].partitions[0].active_producers.first().cloned());
+        assert_eq!(first.producer_id.0, id);
+    }
 }
 
 #[test]

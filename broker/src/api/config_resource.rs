@@ -4,6 +4,7 @@ use thalweg_model::limits::prefix;
 use thalweg_model::{ErrorCode, NodeId};
 
 use crate::api::admin_calls::Refusal;
+use crate::config::kafka_keys::{Support, support, why_not_a_property};
 use crate::config::properties::{self, PropertyError, Scope};
 use crate::machine::group_config::KEY_BYTES_MAX;
 use crate::machine::image::{ConfigScope, Image};
@@ -12,6 +13,8 @@ use crate::machine::image::{ConfigScope, Image};
 pub const KIND_TOPIC: i8 = 2;
 /// Kafka's number of brokers.
 pub const KIND_BROKER: i8 = 4;
+/// Kafka's number of a broker's loggers.
+pub(crate) const KIND_LOGGER: i8 = 8;
 /// Kafka's number of groups.
 pub(crate) const KIND_GROUP: i8 = 32;
 
@@ -29,7 +32,7 @@ pub fn broker_scope(name: &str, own: NodeId) -> Result<ConfigScope, Refusal> {
     Err((ErrorCode::InvalidRequest, format!("this is broker {own}; '{name}' is to be asked itself")))
 }
 
-/// Checks a value for a broker's key; `None` is a deletion.
+/// Checks a value for a broker's key; `None` is a deletion. A key of Kafka that is not needed here passes.
 ///
 /// # Errors
 /// 40 for an unknown key (with the nearest) or a bad value, 42 for a key that is fixed while the broker runs.
@@ -41,6 +44,15 @@ pub fn check_broker_value(scope: &ConfigScope, key: &str, value: Option<&str>) -
                 format!("{key} is read only at start; set {name}, in milliseconds ({unit_ms} times the number)");
             return Err((ErrorCode::InvalidConfig, message));
         }
+        let value = value.unwrap_or_default();
+        match support(key, value) {
+            Support::NotNeeded => return Ok(()),
+            Support::Supported => return Err(static_key(key)),
+            Support::Layout(_) | Support::Refused(_) => {
+                return Err((ErrorCode::InvalidConfig, why_not_a_property(key, value).unwrap_or_default()));
+            }
+            Support::Unknown => {}
+        }
         let nearest = properties::nearest_property(prefix(key, KEY_BYTES_MAX));
         let error = PropertyError::UnknownKey { key: key.to_owned(), nearest };
         return Err((ErrorCode::InvalidConfig, error.to_string()));
@@ -51,8 +63,7 @@ pub fn check_broker_value(scope: &ConfigScope, key: &str, value: Option<&str>) -
         return Err((ErrorCode::InvalidConfig, message));
     }
     if !matches!(property.scope, Scope::TopicDefault(_) | Scope::Running | Scope::Cluster) {
-        let message = format!("{key} cannot be changed while the broker runs; set it in its configuration file");
-        return Err((ErrorCode::InvalidRequest, message));
+        return Err(static_key(key));
     }
     match value {
         Some(value) => {
@@ -60,6 +71,11 @@ pub fn check_broker_value(scope: &ConfigScope, key: &str, value: Option<&str>) -
         }
         None => Ok(()),
     }
+}
+
+fn static_key(key: &str) -> Refusal {
+    let message = format!("{key} cannot be changed while the broker runs; set it in its configuration file");
+    (ErrorCode::InvalidRequest, message)
 }
 
 /// What APPEND and SUBTRACT of a broker's list start from: the value that holds now.
@@ -108,6 +124,21 @@ mod tests {
                 .1
                 .contains("log.retention.ms")
         );
+    }
+
+    #[test]
+    fn a_key_of_kafka_is_not_taken_for_a_typing_error() {
+        let check = |key| check_broker_value(&ConfigScope::Broker(NodeId(1)), key, Some("2"));
+        assert_eq!(check("num.replica.fetchers"), Ok(()));
+        for (key, advice) in [
+            ("cordoned.log.dirs", "broker cordon"),
+            ("listener.name.outer.ssl.keystore.location", "configuration file"),
+            ("log.dir", "--data-dir"),
+            ("num.partition", "did you mean 'num.partitions'"),
+        ] {
+            let (_, message) = check(key).unwrap_err();
+            assert!(message.contains(advice), "{message}");
+        }
     }
 
     #[test]

@@ -107,6 +107,11 @@ impl Properties {
         }
     }
 
+    /// The value, unless it is a default.
+    pub(crate) fn given(&self, name: &str) -> Option<&str> {
+        self.given.get(name).map(String::as_str)
+    }
+
     /// The default on this node.
     pub(crate) fn default_of(&self, property: &Property) -> &str {
         self.fitted.get(property.name).map_or(property.default, String::as_str)
@@ -164,6 +169,11 @@ pub(crate) fn warn_if_ignored(resource: &str, key: &str, value: &str) {
 /// Whether the property is the bucket's URL or a tiering default. Only the cluster's value of it counts.
 pub(crate) fn is_bucket_setting(name: &str) -> bool {
     name == BUCKET_URL_KEY || topic_key(name).is_some_and(topic_config::is_tier_key)
+}
+
+/// Whether [`Properties::set`] knows the key, perhaps in other units or with a listener's prefix.
+pub(crate) fn is_known(key: &str) -> bool {
+    property(key).is_some() || key_in_millis(key).is_some() || split_listener_prefix(key).is_some()
 }
 
 /// Looks a property up by its exact name.
@@ -311,7 +321,7 @@ mod tests {
     fn every_topic_key_has_a_broker_default_of_the_same_value() {
         for key in topic_config::KEYS {
             let is_of_one_topic = key.name.ends_with("throttled.replicas") || key.name.starts_with("remote.log.");
-            if is_of_one_topic || topic_config::is_fixed(key.name) {
+            if is_of_one_topic || key.name == "errors.deadletterqueue.group.enable" {
                 assert!(default_of_topic_key(key.name).is_none());
                 continue;
             }

@@ -5,6 +5,7 @@
 //! A change copies nothing that grows with the cluster, and a series of changes to one topic copies its partitions once.
 
 mod builder;
+mod codecs;
 pub(crate) mod edits;
 mod links;
 mod security;

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use arc_swap::{ArcSwap, Guard};
 use rpds::HashTrieMapSync;
+use thalweg_model::topic_config::CodecConfig;
 use thalweg_model::{
     ErrorCode, LeaderEpoch, MonoTime, Offset, PartitionIndex, TopicConfig, TopicId, TopicName, TopicPartition,
 };
@@ -33,6 +34,7 @@ pub struct Partition {
     pub dir: PathBuf,
     view: Arc<ReadView>,
     config: ArcSwap<TopicConfig>,
+    codecs: Mutex<CodecConfig>,
     high_watermark: AtomicI64,
     /// -1 while this replica does not lead.
     leader_epoch: AtomicI32,
@@ -117,6 +119,7 @@ impl Partition {
             dir: new.dir,
             view: new.view,
             config: ArcSwap::from_pointee(new.config),
+            codecs: Mutex::default(),
             high_watermark: AtomicI64::new(new.high_watermark.0),
             leader_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
             follower_epoch: AtomicI32::new(LeaderEpoch::NONE.0),
@@ -150,6 +153,14 @@ impl Partition {
 
     pub fn config(&self) -> Guard<Arc<TopicConfig>> {
         self.config.load()
+    }
+
+    pub(crate) fn codecs(&self) -> CodecConfig {
+        *self.codecs.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_codecs(&self, codecs: CodecConfig) {
+        *self.codecs.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = codecs;
     }
 
     /// The epoch in which this replica leads; `None` while it does not.

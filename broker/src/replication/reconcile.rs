@@ -251,6 +251,7 @@ impl Reconciler {
             let configuration = configurations.get(&partition.topic).cloned();
             let tier = tier_metadata(image, &partition);
             let is_linked = image.is_linked(partition.topic_id);
+            partition.set_codecs(image.codec_config(partition.topic.as_str(), node, &manager.config.properties));
             told.push(async move {
                 let order = move |writer: &mut PartitionWriter| {
                     writer.set_tier(tier);
@@ -297,7 +298,10 @@ impl Reconciler {
         let mut told = Vec::new();
         for (name, configuration) in configurations {
             let Some(topic) = self.manager.partitions.topic(name.as_str()) else { continue };
+            let codecs =
+                self.image.codec_config(name.as_str(), self.manager.node_id(), &self.manager.config.properties);
             for partition in topic.partitions().filter(|partition| !is_registered(partition)) {
+                partition.set_codecs(codecs);
                 let (manager, partition) = (Arc::clone(&self.manager), Arc::clone(partition));
                 let (configuration, tier) = (configuration.clone(), tier_metadata(&self.image, &partition));
                 told.push(async move {

@@ -148,6 +148,28 @@ impl Admin {
         topics: impl IntoIterator<Item = &'a str>,
         key: &str,
     ) -> Result<BTreeMap<String, i64>> {
+        let entries = self.one_of_topics(topics, key, false).await?.into_iter();
+        Ok(entries.filter_map(|(topic, entry)| Some((topic, entry.value?.parse().ok()?))).collect())
+    }
+
+    /// As [`Admin::describe_topics_number`], for any setting and with its documentation.
+    ///
+    /// # Errors
+    /// No broker answers.
+    pub async fn describe_topics_config<'a>(
+        &self,
+        topics: impl IntoIterator<Item = &'a str>,
+        key: &str,
+    ) -> Result<BTreeMap<String, ConfigEntry>> {
+        self.one_of_topics(topics, key, true).await
+    }
+
+    async fn one_of_topics<'a>(
+        &self,
+        topics: impl IntoIterator<Item = &'a str>,
+        key: &str,
+        include_documentation: bool,
+    ) -> Result<BTreeMap<String, ConfigEntry>> {
         let resource = |name: &str| DescribeConfigsResource {
             resource_type: 2,
             resource_name: name.to_owned(),
@@ -156,14 +178,13 @@ impl Admin {
         let request = DescribeConfigsRequest {
             resources: topics.into_iter().map(resource).collect(),
             include_synonyms: false,
-            include_documentation: false,
+            include_documentation,
         };
         let answer = self.client.call_any(&request).await?;
-        let number = |result: DescribeConfigsResult| {
-            let value = result.configs.into_iter().find(|config| config.name == key)?.value?;
-            Some((result.resource_name, value.parse().ok()?))
+        let found = |result: DescribeConfigsResult| {
+            Some((result.resource_name, entry(result.configs.into_iter().find(|config| config.name == key)?)))
         };
-        Ok(answer.results.into_iter().filter_map(number).collect())
+        Ok(answer.results.into_iter().filter_map(found).collect())
     }
 
     /// Changes the named keys and leaves the others.

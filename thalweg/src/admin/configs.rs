@@ -1,7 +1,7 @@
 //! Settings of topics, groups and brokers.
 
 use serde_json::{Value, json};
-use thalweg_client::admin::{ConfigChange, ConfigEntry};
+use thalweg_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigResource};
 use thalweg_model::topic_config;
 
 use crate::common::text::without_secret;
@@ -38,4 +38,36 @@ pub fn ignored_warnings(changes: &[ConfigChange]) -> impl Iterator<Item = String
         ConfigChange::Set(key, value) | ConfigChange::Append(key, value) => ignored_warning(key, value),
         ConfigChange::Delete(_) | ConfigChange::Subtract(..) => None,
     })
+}
+
+/// The value of a deletion is empty.
+pub fn key_and_value(change: &ConfigChange) -> (&str, &str) {
+    match change {
+        ConfigChange::Set(key, value) | ConfigChange::Append(key, value) | ConfigChange::Subtract(key, value) => {
+            (key, value)
+        }
+        ConfigChange::Delete(key) => (key, ""),
+    }
+}
+
+/// Why a topic's key of tiered storage has no effect, if the broker says so in the key's description.
+pub fn why_untiered(entry: &ConfigEntry) -> Option<&'static str> {
+    let reason = topic_config::why_untiered(&entry.name, entry.value.as_deref()?)?;
+    entry.documentation.as_deref()?.ends_with(reason).then_some(reason)
+}
+
+/// One warning for all keys of a topic that wait for a bucket.
+pub fn untiered_warning(entries: &[ConfigEntry]) -> Option<String> {
+    let reason = entries.iter().find_map(why_untiered)?;
+    let keys: Vec<&str> =
+        entries.iter().filter(|one| why_untiered(one).is_some()).map(|one| one.name.as_str()).collect();
+    Some(format!("warning: {} {} no effect: {reason}", keys.join(", "), if keys.len() == 1 { "has" } else { "have" }))
+}
+
+/// [`untiered_warning`] after a change of these keys. The change has succeeded, so an error here is not reported.
+pub async fn untiered_warning_of(admin: &Admin, topic: &str, keys: &[&str]) -> Option<String> {
+    if !keys.iter().any(|key| topic_config::is_tier_key(key)) {
+        return None;
+    }
+    untiered_warning(&admin.describe_configs(&ConfigResource::Topic(topic.to_owned())).await.ok()?)
 }

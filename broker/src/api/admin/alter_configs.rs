@@ -11,12 +11,12 @@ use thalweg_proto::v1;
 use thalweg_wire::messages::alter_configs::{AlterConfigsResource, AlterConfigsResourceResponse};
 use thalweg_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
+use super::{broker_loggers, ignored_settings};
 use crate::api::admin_calls::{self, Refusal};
-use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, broker_scope, check_broker_value};
+use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_LOGGER, KIND_TOPIC, broker_scope, check_broker_value};
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
-use crate::config::properties::warn_if_ignored;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let named = request.resources.into_iter().map(|one| ((one.resource_type, one.resource_name.clone()), one));
@@ -73,6 +73,11 @@ fn check_each<R>(
                 if id.0 == KIND_GROUP {
                     super::group_configs::check(services, &mut resource)?;
                 }
+                if id.0 == KIND_TOPIC {
+                    // Kafka ignores spaces around a value, and the coordinators do not for every key.
+                    let values = resource.changes.iter_mut().filter_map(|change| change.value.as_mut());
+                    values.for_each(|value| *value = value.trim().to_owned());
+                }
                 Ok(resource)
             })
         };
@@ -106,7 +111,11 @@ pub(super) async fn alter<R>(
             *result = Err(refusal);
         }
     }
-    let resources: Vec<_> = checked.iter().filter_map(|(_, resource)| resource.as_ref().ok().cloned()).collect();
+    let level = services.image().level();
+    let remove = |(_, resource): &mut (ResourceId, Checked)| ignored_settings::remove(resource.as_mut().ok()?, level);
+    let removed: Vec<Option<String>> = checked.iter_mut().map(remove).collect();
+    let stored = checked.iter().filter(|((kind, _), _)| *kind != KIND_LOGGER);
+    let resources: Vec<_> = stored.filter_map(|(_, resource)| resource.as_ref().ok().cloned()).collect();
     let count = resources.len();
     let altered = if resources.is_empty() {
         Ok(Vec::new())
@@ -118,13 +127,19 @@ pub(super) async fn alter<R>(
         Err((code, message)) => vec![(code, Some(message)); count],
     }
     .into_iter();
-    let outcomes = checked.into_iter().map(|((resource_type, resource_name), resource)| {
+    let image = services.image();
+    let outcomes = checked.into_iter().zip(removed).map(|(((resource_type, resource_name), resource), removed)| {
         let (code, error_message) = match resource {
+            Ok(resource) if resource_type == KIND_LOGGER => {
+                let (code, message) = broker_loggers::alter(&resource, services.node_id(), validate_only).err().unzip();
+                (code.unwrap_or(ErrorCode::None), message)
+            }
             Ok(resource) => {
                 let (code, message) = decided.next().unwrap_or((ErrorCode::UnknownServerError, None));
                 if !code.is_error() && !validate_only {
-                    for change in &resource.changes {
-                        warn_if_ignored(&resource.name, &change.key, change.value());
+                    removed.iter().for_each(|key| ignored_settings::warn_of_removed(&resource.name, key));
+                    for change in resource.changes.iter().filter(|change| change.value.is_some()) {
+                        ignored_settings::warn_of_stored(&image, &resource.name, &change.key, change.value());
                     }
                 }
                 (code, message)

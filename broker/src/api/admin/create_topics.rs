@@ -14,11 +14,11 @@ use thalweg_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig
 use thalweg_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use super::describe_configs::topic_entries;
+use super::ignored_settings::warn_of_stored;
 use crate::api::admin_calls::{self, ANSWER_BYTES_MAX};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
-use crate::config::properties::warn_if_ignored;
 use crate::machine::image::{ConfigScope, Image};
 
 pub async fn handle(services: &Services, _: &RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
@@ -96,7 +96,7 @@ async fn create(
             None => image.overrides(&ConfigScope::Topic(topic.name.clone())).clone(),
         };
         if !validate_only && !kafka_code(topic.error.as_ref()).is_error() {
-            own.iter().for_each(|(key, value)| warn_if_ignored(&topic.name, key, value));
+            own.iter().for_each(|(key, value)| warn_of_stored(&image, &topic.name, key, value));
         }
         (topic.name.clone(), result(services, &image, topic, &own))
     });
@@ -108,8 +108,11 @@ fn new_topic(topic: &CreatableTopic) -> v1::NewTopic {
         partition: assignment.partition_index,
         replicas: assignment.broker_ids.clone(),
     });
-    let configs =
-        topic.configs.iter().map(|config| v1::ConfigEntry { key: config.name.clone(), value: config.value.clone() });
+    // Kafka ignores spaces around a value, and the coordinators do not for every key.
+    let configs = topic.configs.iter().map(|config| v1::ConfigEntry {
+        key: config.name.clone(),
+        value: config.value.as_deref().map(|value| value.trim().to_owned()),
+    });
     v1::NewTopic {
         name: topic.name.clone(),
         partitions: topic.num_partitions,

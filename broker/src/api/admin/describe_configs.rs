@@ -1,4 +1,4 @@
-//! DescribeConfigs (key 32, versions 1-4): the configuration of topics, groups and this broker.
+//! DescribeConfigs (key 32, versions 1-4): the configuration of topics, groups, this broker and its loggers.
 //!
 //! - Every known key is shown, with where its value comes from: topic 1, this broker's dynamic value 2, that of all brokers
 //!   3, the configuration file 4, the built-in default 5. Synonyms list all of these that have a value, the effective first.
@@ -16,8 +16,9 @@ use thalweg_wire::messages::describe_configs::{
 };
 use thalweg_wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
+use super::{broker_loggers, ignored_settings};
 use crate::api::admin_calls::Refusal;
-use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_TOPIC, broker_scope};
+use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_LOGGER, KIND_TOPIC, broker_scope};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::config::groups;
@@ -48,7 +49,7 @@ pub async fn handle(
     let results = once.map(|asked| {
         let is_bounded = match asked.resource_type {
             KIND_GROUP => image.group_configs.contains_key(&asked.resource_name),
-            kind => kind != KIND_BROKER,
+            kind => kind != KIND_BROKER && kind != KIND_LOGGER,
         };
         unbounded_count += usize::from(!is_bounded);
         if is_bounded || unbounded_count <= CHANGES_MAX {
@@ -107,6 +108,7 @@ enum Source {
     DynamicDefaultBroker = 3,
     StaticBroker = 4,
     Default = 5,
+    Logger = 6,
     Group = 8,
 }
 
@@ -115,10 +117,11 @@ impl View<'_> {
         let configs = match asked.resource_type {
             KIND_TOPIC => self.topic(&asked.resource_name),
             KIND_BROKER => self.broker(&asked.resource_name),
+            KIND_LOGGER => self.loggers(&asked.resource_name),
             KIND_GROUP => self.group(&asked.resource_name),
             kind => {
                 let message = format!(
-                    "resource type {kind} has no configuration here; topics (2), brokers (4) and groups (32) have"
+                    "resource type {kind} has no configuration here; topics (2), brokers (4), loggers (8) and groups (32) have"
                 );
                 Err((ErrorCode::InvalidRequest, message))
             }
@@ -164,9 +167,25 @@ impl View<'_> {
                 levels.retain(|level| level.source != Source::DynamicDefaultBroker || level.value != key.default);
                 read_only = levels.first().is_some_and(|level| level.source == Source::DynamicDefaultBroker);
             }
-            self.entry(key.name, key.kind, key.doc, read_only, &levels)
+            let mut entry = self.entry(key.name, key.kind, key.doc, read_only, &levels);
+            // Only the broker knows whether there is a bucket, so the command line takes its warning from this text.
+            if let (Some(doc), Some(value)) = (&mut entry.documentation, overrides.get(key.name))
+                && let Some(reason) = ignored_settings::why_untiered(self.image, key.name, value)
+            {
+                *doc = format!("{doc}; it has no effect: {reason}");
+            }
+            entry
         };
-        topic_config::KEYS.iter().map(entry).collect()
+        let unlisted = topic_config::UNLISTED_KEYS.iter().filter(|key| overrides.contains_key(key.name));
+        topic_config::KEYS.iter().chain(unlisted).map(entry).collect()
+    }
+
+    fn loggers(&self, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
+        let entry = |(name, value): &(String, &str)| {
+            let level = Level { name, value, source: Source::Logger };
+            self.entry(name, ConfigType::String, "the least severe level that this logger writes", false, &[level])
+        };
+        Ok(broker_loggers::describe(name, self.own)?.iter().map(entry).collect())
     }
 
     fn group(&self, id: &str) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
@@ -410,7 +429,7 @@ mod tests {
     #[test]
     fn what_cannot_be_described_says_why() {
         let image = image(&[]);
-        for (kind, name, code) in [(2, "b", 3), (2, "../x", 17), (4, "4", 42), (4, "x", 42), (8, "3", 42), (0, "a", 42)]
+        for (kind, name, code) in [(2, "b", 3), (2, "../x", 17), (4, "4", 42), (4, "x", 42), (8, "4", 42), (0, "a", 42)]
         {
             let result = describe(&image, &Properties::default(), kind, name, None);
             assert_eq!(result.error_code, code, "{kind} {name}");
@@ -422,7 +441,7 @@ mod tests {
     fn every_topic_key_that_all_topics_could_have_has_a_broker_property_with_the_same_default() {
         let of_one_topic =
             |key: &&ConfigKey| key.name.ends_with("throttled.replicas") || key.name.starts_with("remote.log.");
-        for key in topic_config::KEYS.iter().filter(|key| !of_one_topic(key) && !topic_config::is_fixed(key.name)) {
+        for key in topic_config::KEYS.iter().filter(|key| !of_one_topic(key) && !key.name.starts_with("errors.")) {
             let property = properties::default_of_topic_key(key.name).unwrap_or_else(|| panic!("{}", key.name));
             assert_eq!((property.default, property.kind), (key.default, key.kind), "{}", key.name);
         }

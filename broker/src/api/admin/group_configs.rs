@@ -7,6 +7,7 @@ use thalweg_proto::{LEVEL_OF_ASSIGNMENT, v1};
 
 use crate::api::admin_calls::Refusal;
 use crate::api::services::Services;
+use crate::config::kafka_keys::is_needless_group_key;
 use crate::machine::group_config::GroupConfig;
 use crate::machine::image::Image;
 
@@ -25,7 +26,7 @@ pub(super) fn check(services: &Services, resource: &mut v1::ConfigResource) -> R
     let config = GroupConfig::new(&image, &services.config.properties, services.node_id(), &resource.name);
     let kept = image.group_configs.get(&resource.name).filter(|_| !resource.replace_all);
     let mut own = kept.map(|own| own.as_ref().clone()).unwrap_or_default();
-    for change in &mut resource.changes {
+    for change in resource.changes.iter_mut().filter(|change| !is_needless_group_key(&change.key)) {
         if matches!(change.op(), Op::Append | Op::Subtract) {
             return Err(invalid(format!("{} is not a list; only lists take APPEND and SUBTRACT", change.key)));
         }

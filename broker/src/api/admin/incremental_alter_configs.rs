@@ -1,12 +1,12 @@
 //! IncrementalAlterConfigs (key 44, versions 0-1): sets, deletes, appends to or subtracts from single keys (KIP-339).
 //!
-//! What is not named stays. Errors as for AlterConfigs; APPEND and SUBTRACT of what is no list are 40.
+//! What is not named stays, and deleting an unknown key of a topic succeeds. Errors as for AlterConfigs; APPEND and SUBTRACT of what is no list are 40.
 
 use std::collections::HashSet;
 
 use thalweg_model::ErrorCode;
-use thalweg_model::topic_config::{self, edited_list};
-use thalweg_proto::{LEVEL_OF_COMPACTION, LEVEL_OF_TIERING, v1};
+use thalweg_model::topic_config::edited_list;
+use thalweg_proto::v1;
 use thalweg_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, AlterableConfig,
 };
@@ -51,8 +51,6 @@ fn changes(services: &Services, resource: AlterConfigsResource) -> Result<v1::Co
         let (image, properties) = (services.image(), &services.config.properties);
         configs.map(|config| broker_change(&image, properties, &scope, config)).collect::<Result<_, _>>()?
     } else {
-        let level = services.image().level();
-        let configs = configs.filter(|config| !deletes_unsettable_key(config, level));
         configs.map(|config| topic_change(services, &resource.resource_name, config)).collect::<Result<_, _>>()?
     };
     Ok(v1::ConfigResource {
@@ -69,16 +67,6 @@ fn check_distinct(configs: &[AlterableConfig]) -> Result<(), Refusal> {
     let repeated = configs.iter().find(|config| !seen.insert(&config.name));
     repeated
         .map_or(Ok(()), |config| Err((ErrorCode::InvalidRequest, format!("{} is changed more than once", config.name))))
-}
-
-/// MirrorMaker deletes every key that is at its default in the source cluster. If no topic here can have the key, there is nothing
-/// to do, and the coordinators would refuse the whole change.
-fn deletes_unsettable_key(config: &AlterableConfig, level: u32) -> bool {
-    let is_too_new = match config.name.as_str() {
-        "remote.upload.interval.ms" => level < LEVEL_OF_TIERING,
-        key => (topic_config::is_fixed(key) || topic_config::is_tier_key(key)) && level < LEVEL_OF_COMPACTION,
-    };
-    config.config_operation == OPERATION_DELETE && (is_too_new || topic_config::is_removed(&config.name))
 }
 
 fn change(config: AlterableConfig) -> Result<v1::ConfigChange, Refusal> {
@@ -155,14 +143,6 @@ mod tests {
             assert_eq!(change(config("k", op, None)).unwrap_err().0, ErrorCode::InvalidRequest, "{op}");
         }
         assert_eq!(change(config("k", 1, Some("left over"))).unwrap().value, None);
-    }
-
-    #[test]
-    fn deleting_a_tiering_key_is_skipped_below_the_level_that_knows_it() {
-        for (key, level) in [("local.retention.ms", LEVEL_OF_COMPACTION), ("remote.upload.interval.ms", 12)] {
-            let deletion = config(key, OPERATION_DELETE, None);
-            assert_eq!([level - 1, level].map(|level| deletes_unsettable_key(&deletion, level)), [true, false]);
-        }
     }
 
     #[test]

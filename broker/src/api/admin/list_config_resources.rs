@@ -1,7 +1,7 @@
 //! ListConfigResources (key 74, versions 0-1): what can be configured (KIP-1142).
 //!
 //! Version 0 knows client metrics only, of which there are none here. From version 1 on the request names kinds, none for
-//! all of them; kinds without any resource here (loggers, client metrics) list nothing, unknown ones are 35. Groups are listed if
+//! all of them; client metrics list nothing, and unknown kinds are 35. Groups are listed if
 //! they have values of their own.
 
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use thalweg_model::ErrorCode;
 use thalweg_wire::messages::list_config_resources::ConfigResource;
 use thalweg_wire::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
-use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_TOPIC};
+use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_LOGGER, KIND_TOPIC};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::machine::image::Image;
@@ -33,14 +33,14 @@ fn answer(image: &Image, kinds: &[i8]) -> ListConfigResourcesResponse {
     let resource = |resource_type: i8, resource_name: String| ConfigResource { resource_name, resource_type };
     let topics = image.topics().filter(|_| wants(KIND_TOPIC)).map(|topic| resource(KIND_TOPIC, topic.name.to_string()));
     let brokers = image.brokers.keys().filter(|_| wants(KIND_BROKER)).map(|id| resource(KIND_BROKER, id.to_string()));
+    let loggers = image.brokers.keys().filter(|_| wants(KIND_LOGGER)).map(|id| resource(KIND_LOGGER, id.to_string()));
     let groups = image.group_configs.keys().filter(|_| wants(KIND_GROUP)).map(|id| resource(KIND_GROUP, id.clone()));
     ListConfigResourcesResponse {
-        config_resources: topics.chain(brokers).chain(groups).collect(),
+        config_resources: topics.chain(brokers).chain(loggers).chain(groups).collect(),
         ..Default::default()
     }
 }
 
-const KIND_LOGGER: i8 = 8;
 const KIND_CLIENT_METRICS: i8 = 16;
 const KINDS: [i8; 5] = [KIND_TOPIC, KIND_BROKER, KIND_LOGGER, KIND_CLIENT_METRICS, KIND_GROUP];
 
@@ -57,7 +57,7 @@ mod tests {
             resources.map(|resource| (resource.resource_type, resource.resource_name)).collect()
         };
         let (a, b, zero) = ((2, "a".to_owned()), (2, "b".to_owned()), (4, "0".to_owned()));
-        assert_eq!(names(&[]), [a.clone(), b.clone(), zero.clone()]);
+        assert_eq!(names(&[]), [a.clone(), b.clone(), zero.clone(), (8, "0".to_owned())]);
         assert_eq!(names(&[2]), [a, b]);
         assert_eq!(names(&[4, 16]), [zero]);
         assert_eq!(names(&[16]), []);

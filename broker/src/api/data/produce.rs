@@ -23,6 +23,7 @@ use thalweg_model::{
 };
 use thalweg_wire::ApiKey;
 use thalweg_wire::batch::{self, BatchError, BatchHeader};
+use thalweg_wire::compression::Compression;
 use thalweg_wire::error::ToErrorCode;
 use thalweg_wire::header;
 use thalweg_wire::messages::produce::{
@@ -30,10 +31,10 @@ use thalweg_wire::messages::produce::{
     TopicProduceResponse,
 };
 use thalweg_wire::messages::{ProduceRequest, ProduceResponse};
-use thalweg_wire::records::{ProduceRules, TimestampWindow, check_produced};
+use thalweg_wire::records::{ProduceRules, TimestampWindow, check_produced, first_record_above};
 use tokio::time::Instant;
 
-use super::recompress::{recompress, wanted_codec};
+use super::recompress::{recompress_at, wanted_codec};
 use crate::api::access::Access;
 use crate::api::context::{CloseReason, RequestContext};
 use crate::api::quotas;
@@ -139,7 +140,8 @@ pub fn start(
         topics.push(Topic { name: topic.name, id: topic.topic_id, partitions });
     }
     drop((duties, access));
-    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let timeout =
+        u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0).map_or(DEFAULT_TIMEOUT, Duration::from_millis);
     Ok(PendingProduce {
         cx,
         required,
@@ -248,6 +250,9 @@ pub(crate) fn check(
     let mut batch = batch.unwrap_or_default();
     let rules = rules(&config, version, now);
     let checked = check_produced(&batch, &rules).map_err(refused)?;
+    if checked.header.compression() != Some(Compression::None) {
+        check_record_sizes(&batch, partition.codecs().record_bytes_max)?;
+    }
     if config.message_timestamp_type == TimestampType::CreateTime
         && (checked.header.max_timestamp != checked.max_timestamp
             || checked.header.timestamp_type() == TimestampType::LogAppendTime)
@@ -257,7 +262,7 @@ pub(crate) fn check(
     }
     let codec = wanted_codec(config.compression_type).filter(|codec| checked.header.compression() != Some(*codec));
     if let Some(codec) = codec {
-        batch = recompress(&batch, codec).map_err(refused)?;
+        batch = recompress_at(&batch, codec, partition.codecs()).map_err(refused)?;
         // Consumers and followers rely on `max.message.bytes` for the stored batch.
         if batch.len() > rules.size_bytes_max {
             let (size, max) = (batch.len(), rules.size_bytes_max);
@@ -268,6 +273,20 @@ pub(crate) fn check(
         }
     }
     Ok((batch, checked.header))
+}
+
+/// `max.decompressed.message.bytes`. A topic that sets it pays for a second pass over the batch.
+fn check_record_sizes(batch: &[u8], bytes_max: u32) -> Result<(), AppendOutcome> {
+    if bytes_max as usize >= ProduceRules::UNPACKED_BYTES_MAX {
+        return Ok(());
+    }
+    let Some((index, size)) = first_record_above(batch, bytes_max).map_err(refused)? else { return Ok(()) };
+    let message =
+        format!("record {index} has {size} bytes decompressed, and max.decompressed.message.bytes is {bytes_max}");
+    Err(AppendOutcome {
+        record_indexes: vec![index],
+        ..AppendOutcome::failed_because(ErrorCode::InvalidRecord, message)
+    })
 }
 
 fn mended(batch: &[u8], max_timestamp: Timestamp) -> Bytes {
@@ -374,5 +393,7 @@ impl Leaders<'_> {
 
 /// A larger request may consist of partitions that are refused.
 const RESERVED_APPENDS_MAX: usize = 1_024;
+/// For a request without a timeout. Kafka answers that after its own append, which here takes a sync.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 const LEADER_VERSION_MIN: i16 = 10;
 const TOPIC_ID_VERSION_MIN: i16 = 13;

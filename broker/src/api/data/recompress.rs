@@ -1,10 +1,13 @@
 //! `compression.type` of a topic: turns a producer's batch into the topic's own codec. Only where a topic asks for it.
 
+use std::io::{self, Write};
+
 use bytes::Bytes;
-use thalweg_model::topic_config::CompressionType;
-use thalweg_wire::batch::BatchError;
-use thalweg_wire::compression::Compression;
-use thalweg_wire::records::{ProduceRules, RecordBatchBuilder, RecordHeader, Records};
+use thalweg_model::topic_config::{CodecConfig, CompressionType, TimestampType};
+use thalweg_wire::batch::{Attributes, BATCH_HEADER_BYTES, BatchError, BatchHeader, LOG_OVERHEAD_BYTES};
+use thalweg_wire::compression::{Compression, compress, decompress};
+use thalweg_wire::records::{ProduceRules, replace_header};
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// The codec that a topic insists on; `None` leaves batches as they come.
 pub fn wanted_codec(compression: CompressionType) -> Option<Compression> {
@@ -23,31 +26,69 @@ pub fn wanted_codec(compression: CompressionType) -> Option<Compression> {
 /// # Errors
 /// The records do not fit a batch of that codec; the producer's fault.
 pub fn recompress(batch: &Bytes, codec: Compression) -> Result<Bytes, BatchError> {
-    let records = Records::open(batch, ProduceRules::UNPACKED_BYTES_MAX)?;
-    let header = *records.header();
-    let mut builder = RecordBatchBuilder::new(codec);
-    if header.producer_id.is_some() {
-        builder = builder.producer(header.producer_id, header.producer_epoch, header.base_sequence);
-    }
-    if header.is_transactional() {
-        builder = builder.transactional();
-    }
-    for record in records {
-        let record = record?;
-        let headers: Vec<RecordHeader> = record.headers.iter().collect();
-        let names: Vec<_> = headers.iter().map(RecordHeader::key_text).collect();
-        let pairs: Vec<(&str, Option<&[u8]>)> =
-            names.iter().zip(&headers).map(|(name, header)| (&**name, header.value.as_deref())).collect();
-        builder.append(record.timestamp, record.key.as_deref(), record.value.as_deref(), &pairs);
-    }
-    // What a producer could pack, we can pack; only a size that no length field holds fails.
-    builder.build().map_err(|_| BatchError::TooLarge { size: batch.len(), max: i32::MAX as usize })
+    recompress_at(batch, codec, CodecConfig::default())
 }
+
+/// As [`recompress`], at a topic's levels.
+pub(crate) fn recompress_at(batch: &Bytes, codec: Compression, levels: CodecConfig) -> Result<Bytes, BatchError> {
+    let mut header = BatchHeader::read(batch)?;
+    let unknown = BatchError::UnknownCompression { id: header.attributes.compression_id() };
+    let sent = batch.slice(BATCH_HEADER_BYTES..header.size_bytes());
+    let records = decompress(header.compression().ok_or(unknown)?, &sent, ProduceRules::UNPACKED_BYTES_MAX)?;
+    // The highest levels take half a second for a MiB, and the broker's heartbeats must not wait for that.
+    let is_slow = levels != CodecConfig::default()
+        && records.len() >= SLOW_BYTES_MIN
+        && Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
+    let work = || pack(codec, levels, &records);
+    let packed = if is_slow { tokio::task::block_in_place(work) } else { work() };
+    // The codecs write into memory, so only a size that no length field holds fails.
+    let too_large = || BatchError::TooLarge { size: batch.len(), max: i32::MAX as usize };
+    let mut batch = [&[0; BATCH_HEADER_BYTES][..], &packed.map_err(|_| too_large())?].concat();
+    header.length = i32::try_from(batch.len() - LOG_OVERHEAD_BYTES).map_err(|_| too_large())?;
+    header.attributes = Attributes::new(codec, TimestampType::CreateTime).transactional(header.is_transactional());
+    replace_header(&mut batch, &header);
+    Ok(batch.into())
+}
+
+fn pack(codec: Compression, levels: CodecConfig, records: &[u8]) -> io::Result<Vec<u8>> {
+    match codec {
+        Compression::Gzip => {
+            let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::new(levels.gzip_level));
+            encoder.write_all(records)?;
+            encoder.finish()
+        }
+        Compression::Lz4 if levels.lz4_level != CodecConfig::default().lz4_level => {
+            let mut encoder = lz4::EncoderBuilder::new()
+                .level(levels.lz4_level.max(LZ4_HIGH_LEVEL_MIN))
+                .block_size(lz4::BlockSize::Max64KB)
+                .block_mode(lz4::BlockMode::Independent)
+                .block_checksum(lz4::liblz4::BlockChecksum::NoBlockChecksum)
+                .checksum(lz4::ContentChecksum::NoChecksum)
+                .build(Vec::new())?;
+            encoder.write_all(records)?;
+            let (packed, result) = encoder.finish();
+            result.map(|()| packed)
+        }
+        Compression::Zstd => {
+            let mut compressor = zstd::bulk::Compressor::new(levels.zstd_level)?;
+            if levels.zstd_level > 19 {
+                // The window of level 19. A larger one takes up to 700 MiB for one batch.
+                compressor.window_log(23)?;
+            }
+            compressor.compress(records)
+        }
+        Compression::None | Compression::Snappy | Compression::Lz4 => compress(codec, records),
+    }
+}
+
+const SLOW_BYTES_MIN: usize = 16 << 10;
+/// Below it, the library uses its fast compressor.
+const LZ4_HIGH_LEVEL_MIN: u32 = 2;
 
 #[cfg(test)]
 mod tests {
     use thalweg_model::{ProducerEpoch, ProducerId, Timestamp};
-    use thalweg_wire::batch::BatchHeader;
+    use thalweg_wire::records::{RecordBatchBuilder, Records};
 
     use super::*;
 
@@ -56,6 +97,29 @@ mod tests {
         builder.append(Timestamp(5), Some(b"k"), Some(b"v"), &[("h", Some(b"1")), ("h", None)]);
         builder.append(Timestamp(4), None, None, &[]);
         builder.build().unwrap()
+    }
+
+    #[test]
+    fn a_higher_level_gives_a_smaller_batch_with_the_same_records() {
+        let mut builder = RecordBatchBuilder::new(Compression::None);
+        for number in 0..2_000_u64 {
+            let value = format!(r#"{{"user":{},"page":"/items/{}"}}"#, number * number % 977, number * 7 % 131);
+            builder.append(Timestamp(5), None, Some(value.as_bytes()), &[]);
+        }
+        let plain = builder.build().unwrap();
+        for (codec, key, low, high) in [
+            (Compression::Gzip, "compression.gzip.level", "1", "9"),
+            (Compression::Lz4, "compression.lz4.level", "9", "17"),
+            (Compression::Zstd, "compression.zstd.level", "-131072", "22"),
+        ] {
+            let [low, high] = [low, high].map(|level| {
+                let levels = CodecConfig::from_overrides(&[(key.to_owned(), level.to_owned())].into()).unwrap();
+                let packed = recompress_at(&plain, codec, levels).unwrap();
+                assert_eq!(recompress(&packed, Compression::None).unwrap(), plain, "{key}={level}");
+                packed.len()
+            });
+            assert!(high < low, "{key}: {high} and {low} bytes");
+        }
     }
 
     #[test]

@@ -14,6 +14,7 @@ use thalweg_client::{BrokerInfo, ClientError, Metadata};
 
 use self::findings::Finding;
 use crate::admin::commands::Commands;
+use crate::admin::configs::why_untiered;
 use crate::admin::failure::Failure;
 use crate::admin::health::{self, Check};
 use crate::common::time;
@@ -27,12 +28,31 @@ pub async fn diagnose(admin: &Admin, cluster: &Metadata, commands: &Commands) ->
     let names = cluster.topics.keys().map(String::as_str);
     let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await?;
     found.extend(findings::of_topics(cluster, &min_isrs, commands));
+    found.extend(examine_tiering(admin, cluster, commands).await?);
     found.extend(transactions::examine(admin, cluster, commands).await);
     found.extend(queues::examine(admin, commands).await);
     let health = health::examine(admin, commands).await?;
     found.extend(health.checks.into_iter().map(of_check));
     found.extend(health.warnings.into_iter().map(|fault| Finding::warning("cluster", fault.problem, fault.remedy)));
     Ok(found)
+}
+
+/// Topics that ask for tiered storage in a cluster without a bucket.
+async fn examine_tiering(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Result<Option<Finding>, Failure> {
+    let entries =
+        admin.describe_topics_config(cluster.topics.keys().map(String::as_str), "remote.storage.enable").await?;
+    let names: Vec<&str> =
+        entries.iter().filter(|(_, entry)| why_untiered(entry).is_some()).map(|(name, _)| name.as_str()).collect();
+    Ok((!names.is_empty()).then(|| {
+        let shown = names[..names.len().min(10)].join(", ");
+        let problem = format!("{} topic(s) enable tiered storage, and the cluster has no bucket: {shown}", names.len());
+        let command = commands.line("cluster config set remote.storage.url URL");
+        Finding::warning(
+            "topics",
+            problem,
+            format!("the disks must hold their whole retention; name a bucket with {command}"),
+        )
+    }))
 }
 
 /// What a broker says of itself, and whether it can be reached where clients are told to.

@@ -3,9 +3,10 @@
 use serde::Serialize;
 use thalweg_client::admin::{Admin, ConfigChange, ConfigResource};
 use thalweg_client::{ClientError, NewTopic};
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, TopicConfigError, topic_config};
 
 use crate::admin::Notes;
+use crate::admin::configs::{key_and_value, untiered_warning_of};
 use crate::admin::failure::Failure;
 use crate::common::text::last_argument;
 
@@ -46,8 +47,30 @@ pub async fn alter(
 ) -> Result<(), Failure> {
     // Fails with the usual message if there is no such topic.
     admin.topic(name).await?;
+    check_deleted_keys(admin, name, changes).await?;
     admin.alter_configs(&ConfigResource::Topic(name.to_owned()), changes, is_dry_run).await?;
     notes.push(format!("{} topic {name}", if is_dry_run { "could alter" } else { "altered" }));
+    let keys: Vec<&str> = changes.iter().map(|change| key_and_value(change).0).collect();
+    notes.extend(untiered_warning_of(admin, name, &keys).await);
+    Ok(())
+}
+
+/// A broker skips the deletion of an unknown key, so a typing error would look like success.
+async fn check_deleted_keys(admin: &Admin, name: &str, changes: &[ConfigChange]) -> Result<(), Failure> {
+    for change in changes {
+        if let ConfigChange::Delete(key) = change
+            && topic_config::key(key).is_none()
+            && !topic_config::is_unlisted(key)
+            && !admin
+                .describe_configs(&ConfigResource::Topic(name.to_owned()))
+                .await?
+                .iter()
+                .any(|one| one.name == *key)
+        {
+            let error = TopicConfigError::UnknownKey { key: key.clone(), nearest: topic_config::nearest_key(key) };
+            return Err(Failure::failed(error.to_string()).with_error_code(ErrorCode::InvalidConfig));
+        }
+    }
     Ok(())
 }
 

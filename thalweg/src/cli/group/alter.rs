@@ -1,6 +1,7 @@
 //! `thalweg group alter`.
 
 use clap::Args;
+use thalweg_broker::config::kafka_keys::is_needless_group_key;
 use thalweg_client::ClientError;
 use thalweg_client::admin::{Admin, ConfigChange, ConfigResource};
 
@@ -33,6 +34,12 @@ impl Alter {
         note(&format!("{} group {}", if self.dry_run { "could alter" } else { "altered" }, shell_word(&self.group)));
         for change in self.changes.list() {
             match change {
+                ConfigChange::Set(key, _) if is_needless_group_key(&key) => {
+                    let listed = admin.describe_configs(&ConfigResource::Group(self.group.clone())).await;
+                    if listed.is_ok_and(|entries| entries.iter().all(|entry| entry.name != key)) {
+                        note(&format!("warning: {key} has no effect: Thalweg does not need this key of Kafka"));
+                    }
+                }
                 ConfigChange::Set(key, value) if key == "share.auto.offset.reset" => {
                     self.suggest_seek(&admin, &value).await
                 }

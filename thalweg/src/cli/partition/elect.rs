@@ -7,6 +7,7 @@ use thalweg_model::{ErrorCode, NodeId, TopicPartition};
 use thalweg_wire::replicas::ReplicaExtent;
 
 use super::{POLL_INTERVAL, offset_range};
+use crate::admin::configs::why_untiered;
 use crate::admin::failure::Failure;
 use crate::admin::selection::{Selection, existing};
 use crate::cli::shared::confirm::Confirm;
@@ -117,7 +118,8 @@ impl Elect {
 /// It only changes the wording, so an error must not stop an election.
 async fn is_tiered(admin: &Admin, tp: &TopicPartition) -> bool {
     let configs = admin.describe_configs(&ConfigResource::Topic(tp.topic.to_string())).await.unwrap_or_default();
-    configs.iter().any(|entry| entry.name == "remote.storage.enable" && entry.value.as_deref() == Some("true"))
+    let switch = configs.iter().find(|entry| entry.name == "remote.storage.enable");
+    switch.is_some_and(|entry| entry.value.as_deref() == Some("true") && why_untiered(entry).is_none())
 }
 
 /// `None`: the broker cannot read the replica at all.

@@ -4,7 +4,7 @@ use clap::Args;
 use thalweg_client::admin::{ConfigChange, ConfigEntry, ConfigSource};
 
 use super::output::{Table, note};
-use crate::admin::configs::{ignored_warning, ignored_warnings, setting};
+use crate::admin::configs::{ignored_warning, ignored_warnings, setting, untiered_warning};
 use crate::admin::failure::Failure;
 use crate::common::values;
 
@@ -62,6 +62,7 @@ pub fn print_configs(configs: &[ConfigEntry], all: bool) -> Result<(), Failure> 
     for entry in configs {
         warn_if_ignored(&entry.name, entry.value.as_deref().unwrap_or_default());
     }
+    untiered_warning(configs).iter().for_each(|warning| note(warning));
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use serde_json::json;
 use thalweg_client::NewTopic;
 use thalweg_model::ErrorCode;
 
-use crate::admin::configs::setting;
+use crate::admin::configs::{setting, untiered_warning_of};
 use crate::admin::failure::Failure;
 use crate::admin::topic::change;
 use crate::cli::shared::configs::warn_if_ignored;
@@ -68,6 +68,10 @@ impl Create {
             created.push(topic);
         }
         self.configs.iter().for_each(|(key, value)| warn_if_ignored(key, value));
+        if let Some(first) = created.first() {
+            let keys: Vec<&str> = self.configs.iter().map(|(key, _)| key.as_str()).collect();
+            untiered_warning_of(&admin, &first.topic, &keys).await.iter().for_each(|warning| note(warning));
+        }
         if self.dry_run {
             note("nothing was created: --dry-run");
         }

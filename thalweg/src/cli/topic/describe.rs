@@ -50,7 +50,9 @@ fn print(details: &TopicDetails, is_wide: bool, all_configs: bool) -> Result<(),
     summary.row(vec!["partitions".into(), details.topic.partition_count().to_string()]);
     summary.row(vec!["replicas".into(), replicas.to_string()]);
     if let Some(min_isr) = details.config("min.insync.replicas") {
-        summary.row(vec!["min in-sync".into(), min_isr.to_owned()]);
+        let is_capped = min_isr.parse().is_ok_and(|count: usize| count > replicas);
+        let text = if is_capped { format!("{min_isr}, which counts as {replicas}") } else { min_isr.to_owned() };
+        summary.row(vec!["min in-sync".into(), text]);
     }
     if let Some((level, meaning)) = details.durability() {
         summary.row(vec!["durability".into(), format!("{level}: {meaning}")]);

@@ -5,7 +5,7 @@ use thalweg_client::NewTopic;
 use thalweg_client::admin::ConfigChange;
 
 use super::{flags, live_brokers};
-use crate::admin::configs::{ignored_warning, ignored_warnings, setting};
+use crate::admin::configs::{ignored_warning, ignored_warnings, setting, untiered_warning_of};
 use crate::admin::topic::describe::TopicDetails;
 use crate::admin::topic::retention::Retention;
 use crate::admin::topic::{change, list};
@@ -59,14 +59,17 @@ pub async fn create(call: &mut Call) -> Result<Reply> {
     if is_dry_run {
         return Ok(line.reply_empty());
     }
-    let notes = settings.iter().filter_map(|(key, value)| ignored_warning(key, value)).collect();
+    let mut notes: Notes = settings.iter().filter_map(|(key, value)| ignored_warning(key, value)).collect();
     let topic = NewTopic {
         partition_count,
         replication_factor,
         configs: settings.into_iter().collect(),
         ..NewTopic::new(&name)
     };
-    Ok(line.reply(json!([change::create(&call.admin(), &topic).await?]), notes))
+    let created = change::create(&call.admin(), &topic).await?;
+    let keys: Vec<&str> = topic.configs.keys().map(String::as_str).collect();
+    notes.extend(untiered_warning_of(&call.admin(), &name, &keys).await);
+    Ok(line.reply(json!([created]), notes))
 }
 
 pub async fn alter(call: &mut Call) -> Result<Reply> {

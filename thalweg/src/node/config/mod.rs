@@ -25,16 +25,16 @@ use thalweg_node_tls::{Mode, NodeTls};
 use self::environment::variables;
 use self::join::JoinArguments;
 pub use self::kafka::Variables;
-use self::kafka::keys::{Support, support};
 use self::kafka::{ConfigFile, Import, Settings};
 pub use self::listeners::{Advertise, Listen};
 use self::membership::Membership;
 pub use self::overrides::Overrides;
 use self::properties::flatten;
-pub use self::properties::{pairs as property_pairs, why_not_a_property};
+pub use self::properties::pairs as property_pairs;
 pub use self::sections::{BrokerSection, CoordinatorSection, HttpSection, LogFormat, LogSection};
 use crate::common::text::may_hold_secret;
 use crate::common::{text_file, values};
+use thalweg_broker::config::kafka_keys::{Support, support};
 
 /// A node's configuration; each field's meaning and default stand in [`commented_defaults`].
 #[derive(Clone, Debug, Deserialize)]

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow, bail};
 use thalweg_broker::config::Properties;
+use thalweg_broker::config::kafka_keys::{Support, is_optional, matches_any, support, why_not_a_property};
 
-use super::kafka::keys::{Support, is_optional, matches_any, support};
 use crate::common::text::without_secret;
 use crate::common::values;
 
@@ -53,18 +53,6 @@ pub fn warnings(texts: &BTreeMap<String, String>) -> Vec<String> {
 
 fn problem(properties: &mut Properties, key: &str, value: &str) -> Option<String> {
     set(properties, key, value).err().map(|cause| without_secret(cause, value))
-}
-
-/// Explains a Kafka setting that Thalweg does not have. `None` for its own properties and for unknown keys.
-pub fn why_not_a_property(key: &str, value: &str) -> Option<String> {
-    match support(key, value) {
-        Support::NotNeeded => {
-            Some(format!("{key} is a Kafka setting that is not needed here and would have no effect; leave it out"))
-        }
-        Support::Layout(flag) => Some(format!("{key} cannot be set as a property; use {flag} of `thalweg start`")),
-        Support::Refused(reason) => Some(format!("{key} is not supported: {reason}")),
-        Support::Supported | Support::Unknown => None,
-    }
 }
 
 fn set(properties: &mut Properties, key: &str, value: &str) -> Result<(), String> {

@@ -3,10 +3,13 @@
 use std::io::{self, IsTerminal};
 
 use anyhow::{Context, Result};
-use tracing_subscriber::EnvFilter;
+use thalweg_broker::config::log_levels;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, reload};
 
 use crate::common::text::printable;
 use crate::node::config::LogFormat;
@@ -21,14 +24,19 @@ pub fn start(format: LogFormat, level: &str) -> Result<()> {
         // It logs each retry of each request, which floods the log during an outage of the bucket.
         filter.push_str(",object_store=off");
     }
-    let filter = EnvFilter::try_new(filter).with_context(|| format!("invalid log.level '{level}'; {LEVELS}"))?;
-    let logs = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr);
+    let parsed = EnvFilter::try_new(&filter).with_context(|| format!("invalid log.level '{level}'; {LEVELS}"))?;
+    let (reloadable, handle) = reload::Layer::new(parsed);
+    let filtered = tracing_subscriber::registry().with(reloadable);
     // A failed write would be reported with `eprintln!`, which panics if standard error is a file on a full disk.
-    let logs = logs.log_internal_errors(false);
+    let logs = tracing_subscriber::fmt::layer().with_writer(io::stderr).log_internal_errors(false);
     match format {
-        LogFormat::Text => logs.with_ansi(io::stderr().is_terminal()).fmt_fields(EscapedFields).init(),
-        LogFormat::Json => logs.json().flatten_event(true).init(),
+        LogFormat::Text => filtered.with(logs.with_ansi(io::stderr().is_terminal()).fmt_fields(EscapedFields)).init(),
+        LogFormat::Json => filtered.with(logs.json().flatten_event(true)).init(),
     }
+    log_levels::install(&filter, move |filter| {
+        let parsed = EnvFilter::try_new(filter).map_err(|error| error.to_string())?;
+        handle.reload(parsed).map_err(|error| error.to_string())
+    });
     for word in unknown {
         tracing::warn!("'{word}' in log.level is not a level or a module of Thalweg; {LEVELS}");
     }

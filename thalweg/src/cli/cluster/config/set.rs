@@ -1,17 +1,16 @@
 //! `thalweg cluster config set`.
 
 use clap::Args;
-use thalweg_client::ClientError;
-use thalweg_client::admin::{ConfigChange, ConfigResource};
+use thalweg_broker::config::kafka_keys::{Support, support, why_not_a_property};
+use thalweg_client::admin::{Admin, ConfigChange, ConfigResource};
 use thalweg_model::NodeId;
 
 use crate::admin::broker::live_broker;
-use crate::admin::configs::setting;
+use crate::admin::configs::{key_and_value, setting};
 use crate::admin::failure::Failure;
 use crate::cli::shared::configs::{Changes, warn_of_ignored_changes};
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::note;
-use crate::node::config::why_not_a_property;
 
 #[derive(Debug, Args)]
 pub struct Set {
@@ -46,8 +45,8 @@ impl Set {
             Some(id) => ConfigResource::Broker(live_broker(&client, NodeId(id))?),
             None => ConfigResource::AllBrokers,
         };
-        let altered = client.admin().alter_configs(&resource, &changes, self.dry_run).await;
-        altered.map_err(|error| explain_kafka_setting(error, &changes))?;
+        refuse_needless(&client.admin(), &changes).await?;
+        client.admin().alter_configs(&resource, &changes, self.dry_run).await?;
         warn_of_ignored_changes(&changes);
         let whose = self.broker.map_or("all brokers".to_owned(), |id| format!("broker {id}"));
         note(&format!("{} the configuration of {whose}", if self.dry_run { "could change" } else { "changed" }));
@@ -55,24 +54,21 @@ impl Set {
     }
 }
 
-/// Replaces the broker's spelling suggestion if the unknown key is one of Kafka's. The broker is asked first, because
-/// it may be Kafka or a newer release.
-fn explain_kafka_setting(mut error: ClientError, changes: &[ConfigChange]) -> ClientError {
-    let ClientError::Broker { detail: Some(detail), .. } = &mut error else { return error };
-    for change in changes {
-        let (key, value) = match change {
-            ConfigChange::Set(key, value) | ConfigChange::Append(key, value) | ConfigChange::Subtract(key, value) => {
-                (key, value.as_str())
-            }
-            ConfigChange::Delete(key) => (key, ""),
-        };
-        if detail.starts_with(&format!("unknown property '{key}'"))
-            && let Some(reason) = why_not_a_property(key, value)
+/// A broker accepts Kafka's needless keys for the sake of tools, and only logs a warning. It may also be Kafka or a newer
+/// release, which lists the key.
+async fn refuse_needless(admin: &Admin, changes: &[ConfigChange]) -> Result<(), Failure> {
+    for (key, value) in changes.iter().map(key_and_value) {
+        if support(key, value) == Support::NotNeeded
+            && let Some(broker) = admin.cluster().await?.brokers.keys().next().copied()
         {
-            *detail = reason;
+            let entries = admin.describe_configs(&ConfigResource::Broker(broker)).await?;
+            let is_listed = |key: &str| entries.iter().any(|entry| entry.name == key);
+            if is_listed("log.durability") && !is_listed(key) {
+                return Err(Failure::failed(why_not_a_property(key, value).unwrap_or_default()));
+            }
         }
     }
-    error
+    Ok(())
 }
 
 #[cfg(test)]

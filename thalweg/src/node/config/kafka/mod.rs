@@ -1,6 +1,5 @@
 //! Configures a node from Kafka's `server.properties` or from `KAFKA_*` variables.
 
-pub(super) mod keys;
 mod layout;
 #[cfg(test)]
 mod tests;
@@ -13,10 +12,10 @@ use anyhow::{Context, Result, anyhow, ensure};
 use thalweg_storage::checkpoint;
 use thalweg_world::disk::{RealDisk, create_dir_durable};
 
-use self::keys::{Support, support};
 pub use self::variables::Variables;
 use super::{NodeConfig, Overrides};
 use crate::common::values;
+use thalweg_broker::config::kafka_keys::{Support, support};
 
 /// Broker properties under Kafka's names.
 #[derive(Default)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::Settings;
-use super::keys::{Support, matches_any, support};
 use crate::node::config::environment::is_service_link;
+use thalweg_broker::config::kafka_keys::{Support, matches_any, support};
 
 #[derive(Default)]
 pub struct Variables {

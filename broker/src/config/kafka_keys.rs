@@ -1,7 +1,6 @@
-//! Classifies Kafka's broker properties (as of 4.4) that are not in Thalweg's own table.
+//! Classifies Kafka's broker properties and group keys (as of 4.4) that are not in Thalweg's own tables.
 
-use thalweg_broker::config::Properties;
-use thalweg_broker::config::properties::PropertyError;
+use super::{groups, properties};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support {
@@ -18,7 +17,7 @@ pub fn support(key: &str, value: &str) -> Support {
     if let Some((_, flag)) = LAYOUT.iter().find(|(name, _)| *name == key) {
         return Support::Layout(flag);
     }
-    if !matches!(Properties::default().set(key, value), Err(PropertyError::UnknownKey { .. })) {
+    if properties::is_known(key) {
         return Support::Supported;
     }
     let of_listener = without_listener(key);
@@ -35,6 +34,23 @@ pub fn support(key: &str, value: &str) -> Support {
         None if of_listener.is_some() => Support::Refused("it cannot be set for one listener"),
         None => Support::Unknown,
     }
+}
+
+/// Explains a Kafka setting that Thalweg does not have. `None` for its own properties and for unknown keys.
+pub fn why_not_a_property(key: &str, value: &str) -> Option<String> {
+    match support(key, value) {
+        Support::NotNeeded => {
+            Some(format!("{key} is a Kafka setting that is not needed here and would have no effect; leave it out"))
+        }
+        Support::Layout(flag) => Some(format!("{key} cannot be set as a property; use {flag} of `thalweg start`")),
+        Support::Refused(reason) => Some(format!("{key} is not supported: {reason}")),
+        Support::Supported | Support::Unknown => None,
+    }
+}
+
+/// Whether a group has this key in Kafka, and not here.
+pub fn is_needless_group_key(key: &str) -> bool {
+    matches_any(GROUP_KEYS, key) && groups::definition(key).is_none()
 }
 
 /// Whether a node starts although it cannot use this key or its value. Releases without tiered storage skipped these keys.
@@ -86,7 +102,6 @@ const RESTRICTED: &[(&str, &str, &str)] = &[
     ("cordoned.log.dirs", "", "only whole brokers can be cordoned; see `thalweg broker cordon --help`"),
     ("config.providers", "", "placeholders are not expanded; write the values themselves"),
     ("max.connection.creation.rate", "2147483647", "limit connections with max.connections and max.connections.per.ip instead"),
-    ("max.decompressed.message.bytes", "2147483639", "the limit is fixed at 128 MiB per batch"),
     ("*sasl.jaas.config client.users client.passwords", "", "users are stored in the cluster; remove it and see `thalweg user create --help`"),
     ("*.policy.class.name *.callback.class *.callback.handler.class *sasl.login.class principal.builder.class ssl.engine.factory.class ssl.provider security.providers sasl.oauthbearer.jwt.*", "org.apache.kafka.common.security.*", "Java plugins cannot be loaded"),
     ("ssl.*.password ssl.*.credentials ssl.*.filename ssl.keystore.key ssl.keystore.certificate.chain ssl.truststore.certificates", "", "use unencrypted PEM files in ssl.keystore.location and ssl.truststore.location; docs/MIGRATING.md shows how to convert a store"),
@@ -97,7 +112,7 @@ const RESTRICTED: &[(&str, &str, &str)] = &[
 /// Internal topics, thread pools, buffers, JMX, and the tuning of components that Thalweg does not have.
 const NOT_NEEDED: &str = "
     add.partitions.to.txn.* auto.include.jmx.reporter auto.leader.rebalance.enable background.threads
-    broker.id.generation.enable compression.*.level config.providers.* confluent.* controlled.shutdown.*
+    broker.id.generation.enable config.providers.* confluent.* controlled.shutdown.*
     controller.performance.* controller.quorum.*.ms controller.quorum.*.bytes controller.quorum.auto.join.enable
     controller.socket.timeout.ms delegation.token.* early.start.listeners
     follower.fetch.last.tiered.offset.enable group.*.offload.enable group.consumer.regex.* group.coordinator.*
@@ -118,3 +133,11 @@ const NOT_NEEDED: &str = "
     socket.*.buffer.bytes ssl.allow.* ssl.*.algorithm ssl.protocol ssl.secure.random.implementation telemetry.max.bytes
     transaction.*.cleanup.interval.ms transaction.partition.verification.enable transaction.state.log.*
     unclean.leader.election.interval.ms unstable.* zookeeper.*";
+
+/// Kafka's keys of groups that tune its assignors, and those of streams groups. A key that Thalweg defines takes precedence.
+const GROUP_KEYS: &str = "
+    consumer.assignor.offload.enable share.assignment.interval.ms share.assignor.offload.enable
+    streams.acceptable.recovery.lag streams.assignment.interval.ms streams.assignor.name streams.assignor.offload.enable
+    streams.heartbeat.interval.ms streams.initial.rebalance.delay.ms streams.num.standby.replicas
+    streams.num.warmup.replicas streams.rack.aware.assignment.tags streams.session.timeout.ms
+    streams.task.offset.interval.ms";
