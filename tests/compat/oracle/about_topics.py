@@ -64,6 +64,8 @@ CONFIGS = [
     *(("segment.jitter.ms", x) for x in ("0", "-1")),
     *(("message.timestamp.after.max.ms", x) for x in ("0", "-1")),
     *(("compression.gzip.level", x) for x in ("-1", "6", "9", "10")), *(("compression.zstd.level", x) for x in ("3", "23")),
+    *(("compression.zstd.level", x) for x in ("-131073", "-131072", "22")), *(("compression.lz4.level", x) for x in ("0", "1", "17", "18")),
+    *(("max.decompressed.message.bytes", x) for x in ("0", "1", "2147483640")), ("min.cleanable.dirty.ratio", "0.5f"),
     *(("remote.storage.enable", x) for x in ("false", "true")), *(("remote.log.copy.disable", x) for x in ("true", "yes")),
     ("retention.ms", None), ("no.such.key", "1"), ("", "1"), ("retention.ms ", "1"),
 ]
@@ -172,6 +174,7 @@ def incremental_alter_configs(s, v):
             ask(label, name, kind, [(k, 0, x) for k, x in configs], only)
     for label, configs in {
         "delete": [("retention.bytes", 1, None)], "delete again": [("retention.bytes", 1, None)],
+        "delete unknown": [("confluent.tier.enable", 1, None)],
         "delete with value": [("retention.bytes", 1, "5")], "append": [("cleanup.policy", 2, "compact")],
         "append again": [("cleanup.policy", 2, "compact")], "subtract": [("cleanup.policy", 3, "compact")],
         "subtract what is not there": [("cleanup.policy", 3, "compact")], "append to a number": [("retention.ms", 2, "1")],
