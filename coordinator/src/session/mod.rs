@@ -8,6 +8,7 @@ mod commits;
 mod consumer;
 mod expiry;
 mod group;
+pub(crate) mod group_changes;
 mod groups;
 mod growth;
 mod id_expiry;

@@ -8,6 +8,7 @@ use thalweg_proto::v1::admin_server::AdminServer;
 use thalweg_proto::v1::certificates_server::CertificatesServer;
 use thalweg_proto::v1::clocks_server::ClocksServer;
 use thalweg_proto::v1::consumer_groups_server::ConsumerGroupsServer;
+use thalweg_proto::v1::group_changes_server::GroupChangesServer;
 use thalweg_proto::v1::group_server::GroupServer;
 use thalweg_proto::v1::lags_server::LagsServer;
 use thalweg_proto::v1::links_server::LinksServer;
@@ -70,6 +71,7 @@ pub async fn serve(
         .add_service(ConsumerGroupsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(StreamsGroupsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(GroupServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(GroupChangesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(LagsServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(CertificatesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(ClocksServer::new(ClockService::new(services.clone())).max_decoding_message_size(SMALL_BYTES_MAX))

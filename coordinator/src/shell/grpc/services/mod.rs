@@ -5,6 +5,7 @@ mod certificates;
 pub(crate) mod clocks;
 mod consumers;
 mod group;
+mod group_changes;
 mod lags;
 mod links;
 mod nodes;
