@@ -274,7 +274,7 @@ fn a_value_without_effect_gives_a_warning() {
 #[test]
 fn kafkas_internal_topics_are_not_created_on_demand() {
     let Some(node) = Node::own(&[]) else { return };
-    let names = ["__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata", "__mine"];
+    let names = ["__remote_log_metadata", "__transaction_state", "__share_group_state", "__cluster_metadata", "__mine"];
     let topics = metadata(&mut node.conn(), 12, Some(&names), true).topics;
     assert_eq!(topics.iter().map(|topic| topic.error_code).collect::<Vec<_>>(), [3, 3, 3, 3, 0]);
 }

@@ -22,6 +22,7 @@ mod documented;
 mod group_gateway;
 pub(crate) mod groups;
 pub mod inspect;
+pub(crate) mod offsets_topic;
 pub(crate) mod quotas;
 mod re2;
 mod sasl;

@@ -14,6 +14,7 @@ use super::state::connection_registry::ConnectionRegistry;
 use super::state::denial_limit::DenialLimit;
 use super::state::fetch_sessions::SharedSessions;
 use super::state::history::SharedHistory;
+use super::state::offsets_readers::OffsetsReaders;
 use super::state::patterns::Patterns;
 use super::state::quota_buckets::SharedBuckets;
 use super::state::staleness::SharedFeedLag;
@@ -44,6 +45,7 @@ pub struct Services {
     pub(crate) links: Arc<Links>,
     pub(crate) consumers: ConsumerCalls,
     pub(super) patterns: Patterns,
+    pub(super) offsets_readers: OffsetsReaders,
     pub fetch_sessions: SharedSessions,
     pub producer_ids: ProducerIds,
     pub(crate) history: SharedHistory,
@@ -86,6 +88,7 @@ impl Services {
             consumers: ConsumerCalls::new(Arc::clone(&manager.coordinators)),
             links: Arc::new(Links::new(Arc::clone(&manager))),
             patterns: Patterns::default(),
+            offsets_readers: OffsetsReaders::default(),
             fetch_sessions,
             queues: Queues::new(manager.config.properties.size("group.share.max.share.sessions")),
             producer_ids: ProducerIds::default(),

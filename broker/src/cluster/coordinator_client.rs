@@ -49,7 +49,7 @@ pub(crate) enum Lane {
     Rebalances,
     /// Requests of transactional producers.
     Transactions,
-    /// Backups of the metadata, on their way to the bucket.
+    /// Backups of the metadata, on their way to the bucket, and the changes of groups for `__consumer_offsets`.
     Backups,
 }
 

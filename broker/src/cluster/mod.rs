@@ -7,6 +7,7 @@ pub(crate) mod consumer_client;
 pub mod context;
 pub mod coordinator_client;
 pub mod endpoints;
+pub(crate) mod group_changes_client;
 pub mod group_client;
 pub(crate) mod head_client;
 pub(crate) mod lag_client;

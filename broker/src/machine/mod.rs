@@ -47,6 +47,7 @@ pub(crate) mod link_follow;
 pub(crate) mod log_queue;
 pub mod loss_guard;
 pub mod move_pace;
+pub(crate) mod offsets_topic;
 pub(crate) mod quorum_survey;
 pub(crate) mod quota;
 pub(crate) mod repair;

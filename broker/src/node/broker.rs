@@ -228,6 +228,8 @@ async fn run(
     life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(crate::tier::upload::run(services.replica_manager())));
     life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(crate::link::run(Arc::clone(&services.links))));
     life.tasks.spawn(crate::api::shares::tasks::run(Arc::clone(services), life.stop.clone()));
+    let offsets_writer = crate::api::offsets_topic::writer::run(Arc::clone(services));
+    life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(offsets_writer));
     life.tasks.spawn(LogCleaner::new(services.replica_manager()).run(life.stop.clone()));
     let cluster = Arc::clone(services);
     let bucket_maintenance = async move { crate::tier::bucket_maintenance::run(&cluster).await };

@@ -16,6 +16,7 @@ use super::remote::{self, Chunk, Miss, Place, Remote};
 use crate::machine::chunk_admission::ClientId;
 use crate::machine::fetch_session::{TopicKey, Wanted};
 use crate::machine::follower::EpochEnd;
+use crate::machine::offsets_topic;
 
 /// The partitions of one fetch, found once.
 pub struct Reader<'a> {
@@ -355,6 +356,10 @@ impl Reader<'_> {
     /// An in-sync replica in the client's rack, if the leader stands elsewhere.
     fn nearer(&self, partition: &Partition) -> Option<NodeId> {
         let rack = self.bounds.client_rack.as_deref()?;
+        // Its leader writes it only while readers come there.
+        if partition.topic.as_str() == offsets_topic::NAME {
+            return None;
+        }
         let image = self.manager.image();
         let stands_there = |id: &NodeId| {
             let broker = image.brokers.get(id).filter(|broker| !broker.fenced && !broker.shutting_down);

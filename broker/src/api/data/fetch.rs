@@ -36,8 +36,8 @@ use tokio::time::Instant;
 use super::replica_fetch::{self, FollowerConnection};
 use crate::api::access::Access;
 use crate::api::context::{CloseReason, Reply, RequestContext};
-use crate::api::quotas;
 use crate::api::services::Services;
+use crate::api::{offsets_topic, quotas};
 use crate::machine::delayed::Delayed;
 use crate::machine::fetch_session::{Answered, FetchPlan, PartitionKey, SessionRequest, TopicKey, Wanted};
 use crate::partition::delayed_fetch::DelayedFetch;
@@ -117,6 +117,7 @@ async fn read_all(
     let plan = services.fetch_sessions.begin(services, request)?;
     let mut reader = Reader::new(services, bounds, &plan.wanted).for_client(client_id(cx.connection.peer));
     authorize(services, cx, plan.session_id, &mut reader);
+    let _reading = offsets_topic::admit_fetch(services, &mut reader).await;
     let mut reads = reader.read_all().await;
     // The second round is the longer wait for the bucket.
     for is_extended in [false, true] {

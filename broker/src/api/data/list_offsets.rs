@@ -6,6 +6,7 @@
 //! - Only timestamps and -3 may need the bucket; if it does not answer in time, that is error 56.
 //! - A timestamp gives the first record that is not older, with its own timestamp and leader epoch; none: offset -1, no error.
 //! - Nothing above the high watermark is named. A partition named twice is error 42.
+//! - A request for `__consumer_offsets` alone waits until that log is current. Tools that survey all topics do not start its writer.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,12 +23,18 @@ use thalweg_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use tokio::time::Instant;
 
 use crate::api::context::RequestContext;
+use crate::api::offsets_topic;
 use crate::api::services::Services;
+use crate::machine::offsets_topic::NAME;
 use crate::partition::partitions::Partition;
 use crate::partition::remote::{Goal, LOOKUP_TIMEOUT, Remote, client_id};
 use crate::partition::tier_state::Tier;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    let is_current = match &request.topics[..] {
+        [only] if only.name == NAME => offsets_topic::catch_up(services).await,
+        _ => Ok(()),
+    };
     let repeated = mentions(&request.topics);
     let committed_only = request.isolation_level == READ_COMMITTED;
     let timeout = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
@@ -40,7 +47,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: ListOffse
             let found = if twice {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                find(services, cx.version(), &topic.name, partition, committed_only)
+                is_current.and_then(|()| find(services, cx.version(), &topic.name, partition, committed_only))
             };
             let found = found.map(|found| match found {
                 Found::Offset(found) => found,

@@ -2,7 +2,7 @@
 //!
 //! - Topics null asks for all, empty for none; in version 0 empty asks for all.
 //! - A missing topic is created if both the request and `auto.create.topics.enable` allow it; the answer comes when it serves.
-//!   Kafka's internal topics are never created this way.
+//!   Kafka's internal topics are never created this way, but `__consumer_offsets` is created for any client that may describe it.
 //! - A new topic whose logs this broker is still creating has error 5, which clients retry.
 //! - From version 12 on topics can be asked for by id; 10 and 11 have the fields but must not use them (error 42).
 //! - The controller is a live broker of the list: any broker forwards what a controller does.
@@ -28,6 +28,7 @@ use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::cluster::unreachable;
 use crate::machine::image::{BrokerImage, Image, PartitionImage, TopicImage};
+use crate::machine::offsets_topic;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
     let access = Access::of(services, cx);
@@ -48,7 +49,10 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataR
             let may_create = request.allow_auto_topic_creation
                 && services.config.properties.boolean("auto.create.topics.enable")
                 && !services.feed_lag.has_stopped();
-            let failed = if may_create { create_missing(services, access, &topics).await } else { BTreeMap::new() };
+            let mut failed = if may_create { create_missing(services, access, &topics).await } else { BTreeMap::new() };
+            if wants_offsets_topic(services, access, &topics) {
+                failed.extend(create(services, BTreeSet::from([offsets_topic::NAME])).await);
+            }
             let (image, next_image) = (services.image(), services.next_image());
             // Each topic once, as Kafka does: else a small request could ask for a response of any size.
             let mut seen = HashSet::new();
@@ -83,6 +87,16 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataR
     }
 }
 
+/// On Kafka the topic exists once any group does, so its readers neither ask for its creation nor have the permission.
+fn wants_offsets_topic(services: &Services, access: Option<&Access<'_>>, topics: &[MetadataRequestTopic]) -> bool {
+    let image = services.image();
+    let mut names = topics.iter().filter(|topic| topic.topic_id.is_zero()).filter_map(|topic| topic.name.as_deref());
+    names.any(|name| offsets_topic::is_reserved(&image, name))
+        && image.topic(offsets_topic::NAME).is_none()
+        && access.is_none_or(|access| access.allows(ResourceType::Topic, offsets_topic::NAME))
+        && !services.feed_lag.has_stopped()
+}
+
 /// Creates those of the named topics that are missing and waits until they serve here. Returns why others could not be.
 async fn create_missing(
     services: &Services,
@@ -110,11 +124,9 @@ async fn create(services: &Services, missing: BTreeSet<&str>) -> BTreeMap<String
     if missing.is_empty() {
         return BTreeMap::new();
     }
-    let new_topic = |name: &&str| v1::NewTopic {
-        name: (*name).to_owned(),
-        partitions: -1,
-        replication_factor: -1,
-        ..Default::default()
+    let new_topic = |name: &&str| match *name {
+        offsets_topic::NAME => offsets_topic::new_topic(),
+        _ => v1::NewTopic { name: (*name).to_owned(), partitions: -1, replication_factor: -1, ..Default::default() },
     };
     let request = v1::CreateTopicsRequest {
         topics: missing.iter().map(new_topic).collect(),
@@ -252,7 +264,7 @@ fn listed_brokers(image: &Image) -> impl Iterator<Item = (NodeId, &BrokerImage)>
     image.brokers.iter().filter(move |(_, broker)| is_all_fenced || !broker.fenced).map(|(id, broker)| (*id, broker))
 }
 
-/// Kafka's brokers write these topics. Here they would stay empty, and their readers would wait without an error.
+/// Kafka's brokers write these topics. As ordinary topics they would stay empty, and their readers would wait without an error.
 const KAFKA_INTERNAL_TOPICS: [&str; 5] =
     ["__cluster_metadata", "__consumer_offsets", "__remote_log_metadata", "__share_group_state", "__transaction_state"];
 const CREATE_TIMEOUT_MS: i32 = 10_000;

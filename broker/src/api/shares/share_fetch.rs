@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use super::acknowledgements::{Exchange, SESSION_PARTITIONS_MAX, WRITE_TIMEOUT, check_acknowledged};
 use super::acquisition::{self, Budget, Delivery};
 use crate::api::context::RequestContext;
-use crate::api::quotas;
 use crate::api::services::Services;
+use crate::api::{offsets_topic, quotas};
 use crate::cluster::share_client::Failure;
 use crate::machine::share_partition::{Demand, SharePartition};
 use crate::machine::share_sessions::{FINAL_EPOCH, INITIAL_EPOCH, PartitionId};
@@ -133,6 +133,7 @@ async fn poll(
                 Err(code) => failed.push((id, code)),
             }
         }
+        let _reading = queues.iter().find_map(|(_, queue)| offsets_topic::enter(services, &queue.partition));
         let (mut budget, mut deliveries) = (Budget { demand, bytes: bytes_max, is_interrupted: false }, Vec::new());
         if is_last || acquisition::has_bytes(services, &queues, bytes_min) {
             for (id, queue) in &queues {

@@ -4,6 +4,7 @@ pub mod connection_registry;
 pub mod denial_limit;
 pub mod fetch_sessions;
 pub mod history;
+pub mod offsets_readers;
 pub mod patterns;
 pub mod quota_buckets;
 pub mod session_watch;

@@ -183,6 +183,7 @@ pub const PROPERTIES: &[Property] = &[
     number("num.partitions", Int, "1", 1, Coordinator, "the partition count of topics created without one"),
     number("num.recovery.threads.per.data.dir", Int, "2", 1, Broker, "the number of threads per log directory that open logs at startup"),
     number("offset.metadata.max.bytes", Int, "4096", 0, Coordinator, "the maximum size of the metadata of a committed offset"),
+    number("offsets.reader.idle.ms", Long, "300000", 1, Broker, "how long __consumer_offsets is still updated after its last reader"),
     number("offsets.retention.check.interval.ms", Long, "600000", 1, Coordinator, "how often expired offsets and share groups are deleted"),
     number("offsets.retention.minutes", Int, "10080", 1, Coordinator, "how long a group without members keeps its offsets"),
     number("producer.id.expiration.ms", Int, "86400000", 1, Broker, "an idle producer's sequence state is kept this long"),

@@ -94,7 +94,12 @@ fn checksum(record: &Record) -> u64 {
 }
 
 /// Visits the records of `offsets` that a `read_committed` consumer gets.
-fn scan(view: &ReadView, offsets: Range<Offset>, stop: &CancellationToken, visit: &mut dyn FnMut(&Record)) -> Scan {
+pub(crate) fn scan(
+    view: &ReadView,
+    offsets: Range<Offset>,
+    stop: &CancellationToken,
+    visit: &mut dyn FnMut(&Record),
+) -> Scan {
     let mut from = offsets.start;
     while from < offsets.end {
         if stop.is_cancelled() {

@@ -5,9 +5,11 @@ use tokio::time::Instant;
 
 use super::Deadline;
 use crate::api::context::RequestContext;
+use crate::api::offsets_topic;
 use crate::api::services::Services;
 use crate::api::state::session_watch::SessionWatch;
 use crate::machine::fetch_session::{FetchPlan, SessionRequest};
+use crate::machine::offsets_topic::NAME;
 use crate::partition::reader::{PartitionRead, ReadBounds, Reader};
 use crate::partition::remote::client_id;
 
@@ -29,6 +31,7 @@ pub(super) async fn read(
         let mut reader =
             Reader::new(services, watch.bounds.clone(), &plan.wanted).for_client(client_id(cx.connection.peer));
         super::authorize(services, cx, id, &mut reader);
+        let reading = offsets_topic::admit_fetch(services, &mut reader).await;
         // Before the read, so that no change is missed.
         watch.park(&reader, &slots);
         let reads = reader.read_all().await;
@@ -38,8 +41,14 @@ pub(super) async fn read(
             watch.activate(signalled.unwrap_or_default());
             continue;
         }
-        for ((slot, wanted), read) in slots.iter().zip(&plan.wanted).zip(&reads) {
-            if !read.error.is_error() && !read.is_told_more() && wanted.fetch_offset == read.visible.high_watermark {
+        for (((slot, wanted), read), partition) in slots.iter().zip(&plan.wanted).zip(&reads).zip(reader.partitions()) {
+            // Each fetch of `__consumer_offsets` must count as a reader, or its writer stops.
+            let stays = reading.is_some() && partition.is_some_and(|partition| partition.topic.as_str() == NAME);
+            if !stays
+                && !read.error.is_error()
+                && !read.is_told_more()
+                && wanted.fetch_offset == read.visible.high_watermark
+            {
                 watch.set_idle(*slot);
             }
         }
