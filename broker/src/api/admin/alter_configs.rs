@@ -16,7 +16,9 @@ use crate::api::admin_calls::{self, Refusal};
 use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_LOGGER, KIND_TOPIC, broker_scope, check_broker_value};
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
+use crate::api::offsets_topic;
 use crate::api::services::Services;
+use crate::machine::offsets_topic::READ_ONLY;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let named = request.resources.into_iter().map(|one| ((one.resource_type, one.resource_name.clone()), one));
@@ -73,6 +75,9 @@ fn check_each<R>(
                 if id.0 == KIND_GROUP {
                     super::group_configs::check(services, &mut resource)?;
                 }
+                if id.0 == KIND_TOPIC && offsets_topic::is_managed(services, &id.1) && !is_throttle(&resource) {
+                    return Err((ErrorCode::PolicyViolation, READ_ONLY.to_owned()));
+                }
                 if id.0 == KIND_TOPIC {
                     // Kafka ignores spaces around a value, and the coordinators do not for every key.
                     let values = resource.changes.iter_mut().filter_map(|change| change.value.as_mut());
@@ -85,6 +90,12 @@ fn check_each<R>(
         (id, result)
     });
     checked.collect()
+}
+
+/// Kafka's reassignment tool sets and deletes these keys on every topic that it moves.
+fn is_throttle(resource: &v1::ConfigResource) -> bool {
+    !resource.replace_all
+        && resource.changes.iter().all(|change| change.key.ends_with(".replication.throttled.replicas"))
 }
 
 /// What became of one resource.

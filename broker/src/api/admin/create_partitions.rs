@@ -15,6 +15,7 @@ use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
 use crate::machine::image::Image;
+use crate::machine::offsets_topic;
 
 pub async fn handle(
     services: &Services,
@@ -65,6 +66,9 @@ fn grow(image: &Image, topic: CreatePartitionsTopic) -> Result<v1::GrowTopic, Re
     let Some(known) = image.topic(&topic.name) else {
         return Err((ErrorCode::UnknownTopicOrPartition, format!("there is no topic '{}'", topic.name)));
     };
+    if offsets_topic::is_managed(image, &topic.name) {
+        return Err((ErrorCode::PolicyViolation, offsets_topic::READ_ONLY.to_owned()));
+    }
     let before = i32::try_from(known.partitions.len()).unwrap_or(i32::MAX);
     if topic.count <= before {
         let message = format!("'{}' has {before} partitions; {} are no more", topic.name, topic.count);

@@ -20,6 +20,7 @@ use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::machine::image::{ConfigScope, Image};
+use crate::machine::offsets_topic::{self, READ_ONLY};
 
 pub async fn handle(services: &Services, _: &RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let mut mentions: HashMap<&str, usize> = HashMap::new();
@@ -31,6 +32,8 @@ pub async fn handle(services: &Services, _: &RequestContext, request: CreateTopi
     // The coordinator takes an absent value for "the default"; here it is a mistake.
     let has_null = |topic: &&CreatableTopic| topic.configs.iter().any(|config| config.value.is_none());
     let (null_valued, once): (Vec<&CreatableTopic>, Vec<&CreatableTopic>) = once.into_iter().partition(has_null);
+    let is_reserved = |topic: &&CreatableTopic| offsets_topic::is_reserved(&services.image(), &topic.name);
+    let (reserved, once): (Vec<&CreatableTopic>, Vec<&CreatableTopic>) = once.into_iter().partition(is_reserved);
     let mut created = create(services, &once, request.validate_only, request.timeout_ms).await;
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in once {
@@ -45,6 +48,9 @@ pub async fn handle(services: &Services, _: &RequestContext, request: CreateTopi
             .into_iter()
             .map(|topic| failed(&topic.name, ErrorCode::InvalidConfig, "a configuration has no value".to_owned())),
     );
+    // Kafka's code, because the topic exists for every client that asks for it.
+    let exists = |topic: &CreatableTopic| failed(&topic.name, ErrorCode::TopicAlreadyExists, READ_ONLY.to_owned());
+    topics.extend(reserved.into_iter().map(exists));
     let mut named: Vec<&str> = twice.iter().map(|topic| topic.name.as_str()).collect();
     named.sort_unstable();
     named.dedup();

@@ -16,6 +16,7 @@ use crate::api::admin_calls::{self, ANSWER_BYTES_MAX};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
+use crate::machine::offsets_topic::{self, NAME, READ_ONLY};
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let asked: Vec<DeleteTopicState> = if cx.version() >= ID_VERSION_MIN {
@@ -39,7 +40,12 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: DeleteTop
         names_one && mentions.get(&identity(topic)) == Some(&1)
     };
     let (valid, invalid): (Vec<&DeleteTopicState>, Vec<&DeleteTopicState>) = asked.iter().partition(is_valid);
+    let managed = image.topic(NAME).filter(|_| offsets_topic::is_managed(&image, NAME)).map(|topic| (None, topic.id));
+    let (kept, valid): (Vec<_>, Vec<_>) = valid.into_iter().partition(|topic| Some(identity(topic)) == managed);
     let mut responses = delete(services, &valid, admin_calls::patience(request.timeout_ms)).await;
+    for topic in kept {
+        responses.push(failed(Some(NAME.to_owned()), topic.topic_id, ErrorCode::PolicyViolation, READ_ONLY.to_owned()));
+    }
     // One result per topic, with the name and the id if the request gave both.
     let mut refused = BTreeMap::new();
     for topic in invalid {

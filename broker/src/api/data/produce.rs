@@ -37,9 +37,11 @@ use tokio::time::Instant;
 use super::recompress::{recompress_at, wanted_codec};
 use crate::api::access::Access;
 use crate::api::context::{CloseReason, RequestContext};
+use crate::api::offsets_topic;
 use crate::api::quotas;
 use crate::api::services::Services;
 use crate::api::transactions::verification;
+use crate::machine::offsets_topic::READ_ONLY;
 use crate::partition::ack::{Acks, AppendOutcome};
 use crate::partition::partitions::{LocalTopic, Partition};
 use crate::partition::txn_write::{TxnBatch, TxnWrite};
@@ -111,6 +113,10 @@ pub fn start(
             let Some(mut ack) = duties.next() else { break };
             if let Some(code) = refusal {
                 ack.answer(AppendOutcome::failed(code));
+                continue;
+            }
+            if offsets_topic::is_managed(services, &topic.name) {
+                ack.answer(AppendOutcome::failed_because(ErrorCode::InvalidTopicException, READ_ONLY.to_owned()));
                 continue;
             }
             let repeated = seen.as_mut().is_some_and(|seen| !seen.insert(data.index));
