@@ -4,5 +4,6 @@ mod classic;
 mod clients;
 mod commits;
 mod consumer;
+mod offsets_topic;
 mod share;
 mod streams;

@@ -231,3 +231,18 @@ fn invalid_and_oversized_changes_are_refused_and_denials_cannot_flood_the_log() 
     server.alice().call(5, &DescribeGroupsRequest::default().with_groups(vec![calls::group_id("a\nb"); 5_000]));
     assert_eq!(server.log().matches(r#"resource="a\nb""#).count(), 1_000);
 }
+
+#[test]
+fn consumer_offsets_needs_describe_to_appear_and_read_to_be_fetched() {
+    const NAME: &str = "__consumer_offsets";
+    let server = Server::start(&[]);
+    let alice = &mut server.alice();
+    assert_eq!(calls::metadata(alice, 12, Some(&[NAME]), true).topics[0].error_code, 29);
+    assert!(calls::metadata(&mut server.admin(), 12, None, false).topics.is_empty());
+    server.grant(&[(Describe, Topic, NAME)]);
+    assert_eq!(calls::metadata(alice, 12, Some(&[NAME]), false).topics[0].partitions.len(), 1);
+    assert_eq!(Fetch::default().one(alice, NAME, 0).error_code, 29);
+    server.grant(&[(Read, Topic, NAME)]);
+    assert_eq!(calls::list_offset(alice, NAME, 0, -1).0, 0);
+    assert_eq!(Fetch::default().one(alice, NAME, 0).error_code, 0);
+}
