@@ -40,10 +40,15 @@ class Jvm:
 
 def jars(profile):
     """The class path for a profile of pom.xml."""
-    setup = subprocess.run([HERE / "setup", profile], stdout=subprocess.PIPE, text=True)
-    if setup.returncode:
-        sys.exit(setup.returncode)
-    return f"{setup.stdout.strip()}/*"
+    return f"{setup(profile)}/*"
+
+
+def setup(name):
+    """The directory that the script `setup` fills."""
+    done = subprocess.run([HERE / "setup", name], stdout=subprocess.PIPE, text=True)
+    if done.returncode:
+        sys.exit(done.returncode)
+    return done.stdout.strip()
 
 
 def compile_class(name, class_path, directory):

@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- Only lists the jars that `setup` fetches: one profile for Streams, one for Connect and MirrorMaker. -->
+  <!-- Only lists the jars that `setup` fetches: one profile for Streams, one for Connect and MirrorMaker, one for Burrow. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>thalweg</groupId>
   <artifactId>apps</artifactId>
@@ -21,6 +21,18 @@
         <!-- These bring connect-runtime and kafka-clients 4.3; they do not load with 4.4. -->
         <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-mirror</artifactId><version>4.3.2</version></dependency>
         <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-file</artifactId><version>4.3.1</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>burrow</id>
+      <dependencies>
+        <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-tools</artifactId><version>4.4.0</version></dependency>
+        <!-- Burrow does not start without ZooKeeper, whose server needs metrics-core. -->
+        <dependency>
+          <groupId>org.apache.zookeeper</groupId><artifactId>zookeeper</artifactId><version>3.9.3</version>
+          <exclusions><exclusion><groupId>ch.qos.logback</groupId><artifactId>*</artifactId></exclusion></exclusions>
+        </dependency>
+        <dependency><groupId>io.dropwizard.metrics</groupId><artifactId>metrics-core</artifactId><version>4.1.12.1</version></dependency>
       </dependencies>
     </profile>
   </profiles>
