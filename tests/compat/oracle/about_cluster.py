@@ -1,5 +1,6 @@
 """Conversations about versions, metadata and the cluster."""
 
+from batches import batch
 from conversations import ask_variants, conversation
 
 
@@ -41,7 +42,7 @@ def metadata(s, v):
     if v >= 10:
         ask_variants(s, "Metadata", v, {"topics": [{"name": None, "topicId": s.topic_id(topic)}],
                                         "allowAutoTopicCreation": False}, fixed=("allowAutoTopicCreation",))
-    for name in ("missing", "bad name", "..", "a" * 250, "__consumer_offsets" if v > 99 else "x/y"):
+    for name in ("missing", "bad name", "..", "a" * 250, "x/y"):
         if v >= 4:
             s.ask("Metadata", v, {"topics": [{"name": name}], "allowAutoTopicCreation": False}, f"missing {name[:20]}")
     for flags in ({"includeClusterAuthorizedOperations": True}, {"includeTopicAuthorizedOperations": True}):
@@ -56,6 +57,16 @@ def auto_creation(s, v):
                               "allowAutoTopicCreation": True}, f"creates {name or 'nothing'}")
     s.await_topic(f"{s.prefix}-made", 2)
     s.ask("Metadata", v, {"topics": [{"name": f"{s.prefix}-made"}], "allowAutoTopicCreation": True}, "is there")
+
+
+@conversation("Metadata", versions=[12])
+def offsets_topic(s, v):
+    name = "__consumer_offsets"
+    s.find_coordinator(f"{s.prefix}-group")
+    s.ask("Metadata", v, {"topics": [{"name": name}], "allowAutoTopicCreation": False}, name)
+    s.ask("Produce", 9, {"acks": -1, "timeoutMs": 30000, "topicData": [
+        {"name": name, "partitionData": [{"index": 0, "records": batch([b"a"])}]}]}, name)
+    s.ask("CreateTopics", 4, {"topics": [{"name": name, "numPartitions": 1, "replicationFactor": 1}], "timeoutMs": 30000}, name)
 
 
 @conversation("DescribeCluster")
