@@ -188,7 +188,7 @@ fn clients_cannot_change_the_topic() {
     let produced = calls::produce(&mut conn, NAME, Batch::of(vec![Record::keyed("k", "v")]).encode());
     assert_eq!(produced.error_code, 17);
     assert!(produced.error_message.unwrap().contains("read-only"));
-    for change in ["delete {} --yes", "alter {} --partitions 2", "alter {} --set cleanup.policy=delete"] {
+    for change in ["delete {}", "add-partitions {} --to 2", "alter {} --set cleanup.policy=delete"] {
         let ran = cli.run(&format!("topic {}", change.replace("{}", NAME)));
         assert!(ran.err.contains("__consumer_offsets is read-only"), "{change}: {}", ran.err);
     }
