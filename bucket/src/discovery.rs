@@ -3,6 +3,7 @@
 use thalweg_proto::v1::{BucketHead, ObjectEntry, ObjectFooter, ObjectId};
 
 use crate::layout::{PartitionFolder, rank};
+use crate::object::bytes_through;
 use crate::{Bucket, BucketError, footer};
 
 /// The footer of the highest-ranking object whose attempt is usable up to it.
@@ -13,8 +14,8 @@ pub async fn newest(bucket: &Bucket, folder: PartitionFolder) -> Result<Option<O
     newest_unless(bucket, folder, |_| false).await
 }
 
-/// As [`newest`], but passes over the heads of the last commit number that the caller knows were never committed. Each earlier
-/// commit did happen, because a later attempt was built on it.
+/// As [`newest`], but passes over the heads that the caller knows were never committed. That cannot apply to a head on which a later
+/// attempt was built, or to any before it.
 pub async fn newest_unless(
     bucket: &Bucket,
     folder: PartitionFolder,
@@ -24,21 +25,25 @@ pub async fn newest_unless(
     let objects: Vec<(ObjectId, u64)> =
         listed.iter().filter_map(|object| Some((folder.parse(&object.key)?, object.bytes))).collect();
     let ids: Vec<ObjectId> = objects.iter().map(|(id, _)| *id).collect();
-    let mut last_commit = None;
+    // The heads on which the attempts so far were built, by commit number and uploaded bytes.
+    let (mut last_commit, mut bases) = (None, Vec::new());
     for position in candidates(&ids) {
         let (id, bytes) = objects[position];
         let footer = read_unlisted(bucket, folder, id, bytes).await?;
-        let is_last = *last_commit.get_or_insert(id.commit) == id.commit;
-        let is_void = is_last && footer.head.as_ref().is_some_and(&is_superseded);
+        let own = footer.head.as_ref().and_then(|head| head.newest).unwrap_or_default();
+        let is_committed = id.commit.saturating_add(1) < *last_commit.get_or_insert(id.commit)
+            || bases.contains(&(id.commit, bytes_through(&own)));
+        let is_void = !is_committed && footer.head.as_ref().is_some_and(&is_superseded);
         if !footer.is_partial && !is_void {
             return Ok(Some(footer));
         }
+        bases.extend(id.commit.checked_sub(1).filter(|_| id.part == 0).map(|commit| (commit, own.bytes_before)));
     }
     Ok(None)
 }
 
 /// The manifest that the lost footer of the committed object `entry` had, from the object before it. It lacks the epochs that begin in
-/// `entry`, and is for readers only. `None` if that object is gone too.
+/// `entry`, its chunks and its producer state. `None` if that object is gone too.
 pub async fn manifest_before(
     bucket: &Bucket,
     folder: PartitionFolder,

@@ -62,6 +62,48 @@ impl Attempt {
         Some(attempt)
     }
 
+    /// Commits the objects of another attempt at the next commit of `head`, whose last footer is `found`. Sealing one more object
+    /// outranks that attempt and all others (S2).
+    pub fn take_over(head: &BucketHead, found: ObjectFooter, id: ObjectId) -> Option<Attempt> {
+        let mut reached = BucketHead { commit: head.commit, ..found.head.clone()? };
+        reached.log_start_offset = reached.log_start_offset.max(head.log_start_offset);
+        reached.trimmed_bytes = reached.trimmed_bytes.max(head.trimmed_bytes);
+        Some(Attempt { base_offset: head.end_offset, ..Attempt::append(&reached, Some(found), id)? })
+    }
+
+    /// Replaces the newest object of `head`, whose footer is lost. `manifest` is from [`crate::discovery::manifest_before`]. The attempt
+    /// begins where the disk has the lost records, from `local_start` on, and must go on to the head's end.
+    ///
+    /// Also returns the lost object's entry for the offsets below that. It stays in the manifest, so the object can be put back.
+    /// `None` if objects below `local_start` are needed that no manifest lists.
+    pub fn repair(
+        head: &BucketHead,
+        manifest: Option<ObjectFooter>,
+        local_start: Offset,
+        id: ObjectId,
+    ) -> Option<(Attempt, Option<ObjectEntry>)> {
+        let (lost, start) = (head.newest?, head.log_start_offset);
+        let is_listed = manifest.is_some() || lost.base_offset <= start;
+        if !is_listed && local_start.0 > start {
+            return None;
+        }
+        let previous = ObjectFooter { head: Some(head.clone()), ..manifest.unwrap_or_default() };
+        let mut attempt = Attempt::append(head, Some(previous), id)?;
+        let base = if is_listed { lost.base_offset.max(start) } else { start };
+        let end_offset = local_start.0.max(base).min(head.end_offset);
+        let kept = (end_offset > base).then_some(ObjectEntry { end_offset, ..lost });
+        // Not through `list_newest`: a lost footer must not close a page.
+        attempt.footer.recent.extend(kept);
+        let next = &mut attempt.head;
+        (next.end_offset, next.newest) = (end_offset, None);
+        if !is_listed {
+            next.trimmed_bytes = next.uploaded_bytes;
+        } else if kept.is_none() {
+            next.uploaded_bytes = lost.bytes_before;
+        }
+        Some((attempt, kept))
+    }
+
     /// Begins a new copy at `start`, which needs no earlier object.
     pub fn replace(head: &BucketHead, start: Offset, id: ObjectId) -> Attempt {
         let commit = head.commit + 1;

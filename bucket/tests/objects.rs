@@ -249,13 +249,66 @@ async fn discovery_passes_over_attempts_that_lack_a_part_or_their_last_one() {
 }
 
 #[tokio::test]
-async fn only_the_last_commit_can_be_superseded() {
+async fn only_a_head_on_which_no_attempt_was_built_can_be_superseded() {
     let mut leader = Leader::new();
-    leader.commit(1).await;
-    let committed = leader.head.clone();
+    let mut attempt = leader.append().await;
+    leader.write(&mut attempt, true, false).await;
+    let adopted = attempt.head().clone();
+    (leader.head, leader.id.owner) = (adopted.clone(), 2);
     leader.commit(2).await;
-    let found = discovery::newest_unless(&leader.bucket, folder(), |_| true).await.unwrap();
-    assert_eq!(found.unwrap().head, Some(committed));
+    for _ in 0..2 {
+        let found = discovery::newest_unless(&leader.bucket, folder(), |_| true).await.unwrap();
+        assert_eq!(found.unwrap().head.as_ref(), Some(&adopted));
+        // The first owner's next part arrives late.
+        leader.write(&mut attempt, true, false).await;
+    }
+}
+
+#[tokio::test]
+async fn an_attempt_that_is_taken_over_is_outranked_and_keeps_its_objects() {
+    let mut leader = Leader::new();
+    leader.commit(2).await;
+    let mut failed = leader.append().await;
+    leader.write(&mut failed, true, false).await;
+    let found = discovery::newest(&leader.bucket, folder()).await.unwrap().unwrap();
+    (leader.head.log_start_offset, leader.id.leader_epoch) = (2, 1);
+    let mut attempt = Attempt::take_over(&leader.head, found, leader.id).unwrap();
+    leader.write(&mut attempt, false, false).await;
+    let late = leader.write(&mut failed, true, false).await;
+    let proposal = attempt.into_proposal();
+    leader.head = proposal.head.unwrap();
+    assert_eq!((proposal.base_offset, leader.head.commit, leader.head.end_offset), (4, 2, 6));
+    assert_eq!(leader.discovered().await, leader.head);
+    assert_eq!(leader.garbage().await, [leader.listed().await[0], late]);
+}
+
+/// The objects hold the offsets 0 to 2, 2 to 4 and 4 to 6.
+#[tokio::test]
+async fn a_lost_newest_object_is_replaced_as_far_as_the_disk_has_its_records() {
+    let cases = [
+        (1, 0, Some((4, None))),
+        (1, 5, Some((5, Some(5)))),
+        (1, 9, Some((6, Some(6)))),
+        (2, 0, Some((0, None))),
+        (2, 1, None),
+    ];
+    for (lost_count, local_start, expected) in cases {
+        let mut leader = Leader::new();
+        let ids = leader.commit(3).await;
+        leader.delete(&ids[3 - lost_count..]).await;
+        let before = discovery::manifest_before(&leader.bucket, folder(), leader.head.newest.unwrap()).await.unwrap();
+        let repair = Attempt::repair(&leader.head, before, Offset(local_start), leader.id);
+        let found = repair.as_ref().map(|(attempt, kept)| (attempt.end_offset().0, kept.map(|kept| kept.end_offset)));
+        assert_eq!(found, expected);
+        let Some((mut attempt, _)) = repair else { continue };
+        while attempt.end_offset() <= Offset(6) {
+            leader.write(&mut attempt, true, false).await;
+        }
+        let proposal = attempt.into_proposal();
+        leader.head = proposal.head.unwrap();
+        assert_eq!((proposal.base_offset, leader.head.log_start_offset), (6, 0));
+        assert_eq!(leader.garbage().await, ids[..lost_count - 1]);
+    }
 }
 
 #[tokio::test]
