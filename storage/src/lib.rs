@@ -48,6 +48,8 @@ pub use error::{AppendError, LogDirError, LogError, OpenError, ProducerError, Re
 pub use index::txn_index::AbortedTxn;
 pub use log::append::{AppendInfo, AppendOrigin};
 pub use log::deletion::DeletedSegment;
+#[doc(hidden)]
+pub use log::eviction::Eviction;
 pub use log::flush::{FlushOutcome, FlushTicket};
 #[doc(hidden)]
 pub use log::producer_replay::{ProducerReplay, ProducerSource};

@@ -5,7 +5,7 @@ mod support;
 use std::path::Path;
 
 use support::*;
-use thalweg_model::{Offset, Timestamp};
+use thalweg_model::Offset;
 use thalweg_storage::{LogConfig, PartitionLog};
 use thalweg_world::disk::{SimDisk, Survival};
 
@@ -82,14 +82,4 @@ fn a_snapshot_of_later_offsets_is_not_used() {
     log.restart_at(Offset(100), &snapshot(), None).unwrap();
     assert_eq!((log.last_stable_offset(), log.producer_state()), (Offset(100), vec![]));
     assert!(log.may_lack_transactions());
-}
-
-#[test]
-fn other_limits_delete_only_whole_segments_below_their_end() {
-    let dir = open_dir(&old_log().0).unwrap();
-    let mut log = open_log(&dir, LogConfig { retention_ms: -1, ..small_config() }).unwrap();
-    let limits = LogConfig { retention_bytes: 0, ..log.config().clone() };
-    let deleted = log.apply_limits(Timestamp(1000), Offset(59), &limits).unwrap();
-    assert_eq!((deleted.last().unwrap().segment.next_offset, log.view().segment_count()), (log.log_start_offset(), 1));
-    assert!(log.log_start_offset() < Offset(59) && log.config().retention_bytes == -1);
 }

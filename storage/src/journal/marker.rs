@@ -5,7 +5,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use thalweg_model::Offset;
@@ -24,6 +24,9 @@ pub(crate) struct JournaledSegment {
     file: Mutex<Option<Arc<dyn DiskFile>>>,
     /// The first sequence of the last journal file that has an entry of this segment.
     last_round: AtomicU64,
+    /// [`JournaledSegment::leave`] has begun.
+    is_leaving: AtomicBool,
+    has_left: AtomicBool,
 }
 
 /// The bytes that a flush adds to those that are durable already.
@@ -47,12 +50,13 @@ impl JournaledSegment {
         let token = journal.next_token.fetch_add(1, Ordering::Relaxed);
         let file = Mutex::new(Some(segment.pinned_log()?));
         partition_dir.disk.open(&partition_dir.path.join(Marker { base_offset, token }.name()), OpenMode::CreateNew)?;
-        Ok(Arc::new(JournaledSegment { token, base_offset, file, last_round: AtomicU64::new(0) }))
+        let (last_round, is_leaving, has_left) = Default::default();
+        Ok(Arc::new(JournaledSegment { token, base_offset, file, last_round, is_leaving, has_left }))
     }
 
-    /// `None` once [`JournaledSegment::remove_marker`] has begun.
+    /// `None` once [`JournaledSegment::remove_marker`] or [`JournaledSegment::leave`] has begun.
     pub fn entry(self: &Arc<Self>, range: Range<u32>) -> Option<PendingEntry> {
-        let file = lock(&self.file).clone()?;
+        let file = lock(&self.file).clone().filter(|_| !self.is_leaving.load(Ordering::SeqCst))?;
         Some(PendingEntry { segment: Arc::clone(self), file, range })
     }
 
@@ -71,6 +75,19 @@ impl JournaledSegment {
         *lock(&self.file) = None;
         partition_dir.remove_named(&self.marker_name())?;
         if has_journal { partition_dir.sync_dir() } else { Ok(()) }
+    }
+
+    /// As [`JournaledSegment::remove_marker`], on another thread than the writer. The sync covers the bytes of every entry, because no
+    /// entry is made from here on.
+    pub fn leave(&self, journal: &Journal, partition_dir: &PartitionDir) -> io::Result<()> {
+        self.is_leaving.store(true, Ordering::SeqCst);
+        self.remove_marker(journal, partition_dir)?;
+        self.has_left.store(true, Ordering::SeqCst);
+        Ok(())
+    }
+
+    pub fn has_left(&self) -> bool {
+        self.has_left.load(Ordering::SeqCst)
     }
 
     pub(super) fn sync(&self) -> io::Result<()> {

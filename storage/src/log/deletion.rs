@@ -59,26 +59,24 @@ impl PartitionLog {
     /// # Errors
     /// [`LogError::LogDirOffline`].
     pub fn apply_retention(&mut self, now: Timestamp, high_watermark: Offset) -> Result<Vec<DeletedSegment>, LogError> {
-        self.apply_limits(now, high_watermark, &self.config.clone())
+        let gone = self.select_expired(now, high_watermark, &self.config.clone())?;
+        self.delete_segments(gone, now)
     }
 
-    /// As [`PartitionLog::apply_retention`], with the retention of `limits` instead of the log's own. Deletes nothing from `end` on.
-    ///
-    /// # Errors
-    /// [`LogError::LogDirOffline`].
-    pub fn apply_limits(
+    /// The segments below `end` that have passed the retention of `limits`.
+    pub(super) fn select_expired(
         &mut self,
         now: Timestamp,
         end: Offset,
         limits: &LogConfig,
-    ) -> Result<Vec<DeletedSegment>, LogError> {
+    ) -> Result<Vec<(SegmentAge, DeleteReason)>, LogError> {
         self.ensure_arrivals_noted(now, end);
         let (gone, kept) = self.decide_retention(now, end, limits)?;
         self.check_plausible(gone.len()).map_err(|cause| self.dir.log_error("looking at a segment's age", cause))?;
         if gone.is_empty() {
             debug!(tp = %self.tp, ?kept, "retention keeps every segment");
         }
-        self.delete_segments(gone, now)
+        Ok(gone)
     }
 
     /// Deletes only the segments below the log's start. A follower leaves all other decisions to its leader (W5).
@@ -101,6 +99,7 @@ impl PartitionLog {
         mut gone: Vec<(SegmentAge, DeleteReason)>,
         now: Timestamp,
     ) -> Result<Vec<DeletedSegment>, LogError> {
+        self.retry_eviction()?;
         if gone.is_empty() {
             return Ok(Vec::new());
         }
@@ -121,6 +120,7 @@ impl PartitionLog {
         self.producers.advance_log_start(first_base);
         self.epochs.start_at(self.start.offset());
         self.change(|log| {
+            log.finish_eviction()?;
             log.segments.retire_below(first_base, &log.partition_dir)?;
             log.snapshots.remove(|snapshot| snapshot < first_base)
         })?;

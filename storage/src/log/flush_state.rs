@@ -53,7 +53,12 @@ impl FlushState {
     }
 
     pub fn is_journaled(&self) -> bool {
-        self.journaled.is_some()
+        self.journaled().is_some()
+    }
+
+    /// An eviction may have removed the marker.
+    pub fn journaled(&self) -> Option<&Arc<JournaledSegment>> {
+        self.journaled.as_ref().filter(|segment| !segment.has_left())
     }
 
     pub fn is_in_flight(&self) -> bool {
@@ -130,7 +135,7 @@ impl FlushState {
 
     /// Leaves the journal if the marker was removed from outside. The next small flush creates a new one.
     pub fn check_journal_marker(&mut self, partition_dir: &PartitionDir) -> io::Result<()> {
-        match &self.journaled {
+        match self.journaled() {
             Some(segment) if !segment.has_marker(partition_dir)? => self.leave_journal(partition_dir),
             _ => Ok(()),
         }
@@ -138,7 +143,7 @@ impl FlushState {
 
     /// Syncs the active segment and cancels its journal entries, before it is sealed, truncated or closed.
     pub fn leave_journal(&mut self, partition_dir: &PartitionDir) -> io::Result<()> {
-        if let Some(segment) = &self.journaled {
+        if let Some(segment) = self.journaled() {
             segment.remove_marker(&self.journal, partition_dir)?;
         }
         self.journaled = None;
@@ -158,7 +163,7 @@ impl FlushState {
         if range.is_empty() || range.end - range.start > ENTRY_BYTES_MAX || !self.journal.exists() {
             return None;
         }
-        if let Some(segment) = &self.journaled {
+        if let Some(segment) = self.journaled() {
             return segment.entry(range);
         }
         // Without a marker the log goes on syncing its own segment.

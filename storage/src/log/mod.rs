@@ -8,6 +8,7 @@ mod cleaning;
 mod cleaning_status;
 pub(crate) mod deletion;
 mod epochs;
+pub(crate) mod eviction;
 pub(crate) mod flush;
 mod flush_state;
 pub(crate) mod producer_replay;
@@ -28,6 +29,7 @@ use self::active::ActiveSegment;
 use self::arrivals::Arrivals;
 use self::cleaning::CleanerState;
 use self::epochs::EpochCache;
+use self::eviction::EvictionState;
 use self::flush_state::FlushState;
 use self::removal_state::RemovalState;
 use self::segments::SegmentList;
@@ -70,6 +72,7 @@ pub struct PartitionLog {
     cleaner: CleanerState,
     removal_state: RemovalState,
     arrivals: Arrivals,
+    eviction: Arc<EvictionState>,
     report: RecoveryReport,
 }
 
@@ -138,6 +141,7 @@ impl PartitionLog {
             needs_rollback: false,
             removal_state,
             cleaner: CleanerState::default(),
+            eviction: Arc::default(),
             arrivals: Arrivals::default(),
             report,
         };

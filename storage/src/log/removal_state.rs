@@ -5,12 +5,13 @@
 use std::io;
 
 use thalweg_model::{LeaderEpoch, Offset};
+use thalweg_world::disk::OpenMode;
 use tracing::warn;
 
 use super::PartitionLog;
 use crate::checkpoint;
 use crate::error::LogError;
-use crate::partition_dir::PartitionDir;
+use crate::partition_dir::{PartitionDir, SALVAGE_MARKER};
 
 /// What a replica must remember about compaction across restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +61,22 @@ impl RemovalState {
 impl PartitionLog {
     pub fn removal_state(&self) -> RemovalState {
         self.removal_state
+    }
+
+    /// Whether a salvage has lost records of this compacted log. It asks the disk, and an error counts as yes.
+    #[doc(hidden)]
+    pub fn is_salvaged(&self) -> bool {
+        let opened = self.partition_dir.disk.open(&self.partition_dir.path.join(SALVAGE_MARKER), OpenMode::Read);
+        !opened.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    }
+
+    /// The log has the records of its backup again.
+    ///
+    /// # Errors
+    /// [`LogError::LogDirOffline`].
+    #[doc(hidden)]
+    pub fn forget_salvage(&mut self) -> Result<(), LogError> {
+        self.change(|log| log.partition_dir.remove_named(SALVAGE_MARKER).map(drop))
     }
 
     /// Durable on return. Writes nothing if the state is unchanged.

@@ -37,10 +37,11 @@ impl PartitionLog {
     /// Closes the active segment and begins one at the log's end.
     pub(super) fn roll(&mut self, now: Timestamp) -> Result<(), AppendError> {
         debug!(tp = %self.tp, base_offset = %self.active.next_offset, %now, "a new segment begins");
-        self.change(PartitionLog::try_roll).map_err(|error| self.dir.append_error(&error))
+        self.change(|log| log.try_roll(false)).map_err(|error| self.dir.append_error(&error))
     }
 
-    fn try_roll(&mut self) -> io::Result<()> {
+    /// `is_synced`: the whole active segment is on the disk.
+    pub(super) fn try_roll(&mut self, is_synced: bool) -> io::Result<()> {
         self.finish_rollback()?;
         self.active.builder.seal();
         self.active.write_indexes()?;
@@ -49,7 +50,9 @@ impl PartitionLog {
         closed.offset_index.append(&[])?;
         closed.time_index.append(&[])?;
         // Before the next segment has a byte: else a crash could keep later batches and lose these (G3).
-        closed.log()?.sync_data()?;
+        if !is_synced {
+            closed.log()?.sync_data()?;
+        }
         self.flush.leave_journal(&self.partition_dir)?;
         let snapshot = self.write_snapshot(true)?;
         let base_offset = self.active.next_offset;

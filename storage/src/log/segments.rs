@@ -91,6 +91,13 @@ impl SegmentList {
         self.view.publish_segments(&self.segments[count..]);
     }
 
+    /// Takes the oldest `count` segments out of the list and leaves their files. Returns their base offsets.
+    pub fn take_oldest(&mut self, count: usize) -> Vec<Offset> {
+        let bases = self.segments.drain(..count).map(|segment| segment.base_offset).collect();
+        self.publish();
+        bases
+    }
+
     /// Removes the segments below `base_offset`. Durable on return; after a shortage the next call continues.
     pub fn retire_below(&mut self, base_offset: Offset, partition_dir: &PartitionDir) -> io::Result<()> {
         // Oldest first, each durable before the next: no crash leaves a hole.
@@ -106,6 +113,10 @@ impl SegmentList {
     /// Renames the files after [`SegmentList::replace`], and retires those that were replaced.
     pub fn run_swap(&mut self, swap: &mut Swap, partition_dir: &PartitionDir) -> io::Result<()> {
         swap.run(partition_dir, &mut self.retired)
+    }
+
+    pub fn retired_mut(&mut self) -> &mut Vec<PathBuf> {
+        &mut self.retired
     }
 
     pub fn take_retired(&mut self) -> Vec<PathBuf> {

@@ -13,7 +13,7 @@ use thalweg_world::disk::OpenMode;
 use crate::partition_dir::{LOG_START, PartitionDir};
 use crate::view::ReadView;
 
-/// Makes each move of the start durable before readers see it.
+/// Makes each move of the start durable before readers see it, unless it is an eviction.
 #[derive(Debug)]
 pub(super) struct LogStart {
     partition_dir: Arc<PartitionDir>,
@@ -47,17 +47,30 @@ impl LogStart {
 
     /// Raises the start to at least `to`. Durable on return for a log with a marker.
     pub fn raise(&mut self, to: Offset) -> io::Result<()> {
-        if let Some(from) = self.marker.filter(|from| *from < to) {
-            let path = |offset| self.partition_dir.file_path(offset, LOG_START);
-            match self.partition_dir.disk.rename(&path(from), &path(to)) {
-                Ok(()) => self.marker = Some(to),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => self.marker = None,
-                Err(error) => return Err(error),
-            }
+        if self.move_marker(to)? {
             self.partition_dir.sync_dir()?;
         }
         self.view.publish_log_start(self.offset().max(to));
         Ok(())
+    }
+
+    /// For an eviction. Durable with the next sync of the directory.
+    pub fn raise_unsynced(&mut self, to: Offset) -> io::Result<()> {
+        self.move_marker(to)?;
+        self.view.publish_log_start(self.offset().max(to));
+        Ok(())
+    }
+
+    /// Returns whether the marker was lower.
+    fn move_marker(&mut self, to: Offset) -> io::Result<bool> {
+        let Some(from) = self.marker.filter(|from| *from < to) else { return Ok(false) };
+        let path = |offset| self.partition_dir.file_path(offset, LOG_START);
+        match self.partition_dir.disk.rename(&path(from), &path(to)) {
+            Ok(()) => self.marker = Some(to),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => self.marker = None,
+            Err(error) => return Err(error),
+        }
+        Ok(true)
     }
 
     /// For a log that is being emptied. Durable with the next sync of the directory.

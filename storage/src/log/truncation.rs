@@ -145,6 +145,7 @@ impl PartitionLog {
 
     /// Makes sure that neither a checkpoint nor the journal promises more than `end`, before the log is cut there.
     fn lower(&mut self, end: Offset) -> io::Result<()> {
+        self.finish_eviction()?;
         self.flush.leave_journal(&self.partition_dir)?;
         self.lower_cleaned(end)?;
         self.flush.next_generation();

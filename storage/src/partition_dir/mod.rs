@@ -207,6 +207,8 @@ pub(crate) const CLEAN_MARKER: &str = ".compacted";
 pub(crate) const LOST: &str = ".lost";
 /// An empty file: the log was found damaged while it was open.
 pub(crate) const DAMAGE_MARKER: &str = "thalweg.damaged";
+/// An empty file: a salvage has lost records of this compacted log, which a backup may still have.
+pub(crate) const SALVAGE_MARKER: &str = "thalweg.salvaged";
 /// Ends the name of a directory that was set aside.
 pub(crate) const STRAY_DIR_SUFFIX: &str = "-stray";
 /// What Kafka appends to a segment's files before it deletes them.

@@ -16,7 +16,9 @@ use thalweg_world::disk::{DiskFile, OpenMode};
 use self::bad_sectors::SkipBadSectors;
 use crate::epochs;
 use crate::partition_dir::start_marker;
-use crate::partition_dir::{self, DAMAGE_MARKER, LOG, LOG_START, LOST, OFFSET_INDEX, PartitionDir, TIME_INDEX};
+use crate::partition_dir::{
+    self, DAMAGE_MARKER, LOG, LOG_START, LOST, OFFSET_INDEX, PartitionDir, SALVAGE_MARKER, TIME_INDEX,
+};
 use crate::segment::batch_reader::{BatchReader, copy};
 use crate::segment::damage;
 use crate::segment::gaps::Gaps;
@@ -185,6 +187,10 @@ impl<'a> Salvage<'a> {
     /// Writes the planned files. Recovery rebuilds the indexes and the leader epochs.
     pub fn apply(&self) -> io::Result<()> {
         let partition_dir = self.partition_dir;
+        if self.gaps.are_allowed() && !self.survey.lost.is_empty() {
+            partition_dir.disk.open(&partition_dir.path.join(SALVAGE_MARKER), OpenMode::CreateOrWrite)?;
+            partition_dir.sync_dir()?;
+        }
         partition_dir.remove_named(epochs::FILE_NAME)?;
         if let Some(marker) = self.stale_marker {
             partition_dir.remove(marker, LOG_START)?;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use thalweg_model::topic_config::TierConfig;
 use thalweg_model::{Offset, Timestamp};
 use thalweg_proto::v1::BucketHead;
-use thalweg_storage::{DeletedSegment, LogConfig, LogError};
+use thalweg_storage::{DeletedSegment, Eviction, LogConfig, LogError};
 
 use self::restarting::{FooterRequest, Hold};
 pub(crate) use self::restarting::{Restart, StepError};
@@ -78,16 +78,17 @@ impl PartitionWriter {
         }
     }
 
-    /// Applies `local.retention.*` (S4). The caller has confirmed the owner after it saw the head `confirmed`.
+    /// Applies `local.retention.*` (S4), and leaves all syncs to the caller. It has confirmed the owner after it saw the head
+    /// `confirmed`.
     pub(crate) fn evict(
         &mut self,
         confirmed: &BucketHead,
         is_disk_nearly_full: bool,
-    ) -> Result<Vec<DeletedSegment>, LogError> {
+    ) -> Result<Option<Eviction>, LogError> {
         let Some(tier) = self.tier_view().filter(|_| !confirmed.is_unverified && !self.partition.is_offline()) else {
-            return Ok(Vec::new());
+            return Ok(None);
         };
-        let Some(end) = tier.evictable_end(self.log_facts()) else { return Ok(Vec::new()) };
+        let Some(end) = tier.evictable_end(self.log_facts()) else { return Ok(None) };
         let limits = tier.local_retention(&self.partition.config(), is_disk_nearly_full);
         let (retention_ms, retention_bytes) = (limits.retention_ms, limits.retention_bytes);
         let limits = LogConfig { delete: true, retention_ms, retention_bytes, ..self.log.config().clone() };
@@ -95,8 +96,8 @@ impl PartitionWriter {
         self.log.note_arrivals(now, self.env.clock.mono(), self.replica.high_watermark(), true);
         // The log names the limits as `retention.*`.
         let _span = tracing::info_span!("local_retention").entered();
-        let evicted = self.log.apply_limits(now.earliest, end.min(Offset(confirmed.end_offset)), &limits);
-        if !evicted.as_ref().is_ok_and(Vec::is_empty) {
+        let evicted = self.log.evict(now.earliest, end.min(Offset(confirmed.end_offset)), &limits);
+        if !matches!(evicted, Ok(None)) {
             self.log_started();
         }
         evicted

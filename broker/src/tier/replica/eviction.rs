@@ -66,16 +66,27 @@ async fn evict(
     head: Arc<BucketHead>,
     is_nearly_full: bool,
 ) -> usize {
-    let asked = manager.workers().ask(partition, move |writer| {
-        let evicted = writer.evict(&head, is_nearly_full);
-        if evicted.as_ref().is_err_and(|error| error.shortage().is_none()) {
-            writer.partition().integrity().suspect(writer.partition().tp(), writer.log().log_start_offset());
-        }
-        (evicted.map_or(0, |evicted| evicted.len()), writer.log_mut().take_retired())
-    });
-    let Ok((count, retired)) = asked.await else { return 0 };
     let delay_ms = u64::try_from(partition.config().file_delete_delay_ms).ok().filter(|_| !is_nearly_full);
-    dirs.remove_retired(retired, Duration::from_millis(delay_ms.unwrap_or(0)));
+    let mut count = 0;
+    // The first round syncs the active segment, and the second deletes it.
+    for _ in 0..2 {
+        let head = Arc::clone(&head);
+        let asked = manager.workers().ask(partition, move |writer| {
+            let evicted = writer.evict(&head, is_nearly_full);
+            if evicted.as_ref().is_err_and(|error| error.shortage().is_none()) {
+                writer.partition().integrity().suspect(writer.partition().tp(), writer.log().log_start_offset());
+            }
+            evicted
+        });
+        let Ok(Ok(Some(eviction))) = asked.await else { break };
+        count += eviction.segment_count();
+        let syncs_active = eviction.syncs_active_segment();
+        let retired = tokio::task::spawn_blocking(move || eviction.finish()).await;
+        dirs.remove_retired(retired.unwrap_or_default(), Duration::from_millis(delay_ms.unwrap_or(0)));
+        if !syncs_active {
+            break;
+        }
+    }
     count
 }
 
