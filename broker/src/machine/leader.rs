@@ -1,6 +1,6 @@
 //! A partition's leader within one leader epoch (REPLICATION 3.5).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use thalweg_model::{BrokerEpoch, ErrorCode, LeaderEpoch, MonoTime, NodeId, Offset, mutant};
@@ -30,6 +30,10 @@ pub struct Leader {
     recovering: bool,
     /// An empty follower may begin anywhere up to here (REPLICATION S6).
     uploaded_end: Option<Offset>,
+    /// The epoch of the last unclean election, if replicas may have evicted records before it.
+    loss_epoch: Option<LeaderEpoch>,
+    /// Followers that were told to empty their logs, and have not done so yet.
+    recopying: BTreeSet<NodeId>,
 }
 
 /// How far a follower has come in this epoch.
@@ -101,6 +105,8 @@ impl Leader {
             min_insync_replicas,
             recovering: registration.recovering,
             uploaded_end: None,
+            loss_epoch: None,
+            recopying: BTreeSet::new(),
         };
         leader.set_replicas(registration, &[], log_end_offset, now);
         leader
@@ -128,6 +134,10 @@ impl Leader {
 
     pub(super) fn set_uploaded_end(&mut self, uploaded_end: Option<Offset>) {
         self.uploaded_end = uploaded_end;
+    }
+
+    pub(super) fn set_loss_epoch(&mut self, loss_epoch: Option<LeaderEpoch>) {
+        self.loss_epoch = loss_epoch;
     }
 
     /// The epoch begins anew at `log_end_offset`, and each follower gets the full time to fetch.
@@ -162,7 +172,7 @@ impl Leader {
         self.set_replicas(registration, &before, log_end_offset, now);
     }
 
-    /// Judges a follower's fetch and takes note of it (L3). Only an accepted one changes anything.
+    /// Judges a follower's fetch and takes note of it (L3). Only an accepted one counts as progress.
     ///
     /// `end_of_epoch`: the largest epoch of our log not above the asked one, and its exclusive end.
     ///
@@ -196,11 +206,29 @@ impl Leader {
         if let Some(diverging) = diverging(fetch, log, self.may_be_elected(follower.id) || is_uploaded, end_of_epoch) {
             return Ok(FetchVerdict::Diverging(diverging));
         }
+        if self.must_recopy(follower.id, fetch, log.log_start_offset) {
+            self.followers.remove(&follower.id);
+            self.recopying.insert(follower.id);
+            let end = EpochEnd { epoch: fetch.last_fetched_epoch, end_offset: log.log_start_offset };
+            return Ok(FetchVerdict::Diverging(end));
+        }
+        self.recopying.remove(&follower.id);
         let unknown = Progress { fetched: None, caught_up_at: MonoTime::ZERO, mark: (log.log_end_offset, now) };
         let mut progress = known.unwrap_or(unknown);
         progress.fetched(now, follower.broker_epoch, fetch, log.log_end_offset);
         self.followers.insert(follower.id, progress);
         Ok(FetchVerdict::Accepted)
+    }
+
+    /// Whether the follower has deleted records that only this leader's disk holds (S5). An unclean election can bring such records
+    /// back, and electing this follower would drop them again.
+    ///
+    /// The verdict stands until the follower's log is empty. Otherwise a repeated fetch could admit it just before it obeys.
+    fn must_recopy(&self, id: NodeId, fetch: &FetchPosition, log_start_offset: Offset) -> bool {
+        let is_older = self.loss_epoch.is_some_and(|epoch| fetch.last_fetched_epoch < epoch);
+        let lacks_records = fetch.log_start_offset > log_start_offset.max(self.uploaded_end.unwrap_or_default());
+        let may_be_emptied = fetch.last_fetched_epoch != LeaderEpoch::NONE && !self.may_be_elected(id);
+        may_be_emptied && ((is_older && lacks_records) || self.recopying.contains(&id))
     }
 
     /// Whether the coordinator may make it leader now, as far as we know: then it holds all that is committed and not deleted.

@@ -378,6 +378,15 @@ impl Replica {
         }
     }
 
+    /// Tells a leader of the last unclean election, if replicas may have evicted records before it (REPLICATION S5). To be repeated in
+    /// each leader epoch.
+    #[doc(hidden)]
+    pub fn set_loss_epoch(&mut self, loss_epoch: Option<LeaderEpoch>) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.set_loss_epoch(loss_epoch);
+        }
+    }
+
     /// A leader that waited for the bucket serves from now on (REPLICATION S7). If its log was replaced meanwhile,
     /// [`Replica::truncated`] has reported that, and the driver begins the epoch in the log again.
     #[doc(hidden)]

@@ -5,7 +5,8 @@
 //! The driver builds a [`TierView`] from the image that gave the replica its role, and [`LogFacts`] from the log.
 //!
 //! - **After each registration or head**: raise the local start to [`TierView::trim_offset`]. A leader also passes
-//!   [`TierView::uploaded_end`] to [`Replica::set_uploaded_end`], and carries out [`TierView::opening`]. While it is held it serves
+//!   [`TierView::uploaded_end`] to [`Replica::set_uploaded_end`], calls [`Replica::set_loss_epoch`] if
+//!   [`TierView::may_have_evicted`], and carries out [`TierView::opening`]. While it is held it serves
 //!   no client or follower and proposes no ISR; [`Replica::resumed`] ends that.
 //! - **Periodically**: take a view, confirm the owner (S9), then delete segments below [`TierView::evictable_end`] of that view.
 //! - **Following**: [`TierView::follower_restart`] comes before each fetch, [`TierView::keeps_place`] before a
@@ -15,6 +16,7 @@
 //! A leader's view is current, because only the leader changes the head. A follower's may be arbitrarily old.
 //!
 //! [`Replica::set_uploaded_end`]: super::replica::Replica::set_uploaded_end
+//! [`Replica::set_loss_epoch`]: super::replica::Replica::set_loss_epoch
 //! [`Replica::resumed`]: super::replica::Replica::resumed
 //! [`FollowerAction::StartAt`]: super::follower::FollowerAction::StartAt
 
@@ -51,6 +53,8 @@ pub struct Leading {
     pub has_served: bool,
     /// An operator has elected it, so its log may have been salvaged.
     pub is_recovering: bool,
+    /// A salvage has lost records of its compacted log.
+    pub is_salvaged: bool,
 }
 
 /// What a leader does before it serves (S7, S10).
@@ -61,7 +65,7 @@ pub enum Opening {
     AwaitHead,
     /// Hold, empty the log, and begin at the head's end with the footer's producer state.
     Restart,
-    /// Hold, and replace the log by the backup's objects (S12).
+    /// Hold, and replace the log by the backup's objects (S12). A log that agrees with the backup keeps its records above them.
     Download,
     /// Raise the local start to the head's end at once, and go on serving.
     DropUploaded,
@@ -99,6 +103,11 @@ impl TierView<'_> {
     /// Records below it can be read from the bucket, or were trimmed. `None` for a backup and for an unverified head.
     pub fn uploaded_end(&self) -> Option<Offset> {
         self.history().map(end_of)
+    }
+
+    /// Whether the replicas' local starts may differ, now or because of an earlier head.
+    pub fn may_have_evicted(&self) -> bool {
+        self.head.is_some_and(|head| !head.is_backup)
     }
 
     pub fn agreement(&self, log: LogFacts) -> Agreement {
@@ -199,9 +208,10 @@ impl TierView<'_> {
         let Some(head) = self.trusted() else {
             return if self.head.is_some() { Opening::AwaitHead } else { Opening::Serve };
         };
-        // A salvage that found no segment leaves an empty log at the old end, and the backup would be trimmed to it.
-        let is_emptied = leading.is_recovering && log.is_empty() && head.is_backup && holds_records(head);
-        if (self.is_counted_on(log) && !is_emptied) || mutant!("bucket-wins") {
+        // The backup would be trimmed to this log, or be replaced by it.
+        let has_lost = leading.is_recovering && (leading.is_salvaged || log.is_empty());
+        let is_backup_fuller = has_lost && head.is_backup && holds_records(head);
+        if (self.is_counted_on(log) && !is_backup_fuller) || mutant!("bucket-wins") {
             // A salvage leaves batches without records where the bucket still has the records.
             let may_have_holes = leading.is_recovering && !leading.has_served && log.log_start_offset < end_of(head);
             let prefers_bucket = may_have_holes && !self.is_read_only && self.lasting_history().is_some();

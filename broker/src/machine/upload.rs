@@ -74,8 +74,9 @@ pub enum Step {
     Verify,
     /// List the objects above the head, and fail if the bucket is ahead.
     Check,
-    /// The local log starts above the uploaded end. Move that end to this offset, if [`verification::may_skip`] allows it: by a trim
-    /// if the head holds no records, and otherwise by an object with one empty batch, so that those records stay.
+    /// The local log starts above the uploaded end. Unless the bucket is ahead, move that end towards this offset: by a trim if the
+    /// head holds no records, by committing an attempt that [`verification::LeaderLog::may_take_over`] allows, or else by an object
+    /// with one empty batch, so that the earlier records stay.
     Skip(Offset),
     /// Trim a backup to the start of its log.
     Trim(Offset),
@@ -126,8 +127,8 @@ pub struct Uploader {
     lag_end: Offset,
     /// The commit number and the log start in the newest footer, as far as they are known.
     footer: Option<(u64, Offset)>,
-    /// Uncommitted objects may outrank the head of this commit number.
-    uncommitted_at: Option<u64>,
+    /// The head of this commit number needs a new footer: uncommitted objects may outrank it, or its own is lost.
+    outdated_at: Option<u64>,
     footer_lost_at: Option<u64>,
     footer_stale_since: Option<MonoTime>,
     /// Since when a backup has been larger than its log.
@@ -152,7 +153,7 @@ impl Uploader {
         let (_, footer_start) = *self
             .footer
             .insert(self.footer.filter(|(commit, _)| *commit >= head.commit).unwrap_or((head.commit, start)));
-        let is_stale = (head.newest.is_some() && start > footer_start) || self.uncommitted_at == Some(head.commit);
+        let is_stale = (head.newest.is_some() && start > footer_start) || self.outdated_at == Some(head.commit);
         self.footer_stale_since = is_stale.then(|| self.footer_stale_since.unwrap_or(at.now));
         let is_larger = head.is_backup && stored_bytes(head) > at.log.size_bytes;
         self.larger_since = is_larger.then(|| self.larger_since.unwrap_or(at.now));
@@ -213,7 +214,7 @@ impl Uploader {
         match error {
             StepError::Ahead => (self.is_checked, self.is_ahead) = (false, true),
             StepError::FooterLost => self.footer_lost_at = Some(commit),
-            StepError::Other if step.writes_objects() => self.uncommitted_at = Some(commit),
+            StepError::Other if step.writes_objects() => self.outdated_at = Some(commit),
             StepError::Other => {}
         }
     }
@@ -241,7 +242,7 @@ impl Uploader {
     /// The object whose footer decides the next sweep; `Some(None)` for a head without objects. That footer was committed at least
     /// `delete_delay` ago, so readers have had time to leave the objects that it dropped.
     pub fn next_sweep(&mut self, at: &Situation) -> Option<Option<ObjectEntry>> {
-        let head = at.head.filter(|head| at.may_write && !head.is_unverified)?;
+        let head = at.head.filter(|head| at.may_write && !head.is_unverified && !is_adopted(head, at.owner))?;
         self.sweeps.due(at.now, head.newest, at.delete_delay)
     }
 
@@ -250,16 +251,18 @@ impl Uploader {
         self.is_ahead = swept.standing == Standing::Ahead;
         self.is_checked &= !self.is_ahead;
         if swept.standing == Standing::Uncommitted {
-            self.uncommitted_at = self.uncommitted_at.max(Some(swept.commit));
+            self.outdated_at = self.outdated_at.max(Some(swept.commit));
         }
         if swept.footer.map(|(commit, _)| commit) == self.footer.map(|(commit, _)| commit) {
             self.footer = swept.footer;
         }
     }
 
-    /// After [`StepError::FooterLost`], the next sweep uses the footer that is then the newest.
+    /// After [`StepError::FooterLost`], a new footer is due if the lost one is still the newest, and the next sweep uses the footer that
+    /// is then the newest.
     pub fn sweep_failed(&mut self, error: StepError, now: MonoTime) {
-        self.sweeps.failed(now, error == StepError::FooterLost);
+        let lost = self.sweeps.failed(now, error == StepError::FooterLost);
+        self.outdated_at = self.outdated_at.max(lost.and_then(|entry| entry.id).map(|id| id.commit));
     }
 
     fn wanted(&self, at: &Situation, head: &BucketHead) -> Option<Step> {
@@ -273,10 +276,8 @@ impl Uploader {
             return Some(Step::Skip(at.log.start));
         }
         let patience = upload_interval(at).min(at.delete_delay);
-        // An adopted attempt may never have been committed, so a late PUT of an earlier owner could still outrank it.
-        let is_adopted = head.newest.and_then(|newest| newest.id).is_some_and(|id| id.owner < at.owner);
-        let is_footer_due = (is_adopted && holds_records(head))
-            || self.footer_stale_since.is_some_and(|since| at.now.since(since) >= patience);
+        let is_footer_due =
+            is_adopted(head, at.owner) || self.footer_stale_since.is_some_and(|since| at.now.since(since) >= patience);
         let upload = copies(at.tier).then(|| self.upload(at, head, is_footer_due)).flatten();
         upload.or(is_footer_due.then_some(Step::Footer))
     }
@@ -339,6 +340,11 @@ pub fn may_continue(from: Offset, mark: RemovalMark, replacing: Option<RemovalMa
 
 fn may_join(from: Offset, removed_offset: Offset) -> bool {
     removed_offset <= from
+}
+
+/// An earlier owner's attempt may never have been committed. A late PUT can still outrank it, and need the objects that it drops.
+fn is_adopted(head: &BucketHead, owner: u64) -> bool {
+    head.newest.and_then(|newest| newest.id).is_some_and(|id| id.owner < owner)
 }
 
 fn is_tiered(tier: &TierConfig, head: &BucketHead) -> bool {

@@ -6,6 +6,7 @@ mod backlog;
 mod copy;
 mod expire;
 mod leadership;
+mod repair;
 mod source;
 mod sweep;
 mod term;

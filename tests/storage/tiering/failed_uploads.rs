@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use thalweg_tests::S3;
+use thalweg_tests::calls::Fetch;
 use thalweg_tests::s3::Faults;
 
 use super::fixture::{EVICTING, Tiered, until};
@@ -126,24 +127,55 @@ fn the_object_of_a_leader_that_was_paused_during_its_put_is_deleted() {
 }
 
 #[test]
-fn a_missing_newest_object_stops_uploads_and_evictions_until_it_is_back_or_trimmed() {
+fn a_lost_newest_object_is_uploaded_again_from_the_disk() {
+    let s3 = S3::start();
+    let tiered = Tiered::start(&s3, 1, &[]);
+    for end in [1, 2] {
+        tiered.write(end - 1..end);
+        tiered.until_uploaded(end);
+    }
+    s3.remove(&tiered.key_with(&s3, 1));
+    tiered.write(2..3);
+    tiered.until_uploaded(3);
+    tiered.cli.ok(&format!("topic alter t --set {EVICTING}"));
+    tiered.until_evicted(3);
+    tiered.assert_readable(0..3);
+    tiered.until_bucket_holds(&s3, 0..3);
+    tiered.until_healthy();
+}
+
+#[test]
+fn a_lost_newest_object_with_evicted_records_is_named_and_can_be_put_back() {
     let s3 = S3::start();
     let tiered = Tiered::start(&s3, 1, &[EVICTING]);
-    tiered.write_and_evict(0..3);
-    for (end, is_put_back) in [(3, true), (6, false)] {
-        let key = tiered.keys(&s3).pop().unwrap();
-        let object = s3.remove(&key);
-        tiered.write(end..end + 3);
-        tiered.until_health_says(&["cannot upload", &key, &format!("below offset {end}")]);
-        assert_eq!(tiered.on_disk(0), Vec::from_iter(end..end + 3));
-        if is_put_back {
-            s3.insert(&key, object);
-        } else {
-            tiered.cli.ok(&format!("topic trim t --to {end}"));
-        }
-        tiered.until_evicted(end + 3);
-        tiered.assert_readable(if is_put_back { 0 } else { end }..end + 3);
-    }
-    tiered.until_bucket_holds(&s3, 6..9);
+    (0..2).for_each(|offset| tiered.write_and_evict(offset..offset + 1));
+    let key = tiered.key_with(&s3, 1);
+    let object = s3.remove(&key);
+    tiered.write_and_evict(2..3);
+    tiered.until_health_says(&["cannot read older records", &key]);
+    s3.insert(&key, object);
+    until("the object is read again", || {
+        Fetch::default().one(&mut tiered.leader(), "t", 1).records.is_some_and(|records| !records.is_empty())
+    });
+    tiered.assert_readable(0..3);
+    tiered.until_healthy();
+}
+
+/// No footer lists the older objects any more. The disk has the records of the newest one.
+#[test]
+fn after_the_loss_of_the_two_newest_objects_a_trim_to_the_local_start_resumes_uploads() {
+    let s3 = S3::start();
+    let tiered = Tiered::start(&s3, 1, &[EVICTING]);
+    (0..2).for_each(|offset| tiered.write_and_evict(offset..offset + 1));
+    tiered.cli.ok("topic alter t --set local.retention.bytes=-1");
+    tiered.write(2..3);
+    tiered.until_uploaded(3);
+    let keys = [1, 2].map(|offset| tiered.key_with(&s3, offset));
+    keys.iter().for_each(|key| drop(s3.remove(key)));
+    tiered.write(3..4);
+    tiered.until_health_says(&["cannot upload", &keys[1], "below offset 2"]);
+    tiered.cli.ok("topic trim t --to 2");
+    tiered.until_bucket_holds(&s3, 2..4);
+    tiered.assert_readable(2..4);
     tiered.until_healthy();
 }

@@ -32,7 +32,7 @@ fn log(start: i64, end: i64, epoch: i32) -> LogFacts {
     }
 }
 
-const ELECTED: Leading = Leading { has_served: false, is_recovering: false };
+const ELECTED: Leading = Leading { has_served: false, is_recovering: false, is_salvaged: false };
 
 #[test]
 fn only_committed_records_that_stay_in_the_bucket_are_evicted() {
@@ -135,6 +135,7 @@ fn a_leader_serves_only_a_log_that_agrees_with_the_head() {
         (log(0, 100, 6), served, [Restart, Serve]),
         (log(0, 150, 5), unclean, [PreferBucket, Serve]),
         (log(150, 150, 5), unclean, [Serve, Download]),
+        (log(0, 150, 5), Leading { is_salvaged: true, ..unclean }, [PreferBucket, Download]),
     ] {
         assert_eq!([&head, &backup].map(|head| view(head).opening(log, leading)), expected, "{log:?} {leading:?}");
     }

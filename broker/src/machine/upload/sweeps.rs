@@ -35,12 +35,12 @@ impl SweepSchedule {
         (self.planned, self.periodic_at, self.backoff) = (None, now.plus(self.period), Duration::ZERO);
     }
 
-    pub fn failed(&mut self, now: MonoTime, needs_new_footer: bool) {
+    /// Returns the object whose footer is given up.
+    pub fn failed(&mut self, now: MonoTime, needs_new_footer: bool) -> Option<ObjectEntry> {
         self.backoff = (self.backoff * 2).clamp(PERIOD_MIN, BACKOFF_MAX);
         self.retry_at = now.plus(self.backoff);
-        if needs_new_footer {
-            (self.planned, self.is_wanted) = (None, true);
-        }
+        self.is_wanted |= needs_new_footer;
+        self.planned.take_if(|_| needs_new_footer)?.1
     }
 }
 

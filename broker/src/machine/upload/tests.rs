@@ -4,7 +4,7 @@ use thalweg_proto::v1::{HeadTrim, ObjectId};
 use thalweg_storage::retention::SegmentAge;
 
 use super::retention::Expiry;
-use super::verification::{Conflict, LeaderLog, explains_start, may_skip};
+use super::verification::{Conflict, LeaderLog};
 use super::*;
 
 /// Offsets `10 * number..10 * number + 10` in 1,000 bytes, from second `number`.
@@ -133,14 +133,27 @@ impl Leader {
 const APPEND: Option<Step> = Some(Step::Append(Offset(40)));
 
 #[test]
-fn a_new_owner_outranks_the_adopted_objects_at_once() {
-    let mut leader = Leader::new();
-    assert_eq!(leader.next(0), None);
-    leader.owner = 2;
-    assert_eq!(leader.next(0), Some(Step::Footer));
-    leader.commit(Step::Footer);
-    leader.head().newest.as_mut().unwrap().id.as_mut().unwrap().owner = 2;
-    assert_eq!(leader.next(0), None);
+fn a_new_owner_outranks_the_adopted_objects_at_once_and_deletes_nothing_before() {
+    for log_start_offset in [0, 30] {
+        let mut leader = Leader::new();
+        leader.head().log_start_offset = log_start_offset;
+        assert_eq!(leader.next(0), None);
+        leader.owner = 2;
+        assert_eq!((leader.next(0), leader.sweep(0), leader.sweep(DELAY)), (Some(Step::Footer), None, None));
+        leader.commit(Step::Footer);
+        leader.head().newest.as_mut().unwrap().id.as_mut().unwrap().owner = 2;
+        assert_eq!((leader.next(DELAY), leader.sweep(DELAY), leader.sweep(2 * DELAY)), (None, None, Some(4)));
+    }
+}
+
+#[test]
+fn an_idle_partition_replaces_a_newest_footer_that_a_sweep_finds_lost() {
+    for (error, step) in [(StepError::Other, None), (StepError::FooterLost, Some(Step::Footer))] {
+        let mut leader = Leader::new();
+        assert_eq!((leader.sweep(0), leader.sweep(DELAY)), (None, Some(3)));
+        leader.uploader.sweep_failed(error, second(DELAY));
+        assert_eq!([DELAY, DELAY + INTERVAL].map(|now| leader.next(now)), [None, step]);
+    }
 }
 
 #[test]
@@ -258,19 +271,18 @@ fn an_idle_partition_is_swept_about_once_a_day() {
 }
 
 #[test]
-fn a_head_below_the_local_start_is_skipped_only_if_it_cannot_be_outdated() {
+fn a_head_below_the_local_start_takes_over_an_attempt_that_agrees_with_the_log() {
     let mut leader = Leader::new();
     leader.log.start = Offset(30);
     assert_eq!(leader.next(0), None);
     leader.log.start = Offset(31);
     assert_eq!(leader.next(0), Some(Step::Skip(Offset(31))));
-    let (next, later) = (entry(3).id.unwrap(), entry(4).id.unwrap());
-    let empty = BucketHead { log_start_offset: 30, ..head(3) };
-    assert!(may_skip(&[], &head(3), 1, 3) && may_skip(&[next], &empty, 1, 3) && may_skip(&[next], &head(3), 2, 3));
-    assert!(!may_skip(&[next], &head(3), 1, 3) && !may_skip(&[later], &empty, 1, 3));
-    let skipped = BucketHead { last_epoch: -1, ..head(4) };
-    assert!(explains_start(&head(4), Offset(40)));
-    assert!(!explains_start(&head(4), Offset(41)) && !explains_start(&skipped, Offset(40)));
+    let found = |count, last_epoch| BucketHead { last_epoch, ..head(count) };
+    let takes = |start, end, found| log(start, end, 3).may_take_over(&head(3), &found, 1);
+    assert!(takes(31, 40, found(4, 3)) && takes(50, 60, found(4, 2)));
+    assert!(!takes(31, 39, found(4, 3)) && !takes(31, 40, found(4, 2)), "the log is shorter, or has other records");
+    assert!(!takes(50, 60, found(4, -1)) && !takes(50, 60, found(3, 3)) && !takes(50, 60, found(5, 3)));
+    assert!(!log(31, 40, 3).may_take_over(&head(3), &found(4, 3), 2));
 }
 
 #[test]

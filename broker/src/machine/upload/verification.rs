@@ -1,11 +1,10 @@
-//! Decides which head a leader takes from the bucket (REPLICATION S10), and whether it may skip offsets above the head (S8).
+//! Decides which head a leader takes from the bucket (REPLICATION S10), and which attempt it takes over (S7).
 
 use thalweg_bucket::discovery::roll_forward;
-use thalweg_bucket::garbage::{self, Standing};
 use thalweg_bucket::object::holds_records;
 use thalweg_model::topic_config::TierConfig;
 use thalweg_model::{LeaderEpoch, Offset, mutant};
-use thalweg_proto::v1::{BucketHead, ObjectId};
+use thalweg_proto::v1::BucketHead;
 
 /// A leader's log, as far as it is compared with the bucket.
 #[derive(Clone, Copy, Debug)]
@@ -45,8 +44,19 @@ impl<F: Fn(Offset) -> Option<LeaderEpoch>> LeaderLog<F> {
             && !mutant!("adopt-superseded")
     }
 
+    /// Whether this log, which starts above the end of `head`, may commit the records of `found`. That is an attempt of `owner` at the
+    /// next commit, and may be the only copy of them.
+    pub fn may_take_over(&self, head: &BucketHead, found: &BucketHead, owner: u64) -> bool {
+        let (id, end) = (found.newest.and_then(|newest| newest.id), Offset(found.end_offset));
+        let is_next = id.is_some_and(|id| id.owner == owner && id.commit == head.commit + 1);
+        let agrees = end <= self.start
+            || (end <= self.end && (self.epoch_for)(end.plus(-1)) == Some(LeaderEpoch(found.last_epoch)));
+        // An earlier attempt to skip has no epoch.
+        is_next && found.end_offset > head.end_offset && found.last_epoch >= 0 && agrees
+    }
+
     /// The head to propose in place of `stale`, which is missing or unverified. `found` is the highest-ranking usable head in the
-    /// bucket, apart from those of the last commit that this log [supersedes](LeaderLog::supersedes).
+    /// bucket, apart from those that this log [supersedes](LeaderLog::supersedes).
     ///
     /// # Errors
     /// Taking `found` would delete records.
@@ -80,19 +90,4 @@ impl<F: Fn(Offset) -> Option<LeaderEpoch>> LeaderLog<F> {
         }
         Ok(head)
     }
-}
-
-/// Whether the end of a head may skip to a local start above it.
-///
-/// A log leaves a head with records behind if a salvage has lost its first segments, a trim was lost in a recovery, or the head is
-/// outdated. In the last case, this owner's objects above the head may be committed ones, even if they are only one commit ahead.
-pub fn may_skip(listed: &[ObjectId], head: &BucketHead, owner: u64, leader_epoch: u32) -> bool {
-    let may_be_outdated = holds_records(head) && garbage::above(listed, head).any(|id| id.owner == owner);
-    !may_be_outdated && garbage::standing(listed, head, owner, leader_epoch) != Standing::Ahead
-}
-
-/// Whether the bucket's newest head, `found`, may be a commit that the metadata lacks, and below which the log was evicted up to
-/// `start`. A shorter upload is not, nor is an earlier attempt to skip, which has no epoch.
-pub(crate) fn explains_start(found: &BucketHead, start: Offset) -> bool {
-    found.end_offset >= start.0 && found.last_epoch >= 0
 }

@@ -86,6 +86,11 @@ impl Failures {
         self.clear(Item::all_of(item.folder), |other, failure| *other == item || !failure.is_damage());
     }
 
+    /// The object that replaces a lost one has the same end (S14).
+    pub fn forget_replaced(&mut self, by: Item) {
+        self.clear(Item::all_of(by.folder), |other, _| other.end_offset == by.end_offset && other.rank < by.rank);
+    }
+
     /// Damage is kept for as long as the log includes the object.
     pub fn expire(&mut self, now: MonoTime) {
         self.clear(.., |item, failure| {

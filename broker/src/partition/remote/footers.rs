@@ -114,6 +114,11 @@ impl Footers {
         slots.map(|(_, slot)| slot.entry).find(is_needed)
     }
 
+    /// A cached manifest of a lost object would go on naming that object after the leader has replaced it (S14).
+    fn forget_own_manifest(&mut self, folder: PartitionFolder, lost: &ObjectEntry) {
+        self.bytes -= self.slots.remove(&key(folder, Role::Manifest, lost)).map_or(0, |slot| slot.memory_bytes());
+    }
+
     fn store(&mut self, now: MonoTime, key: Key, footer: Footer) {
         if self.bytes + footer.memory_bytes() > MEMORY_BYTES_MAX {
             let loaded = self.slots.iter().filter(|(_, slot)| slot.footer.is_some());
@@ -156,6 +161,11 @@ impl Remote<'_> {
             tokio::spawn(download(Arc::clone(cache), self.origin(), role, *entry));
         }
         Err(self.miss(item))
+    }
+
+    /// Has health report the object if its footer cannot be read.
+    pub(crate) fn probe(self, entry: &ObjectEntry) {
+        let _ = self.footer(Role::Object, entry);
     }
 
     /// A footer that lists the objects up to `offset` at least. An older one than the head's will do, so uploads that are faster
@@ -212,9 +222,15 @@ async fn download(cache: Arc<RemoteCache>, origin: Origin, role: Role, entry: Ob
         Ok(footer) => {
             state.footers.store(now, key, footer);
             state.failures.succeeded(item);
+            if role == Role::Object {
+                state.failures.forget_replaced(item);
+            }
         }
         Err(error) => {
             state.footers.slots.remove(&key);
+            if role == Role::Object && matches!(error, BucketError::Missing { .. } | BucketError::Corrupt { .. }) {
+                state.footers.forget_own_manifest(origin.folder, &entry);
+            }
             state.failures.failed(now, &origin, item, error);
         }
     }

@@ -44,6 +44,11 @@ impl PartitionWriter {
         self.mark_log_start();
     }
 
+    /// The leader epoch of the last unclean election.
+    pub(super) fn loss_epoch(&self) -> Option<LeaderEpoch> {
+        if let AcceptedLoss::At(epoch) = self.guard.accepted { Some(epoch) } else { None }
+    }
+
     pub(super) fn mark_log_start(&mut self) {
         if self.guard.accepted != AcceptedLoss::Unknown
             && let Err(error) = self.log.mark_log_start()

@@ -131,7 +131,9 @@ impl Restarts<'_> {
         let bytes = entries.iter().map(|entry| entry.data_bytes).fold(0, u64::saturating_add);
         info!(tp = %partition.tp(), object_count = entries.len(), bytes, "downloading a compacted log");
         let stray = self.stray_path(partition);
-        self.step(partition, restart, move |writer, restart| writer.begin_download(restart, &newest, &stray)).await?;
+        let tail = self
+            .step(partition, restart, move |writer, restart| writer.begin_download(restart, &newest, &stray))
+            .await?;
         for entry in entries {
             let key = folder.key(entry.id.unwrap_or_default());
             let chunks = patiently(|| footer::read(&bucket, folder, &entry)).await?.chunks;
@@ -144,15 +146,21 @@ impl Restarts<'_> {
                     .await?;
             }
         }
+        for slice in tail {
+            let read =
+                tokio::task::spawn_blocking(move || slice.read()).await.unwrap_or_else(|error| Err(error.into()));
+            let records = read.map_err(|error| StepError::Refused(error.to_string()))?;
+            self.step(partition, restart, move |writer, restart| writer.append_downloaded(restart, &records)).await?;
+        }
         self.step(partition, restart, PartitionWriter::end_download).await
     }
 
-    async fn step(
+    async fn step<T: Send + 'static>(
         &self,
         partition: &Arc<Partition>,
         restart: &Restart,
-        step: impl FnOnce(&mut PartitionWriter, &Restart) -> Result<(), StepError> + Send + 'static,
-    ) -> Result<(), RestartError> {
+        step: impl FnOnce(&mut PartitionWriter, &Restart) -> Result<T, StepError> + Send + 'static,
+    ) -> Result<T, RestartError> {
         let restart = restart.clone();
         let done = self.manager.workers().ask(partition, move |writer| step(writer, &restart)).await;
         Ok(done.unwrap_or(Err(StepError::Outdated))?)

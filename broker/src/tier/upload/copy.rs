@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
 use thalweg_bucket::object::{Attempt, Object, holds_records};
 use thalweg_bucket::{Bucket, BucketError, footer};
 use thalweg_model::Offset;
@@ -14,17 +15,19 @@ use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
+use super::repair::{self, Repair};
 use super::source::{self, Content, Range, SourceError};
 use super::term::{Failure, Term};
 use crate::machine::image::{ConfigScope, Image};
 use crate::machine::tombstones::RemovalMark;
 use crate::machine::upload::{self, Step};
 
-/// Returns the head in the last object.
+/// `taken_over`: the last footer of an attempt that this one commits instead of any records. Returns the head in the last object.
 pub(super) async fn upload(
     term: &Arc<Term>,
     step: Step,
     decided: &BucketHead,
+    taken_over: Option<ObjectFooter>,
     object_bytes: u64,
 ) -> Result<BucketHead, Failure> {
     let slot = term.slots.uploads.acquire().await;
@@ -32,8 +35,10 @@ pub(super) async fn upload(
     let bucket = term.own_bucket().await?;
     let head = term.same_head(decided)?;
     let hold = (step == Step::Replace).then(|| term.partition.compaction.hold_removals());
-    let mut copy = LogCopy::begin(term, &bucket, step, &head).await?;
+    let mut copy = LogCopy::begin(term, &bucket, step, &head, taken_over).await?;
+    let repair = copy.repair.take();
     let until = match step {
+        _ if repair.is_some() => Some(copy.covers),
         Step::Append(until) if !copy.attempt.head().is_backup => Some(until),
         Step::Append(_) | Step::Replace => None,
         _ => Some(Offset::ZERO),
@@ -43,8 +48,7 @@ pub(super) async fn upload(
         let (object, memory);
         (copy, object, memory) = copy.next_object(term, until, object_bytes).await?;
         puts.spawn(put(Arc::clone(term), bucket.clone(), object, memory));
-        // A prefix of a compacted log is no usable backup, so only other logs commit a backlog in pieces.
-        let is_done = copy.is_complete || (until.is_some() && part == PARTS_MAX);
+        let is_done = copy.is_complete || (!copy.is_indivisible && part == PARTS_MAX);
         while (is_done || puts.len() >= PUTS_MAX)
             && let Some(stored) = puts.join_next().await
         {
@@ -65,6 +69,9 @@ pub(super) async fn upload(
     let proposed = term.propose(Kind::Upload(copy.attempt.into_proposal())).await;
     // A trim during the PUTs may have moved the uploaded end, which explains a refusal.
     proposed.or_else(|failure| term.same_head(&head).and(Err(failure)))?;
+    if let Some(repair) = repair {
+        repair.report(term);
+    }
     debug!(tp = %term.partition.tp(), ?step, footer.commit, footer.end_offset, "upload committed");
     Ok(footer)
 }
@@ -81,11 +88,20 @@ struct LogCopy {
     covers: Offset,
     /// The log has no records below `covers`.
     skips: bool,
+    /// No prefix of the attempt is usable: it is of a compacted log, or a repair.
+    is_indivisible: bool,
+    repair: Option<Repair>,
     is_complete: bool,
 }
 
 impl LogCopy {
-    async fn begin(term: &Arc<Term>, bucket: &Bucket, step: Step, head: &BucketHead) -> Result<LogCopy, Failure> {
+    async fn begin(
+        term: &Arc<Term>,
+        bucket: &Bucket,
+        step: Step,
+        head: &BucketHead,
+        taken_over: Option<ObjectFooter>,
+    ) -> Result<LogCopy, Failure> {
         let partition = &term.partition;
         let id = ObjectId {
             owner: term.owner,
@@ -94,25 +110,29 @@ impl LogCopy {
             random: rand::random(),
             ..ObjectId::default()
         };
-        let (mut attempt, snapshot) = match step {
-            Step::Erase => (Attempt::replace(head, Offset::ZERO, id), None),
-            Step::Replace => {
+        let (mut repair, is_taking_over) = (None, taken_over.is_some());
+        let (mut attempt, snapshot) = match (step, taken_over) {
+            (_, Some(found)) => {
+                let snapshot = found.producers.clone();
+                (Attempt::take_over(head, found, id).ok_or(Failure::Interrupted)?, Some(snapshot))
+            }
+            (Step::Erase, _) => (Attempt::replace(head, Offset::ZERO, id), None),
+            (Step::Replace, _) => {
                 let start = partition.view().log_start_offset().max(Offset(head.log_start_offset));
                 (Attempt::replace(head, start, id), None)
             }
-            _ => {
-                let previous = previous_footer(term, bucket, head).await?;
-                let snapshot = previous.as_ref().map(|previous| previous.producers.clone());
-                let attempt = Attempt::append(head, previous, id).ok_or_else(|| {
-                    let key = partition.bucket_folder().key(head.newest.and_then(|one| one.id).unwrap_or_default());
-                    Failure::FooterLost(BucketError::Corrupt { key, detail: "it is not the head's" }, head.end_offset)
-                })?;
-                (attempt, snapshot)
-            }
+            _ => match continue_head(term, bucket, head, id).await {
+                Err(Failure::FooterLost(cause, _)) if !head.is_backup => {
+                    let (attempt, begun) = repair::begin(term, bucket, head, id, cause).await?;
+                    repair = Some(begun);
+                    (attempt, None)
+                }
+                continued => continued?,
+            },
         };
         attempt.set_backup(upload::is_backup(head, &partition.config()));
         let (from, snapshot, skips) = match step {
-            Step::Skip(start) => (start, None, true),
+            Step::Skip(start) if repair.is_none() && !is_taking_over => (start, None, true),
             _ => (attempt.end_offset(), snapshot, false),
         };
         // The writer changes the mark before the segments, so only its own view of the mark matches them.
@@ -122,12 +142,14 @@ impl LogCopy {
             source.start(snapshot.as_deref()).map_err(|error| term.damaged(from, &error))
         });
         let covers = match step {
+            _ if repair.is_some() || is_taking_over => Offset(head.end_offset),
             Step::Append(until) | Step::Skip(until) => until,
             Step::Replace => Offset(head.end_offset).max(mark.removed_offset),
             _ => Offset::ZERO,
         };
         let (producers, replacing) = (producers.await?, (step == Step::Replace).then_some(mark));
-        Ok(LogCopy { attempt, producers, topic: describe_topic(term)?, replacing, covers, skips, is_complete: false })
+        let (topic, is_indivisible) = (describe_topic(term)?, attempt.head().is_backup || repair.is_some());
+        Ok(LogCopy { attempt, producers, topic, replacing, covers, skips, is_indivisible, repair, is_complete: false })
     }
 
     /// Without `until`, it reads towards the present last stable offset.
@@ -170,7 +192,7 @@ impl LogCopy {
         let details = ObjectFooter {
             aborted,
             producers: self.producers.snapshot().into(),
-            is_partial: is_backup && !is_last,
+            is_partial: self.is_indivisible && !is_last,
             removed_offset: self.replacing.map_or(0, |began| began.removed_offset.0),
             ..self.topic.clone()
         };
@@ -181,6 +203,22 @@ impl LogCopy {
         self.is_complete = is_last;
         Ok(object)
     }
+}
+
+/// An attempt at the head's end, and the producer snapshot there.
+async fn continue_head(
+    term: &Term,
+    bucket: &Bucket,
+    head: &BucketHead,
+    id: ObjectId,
+) -> Result<(Attempt, Option<Bytes>), Failure> {
+    let previous = previous_footer(term, bucket, head).await?;
+    let snapshot = previous.as_ref().map(|previous| previous.producers.clone());
+    let attempt = Attempt::append(head, previous, id).ok_or_else(|| {
+        let key = term.partition.bucket_folder().key(head.newest.and_then(|one| one.id).unwrap_or_default());
+        Failure::FooterLost(BucketError::Corrupt { key, detail: "it is not the head's" }, head.end_offset)
+    })?;
+    Ok((attempt, snapshot))
 }
 
 /// The footer at the head's end. A head without records can do without it.

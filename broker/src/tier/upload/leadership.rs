@@ -269,11 +269,11 @@ async fn carry_out(
 ) -> Result<Option<BucketHead>, Failure> {
     let done = match (step, head) {
         (Step::Verify, _) | (_, None) => verify::verify(&term).await,
-        (Step::Check, Some(head)) => verify::check(&term, &head).await,
+        (Step::Check, Some(head)) => verify::check(&term, &head).await.map(drop),
         (Step::Skip(start), Some(head)) => return verify::skip(&term, &head, start).await,
         (Step::Trim(start), Some(_)) => expire::trim_to(&term, start).await,
         (Step::Append(_) | Step::Replace | Step::Footer | Step::Erase, Some(head)) => {
-            return copy::upload(&term, step, &head, object_bytes).await.map(Some);
+            return copy::upload(&term, step, &head, None, object_bytes).await.map(Some);
         }
     };
     done.map(|()| None)

@@ -5,9 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_bucket::object::CHUNK_BYTES;
 use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, Offset, Timestamp};
 use thalweg_proto::v1::{BucketHead, ObjectFooter};
-use thalweg_storage::{AppendError, AppendOrigin, LogError};
+use thalweg_storage::{AppendError, AppendOrigin, LogError, LogSlice, ReadError};
 use thalweg_wire::batch::{self, BatchHeader, Batches};
 use tracing::{info, warn};
 
@@ -31,8 +32,10 @@ pub(super) struct Hold {
     epoch: LeaderEpoch,
     head: Arc<BucketHead>,
     opening: Opening,
-    /// Where a downloaded log ends. It lies above the head's end if a salvage left an empty log there.
+    /// Where a downloaded log ends. It lies above the head's end if a salvaged log did.
     end: Offset,
+    /// The salvaged log's batches above the head's end, once its files are set aside.
+    tail: Option<Vec<LogSlice>>,
 }
 
 /// A follower's request for the newest footer.
@@ -70,8 +73,12 @@ impl PartitionWriter {
             return;
         }
         let has_served = self.partition.leader_epoch() == Some(epoch);
-        let opening = tier.opening(self.log_facts(), Leading { has_served, is_recovering: leader.is_recovering() });
+        let is_recovering = leader.is_recovering();
+        let is_salvaged = is_recovering && self.log.is_salvaged();
+        let opening = tier.opening(self.log_facts(), Leading { has_served, is_recovering, is_salvaged });
+        let loss_epoch = self.loss_epoch().filter(|_| tier.may_have_evicted());
         self.replica.set_uploaded_end(self.uploaded_end());
+        self.replica.set_loss_epoch(loss_epoch);
         let Some(head) = self.head().cloned() else { return self.release() };
         let (log_end_offset, uploaded_end) = (self.log.log_end_offset(), Offset(head.end_offset));
         let reason = match opening {
@@ -90,11 +97,16 @@ impl PartitionWriter {
         };
         info!(tp = %self.partition.tp(), %log_end_offset, %uploaded_end, reason, "the leader waits for the bucket");
         self.partition.tier.report(Activity::Opening, Some(reason.to_owned()));
-        let is_emptied = self.log.log_start_offset() == log_end_offset;
-        let keeps_end = is_emptied && (0..LOST_OFFSETS_MAX).contains(&log_end_offset.since(uploaded_end));
+        let keeps_end =
+            self.agrees_with_bucket() && (0..LOST_OFFSETS_MAX).contains(&log_end_offset.since(uploaded_end));
         if let Some(tiering) = &mut self.tiering {
             let end = if keeps_end { log_end_offset } else { uploaded_end };
-            tiering.hold = Some(Hold { epoch, head, opening, end });
+            // A download that begins again in a later epoch still needs the tail.
+            let begun = tiering.hold.take().filter(|hold| hold.tail.is_some() && hold.head == head);
+            tiering.hold = Some(match begun {
+                Some(begun) => Hold { epoch, ..begun },
+                None => Hold { epoch, head, opening, end, tail: None },
+            });
         }
         self.fail_waiters(ErrorCode::NotLeaderOrFollower);
         if opening != Opening::AwaitHead {
@@ -217,14 +229,48 @@ impl PartitionWriter {
     }
 
     /// Empties the log for [`Opening::Download`]. After a crash it is shorter than the head, so the download begins again.
+    ///
+    /// Returns the batches to append after the backup's. They stay readable although their files have become stray data.
     pub(crate) fn begin_download(
         &mut self,
         restart: &Restart,
         footer: &ObjectFooter,
         stray: &Path,
-    ) -> Result<(), StepError> {
-        self.check_step(restart)?;
-        self.empty_leader(Offset(restart.head.log_start_offset), &[], footer, stray)
+    ) -> Result<Vec<LogSlice>, StepError> {
+        let (start, end) = (Offset(restart.head.log_start_offset), self.check_step(restart)?);
+        let known = self.tiering.as_ref().and_then(|tiering| tiering.hold.as_ref()?.tail.clone());
+        let tail = match known {
+            None if self.agrees_with_bucket() && self.last_epoch().is_some() => {
+                let tail = self.slices(Offset(restart.head.end_offset), end);
+                let tail = tail.map_err(|error| StepError::Refused(error.to_string()))?;
+                self.replace_log(|writer| writer.log.restart_at(start, &[], Some(stray)))?;
+                warn!(tp = %self.partition.tp(), stray = %stray.display(), "the backup replaces the salvaged log up to its end; that log is kept as stray data");
+                tail
+            }
+            known => {
+                self.empty_leader(start, &[], footer, stray)?;
+                known.unwrap_or_default()
+            }
+        };
+        if let Some(hold) = self.tiering.as_mut().and_then(|tiering| tiering.hold.as_mut()) {
+            hold.tail = Some(tail.clone());
+        }
+        Ok(tail)
+    }
+
+    /// The batches that begin between two offsets. One that begins earlier and ends later only covers lost offsets.
+    fn slices(&self, from: Offset, to: Offset) -> Result<Vec<LogSlice>, ReadError> {
+        let view = self.partition.view();
+        let (mut slices, mut next) = (Vec::new(), from.max(view.log_start_offset()));
+        while next < to {
+            let slice = view.read(next, to, if slices.is_empty() { 0 } else { CHUNK_BYTES }, true)?;
+            if slice.is_empty() {
+                break;
+            }
+            next = slice.next_offset;
+            slices.extend((slice.first_offset >= from).then_some(slice));
+        }
+        Ok(slices)
     }
 
     /// `records`: whole batches whose checksums were verified.
@@ -268,8 +314,13 @@ impl PartitionWriter {
             let epoch = LeaderEpoch(restart.head.last_epoch).max(self.last_epoch().unwrap_or(LeaderEpoch(0)));
             self.append_downloaded(restart, &batch::without_records(next, delta, epoch, Timestamp::NONE))?;
         }
-        self.replica.log_started(end);
-        self.log.advance_high_watermark(end);
+        if !self.flush_now() {
+            return Err(StepError::Outdated);
+        }
+        self.log.forget_salvage().map_err(|error| self.step_failed(&error))?;
+        let uploaded_end = Offset(restart.head.end_offset);
+        self.replica.log_started(uploaded_end);
+        self.log.advance_high_watermark(uploaded_end);
         self.partition.publish_high_watermark(self.replica.high_watermark());
         self.open();
         Ok(())

@@ -172,7 +172,7 @@ async fn segments_go_only_below_the_confirmed_head_or_the_log_start() {
     assert_eq!(replica.writer.partition.visible().log_start_offset, Offset(2));
     assert_eq!(replica.produce().await, Ok((2, 8)));
     replica.hear(Some(BucketHead { is_unverified: true, ..head(2..6) }), 2, 6);
-    assert_eq!(replica.writer.evict(&head(2..6), true).unwrap(), []);
+    assert!(replica.writer.evict(&head(2..6), true).unwrap().is_none());
 }
 
 #[tokio::test]
@@ -255,6 +255,53 @@ fn a_leader_accepts_an_empty_follower_up_to_the_uploaded_end() {
     assert_eq!(replica.fetch_empty(6), Ok(FetchVerdict::Accepted));
     replica.hear_of(metadata(backup(0..6)), &alone);
     assert!(matches!(replica.fetch_empty(6), Ok(FetchVerdict::Diverging(_))));
+}
+
+/// The leader has the offsets 0 to 8, and the follower those from `start` on.
+#[test]
+fn after_an_unclean_election_a_follower_that_lacks_records_above_the_bucket_copies_again() {
+    let fetch = |replica: &mut Fixture, start: i64| {
+        let position = FetchPosition {
+            leader_epoch: LeaderEpoch(5),
+            fetch_offset: Offset(8),
+            last_fetched_epoch: LeaderEpoch(1),
+            counted: Offset(8),
+            log_start_offset: Offset(start),
+            high_watermark: Offset(8),
+        };
+        let follower = FollowerId { id: NodeId(3), broker_epoch: BrokerEpoch(1) };
+        replica.writer.follower_fetched(MonoTime(1), follower, &position).unwrap()
+    };
+    let (alone, unclean) =
+        (PartitionImage { isr: vec![NodeId(2)], ..registration(2, 5) }, AcceptedLoss::At(LeaderEpoch(5)));
+    let leader = |head, registration: &PartitionImage, accepted| {
+        let mut replica = Fixture::with_log(8, 1);
+        replica.writer.set_accepted_loss(accepted);
+        replica.hear_of(metadata(head), registration);
+        replica
+    };
+    for (head, registration, accepted, start) in [
+        (Some(head(0..4)), &alone, unclean, 4),
+        (Some(head(0..4)), &alone, AcceptedLoss::Never, 6),
+        (Some(head(0..4)), &registration(2, 5), unclean, 6),
+        (backup(0..4), &alone, unclean, 6),
+    ] {
+        assert_eq!(fetch(&mut leader(head, registration, accepted), start), FetchVerdict::Accepted);
+    }
+
+    let mut replica = leader(Some(head(0..4)), &alone, unclean);
+    let verdict = FetchVerdict::Diverging(EpochEnd { epoch: LeaderEpoch(1), end_offset: Offset::ZERO });
+    assert_eq!(fetch(&mut replica, 6), verdict);
+    replica.hear_of(metadata(Some(head(0..6))), &alone);
+    assert_eq!(fetch(&mut replica, 6), verdict, "the follower may be emptying its log");
+    assert_eq!((replica.fetch_empty(6), fetch(&mut replica, 6)), (Ok(FetchVerdict::Accepted), FetchVerdict::Accepted));
+
+    let mut follower = Fixture::with_log(8, 1);
+    follower.writer.raise_log_start(Offset(6));
+    follower.writer.set_accepted_loss(unclean);
+    follower.hear_of(metadata(Some(head(0..4))), &PartitionImage { isr: vec![NodeId(3)], ..registration(3, 5) });
+    follower.diverge(1, 0);
+    assert_eq!(follower.offsets(), 0..0);
 }
 
 #[test]
