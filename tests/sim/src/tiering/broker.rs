@@ -229,10 +229,14 @@ impl Broker {
         if self.hold.as_ref().is_some_and(|hold| hold.epoch == epoch && hold.head == head) {
             return;
         }
-        let leading =
-            Leading { has_served: self.serving == Some(epoch), is_recovering: self.image.partition.recovering };
+        let leading = Leading {
+            has_served: self.serving == Some(epoch),
+            is_recovering: self.image.partition.recovering,
+            is_salvaged: false,
+        };
         let opening = self.view().opening(self.facts(), leading);
         self.replica.set_uploaded_end(self.view().uploaded_end());
+        self.replica.set_loss_epoch(self.view().may_have_evicted().then_some(self.image.loss_epoch));
         match opening {
             Opening::Serve => {
                 self.trim_to_head(true);

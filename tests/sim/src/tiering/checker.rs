@@ -1,5 +1,7 @@
 //! What clients were promised, and the checks of invariants 32 to 36.
 
+use std::ops::Range;
+
 use thalweg_bucket::manifest;
 use thalweg_bucket::object::holds_records;
 use thalweg_model::{LeaderEpoch, Offset, Timestamp, TopicConfig};
@@ -61,9 +63,7 @@ impl History {
         let shared_end = if may_be_replaced { log.start } else { shared_end };
         self.records.resize(shared_end.max(self.uploaded_end).0 as usize, None);
         (self.kept_from, self.longest_end) = (self.kept_from.min(self.end()), log.end());
-        if log.start > self.uploaded_end {
-            self.give_up(log.start);
-        }
+        self.forget(self.uploaded_end..log.start);
         // Another uncommitted attempt may have arrived since, which outranks the adopted one and is shorter.
         if self.awaits_head && self.stored_end > self.committed_end {
             self.give_up(self.stored_end);
@@ -73,6 +73,14 @@ impl History {
     /// The registry was replaced, and only the objects remain of the head.
     pub fn forget_head(&mut self) {
         (self.uploaded_end, self.awaits_head) = (self.stored_end, true);
+    }
+
+    fn forget(&mut self, offsets: Range<Offset>) {
+        self.records
+            .iter_mut()
+            .take(offsets.end.0 as usize)
+            .skip(offsets.start.0 as usize)
+            .for_each(|record| *record = None);
     }
 
     fn get(&self, offset: Offset) -> Option<Record> {
@@ -105,6 +113,8 @@ impl World {
         let (history, start) = (&mut cluster.history, Offset(head.log_start_offset));
         if std::mem::take(&mut history.awaits_head) {
             history.give_up(start.min(self.highest_trim));
+            // Like a trim, a gap may come back. `skipping` has checked that its records were given up.
+            objects_of(&self.store, head).iter().flatten().for_each(|object| history.forget(object.gap()));
         }
         self.highest_trim = self.highest_trim.max(start);
         history.uploaded_end = Offset(head.end_offset);
@@ -121,6 +131,15 @@ impl World {
         let tier = cluster.brokers[id].image.tier;
         if !tier.is_enabled && tier.deletes_on_disable {
             cluster.history.give_up(uploaded_end);
+        }
+    }
+
+    /// Before a leader moves the uploaded end over these offsets without their records.
+    pub(super) fn skipping(&mut self, cluster: usize, id: usize, offsets: Range<Offset>) {
+        let newest = self.cluster();
+        let leads = cluster + 1 == self.clusters.len() && newest.leader_id() == id && newest.serving_leader().is_some();
+        if leads && newest.history.has_kept_record(offsets.start, offsets.end) {
+            self.fail(READABLE, format!("the leader skips the kept offsets {offsets:?}"));
         }
     }
 
@@ -153,7 +172,10 @@ impl World {
     fn check_objects(&mut self) {
         let cluster = self.cluster();
         let Some(head) = cluster.registry.head.as_ref().filter(|head| !head.is_unverified) else { return };
-        let differs = |object: &&Stored| cluster.history.first_difference(&object.log);
+        let differs = |object: &&Stored| {
+            let (history, gap) = (&cluster.history, object.gap());
+            history.first_difference(&object.log).or(history.has_kept_record(gap.start, gap.end).then_some(gap.start))
+        };
         match objects_of(&self.store, head).map(|objects| objects.iter().find_map(differs)) {
             Ok(None) => {}
             Ok(Some(offset)) => self.fail(NOT_REUSED, format!("the bucket has another record at offset {offset}")),
@@ -233,8 +255,8 @@ fn objects_of<'a>(store: &'a Store, head: &BucketHead) -> Result<Vec<&'a Stored>
     let footer =
         &store.get(&newest).ok_or_else(|| format!("the newest object of commit {} is gone", head.commit))?.footer;
     for entry in manifest::entries(footer).filter(|entry| entry.end_offset > head.log_start_offset) {
-        let Some(object) = store.get(entry).filter(|object| object.log.start.0 <= covered) else { break };
-        covered = object.log.end().0;
+        let Some(object) = store.get(entry).filter(|object| object.offsets.start.0 <= covered) else { break };
+        covered = object.offsets.end.0;
         objects.push(&**object);
     }
     if covered < head.end_offset { Err(format!("no object has the uploaded offset {covered}")) } else { Ok(objects) }

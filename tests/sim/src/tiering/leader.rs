@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_broker::machine::upload::retention::Expiry;
-use thalweg_broker::machine::upload::verification::{self, LeaderLog};
+use thalweg_broker::machine::upload::verification::LeaderLog;
 use thalweg_broker::machine::upload::{LocalExtent, Situation, Step, StepError, Swept, Uploader};
 use thalweg_bucket::garbage::{self, Standing};
 use thalweg_bucket::manifest;
@@ -95,9 +95,9 @@ impl Node {
         self.tell(format_args!("begins {step:?}"));
         let done = match (step, &head) {
             (Step::Verify, _) | (_, None) => self.verify().await.map(|()| None),
-            (Step::Check, Some(head)) => self.check(head).await.map(|()| None),
-            (Step::Skip(start), Some(head)) => self.skip(head, start).await.map(|()| None),
-            (Step::Append(_) | Step::Footer | Step::Erase, Some(head)) => self.upload(step, head).await.map(Some),
+            (Step::Check, Some(head)) => self.check(head).await.map(|_| None),
+            (Step::Skip(start), Some(head)) => self.skip(head, start).await,
+            (Step::Append(_) | Step::Footer | Step::Erase, Some(head)) => self.upload(step, head, None).await.map(Some),
             (Step::Trim(_) | Step::Replace, _) => unreachable!("the log is not compacted"),
         };
         self.tell(format_args!("ends {step:?}: {:?}", done.as_ref().map(drop)));
@@ -128,37 +128,56 @@ impl Node {
         self.propose(Kind::Verified(verified.map_err(|_| StepError::Other)?)).await
     }
 
-    async fn check(&self, decided: &BucketHead) -> Result<(), StepError> {
+    async fn check(&self, decided: &BucketHead) -> Result<Standing, StepError> {
         self.confirm_owner().await?;
         let (listed, (owner, epoch)) = (self.list().await?, self.term());
         match garbage::standing(&listed, &self.same_head(decided)?, owner, epoch) {
-            Standing::Level | Standing::Uncommitted => Ok(()),
             Standing::Ahead => Err(StepError::Ahead),
+            standing => Ok(standing),
         }
     }
 
-    async fn skip(&self, decided: &BucketHead, start: Offset) -> Result<(), StepError> {
-        self.confirm_owner().await?;
-        let (listed, (owner, epoch)) = (self.list().await?, self.term());
-        if !verification::may_skip(&listed, &self.same_head(decided)?, owner, epoch) {
-            return Err(StepError::Ahead);
+    async fn skip(&self, decided: &BucketHead, start: Offset) -> Result<Option<BucketHead>, StepError> {
+        let standing = self.check(decided).await?;
+        let head = self.same_head(decided)?;
+        if !holds_records(&head) {
+            return self
+                .propose(Kind::Trim(HeadTrim { log_start_offset: start.0, trimmed_bytes: 0 }))
+                .await
+                .map(|()| None);
         }
-        self.propose(Kind::Trim(HeadTrim { log_start_offset: start.0, trimmed_bytes: 0 })).await?;
-        self.world().counts.skipped_uploads += u64::from(holds_records(decided));
-        Ok(())
+        let found = match standing {
+            Standing::Uncommitted => self.ask(|world| world.store.discover_footer(|_| false)).await?,
+            _ => None,
+        };
+        let (owner, _) = self.term();
+        let may_take_over = |found: &BucketHead| leader_log(&self.broker().log).may_take_over(&head, found, owner);
+        let found = found.filter(|footer| footer.head.as_ref().is_some_and(may_take_over));
+        let footer = self.upload(Step::Skip(start), &head, found).await?;
+        self.world().counts.skipped_uploads += 1;
+        Ok(Some(footer))
     }
 
     /// Returns the head in the last object.
-    async fn upload(&self, step: Step, decided: &BucketHead) -> Result<BucketHead, StepError> {
+    async fn upload(
+        &self,
+        step: Step,
+        decided: &BucketHead,
+        taken_over: Option<ObjectFooter>,
+    ) -> Result<BucketHead, StepError> {
         if step == Step::Erase {
             self.world().erasing(self.cluster, self.id, Offset(decided.end_offset));
         }
         self.confirm_owner().await?;
-        let mut attempt = self.begin_attempt(step, &self.same_head(decided)?).await?;
+        let gap_end = if let (Step::Skip(start), None) = (step, &taken_over) { Some(start) } else { None };
+        let mut attempt = self.begin_attempt(step, &self.same_head(decided)?, taken_over).await?;
         let until = if let Step::Append(until) = step { until } else { Offset::ZERO };
         let mut is_stored = true;
         for _ in 0..PARTS_MAX {
-            let object = Rc::new(self.seal(&mut attempt, until)?);
+            let object = Rc::new(match gap_end {
+                Some(end) => self.seal_gap(&mut attempt, end)?,
+                None => self.seal(&mut attempt, until)?,
+            });
             // PUTs overlap, so a part may be stored although an earlier one has failed.
             is_stored &= self.ask(move |world| world.store.put(&object)).await.is_ok();
             if attempt.end_offset() >= until {
@@ -174,10 +193,18 @@ impl Node {
         Ok(footer)
     }
 
-    async fn begin_attempt(&self, step: Step, head: &BucketHead) -> Result<Attempt, StepError> {
+    async fn begin_attempt(
+        &self,
+        step: Step,
+        head: &BucketHead,
+        taken_over: Option<ObjectFooter>,
+    ) -> Result<Attempt, StepError> {
         let (owner, leader_epoch) = self.term();
         self.leadership().attempt_count += 1;
         let id = ObjectId { owner, leader_epoch, attempt: self.leadership().attempt_count, ..ObjectId::default() };
+        if let Some(found) = taken_over {
+            return Attempt::take_over(head, found, id).ok_or(StepError::Other);
+        }
         if step == Step::Erase {
             return Ok(Attempt::replace(head, Offset::ZERO, id));
         }
@@ -208,6 +235,17 @@ impl Node {
             world.fail(STABLE, format!("offsets {from} to {to} are uploaded within an open transaction"));
         }
         Ok(Stored::of(&object))
+    }
+
+    fn seal_gap(&self, attempt: &mut Attempt, end: Offset) -> Result<Stored, StepError> {
+        let (world, from) = (&mut *self.world(), attempt.end_offset());
+        world.skipping(self.cluster, self.id, from..end);
+        let broker = &world.clusters[self.cluster].brokers[self.id];
+        world.highest_uploader = world.highest_uploader.max(broker.serving.ok_or(StepError::Other)?);
+        let batch = without_records(from, end.since(from) as i32 - 1, LeaderEpoch::NONE, Timestamp::NONE);
+        let mut data = ObjectData::new(from);
+        data.push(Bytes::copy_from_slice(&batch), true, |_| None).expect("one batch");
+        Ok(Stored::of(&attempt.seal(data, ObjectFooter::default(), broker.time_bounds(world.time()).latest)))
     }
 
     async fn run_sweep(self, committed: Option<ObjectEntry>) {

@@ -37,7 +37,7 @@ pub struct Counts {
     pub uploads: u64,
     /// Of objects.
     pub deletions: u64,
-    /// How often a leader trimmed uploaded records because its own log began above them.
+    /// Commits of a leader whose own log began above the uploaded records.
     pub skipped_uploads: u64,
 }
 

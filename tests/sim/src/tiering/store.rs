@@ -1,6 +1,7 @@
 //! The partition's folder in the bucket, and the bucket's owner.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -29,6 +30,8 @@ pub(super) struct Stored {
     pub id: ObjectId,
     bytes: Bytes,
     pub footer: ObjectFooter,
+    pub offsets: Range<Offset>,
+    /// Empty for an object that skips its offsets.
     pub log: Log,
 }
 
@@ -37,10 +40,17 @@ impl Stored {
         let (entry, bytes) = (object.entry, Bytes::from(object.buffers.concat()));
         let (data, trailing) = bytes.split_at(entry.data_bytes as usize);
         let footer = footer::decode("", &entry, &trailing[..entry.footer_bytes as usize]).expect("a sealed footer");
-        let headers = Batches::new(data).map(|batch| batch.expect("a whole batch").0);
+        let headers =
+            Batches::new(data).map(|batch| batch.expect("a whole batch").0).filter(|header| header.leader_epoch.0 >= 0);
         let records = headers.map(|header| Record { epoch: header.leader_epoch, time: header.max_timestamp }).collect();
         let log = Log { start: Offset(entry.base_offset), records, ..Log::default() };
-        Stored { id: entry.id.expect("a sealed object has a name"), bytes, footer, log }
+        let offsets = Offset(entry.base_offset)..Offset(entry.end_offset);
+        Stored { id: entry.id.expect("a sealed object has a name"), bytes, footer, offsets, log }
+    }
+
+    /// The offsets that it covers without their records.
+    pub fn gap(&self) -> Range<Offset> {
+        self.log.end()..self.offsets.end
     }
 }
 
@@ -71,6 +81,10 @@ impl Store {
 
     /// Runs the production search on a copy of the folder in memory, where no request waits.
     pub fn discover(&self, is_superseded: impl Fn(&BucketHead) -> bool) -> Option<BucketHead> {
+        self.discover_footer(is_superseded)?.head
+    }
+
+    pub fn discover_footer(&self, is_superseded: impl Fn(&BucketHead) -> bool) -> Option<ObjectFooter> {
         let (bucket, folder) = (Bucket::in_memory(), PartitionFolder::new(TOPIC_ID, PartitionIndex(0)));
         let search = async {
             for object in self.objects.values() {
@@ -78,7 +92,7 @@ impl Store {
             }
             discovery::newest_unless(&bucket, folder, is_superseded).await
         };
-        RUNTIME.with(|runtime| runtime.block_on(search)).expect("every object is intact")?.head
+        RUNTIME.with(|runtime| runtime.block_on(search)).expect("every object is intact")
     }
 }
 
