@@ -52,6 +52,8 @@ fn a_url_is_probed_and_can_change_only_to_a_copy_of_the_bucket() {
     cli.ok(&format!("cluster config set remote.storage.url={}", url(&bucket)));
     until("the claim is followed by a backup", || has_objects(&bucket, "metadata"));
     assert!(!has_objects(&bucket, "probe"));
+    assert!(refusal(&cli, &url(&copy)).contains("does not exist"));
+    fs::create_dir(&copy).unwrap();
     assert!(refusal(&cli, &url(&copy)).contains("copy all objects"));
     fs::create_dir_all(copy.join("owner")).unwrap();
     for path in files(&bucket.join("owner")) {
