@@ -85,7 +85,7 @@ impl<'a> History<'a> {
             self.cli.await_at_most(TOPIC, "pending_bytes", 2 * LOCAL_BYTES)?;
             progress(&format!("{} MiB of history", self.written_bytes / MIB));
         }
-        self.cli.configure(TOPIC, "remote.upload.interval.ms=1")?;
+        self.cli.configure(TOPIC, "remote.upload.interval.ms=100")?;
         self.cli.await_at_most(TOPIC, "pending_bytes", 0)?;
         self.cli.run(&format!("topic alter {TOPIC} --unset remote.upload.interval.ms")).map(drop)
     }

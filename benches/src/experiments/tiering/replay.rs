@@ -72,7 +72,7 @@ fn measure(bench: &Bench, node: &Node, shape: Shape) -> Result<Vec<Replayed>> {
     topic.await_writable(target, &once)?;
     let limits = Limits { duration: Duration::MAX, bytes: shape.bytes };
     produce(target, &topic, &ProduceLoad { in_flight: 4, limits, ..once })?;
-    cli.configure(TOPIC, "remote.storage.enable=true remote.upload.interval.ms=1 local.retention.ms=1")?;
+    cli.configure(TOPIC, "remote.storage.enable=true remote.upload.interval.ms=100 local.retention.ms=1")?;
     cli.await_at_most(TOPIC, "local_bytes", 0)?;
     let sum =
         |field| anyhow::Ok(cli.tier_values(TOPIC, field)?.context("a partition has no leader")?.iter().sum::<u64>());
