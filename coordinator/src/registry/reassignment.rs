@@ -99,7 +99,9 @@ fn shaped(
         );
         return Err(error(ErrorCode::InvalidReplicaAssignment, message));
     }
-    if loses_some {
+    // Fewer replicas can lower the minimum. Writes then go on without the ELR, so it must be emptied.
+    let has_outgrown_elr = super::topic_values::are_kafkas(state) && isr.len() >= min_isr && !partition.elr.is_empty();
+    if loses_some || has_outgrown_elr {
         next.set_isr(isr, min_isr);
     }
     let stays = next.replicas.clone();
