@@ -1,7 +1,7 @@
 //! The limits on changes of cluster links. They equal those of the local requests with the same effect.
 
 use thalweg_proto::v1::link_change::Kind;
-use thalweg_proto::v1::{CommitOffset, GroupCommit, LinkChange};
+use thalweg_proto::v1::{CommitOffset, GroupCommit, LinkChange, LinkRecord, linked_partition_report};
 
 use super::{
     ADMIN_BYTES_MAX, CHANGES_MAX, Checked, PARTITIONS_MAX, State, check_bytes, check_count, check_new_partitions,
@@ -11,31 +11,54 @@ use super::{
 pub(super) fn check(change: &LinkChange) -> Checked {
     check_bytes(change, ADMIN_BYTES_MAX)?;
     let names = match &change.kind {
-        Some(Kind::Create(link)) => return check_strings([&link.source_cluster_id]),
+        Some(Kind::Create(link)) => return check_link(link),
+        Some(Kind::Update(update)) => return update.before.iter().chain(&update.after).try_for_each(check_link),
         Some(Kind::FollowTopics(source)) => {
             check_count(source.topics.len(), CHANGES_MAX, "topics")?;
-            let id_bytes = source.topics.iter().map(|topic| topic.source_topic_id.len());
-            check_count(id_bytes.max().unwrap_or(0), 16, "bytes for a topic id")?;
+            check_ids(source.topics.iter().map(|topic| topic.source_topic_id.len()))?;
             let settings = source.topics.iter().flat_map(|topic| &topic.configs).flat_map(|(key, value)| [key, value]);
-            return check_strings(source.topics.iter().map(|topic| &topic.name).chain(settings));
+            return check_strings(source.topics.iter().flat_map(|topic| [&topic.name, &topic.failure]).chain(settings));
         }
         Some(Kind::FollowOffsets(source)) => {
             let offsets = || source.groups.iter().flat_map(|group| &group.offsets);
             check_count(offsets().count().max(source.groups.len()), PARTITIONS_MAX, "offsets")?;
+            check_ids(offsets().map(|offset| offset.topic_id.len()))?;
             return check_strings(
                 source.groups.iter().map(|group| &group.group_id).chain(offsets().map(|one| &one.metadata)),
             );
         }
         Some(Kind::FollowItems(source)) => {
-            return check_count(source.acls.len().max(source.quotas.len()), CHANGES_MAX, "changes");
+            check_count(source.acls.len().max(source.quotas.len()), CHANGES_MAX, "changes")?;
+            check_strings(source.acls.iter().flat_map(|acl| [&acl.name, &acl.principal, &acl.host]))?;
+            let quotas = source.quotas.iter();
+            return check_strings(
+                quotas.flat_map(|quota| quota.user.iter().chain(&quota.client_id).chain([&quota.key])),
+            );
         }
-        Some(Kind::Report(reports)) => return check_count(reports.reports.len(), PARTITIONS_MAX, "partitions"),
+        Some(Kind::Report(reports)) => {
+            check_count(reports.reports.len(), PARTITIONS_MAX, "partitions")?;
+            check_ids(reports.reports.iter().map(|report| report.topic_id.len()))?;
+            return check_strings(reports.reports.iter().filter_map(|report| match &report.kind {
+                Some(linked_partition_report::Kind::Failure(failure)) => Some(failure),
+                _ => None,
+            }));
+        }
         Some(Kind::Promote(promotion)) => &promotion.names,
         Some(Kind::Retry(topics) | Kind::StopCopying(topics) | Kind::CancelPromotion(topics)) => &topics.names,
-        Some(Kind::Update(_) | Kind::Remove(_)) | None => return Ok(()),
+        Some(Kind::Remove(_)) | None => return Ok(()),
     };
     check_count(names.len(), PARTITIONS_MAX, "topics")?;
     check_strings(names)
+}
+
+fn check_link(link: &LinkRecord) -> Checked {
+    check_ids([link.link_id.len()])?;
+    let lists = [&link.bootstrap, &link.topics, &link.excluded_topics, &link.groups];
+    check_strings(lists.into_iter().flatten().chain([&link.name, &link.source_cluster_id]))
+}
+
+fn check_ids(lengths: impl IntoIterator<Item = usize>) -> Checked {
+    check_count(lengths.into_iter().max().unwrap_or(0), 16, "bytes for an id")
 }
 
 /// The limits that depend on what the registries hold.
