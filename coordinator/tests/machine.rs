@@ -456,7 +456,7 @@ fn what_cannot_be_configured_is_refused_by_name() {
     let cases = [
         (on_topic("none", set("flush.ms")), 3),
         (on_topic("t", set("flush.m")), 40),
-        (on_topic("t", vec![change("min.insync.replicas", Op::Set, Some("2"))]), 40),
+        (on_topic("t", vec![change("min.insync.replicas", Op::Set, Some("0"))]), 40),
         (on_topic("t", vec![change("flush.m", Op::Delete, None)]), 40),
         (on_topic("t", vec![change("flush.ms", Op::Append, Some("1"))]), 40),
         (on_topic("t", vec![change("flush.ms", Op::Set, None)]), 42),

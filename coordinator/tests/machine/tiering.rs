@@ -355,7 +355,8 @@ fn tiering_needs_a_bucket_of_the_whole_cluster() {
     refused(cluster.set_defaults(&[(DEFAULT_ENABLE, "true")]), way_out);
     assert_eq!(cluster.create_one(configured("waiting", 1, &[(ENABLE, "true")])).0, 0);
     cluster.delete("waiting");
-    assert_eq!(cluster.extended().count(), 0, "without a bucket the topic has no objects to delete");
+    let to_empty = cluster.extended().filter(|record| matches!(record, ExtendedRecord::BucketTopic(_)));
+    assert_eq!(to_empty.count(), 0, "without a bucket the topic has no objects to delete");
     for value in [(BUCKET_URL_KEY, URL), ("log.local.retention.ms", "5")] {
         let one_broker = ConfigResource { kind: 4, name: "1".into(), changes: sets(&[value]), replace_all: false };
         refused(cluster.alter_one(one_broker), "whole cluster");

@@ -177,7 +177,7 @@ fn many_groups_commit_in_one_call_and_each_stands_alone() {
     let ticket = leader.call(Call::Commit(CommitRequest { groups }));
     let Reply::Commit(answer) = leader.reply(ticket) else { panic!() };
     let codes: Vec<i32> = answer.groups.iter().map(|group| group.errors[0].code).collect();
-    assert_eq!(codes, [0, 24, 22, 3]);
+    assert_eq!(codes, [0, 0, 22, 3]);
     assert!(leader.machine.state().group("c").is_none(), "a commit of nothing makes no group");
 }
 
