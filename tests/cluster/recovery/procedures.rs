@@ -53,8 +53,9 @@ procedures! {
     "Client errors" => client_errors, on_static, [on_token, on_secured];
 }
 
-/// `lost_node` covers the first. The second has no steps; the coordinator's tests compare its table with the code.
-const TESTED_ELSEWHERE: [&str; 2] = ["Lost node", "What a recovery keeps"];
+/// `lost_node` covers the first. The second has no steps; the coordinator's tests compare its table with the code. The restore
+/// scenario of `make apps` covers the third.
+const TESTED_ELSEWHERE: [&str; 3] = ["Lost node", "What a recovery keeps", "Groups and transactions"];
 
 #[test]
 fn every_section_has_a_test() {
