@@ -86,5 +86,5 @@ const OWN_KEYS: &[Property] = &[
     own("share.auto.offset.reset", ConfigType::String, "latest", "where a share group starts: earliest, latest or by_duration:PT2H"),
     own("share.isolation.level", ConfigType::String, "read_uncommitted", "read_committed skips aborted transactions and waits for open ones"),
     own("share.renew.acknowledge.enable", ConfigType::Boolean, "true", "members may renew their locks"),
-    own("streams.assignor.name", ConfigType::String, "", "sticky, the only assignor of streams groups"),
+    own("streams.assignor.name", ConfigType::String, "sticky", "sticky, the only assignor of streams groups"),
 ];
