@@ -17,7 +17,7 @@ class Test(streams.Test):
         cluster.tool("group", "alter", "bank", *(f"--set=streams.{key}={value}" for key, value in GROUP_SETTINGS.items()))
 
     def both_have_tasks(self):
-        described = self.cluster.tool("group", "describe", "bank", "-o", "json", check=False)
+        described = self.cluster.tool("group", "describe", "bank", "--format", "json", check=False)
         if described is None:
             return False
         group = json.loads(described)[0]
