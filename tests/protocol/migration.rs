@@ -68,7 +68,8 @@ fn mirrored(cli: &Cli, topic: &str) -> Vec<String> {
 fn a_topic_with_unusual_values_of_kafka_is_created_and_takes_records() {
     let Some(node) = Node::own(&[]) else { return };
     let (mut conn, cli) = (node.conn(), Cli::at(node.addr()));
-    assert_eq!(create_topic(&mut conn, "t", 1, &ACCEPTED).error_code, 0);
+    let repeated = [&[("retention.bytes", "1")], &ACCEPTED[..]].concat();
+    assert_eq!(create_topic(&mut conn, "t", 1, &repeated).error_code, 0);
     let described = configs(&cli, "t");
     assert_eq!(described.len(), 37 + 2 + 4);
     for (key, value) in ACCEPTED {

@@ -114,11 +114,12 @@ fn new_topic(topic: &CreatableTopic) -> v1::NewTopic {
         partition: assignment.partition_index,
         replicas: assignment.broker_ids.clone(),
     });
-    // Kafka ignores spaces around a value, and the coordinators do not for every key.
-    let configs = topic.configs.iter().map(|config| v1::ConfigEntry {
-        key: config.name.clone(),
-        value: config.value.as_deref().map(|value| value.trim().to_owned()),
-    });
+    // As in Kafka, the last value of a repeated key counts. Kafka also ignores spaces around a value, and the coordinators do
+    // not for every key.
+    let values: BTreeMap<&String, Option<&str>> =
+        topic.configs.iter().map(|config| (&config.name, config.value.as_deref().map(str::trim))).collect();
+    let configs =
+        values.into_iter().map(|(key, value)| v1::ConfigEntry { key: key.clone(), value: value.map(str::to_owned) });
     v1::NewTopic {
         name: topic.name.clone(),
         partitions: topic.num_partitions,
