@@ -35,7 +35,7 @@ fn a_trim_that_overtakes_an_upload_is_no_failure() {
     s3.set_faults(Faults { holds_puts: Some("topics/"), ..Faults::default() });
     tiered.write(1..4);
     s3.until(|counts| counts.held_puts > 0);
-    tiered.cli.ok("topic trim t --to 3 --yes");
+    tiered.cli.ok("topic trim t --to 3");
     s3.heal();
     tiered.until_uploaded(4);
     let log = std::fs::read_to_string(tiered.cluster.log_dir(0).parent().unwrap().with_extension("log")).unwrap();

@@ -133,6 +133,7 @@ fn an_incomplete_copy_replaces_only_a_bucket_that_is_lost() {
     refused(&site.cli, &site.set_url("copy"), "lacks the object topics/");
 
     fs::rename(site.path("bucket"), site.path("lost")).unwrap();
+    fs::create_dir(site.path("empty")).unwrap();
     refused(&site.cli, &site.set_url("empty"), "cluster claim-bucket");
     site.cli.ok(&format!("cluster claim-bucket {} --yes", site.url("empty")));
     site.cli.ok(&site.set_url("empty"));
