@@ -34,6 +34,7 @@ pub struct Contents {
     pub footers: Vec<ObjectFooter>,
     /// Defaults of topic keys that the brokers had in their own configuration.
     pub node_defaults: BTreeMap<String, String>,
+    pub last_markers: LastMarkers,
 }
 
 /// The registries of the backup, with the bucket's newer facts and with replicas on the brokers that will start.
@@ -46,9 +47,13 @@ pub struct Merged {
     /// Topics whose name a newer topic has. Their objects stay in the bucket.
     pub displaced: BTreeMap<TopicId, String>,
     pub groups: Groups,
+    last_markers: LastMarkers,
     /// The brokers' own defaults that have become the cluster's.
     pub added_defaults: BTreeMap<String, String>,
 }
+
+/// The number of the last transaction with a marker in the bucket, by partition and producer id.
+type LastMarkers = BTreeMap<((TopicId, i32), i64), i32>;
 
 /// Orders uploads and backups: the owner number, then the wall time.
 type Moment = (u64, i64);
@@ -68,6 +73,7 @@ impl Merged {
             adopted: BTreeSet::new(),
             displaced: BTreeMap::new(),
             groups: Groups::default(),
+            last_markers: contents.last_markers.clone(),
             added_defaults: BTreeMap::new(),
         };
         let backup_moment = (contents.backup_owner, source.time.map_or(0, |time| time.0));

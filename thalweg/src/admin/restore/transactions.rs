@@ -56,6 +56,12 @@ pub fn take_writers(footer: &mut ObjectFooter) -> Vec<Writer> {
     }))
 }
 
+/// By partition and producer id.
+pub fn last_markers(writers: &BTreeMap<PartitionKey, Vec<Writer>>) -> BTreeMap<(PartitionKey, i64), i32> {
+    let all = writers.iter().flat_map(|(key, writers)| writers.iter().map(move |writer| (*key, writer)));
+    all.map(|(key, writer)| ((key, writer.producer_id), writer.last_transaction)).collect()
+}
+
 pub fn decided(backup: &Registries) -> Decided {
     let known = backup.state().transactions().all().filter_map(|record| {
         let latest = record.latest.as_ref()?;

@@ -134,8 +134,23 @@ impl Merged {
             log.is_some_and(|log| committed.offset > log.end) && tiered.contains(topic)
         };
         let is_early = time.is_some_and(|time| time.0 <= self.groups.complete_until_ms);
-        self.groups.is_backup_safe = is_early && !offsets(backup).any(is_beyond);
+        self.groups.is_backup_safe =
+            is_early && !offsets(backup).any(is_beyond) && !self.has_held_uploads(backup, &tiered);
         self.groups.backup_time_ms = time.map(|time| time.0);
+    }
+
+    /// Uploads stop at an open transaction. One that was open in `backup`, and has no marker in the bucket, may have kept earlier
+    /// commits out of it. A partition whose end a trim has moved has no footer at that end.
+    fn has_held_uploads(&self, backup: &State, tiered: &BTreeSet<&str>) -> bool {
+        let is_trimmed = |head: &BucketHead| head.end_offset > head.newest.map_or(0, |newest| newest.end_offset);
+        let transactions = backup.transactions();
+        transactions.all().filter_map(|record| record.latest.as_ref()).any(|latest| {
+            transactions.partitions_of(latest.producer_id).any(|key| {
+                self.state.topic_name(key.0).is_some_and(|name| tiered.contains(name))
+                    && !self.heads.get(&key).is_some_and(is_trimmed)
+                    && self.last_markers.get(&(key, latest.producer_id)).is_none_or(|last| *last < latest.number)
+            })
+        })
     }
 
     /// `None` if the partition does not exist.

@@ -350,3 +350,24 @@ fn no_offset_comes_from_an_earlier_topic_of_the_same_name() {
     merged.rewind(&older, Some(Timestamp(0)), &[]);
     assert_eq!(merged.state.offset("group", "orders", 0).unwrap().offset, 8);
 }
+
+#[test]
+fn a_backup_with_an_open_transaction_is_safe_only_if_the_bucket_has_its_marker() {
+    use thalweg_proto::v1::{LatestTransaction, TransactionPartitionRecord, TransactionalIdRecord};
+    let mut older = with_offsets(&[]);
+    let latest = Some(LatestTransaction { producer_id: 7, number: 3, ..Default::default() });
+    let record = TransactionalIdRecord { transactional_id: "id".into(), producer_id: 7, latest, ..Default::default() };
+    put(&mut older, Kind::TransactionalId(record));
+    let partition = TransactionPartitionRecord { producer_id: 7, topic_id: id_bytes(ORDERS), ..Default::default() };
+    put(&mut older, Kind::TransactionPartition(partition));
+    // The last marker, and the end of the last object. The head ends at 10.
+    for (marker, end_offset, is_safe) in [(None, 10, false), (Some(2), 10, false), (Some(3), 10, true), (None, 5, true)]
+    {
+        let mut footer = uploaded(0, 0);
+        footer.head.as_mut().unwrap().newest.as_mut().unwrap().end_offset = end_offset;
+        let mut merged = merge(&with_offsets(&[]), vec![footer], None).unwrap();
+        merged.last_markers.extend(marker.map(|number| (((ORDERS, 0), 7), number)));
+        merged.rewind(&older, Some(Timestamp(0)), &[]);
+        assert_eq!(merged.groups.is_backup_safe, is_safe, "{marker:?}");
+    }
+}
