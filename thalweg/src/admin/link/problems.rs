@@ -43,11 +43,8 @@ pub fn problems(status: &LinkStatus, commands: &Commands) -> Vec<Problem> {
         if let Some((first, error)) = failing.next() {
             let (count, topic, index) = (failing.count() + 1, &first.topic, first.partition);
             let remedy = "the leaders try again by themselves; they must reach every broker of the source".to_owned();
-            add(
-                behind.is_some(),
-                format!("cannot fetch {count} partition(s), such as {topic}-{index}: {error}"),
-                remedy,
-            );
+            let is_stuck = partitions().any(|one| one.error.is_some() && one.lag_ms.is_none_or(|ms| ms >= BEHIND_MS));
+            add(is_stuck, format!("cannot fetch {count} partition(s), such as {topic}-{index}: {error}"), remedy);
         } else if let Some(ms) = behind {
             let remedy =
                 "a first copy takes time; if the lag grows, check the network and the source's quotas".to_owned();

@@ -50,6 +50,15 @@ fn a_problem_is_serious_if_records_are_not_copied_or_were_left_behind_unasked() 
 }
 
 #[test]
+fn a_failing_fetch_is_serious_if_it_lasts_or_the_leader_has_never_reached_the_source() {
+    for (lag_ms, is_serious) in [(Some(10), false), (Some(60_000), true), (None, true)] {
+        let partitions = json!([{"topic": "t", "error": "refused", "lag_ms": lag_ms}]);
+        let status = combined(json!([{"topics": [{"name": "t"}], "partitions": partitions}]));
+        assert_eq!(problems(&status, &Commands::default())[0].is_serious, is_serious, "{lag_ms:?}");
+    }
+}
+
+#[test]
 fn the_losses_name_each_range_and_each_doubt() {
     let mut partitions = [(0, Some(5), 0), (1, Some(9), 0), (2, Some(5), 60_000), (3, None, 0)]
         .map(|(index, source_end, age_ms)| partition(index, 5, source_end, age_ms));
