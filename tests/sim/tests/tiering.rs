@@ -31,10 +31,11 @@ fn no_kept_record_is_lost_and_the_bucket_converges() {
     assert!(seed_count < 100 || (sum.uploads > 5 * seed_count && sum.deletions > 2 * seed_count), "{sum:?}");
 }
 
-/// Each of them has failed, after several recoveries or restores.
+/// Each of them has failed.
 #[test]
 fn regression_seeds_pass() {
-    for seed in [10_220, 13_706, 13_889, 15_574, 22_275, 38_335, 41_684, 49_876, 79_717, 86_906, 91_819] {
+    for seed in [9_373, 10_220, 13_706, 13_889, 15_574, 22_275, 38_335, 41_684, 49_876, 69_805, 79_717, 86_906, 91_819]
+    {
         assert_eq!(run(seed, None).map(drop).map_err(|violation| violation.to_string()), Ok(()), "seed {seed}");
     }
 }

@@ -75,7 +75,9 @@ impl History {
         (self.uploaded_end, self.awaits_head) = (self.stored_end, true);
     }
 
+    /// Records that are given up stay known. Otherwise a later unclean election of a log that still has them would make them kept again.
     fn forget(&mut self, offsets: Range<Offset>) {
+        let offsets = offsets.start.max(self.kept_from)..offsets.end;
         self.records
             .iter_mut()
             .take(offsets.end.0 as usize)
