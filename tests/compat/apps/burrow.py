@@ -1,6 +1,7 @@
 """Burrow and Kafka's console consumer read `__consumer_offsets`: lag and owners of a classic and a consumer group, across failovers."""
 
 import json
+import socket
 import subprocess
 import urllib.request
 
@@ -9,7 +10,7 @@ from confluent_kafka import KafkaException, TopicPartition
 from jvm import FLAGS, jars, setup
 from peers import free_port
 from scenario import Scenario
-from topics import TIMEOUT_S, check_equal
+from topics import TIMEOUT_S, Topic, check_equal
 
 TOPIC, OFFSETS = "orders", "__consumer_offsets"
 PARTITIONS = range(3)
@@ -79,7 +80,7 @@ class Test(Scenario):
         self.start_jvm("zookeeper", self.class_path, "org.apache.zookeeper.server.ZooKeeperServerMain", {
             "dataDir": self.directory / "zookeeper/data", "clientPortAddress": "127.0.0.1", "clientPort": zookeeper,
             "admin.enableServer": "false"})
-        self.wait("ZooKeeper listens", lambda: "binding to port" in self.jvms[0].log.read_text())
+        self.wait("ZooKeeper serves", lambda: zookeeper_serves(zookeeper))
         servers = json.dumps([self.cluster.address(node) for node in NODES])
         (self.directory / "burrow.toml").write_text(f"""
 general = {{ pidfile = "{self.directory}/burrow.pid" }}
@@ -135,10 +136,10 @@ address = "127.0.0.1:{self.port}"
         say("Kafka's formatters print the same offsets and owners")
 
     def formatted(self, formatter):
-        """The keys and values that Kafka's console consumer prints. It ends after a pause without records."""
-        package = "org.apache.kafka.tools.consumer"
+        """The keys and values that Kafka's console consumer prints."""
+        package, count = "org.apache.kafka.tools.consumer", len(Topic(self.client, OFFSETS, 1).read())
         done = subprocess.run(["java", *FLAGS, "-cp", self.class_path, f"{package}.ConsoleConsumer", "--bootstrap-server",
-                               self.cluster.brokers, "--topic", OFFSETS, "--from-beginning", "--timeout-ms", "10000",
+                               self.cluster.brokers, "--topic", OFFSETS, "--from-beginning", "--max-messages", str(count),
                                "--formatter", f"{package}.{formatter}"], capture_output=True, text=True, timeout=TIMEOUT_S)
         (self.directory / f"{formatter}.log").write_text(done.stdout + done.stderr)
         decoder, rest, records = json.JSONDecoder(), done.stdout.strip(), []
@@ -147,6 +148,16 @@ address = "127.0.0.1:{self.port}"
             records.append((record["key"]["data"], record["value"] and record["value"]["data"]))
             rest = rest[end:].lstrip()
         return records
+
+
+def zookeeper_serves(port):
+    """It listens some time before it accepts sessions, and Burrow tries only once."""
+    try:
+        with socket.create_connection(("127.0.0.1", port), timeout=10) as connection:
+            connection.sendall(b"srvr")
+            return b"Mode: standalone" in connection.makefile("rb").read()
+    except OSError:
+        return False
 
 
 def commits(member, offsets):
