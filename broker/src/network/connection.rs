@@ -26,6 +26,7 @@ use tracing::{debug, warn};
 
 use super::authenticator::Authenticator;
 use super::in_flight::Pending;
+use super::list_offsets_v0;
 use super::login::{Login, Renewal, Session};
 use super::node_login::NodeLogin;
 use super::throttle::{self, Throttle};
@@ -329,6 +330,8 @@ impl Connection {
             let is_renewed = Box::pin(self.log_in(Arc::clone(&previous.authenticator), Some(renewal), stop)).await;
             return if is_renewed { Ok(()) } else { Err(Ended::RenewalFailed) };
         }
+        let upgraded = list_offsets_v0::upgrade_request(&bytes);
+        let (is_upgraded, bytes) = (upgraded.is_some(), upgraded.unwrap_or(bytes));
         let (header, body) = match header::decode_request_header(&bytes) {
             Ok(request) => request,
             Err(RequestError::UnsupportedVersion { api_key: ApiKey::ApiVersions, correlation_id, .. }) => {
@@ -382,6 +385,9 @@ impl Connection {
         };
         // Before the response is sent, which a client can delay.
         drop((bytes, body, share));
+        if is_upgraded && let Reply::Frame(frame) = &mut reply {
+            *frame = list_offsets_v0::downgrade_response(frame).ok_or(CloseReason::NotServed { api: key })?;
+        }
         if is_fetch && self.follower.is_none() {
             self.throttle.charge_fetch(&self.services, &cx, &mut reply);
         }

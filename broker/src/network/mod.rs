@@ -5,6 +5,7 @@ mod authenticator;
 pub mod connection;
 pub mod http_gate;
 pub mod in_flight;
+mod list_offsets_v0;
 pub mod listener;
 mod login;
 mod node_login;
