@@ -106,14 +106,12 @@ fn the_records_of_groups_name_the_owners() {
 
 #[test]
 fn nothing_is_written_without_readers_and_a_returning_reader_misses_nothing() {
-    let mut node = Node::start(&["offsets.reader.idle.ms=1"]);
+    let mut node = soon_idle_node();
     let (mut conn, mut monitor) = (node.conn(), Monitor::default());
     create_topic(&mut conn, "t", 1, &[]);
     ["changed", "deleted", "same"].into_iter().for_each(|group| commit(&mut conn, group, "t", 0, 1));
     monitor.read(&mut conn);
-    until(|| {
-        node.log().lines().rfind(|line| line.contains("readers")).filter(|last| last.contains("no longer")).map(drop)
-    });
+    until_writer_stops(&node);
     let segment = node.data_dir().join(format!("logs/{NAME}-0/00000000000000000000.log"));
     let before = std::fs::read(&segment).unwrap();
     commit(&mut conn, "changed", "t", 0, 2);
@@ -130,10 +128,10 @@ fn nothing_is_written_without_readers_and_a_returning_reader_misses_nothing() {
     assert_eq!(monitor.record_count, 6 + 3, "what did not change is not written again");
 }
 
-/// Method: the requests of the session do not name the partition, and the writer stops after each of them.
+/// Method: the requests of the session do not name the partition, and one of them must start the stopped writer.
 #[test]
 fn a_fetch_session_at_the_end_counts_as_a_reader() {
-    let node = Node::start(&["offsets.reader.idle.ms=1"]);
+    let node = soon_idle_node();
     let (mut conn, mut monitor) = (node.conn(), Monitor::default());
     create_topic(&mut conn, "t", 1, &[]);
     monitor.read(&mut conn);
@@ -147,9 +145,7 @@ fn a_fetch_session_at_the_end_counts_as_a_reader() {
         answer.responses.into_iter().flat_map(|topic| topic.partitions).find_map(|partition| partition.records)
     };
     (0..2).for_each(|_| drop(fetch(&mut conn)));
-    until(|| {
-        node.log().lines().rfind(|line| line.contains("readers")).filter(|last| last.contains("no longer")).map(drop)
-    });
+    until_writer_stops(&node);
     commit(&mut conn, "g", "t", 0, 1);
     monitor.take(Some(until(|| fetch(&mut conn).filter(|records| !records.is_empty()))));
     assert_eq!(monitor.offsets(), ["g/t/0: 1 epoch 4 note"]);
@@ -194,6 +190,32 @@ fn clients_cannot_change_the_topic() {
     }
     cli.ok(&format!("topic alter {NAME} --set leader.replication.throttled.replicas=*"));
     assert!(!cli.ok("topic list").out.contains(NAME));
+}
+
+/// Burrow asks for the ends of all topics in this version.
+#[test]
+fn list_offsets_version_0_is_answered() {
+    let node = Node::start(&[]);
+    let mut conn = node.conn();
+    create_topic(&mut conn, "t", 1, &[]);
+    calls::append(&mut conn, "t", Batch::values(&["a", "b"]).encode());
+    let topic = b"\0\0\0\x01\0\x01t\0\0\0\x02";
+    let latest = |partition: i32| [&partition.to_be_bytes()[..], &[0xFF; 8], &1_i32.to_be_bytes()].concat();
+    let request = [&[0xFF; 4][..], topic, &latest(0), &latest(7)].concat();
+    let id = conn.send_parts(2, 0, 1, &request);
+    let (found, unknown) = (b"\0\0\0\0\0\0\0\0\0\x01", b"\0\0\0\x07\0\x03\0\0\0\0");
+    assert_eq!(conn.receive_body(0, id), [&topic[..], found, &2_i64.to_be_bytes(), unknown].concat());
+    conn.send_parts(2, 0, 1, &request[..request.len() - 1]);
+    conn.expect_closed();
+}
+
+fn soon_idle_node() -> Node {
+    let log_level = ("THALWEG_LOG".to_owned(), "warn,thalweg_broker::api::offsets_topic=info".to_owned());
+    Node::start_with_variables(&["offsets.reader.idle.ms=500"], &[log_level])
+}
+
+fn until_writer_stops(node: &Node) {
+    until(|| node.log().lines().rfind(|line| line.contains("readers"))?.contains("no longer updated").then_some(()));
 }
 
 /// Repeats the commit while no coordinator leads.
