@@ -160,10 +160,19 @@ pub(crate) fn supervisor(image: &Image) -> Option<NodeId> {
     image.live_brokers().map(|(id, _)| id).next()
 }
 
-/// The pause after a poll that took `spent`. A large source is asked less often, so that polling keeps it busy for at most a
-/// tenth of the time.
-pub(crate) fn pause_after(spent: Duration) -> Duration {
-    spent.saturating_mul(10).clamp(PAUSE_MIN, PAUSE_MAX)
+/// The pauses between polls. A large source is asked less often, so that polling keeps it busy for about a tenth of the time.
+#[derive(Debug, Default)]
+pub(crate) struct Pace {
+    last_spent: Duration,
+}
+
+impl Pace {
+    /// One slow poll, such as the first, which creates the topics, does not delay the next.
+    pub fn pause_after(&mut self, spent: Duration) -> Duration {
+        let usual = spent.min(self.last_spent);
+        self.last_spent = spent;
+        usual.saturating_mul(10).clamp(PAUSE_MIN, PAUSE_MAX)
+    }
 }
 
 /// Holds back a change that the coordinators refuse or ignore, so that it does not cost a Raft entry in every round.

@@ -24,26 +24,27 @@ use crate::machine::link_follow::items::Items;
 use crate::machine::link_follow::offsets::{Offsets, Outcome, Scope, Unread};
 use crate::machine::link_follow::promotion::{self, Promotion, Round, Step};
 use crate::machine::link_follow::topics::Topics;
-use crate::machine::link_follow::{Ends, Local, RETRY_PAUSE, Selection, batches, pause_after, summarize};
+use crate::machine::link_follow::{Ends, Local, Pace, RETRY_PAUSE, Selection, batches, summarize};
 
 /// Never returns, and may be dropped wherever it waits.
 pub(super) async fn run(links: Arc<Links>, link: Arc<v1::LinkRecord>, report: Arc<Mutex<Report>>) {
     let mut supervisor = Supervisor::new(links, link);
-    let mut connection = None;
+    let (mut connection, mut pace) = (None, Pace::default());
     loop {
         let began = Instant::now();
         let outcome = if supervisor.link.is_paused { Ok(Step::Wait) } else { supervisor.poll(&mut connection).await };
         supervisor.publish(&report, outcome.as_ref().err());
         let (ended, spent) = (Instant::now(), began.elapsed());
+        let pause = pace.pause_after(spent);
         match outcome {
             Ok(Step::Confirm | Step::StopCopying(_)) => {}
             Ok(Step::Wait) => {
-                sleep(TICK.max(spent).min(pause_after(spent))).await;
-                while ended.elapsed() < pause_after(spent) && !supervisor.is_promoting() {
+                sleep(TICK.max(spent).min(pause)).await;
+                while ended.elapsed() < pause && !supervisor.is_promoting() {
                     sleep(TICK).await;
                 }
             }
-            Err(_) => sleep(pause_after(spent).min(ERROR_PAUSE_MAX)).await,
+            Err(_) => sleep(pause.min(ERROR_PAUSE_MAX)).await,
         }
     }
 }
@@ -67,6 +68,7 @@ struct Supervisor {
     late_writes: Vec<LateWrite>,
     /// When to read all configurations, ACLs and quotas again.
     settings_due_at: Instant,
+    settings_pace: Pace,
     /// When to write all offsets again.
     offsets_due_at: Instant,
     /// Whether a broker that the source's metadata names failed in this round.
@@ -87,6 +89,7 @@ impl Supervisor {
             config_failures: Vec::new(),
             late_writes: Vec::new(),
             settings_due_at: Instant::now(),
+            settings_pace: Pace::default(),
             offsets_due_at: Instant::now(),
             doubts_metadata: false,
         }
@@ -169,7 +172,8 @@ impl Supervisor {
         }
         self.config_failures = source.configs(&manager, &names, &mut self.topics, &mut self.denials).await?;
         if is_due {
-            let pause = if self.denials.has_any { RETRY_PAUSE } else { pause_after(began.elapsed()) };
+            let pause =
+                if self.denials.has_any { RETRY_PAUSE } else { self.settings_pace.pause_after(began.elapsed()) };
             self.settings_due_at = began + pause;
         }
         let changes = self.topics.changes(manager.clock.mono(), &local, selection, &source.catalog);

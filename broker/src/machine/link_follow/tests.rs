@@ -304,3 +304,11 @@ fn commands_and_warnings_are_bounded() {
     assert_eq!(kept.iter().map(|warning| &*warning.subject).collect::<Vec<_>>(), ["0", "1", "", "u"]);
     assert!(kept[2].text.starts_with("3 more"));
 }
+
+#[test]
+fn only_repeated_slow_polls_lengthen_the_pause() {
+    let mut pace = Pace::default();
+    let pauses =
+        [5_000, 10, 400, 500, 9_000, 9_000, 10].map(|ms| pace.pause_after(Duration::from_millis(ms)).as_secs());
+    assert_eq!(pauses, [1, 1, 1, 4, 5, 30, 1]);
+}
