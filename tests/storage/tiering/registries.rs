@@ -18,7 +18,7 @@ fn a_refused_setting_names_the_way_out() {
         let ran = cli.run(line);
         assert!(ran.code != 0 && ran.err.contains(way_out), "{line}: {ran:?}");
     };
-    refused(&format!("topic create t {TIERED}"), "cluster config set remote.storage.url");
+    refused("cluster config set log.remote.storage.enable true", "cluster config set remote.storage.url");
     cli.ok(&format!("cluster config set remote.storage.url file://{}", cli.home().join("bucket").display()));
     cli.ok(&format!("topic create t {TIERED}"));
     refused("topic alter t --set remote.storage.enable=false", "remote.log.delete.on.disable=true");

@@ -19,8 +19,8 @@ fn assert_refused((node, cli): &(Node, Cli), url: &str, cause: &str) {
     assert!(ran.code != 0 && ran.err.contains(cause), "{url}: {ran:?}");
     let shown = format!("{ran:?} {}", node.log());
     assert!(!shown.contains(HIDDEN) && !shown.contains(SECRET_KEY), "{shown}");
-    let ran = cli.run("topic create t -c remote.storage.enable=true");
-    assert!(ran.err.contains("cluster config set remote.storage.url"), "the URL was stored: {ran:?}");
+    let ran = cli.ok(&format!("topic create {} -c remote.storage.enable=true", thalweg_tests::unique("t")));
+    assert!(ran.err.contains("the cluster has no bucket"), "the URL was stored: {ran:?}");
 }
 
 #[test]
