@@ -92,20 +92,24 @@ impl Automatic {
         // A cordon marks planned maintenance.
         dead.retain(|id| state.replica_count(*id) > 0 && state.broker(*id).is_some_and(|broker| !broker.cordoned));
         // With half of the brokers gone, the cause is more likely the network, and the rest could not hold the data.
-        if 2 * dead.len() >= dead.len() + settled.len() {
+        let is_down = |id: &&NodeId| !state.is_eligible(**id) && state.replica_count(**id) > 0;
+        if self.presence.keys().filter(is_down).count() >= settled.len() {
             return None;
         }
         let open: BTreeSet<NodeId> =
             settled.into_iter().filter(|id| state.takes_replicas(*id) && disks.contains_key(id)).collect();
         let planning = Planning { state, settings, disks, open: &open };
         let is_rested = is_past(self.busy_at, settings.delay_ms);
-        let full = planning.full_broker().filter(|_| is_rested);
+        let full = if is_rested { planning.full_brokers() } else { Vec::new() };
         let light = planning.light_broker().filter(|_| is_rested && away.is_empty());
-        if dead.is_empty() && full.is_none() && light.is_none() {
+        if dead.is_empty() && full.is_empty() && light.is_none() {
             return None;
         }
         self.planned_at = Some(now);
-        let plan = planning.repair(&dead).or_else(|| planning.relieve(full?)).or_else(|| planning.even_out(light?))?;
+        let plan = planning
+            .repair(&dead)
+            .or_else(|| full.iter().find_map(|id| planning.relieve(*id)))
+            .or_else(|| planning.even_out(light?))?;
         self.busy_at = Some(now);
         Some(Action::Start(plan))
     }

@@ -1,5 +1,6 @@
 //! The three triggers of `rebalance.auto`, and the moves that the planner finds for each.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{NodeId, TopicId};
@@ -30,11 +31,16 @@ struct Request<'a> {
 }
 
 impl Planning<'_> {
-    /// The fullest broker, if it is above the limit.
-    pub fn full_broker(&self) -> Option<NodeId> {
-        let live = self.disks.keys().copied().filter(|id| self.state.is_eligible(*id));
-        live.max_by_key(|id| self.fill_percent(*id, 0))
-            .filter(|id| self.fill_percent(*id, 0) > self.settings.disk_percent)
+    /// The brokers above the limit that no cordon holds still, the fullest first.
+    pub fn full_brokers(&self) -> Vec<NodeId> {
+        let is_full = |id: &NodeId| {
+            self.state.is_eligible(*id)
+                && self.state.broker(*id).is_some_and(|broker| !broker.cordoned)
+                && self.fill_percent(*id, 0) > self.settings.disk_percent
+        };
+        let mut full: Vec<NodeId> = self.disks.keys().copied().filter(is_full).collect();
+        full.sort_by_key(|id| Reverse(self.fill_percent(*id, 0)));
+        full
     }
 
     /// The broker with the fewest replicas, if it is further below the mean than the threshold allows.
@@ -80,6 +86,9 @@ impl Planning<'_> {
                 only.insert(key);
             }
         }
+        if only.is_empty() {
+            return None;
+        }
         self.plan(Request {
             cause: format!("a disk of broker {full} is {} % full", self.fill_percent(full, 0)),
             goals: Goals::NONE,
@@ -102,15 +111,36 @@ impl Planning<'_> {
 
     /// `None` unless some replica is copied.
     fn plan(&self, request: Request<'_>) -> Option<StartAutomaticPlan> {
-        let (picture, places) = self.picture(&request);
+        let (mut picture, places) = self.picture(&request);
+        // The planner chooses brokers by their number of replicas. Each round closes those that had no room.
+        loop {
+            let mut too_full = BTreeSet::new();
+            if let Some(steps) = self.steps(&request, &picture, &places, &mut too_full) {
+                return Some(StartAutomaticPlan { steps, cause: request.cause });
+            }
+            if !picture.brokers.iter().any(|broker| broker.is_open && too_full.contains(&broker.id)) {
+                return None;
+            }
+            picture.brokers.iter_mut().for_each(|broker| broker.is_open &= !too_full.contains(&broker.id));
+        }
+    }
+
+    fn steps(
+        &self,
+        request: &Request<'_>,
+        picture: &Picture,
+        places: &[(&str, Key)],
+        too_full: &mut BTreeSet<NodeId>,
+    ) -> Option<Vec<PlanStep>> {
         let mut arriving: BTreeMap<NodeId, u64> = BTreeMap::new();
         let mut steps = Vec::new();
-        for planned in planner::plan(&picture, request.goals).moves {
+        for planned in planner::plan(picture, request.goals).moves {
             let bytes = picture.partitions[planned.partition].bytes;
             let fits = |id: NodeId| {
                 let added = arriving.get(&id).copied().unwrap_or(0).saturating_add(bytes);
                 self.fill_percent(id, added) <= request.fill_percent_max
             };
+            too_full.extend(planned.newcomers().filter(|id| !fits(*id)));
             // A move ends only when all of its brokers are in sync.
             let can_end = planned.to.iter().all(|id| self.state.is_eligible(*id));
             if steps.len() == STEPS_MAX || !can_end || !planned.newcomers().all(fits) {
@@ -134,7 +164,7 @@ impl Planning<'_> {
         if !request.leaving.is_empty() {
             steps.iter_mut().for_each(|step| step.reason.clone_from(&request.cause));
         }
-        (!arriving.is_empty()).then_some(StartAutomaticPlan { steps, cause: request.cause })
+        (!arriving.is_empty()).then_some(steps)
     }
 
     fn picture(&self, request: &Request<'_>) -> (Picture, Vec<(&str, Key)>) {

@@ -181,3 +181,20 @@ fn only_an_automatic_plan_is_cancelled_when_its_target_stays_down() {
     cluster.put(ExtendedRecord::AutomaticPlans(AutomaticPlans { plans }).into_kind());
     assert_eq!(cluster.look(), Some(Action::Cancel { plan: 7, broker: NodeId(4) }));
 }
+
+#[test]
+fn a_repair_passes_over_the_broker_with_the_fewest_replicas_if_it_has_no_room() {
+    let mut cluster = Cluster::new(4);
+    cluster.capacity.insert(4, 100);
+    cluster.broker(3, |broker| broker.fenced = true);
+    cluster.run(60);
+    assert_eq!(cluster.counts(), [12, 12, 0, 0]);
+}
+
+#[test]
+fn a_cordoned_broker_keeps_its_replicas_and_does_not_hide_another_full_disk() {
+    let mut cluster = Cluster::new(3);
+    cluster.capacity = BTreeMap::from([(1, 900), (2, 800)]);
+    cluster.broker(2, |broker| broker.cordoned = true);
+    assert_eq!((cluster.run(60).len(), cluster.counts()), (1, vec![6, 8, 10]));
+}
