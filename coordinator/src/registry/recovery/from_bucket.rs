@@ -35,6 +35,8 @@ pub struct Contents {
     /// Defaults of topic keys that the brokers had in their own configuration.
     pub node_defaults: BTreeMap<String, String>,
     pub last_markers: LastMarkers,
+    /// The partitions whose newest objects are missing.
+    pub incomplete: BTreeSet<(TopicId, i32)>,
 }
 
 /// The registries of the backup, with the bucket's newer facts and with replicas on the brokers that will start.
@@ -95,7 +97,7 @@ impl Merged {
                 merged.added_defaults.insert(key.clone(), value.clone());
             }
         }
-        merged.place_groups(source.time);
+        merged.place_groups(source.time, &contents.incomplete);
         Ok(merged)
     }
 

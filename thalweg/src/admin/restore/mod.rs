@@ -54,6 +54,7 @@ pub async fn survey(bucket: &Bucket, url: &str) -> Result<Survey, Failure> {
         Contents { url: url.to_owned(), backup_owner: backup_id.owner, node_defaults, ..Contents::default() };
     contents.last_markers = transactions::last_markers(&writers);
     for (id, index) in roll_forward(stale, found, &mut contents) {
+        contents.incomplete.insert((id, index));
         let name = backup.state().topic_name(id).unwrap_or_default();
         warnings.push(format!("{name}:{index} had newer objects at the time of the backup, and they are missing"));
     }

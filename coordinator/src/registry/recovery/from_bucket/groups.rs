@@ -51,9 +51,9 @@ impl Position {
 
 impl Merged {
     /// Takes the positions of the newest backup.
-    pub(super) fn place_groups(&mut self, time: Option<Timestamp>) {
+    pub(super) fn place_groups(&mut self, time: Option<Timestamp>, incomplete: &BTreeSet<(TopicId, i32)>) {
         let newest = self.state.clone();
-        self.groups.complete_until_ms = self.complete_until_ms(time);
+        self.groups.complete_until_ms = self.complete_until_ms(time, incomplete);
         self.note_backup(&newest, time);
         for (group, topic, index, committed) in offsets(&newest) {
             if let Some(log) = newest.topic(topic).and_then(|topic| self.log(topic.id, index)) {
@@ -160,8 +160,8 @@ impl Merged {
     }
 
     /// A partition is complete up to its last batch. It is also complete up to one upload interval before the cluster's last
-    /// write to the bucket, which covers the idle ones.
-    fn complete_until_ms(&self, backup_time: Option<Timestamp>) -> i64 {
+    /// write to the bucket, which covers the idle ones, unless it has lost objects.
+    fn complete_until_ms(&self, backup_time: Option<Timestamp>, incomplete: &BTreeSet<(TopicId, i32)>) -> i64 {
         let uploads = self.heads.values().filter_map(|head| Some(head.newest?.uploaded_at_ms));
         let alive_ms = uploads.chain(backup_time.map(|time| time.0)).max().unwrap_or(0);
         let mut until_ms = alive_ms;
@@ -176,6 +176,7 @@ impl Merged {
             for (index, _) in self.state.partitions_of(topic.id) {
                 let head = self.heads.get(&(topic.id, index));
                 let last_ms = head.and_then(|head| Some(head.newest?.uploaded_at_ms.min(head.expiry_time_ms)));
+                let due_ms = if incomplete.contains(&(topic.id, index)) { 0 } else { due_ms };
                 until_ms = until_ms.min(due_ms.max(last_ms.unwrap_or(0).saturating_sub(GRACE_MS)));
             }
         }

@@ -33,7 +33,9 @@ pub fn explain(report: &Report) {
     if !report.groups.is_empty() {
         let time = moment(report.offsets_time_ms);
         note(&match report.offsets_precede_loss {
-            true => format!("Groups resume at their offsets of {time}, when the bucket had all that they had written."),
+            true => format!(
+                "Groups resume at their offsets of {time}, when the bucket had all that they had written to tiered topics."
+            ),
             false => {
                 format!("No backup is older than the end of every partition. Groups resume at their offsets of {time}.")
             }
