@@ -48,7 +48,7 @@ pub(super) enum Failure {
          cluster as docs/RECOVERY.md describes"
     )]
     Ahead,
-    #[error("{0}; put it back, or delete the records below offset {1}")]
+    #[error("{0}; put it back, or delete the records below offset {1} unless the topic is compacted")]
     FooterLost(BucketError, i64),
     #[error(transparent)]
     Bucket(#[from] BucketError),
