@@ -309,6 +309,17 @@ fn the_bucket_is_complete_until_its_earliest_end_or_for_idle_partitions_until_th
 }
 
 #[test]
+fn a_partition_that_has_lost_objects_is_complete_only_until_its_last_one() {
+    let footers = vec![uploaded(0, 0), uploaded(1, 900_000)];
+    let heads = footers.iter().filter_map(|footer| footer.head.clone()).collect();
+    let incomplete = [(ORDERS, 1)].into();
+    let contents =
+        Contents { url: "file:///copy".into(), backup_owner: 1, heads, footers, incomplete, ..Contents::default() };
+    let merged = Merged::new(&with_offsets(&[]), SOURCE, &contents, None).unwrap();
+    assert_eq!(BACKUP_MS - merged.groups.complete_until_ms, 910_000);
+}
+
+#[test]
 fn groups_go_back_to_a_backup_that_precedes_every_end() {
     let newest = with_offsets(&[("busy", 14), ("kept", 9), ("new", 8), ("seeked", 3), ("trimmed", 6)]);
     let mut merged = merge(&newest, vec![uploaded(0, 30_000), uploaded(1, 0)], None).unwrap();
