@@ -228,7 +228,8 @@ class Test(streams.Test):
                 torn = [offset for offset in were_visible if offset in found and offset not in visible]
                 if any(offset < min(unfinished[tp], default=end) for offset in torn):
                     raise Broken(f"{tp} hides the committed records {torn[:5]}, and {unfinished[tp]} were announced")
-                if ends[tp] - announced.stop != len(unfinished[tp]):
+                # A transaction that was open at the backup gets a marker too, even if all of its records are lost.
+                if ends[tp] - announced.stop < len(unfinished[tp]):
                     raise Broken(f"{tp} has got {ends[tp] - announced.stop} markers for the unfinished transactions {unfinished[tp]}")
                 counts[name].update(intact=len(expected), unseen=len(found) - len(expected), torn=len(torn),
                                     lost=sum(offset >= announced.stop for offset in written.records[tp]))
