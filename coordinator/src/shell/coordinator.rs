@@ -217,7 +217,6 @@ impl Coordinator {
             shared: Arc::clone(&shared),
             levels: config.levels,
             handed_over: Arc::default(),
-            disk_reports: Arc::default(),
         };
         let runner = LeaderRunner {
             node_id: config.node_id,

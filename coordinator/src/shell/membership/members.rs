@@ -34,7 +34,6 @@ pub struct Members {
     pub levels: Levels,
     /// The last term in which this node offered the lead to another; 0: none.
     pub handed_over: Arc<AtomicU64>,
-    pub(crate) disk_reports: Arc<super::rebalancing::DiskReports>,
 }
 
 /// Why the members are as they were.

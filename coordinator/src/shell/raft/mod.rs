@@ -4,6 +4,7 @@ pub mod appends;
 pub mod blocking;
 pub mod callers;
 pub mod codec;
+mod disk_reports;
 pub mod entry_cache;
 mod entry_time;
 pub mod feed;

@@ -33,6 +33,7 @@ pub struct Shared {
     pub feed: Feed,
     pub(crate) transaction_metrics: TransactionMetrics,
     pub(crate) queries: QueryPool,
+    pub(crate) disk_reports: super::disk_reports::DiskReports,
 }
 
 impl Shared {
@@ -80,6 +81,7 @@ impl StateMachine {
         let feed = Feed::new(machine.feed_index(), limits);
         Ok(StateMachine {
             shared: Arc::new(Shared {
+                disk_reports: Default::default(),
                 machine: RwLock::new(machine),
                 feed,
                 transaction_metrics: TransactionMetrics::default(),

@@ -21,7 +21,7 @@ impl Rebalancing for Services {
         // Copied, so that the report does not keep the request's buffer.
         report.replicas.iter_mut().for_each(|replica| replica.topic_id = replica.topic_id.to_vec().into());
         if self.shared.machine().state().broker(NodeId(report.broker_id)).is_some() {
-            self.members.disk_reports.insert(report);
+            self.shared.disk_reports.insert(report);
         }
         Ok(Response::new(DiskReportResponse {}))
     }

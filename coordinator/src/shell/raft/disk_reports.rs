@@ -1,0 +1,35 @@
+//! The brokers' disk reports for `rebalance.auto`. They are kept in memory only.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use thalweg_model::NodeId;
+use thalweg_proto::v1::DiskReport;
+use tokio::time::Instant;
+
+/// Each broker's latest report, and when it came.
+#[derive(Default)]
+pub(crate) struct DiskReports(Mutex<BTreeMap<NodeId, (Instant, DiskReport)>>);
+
+impl DiskReports {
+    pub fn insert(&self, report: DiskReport) {
+        self.lock().insert(NodeId(report.broker_id), (Instant::now(), report));
+    }
+
+    pub fn clear(&self) {
+        self.lock().clear();
+    }
+
+    pub fn current(&self) -> BTreeMap<NodeId, DiskReport> {
+        let mut reports = self.lock();
+        reports.retain(|_, (at, _)| at.elapsed() < REPORT_AGE_MAX);
+        reports.iter().map(|(id, (_, report))| (*id, report.clone())).collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, (Instant, DiskReport)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+const REPORT_AGE_MAX: Duration = Duration::from_secs(60);
