@@ -2,13 +2,15 @@
 
 use std::path::Path;
 
+use super::file_argument::{check_secret_input, input_name};
+
 pub fn password_in(path: &Path) -> Result<String, String> {
-    let read = super::text_file::read_at_most(path, PASSWORD_BYTES_MAX);
-    let text = read.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    let read = check_secret_input(path).and_then(|()| super::text_file::read_at_most(path, PASSWORD_BYTES_MAX));
+    let text = read.map_err(|error| format!("cannot read {}: {error}", input_name(path)))?;
     let (line, rest) = text.split_once('\n').unwrap_or((text.as_str(), ""));
     let password = line.trim_end_matches('\r');
     if password.is_empty() || !rest.trim().is_empty() {
-        return Err(format!("{} must hold a password on one line of at most 8 KiB", path.display()));
+        return Err(format!("{} must hold a password on one line of at most 8 KiB", input_name(path)));
     }
 
     Ok(password.to_owned())

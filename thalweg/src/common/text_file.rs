@@ -1,4 +1,6 @@
 //! Reads the text files that users write, with a size limit and in the encodings that editors save.
+//!
+//! The path `-` is standard input.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -47,7 +49,7 @@ fn is_stray_word(line: &str, key: &str) -> bool {
 
 fn read_bytes(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    File::open(path)?.take(bytes_max + 1).read_to_end(&mut bytes)?;
+    File::open(super::file_argument::stored(path, bytes_max)?)?.take(bytes_max + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > bytes_max {
         return Err(invalid(&format!("the file is larger than the limit of {bytes_max} bytes")));
     }

@@ -18,10 +18,11 @@ use crate::cli::shared::confirm::Confirm;
 use crate::cli::shared::connection::coordinators::{Connect, with_timeout};
 use crate::cli::shared::output;
 use crate::cli::shared::stopped_node::summary;
+use crate::common::file_argument;
 
 #[derive(Debug, Args)]
 pub struct Backup {
-    /// The file to write; an existing one is replaced only after confirmation
+    /// The file to write, or - for standard output; an existing one is replaced only after confirmation
     file: PathBuf,
     #[command(flatten)]
     confirm: Confirm,
@@ -31,17 +32,25 @@ pub struct Backup {
 
 impl Backup {
     pub async fn run(self) -> Result<(), Failure> {
-        let name = self.file.display().to_string();
-        if let Ok(existing) = fs::symlink_metadata(&self.file) {
+        let name = file_argument::output_name(&self.file);
+        let is_piped = file_argument::is_dash(&self.file);
+        file_argument::check_binary_output(&self.file).map_err(|cause| Failure::usage(cause.to_string()))?;
+        if !is_piped && let Ok(existing) = fs::symlink_metadata(&self.file) {
             if !existing.is_file() {
-                return Err(Failure::usage(format!("{name} is not a regular file; name the file to write")));
+                return Err(Failure::usage(format!(
+                    "{name} is not a regular file; name the file to write, or - for standard output"
+                )));
             }
             output::note(&format!("{name} exists and will be replaced."));
             self.confirm.ask()?;
         }
         let bytes = self.connect.find().await?.call(download).await?;
         let registries = Registries::from_backup(&bytes[..])?;
-        write(&self.file, &bytes).map_err(|cause| Failure::from(cause).at(&name))?;
+        if is_piped {
+            file_argument::write_to_stdout(&bytes)?;
+        } else {
+            write(&self.file, &bytes).map_err(|cause| Failure::from(cause).at(&name))?;
+        }
         output::note(&format!("wrote {name}: {}\nThe records of topics are not part of it.", summary(&registries)));
         Ok(())
     }

@@ -12,10 +12,11 @@ use super::dump_json;
 use super::files::{base_offset, index_entries, number, read_small, time_entries, with_extension};
 use super::segment::{FoundBatch, SegmentFile, Step, UNPACKED_BYTES_MAX};
 use crate::admin::failure::Failure;
+use crate::common::file_argument::is_dash;
 
 #[derive(Debug, Args)]
 pub struct Dump {
-    /// Files, or partition directories to dump all their segments
+    /// Files, or partition directories to dump all their segments; - reads a segment from standard input
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
     /// Include the records of each batch
@@ -37,7 +38,7 @@ impl Dump {
         let mut out = BufWriter::with_capacity(64 << 10, io::stdout().lock());
         let mut left = self.count.unwrap_or(u64::MAX);
         for path in &self.paths {
-            if path.is_dir() {
+            if path.is_dir() && !is_dash(path) {
                 let segments = with_extension(path, "log")?;
                 if segments.is_empty() {
                     return Err(Failure::not_found(format!("{} holds no segment (.log file)", path.display())));
@@ -56,7 +57,7 @@ impl Dump {
         if *left == 0 {
             return Ok(());
         }
-        if !path.exists() {
+        if !path.exists() && !is_dash(path) {
             return Err(Failure::not_found(format!("there is no {}", path.display())));
         }
         if self.json {
@@ -67,6 +68,7 @@ impl Dump {
         let extension = path.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
         let base = base_offset(path);
         match (extension, base) {
+            _ if is_dash(path) => self.dump_segment(path, out, left),
             ("log", _) => self.dump_segment(path, out, left),
             ("index", Some(base)) => {
                 let entries = index_entries(&read_small(path)?, base).into_iter();

@@ -1,16 +1,18 @@
 //! A `.log` file, batch by batch.
 
-use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
 
 use bytes::Bytes;
 use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchHeader};
 
+use crate::common::file_argument;
+
 /// Reads one batch after the other; holds one at a time.
 pub struct SegmentFile {
-    input: BufReader<File>,
-    len: u64,
+    input: BufReader<Box<dyn Read + Send>>,
+    /// Unknown for standard input.
+    len: Option<u64>,
     position: u64,
 }
 
@@ -39,8 +41,8 @@ pub enum Step {
 
 impl SegmentFile {
     pub fn open(path: &Path) -> io::Result<SegmentFile> {
-        let file = File::open(path)?;
-        let len = file.metadata()?.len();
+        let file = file_argument::open_binary(path)?;
+        let len = if file_argument::is_dash(path) { None } else { Some(path.metadata()?.len()) };
         Ok(SegmentFile { input: BufReader::with_capacity(256 << 10, file), len, position: 0 })
     }
 
@@ -48,14 +50,13 @@ impl SegmentFile {
     /// The disk's.
     pub fn next(&mut self) -> io::Result<Step> {
         let position = self.position;
-        let left = self.len.saturating_sub(position);
-        if left == 0 {
+        let left = self.len.map_or(u64::MAX, |len| len.saturating_sub(position));
+        let mut bytes = Vec::new();
+        if self.input.by_ref().take(left.min(BATCH_HEADER_BYTES as u64)).read_to_end(&mut bytes)? == 0 {
             return Ok(Step::End);
         }
-        let mut bytes = vec![0; BATCH_HEADER_BYTES.min(usize::try_from(left).unwrap_or(BATCH_HEADER_BYTES))];
-        self.input.read_exact(&mut bytes)?;
         if bytes.len() < BATCH_HEADER_BYTES {
-            return Ok(Step::Torn { position, bytes: left });
+            return Ok(Step::Torn { position, bytes: bytes.len() as u64 });
         }
         let header = match BatchHeader::read_partial(&bytes) {
             Ok(header) => header,
@@ -66,8 +67,10 @@ impl SegmentFile {
         if size as u64 > left {
             return Ok(Step::Torn { position, bytes: left });
         }
-        bytes.resize(size, 0);
-        self.input.read_exact(&mut bytes[BATCH_HEADER_BYTES..])?;
+        self.input.by_ref().take((size - BATCH_HEADER_BYTES) as u64).read_to_end(&mut bytes)?;
+        if bytes.len() < size {
+            return Ok(Step::Torn { position, bytes: bytes.len() as u64 });
+        }
         self.position += size as u64;
         Ok(Step::Batch(FoundBatch { position, header, bytes: bytes.into() }))
     }

@@ -14,13 +14,14 @@ use super::files::{IndexEntry, TimeEntry, base_offset, index_entries, read_small
 use super::segment::{FoundBatch, SegmentFile, Step, UNPACKED_BYTES_MAX};
 use crate::admin::failure::Failure;
 use crate::cli::shared::output::{Format, Output, Table, note, print_line, print_value};
+use crate::common::file_argument::is_dash;
 use crate::common::format::grouped;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Checks checksums, records, offsets, leader epochs and index entries. On a running node, the\n\
                         last batch may appear incomplete.")]
 pub struct Verify {
-    /// Segments (.log), partition directories, or directories of partitions
+    /// Segments (.log), partition directories, or directories of partitions; - reads a segment from standard input
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
     #[command(flatten)]
@@ -66,11 +67,11 @@ impl Verify {
 }
 
 fn verify_path(path: &Path, reports: &mut Vec<Report>) -> Result<(), Failure> {
-    if !path.exists() {
+    if !path.exists() && !is_dash(path) {
         return Err(Failure::not_found(format!("there is no {}", path.display())));
     }
-    if !path.is_dir() {
-        if path.extension().is_none_or(|extension| extension != "log") {
+    if !path.is_dir() || is_dash(path) {
+        if !is_dash(path) && path.extension().is_none_or(|extension| extension != "log") {
             return Err(Failure::usage(format!("{} is not a segment: those end in .log", path.display())));
         }
         let mut report = Report::new(path);
@@ -131,7 +132,7 @@ impl Report {
 
     /// `is_last`: the partition's active segment, whose end may be unfinished.
     fn segment(&mut self, path: &Path, is_last: bool) -> Result<(), Failure> {
-        let Some(base) = base_offset(path) else {
+        let Some(base) = base_offset(path).or(is_dash(path).then_some(0)) else {
             self.problem(path, "", "the name is not a base offset of 20 digits");
             return Ok(());
         };
@@ -139,16 +140,18 @@ impl Report {
         if base < self.end {
             self.problem(path, "", &format!("begins at {base}, the segment before it ends at {}", self.end));
         }
-        self.start.get_or_insert(base);
+        // Standard input has no name with a base offset, and no indexes.
+        self.start = self.start.or(base_offset(path));
         self.end = self.end.max(base);
-        let mut indexes = Indexes::read(path, base)?;
-        self.problems.append(&mut indexes.problems);
+        let mut indexes = (!is_dash(path)).then(|| Indexes::read(path, base)).transpose()?;
+        self.problems.extend(indexes.iter_mut().flat_map(|indexes| indexes.problems.drain(..)));
         let mut file = SegmentFile::open(path)?;
         loop {
             match file.next()? {
                 Step::Batch(batch) => {
                     self.batch(path, &batch);
-                    indexes.pass(&batch);
+                    self.start.get_or_insert(batch.header.base_offset.0);
+                    indexes.iter_mut().for_each(|indexes| indexes.pass(&batch));
                 }
                 Step::End => break,
                 Step::Torn { position, bytes } if is_last => {
@@ -170,7 +173,7 @@ impl Report {
                 }
             }
         }
-        self.problems.extend(indexes.finish(self.end));
+        self.problems.extend(indexes.map(|indexes| indexes.finish(self.end)).unwrap_or_default());
         Ok(())
     }
 

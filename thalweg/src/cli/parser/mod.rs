@@ -1,5 +1,6 @@
-//! Rules for the whole command line: variables, spellings of other tools, and error messages.
+//! Rules for the whole command line: variables, files, spellings of other tools, and error messages.
 
 pub mod environment;
+pub mod files;
 pub mod spellings;
 pub mod usage;

@@ -20,7 +20,7 @@ pub fn parse(mut grammar: Command, words: &[OsString]) -> Result<ArgMatches, Err
     // Each round removes one foreign spelling and adds none.
     loop {
         let error = match grammar.try_get_matches_from_mut(&words) {
-            Ok(matches) => return Ok(matches),
+            Ok(matches) => return super::files::check(&grammar, &matches).map(|()| matches),
             Err(error) => error,
         };
         let Some(next) = respell(&words, &error) else { return Err(with_tip(error, &words)) };

@@ -13,6 +13,7 @@ use crate::admin::rebalance::situation::Situation;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{Output, Table, note, print_line, print_value, with_notes};
 use crate::cli::shared::watch_plan::duration;
+use crate::common::file_argument;
 use crate::common::format::{bytes, list};
 use crate::common::text::last_argument;
 
@@ -24,7 +25,7 @@ pub struct Plan {
     /// Raise the replica count of topics to this number, limited by the number of brokers
     #[arg(long, value_name = "REPLICAS", value_parser = clap::value_parser!(u16).range(1..=100))]
     grow_to: Option<u16>,
-    /// Where to write the plan
+    /// Where to write the plan; with -, the plan goes to standard output and its summary to standard error
     #[arg(long, value_name = "FILE", default_value = "thalweg-plan.json")]
     out: PathBuf,
     #[command(flatten)]
@@ -47,20 +48,33 @@ impl Plan {
         let grow_to = self.grow_to.map_or(0, usize::from);
         let made = plan::plan_moves(&situation, plan::goals(&self.goals), grow_to);
         let file = PlanFile::new(&situation, made.steps.clone());
-        let text = serde_json::to_string_pretty(&file)?;
-        fs::write(&self.out, text + "\n")
-            .map_err(|error| Failure::failed(format!("{}: {error}", self.out.display())))?;
+        let text = serde_json::to_string_pretty(&file)? + "\n";
+        let is_piped = file_argument::is_dash(&self.out);
+        let saved = if is_piped { Ok(()) } else { fs::write(&self.out, &text) };
+        let saved = saved.map_err(|error| {
+            Failure::failed(format!("{}: {error}; write the plan to standard output with --out -", self.out.display()))
+        });
         if self.output.format.is_data() {
+            saved?;
             return print_value(self.output.format, &serde_json::to_value(&file)?);
+        }
+        if is_piped {
+            file_argument::write_to_stdout(text.as_bytes())?;
         }
         for stuck in &made.stuck {
             note(stuck);
         }
         if made.steps.is_empty() {
             note("nothing to move: the cluster meets the goals");
+            return saved;
+        }
+        let summary = summary(&situation, &made.steps);
+        if is_piped {
+            note(&summary);
             return Ok(());
         }
-        show(&situation, &made.steps)?;
+        print_line(&summary)?;
+        saved?;
         print_line("")?;
         print_line(&format!(
             "wrote {}; apply it with {}",
@@ -70,8 +84,8 @@ impl Plan {
     }
 }
 
-/// Prints the moves, their cost, and each broker's share before and after.
-fn show(situation: &Situation, steps: &[PlanStep]) -> Result<(), Failure> {
+/// The moves, their cost, and each broker's share before and after.
+fn summary(situation: &Situation, steps: &[PlanStep]) -> String {
     let mut table = Table::new(&["PARTITION", "FROM", "TO", "BYTES", "WHY"]);
     for step in steps.iter().take(SHOWN_MAX) {
         table.row(vec![
@@ -82,23 +96,21 @@ fn show(situation: &Situation, steps: &[PlanStep]) -> Result<(), Failure> {
             step.reason.clone(),
         ]);
     }
-    table.print()?;
+    let mut moves = table.render();
     if steps.len() > SHOWN_MAX {
-        print_line(&format!("... and {} more, all of them in the file", steps.len() - SHOWN_MAX))?;
+        moves = format!("{moves}... and {} more, all of them in the file\n", steps.len() - SHOWN_MAX);
     }
-    print_line("")?;
-    share_table(situation, steps).print()?;
-    print_line("")?;
+    let shares = share_table(situation, steps).render();
     let copied: u64 = steps.iter().map(|step| step.bytes).sum();
     let count = steps.iter().map(|step| step.newcomers().count()).sum::<usize>();
-    print_line(&format!(
-        "{} partitions change, {count} replicas are copied, {} in all, {} at {}/s for each broker",
+    format!(
+        "{moves}\n{shares}\n{} partitions change, {count} replicas are copied, {} in all, {} at {}/s for each broker\n{}",
         steps.len(),
         bytes(copied),
         duration(seconds(steps, situation.report.move_rate)),
-        bytes(situation.report.move_rate)
-    ))?;
-    print_line(&risk(situation, steps))
+        bytes(situation.report.move_rate),
+        risk(situation, steps)
+    )
 }
 
 fn share_table(situation: &Situation, steps: &[PlanStep]) -> Table {

@@ -6,6 +6,7 @@ use clap::Args;
 
 use super::output;
 use crate::admin::failure::Failure;
+use crate::common::file_argument;
 
 #[derive(Debug, Args)]
 pub struct Confirm {
@@ -20,6 +21,9 @@ impl Confirm {
     pub fn ask(&self) -> Result<(), Failure> {
         if self.yes {
             return Ok(());
+        }
+        if file_argument::is_input_taken() {
+            return Err(Failure::usage("nothing was changed; standard input is used as a file, so confirm with --yes"));
         }
         if !io::stdin().is_terminal() {
             return Err(Failure::usage("nothing was changed; run this in a terminal, or add --yes"));

@@ -1,13 +1,13 @@
 //! The options that give a user's new password.
 
-use std::fs::File;
-use std::io::{self, IsTerminal, Read};
-use std::path::PathBuf;
+use std::io::Read;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
 use super::output;
 use crate::admin::failure::Failure;
+use crate::common::file_argument;
 use crate::common::password_file::outer_spaces_warning;
 use crate::common::text::shell_word;
 
@@ -50,14 +50,11 @@ impl NewPassword {
     }
 
     fn given_password(&self) -> Result<Option<String>, Failure> {
-        if let Some(path) = &self.password_file {
-            let read = File::open(path).map_err(Failure::from).and_then(read_password);
-            return read.map(Some).map_err(|failure| failure.at(&path.display().to_string()));
-        }
-        if self.password_stdin && io::stdin().is_terminal() {
-            return Err(Failure::usage("a terminal would show the password; pipe it in, or use --password-file"));
-        }
-        self.password_stdin.then(|| read_password(io::stdin())).transpose()
+        let dash = self.password_stdin.then_some(Path::new(file_argument::DASH));
+        let Some(path) = self.password_file.as_deref().or(dash) else { return Ok(None) };
+        file_argument::check_secret_input(path).map_err(|cause| Failure::usage(cause.to_string()))?;
+        let read = file_argument::open(path).map_err(Failure::from).and_then(read_password);
+        read.map(Some).map_err(|failure| failure.at(&file_argument::input_name(path)))
     }
 }
 

@@ -59,7 +59,7 @@ impl Table {
     }
 
     /// The rows of text, each ending in a newline; two spaces between columns, none at the end of a line.
-    fn render(&self) -> String {
+    pub fn render(&self) -> String {
         let column_count = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let width = |column: usize| {
             self.rows.iter().filter_map(|row| row.get(column)).map(|cell| columns(cell)).max().unwrap_or(0)

@@ -33,7 +33,7 @@ use self::properties::flatten;
 pub use self::properties::pairs as property_pairs;
 pub use self::sections::{BrokerSection, CoordinatorSection, HttpSection, LogFormat, LogSection};
 use crate::common::text::may_hold_secret;
-use crate::common::{text_file, values};
+use crate::common::{file_argument, text_file, values};
 use thalweg_broker::config::kafka_keys::{Support, support};
 
 /// A node's configuration; each field's meaning and default stand in [`commented_defaults`].
@@ -87,12 +87,15 @@ impl NodeConfig {
 
     /// As [`NodeConfig::read`], and reports what was taken from Kafka's settings.
     pub fn load(path: Option<&Path>, mut overrides: Overrides) -> Result<(NodeConfig, Import)> {
-        let named = || path.map(|path| path.display().to_string()).unwrap_or_default();
+        let named = || path.map(file_argument::input_name).unwrap_or_default();
         let (mut config, file) = NodeConfig::read_file(path).with_context(|| format!("cannot read {}", named()))?;
         let import = kafka::import(file, &variables(), &mut overrides, &mut config)?;
         overrides.apply(&mut config)?;
         for dir in config.broker.log_dirs.iter_mut().chain([&mut config.data_dir]).chain(&mut config.console.ca) {
             *dir = values::path(std::mem::take(dir)).map_err(|cause| anyhow!(cause))?;
+        }
+        if let Some(ca) = &mut config.console.ca {
+            *ca = file_argument::stored(ca, file_argument::PEM_BYTES_MAX).context("--console-ca")?;
         }
         if !config.data_dir.as_os_str().is_empty()
             && let Some(membership) = Membership::load(&config.data_dir)?
@@ -108,7 +111,7 @@ impl NodeConfig {
         let Some(path) = path else { return Ok((NodeConfig::parse("")?, ConfigFile::None)) };
         let error = match text_file::read(path).map_err(Into::into).and_then(|text| NodeConfig::parse(&text)) {
             Ok(config) => return Ok((config, ConfigFile::Toml)),
-            Err(error) if path.is_file() => error,
+            Err(error) if path.is_file() || file_argument::is_dash(path) => error,
             Err(error) => return Err(error),
         };
         let is_named = |ending: &str| path.extension().is_some_and(|extension| extension == ending);

@@ -3,8 +3,7 @@
 mod effects;
 mod from_bucket;
 
-use std::fs::File;
-use std::io::BufReader;
+use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -14,11 +13,12 @@ use thalweg_coordinator::shell::restore::bucket::make_read_only;
 use crate::admin::failure::Failure;
 use crate::cli::shared::output::{Format, note};
 use crate::cli::shared::stopped_node::{StoppedNode, Target};
+use crate::common::file_argument;
 use crate::common::format::list;
 
 #[derive(Debug, Args)]
 pub struct Restore {
-    /// A file that `thalweg cluster backup` wrote
+    /// A file that `thalweg cluster backup` wrote, or - for standard input
     #[arg(required_unless_present = "from")]
     file: Option<PathBuf>,
     /// Restore the metadata and the records of tiered topics from this bucket, onto empty disks
@@ -49,8 +49,8 @@ impl Restore {
     }
 
     async fn run_with(&self, file: &Path) -> Result<(), Failure> {
-        let backup = File::open(file).and_then(|file| Registries::from_backup(BufReader::new(file)));
-        let mut backup = backup.map_err(|cause| Failure::from(cause).at(&file.display().to_string()))?;
+        let mut backup =
+            read_backup(file).map_err(|cause| Failure::from(cause).at(&file_argument::input_name(file)))?;
         if self.read_only {
             make_read_only(&mut backup).map_err(|cause| Failure::from(cause).at("--read-only"))?;
             note("The restored cluster only reads the bucket, and refuses producers on tiered topics.");
@@ -67,6 +67,14 @@ impl Restore {
         }
         self.target.replace_store(&node, &backup).await
     }
+}
+
+fn read_backup(file: &Path) -> io::Result<Registries> {
+    let mut input = BufReader::new(file_argument::open_binary(file)?);
+    if file_argument::is_dash(file) && input.fill_buf()?.is_empty() {
+        return Err(io::Error::other(file_argument::EMPTY));
+    }
+    Registries::from_backup(input)
 }
 
 /// Refuses a node with data of another cluster.

@@ -16,6 +16,7 @@ use super::lasting;
 use crate::admin::failure::Failure;
 use crate::cli::shared::connection::coordinators::{Connect, Coordinators, check_error, with_timeout};
 use crate::cli::shared::output::{Output, note, print_line, print_value};
+use crate::common::file_argument::is_dash;
 use crate::common::text::shell_word;
 
 #[derive(Debug, Args)]
@@ -46,7 +47,7 @@ impl Create {
             return print_value(self.output.format, &value);
         }
         let lasting = lasting(self.expires);
-        if let Some(path) = &self.out {
+        if let Some(path) = self.out.as_ref().filter(|path| !is_dash(path)) {
             write_whole(path, &answer.token)
                 .map_err(|cause| Failure::failed(format!("{}: {cause}", path.display())))?;
             note(&format!("the token in {} is valid for {lasting}", path.display()));

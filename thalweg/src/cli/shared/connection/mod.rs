@@ -118,7 +118,7 @@ impl Connection {
         }
         let (_, mut protocols) = split_listener_names(&target.brokers)?;
         protocols.extend(self.command_config.as_ref().map(|file| file.protocol.clone()));
-        credentials.for_protocols(&protocols)?.or_password_from_environment()
+        credentials.for_protocols(&protocols)?.or_password_from_environment()?.with_standard_input()
     }
 
     /// Takes a setting from the file of --command-config. [`Connection::open`] lists those that are left.

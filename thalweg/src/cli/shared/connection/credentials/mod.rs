@@ -14,6 +14,7 @@ use thalweg_wire::link::LinkLogin;
 use super::variable;
 use crate::admin::failure::Failure;
 use crate::cli::shared::output::note;
+use crate::common::file_argument;
 use crate::common::password_file::{outer_spaces_warning, password_in};
 use crate::common::text::shell_word;
 
@@ -147,6 +148,19 @@ impl Credentials {
         let paths = [&mut self.tls_ca, &mut self.tls_cert, &mut self.tls_key, &mut self.sasl_password_file];
         for path in paths.into_iter().flatten().chain(&mut self.oauth_token_file) {
             *path = crate::common::values::path(std::mem::take(path)).map_err(Failure::usage)?;
+        }
+        Ok(self)
+    }
+
+    /// Replaces `-` in the paths that the client library opens.
+    pub fn with_standard_input(mut self) -> Result<Credentials, Failure> {
+        let refuse = |cause| Failure::usage(format!("standard input: {cause}"));
+        for secret in self.tls_key.iter().chain(&self.oauth_token_file) {
+            file_argument::check_secret_input(secret).map_err(refuse)?;
+        }
+        let paths = [&mut self.tls_ca, &mut self.tls_cert, &mut self.tls_key, &mut self.oauth_token_file];
+        for path in paths.into_iter().flatten() {
+            *path = file_argument::stored(path, file_argument::PEM_BYTES_MAX).map_err(refuse)?;
         }
         Ok(self)
     }
