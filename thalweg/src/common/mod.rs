@@ -3,6 +3,7 @@
 pub mod file_argument;
 pub mod format;
 pub mod password_file;
+pub mod record_json;
 pub mod text;
 pub mod text_file;
 pub mod time;

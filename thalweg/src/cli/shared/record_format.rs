@@ -2,21 +2,11 @@
 
 use std::io::{self, Write};
 
-use serde::Serialize;
 use thalweg_client::RecordHeaders;
 
-use crate::common::text::{as_base64, as_text, unescape};
-
-/// A record to print.
-pub struct Printed<'a> {
-    pub topic: &'a str,
-    pub partition: i32,
-    pub offset: i64,
-    pub timestamp: i64,
-    pub key: Option<&'a [u8]>,
-    pub value: Option<&'a [u8]>,
-    pub headers: &'a RecordHeaders,
-}
+pub use crate::common::record_json::Printed;
+use crate::common::record_json::print_json;
+use crate::common::text::unescape;
 
 /// Writes records one way.
 #[derive(Debug)]
@@ -134,52 +124,6 @@ fn print_headers(out: &mut impl Write, headers: &RecordHeaders) -> io::Result<()
         out.write_all(header.value.as_deref().unwrap_or(b"NULL"))?;
     }
     Ok(())
-}
-
-/// kcat's names. Bytes that are no UTF-8 come as base64 under a name of their own; of headers' values, which are a list
-/// with names between, at the same places of a list of their own.
-#[derive(Serialize)]
-struct JsonRecord<'a> {
-    topic: &'a str,
-    partition: i32,
-    offset: i64,
-    ts: i64,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    headers: Vec<Option<String>>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    headers_base64: Vec<Option<String>>,
-    key: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key_base64: Option<String>,
-    payload: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    payload_base64: Option<String>,
-}
-
-fn print_json(out: &mut impl Write, record: &Printed) -> io::Result<()> {
-    let headers = record.headers.iter().flat_map(|header| {
-        let value = as_text(header.value.as_deref()).map(str::to_owned);
-        [Some(header.key_text().into_owned()), value]
-    });
-    let mut headers_base64: Vec<Option<String>> =
-        record.headers.iter().flat_map(|header| [None, as_base64(header.value.as_deref())]).collect();
-    if headers_base64.iter().all(Option::is_none) {
-        headers_base64.clear();
-    }
-    let json = JsonRecord {
-        topic: record.topic,
-        partition: record.partition,
-        offset: record.offset,
-        ts: record.timestamp,
-        headers: headers.collect(),
-        headers_base64,
-        key: as_text(record.key),
-        key_base64: as_base64(record.key),
-        payload: as_text(record.value),
-        payload_base64: as_base64(record.value),
-    };
-    serde_json::to_writer(&mut *out, &json).map_err(io::Error::from)?;
-    out.write_all(b"\n")
 }
 
 #[cfg(test)]
