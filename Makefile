@@ -197,6 +197,11 @@ test-console: quick
 bench-console: $(RELEASE_BUILD)
 	THALWEG_BIN=$(RELEASE_BIN) tests/console/run bench
 
+# Needs root and micromamba. Installs Docker and Kubernetes into the user's cache, once. SCENARIOS=compose runs only those.
+.PHONY: test-containers
+test-containers: test-packages quick
+	tests/containers/run $(SCENARIOS) || [ $$? = 77 ]
+
 # Needs promtool, which comes with Prometheus.
 test-alerts:
 	promtool test rules deploy/monitoring/alerts-test.yaml

@@ -1,0 +1,59 @@
+"""The machine's Docker engine, and images of given binaries."""
+
+import os
+import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import machine
+import tools
+from steps import ROOT, attempt, call, say, wait_for
+
+RELEASE = "147c77e"
+
+
+@contextmanager
+def running(networks: bool = True) -> Iterator[None]:
+    """Runs the engine. Without `networks` it only builds images, and adds no bridge and no packet filter rules."""
+    plugin = Path.home() / ".docker/cli-plugins/docker-compose"
+    if not plugin.exists():
+        plugin.parent.mkdir(parents=True)
+        plugin.symlink_to(tools.BIN / "docker-compose")
+    # A relative cgroup parent lies below the machine's own. Without --dns, containers get public resolvers.
+    dockerd = ["dockerd", "--cgroup-parent=containers", "--dns=127.0.0.1", "--oom-score-adjust=0", "--storage-driver=overlay2"]
+    if not networks:
+        dockerd += ["--bridge=none", "--iptables=false"]
+    # The engine would fail to write the read-only hierarchies if it saw them.
+    hide = shlex.join(["umount", *map(str, machine.read_only_cgroup_mounts())])
+    daemon = machine.start_daemon("dockerd", "unshare", "--mount", "sh", "-c", f"{hide}; exec {shlex.join(dockerd)}")
+    wait_for(lambda: daemon.poll() is not None or attempt("docker", "version").returncode == 0, "the engine answers")
+    call("docker", "version")
+    # After a failure the engine keeps running for --hold.
+    yield
+    daemon.terminate()
+    daemon.wait()
+
+
+def build_image(binary: Path, tag: str = "thalweg", source: Path = ROOT) -> None:
+    """Packs a binary with `deploy/image` of the tree `source`."""
+    say(call("env", f"THALWEG_BIN={binary}", source / "deploy/image", tag).strip())
+
+
+def current_binary() -> Path:
+    return Path(os.environ["THALWEG_BIN"])
+
+
+def release_binary() -> Path:
+    """The binary of RELEASE, for the scenarios whose names contain `upgrade`."""
+    return Path(os.environ["THALWEG_OLD_BIN"])
+
+
+def deploy_files(commit: str = RELEASE) -> Path:
+    """A tree that holds the folder `deploy` of an earlier commit."""
+    tree = machine.state() / commit
+    if not tree.exists():
+        tree.mkdir()
+        call("git", "-c", "safe.directory=*", "archive", "--output", tree / "deploy.tar", commit, "deploy")
+        call("tar", "-x", "-C", tree, "-f", tree / "deploy.tar")
+    return tree
