@@ -290,3 +290,23 @@ fn replicas_follow_a_broker_that_stays_down_and_returns() {
     assert_eq!(history[0]["cause"], "broker 3 has been down for more than 1 s");
     assert!(cli.ok("rebalance history").out.contains("broker 3 has 0 replicas, and the mean is 4"), "{history}");
 }
+
+#[test]
+fn the_output_of_kafkas_reassignment_tool_is_applied() {
+    let cluster = Cluster::start(3, &[]);
+    let cli = Cli::at(&cluster.addrs());
+    cli.ok("topic create t -r 1");
+    let before = ids(&listed(&cli, "t")["replicas"]);
+    let after: Vec<i64> = (1..=3).rev().filter(|id| *id != before[0]).collect();
+    let document = |replicas: &[i64]| {
+        let log_dirs = vec!["any"; replicas.len()];
+        json!({"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": replicas, "log_dirs": log_dirs}]})
+    };
+    let (current, proposed) = (document(&before), document(&after));
+    let output = format!(
+        "Current partition replica assignment\n{current}\n\nProposed partition reassignment configuration\n{proposed}\n"
+    );
+    cli.ok_with("rebalance apply -", output.as_bytes());
+    assert_eq!(ids(&listed(&cli, "t")["replicas"]), after);
+    assert!(cli.ok_with("rebalance apply -", output.as_bytes()).err.contains("moves nothing"));
+}

@@ -2,6 +2,7 @@
 
 pub mod plan;
 pub mod progress;
+pub mod reassignment;
 pub mod situation;
 
 use thalweg_client::admin::Admin;

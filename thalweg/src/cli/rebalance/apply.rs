@@ -6,14 +6,17 @@ use clap::Args;
 
 use crate::admin::failure::Failure;
 use crate::admin::rebalance::plan::PlanFile;
+use crate::admin::rebalance::reassignment::Reassignment;
+use crate::admin::rebalance::situation::Situation;
 use crate::cli::shared::connection::Connection;
-use crate::cli::shared::output::note;
+use crate::cli::shared::output::{note, with_notes};
 use crate::cli::shared::watch_plan::watch;
+use crate::common::file_argument::input_name;
 use crate::common::text_file;
 
 #[derive(Debug, Args)]
 pub struct Apply {
-    /// A file from `thalweg rebalance plan`
+    /// A file from `thalweg rebalance plan`, or the JSON of kafka-reassign-partitions; - for standard input
     #[arg(value_name = "FILE", default_value = "thalweg-plan.json")]
     file: PathBuf,
     /// Return as soon as the moves have started
@@ -23,18 +26,36 @@ pub struct Apply {
     connection: Connection,
 }
 
+enum Input {
+    Plan(PlanFile),
+    Kafka(Reassignment),
+}
+
 impl Apply {
     pub async fn run(self) -> Result<(), Failure> {
+        let name = input_name(&self.file);
         let text = text_file::read_at_most(&self.file, PLAN_BYTES_MAX).map_err(|error| {
-            Failure::usage(format!(
-                "{}: {error}; create a plan with {}",
-                self.file.display(),
-                self.connection.commands().line("rebalance plan")
-            ))
+            let create = self.connection.commands().line("rebalance plan");
+            Failure::usage(format!("{name}: {error}; create a plan with {create}"))
         })?;
-        let file: PlanFile = serde_json::from_str(&text)
-            .map_err(|error| Failure::usage(format!("{} is not a valid plan: {error}", self.file.display())))?;
+        let invalid = |cause: String| Failure::usage(format!("{name} is not a valid plan: {cause}"));
+        let input = match serde_json::from_str(&text) {
+            Ok(plan) => Input::Plan(plan),
+            Err(error) => {
+                let found = with_notes(async |notes| Reassignment::find(&text, notes)).await.map_err(invalid)?;
+                Input::Kafka(found.ok_or_else(|| invalid(error.to_string()))?)
+            }
+        };
         let admin = self.connection.open().await?.admin();
+        let file = match input {
+            Input::Plan(plan) => plan,
+            Input::Kafka(reassignment) => {
+                let situation = with_notes(async |notes| Situation::fetch(&admin, false, notes).await).await?;
+                let steps =
+                    reassignment.steps(&situation.report, |topic, partition| situation.size(topic, partition))?;
+                PlanFile::new(&situation, steps)
+            }
+        };
         file.start(&admin).await?;
         let steps = file.steps;
         if steps.is_empty() {
