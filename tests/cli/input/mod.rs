@@ -1,6 +1,7 @@
 //! Values, names and configuration files as users write them.
 
 mod names;
+mod pipes;
 mod secrets;
 mod settings;
 mod spellings;
