@@ -7,4 +7,5 @@ mod input;
 mod library;
 mod library_examples;
 mod library_transactions;
+mod saved_records;
 mod verbs;

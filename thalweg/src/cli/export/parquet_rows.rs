@@ -14,6 +14,8 @@ use parquet::schema::types::ColumnPath;
 use thalweg_client::Record;
 use thalweg_model::{Timestamp, TopicPartition};
 
+use crate::cli::shared::record_format::{PARQUET_GROUP_ROWS, PARQUET_SCHEMA};
+
 /// A Parquet file under way. Rows are gathered column by column and written a row group at a time.
 pub struct ParquetRows {
     writer: SerializedFileWriter<BufWriter<File>>,
@@ -45,7 +47,7 @@ struct Column<T> {
 
 impl ParquetRows {
     pub fn new(file: File, tp: &TopicPartition) -> io::Result<ParquetRows> {
-        let schema = parse_message_type(SCHEMA).map_err(failed)?;
+        let schema = parse_message_type(PARQUET_SCHEMA).map_err(failed)?;
         let column = |name: &str| ColumnPath::from(name);
         // Offsets and times differ little from one to the next; values are seldom the same. What readers skip row
         // groups by is in the two: the largest and least value of the others would only cost.
@@ -72,7 +74,7 @@ impl ParquetRows {
 
     pub fn append(&mut self, record: Record) -> io::Result<()> {
         self.group.append(record);
-        if self.group.bytes >= GROUP_BYTES || self.group.offsets.len() >= GROUP_ROWS {
+        if self.group.bytes >= GROUP_BYTES || self.group.offsets.len() >= PARQUET_GROUP_ROWS {
             self.write_group()?;
         }
         Ok(())
@@ -170,28 +172,9 @@ fn failed(error: ParquetError) -> io::Error {
     }
 }
 
-/// Keys and values are bytes: whether they are text is the topic's own matter.
-const SCHEMA: &str = "
-message record {
-  REQUIRED BYTE_ARRAY topic (STRING);
-  REQUIRED INT32 partition;
-  REQUIRED INT64 offset;
-  OPTIONAL INT64 timestamp (TIMESTAMP(MILLIS,true));
-  OPTIONAL BYTE_ARRAY key;
-  OPTIONAL BYTE_ARRAY value;
-  REQUIRED GROUP headers (LIST) {
-    REPEATED GROUP list {
-      REQUIRED GROUP element {
-        REQUIRED BYTE_ARRAY key (STRING);
-        OPTIONAL BYTE_ARRAY value;
-      }
-    }
-  }
-}";
 const BUFFER_BYTES: usize = 1 << 20;
 /// Of a row group, before it is compressed.
 const GROUP_BYTES: u64 = 32 << 20;
-const GROUP_ROWS: usize = 1 << 20;
 /// What a row or a header takes at most beside its bytes.
 const ROW_BYTES: u64 = 32;
 const ZSTD_LEVEL: i32 = 3;

@@ -52,6 +52,7 @@ const PATHS: &[(&str, &str, Role)] = &[
     ("rebalance plan", "out", Role::Output),
     ("rebalance apply", "file", Role::Input),
     ("topic produce", "file", Role::Input),
+    ("topic produce", "from_export", Role::Input),
 ];
 
 /// Refuses `-` where it has no meaning, and for more than one input.

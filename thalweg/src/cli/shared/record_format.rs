@@ -1,4 +1,4 @@
-//! Prints records by one of kcat's format strings, or as JSON.
+//! Prints records by one of kcat's format strings, or as JSON, and names their columns in Parquet.
 
 use std::io::{self, Write};
 
@@ -125,6 +125,27 @@ fn print_headers(out: &mut impl Write, headers: &RecordHeaders) -> io::Result<()
     }
     Ok(())
 }
+
+/// Keys and values are bytes: whether they are text is the topic's own matter.
+pub const PARQUET_SCHEMA: &str = "
+message record {
+  REQUIRED BYTE_ARRAY topic (STRING);
+  REQUIRED INT32 partition;
+  REQUIRED INT64 offset;
+  OPTIONAL INT64 timestamp (TIMESTAMP(MILLIS,true));
+  OPTIONAL BYTE_ARRAY key;
+  OPTIONAL BYTE_ARRAY value;
+  REQUIRED GROUP headers (LIST) {
+    REPEATED GROUP list {
+      REQUIRED GROUP element {
+        REQUIRED BYTE_ARRAY key (STRING);
+        OPTIONAL BYTE_ARRAY value;
+      }
+    }
+  }
+}";
+/// The most rows in a row group.
+pub const PARQUET_GROUP_ROWS: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {

@@ -9,7 +9,7 @@ mod create;
 mod delete;
 mod denial;
 mod describe;
-mod lines;
+mod input;
 mod list;
 mod produce;
 mod start;
@@ -46,7 +46,7 @@ pub enum TopicCommand {
     WhyKept(why_kept::WhyKept),
     /// Delete topics with their records
     Delete(delete::Delete),
-    /// Write records: one per line of stdin
+    /// Write records: one per line of stdin, or those of an export
     Produce(produce::Produce),
     /// Read records to stdout
     Consume(consume::Consume),

@@ -1,33 +1,50 @@
-//! `thalweg topic produce`: stdin, record by record.
+//! `thalweg topic produce`: lines, or the records that `topic consume --json` and `export` wrote.
 
 use std::io::{IsTerminal, Read};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use clap::{Args, ValueEnum};
+use clap::{ArgGroup, Args, ValueEnum};
 use thalweg_client::{Acks, Client, ClientError, Delivery, Header, Producer, ProducerConfig, ProducerRecord};
 use thalweg_model::ErrorCode;
 use tokio::sync::mpsc;
 
+use super::input::lines::LineSplitter;
+use super::input::saved::{self, SavedReader};
+use super::input::sources::{self, Source};
+use super::input::{self, Place, Records};
 use super::key_value;
-use super::lines::{LineSplitter, Lines};
 use crate::admin::failure::Failure;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::note;
 use crate::cli::shared::producer_options::{AcksName, CodecName};
 use crate::cli::shared::stop::Stop;
+use crate::common::file_argument;
 use crate::common::format::grouped;
-use crate::common::text::unescape;
+use crate::common::text::{last_argument, unescape};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Each line is one record. All bytes except the newline are sent unchanged, unless --strip is\n\
-                        given.")]
+                        given. With --json or --from-export, records keep their keys, headers and timestamps.")]
+#[command(group(ArgGroup::new("saved").conflicts_with_all(["value", "key", "key_delimiter", "null_empty"])))]
 pub struct Produce {
     topic: String,
     /// Read this file instead of stdin
     #[arg(short = 'l', long, value_name = "FILE")]
     file: Option<PathBuf>,
+    /// Each line is a record as `topic consume --json` prints it
+    #[arg(short = 'J', long, group = "saved")]
+    json: bool,
+    /// Read the Parquet or JSON files of `thalweg export`: files, its directory or bucket URL, or - for stdin
+    #[arg(long, value_name = "PATH", num_args = 1.., group = "saved", conflicts_with = "file")]
+    from_export: Vec<PathBuf>,
+    /// With --json or --from-export: send each record to the partition that it came from
+    #[arg(long, requires = "saved", conflicts_with = "partition")]
+    same_partitions: bool,
+    /// With --json or --from-export: send only the records that came from these topics
+    #[arg(long = "source-topic", value_name = "TOPICS", value_delimiter = ',', requires = "saved")]
+    source_topics: Vec<String>,
     /// Send one record with this value instead of reading stdin
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true, conflicts_with_all = ["file", "key_delimiter", "strip"])]
     value: Option<String>,
@@ -61,7 +78,7 @@ pub struct Produce {
     /// How long a batch waits for more records, in milliseconds or as 1s [default: 5]
     #[arg(long, value_name = "DURATION", value_parser = crate::common::values::millis)]
     linger: Option<u64>,
-    /// Maximum size of a line; the topic's max.message.bytes must allow it
+    /// Maximum size of a record; the topic's max.message.bytes must allow it
     #[arg(long, default_value = "1MiB", value_name = "SIZE", value_parser = crate::common::values::bytes::<usize>)]
     max_record_bytes: usize,
     /// Print the number of records at the end
@@ -74,18 +91,15 @@ pub struct Produce {
 /// What ended the input before its time.
 #[derive(Debug)]
 enum End {
-    /// `line` counts from 1.
-    Failed {
-        line: u64,
-        failure: Failure,
-    },
+    Failed(Failure),
     Interrupted,
 }
 
-impl End {
-    fn at(line: u64, failure: Failure) -> End {
-        End::Failed { line, failure }
-    }
+/// An input that exists.
+enum Input {
+    Value(Bytes),
+    Lines(Box<dyn Read + Send>),
+    Saved(Vec<Source>),
 }
 
 /// What was acknowledged so far.
@@ -93,7 +107,7 @@ impl End {
 struct Tally {
     written_count: u64,
     failed_count: u64,
-    first_error: Option<ClientError>,
+    first_error: Option<(Place, ClientError)>,
 }
 
 impl Produce {
@@ -103,7 +117,7 @@ impl Produce {
         let linger = self.linger.or(self.connection.take_property("linger.ms", crate::common::values::millis)?);
         self.connection
             .take_property::<()>("transactional.id", |_| Err("this command does not use transactions".into()))?;
-        let input = self.open_input()?;
+        let input = self.open_input().await?;
         let client = self.connection.open().await?;
         self.announce(&client).await?;
         let acks = acks.unwrap_or(AcksName::All).acks();
@@ -123,13 +137,13 @@ impl Produce {
         let (deliveries, queue) = mpsc::channel(DELIVERIES_MAX);
         let is_shown = std::io::stderr().is_terminal();
         let tally = tokio::spawn(count(queue, is_shown.then_some(started)));
-        let (mut lines, reader) = self.lines(input);
+        let mut records = self.records(input, &client).await?;
         let mut stop = Stop::listen()?;
         // Biased, so that a key that was pressed ends it however fast lines come.
         let sent = tokio::select! {
             biased;
             () = stop.asked() => Err(End::Interrupted),
-            sent = self.send_all(&producer, &mut lines, &deliveries) => sent,
+            sent = self.send_all(&producer, &mut records, &deliveries) => sent,
         };
         if matches!(sent, Err(End::Interrupted)) {
             note("waiting for records in flight; press Ctrl-C again to exit immediately");
@@ -144,36 +158,74 @@ impl Produce {
         }
         drop(deliveries);
         let tally = tally.await.unwrap_or_default();
-        drop(lines);
-        self.report(tally, sent, reader, started, is_shown).await
+        self.report(tally, sent, started, is_shown)
     }
 
-    fn lines(&self, input: Box<dyn Read + Send>) -> (Lines, tokio::task::JoinHandle<()>) {
-        let delimiter_bytes = self.key_delimiter.as_deref().map_or(0, |delimiter| unescape(delimiter).len());
-        let splitter = LineSplitter::new(self.max_record_bytes.saturating_add(delimiter_bytes), self.strip);
-        let Some(value) = &self.value else { return splitter.spawn(input) };
-        let record = splitter.check_length(value.len()).map(|()| vec![Bytes::from(value.clone())]);
-        let (sender, lines) = mpsc::channel(1);
-        (lines, tokio::spawn(async move { drop(sender.send(record).await) }))
+    fn reads_saved(&self) -> bool {
+        self.json || !self.from_export.is_empty()
     }
 
-    fn open_input(&self) -> Result<Box<dyn Read + Send>, Failure> {
-        match &self.file {
-            None => Ok(Box::new(std::io::stdin())),
-            Some(path) => match std::fs::File::open(path) {
-                Ok(file) => Ok(Box::new(file)),
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                    Err(Failure::not_found(format!("there is no file {}", path.display())))
-                }
-                Err(error) => Err(Failure::failed(format!("cannot read {}: {error}", path.display()))),
-            },
+    async fn open_input(&self) -> Result<Input, Failure> {
+        if let Some(value) = &self.value {
+            return Ok(Input::Value(value.clone().into()));
         }
+        let file = self.file.clone().unwrap_or_else(|| file_argument::DASH.into());
+        if !self.reads_saved() {
+            return file_argument::open(&file).map(Input::Lines).map_err(|error| sources::unreadable(&file, &error));
+        }
+        let paths = if self.json { std::slice::from_ref(&file) } else { &self.from_export };
+        sources::find(paths, &self.source_topics).await.map(Input::Saved)
+    }
+
+    /// Starts to read `input`.
+    async fn records(&self, input: Input, client: &Client) -> Result<Records, Failure> {
+        let header = |(key, value): &(String, String)| Header {
+            key: key.clone(),
+            value: (!value.is_empty() || !self.null_empty).then(|| Bytes::from(value.clone())),
+        };
+        let template = ProducerRecord {
+            partition: self.partition,
+            key: self.key.clone().map(Bytes::from),
+            headers: self.headers.iter().map(header).collect(),
+            ..ProducerRecord::new(&self.topic)
+        };
+        let delimiter = self.key_delimiter.as_deref().map(unescape);
+        let line_bytes_max = self.max_record_bytes.saturating_add(delimiter.as_ref().map_or(0, Vec::len));
+        let (splitter, null_empty) = (LineSplitter::new(line_bytes_max, self.strip), self.null_empty);
+        Ok(match input {
+            Input::Value(value) => input::spawn(move |sink| {
+                splitter.check_length(value.len())?;
+                sink.push(Place::line(1), record_of_line(value, None, &template, null_empty));
+                Ok(())
+            }),
+            Input::Lines(lines) => input::spawn(move |sink| {
+                let convert = |line| Ok(Some(record_of_line(line, delimiter.as_deref(), &template, null_empty)));
+                splitter.read(lines, None, sink, convert)
+            }),
+            Input::Saved(sources) => {
+                if let Some(last) = sources.iter().filter_map(Source::partition).max().filter(|_| self.same_partitions)
+                    && let count = client.topic(&self.topic, false).await?.partition_count()
+                    && last >= count
+                {
+                    return Err(Failure::failed(self.too_few_partitions(last, count)));
+                }
+                let reader = SavedReader {
+                    template,
+                    keeps_partitions: self.same_partitions,
+                    source_topics: self.source_topics.clone(),
+                    record_bytes_max: self.max_record_bytes,
+                    expired_before: saved::check_timestamps(&client.admin(), &self.topic).await,
+                    has_records: false,
+                };
+                input::spawn(move |sink| reader.read(sources, sink))
+            }
+        })
     }
 
     /// Says that the topic is new before the first record makes it.
     async fn announce(&self, client: &Client) -> Result<(), Failure> {
         match client.topic(&self.topic, false).await {
-            Err(ClientError::UnknownTopic { .. }) if !self.no_create => {
+            Err(ClientError::UnknownTopic { .. }) if !self.no_create && !self.same_partitions => {
                 let topic = client.fetch_topic(&self.topic, true).await?;
                 note(&format!("created topic {} with {} partition(s)", topic.name, topic.partition_count()));
             }
@@ -188,46 +240,55 @@ impl Produce {
     async fn send_all(
         &self,
         producer: &Producer,
-        lines: &mut Lines,
-        deliveries: &mpsc::Sender<Delivery>,
+        records: &mut Records,
+        deliveries: &mpsc::Sender<(Place, Delivery)>,
     ) -> Result<(), End> {
-        let delimiter = self.key_delimiter.as_deref().map(unescape);
-        let key = self.key.clone().map(Bytes::from);
-        let header = |(key, value): &(String, String)| Header {
-            key: key.clone(),
-            value: (!value.is_empty() || !self.null_empty).then(|| Bytes::from(value.clone())),
-        };
-        let headers: Vec<Header> = self.headers.iter().map(header).collect();
-        let mut line_count: u64 = 0;
-        while let Some(chunk) = lines.recv().await {
-            for line in chunk.map_err(|failure| End::at(line_count + 1, failure))? {
-                line_count += 1;
-                let (line_key, value) = split_key(line, delimiter.as_deref());
-                let record = ProducerRecord {
-                    topic: self.topic.clone(),
-                    partition: self.partition,
-                    key: self.non_null(line_key.or_else(|| key.clone())),
-                    value: self.non_null(Some(value)),
-                    headers: headers.clone(),
-                    timestamp: None,
-                };
-                // A place for the delivery comes first: dropped between the two, a written record would not be counted.
+        while let Some(chunk) = records.recv().await {
+            for (place, record) in chunk.map_err(End::Failed)? {
+                // A slot for the delivery comes first: dropped between the two, a written record would not be counted.
                 // The counter ends early only at a failed record: no use in sending more.
-                let Ok(place) = deliveries.reserve().await else { return Ok(()) };
-                let delivery = producer.send(record).await.map_err(|error| End::at(line_count, error.into()))?;
-                place.send(delivery);
+                let Ok(slot) = deliveries.reserve().await else { return Ok(()) };
+                let delivery = producer.send(record).await.map_err(|error| {
+                    let failure = self.explain(&error).map_or_else(|| error.into(), Failure::failed);
+                    End::Failed(failure.at(&place.to_string()))
+                })?;
+                slot.send((place, delivery));
             }
         }
         Ok(())
     }
 
+    fn too_few_partitions(&self, partition: i32, count: i32) -> String {
+        format!(
+            "the input has partition {partition}, and topic {} has {count} partition(s); omit --same-partitions, or run \
+             `thalweg topic add-partitions --to {} {}`",
+            self.topic,
+            partition.saturating_add(1),
+            last_argument(&self.topic)
+        )
+    }
+
     /// The cause and the fix, for errors that a flag or a topic setting resolves.
     fn explain(&self, error: &ClientError) -> Option<String> {
+        match error {
+            ClientError::UnknownPartition { partition, partition_count, .. }
+                if self.same_partitions && *partition >= 0 =>
+            {
+                return Some(self.too_few_partitions(*partition, *partition_count));
+            }
+            ClientError::RecordTooLarge { size, .. } => {
+                return Some(format!(
+                    "the record has about {size} bytes; raise --max-record-bytes and the topic's max.message.bytes"
+                ));
+            }
+            _ => {}
+        }
         match error.code()? {
             ErrorCode::InvalidRecord
                 if ["without a key", "without key"].iter().any(|text| error.to_string().contains(text)) =>
             {
                 let remedy = match self.key_delimiter {
+                    _ if self.reads_saved() => "use a topic with cleanup.policy=delete",
                     Some(_) => "every line needs a key before the delimiter of -K",
                     None => "add -K : for lines of the form key:value, or -k KEY for one key",
                 };
@@ -239,28 +300,16 @@ impl Produce {
             ErrorCode::MessageTooLarge => Some(format!(
                 "{error}; raise the limit with `thalweg topic alter --set max.message.bytes={} {}`",
                 self.max_record_bytes.saturating_add(REQUEST_OVERHEAD_BYTES).min(i32::MAX as usize),
-                crate::common::text::last_argument(&self.topic)
+                last_argument(&self.topic)
             )),
             _ => None,
         }
     }
 
-    fn non_null(&self, bytes: Option<Bytes>) -> Option<Bytes> {
-        bytes.filter(|bytes| !(self.null_empty && bytes.is_empty()))
-    }
-
-    async fn report(
-        &self,
-        tally: Tally,
-        sent: Result<(), End>,
-        reader: tokio::task::JoinHandle<()>,
-        started: Instant,
-        is_shown: bool,
-    ) -> Result<(), Failure> {
-        reader.abort();
+    fn report(&self, tally: Tally, sent: Result<(), End>, started: Instant, is_shown: bool) -> Result<(), Failure> {
         let took = started.elapsed();
         let rate = tally.written_count as f64 / took.as_secs_f64().max(1e-9);
-        if self.verbose || is_shown || tally.failed_count > 0 || sent.is_err() {
+        if self.verbose || self.reads_saved() || is_shown || tally.failed_count > 0 || sent.is_err() {
             if is_shown {
                 show("\r\x1b[K");
             }
@@ -272,29 +321,35 @@ impl Produce {
             );
             note(&line);
         }
-        if let Some(error) = tally.first_error {
+        if let Some((place, error)) = tally.first_error {
+            note(&format!("the first record without an acknowledgement: {place}"));
             let failed = grouped(tally.failed_count);
             let cause = self.explain(&error).unwrap_or_else(|| Failure::from(error).message().to_owned());
             return Err(Failure::failed(format!("{failed} record(s) not acknowledged: {cause}")));
         }
         match sent {
             Ok(()) => Ok(()),
-            Err(End::Failed { line, failure }) => Err(failure.at(&format!("line {line}"))),
+            Err(End::Failed(failure)) => {
+                if tally.written_count > 0 {
+                    note("the input was sent up to the following error, and no further");
+                }
+                Err(failure)
+            }
             Err(End::Interrupted) => Err(Failure::interrupted("interrupted: the rest of the input was not sent")),
         }
     }
 }
 
 /// Awaits deliveries in order and counts them, up to the first that fails; the rest is only counted.
-async fn count(mut queue: mpsc::Receiver<Delivery>, shown_since: Option<Instant>) -> Tally {
+async fn count(mut queue: mpsc::Receiver<(Place, Delivery)>, shown_since: Option<Instant>) -> Tally {
     let mut tally = Tally::default();
     let mut shown_at = Instant::now();
-    while let Some(delivery) = queue.recv().await {
+    while let Some((place, delivery)) = queue.recv().await {
         match delivery.wait().await {
             Ok(_) => tally.written_count += 1,
             Err(error) => {
                 tally.failed_count += 1;
-                tally.first_error.get_or_insert(error);
+                tally.first_error.get_or_insert((place, error));
                 queue.close();
             }
         }
@@ -319,6 +374,20 @@ fn show(text: &str) {
 /// `key=value`, or rpk's `key:value`.
 fn header(text: &str) -> Result<(String, String), String> {
     if text.contains('=') { key_value(text) } else { key_value(&text.replacen(':', "=", 1)) }
+}
+
+/// `template` has the topic, the partition, the headers, and the key for a line without one.
+fn record_of_line(
+    line: Bytes,
+    delimiter: Option<&[u8]>,
+    template: &ProducerRecord,
+    null_empty: bool,
+) -> ProducerRecord {
+    let non_null = |bytes: Option<Bytes>| bytes.filter(|bytes| !(null_empty && bytes.is_empty()));
+    let (key, value) = split_key(line, delimiter);
+    let mut record = template.clone();
+    (record.key, record.value) = (non_null(key.or(record.key.take())), non_null(Some(value)));
+    record
 }
 
 /// Key and value of a line; without a delimiter, or without one in the line, there is no key.

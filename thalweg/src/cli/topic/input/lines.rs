@@ -1,16 +1,14 @@
 //! Splits the input of `topic produce` into lines of bounded length.
 
 use std::io::{self, Read};
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
-use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
+use thalweg_client::ProducerRecord;
 
+use super::{Place, Sink};
 use crate::admin::failure::Failure;
 use crate::cli::shared::output::note;
-
-/// Lines in chunks. An error is about the line after the last one received.
-pub type Lines = mpsc::Receiver<Result<Vec<Bytes>, Failure>>;
 
 #[derive(Debug, Default)]
 pub struct LineSplitter {
@@ -28,28 +26,35 @@ impl LineSplitter {
         LineSplitter { line_bytes_max, strips, ..LineSplitter::default() }
     }
 
-    /// Reads on a blocking thread until the input ends or fails, or the receiver is dropped.
-    pub fn spawn(mut self, mut input: Box<dyn Read + Send>) -> (Lines, JoinHandle<()>) {
-        let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
-        let reader = tokio::task::spawn_blocking(move || {
-            let mut buffer = vec![0; CHUNK_BYTES];
-            loop {
-                let mut lines = Vec::new();
-                let has_more = match input.read(&mut buffer) {
-                    Ok(0) => self.finish(&mut lines).map(|()| false),
-                    Ok(count) => self.push(&buffer[..count], &mut lines).map(|()| true),
-                    Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                    Err(error) => Err(Failure::failed(format!("cannot read the input: {error}"))),
-                };
-                let is_received = sender.blocking_send(Ok(lines)).is_ok();
-                match has_more {
-                    Ok(true) if is_received => {}
-                    Ok(_) => return,
-                    Err(failure) => return drop(sender.blocking_send(Err(failure))),
+    /// Gives `sink` the record that `convert` makes of each line. An error names its line.
+    pub fn read(
+        mut self,
+        mut input: impl Read,
+        file: Option<Arc<str>>,
+        sink: &mut Sink,
+        mut convert: impl FnMut(Bytes) -> Result<Option<ProducerRecord>, Failure>,
+    ) -> Result<(), Failure> {
+        let mut place = Place { file, ..Place::line(1) };
+        let mut buffer = vec![0; CHUNK_BYTES];
+        loop {
+            let mut lines = Vec::new();
+            let has_more = match input.read(&mut buffer) {
+                Ok(0) => self.finish(&mut lines).map(|()| false),
+                Ok(count) => self.push(&buffer[..count], &mut lines).map(|()| true),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => Err(Failure::failed(format!("cannot read the input: {error}"))),
+            };
+            for line in lines {
+                if let Some(record) = convert(line).map_err(|failure| failure.at(&place.to_string()))? {
+                    sink.push(place.clone(), record);
                 }
+                place.number += 1;
             }
-        });
-        (receiver, reader)
+            sink.flush()?;
+            if !has_more.map_err(|failure| failure.at(&place.to_string()))? {
+                return Ok(());
+            }
+        }
     }
 
     /// Adds the lines that end in `chunk`, without their newlines.
@@ -114,7 +119,6 @@ impl LineSplitter {
 
 const BOM: &[u8] = b"\xef\xbb\xbf";
 const CHUNK_BYTES: usize = 256 << 10;
-const CHUNKS_MAX: usize = 8;
 
 #[cfg(test)]
 mod tests {
