@@ -4,6 +4,7 @@ mod dead_letters;
 mod jobs;
 mod member;
 mod monitoring;
+mod replay;
 
 use std::time::Instant;
 

@@ -12,6 +12,7 @@ mod describe;
 mod input;
 mod list;
 mod produce;
+mod replay;
 mod start;
 mod tiers;
 mod trim;
@@ -50,6 +51,8 @@ pub enum TopicCommand {
     Produce(produce::Produce),
     /// Read records to stdout
     Consume(consume::Consume),
+    /// Send dead letters back to their source topics
+    Replay(replay::Replay),
 }
 
 pub async fn run(command: TopicCommand) -> Result<(), Failure> {
@@ -63,6 +66,7 @@ pub async fn run(command: TopicCommand) -> Result<(), Failure> {
         TopicCommand::Compact(verb) => verb.run().await,
         TopicCommand::WhyKept(verb) => verb.run().await,
         TopicCommand::Delete(verb) => verb.run().await,
+        TopicCommand::Replay(verb) => verb.run().await,
         TopicCommand::Produce(verb) => explained(verb.connection.clone(), Operation::Write, verb.run()).await,
         TopicCommand::Consume(verb) => explained(verb.connection.clone(), Operation::Read, verb.run()).await,
     }
