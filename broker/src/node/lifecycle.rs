@@ -117,6 +117,8 @@ impl BrokerLifecycle {
         request.log_dirs = dirs.describe(&found);
         let mut registrar = Registrar { request, is_registered: false };
         let answer = self.register(&mut registrar).await?;
+        // Without it, a broker that is removed during its first run would register again as a new one.
+        registrar.request.metadata_index = registrar.request.metadata_index.max(answer.index);
         let known = Arc::clone(&dirs);
         let registration = Registration { broker_epoch: answer.broker_epoch, metadata_index: answer.index };
         let stop = self.stop.clone();
