@@ -16,6 +16,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "snapshot",
         "raft",
         "nodes",
+        "operations",
         "certificates",
         "rebalancing",
         "recovery",

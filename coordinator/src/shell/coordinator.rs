@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use openraft::SnapshotPolicy;
 use openraft::async_runtime::WatchReceiver;
 use thalweg_model::TopicId;
@@ -332,6 +333,11 @@ impl Coordinator {
     pub fn metrics(&self) -> MetricsSource {
         let metrics = Arc::clone(&self.metrics);
         MetricsSource { raft: self.raft.clone(), shared: Arc::clone(&self.shared), metrics }
+    }
+
+    /// For the process that hosts this coordinator: the source of the document that Diagnose returns. Only the first call counts.
+    pub fn set_diagnostics(&self, source: impl Fn() -> BoxFuture<'static, String> + Send + Sync + 'static) {
+        self.shared.diagnostics.get_or_init(|| Box::new(source));
     }
 
     /// Returns when this node cannot go on, and why: its disk failed, its state differs from the others', or there is no

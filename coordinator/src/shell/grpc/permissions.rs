@@ -42,6 +42,7 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Clocks", &["AcceptClocks"], ADMIN),
     ("Nodes", &["Offer"], COORDINATOR),
     ("Nodes", &["CreateToken", "ListTokens", "RevokeToken", "Join"], ADMIN),
+    ("NodeOperations", &["RemoveNodes", "Diagnose"], ADMIN),
     ("Certificates", &["Enroll"], TOKEN),
     ("Certificates", &["Renew"], BROKER | COORDINATOR),
     ("Certificates", &["FetchCaKey"], COORDINATOR),

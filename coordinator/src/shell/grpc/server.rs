@@ -12,6 +12,7 @@ use thalweg_proto::v1::group_changes_server::GroupChangesServer;
 use thalweg_proto::v1::group_server::GroupServer;
 use thalweg_proto::v1::lags_server::LagsServer;
 use thalweg_proto::v1::links_server::LinksServer;
+use thalweg_proto::v1::node_operations_server::NodeOperationsServer;
 use thalweg_proto::v1::nodes_server::NodesServer;
 use thalweg_proto::v1::raft_server::RaftServer;
 use thalweg_proto::v1::rebalancing_server::RebalancingServer;
@@ -76,6 +77,7 @@ pub async fn serve(
         .add_service(CertificatesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(ClocksServer::new(ClockService::new(services.clone())).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(NodesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
+        .add_service(NodeOperationsServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(RebalancingServer::new(services.clone()))
         .add_service(RecoveryServer::new(RecoveryService::new(services.clone())).max_decoding_message_size(limit))
         .add_service(AdminServer::new(services).max_decoding_message_size(limit))

@@ -7,6 +7,7 @@ pub mod lockout;
 pub mod members;
 pub mod rebalancing;
 pub mod recall;
+pub(crate) mod removal;
 pub mod retirement;
 pub mod store_monitor;
 pub mod vote_guard;

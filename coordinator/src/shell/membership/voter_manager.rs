@@ -117,7 +117,7 @@ impl Staffing {
     }
 
     /// Who offers itself, has no vote, and answers now as who it is.
-    async fn spares(&self) -> BTreeMap<u64, String> {
+    pub(super) async fn spares(&self) -> BTreeMap<u64, String> {
         let (membership, level) = (self.members.membership(), self.members.level());
         let offered: Vec<(u64, bytes::Bytes, String)> = {
             let machine = self.members.shared.machine();

@@ -34,7 +34,11 @@ pub struct Shared {
     pub(crate) transaction_metrics: TransactionMetrics,
     pub(crate) queries: QueryPool,
     pub(crate) disk_reports: super::disk_reports::DiskReports,
+    /// Set by the process that hosts this coordinator.
+    pub(crate) diagnostics: std::sync::OnceLock<Diagnostics>,
 }
+
+type Diagnostics = Box<dyn Fn() -> futures_util::future::BoxFuture<'static, String> + Send + Sync>;
 
 impl Shared {
     /// Short reads only: applying waits for them.
@@ -82,6 +86,7 @@ impl StateMachine {
         Ok(StateMachine {
             shared: Arc::new(Shared {
                 disk_reports: Default::default(),
+                diagnostics: Default::default(),
                 machine: RwLock::new(machine),
                 feed,
                 transaction_metrics: TransactionMetrics::default(),

@@ -9,6 +9,7 @@ mod group_changes;
 mod lags;
 mod links;
 mod nodes;
+mod operations;
 mod producer_ids;
 mod queries;
 pub mod raft;

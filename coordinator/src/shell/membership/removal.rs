@@ -1,0 +1,115 @@
+//! Takes whole nodes out of the cluster. This node leads.
+//!
+//! A node exits once either of its ids is gone. Its broker must therefore be empty before its coordinator is retired, and its vote
+//! must be handed over before its broker is unregistered.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use thalweg_model::{ErrorCode, NodeId};
+use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::{
+    BeginShutdown, FenceBroker, RemoveNodesRequest, RemoveNodesResponse, RetireCoordinator, UnregisterBroker,
+};
+use tracing::info;
+
+use super::members::{Members, MembersError};
+use super::voter_manager::Staffing;
+use crate::error::ProposeError;
+use crate::planner::removal::{Voter, without};
+use crate::registry::{error, ok};
+
+/// # Errors
+/// A broker is not empty, the quorum would be lost, or the lead has moved. Repeating the call continues the removal.
+pub(crate) async fn remove(
+    members: &Members,
+    request: &RemoveNodesRequest,
+) -> Result<RemoveNodesResponse, MembersError> {
+    let (me, leaving) = (members.me.node_id, &request.coordinator_ids);
+    let voters = voters(members).await;
+    let mut spares = BTreeMap::new();
+    if voters.iter().any(|voter| leaving.contains(&voter.id)) {
+        spares = Staffing::new(me, members.clone(), u64::MAX).spares().await;
+    }
+    let change = without(&voters, &Vec::from_iter(spares.keys().copied()), leaving).map_err(refused)?;
+    spares.retain(|id, _| change.add.contains(id));
+    let kept = || voters.iter().filter(|voter| !leaving.contains(&voter.id));
+    let response = RemoveNodesResponse {
+        error: Some(ok()),
+        voters: kept().map(|voter| voter.id).chain(change.add.iter().copied()).collect(),
+        promoted: change.add,
+    };
+    if request.validate_only {
+        return Ok(response);
+    }
+    request.broker_ids.iter().try_for_each(|id| check_drained(members, NodeId(*id)))?;
+    if leaving.contains(&me) {
+        let mut successor = kept().find(|voter| voter.responds).map(|voter| voter.id);
+        if let (None, Some((id, address))) = (successor, spares.pop_first()) {
+            members.add(id, address).await?;
+            successor = Some(id);
+        }
+        members.transfer_leader(successor).await?;
+        return Err(ProposeError::NotLeader { leader: None }.into());
+    }
+    // First, so that none of them is promoted, or returns as a spare, in the meantime.
+    for id in leaving {
+        let is_known = members.shared.machine().state().coordinator(*id).is_some();
+        if is_known || members.membership().get_node(id).is_some() {
+            members.decide(Kind::RetireCoordinator(RetireCoordinator { id: *id })).await?;
+        }
+    }
+    if !change.drop.is_empty() {
+        members.replace(spares, &change.drop).await.map_err(|(_, cause)| cause)?;
+        change.drop.iter().for_each(|id| info!(coordinator = id, "a coordinator has been removed"));
+    }
+    for learner in leaving.iter().filter(|id| !change.drop.contains(id)) {
+        if members.membership().get_node(learner).is_some() {
+            members.remove(*learner).await?;
+        }
+    }
+    for id in &request.broker_ids {
+        unregister(members, *id).await?;
+    }
+    Ok(response)
+}
+
+async fn voters(members: &Members) -> Vec<Voter> {
+    let membership = members.membership();
+    let nodes = membership.voter_ids().filter_map(|id| Some((id, membership.get_node(&id)?.clone())));
+    let probes: Vec<_> = nodes
+        .map(|(id, node)| async move {
+            if id == members.me.node_id {
+                return Voter { id, responds: true };
+            }
+            let found = members.network.identify(&node.address).await.ok().filter(|found| found.id == id);
+            let has_its_data = found.is_some_and(|found| node.identity.is_empty() || found.identity == node.identity);
+            Voter { id, responds: has_its_data && !members.network.is_failing(id) }
+        })
+        .collect();
+    join_all(probes).await
+}
+
+fn check_drained(members: &Members, id: NodeId) -> Result<(), MembersError> {
+    let machine = members.shared.machine();
+    let state = machine.state();
+    if state.broker(id).is_some_and(|broker| !broker.draining || state.replica_count(id) > 0) {
+        return Err(refused(format!("broker {id} is not drained")));
+    }
+    Ok(())
+}
+
+async fn unregister(members: &Members, broker_id: i32) -> Result<(), MembersError> {
+    let stored = members.shared.machine().state().broker(NodeId(broker_id)).map(|broker| broker.epoch);
+    let Some(broker_epoch) = stored else { return Ok(()) };
+    // The heartbeats of a broker that is shutting down do not unfence it.
+    members.decide(Kind::BeginShutdown(BeginShutdown { broker_id, broker_epoch })).await?;
+    members.decide(Kind::FenceBroker(FenceBroker { broker_id, broker_epoch })).await?;
+    members.decide(Kind::UnregisterBroker(UnregisterBroker { broker_id })).await?;
+    info!(broker = broker_id, "a broker has been removed");
+    Ok(())
+}
+
+fn refused(message: String) -> MembersError {
+    MembersError::Refused(error(ErrorCode::InvalidRequest, message))
+}
