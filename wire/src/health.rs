@@ -113,3 +113,5 @@ pub const KIND_BROKER: i8 = 31;
 pub const KIND_DELETE_STRAY: i8 = 32;
 /// The Inspect kind that returns a [`MetadataLag`].
 pub const KIND_METADATA_LAG: i8 = 33;
+/// The Inspect kind that returns the node's configuration, metrics and recent log entries, as a string of JSON.
+pub const KIND_DIAGNOSTICS: i8 = 34;

@@ -4,6 +4,7 @@ use std::io;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use futures_util::future::BoxFuture;
 use thalweg_model::{ErrorCode, LeaderEpoch, PartitionIndex};
 use thalweg_wire::clocks::ClockReport;
 use thalweg_wire::health::MetadataLag;
@@ -54,11 +55,19 @@ pub struct Services {
     /// Set by the process that hosts this broker, which knows the other ports.
     pub exposure: OnceLock<Arc<Exposure>>,
     clock_report: Mutex<Option<ClockReport>>,
+    pub(super) diagnostics: OnceLock<Diagnostics>,
     /// Of the Kafka listeners with TLS.
     pub(crate) certificates: OnceLock<Vec<Arc<Certificates>>>,
 }
 
+type Diagnostics = Box<dyn Fn() -> BoxFuture<'static, String> + Send + Sync>;
+
 impl Services {
+    /// For the process that hosts this broker: the source of the node's part of a debug bundle. Only the first call counts.
+    pub fn set_diagnostics(&self, source: impl Fn() -> BoxFuture<'static, String> + Send + Sync + 'static) {
+        self.diagnostics.get_or_init(|| Box::new(source));
+    }
+
     /// For the process that hosts this broker, which compares the clocks.
     pub fn set_clock_report(&self, report: ClockReport) {
         *self.clock_report.lock().unwrap_or_else(PoisonError::into_inner) = Some(report);
@@ -97,6 +106,7 @@ impl Services {
             arrivals: Arc::default(),
             exposure: OnceLock::new(),
             clock_report: Mutex::default(),
+            diagnostics: OnceLock::new(),
             certificates: OnceLock::new(),
             manager,
         })

@@ -7,7 +7,8 @@ use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::clocks::{self, ClockReport};
 use thalweg_wire::exposure::{self, ExposureReport};
 use thalweg_wire::health::{
-    BrokerHealth, KIND_BROKER, KIND_DELETE_STRAY, KIND_METADATA_LAG, KIND_QUORUM, MetadataLag, QuorumReport,
+    BrokerHealth, KIND_BROKER, KIND_DELETE_STRAY, KIND_DIAGNOSTICS, KIND_METADATA_LAG, KIND_QUORUM, MetadataLag,
+    QuorumReport,
 };
 use thalweg_wire::messages::InspectRequest;
 use thalweg_wire::tiering::{BucketHealth, KIND_BUCKET, KIND_TIERS, PartitionTier};
@@ -38,6 +39,14 @@ impl Admin {
     /// The broker does not respond.
     pub async fn metadata_lag(&self, node: NodeId) -> Result<Option<MetadataLag>> {
         self.health_report(node, KIND_METADATA_LAG, Duration::ZERO).await
+    }
+
+    /// The configuration, metrics and recent log entries of a broker's node, as JSON for people. Its fields may change.
+    ///
+    /// # Errors
+    /// The broker does not respond, or denies the request.
+    pub async fn diagnostics(&self, node: NodeId) -> Result<Option<String>> {
+        self.health_report(node, KIND_DIAGNOSTICS, Duration::ZERO).await
     }
 
     /// The open ports and the certificates of a broker's node.

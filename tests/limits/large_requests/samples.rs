@@ -259,6 +259,7 @@ fn questions(topic_id: &Value) -> Vec<Sample> {
             "quorum" => (30, json!(""), 0),
             "health" => (31, json!(""), 0),
             "delete-stray" => (32, json!("none"), 42),
+            "diagnostics" => (34, json!(""), 0),
             "problems" | "extent" | "verify" => (40, replica, 0),
             "elect" => (40, replica, 84),
             "rebuild" => (40, replica, 19),

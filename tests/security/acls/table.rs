@@ -290,6 +290,7 @@ impl Probe<'_> {
             "quorum" => (30, ""),
             "health" => (31, ""),
             "delete-stray" => (32, "none"),
+            "diagnostics" => (34, ""),
             "problems" | "extent" | "verify" | "elect" | "rebuild" => (40, document.as_str()),
             "tiers" => (50, "t"),
             "links" => (60, ""),

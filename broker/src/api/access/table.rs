@@ -146,6 +146,7 @@ pub static TABLE: &[Row] = &[
     row(Inspect("access"), &[(Cluster, Describe)]),
     row(Inspect("exposure"), &[(Cluster, Describe)]),
     row(Inspect("links"), &[(Cluster, Describe)]),
+    row(Inspect("diagnostics"), &[(Cluster, DescribeConfigs)]),
     row(AlterSuperUser, &[(Cluster, Alter)]).explicit(),
     row(Inspect("order"), &[(Cluster, Alter)]).explicit(),
     row(Inspect("elect"), &[(Cluster, Alter)]).explicit(),

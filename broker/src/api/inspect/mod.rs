@@ -20,7 +20,7 @@ use thalweg_proto::v1;
 use thalweg_storage::retention::{DeleteReason, KeepReason, SegmentAge, Verdict};
 use thalweg_storage::{LogConfig, LogError};
 use thalweg_wire::group_rebalance::{KIND_APPLY, KIND_PLAN};
-use thalweg_wire::health::{KIND_BROKER, KIND_DELETE_STRAY, KIND_METADATA_LAG, KIND_QUORUM};
+use thalweg_wire::health::{KIND_BROKER, KIND_DELETE_STRAY, KIND_DIAGNOSTICS, KIND_METADATA_LAG, KIND_QUORUM};
 use thalweg_wire::history::{KIND_LAG_HISTORY, KIND_LAGS, KIND_THROUGHPUT};
 use thalweg_wire::inspect::{
     CauseReport, GroupReport, InspectKind, MemberReport, MoveReport, PartitionReport, PartitionTraffic, ProgressReport,
@@ -87,6 +87,10 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
         None if request.kind == KIND_QUORUM => Ok(json!(health::quorum(services).await)),
         None if request.kind == KIND_BROKER => Ok(json!(health::broker(services).await)),
         None if request.kind == KIND_METADATA_LAG => Ok(json!(services.metadata_lag())),
+        None if request.kind == KIND_DIAGNOSTICS => match services.diagnostics.get() {
+            Some(source) => Ok(json!(source().await)),
+            None => Err((ErrorCode::InvalidRequest, None)),
+        },
         None if request.kind == KIND_BUCKET => Ok(json!(TierSurvey::of(services).health)),
         None if request.kind == KIND_TIERS => Ok(json!(tier_report::of_topic(services, &request.subject))),
         None if request.kind == KIND_LINKS => {
