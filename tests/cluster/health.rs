@@ -121,10 +121,23 @@ fn dead_voters_show_in_health_doctor_list_metrics_and_safe_to_restart() {
     trio.running[1] = None;
     let remedy = remedy_for(&cli, "no quorum: 1 of 3 voter(s) respond");
     assert!(paste(remedy.split(';').next().unwrap()).contains("no leader"));
-    assert_eq!(cli.run("doctor").code, 1);
     until("no leader in the metrics", || trio.page(0, "/metrics").contains("\nthalweg_coordinator_leader 0"));
+    until("an unready node", || trio.page(0, "/health/ready").contains("not serving: the coordinators have no quorum"));
+    // At once, because each waits for the dead voters.
+    for running in ["cluster health", "doctor"].map(|line| cli.start(line)) {
+        let ran = running.end();
+        let rows: Vec<&str> = ran.out.lines().skip(1).collect();
+        assert!(ran.code == 1 && rows[0].contains("the coordinators have no quorum"), "{ran:?}");
+        let is_claimed = |text: &str| rows.iter().any(|row| row.starts_with("ok") && row.contains(text));
+        assert!(
+            !["admin requests", "every registered broker", "partition", "transaction"].into_iter().any(is_claimed),
+            "{ran:?}"
+        );
+        assert!(ran.out.contains("not checked whether every partition has a leader"), "{ran:?}");
+    }
 
     trio.start(1, "");
+    trio.until_ready(0);
     paste(&remedy_for(&cli, "1 of 3 voter(s) are out of sync"));
     paste(&remedy_for(&cli, "1 of 3 broker(s) are down or fenced: 3"));
     until_healthy(&cli);

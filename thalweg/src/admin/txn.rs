@@ -68,6 +68,15 @@ pub async fn open_in(
     cluster: &Metadata,
     is_wanted: impl Fn(&TopicPartition) -> bool,
 ) -> Vec<OpenTransaction> {
+    ask_leaders(admin, cluster, is_wanted).await.0
+}
+
+/// As [`open_in`], and counts the partitions whose leaders have answered.
+pub async fn ask_leaders(
+    admin: &Admin,
+    cluster: &Metadata,
+    is_wanted: impl Fn(&TopicPartition) -> bool,
+) -> (Vec<OpenTransaction>, usize) {
     let mut by_leader: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
     for topic in cluster.topics.values() {
         for partition in &topic.partitions {
@@ -79,7 +88,9 @@ pub async fn open_in(
         }
     }
     let responses = join_all(by_leader.iter().map(|(leader, led)| admin.open_transactions(*leader, led))).await;
-    responses.into_iter().filter_map(Result::ok).flatten().collect()
+    let answered = by_leader.values().zip(&responses).filter(|(_, response)| response.is_ok());
+    let count = answered.map(|(led, _)| led.len()).sum();
+    (responses.into_iter().filter_map(Result::ok).flatten().collect(), count)
 }
 
 /// Whether a transaction in this state still blocks `read_committed` consumers.

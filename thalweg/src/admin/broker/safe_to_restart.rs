@@ -7,7 +7,7 @@ use thalweg_client::{Metadata, PartitionInfo};
 use thalweg_model::NodeId;
 use thalweg_wire::health::{BrokerHealth, MemberHealth, MemberState, QuorumReport};
 
-use crate::admin::failure::Failure;
+use crate::admin::failure::{Failure, is_denial};
 use crate::admin::health::brokers::replacement;
 use crate::admin::health::quorum::survey_quorum;
 
@@ -21,9 +21,17 @@ pub enum SmallQuorum {
 /// The reasons why a broker must not stop now; empty if it may.
 ///
 /// # Errors
-/// No broker answers.
+/// No broker answers, or the request is denied.
 pub async fn reasons(admin: &Admin, id: NodeId, small: SmallQuorum) -> Result<Vec<String>, Failure> {
+    // The survey would report a denial as a lost quorum.
+    if let Err(error) = admin.explain_any_broker().await
+        && error.code().is_some_and(is_denial)
+    {
+        return Err(error.into());
+    }
     let of_quorum = match survey_quorum(admin, &admin.cluster().await?).await {
+        // Without a quorum, the metadata does not show which replicas are in sync.
+        Some(report) if report.leader.is_none() => return Ok(Vec::from_iter(quorum_reason(&report, None, small))),
         // A broker that hangs is a likely one to be restarted.
         Some(report) => quorum_reason(&report, admin.broker_health(id).await.ok().flatten().as_ref(), small),
         None => None,
@@ -33,7 +41,7 @@ pub async fn reasons(admin: &Admin, id: NodeId, small: SmallQuorum) -> Result<Ve
     let names = cluster.topics.keys().map(String::as_str);
     let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await?;
     let min_isrs = min_isrs.iter().map(|(topic, least)| (topic.clone(), usize::try_from(*least).unwrap_or(1)));
-    Ok(partition_reasons(&cluster, &min_isrs.collect(), id).into_iter().chain(of_quorum).collect())
+    Ok(of_quorum.into_iter().chain(partition_reasons(&cluster, &min_isrs.collect(), id)).collect())
 }
 
 /// `broker` is `None` if it does not say whether it runs a coordinator; then it may run any healthy voter.
@@ -57,15 +65,17 @@ fn quorum_reason(report: &QuorumReport, broker: Option<&BrokerHealth>, small: Sm
 fn partition_reasons(cluster: &Metadata, min_isrs: &BTreeMap<String, usize>, id: NodeId) -> Vec<String> {
     let mut only_copy = Vec::new();
     let mut too_few = Vec::new();
+    let mut unread = Vec::new();
     for topic in cluster.topics.values() {
-        // Metadata of a topic that is about to go has no setting any more.
-        let least = min_isrs.get(&topic.name).copied().unwrap_or(1);
+        let least = min_isrs.get(&topic.name).copied();
         for partition in topic.partitions.iter().filter(|partition| partition.isr.contains(&id)) {
             let name = || format!("{}-{}", topic.name, partition.index);
             let rest = others(cluster, partition, id);
             if rest == 0 {
                 only_copy.push(name());
-            } else if rest < least.min(partition.replicas.len()) {
+            } else if least.is_none() {
+                unread.push(name());
+            } else if least.is_some_and(|least| rest < least.min(partition.replicas.len())) {
                 too_few.push(name());
             }
         }
@@ -77,7 +87,11 @@ fn partition_reasons(cluster: &Metadata, min_isrs: &BTreeMap<String, usize>, id:
         (!names.is_empty()).then(|| format!("{what} {shown}{more}"))
     };
     let missing = "without it these partitions fall below min.insync.replicas and refuse acks=all:";
-    [said(&only_copy, "it has the only copy in sync of"), said(&too_few, missing)].into_iter().flatten().collect()
+    let unknown = said(&unread, "min.insync.replicas could not be read for");
+    [said(&only_copy, "it has the only copy in sync of"), said(&too_few, missing), unknown]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// In-sync replicas on other brokers that live.
@@ -140,6 +154,8 @@ mod tests {
         assert!(judged(&[1, 2, 3, 12], &[1, 2, 3], &[1, 2, 3], 2)[0].contains("t-0"), "broker 12 has the address of 2");
         assert!(judged(&[1, 2, 3], &[1], &[1], 1)[0].contains("the only copy in sync of t-0"));
         assert_eq!(judged(&[1, 2, 3], &[2], &[2], 1), [""; 0], "it has nothing to do with it");
+        let unread = partition_reasons(&cluster(&[1, 2, 3], &[1, 2, 3], &[1, 2, 3]), &BTreeMap::new(), NodeId(1));
+        assert_eq!(unread, ["min.insync.replicas could not be read for t-0"]);
     }
 
     #[test]

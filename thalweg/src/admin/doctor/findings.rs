@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::{Value, json};
 use thalweg_client::admin::report::NodeReport;
 use thalweg_client::{Metadata, TopicInfo};
 use thalweg_model::Timestamp;
@@ -53,6 +54,14 @@ impl Finding {
 
     pub fn warning(about: &str, what: String, remedy: impl Into<String>) -> Finding {
         Finding { level: Level::Warning, about: about.to_owned(), what, remedy: Some(remedy.into()) }
+    }
+
+    pub fn unchecked(about: &str, cause: &str) -> Finding {
+        Finding::warning(about, format!("not checked: {cause}"), "fix that cause, then check again")
+    }
+
+    pub fn to_json(&self) -> Value {
+        json!({"level": self.level.name(), "about": self.about, "what": self.what, "remedy": self.remedy})
     }
 
     pub fn bad(about: &str, what: String, remedy: impl Into<String>) -> Finding {

@@ -16,24 +16,44 @@ use self::findings::Finding;
 use crate::admin::commands::Commands;
 use crate::admin::configs::why_untiered;
 use crate::admin::failure::Failure;
-use crate::admin::health::{self, Check};
+use crate::admin::health::{self, Check, Examination, NO_QUORUM};
 use crate::common::time;
 
-/// Every finding, in a fixed order.
+/// Every finding. The cluster's health comes first, because its faults explain those of brokers and topics.
 pub async fn diagnose(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Result<Vec<Finding>, Failure> {
-    let mut found = Vec::new();
+    diagnose_after(&health::examine(admin, commands).await?, admin, cluster, commands).await
+}
+
+/// [`diagnose`] for a caller that has examined the health already.
+pub async fn diagnose_after(
+    health: &Examination,
+    admin: &Admin,
+    cluster: &Metadata,
+    commands: &Commands,
+) -> Result<Vec<Finding>, Failure> {
+    let mut found = of_health(health);
     for broker in cluster.brokers.values() {
         found.extend(examine_broker(admin, broker, commands).await?);
     }
-    let names = cluster.topics.keys().map(String::as_str);
-    let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await?;
-    found.extend(findings::of_topics(cluster, &min_isrs, commands));
-    found.extend(examine_tiering(admin, cluster, commands).await?);
+    if health.has_lost_quorum() {
+        let skipped = |about| Finding::unchecked(about, NO_QUORUM);
+        found.extend(["topics", "transactions", "queues"].map(skipped));
+        return Ok(found);
+    }
+    match examine_topics(admin, cluster, commands).await {
+        Ok(of_topics) => found.extend(of_topics),
+        Err(failure) => found.push(Finding::unchecked("topics", failure.message())),
+    }
     found.extend(transactions::examine(admin, cluster, commands).await);
     found.extend(queues::examine(admin, commands).await);
-    let health = health::examine(admin, commands).await?;
-    found.extend(health.checks.into_iter().map(of_check));
-    found.extend(health.warnings.into_iter().map(|fault| Finding::warning("cluster", fault.problem, fault.remedy)));
+    Ok(found)
+}
+
+async fn examine_topics(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Result<Vec<Finding>, Failure> {
+    let names = cluster.topics.keys().map(String::as_str);
+    let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await?;
+    let mut found = findings::of_topics(cluster, &min_isrs, commands);
+    found.extend(examine_tiering(admin, cluster, commands).await?);
     Ok(found)
 }
 
@@ -82,9 +102,15 @@ async fn examine_broker(admin: &Admin, broker: &BrokerInfo, commands: &Commands)
     }
 }
 
-fn of_check(check: Check) -> Finding {
-    match check.fault {
+/// A check that could not run is bad unless a failed one explains it, so that the exit code is that of `cluster health`.
+fn of_health(health: &Examination) -> Vec<Finding> {
+    let has_failures = health.checks.iter().any(Check::has_failed);
+    let of_check = |check: &Check| match check.fault.clone() {
         None => Finding::good("cluster", check.summary()),
+        Some(fault) if check.is_unknown && has_failures => Finding::warning("cluster", fault.problem, fault.remedy),
         Some(fault) => Finding::bad("cluster", fault.problem, fault.remedy),
-    }
+    };
+    let warnings =
+        health.warnings.iter().map(|fault| Finding::warning("cluster", fault.problem.clone(), &fault.remedy));
+    health.checks.iter().map(of_check).chain(warnings).collect()
 }

@@ -6,15 +6,26 @@ use thalweg_client::admin::{Admin, OpenTransaction, TransactionDescription};
 use thalweg_client::{ClientError, Metadata};
 use thalweg_model::ProducerId;
 
-use super::findings::Finding;
+use super::findings::{Finding, Level};
 use crate::admin::commands::Commands;
-use crate::admin::txn::{abort_command, open_in, open_ms, timeout_ms};
+use crate::admin::txn::{abort_command, ask_leaders, open_in, open_ms, timeout_ms};
 use crate::common::text::shell_word;
 use crate::common::time;
 
 /// Starts from the partitions, so that it also finds transactions that no coordinator has open.
 pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Vec<Finding> {
-    let open = oldest_of_each_partition(open_in(admin, cluster, |_| true).await);
+    let (open, answered_count) = ask_leaders(admin, cluster, |_| true).await;
+    let mut found = judge(admin, cluster, oldest_of_each_partition(open), commands).await;
+    let count: usize = cluster.topics.values().map(|topic| topic.partitions.len()).sum();
+    if answered_count < count {
+        found.retain(|finding| finding.level != Level::Good);
+        let cause = format!("{} of {count} partition(s) have no leader that responds", count - answered_count);
+        found.push(Finding::unchecked(ABOUT, &cause));
+    }
+    found
+}
+
+async fn judge(admin: &Admin, cluster: &Metadata, open: Vec<OpenTransaction>, commands: &Commands) -> Vec<Finding> {
     if open.is_empty() {
         return vec![Finding::good(ABOUT, "no leader reports an open transaction".to_owned())];
     }

@@ -6,8 +6,9 @@ use thalweg_client::admin::report::BrokerReport;
 use thalweg_client::admin::{Admin, LogDir};
 use thalweg_client::{ClientError, Metadata};
 use thalweg_model::NodeId;
+use thalweg_wire::health::MetadataLag;
 
-use super::{ADMIN_BROKER, Check, Examination, Fault, replicas};
+use super::{ADMIN_BROKER, Check, Examination, Fault, RESPONSE_TIMEOUT, replicas};
 use crate::admin::commands::Commands;
 use crate::common::format::bytes;
 
@@ -68,20 +69,20 @@ fn remedy_for_dead(id: NodeId, cluster: &Metadata, commands: &Commands) -> Strin
     format!("start broker {id}, or read its log if it runs; if it is gone for good: {if_lost}")
 }
 
-/// Fails for a broker that is far behind the feed. Also returns whether the broker has stopped serving.
-///
-/// `None` if the broker is current or does not respond; [`examine`] reports the latter.
-pub async fn metadata_lag(admin: &Admin, id: NodeId) -> Option<(Check, bool)> {
-    let lag =
-        tokio::time::timeout(LAG_TIMEOUT, admin.metadata_lag(id)).await.ok()?.ok()?.filter(|lag| lag.is_behind)?;
+/// `None` unless the broker says that it has stopped serving because of its metadata lag. [`examine`] reports the other cases.
+pub async fn stopped_by_lag(admin: &Admin, id: NodeId) -> Option<Check> {
+    let lag = tokio::time::timeout(LAG_TIMEOUT, admin.metadata_lag(id)).await.ok()?.ok()??;
+    lag.has_stopped.then(|| lagging(id, &lag))
+}
+
+fn lagging(id: NodeId, lag: &MetadataLag) -> Check {
     let seconds = lag.lag_ms / 1_000;
     let effect = if lag.has_stopped { "serves no client" } else { "enforces ACLs and settings that may be outdated" };
-    let check = Check::new("the broker's metadata is current", format!("broker {id}: {seconds} s behind")).failing(
+    Check::new("the broker's metadata is current", format!("broker {id}: {seconds} s behind")).failing(
         format!("broker {id} has metadata that is {seconds} s behind the coordinators', and {effect}"),
         "read its log, and check its disks and its network path to the coordinators; restart it if the lag grows"
             .to_owned(),
-    );
-    Some((check, lag.has_stopped))
+    )
 }
 
 /// The checks that need a response from the broker itself.
@@ -89,6 +90,7 @@ pub async fn examine(admin: &Admin, id: NodeId, commands: &Commands) -> Examinat
     let mut found = Examination::default();
     let requests = async {
         Ok::<_, ClientError>((
+            admin.metadata_lag(id).await?,
             admin.log_dirs(id).await?,
             admin.broker_health(id).await?,
             replicas::checks(admin, id, commands).await?,
@@ -98,8 +100,8 @@ pub async fn examine(admin: &Admin, id: NodeId, commands: &Commands) -> Examinat
         Ok(responses) => responses.map_err(|error| error.to_string()),
         Err(_) => Err(format!("timed out after {} s", RESPONSE_TIMEOUT.as_secs())),
     };
-    let (dirs, health, damaged) = match responses {
-        Ok((dirs, health, damaged)) => (dirs, health.unwrap_or_default(), damaged),
+    let (lag, dirs, health, damaged) = match responses {
+        Ok((lag, dirs, health, damaged)) => (lag, dirs, health.unwrap_or_default(), damaged),
         Err(error) => {
             found.checks.push(Check::new("the broker answers", format!("broker {id}: {error}")).failing(
                 format!("broker {id} does not respond: {error}"),
@@ -108,6 +110,7 @@ pub async fn examine(admin: &Admin, id: NodeId, commands: &Commands) -> Examinat
             return found;
         }
     };
+    found.checks.extend(lag.filter(|lag| lag.is_behind).map(|lag| lagging(id, &lag)));
     found.checks.extend(dirs.iter().map(|dir| disk(id, dir, health.reserve_bytes, commands)));
     found.checks.extend(damaged);
     if health.is_cut_off {
@@ -167,7 +170,6 @@ fn disk(id: NodeId, dir: &LogDir, reserve_bytes: u64, commands: &Commands) -> Ch
     check.failing(problem, format!("add or free space, or lower retention; {used}, {look}"))
 }
 
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Short, because it comes before the other checks and delays the report of a broker that hangs.
 const LAG_TIMEOUT: Duration = Duration::from_secs(2);
 /// Below this share of the volume a disk counts as nearly full.

@@ -1,24 +1,24 @@
 //! The health checks of tiered storage.
 
-use std::time::Duration;
-
-use futures_util::future::join_all;
 use thalweg_client::Metadata;
 use thalweg_client::admin::Admin;
 use thalweg_model::NodeId;
 use thalweg_wire::tiering::{BucketHealth, BucketProblem, ProblemCause};
-use tokio::time::timeout;
 
 use super::{Check, Examination, Fault};
 use crate::admin::commands::Commands;
 use crate::common::format::bytes;
 use crate::common::time::span;
 
-/// Empty for a cluster without a bucket. A broker that does not respond fails another check.
+/// Empty for a cluster without a bucket.
 pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Examination {
-    let ask = async |id: NodeId| Some((id, timeout(RESPONSE_TIMEOUT, admin.bucket_health(id)).await.ok()?.ok()??));
-    let reports: Vec<_> = join_all(cluster.brokers.keys().map(|id| ask(*id))).await.into_iter().flatten().collect();
-    judge(&reports, commands)
+    let (reports, gap) = super::reports(cluster, |id| admin.bucket_health(id)).await;
+    let mut found = judge(&reports, commands);
+    if let Some(gap) = gap {
+        found.checks.extend(reports.is_empty().then(|| Check::new(NAME, String::new())));
+        found.doubt_passed(&gap);
+    }
+    found
 }
 
 fn judge(reports: &[(NodeId, BucketHealth)], commands: &Commands) -> Examination {
@@ -132,7 +132,6 @@ fn describe(id: NodeId, problem: &BucketProblem, commands: &Commands) -> Fault {
 
 const NAME: &str = "the bucket works";
 const CHECK_ACCESS: &str = "check the object store or its mount, the broker's network path to it and its credentials";
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {

@@ -1,28 +1,24 @@
 //! The health check of the nodes' wall clocks.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use futures_util::future::join_all;
 use thalweg_client::Metadata;
 use thalweg_client::admin::Admin;
 use thalweg_wire::clocks::{ClockDoubt, DoubtCause};
-use tokio::time::timeout;
 
 use super::{Check, Examination, Fault};
 use crate::admin::commands::Commands;
 use crate::common::time::span;
 
-/// Empty if no broker reports on clocks. A broker that does not respond fails another check.
+/// Empty if no broker reports on clocks.
 pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Examination {
-    let requests = cluster.brokers.keys().map(|id| timeout(RESPONSE_TIMEOUT, admin.clocks(*id)));
-    let reports: Vec<_> = join_all(requests).await.into_iter().flatten().flatten().flatten().collect();
+    let (reports, gap) = super::reports(cluster, |id| admin.clocks(id)).await;
     let mut found = Examination::default();
-    if reports.is_empty() {
+    if reports.is_empty() && gap.is_none() {
         return found;
     }
     let doubts: BTreeMap<&str, &ClockDoubt> =
-        reports.iter().flat_map(|report| &report.doubts).map(|doubt| (doubt.node.as_str(), doubt)).collect();
+        reports.iter().flat_map(|(_, report)| &report.doubts).map(|doubt| (doubt.node.as_str(), doubt)).collect();
     let accept = commands.line("cluster accept-clocks");
     for doubt in doubts.into_values() {
         let problem = format!("{}, so expiry is held back", describe(doubt));
@@ -39,6 +35,9 @@ pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> 
     if found.checks.is_empty() {
         found.checks.push(Check::new(NAME, "none has jumped or disagrees".to_owned()));
     }
+    if let Some(gap) = gap {
+        found.doubt_passed(&gap);
+    }
     found
 }
 
@@ -54,6 +53,5 @@ pub fn describe(doubt: &ClockDoubt) -> String {
 }
 
 const NAME: &str = "the clocks are steady";
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A shorter downtime delays expiry too little to mention.
 const REBOOT_MS_MAX: i64 = 3_600_000;

@@ -9,10 +9,15 @@ use crate::admin::commands::Commands;
 use crate::admin::link::problems::problems;
 use crate::admin::link::status::LinkStatus;
 
-/// Empty for a cluster without a link. A broker that does not respond fails another check.
+/// Empty for a cluster without a link.
 pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Examination {
     let mut found = Examination::default();
-    for status in LinkStatus::fetch_from(admin, cluster, "", &mut Notes::new()).await.unwrap_or_default() {
+    let mut gaps = Notes::new();
+    let links = LinkStatus::fetch_from(admin, cluster, "", &mut gaps).await.unwrap_or_else(|failure| {
+        found.checks.push(Check::new(NAME, String::new()).unknown(failure.message()));
+        Vec::new()
+    });
+    for status in links {
         let lag = status.lag().map_or_else(String::new, |lag| format!(", {} record(s) behind", lag.count));
         let check = Check::new(
             NAME,
@@ -23,6 +28,9 @@ pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> 
         found.warnings.extend(others.into_iter().map(|one| one.fault));
         found.checks.extend(serious.is_empty().then(|| check.clone()));
         found.checks.extend(serious.into_iter().map(|one| Check { fault: Some(one.fault), ..check.clone() }));
+    }
+    if let Some(gap) = gaps.first() {
+        found.doubt_passed(gap);
     }
     found
 }

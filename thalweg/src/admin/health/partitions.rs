@@ -19,12 +19,19 @@ pub fn checks(cluster: &Metadata, min_isrs: &BTreeMap<String, i64>, commands: &C
     let start = format!("start the brokers that hold their replicas: {list} names them; if they are gone, see {elect}");
     let wait = format!("start the brokers that are down, or wait while they catch up: {list} names them");
     let short = "are below min.insync.replicas and refuse acks=all";
+    let mut has_minimum = check(cluster, "every partition has min.insync.replicas", short, &wait, is_short);
+    let mut unread = cluster.topics.values().filter(|topic| !min_isrs.contains_key(&topic.name));
+    if has_minimum.fault.is_none()
+        && let Some(topic) = unread.find(|topic| topic.partitions.iter().any(|one| one.isr.len() < one.replicas.len()))
+    {
+        has_minimum = has_minimum.unknown(&format!("the configuration of topic {} could not be read", topic.name));
+    }
     [
         check(cluster, "every partition has a leader", "have no leader", &start, |_, one| one.leader.is_none()),
         check(cluster, "every replica is in sync", "have a replica out of sync", &wait, |_, one| {
             one.isr.len() < one.replicas.len()
         }),
-        check(cluster, "every partition has min.insync.replicas", short, &wait, is_short),
+        has_minimum,
     ]
 }
 
@@ -91,6 +98,8 @@ mod tests {
         assert_eq!(good(&cluster(Some(1), &[1, 2])), [true, true, true]);
         assert_eq!(good(&cluster(None, &[1, 2])), [false, true, true]);
         assert_eq!(good(&cluster(Some(1), &[1])), [true, false, false]);
+        let [.., unread] = checks(&cluster(Some(1), &[1]), &BTreeMap::new(), &Commands::default());
+        assert!(unread.is_unknown && unread.fault.is_some());
         let [leader, ..] = checked(&cluster(None, &[]));
         assert_eq!(leader.detail, "1 of 1: t-0");
         assert_eq!(leader.fault.unwrap().problem, "1 of 1 partition(s) have no leader: t-0");

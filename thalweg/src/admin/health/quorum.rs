@@ -9,7 +9,7 @@ use thalweg_client::admin::Admin;
 use thalweg_client::{ClientError, Metadata};
 use thalweg_wire::health::{MemberHealth, MemberState, QuorumReport};
 
-use super::Check;
+use super::{Check, NO_QUORUM};
 use crate::admin::commands::Commands;
 use crate::common::text::shell_word;
 
@@ -62,10 +62,14 @@ pub fn checks(report: &QuorumReport, commands: &Commands) -> Vec<Check> {
     vec![quorum, voters.failing(format!("{share} voter(s) are out of sync: {states}"), remedies.join(". "))]
 }
 
+pub fn is_lost(check: &Check) -> bool {
+    check.name == HAS_QUORUM && check.fault.as_ref().is_some_and(|fault| fault.problem.starts_with(NO_QUORUM))
+}
+
 fn no_quorum(report: &QuorumReport) -> Check {
     let running: Vec<&str> = running(report).map(|voter| voter.address.as_str()).collect();
     let check = |detail: String, remedy: String| {
-        let problem = format!("the coordinators have no quorum: {detail}");
+        let problem = format!("{NO_QUORUM}: {detail}");
         Check::new(HAS_QUORUM, detail).failing(problem, remedy)
     };
     if running.is_empty() {

@@ -31,15 +31,22 @@ impl Health {
     }
 }
 
+/// Failures come first, and the first one is the likeliest cause of the others.
 fn table(found: &Examination) -> Table {
     let mut table = Table::new(&["", "CHECK"]);
-    for check in found.checks.iter().filter(|check| check.fault.is_none()) {
-        table.row(vec!["ok".to_owned(), check.summary()]);
-    }
-    let faults = found.checks.iter().filter_map(|check| Some(("BAD", check.fault.as_ref()?)));
-    for (mark, fault) in found.warnings.iter().map(|fault| ("warn", fault)).chain(faults) {
+    let faults = |is_unknown| {
+        found.checks.iter().filter(move |check| check.is_unknown == is_unknown).filter_map(|check| check.fault.as_ref())
+    };
+    let warnings = found.warnings.iter().map(|fault| ("warn", fault));
+    for (mark, fault) in faults(false).map(|fault| ("BAD", fault)).chain(warnings) {
         table.row(vec![mark.to_owned(), fault.problem.clone()]);
         table.row(vec![String::new(), format!("-> {}", fault.remedy)]);
+    }
+    for fault in faults(true) {
+        table.row(vec!["?".to_owned(), fault.problem.clone()]);
+    }
+    for check in found.checks.iter().filter(|check| check.fault.is_none()) {
+        table.row(vec!["ok".to_owned(), check.summary()]);
     }
     table
 }

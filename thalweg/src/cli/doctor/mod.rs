@@ -3,7 +3,6 @@
 mod listeners;
 
 use clap::{Args, Subcommand};
-use serde_json::json;
 use thalweg_client::{Client, Metadata};
 
 use self::listeners::Listeners;
@@ -49,15 +48,7 @@ impl Doctor {
 
     fn show(&self, client: &Client, cluster: &Metadata, found: &[Finding]) -> Result<(), Failure> {
         if self.output.format.is_data() {
-            let entry = |finding: &Finding| {
-                json!({
-                    "level": finding.level.name(),
-                    "about": finding.about,
-                    "what": finding.what,
-                    "remedy": finding.remedy,
-                })
-            };
-            return print_value(self.output.format, &found.iter().map(entry).collect());
+            return print_value(self.output.format, &found.iter().map(Finding::to_json).collect());
         }
         let mut table = Table::new(&["", "ABOUT", "WHAT"]);
         for finding in found {

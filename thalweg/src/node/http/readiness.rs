@@ -3,7 +3,10 @@
 //!
 //! A node only waits for leaders that exist, and serves while it waits, so a cold start cannot deadlock. Once it has caught
 //! up it stays ready; otherwise a load peak could take every node out of a load balancer at once. The exception is a broker
-//! that has stopped serving because its metadata is too old.
+//! that has stopped serving, because its lease has ended or its metadata is too old.
+//!
+//! A node without a broker stays ready without a quorum. Its readiness only decides whether an orchestrator starts the other
+//! coordinators and publishes its name to them, and they need both to elect a leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -55,6 +58,10 @@ impl CatchUpGate {
     pub fn check(&self, broker: Option<&Services>) -> Result<(), String> {
         if let Some(lag) = broker.map(Services::metadata_lag).filter(|lag| lag.has_stopped) {
             return Err(format!("not serving: its metadata is {} s behind the coordinators'", lag.lag_ms / 1_000));
+        }
+        if broker.is_some_and(|broker| !broker.may_lead()) {
+            return Err("not serving: the coordinators have no quorum, cannot be reached, or have fenced this broker"
+                .to_owned());
         }
         if let Some(broker) = broker.filter(|_| !self.has_been_in_sync.load(Ordering::Relaxed)) {
             let CatchUp { replica_count, behind_count, leaderless_count } =
