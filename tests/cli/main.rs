@@ -1,6 +1,7 @@
 //! The command line, and the client library that it is built on.
 
 mod basics;
+mod bundle;
 mod destructive;
 mod export;
 mod input;

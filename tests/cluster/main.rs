@@ -8,4 +8,5 @@ mod metadata_lag;
 mod metrics;
 mod moves;
 mod recovery;
+mod removal;
 mod replication;

@@ -256,6 +256,9 @@ fn a_cluster_grows_and_shrinks_by_plans_that_end_by_themselves() {
         stuck.code == 1 && stuck.err.contains("cannot leave broker 3") && stuck.err.contains("is not empty"),
         "{stuck:?}"
     );
+    assert_eq!(stuck.err.matches("cannot leave").count(), 1, "{stuck:?}");
+    let states = cli.json("broker list").as_array().unwrap().iter().map(|one| one["state"].clone()).collect::<Vec<_>>();
+    assert_eq!(states, ["active", "active", "drain-blocked", "drained", "drained"]);
     cli.ok("broker undrain 3");
     assert!(cli.run("broker remove 5").err.contains("stop it first"));
     assert_eq!(cluster.stop(4), Some(0));

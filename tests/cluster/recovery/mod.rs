@@ -1,7 +1,7 @@
 //! Recovery on real nodes: the procedures of docs/RECOVERY.md, and further accidents of the coordinators' data.
 
 mod lost_node;
-mod nodes;
+pub mod nodes;
 mod page;
 mod procedures;
 

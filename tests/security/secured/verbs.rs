@@ -37,7 +37,7 @@ fn every_verb_works_with_the_generated_profile() {
 }
 
 const VERBS: &str = "\
-cluster info; cluster health; doctor => every port is secured; doctor listeners; top --once
+cluster info; cluster health; doctor => every port is secured; doctor listeners; top --once; debug bundle - => 0 part(s) missing
 topic create t -r 2; topic list; topic describe t; topic alter t --set retention.ms=-1; topic produce t
 topic consume t -e -G g; topic why-kept t; export t --dir ~/export --group export
 group list; group describe g; group explain g; group seek g --to earliest; group offset-delete g -t t; group delete export

@@ -63,6 +63,8 @@ impl Commands {
 
 const USE_GRPC: &[&str] = &[
     "coordinator",
+    "node remove",
+    "debug bundle",
     "cluster token",
     "cluster upgrade",
     "cluster backup",

@@ -14,6 +14,7 @@ use thalweg_wire::history::{GroupLag, ThroughputSample};
 
 use crate::admin::Notes;
 use crate::admin::broker::describe::log_dir_value;
+use crate::admin::broker::state::state;
 use crate::admin::failure::{Failure, is_denial};
 
 /// The brokers of the cluster, including those that are down.
@@ -40,6 +41,7 @@ pub async fn brokers(admin: &Admin, cluster: &Metadata, notes: &mut Notes) -> Re
             "up": !broker.is_fenced && dirs.contains_key(&node),
             "cordoned": broker.is_cordoned,
             "draining": broker.is_draining,
+            "state": state(&placement, broker),
             "leaders": count.leaders,
             "replicas": count.replicas,
             "out_of_sync": count.out_of_sync,

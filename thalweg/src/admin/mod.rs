@@ -2,6 +2,7 @@
 
 pub mod acl;
 pub mod broker;
+pub mod bundle;
 pub mod commands;
 pub mod configs;
 pub mod doctor;

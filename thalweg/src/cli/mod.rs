@@ -8,6 +8,7 @@ mod broker;
 mod cluster;
 mod completion;
 mod coordinator;
+mod debug;
 mod dev;
 mod doctor;
 mod export;
@@ -17,6 +18,7 @@ mod health;
 mod link;
 mod log;
 mod man;
+mod node;
 mod parser;
 mod partition;
 mod perf;
@@ -82,6 +84,9 @@ enum Command {
     /// Inspect, drain, cordon and remove brokers
     #[command(subcommand)]
     Broker(broker::BrokerCommand),
+    /// Remove nodes from the cluster
+    #[command(subcommand)]
+    Node(node::NodeCommand),
     /// List, move and verify partitions, and change their leaders
     #[command(subcommand)]
     Partition(partition::PartitionCommand),
@@ -98,6 +103,9 @@ enum Command {
     Perf(perf::PerfCommand),
     /// Diagnose listeners, disks, limits, clocks, topics, transactions and clients
     Doctor(doctor::Doctor),
+    /// Collect diagnostics for a bug report
+    #[command(subcommand)]
+    Debug(debug::DebugCommand),
     /// Check that the local node is ready, for containers and service managers
     Health(health::Health),
     /// Watch topics, groups, lag, throughput and health on one screen
@@ -152,6 +160,8 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Acl(command) => in_runtime(acl::run(command)),
         Command::Cluster(command) => in_runtime(cluster::run(command)),
         Command::Broker(command) => in_runtime(broker::run(command)),
+        Command::Node(command) => in_runtime(node::run(command)),
+        Command::Debug(command) => in_runtime(debug::run(command)),
         Command::Partition(command) => in_runtime(partition::run(command)),
         Command::Rebalance(command) => in_runtime(rebalance::run(command)),
         Command::Link(command) => in_runtime(link::run(command)),

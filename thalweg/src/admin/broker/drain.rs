@@ -5,22 +5,30 @@ use thalweg_client::admin::placement::Order;
 use thalweg_coordinator::planner::Goals;
 
 use super::check_registered;
+use super::obstacles::{first_names, held_by, obstacles};
 use crate::admin::Notes;
 use crate::admin::failure::Failure;
 use crate::admin::rebalance::plan::{Moves, plan_moves};
 use crate::admin::rebalance::situation::Situation;
 
 /// Marks a broker as draining and starts the moves that empty it.
+///
+/// # Errors
+/// Some replicas cannot leave. The broker stays draining, and the other replicas move.
 pub async fn start(admin: &Admin, id: i32, notes: &mut Notes) -> Result<Moves, Failure> {
     check_registered(&admin.placement().await?, id)?;
     admin.order(&Order::Mark { broker: id, cordoned: None, draining: Some(true) }).await?;
     notes.push(format!("broker {id} is draining and gets no new replicas"));
-    let moves = plan_moves(&Situation::fetch(admin, false, notes).await?, Goals::NONE, 0);
+    let situation = Situation::fetch(admin, false, notes).await?;
+    let moves = plan_moves(&situation, Goals::NONE, 0);
     if !moves.steps.is_empty() {
         admin.order(&Order::Start { steps: moves.steps.clone() }).await?;
         notes.push(format!("started {} move(s); they continue if this command is interrupted", moves.steps.len()));
     }
-    Ok(moves)
+    match obstacles(&situation.report, &[id]).as_slice() {
+        [] => Ok(moves),
+        found => Err(not_empty(id, &found.join(". "))),
+    }
 }
 
 /// Stops a drain and cancels its remaining moves.
@@ -37,43 +45,22 @@ pub async fn stop(admin: &Admin, id: i32, notes: &mut Notes) -> Result<(), Failu
     Ok(())
 }
 
-/// Checks the result once `moves` have ended.
+/// Checks the result once the moves have ended.
 ///
 /// # Errors
-/// The broker still holds replicas; the notes name them.
-pub async fn check_empty(admin: &Admin, id: i32, moves: &Moves, notes: &mut Notes) -> Result<(), Failure> {
-    notes.extend(moves.stuck.iter().cloned());
-    let report = admin.placement().await?;
-    let (mut left, mut last) = (Vec::new(), Vec::new());
-    for topic in &report.topics {
-        for (index, partition) in (0..).zip(&topic.partitions) {
-            if partition.isr == [id] {
-                last.push(format!("{}-{index}", topic.name));
-            } else if partition.replicas.contains(&id) {
-                left.push(format!("{}-{index}", topic.name));
-            }
-        }
-    }
-    if last.is_empty() && left.is_empty() {
-        notes.push(format!(
-            "broker {id} holds no replicas; stop it, then unregister it with `thalweg broker remove {id}`"
-        ));
-        return Ok(());
-    }
-    if !last.is_empty() {
-        notes.push(format!("broker {id} holds the last in-sync copy of {}; do not stop it", first_names(&last)));
-    }
+/// The broker still holds replicas.
+pub async fn check_empty(admin: &Admin, id: i32, notes: &mut Notes) -> Result<(), Failure> {
+    let left = held_by(&admin.placement().await?, &[id]);
     if !left.is_empty() {
-        notes.push(format!("broker {id} still holds {}", first_names(&left)));
+        return Err(not_empty(id, &format!("it still holds {}", first_names(&left))));
     }
-    Err(Failure::failed(format!(
-        "broker {id} is not empty; start or uncordon brokers that can take the rest and type `thalweg broker drain {id}` again, or \
-         `thalweg broker undrain {id}`"
-    )))
+    notes.push(format!("broker {id} holds no replicas; `thalweg node remove {id}` takes its node out of the cluster"));
+    Ok(())
 }
 
-/// The first few names.
-fn first_names(names: &[String]) -> String {
-    let shown = names.iter().take(10).map(String::as_str).collect::<Vec<_>>().join(", ");
-    if names.len() > 10 { format!("{shown} and {} more", names.len() - 10) } else { shown }
+fn not_empty(id: i32, cause: &str) -> Failure {
+    Failure::failed(format!(
+        "broker {id} is not empty and must keep its data: {cause}. Repeat `thalweg broker drain {id}` later, or end the drain \
+         with `thalweg broker undrain {id}`"
+    ))
 }

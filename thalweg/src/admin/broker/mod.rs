@@ -2,7 +2,10 @@
 
 pub mod describe;
 pub mod drain;
+pub mod obstacles;
+pub mod removal;
 pub mod safe_to_restart;
+pub mod state;
 
 use thalweg_client::Client;
 use thalweg_client::admin::placement::PlacementReport;

@@ -29,6 +29,6 @@ impl Drain {
             }
             watch(&admin, &moves.steps).await?;
         }
-        with_notes(async |notes| drain::check_empty(&admin, self.id, &moves, notes).await).await
+        with_notes(async |notes| drain::check_empty(&admin, self.id, notes).await).await
     }
 }

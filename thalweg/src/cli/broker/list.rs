@@ -1,9 +1,12 @@
 //! `thalweg broker list`.
 
 use clap::Args;
+use thalweg_client::ClientError;
 use thalweg_client::admin::LogDir;
+use thalweg_client::admin::placement::PlacementReport;
 
 use crate::admin::broker::describe::BrokerDetails;
+use crate::admin::broker::state::state;
 use crate::admin::failure::Failure;
 use crate::admin::traffic::Traffic;
 use crate::cli::shared::connection::Connection;
@@ -22,22 +25,36 @@ impl List {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let cluster = admin.cluster().await?;
-        // Apache Kafka has no such report.
-        for fenced in admin.explain_any_broker().await.unwrap_or_default().brokers.iter().filter(|one| one.is_fenced) {
+        let placement = match admin.placement().await {
+            // Apache Kafka has no such report.
+            Err(ClientError::UnsupportedApi { .. }) => PlacementReport::default(),
+            report => report?,
+        };
+        let state_of = |found: &BrokerDetails| {
+            placement.brokers.iter().find(|one| one.id == found.broker.node.0).map(|one| state(&placement, one))
+        };
+        for fenced in placement.brokers.iter().filter(|one| one.is_fenced) {
             let health = self.connection.commands().line("cluster health");
-            note(&format!("broker {} is down or fenced and is not listed; see {health}", fenced.node_id));
+            let drain = if fenced.is_draining { format!(" ({})", state(&placement, fenced)) } else { String::new() };
+            note(&format!("broker {} is down or fenced{drain} and is not listed; see {health}", fenced.id));
         }
         let mut brokers = Vec::new();
         for broker in cluster.brokers.values() {
             brokers.push(BrokerDetails::fetch(&admin, &cluster, broker).await?);
         }
         if self.output.format.is_data() {
-            return print_value(self.output.format, &brokers.iter().map(BrokerDetails::to_json).collect());
+            let value = |found: &BrokerDetails| {
+                let mut value = found.to_json();
+                value["state"] = state_of(found).into();
+                value
+            };
+            return print_value(self.output.format, &brokers.iter().map(value).collect());
         }
         let mut headings = vec!["BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "SIZE"];
         if self.output.format.is_wide() {
             headings.extend(["OUT-OF-SYNC", "FREE", "IN", "OUT"]);
         }
+        headings.push("STATE");
         let mut table = Table::new(&headings);
         for found in &brokers {
             let mut row = vec![
@@ -54,6 +71,7 @@ impl List {
                 let node = std::iter::once(found.broker.node);
                 row.extend(with_notes(async |notes| Traffic::ask(&admin, node, notes).await).await?.sum().cells());
             }
+            row.push(state_of(found).unwrap_or("-").to_owned());
             table.row(row);
         }
         table.print()

@@ -18,7 +18,7 @@ use crate::cli::shared::connection::Connection;
 
 #[derive(Debug, Subcommand)]
 pub enum BrokerCommand {
-    /// List brokers with their replica counts and sizes
+    /// List brokers with their replica counts, sizes and states
     List(list::List),
     /// Show a broker's partitions, disks and configuration
     Describe(describe::Describe),
@@ -30,7 +30,7 @@ pub enum BrokerCommand {
     Cordon(OneBroker),
     /// Allow new replicas on a broker again
     Uncordon(OneBroker),
-    /// Unregister a broker that is empty and stopped
+    /// Unregister a broker that is empty and stopped; `thalweg node remove` does every step
     Remove(OneBroker),
     /// Check that a broker can restart without an outage
     SafeToRestart(SafeToRestart),

@@ -47,6 +47,7 @@ const PATHS: &[(&str, &str, Role)] = &[
     ("cluster restore", "config", Role::Input),
     ("cluster token create", "out", Role::Output),
     ("coordinator recover", "config", Role::Input),
+    ("debug bundle", "file", Role::Output),
     ("log dump", "paths", Role::Input),
     ("log verify", "paths", Role::Input),
     ("rebalance plan", "out", Role::Output),

@@ -1,6 +1,7 @@
 //! HTTP for operators: metrics, health and the console.
 
 pub mod console;
+pub mod diagnostics;
 pub mod exposure;
 pub mod metrics;
 mod readiness;

@@ -11,6 +11,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
 
+use super::recent_log::RecentLog;
 use crate::common::text::printable;
 use crate::node::config::LogFormat;
 
@@ -26,7 +27,7 @@ pub fn start(format: LogFormat, level: &str) -> Result<()> {
     }
     let parsed = EnvFilter::try_new(&filter).with_context(|| format!("invalid log.level '{level}'; {LEVELS}"))?;
     let (reloadable, handle) = reload::Layer::new(parsed);
-    let filtered = tracing_subscriber::registry().with(reloadable);
+    let filtered = tracing_subscriber::registry().with(reloadable).with(RecentLog);
     // A failed write would be reported with `eprintln!`, which panics if standard error is a file on a full disk.
     let logs = tracing_subscriber::fmt::layer().with_writer(io::stderr).log_internal_errors(false);
     match format {

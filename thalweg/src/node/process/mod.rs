@@ -3,5 +3,6 @@
 pub mod logging;
 pub mod memory;
 pub mod parent;
+pub mod recent_log;
 pub mod shutdown;
 pub mod stdio;

@@ -187,8 +187,10 @@ async fn serve(
     let console = http::console::settings(config, &properties)?;
     let console = crate::console::router(console, broker.as_ref(), coordinator, stop.clone())?;
     let services = broker.as_ref().map(|broker| Arc::clone(broker.services()));
+    let exposition = Arc::new(exposition);
+    http::diagnostics::install(config, &exposition, services.as_deref(), coordinator)?;
     let security = http_settings.map(|settings| settings.load(&properties, services, &exposure)).transpose()?;
-    let http_address = http::start(config.http.listen, Arc::new(exposition), console, stop.clone(), security).await?;
+    let http_address = http::start(config.http.listen, exposition, console, stop.clone(), security).await?;
     let node = Node { broker, http_address, coordinator_address: coordinator.map(Coordinator::local_addr) };
 
     let mut clocks = std::pin::pin!(clocks.run(

@@ -26,13 +26,13 @@ use crate::node::identity;
 pub struct Connect {
     /// Coordinator addresses, comma-separated host:port [default: discovered through a broker]
     #[arg(long, env = "THALWEG_COORDINATORS", value_delimiter = ',', value_name = "ADDRESSES")]
-    coordinators: Vec<String>,
+    pub coordinators: Vec<String>,
     /// For a cluster with node identity: a directory with ca.pem, and with ca.key or admin.pem and admin.key [default:
     /// --tls-ca and --tls-cert, if that is an admin's certificate]
     #[arg(long, env = "THALWEG_IDENTITY_DIR", value_name = "DIR")]
     identity_dir: Option<PathBuf>,
     #[command(flatten)]
-    connection: Connection,
+    pub connection: Connection,
 }
 
 /// The addresses to try, in order, and their source.
@@ -98,7 +98,7 @@ impl Connect {
         given.map(|(name, value)| format!(" --{name} {}", shell_word(&value))).collect()
     }
 
-    fn admin_tls(&self) -> Result<Option<Arc<NodeTls>>, Failure> {
+    pub fn admin_tls(&self) -> Result<Option<Arc<NodeTls>>, Failure> {
         let tls = match &self.identity_dir {
             Some(dir) => identity::admin_tls(dir).map(Some),
             None => self.connection.certificate()?.map_or(Ok(None), |(ca, files)| identity::tls_if_admin(&ca, &files)),
@@ -114,6 +114,11 @@ impl Coordinators {
 
     pub fn addresses(&self) -> &[String] {
         &self.addresses
+    }
+
+    /// The coordinator at `address`, with the same identity.
+    pub fn only(&self, address: &str) -> Coordinators {
+        Coordinators { addresses: vec![address.to_owned()], source: Source::Named, tls: self.tls.clone() }
     }
 
     /// Asks `address` first, if it is one of these.

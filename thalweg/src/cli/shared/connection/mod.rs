@@ -130,6 +130,11 @@ impl Connection {
         self.command_config.as_mut().map_or(Ok(None), |file| file.take(key, parse))
     }
 
+    /// Takes --timeout for a verb that gives it another meaning. Requests then have the default timeout.
+    pub fn take_timeout(&mut self) -> Option<Duration> {
+        self.timeout.take()
+    }
+
     /// Writes commands that reach the same cluster as this one.
     pub fn commands(&self) -> Commands {
         let flag = |name: &str, value: &String| format!(" {name} {}", shell_word(value));

@@ -1,0 +1,85 @@
+//! `thalweg node remove` on clusters of each shape.
+
+use serde_json::{Value, json};
+
+use crate::recovery::nodes::{Nodes, Shape};
+
+/// The values of `key` in the rows of a list.
+fn column(rows: &Value, key: &str) -> Value {
+    rows.as_array().into_iter().flatten().map(|row| row[key].clone()).collect()
+}
+
+fn start_fourth(nodes: &mut Nodes) {
+    nodes.start(4);
+    nodes.until("broker 4", |nodes| nodes.json("broker list")[3].is_object());
+}
+
+/// Goal: the founder leaves while it leads the coordinators and a partition, and stays out.
+fn the_leading_founder_is_removed(shape: Shape, refusal: &str) {
+    let mut nodes = Nodes::with_topic(shape, "t");
+    let cli = nodes.cli();
+    let crowded = cli.run("node remove 1 --yes");
+    assert!(crowded.code == 1 && crowded.err.contains("nothing was changed: 1 partition(s) (t-0)"), "{crowded:?}");
+    start_fourth(&mut nodes);
+    nodes.until("the lead", |_| cli.run("coordinator transfer 1").err.contains("coordinator 1 leads"));
+    let asked = cli.run("node remove 1");
+    assert!(asked.code == 2 && asked.err.contains(&format!("coordinator 1 at {}", nodes.grpc[&1])), "{asked:?}");
+    assert_eq!(column(&cli.json("broker list"), "state"), json!(["active", "active", "active", "active"]));
+
+    cli.ok(&format!("node remove {} --yes", nodes.kafka[&1]));
+    nodes.await_exit(1);
+    assert!(cli.ok("node remove 1 coordinator/1 --yes").err.contains("broker/1 is not in the cluster"));
+    nodes.start(1);
+    let last_line = nodes.await_exit(1);
+    assert!(["was removed", refusal].iter().any(|text| last_line.contains(text)), "{last_line}");
+    assert_eq!(column(&cli.json("coordinator list")["coordinators"], "id"), json!([2, 3]));
+    assert_eq!(column(&cli.json("broker list"), "replicas"), json!([1, 1, 1]));
+    assert_eq!(nodes.read("t -G g"), "b\n");
+}
+
+#[test]
+fn the_leading_founder_leaves_a_token_cluster() {
+    the_leading_founder_is_removed(Shape::Token, "was in this cluster");
+}
+
+#[test]
+fn the_leading_founder_leaves_a_secured_cluster() {
+    the_leading_founder_is_removed(Shape::Secured, "is revoked");
+}
+
+/// Goal: neither the quorum nor a last copy is given up, and a drain that was begun is continued. Method: node 3 is dead, and
+/// leaves together with nodes 2 and 4.
+#[test]
+fn dead_and_running_nodes_leave_a_static_cluster_together() {
+    let mut nodes = Nodes::with_data();
+    let cli = nodes.cli();
+    start_fourth(&mut nodes);
+    cli.ok("topic create last -r 1");
+    cli.ok("partition move last --to 3");
+    cli.ok("partition move t --to 3,4");
+    nodes.kill(3);
+    nodes.until("the fencing of broker 3", |nodes| {
+        nodes.json("broker list").as_array().is_some_and(|all| all.len() == 3)
+    });
+    for (names, refusal) in [("2", "the quorum would be lost"), ("3", "(last-0) cannot leave broker 3")] {
+        nodes.until(refusal, |_| {
+            let ran = cli.run(&format!("node remove {names}"));
+            ran.code == 1 && ran.err.contains(refusal)
+        });
+    }
+    cli.ok("topic delete last");
+    cli.ok("partition move t --to 4");
+    cli.ok("broker cordon 1");
+    cli.ok("broker drain 4 --no-wait");
+    cli.ok("broker uncordon 1");
+
+    cli.ok("node remove 2 3 4 --yes --timeout 3m");
+    for id in [2, 4] {
+        assert!(nodes.await_exit(id).contains("was removed"), "{}", nodes.log(id));
+    }
+    assert_eq!(column(&cli.json("coordinator list")["coordinators"], "id"), json!([1]));
+    assert_eq!(nodes.partition("t")["replicas"], json!([1]));
+    assert_eq!(nodes.read("t"), "a\nb\n");
+    cli.ok("cluster health");
+    assert!(cli.run("node remove 1 --yes").err.contains("no voter would be left"));
+}
