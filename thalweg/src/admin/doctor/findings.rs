@@ -88,19 +88,31 @@ pub fn of_node(
 }
 
 fn of_listeners(about: &str, report: &NodeReport, commands: &Commands) -> Vec<Finding> {
+    let is_loopback = |at: &str| at.starts_with("127.") || at.starts_with("localhost:") || at.starts_with("[::1]");
+    let port = |at: &str| at.rsplit(':').next().map(str::to_owned);
+    let for_others = report
+        .listeners
+        .iter()
+        .find(|listener| !is_loopback(&listener.address) && !listener.advertised.as_deref().is_some_and(is_loopback));
     let check = |listener: &thalweg_client::admin::report::ListenerReport| {
         let place = format!("listener {} on {}", listener.name, listener.address);
-        let is_open = !listener.address.starts_with("127.") && !listener.address.starts_with("[::1]");
-        let advertised_loopback =
-            |at: &String| at.starts_with("127.") || at.starts_with("localhost:") || at.starts_with("[::1]");
         match &listener.advertised {
-            Some(at) if is_open && advertised_loopback(at) => Finding::bad(
-                about,
-                format!("{place} advertises {at}, which clients on other machines cannot reach"),
-                commands.complete(
-                    "change broker.advertised unless clients use port forwarding; see `thalweg doctor listeners`",
-                ),
-            ),
+            Some(at) if !is_loopback(&listener.address) && is_loopback(at) => {
+                // Another port than the bound one can only be a forwarded one, as a container's published port is.
+                match for_others.filter(|_| port(at) != port(&listener.address)) {
+                    Some(other) => Finding::good(
+                        about,
+                        format!("{place} advertises the forwarded port {at}; other machines use {}", other.name),
+                    ),
+                    None => Finding::bad(
+                        about,
+                        format!("{place} advertises {at}, which clients on other machines cannot reach"),
+                        commands.complete(
+                            "change broker.advertised unless clients use port forwarding; see `thalweg doctor listeners`",
+                        ),
+                    ),
+                }
+            }
             Some(at) => Finding::good(about, format!("{place} advertises {at}")),
             None => Finding::good(about, format!("{place} advertises the address that each client connected to")),
         }
@@ -236,6 +248,20 @@ mod tests {
     #[test]
     fn a_healthy_broker_has_nothing_but_good_findings() {
         assert_eq!(levels(&healthy(), 9_990), []);
+    }
+
+    #[test]
+    fn a_forwarded_loopback_port_is_good_only_beside_a_listener_for_other_machines() {
+        let with = |first: &str, advertised: &str| {
+            let mut report = healthy();
+            report.listeners[0].address = first.into();
+            report.listeners[1].address = "0.0.0.0:19092".into();
+            report.listeners[1].advertised = Some(advertised.into());
+            levels(&report, 9_990)
+        };
+        assert_eq!(with("0.0.0.0:9092", "127.0.0.1:9094"), []);
+        assert_eq!(with("0.0.0.0:9092", "127.0.0.1:19092"), [Level::Bad]);
+        assert_eq!(with("127.0.0.1:9092", "127.0.0.1:9094"), [Level::Bad]);
     }
 
     #[test]
