@@ -87,6 +87,32 @@ fn in_sync(cli: &Cli, topic: &str) -> usize {
     listed[0]["isr"].as_array().map_or(0, Vec::len)
 }
 
+/// Goal: a preferred id never costs a broker its id or its data. Method: the first broker gets id 1 by assignment and then prefers
+/// 2; the second prefers 1. The second then loses its disk.
+#[test]
+fn a_preferred_broker_id_yields_to_stored_and_registered_ids() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let [mut coordinator, mut first, mut second, mut third] =
+        ["c", "1", "2", "3"].map(|name| Machine::new(folder.path(), name));
+    coordinator.start("--roles coordinator");
+    let broker = format!("--roles broker --coordinators {}", coordinator.coordinator);
+    let id_after_start = |machine: &mut Machine, preferred: u16| {
+        machine.start(&format!("{broker} --preferred-broker-id {preferred}"));
+        let line = format!("broker safe-to-restart {}", machine.kafka);
+        Cli::at(&machine.kafka).json(&line)["broker"].as_i64().expect("an id")
+    };
+    first.start(&broker);
+    first.signal(Signal::TERM);
+    assert_eq!(id_after_start(&mut second, 1), 2, "the stopped broker has id 1");
+    assert_eq!(id_after_start(&mut first, 2), 1, "the stored id");
+    assert_eq!(id_after_start(&mut third, 7), 7);
+    let ambiguous = Cli::at(&third.kafka).run("broker safe-to-restart 127.0.0.1");
+    assert!(ambiguous.code == 3 && ambiguous.err.contains("several brokers"), "{ambiguous:?}");
+    second.signal(Signal::TERM);
+    std::fs::remove_dir_all(&second.data_dir).expect("a data directory");
+    assert_eq!(id_after_start(&mut second, 9), 2, "the id that its address had");
+}
+
 /// Goal: a person starts one node, makes a token, starts two more with it, and may then lose any node. Method: an unmodified
 /// client writes from the first moment; the topic gets its replicas as brokers come; the first node is killed when three
 /// coordinators vote; compare what was acknowledged with what is there. A restart needs no token.

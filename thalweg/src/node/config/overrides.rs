@@ -23,6 +23,9 @@ pub struct Overrides {
     /// The broker id [default: assigned by the cluster]
     #[arg(long, env = "THALWEG_BROKER_ID", value_parser = clap::value_parser!(i32).range(0..))]
     pub broker_id: Option<i32>,
+    /// The id for a new broker, unless another broker has it; a broker that had another id keeps that
+    #[arg(long, env = "THALWEG_PREFERRED_BROKER_ID", value_name = "ID")]
+    pub preferred_broker_id: Option<u16>,
     /// Kafka listeners, comma-separated [NAME://]ADDRESS:PORT
     #[arg(long, env = "THALWEG_LISTEN", value_delimiter = ',')]
     pub listen: Vec<Listen>,
@@ -84,6 +87,7 @@ impl Overrides {
         put_list(&mut broker.advertised, self.advertised);
         put_list(&mut broker.coordinators, self.coordinators);
         broker.id = self.broker_id.or(broker.id);
+        broker.preferred_id = self.preferred_broker_id.or(broker.preferred_id);
         broker.inter_broker_listener = self.inter_broker_listener.or(broker.inter_broker_listener.take());
         // An orchestrator that knows of no zone sets the variable to nothing.
         broker.rack = self.rack.filter(|rack| !rack.is_empty()).or(broker.rack.take());

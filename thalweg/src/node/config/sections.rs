@@ -14,6 +14,7 @@ use super::listeners::{Advertise, Listen};
 #[serde(deny_unknown_fields, default)]
 pub struct BrokerSection {
     pub id: Option<i32>,
+    pub preferred_id: Option<u16>,
     #[serde(deserialize_with = "super::listeners::words")]
     pub listen: Vec<Listen>,
     #[serde(deserialize_with = "super::listeners::words")]
@@ -96,6 +97,7 @@ impl Default for BrokerSection {
     fn default() -> BrokerSection {
         BrokerSection {
             id: None,
+            preferred_id: None,
             listen: vec![loopback(9092).into()],
             advertised: Vec::new(),
             inter_broker_listener: None,

@@ -1,5 +1,6 @@
 //! Starts the roles of a node, serves until a signal or a failure, and stops them in order.
 
+mod broker_id;
 pub mod first_user;
 mod roles;
 mod shortage;
@@ -147,10 +148,15 @@ async fn serve(
     }
     let broker = if config.has_role(Role::Broker) {
         let (tls, cluster_id) = (config.tls.clone(), cluster_id(config, coordinator));
-        let config = broker_config(config, properties.clone(), coordinator)?;
+        let preferred_id = config.broker.preferred_id;
+        let mut config = broker_config(config, properties.clone(), coordinator)?;
+        let start = async {
+            config.broker_id = broker_id::choose(&config, preferred_id).await?;
+            shortage::start_broker(config, clocks.clock().clone(), tls, cluster_id).await
+        };
         tokio::select! {
             biased;
-            broker = shortage::start_broker(config, clocks.clock().clone(), tls, cluster_id) => Some(broker?),
+            broker = start => Some(broker?),
             () = shutdown.signalled() => return Ok(()),
             () = &mut parent_gone => return Ok(()),
         }
