@@ -1,9 +1,12 @@
 # One container for development: clients on this machine connect to 127.0.0.1:9092, clients in containers on the network
 # `thalweg-dev` to thalweg:9092.
-#   docker compose -f deploy/compose.dev.yaml up -d
+#   docker compose -f deploy/compose.dev.yaml up -d --wait
+name: thalweg-dev
+
 services:
   thalweg:
     image: thalweg
+    pull_policy: never
     build:
       context: ..
       dockerfile: deploy/Dockerfile
@@ -14,10 +17,14 @@ services:
     environment:
       THALWEG_LISTEN: internal://0.0.0.0:9092,host://0.0.0.0:19092
       THALWEG_ADVERTISED: host://127.0.0.1:9092
+      # The console has no login here. Publish its port only on 127.0.0.1.
+      THALWEG_CONSOLE: "on"
 
 networks:
   default:
     name: thalweg-dev
 
 volumes:
-  data: {}
+  data:
+    # The name that the volume had before this project got its own name.
+    name: ${THALWEG_DEV_VOLUME:-deploy_data}

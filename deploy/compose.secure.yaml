@@ -1,14 +1,12 @@
 # Three nodes with node certificates, SASL_SSL, ACLs and HTTPS. Clients on this machine connect to 127.0.0.1:9092 (9093, 9094), and
 # containers on the network `thalweg-secure` to node-1:9092: see docs/DEPLOYING.md.
-#   docker compose -f deploy/compose.secure.yaml up -d
+#   docker compose -f deploy/compose.secure.yaml up -d --wait
 #   docker compose -f deploy/compose.secure.yaml exec node-1 thalweg user create alice
 name: thalweg-secure
 
 x-image: &image
   image: thalweg
-  build:
-    context: ..
-    dockerfile: deploy/Dockerfile
+  pull_policy: never
 
 x-node: &node
   <<: *image
@@ -32,6 +30,10 @@ services:
   # Creates the CA and the password of admin at the first start, and keeps them afterwards.
   init:
     <<: *image
+    # Builds the image for all services.
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
     healthcheck: {disable: true}
     volumes: ["security:/var/lib/thalweg-security"]
     command: ["security", "init", "--dir", "/var/lib/thalweg-security", "--no-profile"]

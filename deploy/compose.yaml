@@ -1,28 +1,47 @@
 # Three coordinators and three brokers, each topic on all three brokers. Clients on this machine connect to 127.0.0.1:9092 (9093,
 # 9094), clients in containers on the network `thalweg` to broker-1:9092 (broker-2, broker-3): see docs/DEPLOYING.md.
-#   docker compose -f deploy/compose.yaml up -d
+#   docker compose -f deploy/compose.yaml up -d --wait
 #   docker compose -f deploy/compose.yaml --profile monitoring up -d       and Prometheus on 9090, Grafana on 3000
+#
+# Do not give this project a `name`: it prefixes the volumes, so an existing cluster would start empty.
 x-node: &node
   image: thalweg
-  build:
-    context: ..
-    dockerfile: deploy/Dockerfile
+  pull_policy: never
   restart: unless-stopped
   # A node hands its leaderships over and closes its logs first.
   stop_grace_period: 90s
 
 x-properties: &properties min.insync.replicas=2
 x-coordinators: &coordinators coordinator-1:9093,coordinator-2:9093,coordinator-3:9093
-# Those that join the cluster of coordinator-1. Each is given its numbers once and keeps them in its volume.
+# These coordinators join the cluster of coordinator-1. Each is assigned an id once and keeps it in its volume.
 x-joining: &joining
   THALWEG_ROLES: coordinator
   THALWEG_JOIN: coordinator-1:9093
   THALWEG_JOIN_TOKEN_FILE: /var/lib/thalweg-join/token
   THALWEG_PROPERTIES: *properties
 
+x-broker: &broker
+  <<: *node
+  # `up --wait` accepts a container's exit only if another service waits for it.
+  depends_on:
+    token: {condition: service_completed_successfully}
+x-broker-environment: &broker-environment
+  THALWEG_ROLES: broker
+  THALWEG_COORDINATORS: *coordinators
+  THALWEG_LISTEN: internal://0.0.0.0:9092,host://0.0.0.0:19092
+  THALWEG_PROPERTIES: *properties
+  # The console has no login here. Publish its port only on 127.0.0.1.
+  THALWEG_CONSOLE: "on"
+
 services:
   coordinator-1:
     <<: *node
+    # Builds the image for all services.
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
+    # With an empty volume it founds a cluster unless the others call it, so they start first.
+    depends_on: [coordinator-2, coordinator-3]
     volumes: ["coordinator-1:/var/lib/thalweg"]
     environment:
       THALWEG_ROLES: coordinator
@@ -33,6 +52,7 @@ services:
     <<: *node
     restart: on-failure
     healthcheck: {disable: true}
+    depends_on: [coordinator-1]
     volumes: ["join:/var/lib/thalweg-join"]
     environment:
       THALWEG_COORDINATORS: *coordinators
@@ -51,37 +71,32 @@ services:
       THALWEG_COORDINATOR_ADVERTISED: coordinator-3:9093
 
   # Clients on `internal` get the services' names, and clients of a published port get the published ports. Unlike its IP
-  # address, a broker's name outlasts its container, so a broker with a new volume is recognized as the old one's successor.
+  # address, a broker's name outlasts its container, so a broker with a new volume gets its id back.
+  # The ids are only preferred, because volumes from earlier versions of this file hold the ids in another order.
   broker-1:
-    <<: *node
+    <<: *broker
     volumes: ["broker-1:/var/lib/thalweg"]
     ports: ["127.0.0.1:9092:19092", "127.0.0.1:9644:9644"]
     environment:
-      THALWEG_ROLES: broker
-      THALWEG_COORDINATORS: *coordinators
-      THALWEG_LISTEN: internal://0.0.0.0:9092,host://0.0.0.0:19092
+      <<: *broker-environment
+      THALWEG_PREFERRED_BROKER_ID: "1"
       THALWEG_ADVERTISED: internal://broker-1:9092,host://127.0.0.1:9092
-      THALWEG_PROPERTIES: *properties
   broker-2:
-    <<: *node
+    <<: *broker
     volumes: ["broker-2:/var/lib/thalweg"]
     ports: ["127.0.0.1:9093:19092", "127.0.0.1:9645:9644"]
     environment:
-      THALWEG_ROLES: broker
-      THALWEG_COORDINATORS: *coordinators
-      THALWEG_LISTEN: internal://0.0.0.0:9092,host://0.0.0.0:19092
+      <<: *broker-environment
+      THALWEG_PREFERRED_BROKER_ID: "2"
       THALWEG_ADVERTISED: internal://broker-2:9092,host://127.0.0.1:9093
-      THALWEG_PROPERTIES: *properties
   broker-3:
-    <<: *node
+    <<: *broker
     volumes: ["broker-3:/var/lib/thalweg"]
     ports: ["127.0.0.1:9094:19092", "127.0.0.1:9646:9644"]
     environment:
-      THALWEG_ROLES: broker
-      THALWEG_COORDINATORS: *coordinators
-      THALWEG_LISTEN: internal://0.0.0.0:9092,host://0.0.0.0:19092
+      <<: *broker-environment
+      THALWEG_PREFERRED_BROKER_ID: "3"
       THALWEG_ADVERTISED: internal://broker-3:9092,host://127.0.0.1:9094
-      THALWEG_PROPERTIES: *properties
 
   prometheus:
     image: prom/prometheus:v3.5.0

@@ -37,7 +37,7 @@ def running(networks: bool = True) -> Iterator[None]:
 
 def build_image(binary: Path, tag: str = "thalweg", source: Path = ROOT) -> None:
     """Packs a binary with `deploy/image` of the tree `source`."""
-    say(call("env", f"THALWEG_BIN={binary}", source / "deploy/image", tag).strip())
+    say(call("env", f"THALWEG_BIN={binary}", source / "deploy/image", tag).splitlines()[-1])
 
 
 def current_binary() -> Path:
