@@ -23,6 +23,9 @@ pub struct RecordSet {
     from: Offset,
     aborted: Aborted,
     current: Option<Records>,
+    /// Whether `current` belongs to an aborted transaction.
+    is_aborted: bool,
+    includes_aborted: bool,
     failed: bool,
 }
 
@@ -61,6 +64,8 @@ impl RecordSet {
             from: fetched.from,
             aborted: Aborted { coming: coming.into(), open: BTreeSet::new() },
             current: None,
+            is_aborted: false,
+            includes_aborted: false,
             failed: false,
         }
     }
@@ -68,6 +73,24 @@ impl RecordSet {
     /// Where the set begins, inclusive: the consumer's position before it.
     pub fn first_offset(&self) -> Offset {
         self.from
+    }
+
+    /// Also returns the records of aborted transactions to a consumer that reads only committed ones.
+    /// [`RecordSet::is_aborted`] identifies them.
+    pub fn include_aborted(&mut self) {
+        self.includes_aborted = true;
+    }
+
+    /// Whether the record returned last belongs to an aborted transaction. Always `false` with
+    /// [`crate::Isolation::ReadUncommitted`], for which brokers do not report aborts.
+    pub fn is_aborted(&self) -> bool {
+        self.is_aborted
+    }
+
+    /// The producer of the record returned last, if it wrote the record in a transaction.
+    pub fn transactional_producer(&self) -> Option<ProducerId> {
+        let header = self.current.as_ref()?.header();
+        header.is_transactional().then_some(header.producer_id)
     }
 
     /// Goes on to the next batch with records for the application; `false` at the end.
@@ -93,10 +116,11 @@ impl RecordSet {
                 continue;
             }
             let mut records = Records::open(&batch, UNPACKED_BYTES_MAX).map_err(|error| corrupt(error.to_string()))?;
-            if self.aborted.hides(&header, &mut records) {
+            let is_hidden = self.aborted.hides(&header, &mut records);
+            if is_hidden && (header.is_control() || !self.includes_aborted) {
                 continue;
             }
-            self.current = Some(records);
+            (self.current, self.is_aborted) = (Some(records), is_hidden);
             return Ok(true);
         }
     }
@@ -247,6 +271,17 @@ mod tests {
         let set = set(&parts, 0, &[(7, 4), (7, 0)]);
         assert_eq!(set.next_offset, Offset(6));
         assert_eq!(values(set), ["plain", "committed"]);
+    }
+
+    #[test]
+    fn included_aborted_records_are_identified() {
+        let parts = [batch(0, &["a"], Some(7)), batch(1, &["b"], None), abort(2, 7), batch(3, &["c"], Some(7))];
+        let mut set = set(&parts, 0, &[(7, 0)]);
+        set.include_aborted();
+        let next = || Some((set.next()?.unwrap().offset.0, set.transactional_producer(), set.is_aborted()));
+        let producer = Some(ProducerId(7));
+        let expected = [(0, producer, true), (1, None, false), (3, producer, false)];
+        assert_eq!(std::iter::from_fn(next).collect::<Vec<_>>(), expected);
     }
 
     /// The batch after compaction has removed its records from `record_count` on; it still covers ten offsets.
