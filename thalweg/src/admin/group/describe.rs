@@ -10,7 +10,7 @@ use thalweg_client::consumer::{CommittedOffset, topic_partition};
 use thalweg_client::{Client, ClientError};
 use thalweg_model::TopicPartition;
 
-use super::lag::{self, Lag, Leaderless};
+use super::lag::{self, Commits, Lag, Leaderless};
 use super::progress::Progress;
 use super::queues::{self, Queues};
 use crate::admin::failure::Failure;
@@ -28,8 +28,8 @@ pub struct GroupStatus {
     pub lags: BTreeMap<TopicPartition, Lag>,
     /// Index into the members.
     pub readers: BTreeMap<TopicPartition, usize>,
-    /// Records per second, as far as the coordinator has seen commits.
-    pub read_rate: Option<f64>,
+    /// `None` if the coordinator has seen too few lately.
+    commits: Option<Commits>,
 }
 
 impl GroupStatus {
@@ -48,7 +48,7 @@ impl GroupStatus {
         }
         let Progress { committed, lags, queues } =
             Progress::measure(client, group_id, kind, readers.keys().cloned().collect(), leaderless).await?;
-        let read_rate = if kind == GroupKind::Share { None } else { read_rate(&admin, group_id).await? };
+        let commits = if kind == GroupKind::Share { None } else { commits(&admin, group_id).await? };
         Ok(GroupStatus {
             group,
             kind,
@@ -60,7 +60,7 @@ impl GroupStatus {
             committed,
             lags,
             readers,
-            read_rate,
+            commits,
         })
     }
 
@@ -70,9 +70,19 @@ impl GroupStatus {
         count as f64 * 1_000.0 / lag::RATE_WINDOW_MS as f64
     }
 
+    /// Records per second, as far as the coordinator has seen commits.
+    pub fn read_rate(&self) -> Option<f64> {
+        self.commits.map(|commits| commits.records_per_s)
+    }
+
+    pub fn is_keeping_up(&self) -> bool {
+        let is_running = self.commits.is_some() || !self.group.members.is_empty();
+        is_running && lag::is_keeping_up(self.lags.values(), self.commits)
+    }
+
     /// `None` if nobody reads, or not fast enough.
     pub fn drain_ms(&self) -> Option<i64> {
-        lag::drain_ms(self.total_lag(), self.read_rate.unwrap_or(0.0), self.write_rate())
+        lag::drain_ms(self.total_lag(), self.read_rate().unwrap_or(0.0), self.write_rate())
     }
 
     pub fn total_lag(&self) -> i64 {
@@ -142,8 +152,9 @@ impl GroupStatus {
             "coordinator": self.group.coordinator.0,
             "total_lag": self.total_lag(),
             "time_lag_ms": self.time_lag_ms(),
-            "read_rate": self.read_rate,
+            "read_rate": self.read_rate(),
             "write_rate": self.write_rate(),
+            "keeping_up": self.is_keeping_up(),
             "drained_in_ms": self.drain_ms(),
             "partitions": self.lags.iter().map(partition).collect::<Vec<_>>(),
             "members": self.group.members.iter().map(member).collect::<Vec<_>>(),
@@ -155,13 +166,13 @@ impl GroupStatus {
     }
 }
 
-/// Records per second that the group commits; `None` if it has not lately, or the cluster does not tell.
-async fn read_rate(admin: &Admin, group_id: &str) -> Result<Option<f64>, Failure> {
+/// `None` if the group has not committed lately, or the cluster does not tell.
+async fn commits(admin: &Admin, group_id: &str) -> Result<Option<Commits>, Failure> {
     let report = match admin.explain_group(group_id).await {
         Err(ClientError::UnsupportedApi { .. }) => return Ok(None),
         report => report?,
     };
     let seen = report.progress.iter().filter(|one| one.over_ms > 0 && one.age_ms <= lag::RATE_WINDOW_MS);
-    let rates: Vec<f64> = seen.map(|one| one.records as f64 * 1_000.0 / one.over_ms as f64).collect();
-    Ok((!rates.is_empty()).then(|| rates.iter().sum()))
+    let records_per_s = seen.clone().map(|one| one.records as f64 * 1_000.0 / one.over_ms as f64).sum();
+    Ok(seen.map(|one| one.age_ms).min().map(|age_ms| Commits { records_per_s, age_ms }))
 }

@@ -158,6 +158,34 @@ pub fn drain_ms(lag: i64, read_rate: f64, write_rate: f64) -> Option<i64> {
     (gain > 0.0).then(|| (lag as f64 / gain * 1_000.0) as i64)
 }
 
+/// The commits of a group within the last [`RATE_WINDOW_MS`].
+#[derive(Clone, Copy, Debug)]
+pub struct Commits {
+    pub records_per_s: f64,
+    /// Of the newest commit.
+    pub age_ms: i64,
+}
+
+/// Whether a running group is behind only by what it has read since its last commit. Such a lag never reaches 0 while
+/// records arrive, and the two rates are equal.
+pub fn is_keeping_up<'a>(lags: impl IntoIterator<Item = &'a Lag>, commits: Option<Commits>) -> bool {
+    let allowed_ms = KEEPING_UP_MS + commits.map_or(0, |commits| commits.age_ms.min(COMMIT_INTERVAL_MS_MAX));
+    let (mut oldest_ms, mut undated_count) = (0, 0);
+    for lag in lags {
+        match lag.ms {
+            Some(ms @ 1..) => oldest_ms = ms.max(oldest_ms),
+            // The record cannot be read, or its timestamp lies in the future.
+            _ => undated_count += lag.records.unwrap_or(0),
+        }
+    }
+    let records_per_s = commits.map_or(0.0, |commits| commits.records_per_s);
+    oldest_ms <= allowed_ms && undated_count as f64 <= records_per_s * allowed_ms as f64 / 1_000.0
+}
+
+/// Twice the default `auto.commit.interval.ms`.
+const KEEPING_UP_MS: i64 = 10_000;
+/// The default `commit.interval.ms` of Kafka Streams.
+const COMMIT_INTERVAL_MS_MAX: i64 = 30_000;
 /// Over this the rate of writing is taken.
 pub const RATE_WINDOW_MS: i64 = 60_000;
 /// Reading one batch of each partition takes this at most.
@@ -172,5 +200,21 @@ mod tests {
         assert_eq!(drain_ms(0, 0.0, 5.0), Some(0));
         assert_eq!(drain_ms(100, 30.0, 10.0), Some(5_000));
         assert_eq!(drain_ms(100, 10.0, 10.0), None);
+    }
+
+    #[test]
+    fn a_group_keeps_up_while_its_lag_is_as_young_as_its_last_commit() {
+        let keeps_up = |records, ms, age_ms: Option<i64>| {
+            let commits = age_ms.map(|age_ms| Commits { records_per_s: 100.0, age_ms });
+            is_keeping_up(&[Lag::default(), Lag { records: Some(records), ms, ..Lag::default() }], commits)
+        };
+        assert!(keeps_up(200, Some(2_000), Some(1_000)) && keeps_up(200, Some(2_000), None));
+        assert!(keeps_up(2_900, Some(29_000), Some(28_000)), "commits every 30 s");
+        assert!(!keeps_up(2_900, Some(29_000), Some(1_000)), "commits, but is behind");
+        assert!(!keeps_up(5_500, Some(55_000), Some(55_000)), "has stopped committing");
+        for undated in [None, Some(0)] {
+            assert!(keeps_up(200, undated, Some(1_000)));
+            assert!(!keeps_up(1_000_000, undated, Some(1_000)) && !keeps_up(200, undated, None));
+        }
     }
 }

@@ -46,12 +46,16 @@ impl Describe {
 }
 
 fn drain_text(status: &GroupStatus) -> String {
-    match (status.drain_ms(), status.read_rate) {
+    match (status.drain_ms(), status.read_rate()) {
         (Some(0), _) => "now".to_owned(),
+        (_, Some(rate)) if status.is_keeping_up() => {
+            format!("keeping up, consuming {rate:.0}/s, producing {:.0}/s", status.write_rate())
+        }
         (Some(ms), Some(rate)) => {
             format!("in about {}, consuming {rate:.0}/s, producing {:.0}/s", time::span(ms), status.write_rate())
         }
         (_, Some(rate)) => format!("never, consuming {rate:.0}/s, producing {:.0}/s", status.write_rate()),
+        (_, None) if status.is_keeping_up() => "keeping up".to_owned(),
         (_, None) => "- (no recent commits)".to_owned(),
     }
 }
