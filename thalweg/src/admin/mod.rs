@@ -12,6 +12,7 @@ pub mod group;
 pub mod health;
 pub mod link;
 pub mod position;
+pub mod quota;
 pub mod rebalance;
 pub mod restore;
 pub mod selection;

@@ -1,5 +1,6 @@
 //! Brokers.
 
+pub mod config;
 pub mod describe;
 pub mod drain;
 pub mod obstacles;

@@ -1,5 +1,6 @@
 //! Classic, consumer, share and streams groups.
 
+pub mod consumers;
 pub mod describe;
 pub mod explain;
 pub mod history;
@@ -11,7 +12,12 @@ pub mod queues;
 pub mod seek;
 
 use serde_json::{Value, json};
-use thalweg_client::admin::GroupListing;
+use thalweg_client::admin::{Admin, GroupListing};
+use thalweg_client::{ClientError, ErrorCode};
+
+use crate::admin::Notes;
+use crate::admin::failure::Failure;
+use crate::common::text::{last_argument, shell_word};
 
 pub fn listing_json(group: &GroupListing) -> Value {
     json!({
@@ -21,4 +27,21 @@ pub fn listing_json(group: &GroupListing) -> Value {
         "protocol_type": group.protocol_type,
         "coordinator": group.coordinator.0,
     })
+}
+
+pub async fn delete(admin: &Admin, group: &str, may_be_missing: bool) -> Result<Notes, Failure> {
+    let name = shell_word(group);
+    let note = match admin.delete_group(group).await {
+        Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) if may_be_missing => {
+            format!("group {name} does not exist")
+        }
+        Err(ClientError::Broker { code: ErrorCode::NonEmptyGroup, .. }) => {
+            return Err(Failure::failed(format!(
+                "group {name} has members; stop them first, `thalweg group describe {}` shows them",
+                last_argument(group)
+            )));
+        }
+        result => result.map(|()| format!("deleted group {name}"))?,
+    };
+    Ok(vec![note])
 }

@@ -25,18 +25,35 @@ impl Progress {
         client: &Client,
         group_id: &str,
         kind: GroupKind,
-        mut partitions: BTreeSet<TopicPartition>,
+        partitions: BTreeSet<TopicPartition>,
         leaderless: Leaderless<'_>,
     ) -> Result<Progress, Failure> {
         let mut progress = Progress::stored(&client.admin(), group_id, kind).await?;
-        partitions.extend(progress.committed.keys().chain(progress.queues.keys()).cloned());
-        let offsets = progress.committed.iter().map(|(tp, committed)| (tp.clone(), committed.offset)).collect();
+        progress.read_logs(client, partitions, leaderless).await?;
+        Ok(progress)
+    }
+
+    /// Completes the `lags` of [`Progress::stored`], also for `partitions`.
+    pub async fn read_logs(
+        &mut self,
+        client: &Client,
+        mut partitions: BTreeSet<TopicPartition>,
+        leaderless: Leaderless<'_>,
+    ) -> Result<(), Failure> {
+        partitions.extend(self.committed.keys().chain(self.queues.keys()).cloned());
+        let offsets = self.committed.iter().map(|(tp, committed)| (tp.clone(), committed.offset)).collect();
         for (tp, measured) in lag::measure(client, &partitions, &offsets, leaderless).await? {
             // A share group may have finished records above its start offset, so the broker's count applies.
-            let records = progress.lags.get(&tp).map_or(measured.records, |reported| reported.records);
-            progress.lags.insert(tp, Lag { records, ..measured });
+            let records = self.lags.get(&tp).map_or(measured.records, |reported| reported.records);
+            self.lags.insert(tp, Lag { records, ..measured });
         }
-        Ok(progress)
+        Ok(())
+    }
+
+    pub fn retain_topic(&mut self, topic: &str) {
+        self.committed.retain(|tp, _| tp.topic.as_str() == topic);
+        self.lags.retain(|tp, _| tp.topic.as_str() == topic);
+        self.queues.retain(|tp, _| tp.topic.as_str() == topic);
     }
 
     /// Reads no log: `lags` has only the record counts of a share group.

@@ -74,6 +74,27 @@ async fn check_deleted_keys(admin: &Admin, name: &str, changes: &[ConfigChange])
     Ok(())
 }
 
+/// `count` computes the new number of partitions from the current one.
+pub async fn add_partitions(
+    admin: &Admin,
+    name: &str,
+    count: impl FnOnce(i32) -> i32,
+    is_dry_run: bool,
+) -> Result<Notes, Failure> {
+    let before = admin.topic(name).await?.partition_count();
+    let count = count(before);
+    if count <= before {
+        return Err(Failure::failed(format!(
+            "topic {name} has {before} partition(s) already; the count can only grow"
+        )));
+    }
+    if is_dry_run {
+        return Ok(Notes::new());
+    }
+    admin.add_partitions(name, count).await?;
+    Ok(vec![format!("topic {name} grew from {before} to {count} partitions; keys may now map to other partitions")])
+}
+
 pub async fn delete(admin: &Admin, name: &str, may_be_missing: bool, notes: &mut Notes) -> Result<(), Failure> {
     notes.push(match admin.delete_topic(name).await {
         Err(ClientError::UnknownTopic { .. }) if may_be_missing => format!("topic {name} does not exist"),

@@ -20,7 +20,7 @@ pub struct Add {
 
 impl Add {
     pub async fn run(self) -> Result<(), Failure> {
-        let acls = self.selection.new_acls().map_err(Failure::usage)?;
+        let acls = self.selection.parsed().new_acls().map_err(Failure::usage)?;
         self.connection.open().await?.admin().create_acls(&acls).await?;
         print(&acls, self.output)
     }

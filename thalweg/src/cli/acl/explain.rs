@@ -7,7 +7,8 @@ use serde_json::json;
 use thalweg_client::admin::AccessRequest;
 use thalweg_model::acl::Operation;
 
-use super::options::{NO_RESOURCE, Resources, check_operation, principal};
+use super::options::Resources;
+use crate::admin::acl::{NO_RESOURCE, check_operation, principal};
 use crate::admin::failure::Failure;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{self, Output};

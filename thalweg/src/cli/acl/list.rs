@@ -22,6 +22,6 @@ pub struct List {
 impl List {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
-        print(&self.selection.find(&admin, Acl::covers).await?, self.output)
+        print(&self.selection.parsed().find(&admin, Acl::covers).await?, self.output)
     }
 }

@@ -1,16 +1,17 @@
 //! The options that name the user or client id of a quota.
 
 use clap::Args;
-use thalweg_client::admin::quota::{EntityName, QuotaEntity};
+use thalweg_client::admin::quota::QuotaEntity;
 
 use crate::admin::failure::Failure;
+use crate::admin::quota::entity_name;
 
 #[derive(Debug, Args)]
 #[group(required = true)]
 pub struct Entity {
     /// This user; clients without a login are ANONYMOUS
     #[arg(long, value_name = "NAME", conflicts_with = "default_user")]
-    pub user: Option<String>,
+    user: Option<String>,
     /// Each user that has no quota of its own
     #[arg(long)]
     default_user: bool,
@@ -24,16 +25,11 @@ pub struct Entity {
 
 impl Entity {
     pub fn checked(&self) -> Result<QuotaEntity, Failure> {
-        let name = |name: &Option<String>, is_default: bool| {
-            name.clone().map(EntityName::Named).or(is_default.then_some(EntityName::Default))
-        };
         let entity = QuotaEntity {
-            user: name(&self.user, self.default_user),
-            client_id: name(&self.client_id, self.default_client_id),
+            user: entity_name(self.user.clone(), self.default_user),
+            client_id: entity_name(self.client_id.clone(), self.default_client_id),
         };
         entity.check().map_err(Failure::usage)?;
         Ok(entity)
     }
 }
-
-pub const DEFAULT: &str = "<default>";

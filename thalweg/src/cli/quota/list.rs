@@ -1,12 +1,11 @@
 //! `thalweg quota list`.
 
 use clap::Args;
-use serde_json::{Value, json};
 use thalweg_client::admin::quota::QuotaKey;
 
-use super::entity::DEFAULT;
 use super::shown;
 use crate::admin::failure::Failure;
+use crate::admin::quota::{self, DEFAULT};
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::{self, Output, Table};
 use crate::common::text::shell_word;
@@ -21,19 +20,9 @@ pub struct List {
 
 impl List {
     pub async fn run(self) -> Result<(), Failure> {
-        let quotas = self.connection.open().await?.admin().quotas().await?;
-        // Descending order is the order of precedence.
-        let quotas = quotas.iter().rev();
+        let quotas = quota::list(&self.connection.open().await?.admin()).await?;
         if self.output.format.is_data() {
-            let entries = quotas.map(|(entity, values)| {
-                let parts: Value = entity.parts().collect();
-                let values = values.iter().map(|(key, value)| match key {
-                    QuotaKey::RequestPercentage => (key.name(), json!(value)),
-                    QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate => (key.name(), json!(*value as u64)),
-                });
-                values.chain([("entity", parts)]).collect::<Value>()
-            });
-            return output::print_value(self.output.format, &entries.collect());
+            return output::print_value(self.output.format, &quotas.iter().map(quota::to_json).collect());
         }
         let mut table = Table::new(&["USER", "CLIENT-ID", "PRODUCE", "FETCH", "REQUEST-TIME"]);
         for (entity, values) in quotas {

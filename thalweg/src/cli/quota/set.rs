@@ -1,10 +1,10 @@
 //! `thalweg quota set`.
 
 use clap::Args;
-use thalweg_client::admin::quota::QuotaKey;
 
-use super::entity::{DEFAULT, Entity};
+use super::entity::Entity;
 use crate::admin::failure::Failure;
+use crate::admin::quota::{self, byte_rate, percentage};
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output;
 
@@ -35,29 +35,10 @@ struct Limits {
 impl Set {
     pub async fn run(self) -> Result<(), Failure> {
         let entity = self.entity.checked()?;
-        if self.entity.user.as_ref().is_some_and(|user| user.starts_with("User:")) {
-            return Err(Failure::usage("--user takes the name without User:"));
-        }
-        if entity.parts().any(|(_, name)| matches!(name, Some("*" | DEFAULT))) {
-            return Err(Failure::usage("quotas have no wildcards; use --default-user or --default-client-id"));
-        }
-        let values = [self.limits.produce, self.limits.fetch, self.limits.request_time];
-        let changes: Vec<_> = QuotaKey::ALL.into_iter().zip(values).filter(|(_, value)| value.is_some()).collect();
-        self.connection.open().await?.admin().alter_quota(&entity, &changes).await?;
-        output::note(&format!("set the quota of {entity}"));
+        quota::check_new(&entity)?;
+        let limits = [self.limits.produce, self.limits.fetch, self.limits.request_time];
+        let admin = self.connection.open().await?.admin();
+        quota::set(&admin, &entity, limits).await?.iter().for_each(|note| output::note(note));
         Ok(())
     }
-}
-
-fn byte_rate(text: &str) -> Result<f64, &'static str> {
-    let bytes =
-        crate::common::values::bytes::<u64>(text.strip_suffix("/s").unwrap_or(text)).ok().map(|bytes| bytes as f64);
-    bytes
-        .filter(|bytes| QuotaKey::ProducerByteRate.check(*bytes).is_ok())
-        .ok_or("expected a size above 0, such as 10MiB")
-}
-
-fn percentage(text: &str) -> Result<f64, &'static str> {
-    let percent = text.strip_suffix('%').unwrap_or(text).trim().parse().ok();
-    percent.filter(|percent| QuotaKey::RequestPercentage.check(*percent).is_ok()).ok_or("expected a number above 0")
 }

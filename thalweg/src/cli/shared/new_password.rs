@@ -7,9 +7,9 @@ use clap::Args;
 
 use super::output;
 use crate::admin::failure::Failure;
+use crate::admin::user::{self, PASSWORD_BYTES_MAX};
 use crate::common::file_argument;
 use crate::common::password_file::outer_spaces_warning;
-use crate::common::text::shell_word;
 
 #[derive(Debug, Args)]
 pub struct NewPassword {
@@ -22,7 +22,7 @@ pub struct NewPassword {
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// Rounds of password hashing
-    #[arg(long, default_value_t = 4_096, value_parser = clap::value_parser!(u16).range(4_096..=16_384))]
+    #[arg(long, default_value_t = user::DEFAULT_ITERATIONS, value_parser = clap::value_parser!(u16).range(4_096..=16_384))]
     pub iterations: u16,
 }
 
@@ -30,11 +30,7 @@ impl NewPassword {
     /// # Errors
     /// No new user may have this name.
     pub fn check_name(&self) -> Result<(), Failure> {
-        if self.name.starts_with("User:") || ["*", "ANONYMOUS"].contains(&self.name.as_str()) {
-            let name = shell_word(&self.name);
-            return Err(Failure::usage(format!("{name} has a meaning in ACLs; use a plain name such as alice")));
-        }
-        Ok(())
+        user::check_name(&self.name)
     }
 
     pub fn read_or_generate(&self) -> Result<String, Failure> {
@@ -64,16 +60,10 @@ fn read_password(source: impl Read) -> Result<String, Failure> {
     source.take(4 * PASSWORD_BYTES_MAX as u64).read_to_end(&mut bytes)?;
     let text = crate::common::text_file::decode(&bytes).unwrap_or_default();
     let password = text.trim_end_matches(['\r', '\n']);
-    if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) || password.contains(char::is_control) {
-        return Err(Failure::usage(format!(
-            "a password is one line of UTF-8 text with 1 to {PASSWORD_BYTES_MAX} bytes"
-        )));
-    }
+    user::check_password(password)?;
     outer_spaces_warning(password).into_iter().for_each(output::note);
     Ok(password.to_owned())
 }
-
-const PASSWORD_BYTES_MAX: usize = 1_024;
 
 #[cfg(test)]
 mod tests {

@@ -3,6 +3,7 @@
 use clap::Args;
 
 use crate::admin::failure::Failure;
+use crate::admin::topic::change;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::note;
 
@@ -25,19 +26,8 @@ pub struct AddPartitions {
 impl AddPartitions {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
-        let topic = &self.topic;
-        let before = admin.topic(topic).await?.partition_count();
-        let count = match (self.by, self.to) {
-            (Some(by), _) => before.saturating_add(by),
-            (None, to) => to.unwrap_or(before),
-        };
-        if count <= before {
-            return Err(Failure::failed(format!(
-                "topic {topic} has {before} partition(s) already; the count can only grow"
-            )));
-        }
-        admin.add_partitions(topic, count).await?;
-        note(&format!("topic {topic} grew from {before} to {count} partitions; keys may now map to other partitions"));
+        let count = |before: i32| self.to.unwrap_or(before.saturating_add(self.by.unwrap_or(0)));
+        change::add_partitions(&admin, &self.topic, count, false).await?.iter().for_each(|line| note(line));
         Ok(())
     }
 }

@@ -7,8 +7,6 @@ mod set_password;
 use clap::Subcommand;
 
 use crate::admin::failure::Failure;
-use crate::cli::shared::connection::Connection;
-use crate::common::text::shell_word;
 
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
@@ -29,12 +27,4 @@ pub async fn run(command: UserCommand) -> Result<(), Failure> {
         UserCommand::List(verb) => verb.run().await,
         UserCommand::Delete(verb) => verb.run().await,
     }
-}
-
-fn not_found(name: &str, connection: &Connection) -> Failure {
-    Failure::not_found(format!(
-        "user {} does not exist; see {}",
-        shell_word(name),
-        connection.commands().line("user list")
-    ))
 }

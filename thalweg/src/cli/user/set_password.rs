@@ -2,12 +2,11 @@
 
 use clap::Args;
 
-use super::not_found;
 use crate::admin::failure::Failure;
+use crate::admin::user;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::new_password::NewPassword;
 use crate::cli::shared::output;
-use crate::common::text::{last_argument, shell_word};
 
 #[derive(Debug, Args)]
 pub struct SetPassword {
@@ -19,22 +18,18 @@ pub struct SetPassword {
 
 impl SetPassword {
     pub async fn run(self, is_new: bool) -> Result<(), Failure> {
-        let (new, name) = (&self.new, shell_word(&self.new.name));
+        let new = &self.new;
         if is_new {
             new.check_name()?;
         }
         let password = new.read_or_generate()?;
         let admin = self.connection.open().await?.admin();
-        let exists = admin.users().await?.iter().any(|user| user.name == new.name);
-        if is_new && exists {
-            let command = self.connection.commands().line(&format!("user set-password {}", last_argument(&new.name)));
-            return Err(Failure::failed(format!("user {name} exists; to change the password, run {command}")));
-        }
-        if !is_new && !exists {
-            return Err(not_found(&new.name, &self.connection));
+        match is_new {
+            true => user::check_absent(&admin, &new.name, &self.connection.commands()).await?,
+            false => user::check_present(&admin, &new.name, &self.connection.commands()).await?,
         }
         admin.set_password(&new.name, &password, new.iterations).await?;
-        output::note(&format!("{} user {name}", if is_new { "created" } else { "changed the password of" }));
+        output::note(&user::password_note(&new.name, is_new));
         new.show_if_generated(&password)
     }
 }

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::configs;
+use crate::admin::broker::config;
 use crate::admin::failure::Failure;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::print_line;
@@ -19,7 +19,7 @@ pub struct Get {
 
 impl Get {
     pub async fn run(self) -> Result<(), Failure> {
-        let configs = configs(&self.connection.open().await?, self.broker).await?;
+        let configs = config::list(&self.connection.open().await?, self.broker).await?;
         let found = configs.iter().find(|entry| entry.name == self.key).ok_or_else(|| {
             Failure::not_found(format!("there is no setting {}; see `thalweg cluster config list -a`", self.key))
         })?;

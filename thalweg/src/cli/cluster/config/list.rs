@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::configs;
+use crate::admin::broker::config;
 use crate::admin::configs::config_value;
 use crate::admin::failure::Failure;
 use crate::cli::shared::configs::print_configs;
@@ -25,7 +25,7 @@ pub struct List {
 
 impl List {
     pub async fn run(self) -> Result<(), Failure> {
-        let configs = configs(&self.connection.open().await?, self.broker).await?;
+        let configs = config::list(&self.connection.open().await?, self.broker).await?;
         if self.output.format.is_data() {
             return print_value(self.output.format, &configs.iter().map(config_value).collect());
         }

@@ -5,11 +5,7 @@ mod list;
 mod set;
 
 use clap::Subcommand;
-use thalweg_client::Client;
-use thalweg_client::admin::{ConfigEntry, ConfigResource};
-use thalweg_model::NodeId;
 
-use crate::admin::broker::live_broker;
 use crate::admin::failure::Failure;
 
 #[derive(Debug, Subcommand)]
@@ -28,16 +24,4 @@ pub async fn run(command: ConfigCommand) -> Result<(), Failure> {
         ConfigCommand::Get(verb) => verb.run().await,
         ConfigCommand::Set(verb) => verb.run().await,
     }
-}
-
-async fn configs(client: &Client, broker: Option<i32>) -> Result<Vec<ConfigEntry>, Failure> {
-    let metadata = client.metadata();
-    let node = match broker {
-        Some(id) => live_broker(client, NodeId(id))?,
-        None => {
-            let any = metadata.controller.or_else(|| metadata.brokers.keys().next().copied());
-            any.ok_or_else(|| Failure::failed("the cluster has no live broker; see `thalweg cluster health`"))?
-        }
-    };
-    Ok(client.admin().describe_configs(&ConfigResource::Broker(node)).await?)
 }

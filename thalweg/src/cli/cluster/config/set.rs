@@ -1,14 +1,12 @@
 //! `thalweg cluster config set`.
 
 use clap::Args;
-use thalweg_broker::config::kafka_keys::{Support, support, why_not_a_property};
-use thalweg_client::admin::{Admin, ConfigChange, ConfigResource};
-use thalweg_model::NodeId;
+use thalweg_client::admin::ConfigChange;
 
-use crate::admin::broker::live_broker;
-use crate::admin::configs::{key_and_value, setting};
+use crate::admin::broker::config;
+use crate::admin::configs::setting;
 use crate::admin::failure::Failure;
-use crate::cli::shared::configs::{Changes, warn_of_ignored_changes};
+use crate::cli::shared::configs::Changes;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::note;
 
@@ -41,34 +39,9 @@ impl Set {
             changes.push(ConfigChange::Set(key, value));
         }
         let client = self.connection.open().await?;
-        let resource = match self.broker {
-            Some(id) => ConfigResource::Broker(live_broker(&client, NodeId(id))?),
-            None => ConfigResource::AllBrokers,
-        };
-        refuse_needless(&client.admin(), &changes).await?;
-        client.admin().alter_configs(&resource, &changes, self.dry_run).await?;
-        warn_of_ignored_changes(&changes);
-        let whose = self.broker.map_or("all brokers".to_owned(), |id| format!("broker {id}"));
-        note(&format!("{} the configuration of {whose}", if self.dry_run { "could change" } else { "changed" }));
+        config::change(&client, self.broker, &changes, self.dry_run).await?.iter().for_each(|line| note(line));
         Ok(())
     }
-}
-
-/// A broker accepts Kafka's needless keys for the sake of tools, and only logs a warning. It may also be Kafka or a newer
-/// release, which lists the key.
-async fn refuse_needless(admin: &Admin, changes: &[ConfigChange]) -> Result<(), Failure> {
-    for (key, value) in changes.iter().map(key_and_value) {
-        if support(key, value) == Support::NotNeeded
-            && let Some(broker) = admin.cluster().await?.brokers.keys().next().copied()
-        {
-            let entries = admin.describe_configs(&ConfigResource::Broker(broker)).await?;
-            let is_listed = |key: &str| entries.iter().any(|entry| entry.name == key);
-            if is_listed("log.durability") && !is_listed(key) {
-                return Err(Failure::failed(why_not_a_property(key, value).unwrap_or_default()));
-            }
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]
