@@ -31,14 +31,14 @@ struct Session {
 /// Connections that serve one HTTP request at a time, so that a slow request does not delay another.
 pub struct Link {
     pub client: Client,
-    /// Kept so that a live tail does not log in for each poll.
-    pub consumer: Option<Consumer>,
+    /// Kept so that a live tail does not log in for each poll. The first reads only committed records.
+    pub consumers: Option<[Consumer; 2]>,
     opened: Instant,
 }
 
 impl Link {
     pub fn new(client: Client) -> Link {
-        Link { client, consumer: None, opened: Instant::now() }
+        Link { client, consumers: None, opened: Instant::now() }
     }
 }
 

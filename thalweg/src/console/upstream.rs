@@ -73,11 +73,7 @@ impl Upstream {
             advertised: listener.advertised.clone(),
             has_tls,
             has_sasl: matches!(protocol, Protocol::SaslPlaintext | Protocol::SaslSsl),
-            ca: settings
-                .ca
-                .clone()
-                .or_else(|| settings.default_ca.clone())
-                .and_then(|path| std::path::absolute(path).ok()),
+            ca: settings.ca.clone().or_else(|| settings.default_ca.clone()),
         }))
     }
 
@@ -153,8 +149,9 @@ impl Upstream {
             None => own.bound.to_string(),
         };
         let mut flags = vec![("-b", address)];
+        // The path of this node's CA means nothing where the command is pasted. THALWEG_TLS_CA supplies it there.
         if own.has_tls {
-            flags.push(own.ca.as_ref().map_or(("--tls", String::new()), |ca| ("--tls-ca", ca.display().to_string())));
+            flags.push(("--tls", String::new()));
         }
         if let Some(login) = login {
             flags.push(("--sasl-user", login.user.clone()));

@@ -14,24 +14,28 @@ import { button, command, dialog, failure, fill, h, notices, toast } from "./dom
  * @param {boolean} [action.isDestructive]
  * @param {(data: Routes[R]) => Child} [action.preview] shows the dry run, which must succeed before the change
  * @param {(data: Routes[R]) => void} [action.done]
+ * @param {(values: Values, show: (progress: Child) => void, closed: AbortSignal) => Promise<void>} [action.run] takes the place of the
+ *   request, for work that has several steps and changes nothing; the dialog stays open
  */
-export function act(route, { title, verb, content, parameters, isDestructive, preview, done }) {
+export function act(route, { title, verb, content, parameters, isDestructive, preview, done, run }) {
   const [outcome, equivalent] = [h("div", "outcome"), h("div", "outcome")];
   const confirm = h("button", isDestructive ? "danger" : "primary", verb);
   const cancel = button("Close", () => element.close());
   const form = h("form", "", content, outcome, equivalent, h("div", "actions", cancel, confirm));
-  cancel.autofocus = !form.querySelector("input, textarea");
+  cancel.autofocus = !form.querySelector("input:not([type=checkbox]), textarea");
   const element = dialog(title, form);
   const read = () => parameters(Object.fromEntries([...new FormData(form)].map(([name, value]) => [name, String(value) || undefined])));
+  const closed = new AbortController();
+  element.addEventListener("close", () => closed.abort());
   let timer = 0;
   let newest = 0;
   let isSending = false;
 
   const dryRun = async () => {
     const turn = newest;
-    if (form.querySelector(":invalid:not([name=confirm])")) return [outcome, equivalent].forEach((part) => fill(part));
+    if (form.querySelector(":invalid:not([name=confirm], [type=password])")) return [outcome, equivalent].forEach((part) => fill(part));
     try {
-      const reply = await post(route, { ...read(), dry_run: true });
+      const reply = await post(route, { ...read(), password: undefined, dry_run: true });
       if (turn !== newest) return;
       fill(outcome, notices(reply.notes.filter((note) => !note.includes("--dry-run"))), preview?.(reply.data));
       fill(equivalent, command(reply.command));
@@ -51,6 +55,12 @@ export function act(route, { title, verb, content, parameters, isDestructive, pr
     confirm.disabled = Boolean(preview);
     timer = setTimeout(dryRun, 200);
   };
+  const change = async () => {
+    const reply = await post(route, read());
+    element.close();
+    reply.notes.slice(0, 5).forEach(toast);
+    done?.(reply.data);
+  };
   form.onsubmit = async (event) => {
     event.preventDefault();
     if (isSending) return;
@@ -58,17 +68,14 @@ export function act(route, { title, verb, content, parameters, isDestructive, pr
     isSending = true;
     confirm.ariaDisabled = "true";
     try {
-      const reply = await post(route, read());
-      element.close();
-      reply.notes.slice(0, 5).forEach(toast);
-      done?.(reply.data);
+      await (run ? run(read(), (progress) => fill(outcome, progress), closed.signal) : change());
     } catch (error) {
       if (element.open) fill(outcome, failure(error));
-      else dialog(title, failure(error));
+      else if (!run) dialog(title, failure(error));
     }
     isSending = false;
     confirm.ariaDisabled = null;
-    dispatchEvent(new Event("changed"));
+    if (!run) dispatchEvent(new Event("changed"));
   };
   confirm.disabled = Boolean(preview);
   dryRun();

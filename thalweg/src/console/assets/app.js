@@ -3,21 +3,25 @@
 import { TOKEN, get, post } from "./api.js";
 import { address, button, dialog, empty, failure, field, fill, h, heading, input, muted, svg, toasts } from "./dom.js";
 import { access } from "./pages/access.js";
+import { brokers } from "./pages/brokers.js";
 import { groups } from "./pages/groups.js";
 import { overview } from "./pages/overview.js";
+import { quotas } from "./pages/quotas.js";
 import { rebalance } from "./pages/rebalance.js";
 import { topics } from "./pages/topics.js";
 import { transactions } from "./pages/transactions.js";
 import { leavePage } from "./panel.js";
 
-/** @type {{path: string, name: string, key: string, page: (...path: string[]) => Child, icon: string}[]} */
+/** @type {{path: string, name: string, key: string, page: (...path: string[]) => Child, icon: string, needs?: keyof Rights}[]} */
 const SECTIONS = [
-  { path: "", name: "Overview", key: "o", page: overview, icon: "M1 8h3l2-5 4 10 2-5h3" },
+  { path: "", name: "Overview", key: "o", page: overview, needs: "describe", icon: "M1 8h3l2-5 4 10 2-5h3" },
   { path: "topics", name: "Topics", key: "t", page: topics, icon: "M2 4h12M2 8h8M2 12h10" },
   { path: "groups", name: "Groups", key: "g", page: groups, icon: "M1 8h5M10 4H6v8h4M10 2h4v4h-4zM10 10h4v4h-4z" },
-  { path: "rebalance", name: "Rebalancing", key: "r", page: rebalance, icon: "M2 5h12l-3-3M14 11H2l3 3" },
+  { path: "brokers", name: "Brokers", key: "b", page: brokers, needs: "describe", icon: "M2 2.5h12v4H2zM2 9.5h12v4H2zM4.5 4.5h.1M4.5 11.5h.1" },
+  { path: "rebalance", name: "Rebalancing", key: "r", page: rebalance, needs: "describe", icon: "M2 5h12l-3-3M14 11H2l3 3" },
   { path: "transactions", name: "Transactions", key: "x", page: transactions, icon: "M4 2H2v12h2M12 2h2v12h-2M5 8l2 2 4-4" },
-  { path: "access", name: "Users and ACLs", key: "u", page: access, icon: "M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2" },
+  { path: "access", name: "Users and ACLs", key: "u", page: access, needs: "describe", icon: "M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2" },
+  { path: "quotas", name: "Quotas", key: "q", page: quotas, needs: "describe_configs", icon: "M3 13a6.5 6.5 0 1 1 10 0M8 9l3-3" },
 ];
 const THEME = "thalweg.theme";
 
@@ -25,10 +29,15 @@ const main = h("main", { tabIndex: -1 });
 const navigation = h("nav", { ariaLabel: "Sections" });
 const brand = () => h("div", "brand", h("img", { src: "assets/icon.svg", alt: "" }), "Thalweg");
 
+/** The user's rights on the cluster; undefined while they are not known. @type {Rights | undefined} */
+let rights;
+const permitted = () => SECTIONS.filter(({ needs }) => !needs || rights?.[needs] !== false);
+
 async function start() {
   try {
     const { needs_login, user, version } = (await get("session")).data;
     if (needs_login && user === null) return showLogin();
+    await loadRights();
     const account = user !== null && [h("strong", "", user), button("Log out", logOut, "quiet")];
     const tools = [button("Switch theme", switchTheme, "quiet"), button("Keyboard shortcuts", showShortcuts, "quiet")];
     const side = h("aside", "", brand(), navigation, h("footer", "", account, tools, muted(`Version ${version}`)));
@@ -37,6 +46,19 @@ async function start() {
   } catch (error) {
     fill(document.body, h("main", "login card", brand(), failure(error), button("Try again", start)));
   }
+}
+
+/** Waits only briefly, because the pages must also show a cluster that does not respond. */
+async function loadRights() {
+  rights = undefined;
+  const token = localStorage.getItem(TOKEN);
+  const load = async () => {
+    const reply = await get("cluster/rights").catch(() => undefined);
+    if (token !== localStorage.getItem(TOKEN)) return;
+    rights = reply?.data;
+    if (permitted().length < SECTIONS.length) showPage();
+  };
+  await Promise.race([load(), new Promise((resolve) => setTimeout(resolve, 2_000))]);
 }
 
 function showLogin() {
@@ -73,8 +95,9 @@ function showPage() {
   if (!main.isConnected) return;
   leavePage();
   document.querySelectorAll("dialog").forEach((open) => open.close());
+  if (location.hash.length <= 2) history.replaceState(null, "", address(permitted()[0].path));
   const [first, ...rest] = location.hash.slice(2).split("?")[0].split("/");
-  const links = SECTIONS.map(({ path, name, icon }) => {
+  const links = permitted().map(({ path, name, icon }) => {
     const picture = svg("svg", { viewBox: "0 0 16 16", "aria-hidden": "true" }, svg("path", { d: icon }));
     return h("a", { href: address(path), ariaCurrent: path === first ? "page" : null }, picture, name);
   });
@@ -102,7 +125,7 @@ function applyTheme() {
 
 function showShortcuts() {
   const others = [["/", "Filter or search"], ["j", "Next row"], ["k", "Previous row"], ["Esc", "Close a dialog or leave a field"]];
-  const rows = [...SECTIONS.map(({ key, name }) => [`g ${key}`, name]), ...others];
+  const rows = [...permitted().map(({ key, name }) => [`g ${key}`, name]), ...others];
   const keys = (/** @type {string} */ text) => text.split(" ").map((key) => h("kbd", "", key));
   dialog("Keyboard shortcuts", h("dl", "pairs", rows.map(([key, name]) => [h("dt", "", keys(key)), h("dd", "", name)])));
 }
@@ -118,7 +141,7 @@ function onKey(event) {
     event.preventDefault();
     return main.focus({ preventScroll: true });
   }
-  const section = isAfterG && SECTIONS.find((one) => one.key === key);
+  const section = isAfterG && permitted().find((one) => one.key === key);
   isAfterG = key === "g" && !section;
   /** @type {Element | null | undefined} */
   let next;

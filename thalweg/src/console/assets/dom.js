@@ -48,7 +48,7 @@ export function fill(parent, ...children) {
 export const address = (...path) => `#/${path.map(encodeURIComponent).join("/")}`;
 
 /** @param {string} section @param {string} name */
-export const link = (section, name) => h("a", { href: address(section, name) }, name || "(empty name)");
+export const link = (section, name, text = name || "(empty name)") => h("a", { href: address(section, name) }, text);
 
 /** @param {string} text @param {() => unknown} onclick @param {string} [ariaLabel] */
 export const button = (text, onclick, className = "", ariaLabel) => h("button", { type: "button", onclick, className, ariaLabel }, text);
@@ -73,6 +73,9 @@ export const input = (name, properties) => h("input", { name, autocomplete: "off
 
 /** @param {string} name @param {string} label */
 export const checkbox = (name, label, checked = false) => h("label", "check", input(name, { type: "checkbox", checked }), label);
+
+/** @param {string} name @param {string[]} choices @param {string | null} [chosen] */
+export const select = (name, choices, chosen) => h("select", { name }, choices.map((one) => h("option", { selected: one === chosen }, one)));
 
 /** @param {Record<string, Child>} figures */
 export function stats(figures) {
@@ -101,6 +104,9 @@ export function prose(text) {
 /** @param {string[]} texts */
 export const notices = (texts) => texts.map((text) => h("p", "notice warn", prose(text)));
 
+/** @param {Tone} tone @param {Fault} fault */
+export const fault = (tone, { problem, remedy }) => h("div", `fault ${tone}`, h("strong", "", prose(problem)), h("p", "", prose(remedy)));
+
 /** @param {unknown} error */
 export function failure(error) {
   const text = error instanceof Error ? error.message : String(error);
@@ -114,14 +120,16 @@ export function failure(error) {
 export function command(text) {
   if (!text) return null;
   const code = h("code", "", text);
-  return h("div", "command", code, button("Copy", () => copy(code), "quiet", "Copy the command"));
+  const needed = Object.entries({ THALWEG_TLS_CA: " --tls", THALWEG_SASL_PASSWORD: " --sasl-user" }).filter(([, flag]) => text.includes(flag));
+  const message = needed.length ? `Copied. Set ${needed.map(([variable]) => variable).join(" and ")} where you run it.` : "Copied";
+  return h("div", "command", code, button("Copy", () => copy(code, message), "quiet", "Copy the command"));
 }
 
 /** @param {Element} element */
-export async function copy(element) {
+export async function copy(element, message = "Copied") {
   try {
     await navigator.clipboard.writeText(element.textContent);
-    toast("Copied");
+    toast(message);
   } catch {
     // The clipboard needs HTTPS or localhost.
     getSelection()?.selectAllChildren(element);

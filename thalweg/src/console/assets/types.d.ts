@@ -10,7 +10,7 @@ type Reply<T> = { data: T; command: string | null; notes: string[] };
 type Fault = { problem: string; remedy: string };
 type LogDir = { path: string; error: string | null; size_bytes: number; usable_bytes: number; total_bytes: number | null };
 type Broker = {
-  broker: number; address: string | null; rack: string | null; up: boolean; cordoned: boolean; draining: boolean;
+  broker: number; address: string | null; rack: string | null; up: boolean; cordoned: boolean; draining: boolean; state: string | null;
   leaders: number; replicas: number; out_of_sync: number; log_dirs: LogDir[];
 };
 type Partition = {
@@ -31,6 +31,7 @@ type Field = { size: number; text: string | null; base64: string | null } | null
 type KafkaRecord = {
   partition: number; offset: Int64; time_ms: Int64; key: Field; value: Field;
   headers: { key: Field; value: Field }[]; truncated: boolean;
+  transaction: { producer_id: Int64; state: "committed" | "aborted" | "open" | "pending" } | null;
 };
 type Lag = { records: Int64; seconds: number };
 type Member = {
@@ -44,7 +45,7 @@ type GroupPartition = Queue & {
 };
 type Group = Queue & {
   type?: string; state: string; assignor: string; total_lag: Int64; time_lag_ms: number | null; drained_in_ms: number | null;
-  partitions: GroupPartition[]; members: Member[];
+  keeping_up: boolean; read_rate: number | null; problem?: string | null; partitions: GroupPartition[]; members: Member[];
 };
 type Rebalance = {
   generation_id: number; age_ms: number; barrier_ms: number | null; assignment_ms: number | null; moved_count: number;
@@ -53,17 +54,27 @@ type Rebalance = {
 };
 type Step = { topic: string; partition: number; from: number[]; to: number[]; bytes: number; reason: string; progress?: string };
 type Share = { replicas: number; leaders: number; bytes: number };
+type Rights = { describe: boolean; describe_configs: boolean };
+type Acl = Record<"principal" | "permission" | "operation" | "resource_type" | "name" | "pattern" | "host", string>;
+/** In an entity, null is the default and a missing part means all. */
+type Quota = {
+  entity: { user?: string | null; "client-id"?: string | null };
+  producer_byte_rate?: Int64; consumer_byte_rate?: Int64; request_percentage?: number;
+};
 
 interface Routes {
   session: { needs_login: boolean; user: string | null; version: string };
   login: { token: string };
   logout: null;
-  "cluster/health": { healthy: boolean; checks: (Fault & { check: string; good: boolean; detail: string })[]; warnings: Fault[] };
+  "cluster/health": { healthy: boolean; checks: (Fault & { check: string; status: "ok" | "bad" | "unknown"; detail: string })[]; warnings: Fault[] };
   "cluster/brokers": { cluster_id: string; topics: number; partitions: number; brokers: Broker[] };
   "cluster/coordinators": {
     leader: number | null; members: { id: number; address: string; is_voter: boolean; state: string; lag_count: number }[];
   };
   "cluster/throughput": { time_ms: number; bytes_in: number; bytes_out: number; records_in: number }[];
+  "cluster/rights": Rights;
+  "cluster/config/list": Config[];
+  "cluster/config/set": null;
   "topic/list": {
     topic: string; partitions: number; replicas: number; leaderless_partitions: number; under_replicated_partitions: number;
   }[];
@@ -71,11 +82,14 @@ interface Routes {
   "topic/describe": { durability: string | null; partitions: Partition[]; configs: Config[] }[];
   "topic/why-kept": { partition: number; segments: Segment[]; compaction: Cleaner[]; tier?: Tier }[];
   "topic/consume": { records: KafkaRecord[]; cursor: string; ends: string; remaining: Int64; scanned: number; partial: boolean };
+  "topic/download": { lines: string; count: number; cursor: string; ends: string; remaining: Int64 };
+  "topic/add-partitions": null;
   "topic/produce": { partition: number; offset: Int64 };
   "topic/create": { topic: string }[];
   "topic/alter": null;
   "topic/delete": null;
-  "group/list": { group: string; state: string; type: string }[];
+  "group/list": { group: string; state: string; type: string; members?: number; lag?: Int64 | null; time_lag_ms?: number | null }[];
+  "group/delete": null;
   "group/lags": Record<string, Lag>;
   "group/lag-history": (Lag & { time_ms: number })[];
   "group/queue-problems": (Fault & { group: string; is_stopped: boolean })[];
@@ -100,5 +114,13 @@ interface Routes {
     partitions: { topic: string; partition: number; first_offset: Int64 | null }[];
   }[];
   "user/list": { name: string; credentials: { mechanism: string }[] }[];
-  "acl/list": Record<"principal" | "permission" | "operation" | "resource_type" | "name" | "pattern" | "host", string>[];
+  "user/create": null;
+  "user/set-password": null;
+  "user/delete": null;
+  "acl/list": Acl[];
+  "acl/add": Acl[];
+  "acl/delete": Acl[];
+  "quota/list": Quota[];
+  "quota/set": null;
+  "quota/delete": null;
 }

@@ -3,6 +3,10 @@
 use std::fmt::{Debug, Display};
 use std::ops::RangeInclusive;
 
+use thalweg_client::admin::ConfigChange;
+
+use crate::admin::configs::setting;
+use crate::common::text::without_secret;
 use crate::console::error::{ApiError, Result};
 
 /// Parses the text of `flag`, such as `--to <POSITION>`.
@@ -11,7 +15,8 @@ pub fn value<T, E: Display>(
     text: &str,
     parse: impl FnOnce(&str) -> std::result::Result<T, E>,
 ) -> Result<T> {
-    parse(text).map_err(|cause| ApiError::invalid(format!("invalid value '{text}' for '{flag}': {cause}")))
+    let message = |cause| without_secret(format!("invalid value '{text}' for '{flag}': {cause}"), text);
+    parse(text).map_err(|cause| ApiError::invalid(message(cause)))
 }
 
 /// For a flag that may be repeated.
@@ -34,6 +39,21 @@ pub fn optional<T, E: Display>(
         return Err(ApiError::invalid(format!("the argument '{flag}' cannot be used multiple times")));
     }
     Ok(first)
+}
+
+/// The values of `--set` and `--unset`, of which one is required.
+pub fn changes(set: &[String], unset: &[String]) -> Result<Vec<ConfigChange>> {
+    let settings = values("--set <KEY=VALUE>", set, setting)?.into_iter();
+    let settings = settings.map(|(key, value)| ConfigChange::Set(key, value));
+    let changes: Vec<ConfigChange> = settings.chain(unset.iter().cloned().map(ConfigChange::Delete)).collect();
+    if changes.is_empty() {
+        return Err(missing("<--set <KEY=VALUE>|--unset <KEY>|--append <KEY=VALUE>|--subtract <KEY=VALUE>>"));
+    }
+    Ok(changes)
+}
+
+pub fn conflict(flag: &str, other: &str) -> ApiError {
+    ApiError::invalid(format!("the argument '{flag}' cannot be used with '{other}'"))
 }
 
 pub fn missing(flag: &str) -> ApiError {

@@ -1,24 +1,36 @@
 //! The routes `group/*`.
 
-use serde_json::json;
+use std::time::Duration;
+
+use serde_json::{Value, json};
 
 use super::{flags, live_brokers};
 use crate::admin::failure::Failure;
+use crate::admin::group::consumers::{self, TopicConsumer};
 use crate::admin::group::describe::GroupStatus;
 use crate::admin::group::explain::{DEFAULT_COUNT, rebalances};
 use crate::admin::group::lag::Leaderless;
 use crate::admin::group::seek::{self, Seek};
-use crate::admin::group::{listing_json, problems};
+use crate::admin::group::{self, listing_json, problems};
 use crate::admin::position::Position;
 use crate::admin::selection::Selection;
 use crate::admin::{Notes, figures};
 use crate::console::call::{Call, Reply};
-use crate::console::error::{ApiError, Result};
+use crate::console::error::Result;
 
 pub async fn list(call: &mut Call) -> Result<Reply> {
+    let (topic, mut notes) = (call.parameters.text("topic")?, Notes::new());
     call.parameters.finish()?;
-    let listed = call.admin().groups().await.map_err(Failure::from)?;
-    Ok(call.command("group/list", None).reply(listed.iter().map(listing_json).collect(), Notes::new()))
+    let mut line = call.command("group/list", None);
+    line.option("--topic", &topic);
+    let data = match &topic {
+        None => call.admin().groups().await.map_err(Failure::from)?.iter().map(listing_json).collect(),
+        Some(topic) => {
+            let found = consumers::of_topic(&call.link.client, topic, SEARCH_TIME_MAX, &mut notes).await?;
+            found.iter().map(TopicConsumer::to_json).collect()
+        }
+    };
+    Ok(line.reply(data, notes))
 }
 
 pub async fn lags(call: &mut Call) -> Result<Reply> {
@@ -66,7 +78,7 @@ pub async fn seek(call: &mut Call) -> Result<Reply> {
     let to = flags::optional("--to <POSITION>", &position, str::parse::<Position>)?;
     let topics = flags::values("--topic <TOPIC>", &selections, str::parse::<Selection>)?;
     if live && share {
-        return Err(ApiError::invalid("the argument '--live' cannot be used with '--share'"));
+        return Err(flags::conflict("--live", "--share"));
     }
     let to = to.ok_or_else(|| flags::missing("--to <POSITION>"))?;
     let (mut line, mut notes) = (call.command("group/seek", Some(&group)), Notes::new());
@@ -79,3 +91,14 @@ pub async fn seek(call: &mut Call) -> Result<Reply> {
     notes.extend(dry_run.then(|| seek::DRY_RUN_NOTE.to_owned()));
     Ok(line.reply(seek::to_json(&moves), notes))
 }
+
+pub async fn delete(call: &mut Call) -> Result<Reply> {
+    let name = call.parameters.required("group")?;
+    let line = call.command("group/delete", Some(&name));
+    if call.parameters.finish_with_dry_run()? {
+        return Ok(line.reply_empty());
+    }
+    Ok(line.reply(Value::Null, group::delete(&call.admin(), &name, false).await?))
+}
+
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(20);

@@ -2,16 +2,18 @@
 //!
 //! A route has the name and the JSON of the command that does the same.
 
-mod access;
+mod acl;
 mod broker;
 mod cluster;
 mod flags;
 mod group;
 mod link;
+mod quota;
 mod rebalance;
 mod records;
 mod topic;
 mod txn;
+mod user;
 
 use axum::http::{Method, StatusCode};
 use futures_util::future::LocalBoxFuture;
@@ -55,19 +57,24 @@ async fn live_brokers(call: &Call) -> Result<Metadata> {
     Ok(call.link.client.fetch_brokers().await?)
 }
 
-static ROUTES: [Route; 31] = [
+static ROUTES: [Route; 45] = [
     route(Method::GET, "cluster/health", |call| Box::pin(cluster::health(call))),
     route(Method::GET, "cluster/brokers", |call| Box::pin(cluster::brokers(call))),
     route(Method::GET, "cluster/coordinators", |call| Box::pin(cluster::coordinators(call))),
     route(Method::GET, "cluster/throughput", |call| Box::pin(cluster::throughput(call))),
+    route(Method::GET, "cluster/rights", |call| Box::pin(cluster::rights(call))),
+    route(Method::GET, "cluster/config/list", |call| Box::pin(cluster::list_config(call))),
+    route(Method::POST, "cluster/config/set", |call| Box::pin(cluster::set_config(call))),
     route(Method::GET, "topic/list", |call| Box::pin(topic::list(call))),
     route(Method::GET, "topic/usage", |call| Box::pin(topic::usage(call))),
     route(Method::GET, "topic/describe", |call| Box::pin(topic::describe(call))),
     route(Method::GET, "topic/why-kept", |call| Box::pin(topic::why_kept(call))),
     route(Method::POST, "topic/consume", |call| Box::pin(records::consume(call))),
+    route(Method::POST, "topic/download", |call| Box::pin(records::download(call))),
     route(Method::POST, "topic/produce", |call| Box::pin(records::produce(call))),
     route(Method::POST, "topic/create", |call| Box::pin(topic::create(call))),
     route(Method::POST, "topic/alter", |call| Box::pin(topic::alter(call))),
+    route(Method::POST, "topic/add-partitions", |call| Box::pin(topic::add_partitions(call))),
     route(Method::POST, "topic/delete", |call| Box::pin(topic::delete(call))),
     route(Method::GET, "group/list", |call| Box::pin(group::list(call))),
     route(Method::GET, "group/lags", |call| Box::pin(group::lags(call))),
@@ -76,6 +83,7 @@ static ROUTES: [Route; 31] = [
     route(Method::GET, "group/describe", |call| Box::pin(group::describe(call))),
     route(Method::GET, "group/explain", |call| Box::pin(group::explain(call))),
     route(Method::POST, "group/seek", |call| Box::pin(group::seek(call))),
+    route(Method::POST, "group/delete", |call| Box::pin(group::delete(call))),
     route(Method::GET, "rebalance/plan", |call| Box::pin(rebalance::plan(call))),
     route(Method::POST, "rebalance/apply", |call| Box::pin(rebalance::apply(call))),
     route(Method::GET, "rebalance/status", |call| Box::pin(rebalance::status(call))),
@@ -85,8 +93,16 @@ static ROUTES: [Route; 31] = [
     route(Method::GET, "link/list", |call| Box::pin(link::list(call))),
     route(Method::GET, "txn/list", |call| Box::pin(txn::list(call))),
     route(Method::GET, "txn/describe", |call| Box::pin(txn::describe(call))),
-    route(Method::GET, "user/list", |call| Box::pin(access::users(call))),
-    route(Method::GET, "acl/list", |call| Box::pin(access::acls(call))),
+    route(Method::GET, "user/list", |call| Box::pin(user::list(call))),
+    route(Method::POST, "user/create", |call| Box::pin(user::create(call))),
+    route(Method::POST, "user/set-password", |call| Box::pin(user::set_password(call))),
+    route(Method::POST, "user/delete", |call| Box::pin(user::delete(call))),
+    route(Method::GET, "acl/list", |call| Box::pin(acl::list(call))),
+    route(Method::POST, "acl/add", |call| Box::pin(acl::add(call))),
+    route(Method::POST, "acl/delete", |call| Box::pin(acl::delete(call))),
+    route(Method::GET, "quota/list", |call| Box::pin(quota::list(call))),
+    route(Method::POST, "quota/set", |call| Box::pin(quota::set(call))),
+    route(Method::POST, "quota/delete", |call| Box::pin(quota::delete(call))),
 ];
 
 #[cfg(test)]
@@ -102,7 +118,11 @@ mod tests {
         let handler = find(&format!(r#""{path}", \|call\| Box::pin\(([\w:]+)"#), &read("mod.rs")).remove(0);
         let (module, function) = handler.split_once("::").unwrap();
         let source = read(&if module == "records" { "records/mod.rs".to_owned() } else { format!("{module}.rs") });
-        let body = find(&format!(r"(?s)pub async fn {function}\((.*?)\n\}}"), &source).remove(0);
+        let body_of = |function: &str| find(&format!(r"(?s)fn {function}\((.*?)\n\}}"), &source).remove(0);
+        let mut body = body_of(function);
+        for helper in find(r"\b(read_\w+)\(call", &body) {
+            body += &body_of(&helper);
+        }
         let mut names = find(r#"parameters\.[\w:<>]+\("(\w+)""#, &body);
         // The manual describes it once, for every POST.
         names.retain(|name| name != "dry_run");
@@ -112,6 +132,7 @@ mod tests {
     #[test]
     fn every_route_is_documented_with_its_parameters() {
         assert_eq!(parameters_of("group/seek"), ["group", "to", "topic", "live", "share"]);
+        assert!(parameters_of("acl/add").contains(&"transactional_id".to_owned()));
         let manual = include_str!("../../../../docs/CONSOLE.md");
         for route in &ROUTES {
             let name = format!("| `{} {}`", route.method, route.path);

@@ -2,7 +2,6 @@
 
 use serde_json::{Value, json};
 use thalweg_client::NewTopic;
-use thalweg_client::admin::ConfigChange;
 
 use super::{flags, live_brokers};
 use crate::admin::configs::{ignored_warning, ignored_warnings, setting, untiered_warning_of};
@@ -76,12 +75,7 @@ pub async fn alter(call: &mut Call) -> Result<Reply> {
     let parameters = &mut call.parameters;
     let (topic, set, unset) = (parameters.required("topic")?, parameters.list("set")?, parameters.list("unset")?);
     let is_dry_run = parameters.finish_with_dry_run()?;
-    let settings = flags::values("--set <KEY=VALUE>", &set, setting)?.into_iter();
-    let settings = settings.map(|(key, value)| ConfigChange::Set(key, value));
-    let changes: Vec<ConfigChange> = settings.chain(unset.iter().cloned().map(ConfigChange::Delete)).collect();
-    if changes.is_empty() {
-        return Err(flags::missing("<--set <KEY=VALUE>|--unset <KEY>|--append <KEY=VALUE>|--subtract <KEY=VALUE>>"));
-    }
+    let changes = flags::changes(&set, &unset)?;
     let (mut line, mut notes) = (call.command("topic/alter", Some(&topic)), Notes::new());
     line.option("--set", set);
     line.option("--unset", unset);
@@ -90,6 +84,16 @@ pub async fn alter(call: &mut Call) -> Result<Reply> {
         notes.extend(ignored_warnings(&changes));
     }
     Ok(line.reply(Value::Null, notes))
+}
+
+pub async fn add_partitions(call: &mut Call) -> Result<Reply> {
+    let (topic, given) = (call.parameters.required("topic")?, call.parameters.list("to")?);
+    let is_dry_run = call.parameters.finish_with_dry_run()?;
+    let count = flags::optional("--to <N>", &given, |text| flags::number(text, 1..=i32::MAX))?;
+    let count = count.ok_or_else(|| flags::missing("--to <N>"))?;
+    let mut line = call.command("topic/add-partitions", Some(&topic));
+    line.option("--to", given);
+    Ok(line.reply(Value::Null, change::add_partitions(&call.admin(), &topic, |_| count, is_dry_run).await?))
 }
 
 pub async fn delete(call: &mut Call) -> Result<Reply> {

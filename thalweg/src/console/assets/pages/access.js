@@ -1,30 +1,49 @@
 // Users and ACLs.
 
-import { badge, empty, h, heading, mono, prose } from "../dom.js";
+import { act } from "../action.js";
+import { button, empty, field, h, heading, input, notices } from "../dom.js";
 import { Feed, panel } from "../panel.js";
-import { Table, text } from "../table.js";
+import { Table, controls, text } from "../table.js";
+import { acls, addAcls } from "./acls.js";
 
 export function access() {
-  const users = new Table({ filter: "Filter users", pageSize: 10, none: empty("No users", prose("Add one with `thalweg user create NAME`.")) });
-  const acls = new Table({ filter: "Filter ACLs", none: empty("No ACLs", prose("To add one, see `thalweg acl add --help`.")) });
-  return [
-    heading("Users and ACLs"),
-    panel("Users", new Feed("user/list"), (rows) =>
-      users.show(rows, [
-        text("User", (row) => row.name),
-        text("Mechanisms", undefined, (row) => row.credentials.map(({ mechanism }) => h("span", "chip plain", mechanism))),
+  return [heading("Users and ACLs", [button("Create user", () => setPassword()), button("Add ACLs", addAcls, "primary")]), users(), acls()];
+}
+
+function users() {
+  const table = new Table({ filter: "Filter users", pageSize: 10, none: empty("No users", "A user logs in to a SASL listener with a password.") });
+  return panel("Users", new Feed("user/list"), (rows) =>
+    table.show(rows, [
+      text("User", (row) => row.name),
+      text("Mechanisms", undefined, (row) => row.credentials.map(({ mechanism }) => h("span", "chip plain", mechanism))),
+      controls(({ name }) => [
+        button("Set password", () => setPassword(name), "quiet", `Set the password of ${name}`),
+        button("Delete", () => remove(name), "quiet", `Delete user ${name}`),
       ]),
-    ),
-    panel("ACLs", new Feed("acl/list"), (rows) =>
-      acls.show(rows, [
-        text("Principal", (row) => row.principal),
-        text("Permission", (row) => row.permission, ({ permission }) => badge(permission === "Allow" ? "good" : "bad", permission)),
-        text("Operation", (row) => row.operation),
-        text("Resource", (row) => row.resource_type),
-        text("Name", (row) => row.name, (row) => mono(row.name)),
-        text("Pattern", (row) => row.pattern),
-        text("Host", (row) => row.host),
-      ]),
-    ),
-  ];
+    ]),
+  );
+}
+
+/** Without a `user`, creates one. @param {string} [user] */
+function setPassword(user) {
+  const secret = (/** @type {string} */ name) => input(name, { type: "password", required: true, autocomplete: "new-password" });
+  const [password, again] = [secret("password"), secret("confirm")];
+  password.oninput = again.oninput = () => again.setCustomValidity(again.value === password.value ? "" : "The passwords differ");
+  const isNew = user === undefined;
+  act(isNew ? "user/create" : "user/set-password", {
+    title: isNew ? "Create a user" : `Set the password of ${user}?`,
+    verb: isNew ? "Create" : "Set password",
+    isDestructive: !isNew,
+    content: [
+      isNew ? field("Name", input("user", { required: true }), "ACLs refer to it as User:NAME") : h("p", "", "Clients with the old password can no longer log in."),
+      h("div", "row", field("Password", password), field("Repeat the password", again)),
+      !isSecureContext && notices(["This connection does not encrypt the password."]),
+    ],
+    parameters: (form) => ({ user: user ?? form.user, password: form.password }),
+  });
+}
+
+/** @param {string} user */
+function remove(user) {
+  act("user/delete", { title: `Delete user ${user}?`, verb: "Delete", isDestructive: true, content: null, parameters: () => ({ user }) });
 }

@@ -1,7 +1,7 @@
 // The list of groups, and one group's lag, members and rebalances.
 
 import { act } from "../action.js";
-import { badge, button, checkbox, empty, field, fill, h, heading, input, link, muted, prose, stats, toast } from "../dom.js";
+import { address, badge, button, checkbox, empty, fault, field, fill, h, heading, input, link, muted, notices, stats, toast } from "../dom.js";
 import { NONE, compact, count, plural, sentence, span } from "../format.js";
 import { Feed, card, panel } from "../panel.js";
 import { plot, timeCeiling } from "../plot.js";
@@ -11,8 +11,8 @@ import { Table, figure, offset, text } from "../table.js";
 export function groups(group) {
   if (group === undefined) return list();
   const feed = new Feed("group/describe", { group });
-  const reset = button("Reset offsets", () => seek(group, feed.reply?.data[0]));
-  return [heading(group, reset, "groups"), queueProblems(group), lag(group, feed), partitions(feed), h("div", "columns", members(feed), rebalances(group, feed))];
+  const actions = [button("Delete group", () => remove(group)), button("Reset offsets", () => seek(group, feed.reply?.data[0]))];
+  return [heading(group, actions, "groups"), queueProblems(group), lag(group, feed), partitions(feed), h("div", "columns", members(feed), rebalances(group, feed))];
 }
 
 /** Hidden unless a share group has a problem. @param {string} [group] */
@@ -23,7 +23,7 @@ export function queueProblems(group) {
   feed.listeners.push(() => {
     const problems = [...(feed.reply?.data ?? [])].sort((a, b) => Number(b.is_stopped) - Number(a.is_stopped));
     element.hidden = problems.length === 0;
-    fill(faults, problems.map((one) => h("div", `fault ${one.is_stopped ? "bad" : "warn"}`, h("strong", "", sentence(one.problem)), h("p", "", prose(one.remedy)))));
+    fill(faults, problems.map((one) => fault(one.is_stopped ? "bad" : "warn", one)));
   });
   return element;
 }
@@ -31,14 +31,19 @@ export function queueProblems(group) {
 /** @param {{state: string}} group */
 const state = (group) => badge(group.state === "Stable" ? "good" : group.state === "Empty" ? "plain" : "warn", group.state);
 
+/** @type {import("../table.js").Column<Routes["group/list"][0]>[]} */
+export const GROUP_COLUMNS = [
+  text("Group", (row) => row.group, (row) => link("groups", row.group)),
+  text("State", (row) => row.state, state),
+  text("Type", (row) => sentence(row.type)),
+];
+
 function list() {
   const table = new Table({ filter: "Filter groups", none: empty("No groups", "A group appears when a consumer joins it or commits an offset.") });
   const [feed, extra] = [new Feed("group/list"), new Feed("group/lags")];
   const render = (/** @type {Routes["group/list"]} */ rows) =>
     table.show(rows, [
-      text("Group", (row) => row.group, (row) => link("groups", row.group)),
-      text("State", (row) => row.state, state),
-      text("Type", (row) => sentence(row.type)),
+      ...GROUP_COLUMNS,
       figure("Lag in records", (row) => extra.reply?.data[row.group]?.records),
       figure("Lag in time", (row) => extra.reply?.data[row.group]?.seconds, (seconds) => span(seconds && Number(seconds) * 1_000)),
     ]);
@@ -58,9 +63,8 @@ function lag(group, feed) {
     const stored = (extra.reply?.data ?? []).filter(({ time_ms }) => time_ms < live[live.length - 1].time_ms);
     const inGaps = stored.filter(({ time_ms }) => live.every((own) => own.time_ms < time_ms || own.time_ms > time_ms + 10_000));
     const samples = [...inGaps, ...live].sort((a, b) => a.time_ms - b.time_ms);
-    const isPartial = data.partitions.some((partition) => partition.log_end_offset === null);
-    const { drained_in_ms: drained } = data;
     return [
+      notices(data.problem ? [data.problem] : []),
       stats({
         State: state(data),
         Type: sentence(data.type ?? "classic"),
@@ -68,7 +72,7 @@ function lag(group, feed) {
         "Lag in records": count(data.total_lag),
         ...(data.type === "share"
           ? { Waiting: count(data.waiting), "In flight": count(data.in_flight), "Dead-lettered": count(data.dead_lettered), "Deleted unprocessed": count(data.deleted) }
-          : { "Caught up": isPartial ? NONE : drained === 0 ? "Now" : drained ? `In ${span(drained)}` : "Not at this rate" }),
+          : { "Caught up": caughtUp(data) }),
       }),
       h("div", "plots", [
         plot("Lag in records", samples.map((one) => [one.time_ms, Number(one.records)]), compact),
@@ -77,6 +81,15 @@ function lag(group, feed) {
     ];
   };
   return panel("", feed, render, { extra });
+}
+
+/** @param {Group} group */
+function caughtUp({ partitions: all, drained_in_ms: drained, keeping_up, read_rate }) {
+  if (all.some((partition) => partition.log_end_offset === null)) return NONE;
+  if (drained === 0) return "Now";
+  if (keeping_up) return "Keeping up";
+  if (drained) return `In ${span(drained)}`;
+  return read_rate === null ? "No recent commits" : "Not at this rate";
 }
 
 /** @param {Feed<"group/describe">} feed */
@@ -168,5 +181,17 @@ function seek(group, described) {
         figure("Effect", (row) => row.delta, (delta) => (!delta ? NONE : delta > 0 ? `skips ${count(delta)}` : `rereads ${count(-delta)}`)),
       ]),
     done: (moves) => toast(`Reset the offsets of ${plural(moves.length, "partition")}`),
+  });
+}
+
+/** @param {string} group */
+function remove(group) {
+  act("group/delete", {
+    title: `Delete ${group}?`,
+    verb: "Delete",
+    isDestructive: true,
+    content: h("p", "", "This deletes the group's offsets, and cannot be undone. A consumer that joins later may skip or reread records."),
+    parameters: () => ({ group }),
+    done: () => location.assign(address("groups")),
   });
 }

@@ -1,10 +1,11 @@
 // Health, throughput, brokers, disks and coordinators.
 
-import { badge, bar, empty, fill, h, heading, mono, muted, prose } from "../dom.js";
-import { NONE, bytes, compact, plural, rate, sentence, span } from "../format.js";
+import { badge, bar, empty, fault, fill, h, heading, mono, muted } from "../dom.js";
+import { bytes, compact, plural, rate, sentence, span } from "../format.js";
 import { Feed, panel } from "../panel.js";
 import { binaryCeiling, plot } from "../plot.js";
 import { Table, figure, text } from "../table.js";
+import { BROKER_COLUMNS } from "./brokers.js";
 import { queueProblems } from "./groups.js";
 
 export function overview() {
@@ -16,40 +17,18 @@ export function overview() {
   return [heading("Overview", summary), health(), queueProblems(), links(), throughput(), brokerPanel, h("div", "columns", disks(cluster), coordinators())];
 }
 
-/** @type {import("../table.js").Column<Broker>[]} */
-export const BROKER_COLUMNS = [
-  text("Broker", (row) => row.broker),
-  text("State", (row) => brokerState(row)[1], (row) => badge(...brokerState(row))),
-  text("Address", (row) => row.address, (row) => mono(row.address ?? NONE)),
-  text("Rack", (row) => row.rack),
-  figure("Leaders", (row) => row.leaders),
-  figure("Replicas", (row) => row.replicas),
-  figure("Out of sync", (row) => row.out_of_sync),
-  figure("Data", (row) => (row.up ? row.log_dirs.reduce((sum, dir) => sum + dir.size_bytes, 0) : null), bytes),
-];
-
-/** @param {Broker} broker @returns {[Tone, string]} */
-function brokerState({ up, draining, cordoned, replicas }) {
-  if (!up) return ["bad", "Down"];
-  if (draining) return ["warn", replicas ? "Draining" : "Drained"];
-  return cordoned ? ["warn", "Cordoned"] : ["good", "Up"];
-}
-
 function health() {
   const details = h("details", "health");
-  const fault = (/** @type {Tone} */ tone) => (/** @type {Fault} */ { problem, remedy }) =>
-    h("div", `fault ${tone}`, h("strong", "", prose(problem)), h("p", "", prose(remedy)));
   return panel("", new Feed("cluster/health", {}, 10_000), ({ healthy, checks, warnings }) => {
-    const [passed, failed] = [true, false].map((good) => checks.filter((check) => check.good === good));
-    // A broker that is down is usually the cause of the problems of partitions.
-    failed.sort((a, b) => Number(b.check.includes("broker")) - Number(a.check.includes("broker")));
-    const title = healthy ? "The cluster is healthy" : `The cluster has ${plural(failed.length, "problem")}`;
+    const [passed, failed, unknown] = ["ok", "bad", "unknown"].map((status) => checks.filter((check) => check.status === status));
+    const title = healthy ? "The cluster is healthy" : failed.length ? `The cluster has ${plural(failed.length, "problem")}` : "The cluster's health is not known";
+    const tally = `${passed.length} of ${checks.length} checks pass${unknown.length ? ` · ${unknown.length} could not run` : ""}`;
     fill(
       details,
-      h("summary", healthy ? "good" : "bad", h("strong", "", title), muted(`${passed.length} of ${checks.length} checks pass`)),
+      h("summary", healthy ? "good" : failed.length ? "bad" : "warn", h("strong", "", title), muted(tally)),
       h("dl", "pairs", passed.map(({ check, detail }) => [h("dt", "", sentence(check)), h("dd", "", detail)])),
     );
-    return [details, failed.map(fault("bad")), warnings.map(fault("warn"))];
+    return [details, failed.map((one) => fault("bad", one)), unknown.map((one) => fault("plain", one)), warnings.map((one) => fault("warn", one))];
   });
 }
 

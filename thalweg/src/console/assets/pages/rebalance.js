@@ -6,7 +6,7 @@ import { badge, bar, button, checkbox, command, dialog, empty, failure, fill, h,
 import { bytes, count, plural, sentence, span } from "../format.js";
 import { Feed, card, pageSignal, panel } from "../panel.js";
 import { Table, controls, figure, text } from "../table.js";
-import { BROKER_COLUMNS } from "./overview.js";
+import { BROKER_COLUMNS } from "./brokers.js";
 
 export function rebalance() {
   const [status, table] = [new Feed("rebalance/status", {}, 2_000), new Table()];

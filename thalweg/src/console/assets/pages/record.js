@@ -2,13 +2,30 @@
 
 import { act, lines } from "../action.js";
 import { post } from "../api.js";
-import { button, checkbox, copy, dialog, failure, field, fill, h, input, muted, notices, toast } from "../dom.js";
-import { bytes, time } from "../format.js";
+import { badge, button, checkbox, copy, dialog, failure, field, fill, h, input, muted, notices, toast } from "../dom.js";
+import { bytes, sentence, time } from "../format.js";
 
 /** One line. @param {Field} part */
 export function preview(part, length = 200) {
   if (!part?.size) return h("em", "muted", part ? "empty" : "null");
   return isText(part) ? part.text?.slice(0, length) : [h("span", "chip plain", "hex"), hex(bytesOf(part).subarray(0, length))];
+}
+
+/** @type {Record<string, [Tone, string]>} */
+const OUTCOMES = {
+  committed: ["good", "Its transaction was committed."],
+  aborted: ["bad", "Its transaction was aborted. Consumers with read_committed skip it."],
+  open: ["warn", "Its transaction is open. Consumers with read_committed wait for the outcome."],
+  pending: ["plain", "The outcome of its transaction is not visible while an earlier one in this partition is open."],
+};
+
+/** @param {KafkaRecord} record */
+export function outcome({ transaction }) {
+  if (!transaction) return null;
+  const element = badge(OUTCOMES[transaction.state][0], sentence(transaction.state));
+  element.title = OUTCOMES[transaction.state][1];
+  element.classList.add(transaction.state);
+  return element;
 }
 
 /** @param {string} topic @param {KafkaRecord} record */
@@ -26,10 +43,11 @@ export async function showRecord(topic, record) {
 }
 
 /** @param {KafkaRecord} record */
-function details({ time_ms, key, value, headers, truncated }) {
+function details({ time_ms, key, value, headers, truncated, transaction }) {
   const pairs = headers.map((one) => [h("dt", "", preview(one.key, Infinity)), h("dd", "", preview(one.value, Infinity))]);
   return [
     muted(`${time(time_ms)} local time · timestamp ${time_ms}`),
+    transaction && h("p", `notice ${OUTCOMES[transaction.state][0]}`, `${OUTCOMES[transaction.state][1]} Producer id ${transaction.producer_id}.`),
     truncated && notices(["This record is large, and only its beginning is shown."]),
     viewer("Key", key),
     viewer("Value", value),

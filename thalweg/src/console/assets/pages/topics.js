@@ -1,14 +1,17 @@
-// The list of topics, and one topic's partitions, configuration and retention.
+// The list of topics, and one topic's partitions, consumers, configuration and retention.
 
 import { act, lines } from "../action.js";
-import { address, badge, button, checkbox, empty, field, h, heading, input, link, mono, muted, prose, stats } from "../dom.js";
-import { NONE, bytes, count, rate, sentence, span, time } from "../format.js";
+import { get } from "../api.js";
+import { address, badge, button, checkbox, empty, field, fill, h, heading, input, link, muted, notices, prose, stats } from "../dom.js";
+import { NONE, bytes, count, plural, rate, sentence, span, time } from "../format.js";
 import { Feed, panel } from "../panel.js";
-import { Table, controls, figure, offset, text } from "../table.js";
+import { affectsRecords, change, settings } from "../settings.js";
+import { Table, figure, offset, text } from "../table.js";
+import { GROUP_COLUMNS } from "./groups.js";
 import { produce } from "./record.js";
 import { records } from "./records.js";
 
-const TABS = new Map(Object.entries({ records, partitions, configuration, retention }));
+const TABS = new Map(Object.entries({ records, partitions, consumers, configuration, retention }));
 
 /** @param {string} [topic] */
 export function topics(topic, tab = "records") {
@@ -16,7 +19,7 @@ export function topics(topic, tab = "records") {
   const tabs = [...TABS.keys()].map((name) =>
     h("a", { href: address("topics", topic, name), ariaCurrent: name === tab ? "page" : null }, sentence(name)),
   );
-  const actions = [button("Delete topic", () => remove(topic)), button("Produce a record", () => produce(topic), "primary")];
+  const actions = [button("Delete topic", () => remove(topic)), button("Add partitions", () => addPartitions(topic)), button("Produce a record", () => produce(topic), "primary")];
   return [heading(topic, actions, "topics"), h("nav", { className: "tabs", ariaLabel: "Topic" }, tabs), TABS.get(tab)?.(topic)];
 }
 
@@ -83,21 +86,22 @@ function tiers(table, all) {
 }
 
 /** @param {string} topic */
-function configuration(topic) {
-  const table = new Table({ filter: "Filter settings", none: empty("Access denied") });
-  const readable = (/** @type {Config} */ { name, value }) => {
-    const number = Number(value);
-    if (!Number.isSafeInteger(number) || number < 1_000) return "";
-    return name.endsWith(".ms") ? span(number) : name.endsWith(".bytes") ? bytes(number) : "";
-  };
-  return panel("", new Feed("topic/describe", { topic }), ([{ configs }]) =>
-    table.show(configs.toSorted((a, b) => Number(a.source === "default") - Number(b.source === "default")), [
-      text("Setting", (row) => row.name, (row) => mono(row.name)),
-      text("Value", (row) => row.value, (row) => [mono(row.value || NONE), h("small", "aside", readable(row))]),
-      text("Source", (row) => row.source, ({ source }) => (source === "default" ? muted(source) : h("span", "chip info", source))),
-      controls((row) => !row.read_only && button("Edit", () => edit(topic, row), "quiet", `Edit ${row.name}`)),
+function consumers(topic) {
+  const table = new Table({ filter: "Filter groups", none: empty("No group reads this topic", "Consumers without a group are not listed.") });
+  return panel("", new Feed("group/list", { topic }, 15_000), (rows) =>
+    table.show(rows, [
+      ...GROUP_COLUMNS,
+      figure("Members", (row) => row.members),
+      figure("Lag in records", (row) => row.lag),
+      figure("Lag in time", (row) => row.time_lag_ms, span),
     ]),
   );
+}
+
+/** @param {string} topic */
+function configuration(topic) {
+  const table = new Table({ filter: "Filter settings", none: empty("Access denied") });
+  return panel("", new Feed("topic/describe", { topic }), ([{ configs }]) => settings(table, configs, (config) => edit(topic, config)));
 }
 
 /** @param {string} topic */
@@ -142,7 +146,7 @@ function create() {
 
 /** @param {string} topic @param {Config} config */
 function edit(topic, { name, value }) {
-  const isDestructive = /retention|cleanup|unclean/.test(name);
+  const isDestructive = affectsRecords(name);
   act("topic/alter", {
     title: `Change ${name}`,
     verb: "Change",
@@ -152,7 +156,22 @@ function edit(topic, { name, value }) {
       checkbox("unset", "Use the cluster default"),
       isDestructive && h("p", "notice warn", "Changing this setting can delete records."),
     ],
-    parameters: (form) => (form.unset ? { topic, unset: name } : { topic, set: `${name}=${form.value ?? ""}` }),
+    parameters: (form) => ({ topic, ...change(name, form) }),
+  });
+}
+
+/** @param {string} topic */
+function addPartitions(topic) {
+  const now = h("small", "");
+  get("topic/describe", { topic }).then(({ data }) => fill(now, `It has ${plural(data[0].partitions.length, "partition")}`), () => {});
+  const total = field("New total", input("to", { type: "number", min: "2", required: true }));
+  total.append(now);
+  act("topic/add-partitions", {
+    title: `Add partitions to ${topic}?`,
+    verb: "Add",
+    isDestructive: true,
+    content: [total, notices(["Partitions cannot be removed. A key may then map to another partition, which breaks its order with earlier records."])],
+    parameters: (form) => ({ ...form, topic }),
   });
 }
 

@@ -1,107 +1,146 @@
 //! Reading, searching and writing records.
 
+mod conditions;
+mod filter;
+mod lines;
 mod page;
 mod scan;
+mod search;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde_json::json;
+use futures_util::future::join_all;
+use serde_json::{Value, json};
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{
-    Client, ClientError, Consumer, ConsumerConfig, Isolation, OffsetReset, Producer, ProducerConfig, ProducerRecord,
-    TopicPartition,
+    Client, Consumer, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, Producer, ProducerConfig, ProducerRecord,
 };
 
+use self::filter::Filter;
+use self::lines::Lines;
 use self::page::{Direction, Page};
-use self::scan::Scan;
-use crate::admin::position::{LogOffsets, Position};
-use crate::common::text::shell_word;
-use crate::common::time;
+use self::scan::{PENDING, Scan};
+use self::search::{Bounds, Search, cursor_text, parse_cursor, remaining};
+use crate::admin::Notes;
+use crate::admin::position::Position;
 use crate::console::call::{Call, Reply};
-use crate::console::command_line::CommandLine;
 use crate::console::error::{ApiError, Result};
-
-/// An offset for each partition.
-type Cursor = BTreeMap<i32, i64>;
 
 /// Reads forward from `from`, or without it backward from the end.
 pub async fn consume(call: &mut Call) -> Result<Reply> {
-    let parameters = &mut call.parameters;
-    let (topic, partition) = (parameters.required("topic")?, parameters.parsed::<i32>("partition")?);
-    let (from, limit) = (parameters.parsed::<Position>("from")?, parameters.parsed("limit")?.unwrap_or(LIMIT));
-    let (key, contains) = (parameters.text("key")?, parameters.text("contains")?);
-    let (mut cursor, mut since) = (read_cursor(parameters.text("cursor")?)?, read_cursor(parameters.text("since")?)?);
-    parameters.finish()?;
+    let (mut search, mut notes) = (read_search(call)?, Notes::new());
+    let limit = call.parameters.parsed("limit")?.unwrap_or(LIMIT);
+    let mut since = parse_cursor(call.parameters.text("since")?)?;
+    call.parameters.finish()?;
     if !(1..=LIMIT_MAX).contains(&limit) {
         return Err(ApiError::invalid(format!("limit must be 1 to {LIMIT_MAX}")));
     }
-    let direction = if from.is_some() { Direction::Forward } else { Direction::Backward };
-    let scan = Scan { topic, direction, limit, key, contains: contains.as_deref().map(literal).transpose()? };
-    let mut line = call.command("topic/consume", Some(&scan.topic));
-    line.option("-p", partition);
-    line.switch("-e", since.is_empty());
-    let command = consume_command(line, &scan, if since.is_empty() { from } else { Some(Position::Latest) }, contains);
+    let direction = if search.from.is_some() { Direction::Forward } else { Direction::Backward };
+    let newest = if search.filter.is_empty() { Position::By(-(limit as i64)) } else { Position::Earliest };
+    let from = if since.is_empty() { search.from.unwrap_or(newest) } else { Position::Latest };
+    let command = search.command(call, from, since.is_empty());
 
     let client = &call.link.client;
-    let (partitions, notes) = led_partitions(client, &scan.topic, partition).await?;
-    let logs =
-        LogOffsets::ask(client, &partitions, from.unwrap_or(Position::Earliest), Isolation::ReadUncommitted).await?;
-    let mut unread = BTreeMap::new();
-    for tp in &partitions {
-        let (index, (Some(log_start), Some(end))) = (tp.partition.0, (logs.start(tp), logs.end(tp))) else { continue };
-        if let Some(time) = logs.beyond_end(tp, Some(end), time::now()).and_then(|beyond| beyond.time_meant) {
-            return Err(ApiError::invalid(format!("this offset is beyond the end of {tp}; for a time, write {time}")));
-        }
-        let start = logs.resolve(tp, Some(end)).unwrap_or(end).0.max(since.insert(index, end.0).unwrap_or(0));
-        let range = match (cursor.get(&index), direction) {
-            (None, _) => start..end.0,
-            (Some(at), Direction::Forward) => log_start.0.max(*at)..end.0,
-            (Some(at), Direction::Backward) => start..end.0.min(*at),
+    let bounds = search.bounds(client, &mut notes).await?;
+    let (mut unread, mut latest) = (BTreeMap::new(), BTreeMap::new());
+    for (tp, Bounds { log_start, offsets }) in bounds {
+        let index = tp.partition.0;
+        let start = offsets.start.max(since.insert(index, offsets.end).unwrap_or(0));
+        let range = match (search.cursor.get(&index), direction) {
+            (None, _) => start..offsets.end,
+            (Some(at), Direction::Forward) => log_start.max(*at)..offsets.end,
+            (Some(at), Direction::Backward) => start..offsets.end.min(*at),
         };
+        latest.extend((!range.is_empty()).then_some((tp, OffsetSpec::Latest)));
         unread.insert(index, range);
     }
+    let stable_ends = client.list_offsets(&latest, Isolation::ReadCommitted).await?;
+    let scan = Scan {
+        topic: &search.topic,
+        direction,
+        limit,
+        filter: &search.filter,
+        includes_aborted: !search.is_committed,
+        stable_ends: stable_ends.iter().map(|(tp, listed)| (tp.partition.0, listed.offset.0)).collect(),
+    };
     let mut page = Page::new(direction, limit, unread);
-    let mut consumer = call.link.consumer.take().map_or_else(|| new_consumer(client), Ok)?;
-    let scanned = scan.fill(&mut consumer, &mut page).await?;
-    call.link.consumer = Some(consumer);
+    let mut consumers = call.link.consumers.take().map_or_else(|| new_consumers(client), Ok)?;
+    let scanned = scan.fill(&mut consumers, &mut page).await?;
+    call.link.consumers = Some(consumers);
+    let mut records = page.take_records();
+    mark_open(client, &search.topic, &mut records).await;
 
-    let mut remaining: i64 = 0;
     for (partition, unread) in &page.unread {
-        cursor.insert(*partition, if direction == Direction::Forward { unread.start } else { unread.end });
-        remaining = remaining.saturating_add(unread.end.saturating_sub(unread.start).max(0));
+        search.cursor.insert(*partition, if direction == Direction::Forward { unread.start } else { unread.end });
     }
     let data = json!({
-        "records": page.take_records(),
-        "cursor": write_cursor(&cursor),
-        "ends": write_cursor(&since),
-        "remaining": remaining,
+        "records": records,
+        "cursor": cursor_text(&search.cursor),
+        "ends": cursor_text(&since),
+        "remaining": remaining(&page.unread),
         "scanned": scanned.record_count,
         "partial": scanned.is_partial,
     });
     Ok(Reply { data, command: Some(command), notes })
 }
 
-async fn led_partitions(
-    client: &Client,
-    topic: &str,
-    only: Option<i32>,
-) -> Result<(BTreeSet<TopicPartition>, Vec<String>)> {
-    let info = client.admin().topic(topic).await?;
-    if let Some(partition) = only.filter(|index| info.partition(*index).is_none()) {
-        let partition_count = info.partition_count();
-        return Err(ClientError::UnknownPartition { topic: info.name, partition, partition_count }.into());
+/// Reads forward, up to the ends that the first step has found.
+pub async fn download(call: &mut Call) -> Result<Reply> {
+    let (mut search, mut notes) = (read_search(call)?, Notes::new());
+    let limit = call.parameters.parsed::<u64>("limit")?;
+    let mut until = parse_cursor(call.parameters.text("until")?)?;
+    let is_dry_run = call.parameters.finish_with_dry_run()?;
+    if limit == Some(0) {
+        return Err(ApiError::invalid("limit must be at least 1"));
     }
-    let wanted = info.partitions.iter().filter(|partition| only.is_none_or(|only| only == partition.index));
-    let (led, offline): (Vec<_>, Vec<_>) = wanted.partition(|partition| partition.leader.is_some());
-    let note =
-        (!offline.is_empty()).then(|| format!("{} partition(s) have no leader and were not read", offline.len()));
-    let led = led.iter().map(|partition| Ok(topic_partition(topic, partition.index)?)).collect::<Result<_>>()?;
-    Ok((led, note.into_iter().collect()))
+    let head = limit.map(|limit| format!(" | head -n {limit}")).unwrap_or_default();
+    let command = Some(search.command(call, search.from.unwrap_or(Position::Earliest), true) + &head);
+    if is_dry_run {
+        return Ok(Reply { command, ..Reply::default() });
+    }
+
+    let (client, is_first_step, mut unread) = (&call.link.client, until.is_empty(), BTreeMap::new());
+    for (tp, Bounds { log_start, offsets }) in search.bounds(client, &mut notes).await? {
+        let index = tp.partition.0;
+        if is_first_step {
+            until.insert(index, offsets.end);
+        }
+        let start = search.cursor.get(&index).map_or(offsets.start, |at| log_start.max(*at));
+        unread.extend(until.get(&index).map(|end| (index, start..offsets.end.min(*end))));
+    }
+    let mut consumers = call.link.consumers.take().map_or_else(|| new_consumers(client), Ok)?;
+    let consumer = &mut consumers[usize::from(!search.is_committed)];
+    let lines = Lines::read(consumer, &search.topic, &search.filter, limit.unwrap_or(u64::MAX), &mut unread).await?;
+    call.link.consumers = Some(consumers);
+
+    search.cursor.extend(unread.iter().map(|(partition, range)| (*partition, range.start)));
+    let data = json!({
+        "lines": String::from_utf8_lossy(&lines.text),
+        "count": lines.count,
+        "cursor": cursor_text(&search.cursor),
+        "ends": cursor_text(&until),
+        "remaining": remaining(&unread),
+    });
+    Ok(Reply { data, command, notes })
 }
 
-fn new_consumer(client: &Client) -> thalweg_client::Result<Consumer> {
-    let config = ConsumerConfig {
+fn read_search(call: &mut Call) -> Result<Search> {
+    let parameters = &mut call.parameters;
+    Ok(Search {
+        topic: parameters.required("topic")?,
+        partition: parameters.parsed("partition")?,
+        from: parameters.parsed("from")?,
+        filter: Filter::new(parameters.text("key")?, parameters.text("contains")?, parameters.parsed("where")?)?,
+        is_committed: parameters.switch("committed")?,
+        cursor: parse_cursor(parameters.text("cursor")?)?,
+    })
+}
+
+/// They connect on their first fetch.
+fn new_consumers(client: &Client) -> thalweg_client::Result<[Consumer; 2]> {
+    let config = |isolation| ConsumerConfig {
+        isolation,
         auto_commit: None,
         offset_reset: OffsetReset::Earliest,
         fetch_wait: Duration::ZERO,
@@ -109,40 +148,30 @@ fn new_consumer(client: &Client) -> thalweg_client::Result<Consumer> {
         partition_bytes_max: 256 << 10,
         ..ConsumerConfig::default()
     };
-    Consumer::new(client, config)
+    let committed = Consumer::new(client, config(Isolation::ReadCommitted))?;
+    Ok([committed, Consumer::new(client, config(Isolation::ReadUncommitted))?])
 }
 
-fn literal(text: &str) -> Result<regex::bytes::Regex> {
-    let regex = (text.len() <= SEARCH_BYTES_MAX).then(|| regex::bytes::Regex::new(&regex::escape(text)).ok());
-    regex.flatten().ok_or_else(|| ApiError::invalid(format!("contains takes at most {SEARCH_BYTES_MAX} bytes")))
-}
-
-fn consume_command(mut line: CommandLine, scan: &Scan, from: Option<Position>, contains: Option<String>) -> String {
-    let start = match from {
-        None if scan.key.is_none() && contains.is_none() => format!("-{}", scan.limit),
-        None | Some(Position::Earliest) => "beginning".to_owned(),
-        Some(Position::Latest | Position::By(0..)) => "end".to_owned(),
-        Some(Position::By(count)) => count.to_string(),
-        Some(Position::At(offset)) => offset.to_string(),
-        Some(Position::Time(time)) => format!("@{}", time.0),
-        Some(Position::Ago(ms)) => format!("@{}", time::now().0.saturating_sub(ms)),
-    };
-    line.option("--offset", [start]);
-    line.switch("--json", true);
-    // The patterns are escaped as the JSON output is.
-    let key = scan.key.as_ref().map(|key| format!("\"key\":{}", json!(key)));
-    let text = contains.map(|text| json!(text).to_string()).map(|quoted| quoted[1..quoted.len() - 1].to_owned());
-    key.iter().chain(&text).fold(line.text(), |line, pattern| format!("{line} | grep -Fe {}", shell_word(pattern)))
-}
-
-/// A cursor is JSON inside a string, so that JavaScript does not round its offsets.
-fn read_cursor(text: Option<String>) -> Result<Cursor> {
-    serde_json::from_str(text.as_deref().unwrap_or("{}"))
-        .map_err(|_| ApiError::invalid("cursor and since take the cursor and ends of an earlier response"))
-}
-
-fn write_cursor(cursor: &Cursor) -> String {
-    json!(cursor).to_string()
+/// Changes pending transactions to `open` where the leader confirms it. The others may have ended behind an open one.
+async fn mark_open(client: &Client, topic: &str, records: &mut [Value]) {
+    let is_pending = |record: &Value| record["transaction"]["state"] == PENDING;
+    let indexes = records.iter().filter(|record| is_pending(record)).filter_map(|record| record["partition"].as_i64());
+    let (metadata, admin, mut by_leader) = (client.metadata(), client.admin(), BTreeMap::<_, Vec<_>>::new());
+    for index in indexes.filter_map(|index| i32::try_from(index).ok()).collect::<BTreeSet<_>>() {
+        if let Some(leader) = metadata.topic(topic).and_then(|info| info.partition(index)?.leader) {
+            by_leader.entry(leader).or_default().extend(topic_partition(topic, index));
+        }
+    }
+    let reports = join_all(by_leader.iter().map(|(leader, all)| admin.open_transactions(*leader, all))).await;
+    let open = reports.into_iter().flatten().flatten();
+    let first_offsets: BTreeMap<_, _> =
+        open.map(|one| ((Some(one.tp.partition.0.into()), Some(one.producer_id.0)), one.first_offset.0)).collect();
+    for record in records.iter_mut().filter(|record| is_pending(record)) {
+        let writer = (record["partition"].as_i64(), record["transaction"]["producer_id"].as_i64());
+        if first_offsets.get(&writer).is_some_and(|first| Some(*first) <= record["offset"].as_i64()) {
+            record["transaction"]["state"] = json!("open");
+        }
+    }
 }
 
 pub async fn produce(call: &mut Call) -> Result<Reply> {
@@ -184,5 +213,4 @@ pub async fn produce(call: &mut Call) -> Result<Reply> {
 
 const LIMIT: usize = 50;
 const LIMIT_MAX: usize = 200;
-const SEARCH_BYTES_MAX: usize = 1_024;
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);

@@ -4,21 +4,23 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use regex::bytes::Regex;
 use serde_json::{Value, json};
 use thalweg_client::consumer::topic_partition;
-use thalweg_client::{Consumer, Offset, Record, StartAt};
+use thalweg_client::{Consumer, Offset, Record, RecordSet, StartAt};
 
+use super::filter::{Filter, cost_bytes};
 use super::page::{Direction, Found, Page};
 use crate::common::text::{as_base64, as_text};
 use crate::console::error::{ApiError, Result};
 
-pub struct Scan {
-    pub topic: String,
+pub struct Scan<'a> {
+    pub topic: &'a str,
     pub direction: Direction,
     pub limit: usize,
-    pub key: Option<String>,
-    pub contains: Option<Regex>,
+    pub filter: &'a Filter,
+    pub includes_aborted: bool,
+    /// The last stable offset of each partition. Brokers report the outcome of a transaction only below it.
+    pub stable_ends: BTreeMap<i32, i64>,
 }
 
 #[derive(Default)]
@@ -30,24 +32,30 @@ pub struct Scanned {
 }
 
 struct Window {
+    /// Entirely on one side of the last stable offset.
     offsets: Range<i64>,
+    is_stable: bool,
     matches: VecDeque<Found<Value>>,
     bytes: u64,
 }
 
-impl Scan {
-    pub async fn fill(&self, consumer: &mut Consumer, page: &mut Page<Value>) -> Result<Scanned> {
+impl Scan<'_> {
+    /// The first consumer reads the stable offsets with `read_committed`, and the second the others.
+    pub async fn fill(&self, consumers: &mut [Consumer; 2], page: &mut Page<Value>) -> Result<Scanned> {
         let (started, mut scanned) = (Instant::now(), Scanned::default());
         let unread = page.unread.iter().filter(|(_, range)| !range.is_empty());
         let first_count = (self.limit / unread.clone().count().max(1) + 1) as i64;
         let mut queue: VecDeque<(i32, i64)> = unread.map(|(partition, _)| (*partition, first_count)).collect();
         let mut has_progress = false;
         while !queue.is_empty() && started.elapsed() < TIME_BUDGET && scanned.bytes < BYTES_BUDGET {
-            let window = |(partition, count)| {
-                (partition, Window { offsets: page.window(partition, count), matches: VecDeque::new(), bytes: 0 })
-            };
-            let mut windows: BTreeMap<_, _> = queue.drain(..queue.len().min(PARTITIONS_AT_ONCE)).map(window).collect();
-            for (partition, window) in self.read(consumer, &mut windows, started + TIME_MAX, &mut scanned).await? {
+            let round = queue.drain(..queue.len().min(PARTITIONS_AT_ONCE));
+            let round = round.map(|(partition, count)| (partition, self.window(page, partition, count)));
+            let (stable, unstable): (BTreeMap<_, _>, _) = round.partition(|(_, window)| window.is_stable);
+            let (mut open, mut done) = ([stable, unstable], Vec::new());
+            for (consumer, windows) in consumers.iter_mut().zip(&mut open) {
+                done.extend(self.read(consumer, windows, started + TIME_MAX, &mut scanned).await?);
+            }
+            for (partition, window) in done {
                 has_progress = true;
                 page.add(partition, &window.offsets, window.matches.into());
                 let growth = (WINDOW_BYTES / window.bytes.max(1)).clamp(1, 4) as i64;
@@ -57,12 +65,24 @@ impl Scan {
             }
             let full: BTreeSet<i32> = page.trim().into_iter().collect();
             queue.retain(|(partition, _)| !full.contains(partition));
-            scanned.is_partial = !windows.is_empty() || !queue.is_empty();
+            scanned.is_partial = open.iter().any(|windows| !windows.is_empty()) || !queue.is_empty();
         }
         if scanned.is_partial && !has_progress {
-            return Err(ApiError::unavailable("the leaders sent too few records in time; check the cluster's health"));
+            return Err(too_slow());
         }
         Ok(scanned)
+    }
+
+    fn window(&self, page: &Page<Value>, partition: i32, count: i64) -> Window {
+        let (mut offsets, stable_end) =
+            (page.window(partition, count), self.stable_ends.get(&partition).copied().unwrap_or(0));
+        if offsets.start < stable_end && stable_end < offsets.end {
+            match self.direction {
+                Direction::Forward => offsets.end = stable_end,
+                Direction::Backward => offsets.start = stable_end,
+            }
+        }
+        Window { is_stable: offsets.end <= stable_end, offsets, matches: VecDeque::new(), bytes: 0 }
     }
 
     /// Takes the windows that it has read to their end out of `open`.
@@ -74,15 +94,18 @@ impl Scan {
         scanned: &mut Scanned,
     ) -> Result<Vec<(i32, Window)>> {
         let start = |(partition, window): (&i32, &Window)| {
-            Ok((topic_partition(&self.topic, *partition)?, StartAt::Offset(Offset(window.offsets.start))))
+            Ok((topic_partition(self.topic, *partition)?, StartAt::Offset(Offset(window.offsets.start))))
         };
         consumer.assign(open.iter().map(start).collect::<Result<Vec<_>>>()?)?;
         let mut done = Vec::new();
         'polls: while !open.is_empty() && Instant::now() < deadline {
-            let Some(set) = consumer.poll(deadline - Instant::now()).await? else { break };
+            let Some(mut set) = consumer.poll(deadline - Instant::now()).await? else { break };
             let (tp, next_offset) = (set.tp.clone(), set.next_offset.0);
             let Some(window) = open.get_mut(&tp.partition.0) else { continue };
-            for record in set {
+            if self.includes_aborted {
+                set.include_aborted();
+            }
+            while let Some(record) = set.next() {
                 let record = record?;
                 if record.offset.0 >= window.offsets.end {
                     break;
@@ -91,11 +114,11 @@ impl Scan {
                 if Instant::now() >= deadline {
                     break 'polls;
                 }
-                let bytes = fields(&record).map(|field| field.len() as u64).sum::<u64>() + RECORD_OVERHEAD_BYTES;
+                let bytes = cost_bytes(&record);
                 window.bytes += bytes;
                 scanned.bytes += bytes;
                 scanned.record_count += 1;
-                self.collect(window, tp.partition.0, &record);
+                self.collect(window, &set, &record);
             }
             if next_offset >= window.offsets.end {
                 consumer.pause(&tp)?;
@@ -106,10 +129,9 @@ impl Scan {
         Ok(done)
     }
 
-    fn collect(&self, window: &mut Window, partition: i32, record: &Record) {
-        let is_match = window.offsets.contains(&record.offset.0)
-            && self.key.as_ref().is_none_or(|key| record.key.as_deref() == Some(key.as_bytes()))
-            && self.contains.as_ref().is_none_or(|text| fields(record).any(|field| text.is_match(&field)));
+    /// `record` is the one that `set` has returned last.
+    fn collect(&self, window: &mut Window, set: &RecordSet, record: &Record) {
+        let is_match = window.offsets.contains(&record.offset.0) && self.filter.matches(record);
         let is_full = window.matches.len() > self.limit;
         if !is_match || (is_full && self.direction == Direction::Forward) {
             return;
@@ -117,14 +139,22 @@ impl Scan {
         if is_full {
             window.matches.pop_front();
         }
-        let value = record_value(partition, record, if self.limit == 1 { FIELD_BYTES_MAX } else { PREVIEW_BYTES });
+        let bytes_max = if self.limit == 1 { FIELD_BYTES_MAX } else { PREVIEW_BYTES };
+        let mut value = record_value(set.tp.partition.0, record, bytes_max);
+        value["transaction"] = json!(set.transactional_producer().map(|producer| {
+            let state = match (window.is_stable, set.is_aborted()) {
+                (false, _) => PENDING,
+                (true, true) => "aborted",
+                (true, false) => "committed",
+            };
+            json!({ "producer_id": producer.0, "state": state })
+        }));
         window.matches.push_back(Found { offset: record.offset.0, time_ms: record.timestamp.0, record: value });
     }
 }
 
-fn fields(record: &Record) -> impl Iterator<Item = bytes::Bytes> {
-    let headers = record.headers.iter().flat_map(|header| [Some(header.key), header.value]);
-    [record.key.clone(), record.value.clone()].into_iter().chain(headers).flatten()
+pub fn too_slow() -> ApiError {
+    ApiError::unavailable("the leaders sent too few records in time; check the cluster's health")
 }
 
 /// The key, the value and all headers together are each cut to `bytes_max`.
@@ -160,14 +190,15 @@ fn record_value(partition: i32, record: &Record, bytes_max: usize) -> Value {
     })
 }
 
+/// The state of a transaction at or above the last stable offset, unless it is known to be open.
+pub const PENDING: &str = "pending";
 const PARTITIONS_AT_ONCE: usize = 16;
 /// No further window is started after either budget is spent.
-const TIME_BUDGET: Duration = Duration::from_secs(3);
-const BYTES_BUDGET: u64 = 64 << 20;
+pub const TIME_BUDGET: Duration = Duration::from_secs(3);
+pub const BYTES_BUDGET: u64 = 64 << 20;
 /// Unfinished windows are dropped at this time.
-const TIME_MAX: Duration = Duration::from_secs(10);
+pub const TIME_MAX: Duration = Duration::from_secs(10);
 const WINDOW_BYTES: u64 = 2 << 20;
-const RECORD_OVERHEAD_BYTES: u64 = 16;
 const PREVIEW_BYTES: usize = 2 << 10;
 const FIELD_BYTES_MAX: usize = 1 << 20;
 const HEADERS_MAX: usize = 256;
