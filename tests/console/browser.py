@@ -4,6 +4,8 @@ import atexit
 import functools
 import os
 import shutil
+import tempfile
+from pathlib import Path
 from urllib.parse import quote
 
 from nodes import until
@@ -71,6 +73,18 @@ class Browser:
         self.press(name)
         until(lambda: not self.text("dialog"), self.text)
 
+    def choose(self, name, option):
+        self.press(name, option)
+        until(lambda: self.run("return document.activeElement.value") == option, self.text)
+
+    def download(self, name, file):
+        """Presses the control, and returns the text of the file that the browser saves."""
+        with tempfile.TemporaryDirectory(prefix="thalweg-") as directory:
+            self.driver.execute_cdp_cmd("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": directory})
+            self.press(name)
+            until(lambda: os.listdir(directory) == [file] and Path(directory, file).stat().st_size, self.text)
+            return Path(directory, file).read_text()
+
     def check(self, name):
         """Fails after a script error, a policy violation or injected markup. Saves screenshots to $CONSOLE_SHOTS."""
         log = self.driver.get_log("browser")
@@ -83,3 +97,7 @@ class Browser:
         for scheme in ["dark", "light"] if "CONSOLE_SHOTS" in os.environ else []:
             self.driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": [{"name": "prefers-color-scheme", "value": scheme}]})
             self.driver.save_screenshot(f"{os.environ['CONSOLE_SHOTS']}/{name}-{scheme}.png")
+        if "CONSOLE_SHOTS" in os.environ:
+            self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", {"width": 420, "height": 900, "deviceScaleFactor": 1, "mobile": False})
+            self.driver.save_screenshot(f"{os.environ['CONSOLE_SHOTS']}/{name}-narrow.png")
+            self.driver.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})

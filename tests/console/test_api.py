@@ -2,6 +2,7 @@
 
 import json
 import unittest
+from pathlib import Path
 
 from confluent_kafka import Producer
 from nodes import Node, commit, free_port, until
@@ -54,6 +55,15 @@ class Api(unittest.TestCase):
             ("topic/consume", {"topic": "kept", "cursor": "x"}),
             ("topic/consume", {"topic": "kept", "from": "1767225600000"}),
             ("topic/produce", {"topic": "kept"}),
+            ("topic/consume", {"topic": "kept", "where": "a = 1 or b = 2"}),
+            ("topic/download", {"topic": "kept", "limit": 0}),
+            ("topic/add-partitions", {"topic": "kept"}),
+            ("acl/delete", {}),
+            ("acl/add", {"principal": "a", "topic": "t", "consumer": True}),
+            ("quota/set", {"user": "a", "default_user": True, "produce": 1}),
+            ("quota/set", {"user": "*", "produce": 1}),
+            ("user/create", {"user": "a"}),
+            ("user/create", {"user": "User:a", "password": "p"}),
         ]:
             self.assertEqual(self.node.status(route, body), 400, (route, body))
         self.assertEqual(self.node.status("topic/produce", {"topic": "missing", "value": "x"}), 404)
@@ -76,6 +86,87 @@ class Api(unittest.TestCase):
         listed = node.api("topic/list")
         self.assertEqual(json.loads(node.paste(listed["command"] + " --format json")), listed["data"])
         self.assertIn(f"-b {node.kafka}`", node.request("/api/v1/topic/describe?topic=missing").text)
+
+    def test_shown_commands_for_users_quotas_and_settings_do_the_same_when_pasted(self):
+        node, text = self.dev("--set", "authorizer.enable=true", "--set", "super.users=User:ANONYMOUS"), "-it's $HOME `x`"
+        node.cli("topic", "produce", "t", stdin="a\nb\n")
+        commit(node, text, "t", [1])
+        Path(node.directory.name, "password.txt").write_text("secret\n")
+        acl = {"principal": text, "topic": text, "prefixed": True, "operation": ["describe-configs", "All"], "host": "10.0.0.0/8", "deny": True}
+        for route, body, listing, count in [
+            ("user/create", {"user": text}, "user/list", 1),
+            ("acl/add", acl, "acl/list", 2),
+            ("acl/delete", {**acl, "operation": "All"}, "acl/list", 1),
+            ("quota/set", {"user": text, "default_client_id": True, "fetch": "1MiB"}, "quota/list", 1),
+            ("quota/delete", {"user": text, "default_client_id": True}, "quota/list", 0),
+            ("topic/add-partitions", {"topic": "t", "to": 9}, "group/list?topic=t", 1),
+            ("group/delete", {"group": text}, "group/list?topic=t", 0),
+        ]:
+            command = node.api(route, {**body, "dry_run": True})["command"]
+            node.paste(f"cd {node.directory.name}; {command}" + (" --yes" if route == "acl/delete" else ""))
+            listed = node.api(listing)
+            self.assertEqual(len(listed["data"]), count, route)
+            self.assertEqual(len(json.loads(node.paste(listed["command"] + " --format json"))), count, route)
+        node.paste(node.api("cluster/config/set", {"set": "log.retention.ms=9d", "broker": 1, "dry_run": True})["command"])
+        listed = node.api("cluster/config/list", broker=1)
+        self.assertIn({"name": "log.retention.ms", "value": "777600000", "source": "broker", "read_only": False}, listed["data"])
+        self.assertEqual(json.loads(node.paste(listed["command"] + " --format json")), listed["data"])
+
+    def test_no_answer_repeats_a_secret(self):
+        for route, body in [
+            ("cluster/config/set", {"set": "ssl.keystore.password=hunter2", "dry_run": True}),
+            ("cluster/config/set", {"set": "ssl.keystore.password hunter2"}),
+            ("user/create", {"user": "a", "password": "hunter2\n"}),
+            ("user/create", {"user": "a", "password": "hunter2"}),
+        ]:
+            self.assertNotIn("hunter2", self.node.request(f"/api/v1/{route}", body).text)
+
+    def test_conditions_on_json_fields_select_what_their_command_does(self):
+        values = [{"n": 1, "s": "it's"}, {"n": 2.5, "s": "b", "ok": False}, {"n": "3", "a": [{"b c": None}, 7]}, [1], "text", None]
+        self.node.cli("topic", "produce", "json", "-p0", stdin="".join(json.dumps(value) + "\n" for value in values) + "{broken\n")
+        for conditions, offsets in {
+            "n >= 1 and n < 2.5": [0],
+            "n > 2": [1],
+            'n == "3" and a[1] = 7 and a[0]."b c" == null': [2],
+            "ok == false": [1],
+            "ok != false": [0, 2, 3, 4, 5],
+            's contains "\'"': [0],
+            "[0] == 1": [3],
+        }.items():
+            found = self.node.api("topic/consume", {"topic": "json", "from": "earliest", "where": conditions})
+            self.assertEqual([record["offset"] for record in found["data"]["records"]], offsets, conditions)
+            self.assertEqual([json.loads(line)["offset"] for line in self.node.paste(found["command"]).splitlines()], offsets, conditions)
+
+    def test_a_download_has_the_lines_of_its_command_and_stops_at_the_first_end(self):
+        node = self.node
+        node.cli("topic", "create", "saved", "-p2")
+        producer = Producer({"bootstrap.servers": node.kafka, "transactional.id": "saved", "compression.type": "lz4"})
+        producer.init_transactions()
+        for end in [producer.commit_transaction, producer.abort_transaction]:
+            producer.begin_transaction()
+            for number in range(50):
+                producer.produce("saved", "x" * 100_000, b"\xff", headers={"h": b"\xfe"}, partition=number % 2)
+            producer.flush()
+            end()
+        for committed, count in [(True, 50), (False, 100)]:
+            query = {"topic": "saved", "committed": committed}
+            expected = node.paste(node.api("topic/download", {**query, "dry_run": True})["command"]).splitlines()
+            steps = [node.api("topic/download", query)["data"]]
+            if not committed:
+                node.cli("topic", "produce", "saved", "-p1", stdin="late\n")
+            while steps[-1]["remaining"]:
+                steps.append(node.api("topic/download", {**query, "cursor": steps[-1]["cursor"], "until": steps[-1]["ends"]})["data"])
+            self.assertLess(max(len(step["lines"]) for step in steps), 5 << 20)
+            lines = "".join(step["lines"] for step in steps).splitlines()
+            self.assertEqual(len(lines), count)
+            self.assertTrue(sorted(lines) == sorted(expected))
+        self.assertEqual(node.api("topic/download", {"topic": "saved", "limit": 3})["data"]["count"], 3)
+
+    def test_the_serving_broker_has_the_address_that_other_clients_get(self):
+        node, port = Node(), free_port()
+        advertised = f"PLAINTEXT://127.0.0.7:{port},PLAINTEXT@127.0.0.1/32://{node.kafka}"
+        self.addCleanup(node.start("--listen", node.kafka, "--advertised", advertised, verb="dev").kill)
+        self.assertEqual(node.wait().api("cluster/brokers")["data"]["brokers"][0]["address"], f"127.0.0.7:{port}")
 
     def pages(self, **query):
         while True:

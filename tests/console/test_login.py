@@ -1,5 +1,6 @@
 """Secured nodes. Their private listener has a super user, so any request with the node's rights would succeed."""
 
+import json
 import re
 import socket
 import unittest
@@ -54,7 +55,7 @@ class Login(unittest.TestCase):
             samples = until(lambda user=user: node.api("group/lag-history", headers=user, group="readers")["data"])
             self.assertEqual(samples[-1]["records"], lag)
         reads = "cluster/health cluster/brokers cluster/coordinators cluster/throughput topic/usage group/lags rebalance/plan user/list acl/list"
-        for route in [*reads.split(), "group/lag-history?group=other", "topic/why-kept?topic=secret"]:
+        for route in [*reads.split(), "group/lag-history?group=other", "quota/list", "cluster/config/list", "group/list?topic=secret", "topic/why-kept?topic=secret"]:
             self.assertEqual(node.status(route, headers=alice), 403, route)
         for route, body in {
             "topic/consume": {"topic": "secret"},
@@ -62,13 +63,26 @@ class Login(unittest.TestCase):
             "topic/delete": {"topic": "public"},
             "broker/drain": {"broker": 1},
             "rebalance/cancel": {},
+            "topic/download": {"topic": "secret"},
+            "topic/add-partitions": {"topic": "public", "to": 99},
+            "group/delete": {"group": "readers"},
+            "cluster/config/set": {"set": "log.retention.ms=7d"},
+            "user/create": {"user": "eve", "password": PASSWORD},
+            "user/set-password": {"user": "admin", "password": PASSWORD},
+            "user/delete": {"user": "local"},
+            "acl/add": {"principal": "alice", "cluster": True, "operation": "all"},
+            "acl/delete": {"principal": "watcher"},
+            "quota/set": {"user": "admin", "produce": 1},
+            "quota/delete": {"user": "alice"},
         }.items():
             self.assertEqual(node.status(route, body, alice), 403, route)
 
     def test_describe_shows_the_lag_but_no_record(self):
         watcher = self.log_in("watcher")
         self.assertEqual(self.node.api("group/describe", headers=watcher, group="readers")["data"][0]["total_lag"], 1)
-        self.assertEqual(self.node.status("topic/consume", {"topic": "public"}, watcher), 403)
+        self.assertEqual(self.node.api("group/list", headers=watcher, topic="public")["data"][0]["lag"], 1)
+        for route in ["topic/consume", "topic/download"]:
+            self.assertEqual(self.node.status(route, {"topic": "public"}, watcher), 403)
 
     def test_an_acl_for_the_host_of_the_node_gives_nothing_to_other_hosts(self):
         local = self.log_in("local")
@@ -85,7 +99,9 @@ class Login(unittest.TestCase):
         page.type(user="admin", password=password.read_text().strip() + Keys.ENTER)
         page.see("The cluster is healthy", "In sync")
         page.check("secure-overview")
-        node.paste(f"{page.text('.command code').splitlines()[0]} --sasl-password-file {password}")
+        commands = page.text(".command code")
+        self.assertNotIn(node.directory.name, commands)
+        node.paste(f"THALWEG_TLS_CA={password.with_name('ca.pem')} {commands.splitlines()[0]} --sasl-password-file {password}")
 
     def test_pages_show_what_the_user_may_see(self):
         page = shared_browser()
@@ -94,13 +110,14 @@ class Login(unittest.TestCase):
         page.see("Wrong user name or password")
         page.check("login")
         page.keys(PASSWORD, Keys.ENTER)
-        page.see("Access denied", "User:alice")
+        page.see("public", "topic list")
+        self.assertEqual(page.text("aside nav").split(), ["Topics", "Groups", "Transactions"])
         page.check("denied-overview")
         for path, text in {"topics": "public", "topics/public": "public record", "topics/public/partitions": "End offset", "groups/readers": "Committed"}.items():
             page.open(self.node, *path.split("/"))
             page.see(text)
             self.assertNotIn("secret", page.text())
-        for path in ["topics/secret", "topics/public/configuration", "rebalance", "access"]:
+        for path in ["topics/secret", "topics/public/configuration", "rebalance", "brokers/1", "quotas", "access"]:
             page.open(self.node, *path.split("/"))
             page.see("Access denied")
             page.check("denied-" + path.split("/")[-1])
@@ -112,4 +129,54 @@ class Login(unittest.TestCase):
         self.assertNotIn(PASSWORD, self.node.log.read_text())
         self.node.api("logout", {}, {"Authorization": "Bearer " + page.run("return localStorage['thalweg.token']")})
         page.keys("gt")
+        page.see("Log in as a Kafka user")
+
+    def test_users_and_acls_are_edited(self):
+        page, node, name = shared_browser(), self.node, "-<b>bob's</b>"
+
+        def can_read(password):
+            reply = node.request("/api/v1/login", {"user": name, "password": password})
+            token = json.loads(reply.text).get("data", {}).get("token")
+            return node.status("topic/consume", {"topic": "public"}, {"Authorization": f"Bearer {token}"}) == 200
+
+        page.open(node, "access")
+        page.type(user="admin", password=PASSWORD + Keys.ENTER)
+        page.press("Create user")
+        page.type(user=name, password="first secret", confirm="other" + Keys.ENTER)
+        page.see("thalweg user create", "--password-file", within="dialog")
+        self.assertNotIn("bob", node.cli("user", "list"))
+        page.type(confirm="first secret")
+        page.check("create-user")
+        page.confirm("Create")
+        page.press("Add ACLs")
+        page.type(principal=name, topic="pub", group="read")
+        page.press("prefixed", " ")
+        page.see("Describe\tTopic\tpub\tPrefixed", "--consumer", within="dialog")
+        page.check("add-acls")
+        page.confirm("Add")
+        until(lambda: can_read("first secret"))
+        page.press("Add ACLs")
+        page.choose("permission", "Deny")
+        page.choose("role", "Chosen operations")
+        page.type(principal=name, name="public")
+        page.press("Read", " ")
+        page.see("--operation Read --deny", "overrides every Allow", within="dialog")
+        page.check("add-deny")
+        page.confirm("Add")
+        until(lambda: not can_read("first secret"))
+        page.press(f"Set the password of {name}")
+        page.type(password="second secret", confirm="second secret")
+        page.confirm("Set password")
+        page.press(f"Delete Deny Read on public for User:{name}")
+        page.see("thalweg acl delete", within="dialog")
+        page.check("delete-acl")
+        page.confirm("Delete")
+        until(lambda: can_read("second secret"))
+        page.press(f"Delete user {name}")
+        page.see("no longer be able to log in", within="dialog")
+        page.check("delete-user")
+        page.confirm("Delete")
+        until(lambda: not can_read("second secret"))
+        self.assertNotRegex(node.log.read_text() + page.text(), "(first|second) secret")
+        page.press("Log out")
         page.see("Log in as a Kafka user")

@@ -1,6 +1,8 @@
 """Every page against three open nodes. The tests run in order: the first needs an empty cluster, and the last kills nodes."""
 
+import itertools
 import json
+import time
 import unittest
 
 from browser import Keys, shared_browser
@@ -22,7 +24,8 @@ class Pages(unittest.TestCase):
         page.open(self.node)
         page.see("The cluster is healthy", "0 topics", *(node.kafka for node in self.nodes), self.nodes[2].grpc)
         page.check("empty-overview")
-        for key, text in {"t": "No topics", "g": "No groups", "r": "Nothing to move", "x": "No transactions", "u": "ACLs are off"}.items():
+        texts = ["No topics", "No groups", "Configuration", "Nothing to move", "No transactions", "ACLs are off", "No quotas"]
+        for key, text in zip("tgbrxuq", texts, strict=True):
             page.keys("g", key)
             page.see(text)
             page.check(f"empty-{key}")
@@ -48,6 +51,14 @@ class Pages(unittest.TestCase):
         page.confirm("Change")
         page.see("7200000")
         page.check("configuration")
+        page.press("Add partitions")
+        page.keys("4")
+        page.see("It has 4 partitions", "can only grow")
+        page.type(to="6")
+        page.see("thalweg topic add-partitions draft", "--to 6", "cannot be removed")
+        page.check("add-partitions")
+        page.confirm("Add")
+        self.assertEqual(len(self.node.api("topic/describe", topic="draft")["data"][0]["partitions"]), 6)
         page.press("Delete topic")
         page.keys("wrong", Keys.ENTER)
         page.see("thalweg topic delete draft")
@@ -82,7 +93,18 @@ class Pages(unittest.TestCase):
         page.see("11 records")
         page.type(contains="", key="k6" + Keys.ENTER)
         page.see("1 record,", "note-6.")
-        page.type(key="", start="Of", offset="68" + Keys.ENTER)
+        page.type(key="", where="id >" + Keys.ENTER)
+        page.see("expected a value at the end")
+        page.type(where=f"id > {2**63 - 2} and html contains '<b>'" + Keys.ENTER)
+        page.see("1 record,", "73 searched", "| jq -c")
+        page.check("json-filter")
+        page.press("Download")
+        page.see("--committed --json", within="dialog")
+        self.assertEqual(page.download("Download", "notes.jsonl"), self.node.cli(*"topic consume notes -o72 -e --json".split()))
+        page.see("Saved 1 record")
+        page.check("download")
+        page.keys(Keys.ESCAPE)
+        page.type(where="", start="Of", offset="68" + Keys.ENTER)
         page.driver.refresh()
         page.see("5 records, oldest first")
         page.type(start="T")
@@ -126,6 +148,9 @@ class Pages(unittest.TestCase):
         page.check("reset")
         page.confirm("Reset")
         page.see("1,234", within=".stats")
+        page.press("Delete group")
+        page.press("Delete")
+        page.see("has members; stop them first")
 
     def test_5_consumer_and_share_groups_show_their_type_and_lag(self):
         page, node = self.browser, self.node
@@ -139,15 +164,53 @@ class Pages(unittest.TestCase):
             page.check(f"group-{group}")
         page.keys("gg")
         page.see("Consumer\t43", "Share\t41")
+        page.open(node, "topics", "tasks", "consumers")
+        page.see("modern\tEmpty\tConsumer\t0\t43", "workers\tEmpty\tShare\t0\t41", "group list", "--topic tasks")
+        self.assertNotIn("Classic", page.text())
+        page.check("consumers")
         node.cli(*"topic trim tasks:0 --to 12".split())
         page.open(node, "groups", "workers")
         page.see("Deleted unprocessed\n3", "lost 3 record(s) of tasks-0")
         page.check("group-deleted")
         page.keys("go")
         page.see("Overview", "Share group workers has no worker")
-        node.cli(*"group delete workers".split())
+        page.open(node, "groups", "workers")
+        page.press("Delete group")
+        page.see("thalweg group delete workers")
+        page.check("delete-group")
+        self.assertIn("workers", node.cli("group", "list"))
+        page.confirm("Delete")
+        page.see("modern")
+        self.assertNotIn("workers", node.cli("group", "list"))
 
-    def test_6_an_open_transaction_shows_its_partitions(self):
+    def test_5_only_a_group_that_is_far_behind_does_not_keep_up(self):
+        page, node = self.browser, self.node
+        node.cli("topic", "create", "steady", "-p1", "-r3")
+        producer = Producer({"bootstrap.servers": node.kafka})
+        # The group commits 2 of 3,003 records, so it reads more slowly than they were written.
+        for timestamp in [int(time.time() - 3_600) * 1_000] * 3 + [0] * 3_000:
+            producer.produce("steady", "x", timestamp=timestamp)
+        producer.flush()
+        for offset in [0, 2]:
+            commit(node, "slow", "steady", [offset])
+        page.open(node, "groups", "slow")
+        page.see("3,001")
+        self.assertNotIn("Keeping up", page.text())
+
+        offsets = itertools.count(3_003)
+
+        def keeps_up():
+            producer.produce("steady", "x")
+            producer.flush()
+            commit(node, "close", "steady", [next(offsets)])
+            page.open(node, "groups", "close")
+            page.see("Caught up")
+            return "Keeping up" in page.text()
+
+        until(keeps_up, page.text)
+        page.check("keeping-up")
+
+    def test_6_an_open_transaction_shows_its_partitions_and_records_show_its_outcome(self):
         page = self.browser
         self.node.cli("topic", "create", "ledger", "-p1", "-r3")
         producer = Producer({"bootstrap.servers": self.node.kafka, "transactional.id": MARKUP})
@@ -161,7 +224,75 @@ class Pages(unittest.TestCase):
         page.press(MARKUP)
         page.see("ledger\t0\t0")
         page.check("transaction")
+        other = Producer({"bootstrap.servers": self.node.kafka, "transactional.id": "other"})
+        other.init_transactions()
+        other.begin_transaction()
+        other.produce("ledger", "y")
+        other.commit_transaction()
+        self.node.cli("topic", "produce", "ledger", stdin="z\n")
+        page.open(self.node, "topics", "ledger")
+        page.press("Live tail")
+        page.see("Open\tnull\tx", "–\tnull\tz", "\ty")
+        # The marker of a commit is written after the response.
+        until(lambda: page.press("Search") or page.see("3 records") or "Pending\tnull\ty" in page.text(), page.text)
+        page.check("records-open")
+        page.press("Live tail")
+        page.see("Open\tnull\tx")
         producer.abort_transaction()
+        page.see("Aborted\tnull\tx", "Committed\tnull\ty")
+        page.check("records-aborted")
+        page.press("Partition 0, offset 0")
+        page.see("was aborted", within="dialog")
+        page.check("record-aborted")
+        page.keys(Keys.ESCAPE)
+        page.press("committed", " ")
+        page.press("Search")
+        page.see("2 records", "--committed")
+        self.assertNotIn("Aborted", page.text())
+
+    def test_6_brokers_are_configured_together_or_alone(self):
+        page, node = self.browser, self.node
+
+        def values():
+            return [node.cli(*f"cluster config get log.retention.bytes --broker {broker}".split()).strip() for broker in [1, 2]]
+
+        page.open(node, "brokers")
+        page.press("2")
+        for scope, value, expected in [("All brokers", "1TiB", [2**40] * 2), ("Only broker 2", "2TiB", [2**40, 2**41])]:
+            page.type(filter="log.retention")
+            page.press("Edit log.retention.bytes")
+            page.type(value=value)
+            page.choose("scope", scope)
+            page.see(f"log.retention.bytes={value}", "can delete records", within="dialog")
+            page.check("broker-setting")
+            page.confirm("Change")
+            until(lambda expected=expected: values() == [str(one) for one in expected], values)
+        page.type(filter="")
+        page.see("2 TiB\tbroker")
+        page.check("broker")
+
+    def test_6_quotas_are_added_changed_and_deleted(self):
+        page = self.browser
+        self.node.cli(*"quota set --default-user --fetch 1GiB".split())
+        page.open(self.node, "quotas")
+        page.press("Add quota")
+        page.choose("client_id_kind", "Default")
+        page.type(user=MARKUP, produce="10MiB", request_time="50")
+        page.see("thalweg quota set", "--default-client-id", "--request-time 50")
+        page.check("add-quota")
+        page.confirm("Add")
+        page.see(f"{MARKUP}\tdefault\t10 MiB/s\t–\t50%", "default\tany\t–\t1 GiB/s")
+        page.check("quotas")
+        name = f"the quota of user {MARKUP} and the default client id"
+        page.press(f"Edit {name}")
+        page.type(fetch="2MiB")
+        page.confirm("Change")
+        page.see("10 MiB/s\t2 MiB/s\t50%")
+        page.press(f"Delete {name}")
+        page.press("fetch", " ")
+        page.check("delete-quota")
+        page.confirm("Delete")
+        page.see("default\t–\t2 MiB/s\t–")
 
     def test_7_a_plan_is_applied_and_canceled_and_a_broker_is_drained(self):
         page, node = self.browser, self.node
@@ -216,6 +347,11 @@ class Pages(unittest.TestCase):
             page.open(self.node, *path.split("/"))
             page.see(text)
             page.check("dead-" + path.split("/")[-1])
+        self.nodes[1].kill()
+        until(lambda: any(check["status"] == "unknown" for check in self.node.api("cluster/health")["data"]["checks"]))
+        page.open(self.node)
+        until(lambda: "could not run" in page.text(".health"), page.text)
+        page.check("dead-quorum")
         self.node.kill()
         page.keys("gt")
         page.see("This node does not respond")
