@@ -90,6 +90,13 @@ fn offsets_follow_without_their_epochs_until_the_group_is_used_here() {
     );
     assert_eq!(producer.end(&mut source, 3, true), 0);
     until_offset("billing", 3);
+
+    for (line, group, offset) in
+        [("group delete moved", "moved", 2), ("group offset-delete billing -t orders", "billing", 3)]
+    {
+        pair.new.ok(line);
+        until_offset(group, offset);
+    }
 }
 
 #[test]

@@ -7,8 +7,8 @@ use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::share_command::Action;
 use thalweg_proto::v1::{
-    CommitOffset, GroupCommit, KafkaError, LinkedGroupRecord, OffsetRecord, Record, ShareCommand, ShareGroupRecord,
-    ShareKey, ShareOffset, ShareReset, SourceGroup, SourceOffset, command,
+    CommitOffset, GroupCommit, KafkaError, LinkRecord, LinkedGroupRecord, OffsetRecord, Record, ShareCommand,
+    ShareGroupRecord, ShareKey, ShareOffset, ShareReset, SourceGroup, SourceOffset, command,
 };
 
 use super::table::LinkId;
@@ -117,7 +117,12 @@ pub(super) fn consequences(state: &State, context: &Context, kind: &command::Kin
         |id: &str, mark| state.links.links_of_group(id).map(|link| group_record(link, id, mark)).collect::<Vec<_>>();
     let reset = match kind {
         _ if records.is_empty() => return Vec::new(),
-        command::Kind::DeleteGroup(deletion) => return marks(&deletion.group_id, Mark::Removed),
+        command::Kind::DeleteGroup(deletion) => {
+            return [marks(&deletion.group_id, Mark::Removed), counted_deletion(state, &deletion.group_id)].concat();
+        }
+        command::Kind::DeleteOffsets(deletion) if state.links.holds_group(&deletion.group_id) => {
+            return counted_deletion(state, &deletion.group_id);
+        }
         command::Kind::Share(ShareCommand { action: Some(Action::Reset(reset)) }) => Some(reset.group_id.as_str()),
         _ => None,
     };
@@ -134,6 +139,13 @@ pub(super) fn consequences(state: &State, context: &Context, kind: &command::Kin
         .flat_map(|id| [restarted_retention(state, context, id), marks(id, Mark::Local)])
         .flatten()
         .collect()
+}
+
+/// Brokers are not fed the groups. A changed link gets a new supervisor task, which writes all offsets again.
+fn counted_deletion(state: &State, group_id: &str) -> Vec<Record> {
+    let links = state.links.links_of_group(group_id).filter_map(|id| state.links.link(id));
+    let counted = links.map(|link| LinkRecord { deletion_count: link.deletion_count.wrapping_add(1), ..link.clone() });
+    counted.map(ExtendedRecord::Link).map(record).collect()
 }
 
 /// The link wrote the offsets of an idle group long ago, so they would otherwise expire at the next check.

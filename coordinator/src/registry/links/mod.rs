@@ -129,9 +129,10 @@ impl Change<'_> {
     }
 
     fn update(&mut self, update: &LinkUpdate) -> Decided {
-        let LinkRecord { link_id, name, source_cluster_id, created_at_ms, .. } = self.link.clone();
+        let LinkRecord { link_id, name, source_cluster_id, created_at_ms, deletion_count, .. } = self.link.clone();
         let wanted = update.after.clone().unwrap_or_default();
-        let after = LinkRecord { link_id, name, source_cluster_id, created_at_ms, removed: false, ..wanted };
+        let after =
+            LinkRecord { link_id, name, source_cluster_id, created_at_ms, deletion_count, removed: false, ..wanted };
         after.check_settings().map_err(invalid)?;
         if update.before.as_ref() != Some(self.link) {
             let message = format!("link '{}' was changed meanwhile; try again", after.name);
