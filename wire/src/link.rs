@@ -113,6 +113,7 @@ pub struct CreatedLink {
 #[serde(default)]
 pub struct LinkPlan {
     pub topics: Vec<PlannedTopic>,
+    /// Sorted.
     pub groups: Vec<String>,
     pub acl_count: u64,
     pub quota_count: u64,
@@ -132,7 +133,7 @@ pub struct PlannedTopic {
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(default)]
 pub struct LinkWarning {
-    /// Such as `topic`, `config`, `group`, `acl`, `quota` or `user`.
+    /// Such as `topic`, `config`, `group`, `acl`, `quota` or `user`. `offsets` means that a group's offsets are missing here.
     pub kind: String,
     /// The name of the topic, group or principal; may be empty.
     pub subject: String,

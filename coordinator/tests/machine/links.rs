@@ -10,6 +10,7 @@ use super::*;
 const LINK: Bytes = Bytes::from_static(&[7; 16]);
 const EXISTS: i32 = 36;
 const INVALID: i32 = 42;
+const BEHIND: i32 = 1;
 const IN_USE: i32 = 68;
 const FENCED: i32 = 74;
 
@@ -239,13 +240,14 @@ fn a_local_join_or_commit_ends_the_copying_of_a_group_until_the_group_is_deleted
         assert_eq!(cluster.apply(Kind::SaveGeneration(SaveGeneration { group })).0, Outcome::Done);
     }
     let groups = ["early", "joins", "commits"];
-    assert_eq!(groups.map(|group| cluster.copy_offset(group, false, 7)), [IN_USE; 3]);
+    assert_eq!(groups.map(|group| cluster.copy_offset(group, false, 7)), [BEHIND; 3]);
+    assert_eq!(groups.map(|group| cluster.copy_offset(group, false, 1)), [BEHIND, IN_USE, IN_USE]);
     assert_eq!(groups.map(|group| cluster.offsets(group)), [[Some(1), None], [Some(4); 2], [Some(1), Some(4)]]);
 
     cluster.apply(Kind::DeleteGroup(DeleteGroup { group_id: "commits".into() }));
     cluster.time_ms += 100;
     cluster.expire(&groups, 50);
-    assert_eq!(groups.map(|group| cluster.copy_offset(group, false, 7)), [IN_USE, IN_USE, 0]);
+    assert_eq!(groups.map(|group| cluster.copy_offset(group, false, 7)), [BEHIND, BEHIND, 0]);
     cluster.force_promotion();
     cluster.copy_offset("commits", false, 8);
     assert_eq!(cluster.offsets("commits"), [Some(7); 2]);

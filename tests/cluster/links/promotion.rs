@@ -65,6 +65,30 @@ fn without_its_source_a_promotion_needs_force_and_keeps_offsets_within_the_copy(
     pair.until_status("\"from_offset\":2");
 }
 
+#[test]
+fn a_group_that_is_used_here_and_further_at_the_source_is_reported_as_missing() {
+    let pair = Pair::start();
+    pair.old.ok("topic create orders");
+    pair.new.ok("topic create other");
+    pair.write("orders", &["a", "b", "c"]);
+    let (mut source, mut target) = (pair.source.conn(), pair.target.conn());
+    for group in ["both", "moved", "taken"] {
+        commit(&mut source, group, "orders", 1, -1, "");
+    }
+    commit(&mut target, "taken", "other", 0, -1, "");
+    let plan = pair.new.ok(&pair.create_line("--topics orders")).out;
+    assert!(plan.contains("offsets taken:") && !plan.contains("offsets both:"), "{plan}");
+    for group in ["both", "moved"] {
+        until(|| committed_offset(&mut target, group, "orders").0, |offset| *offset == 1);
+        commit(&mut target, group, "orders", 2, -1, "");
+    }
+    commit(&mut source, "both", "orders", 3, -1, "");
+    let report = pair.new.json("link promote old");
+    let remarks = report["remarks"].to_string();
+    assert!(report["complete"] == false && !remarks.contains("offsets moved:"), "{report}");
+    assert!(remarks.contains("3 at the source, and 2 here") && remarks.contains("and none here"), "{report}");
+}
+
 /// The brokers ask each other for the high watermarks of `private`, which the copied ACL closes to `User:ANONYMOUS`.
 #[test]
 fn another_broker_finishes_the_promotion_of_a_killed_supervisor() {

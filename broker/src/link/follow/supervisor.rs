@@ -241,6 +241,9 @@ impl Supervisor {
                 let outcome = match refusal(result) {
                     None => Outcome::Written,
                     Some(_) if kafka_code(Some(result)) == ErrorCode::NonEmptyGroup => Outcome::Local,
+                    Some(difference) if kafka_code(Some(result)) == ErrorCode::OffsetOutOfRange => {
+                        Outcome::LocalAndBehind(difference)
+                    }
                     Some(refusal) => Outcome::Refused(refusal),
                 };
                 self.offsets.answered(manager.clock.mono(), local, group, outcome);

@@ -45,6 +45,8 @@ pub(crate) enum Outcome {
     Written,
     /// The group has joined or committed here.
     Local,
+    /// Likewise, and it has got further at the source. With an example.
+    LocalAndBehind(String),
     Refused(String),
 }
 
@@ -71,6 +73,7 @@ struct Group {
     listed_at: Option<MonoTime>,
     is_listed: bool,
     unread: Option<Unread>,
+    /// Of a local group: where it is behind the source.
     refusal: Option<(String, MonoTime)>,
     /// Only the topics that the link copies.
     topics: BTreeMap<String, BTreeMap<i32, Entry>>,
@@ -83,6 +86,7 @@ struct Entry {
     source: Option<(i64, String)>,
     is_stable: bool,
     changed_at: MonoTime,
+    /// Of a local group: the coordinators have found that it is at least here.
     written: Option<v1::SourceOffset>,
 }
 
@@ -128,18 +132,17 @@ impl Offsets {
         self.listing = listing;
     }
 
-    /// Makes the next [`Offsets::changes`] include every offset. The group may have been deleted here, or an earlier supervisor may have
-    /// written late.
+    /// Makes the next [`Offsets::changes`] include every offset. An earlier supervisor may have written late.
     pub fn forget_written(&mut self) {
         for group in self.groups.values_mut() {
-            (group.is_local, group.refusal) = (false, None);
+            group.refusal = None;
             group.topics.values_mut().flat_map(BTreeMap::values_mut).for_each(|entry| entry.written = None);
         }
     }
 
     /// The topics whose local high watermarks [`Offsets::changes`] needs.
     pub fn differing_topics<'a>(&self, local: &'a Local) -> BTreeSet<&'a str> {
-        let topics = self.groups.values().filter(|group| !group.is_local).flat_map(|group| &group.topics);
+        let topics = self.groups.values().flat_map(|group| &group.topics);
         let differing = topics.filter_map(|(name, entries)| {
             let (name, topic) = local.topics.get_key_value(name)?;
             entries.values().any(|entry| !entry.is_equal(&topic.record.topic_id)).then_some(name.as_str())
@@ -151,7 +154,7 @@ impl Offsets {
     pub fn changes(&self, now: MonoTime, local: &Local, high_watermarks: &Ends) -> Vec<v1::SourceGroup> {
         let mut changes = Vec::new();
         for (id, group) in &self.groups {
-            if group.is_local || group.refusal.as_ref().is_some_and(|(_, at)| now.since(*at) < RETRY_PAUSE) {
+            if group.refusal.as_ref().is_some_and(|(_, at)| now.since(*at) < RETRY_PAUSE) {
                 continue;
             }
             let mut offsets = Vec::new();
@@ -171,11 +174,10 @@ impl Offsets {
 
     pub fn answered(&mut self, now: MonoTime, local: &Local, change: v1::SourceGroup, outcome: Outcome) {
         let Some(group) = self.groups.get_mut(&change.group_id) else { return };
-        group.refusal = None;
+        (group.refusal, group.is_local) = (None, matches!(outcome, Outcome::Local | Outcome::LocalAndBehind(_)));
         match outcome {
-            Outcome::Local => group.is_local = true,
-            Outcome::Refused(refusal) => group.refusal = Some((refusal, now)),
-            Outcome::Written => {
+            Outcome::Refused(refusal) | Outcome::LocalAndBehind(refusal) => group.refusal = Some((refusal, now)),
+            Outcome::Written | Outcome::Local => {
                 let topics = group.topics.iter_mut();
                 let mut by_id: BTreeMap<&[u8], _> = topics
                     .filter_map(|(name, entries)| Some((&local.topics.get(name)?.record.topic_id[..], entries)))
@@ -245,19 +247,25 @@ impl Offsets {
     pub fn warnings(&self) -> Vec<LinkWarning> {
         let mut warnings = Vec::new();
         if let Some(Unread::Denied(cause) | Unread::Failed(cause)) = &self.listing {
-            warnings.push(warning("group", "", format!("the source does not list all groups: {cause}")));
+            warnings.push(warning("offsets", "", format!("the source does not list all groups: {cause}")));
         }
-        for (id, group) in self.groups.iter().filter(|(_, group)| !group.is_local) {
-            let mut warn = |text: String| warnings.push(warning("group", id, text));
-            if let Some(Unread::Denied(cause)) = &group.unread {
-                warn(format!("its offsets are not copied; allow Describe on the group at the source ({cause})"));
-            }
-            if let Some((refusal, _)) = &group.refusal {
-                warn(format!("this cluster refuses its offsets: {refusal}"));
-            }
-            if group.topics.is_empty() {
+        for (id, group) in &self.groups {
+            let loss = match (&group.unread, &group.refusal) {
+                (_, Some((difference, _))) if group.is_local => Some(format!(
+                    "the group is in use here, so they are not copied, but {difference}. To take the source's offsets, stop \
+                     the group here and run `thalweg group delete`"
+                )),
+                (_, Some((refusal, _))) => Some(format!("this cluster refuses them: {refusal}")),
+                (Some(Unread::Denied(cause)), None) if !group.is_local => {
+                    Some(format!("they are not copied; allow Describe on the group at the source ({cause})"))
+                }
+                (_, None) => None,
+            };
+            warnings.extend(loss.map(|text| warning("offsets", id, text)));
+            if group.is_local || group.topics.is_empty() {
                 continue;
             }
+            let mut warn = |text: String| warnings.push(warning("group", id, text));
             if let Some(first) = group.outside_topics.first() {
                 let more = group.outside_topics.len() - 1;
                 let more = if more == 0 { String::new() } else { format!(" and {more} more topics") };

@@ -46,7 +46,10 @@ impl<'a> Change<'a> {
         if is_known && !state.links.holds_group(id) {
             // The mark outlasts the group's expiry.
             self.records.extend((!is_marked).then(|| group_record(self.id, id, Mark::Local)));
-            return Err(error(ErrorCode::NonEmptyGroup, format!("group '{id}' is in use here")));
+            return Err(match self.first_lower_offset(group) {
+                Some(difference) => error(ErrorCode::OffsetOutOfRange, difference),
+                None => error(ErrorCode::NonEmptyGroup, format!("group '{id}' is in use here")),
+            });
         }
         let offsets = group.offsets.iter().filter_map(|offset| Some((self.copied_topic_of(offset)?, offset)));
         let records =
@@ -56,6 +59,19 @@ impl<'a> Change<'a> {
         }
         self.records.extend(records);
         Ok(())
+    }
+
+    /// Describes a partition in which the group has got further at the source than here.
+    fn first_lower_offset(&self, group: &SourceGroup) -> Option<String> {
+        group.offsets.iter().filter(|_| !group.is_share_group).find_map(|source| {
+            let (topic, SourceOffset { partition, offset, .. }) = (self.copied_topic_of(source)?, source);
+            let here = match self.state.offset(&group.group_id, topic, *partition) {
+                Some(stored) if stored.offset >= *offset => return None,
+                Some(stored) => stored.offset.to_string(),
+                None => "none".to_owned(),
+            };
+            Some(format!("in {topic}-{partition} it has offset {offset} at the source, and {here} here"))
+        })
     }
 
     fn copied_topic_of(&self, offset: &SourceOffset) -> Option<&'a str> {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::json;
 use thalweg_client::Client;
-use thalweg_wire::link::{CreatedLink, LinkOrder, LinkPlan, LinkSettings};
+use thalweg_wire::link::{CreatedLink, LinkOrder, LinkPlan, LinkSettings, LinkWarning};
 
 use super::settings::{Settings, local_config};
 use super::status::print_warnings;
@@ -50,7 +50,15 @@ impl Create {
         let (client, name) = (self.connection.open().await?, &self.name);
         let creation =
             LinkOrder::Create { name: name.clone(), settings, login: login.clone(), is_dry_run: self.dry_run };
-        let CreatedLink { link, plan } = order(&client, &creation).await?;
+        // Before the link adds its own. The login may not be allowed to list them.
+        let local_groups = client.admin().groups().await.unwrap_or_default();
+        let CreatedLink { link, mut plan } = order(&client, &creation).await?;
+        let taken = local_groups.into_iter().filter(|group| plan.groups.binary_search(&group.group_id).is_ok());
+        plan.warnings.extend(taken.map(|group| LinkWarning {
+            kind: "offsets".to_owned(),
+            subject: group.group_id,
+            text: "they are not copied if the group of this name here has been used; delete it to copy them".to_owned(),
+        }));
         if !self.dry_run {
             distribute_login(&client, &link, login).await?;
             wait_for_topics(&client, name, &plan).await;

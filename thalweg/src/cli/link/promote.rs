@@ -7,7 +7,7 @@ use clap::Args;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use thalweg_client::Client;
-use thalweg_wire::link::{LinkOrder, LinkedState};
+use thalweg_wire::link::{LinkOrder, LinkWarning, LinkedState};
 
 use super::patterns::TopicChoice;
 use super::status::warning_line;
@@ -68,6 +68,8 @@ impl Promote {
                 .map(|IgnoredAny| ());
         }
         let copied: Vec<&TopicStatus> = chosen.into_iter().filter(|topic| topic.is_copied()).collect();
+        let mut missing_offsets = missing_offsets(&status);
+        missing_offsets.iter().for_each(|warning| note(&warning_line(warning)));
         let mut losses = (self.force && !copied.is_empty()).then(|| Losses::of(&status, &copied));
         if let Some(losses) = &losses {
             note(&describe(losses, &format!("Promoting {} topic(s) now loses", copied.len())));
@@ -86,13 +88,13 @@ impl Promote {
             return Ok(());
         }
         status = tokio::select! {
-            status = promotion.watch(&ordered, self.force) => status?,
+            status = promotion.watch(&ordered, self.force, &mut missing_offsets) => status?,
             () = stop.asked() => return Err(Failure::interrupted(format!(
                 "the promotion goes on in the cluster; to end it, run `thalweg link promote {name} --cancel`"
             ))),
         };
         losses.iter_mut().for_each(|losses| losses.settle(&status));
-        promotion.report(&status, losses.as_ref(), self.output)
+        promotion.report(&status, losses.as_ref(), &missing_offsets, self.output)
     }
 }
 
@@ -108,7 +110,12 @@ impl Promotion<'_> {
     }
 
     /// Without `force`, also promotes chosen topics that the link finds meanwhile. `ordered` is sorted.
-    async fn watch(&self, ordered: &[String], force: bool) -> Result<LinkStatus, Failure> {
+    async fn watch(
+        &self,
+        ordered: &[String],
+        force: bool,
+        offsets: &mut Vec<LinkWarning>,
+    ) -> Result<LinkStatus, Failure> {
         let (mut begun, mut told, mut heard_at) = (BTreeSet::new(), None::<(Instant, Vec<String>)>, Instant::now());
         loop {
             let asked_at = Instant::now();
@@ -125,6 +132,10 @@ impl Promotion<'_> {
             };
             heard_at = Instant::now();
             let mut waiting = self.chosen(&status);
+            // The link forgets the offsets of topics that it no longer copies.
+            if status.supervisor.poll_age_ms.is_some() && waiting.iter().any(|topic| topic.is_copied()) {
+                *offsets = missing_offsets(&status);
+            }
             let is_unconfirmed =
                 |topic: &TopicStatus| force && topic.is_copied() && ordered.binary_search(&topic.stored.name).is_err();
             waiting.retain(|topic| !topic.is_promoted() && !is_unconfirmed(topic));
@@ -162,8 +173,15 @@ impl Promotion<'_> {
         ))
     }
 
-    /// Says that nothing is missing only if no chosen topic was forced, was left out, or has later records at the source.
-    fn report(&self, status: &LinkStatus, losses: Option<&Losses>, output: Output) -> Result<(), Failure> {
+    /// Says that nothing is missing only if no chosen topic was forced, was left out, or has later records at the source, and no
+    /// group lacks its `offsets`.
+    fn report(
+        &self,
+        status: &LinkStatus,
+        losses: Option<&Losses>,
+        offsets: &[LinkWarning],
+        output: Output,
+    ) -> Result<(), Failure> {
         let mut promoted = self.chosen(status);
         promoted.retain(|topic| topic.is_promoted());
         let supervisor = &status.supervisor;
@@ -177,7 +195,8 @@ impl Promotion<'_> {
         });
         let forced = promoted.iter().filter(|topic| topic.stored.is_forced && losses.is_none());
         let forced = forced.map(|topic| format!("{} was promoted by force", topic.stored.name));
-        let mut remarks: Vec<String> = of_promoted.into_iter().map(warning_line).chain(late).chain(forced).collect();
+        let mut remarks: Vec<String> =
+            of_promoted.into_iter().chain(offsets).map(warning_line).chain(late).chain(forced).collect();
         let are_whole = remarks.is_empty();
         remarks.extend(left_out.into_iter().map(warning_line));
         let is_complete = losses.is_none() && remarks.is_empty();
@@ -201,6 +220,10 @@ impl Promotion<'_> {
         }
         Ok(())
     }
+}
+
+fn missing_offsets(status: &LinkStatus) -> Vec<LinkWarning> {
+    status.supervisor.warnings.iter().filter(|warning| warning.kind == "offsets").cloned().collect()
 }
 
 fn waits(status: &LinkStatus, waiting: &[&TopicStatus]) -> Vec<String> {
