@@ -12,11 +12,13 @@ pub(crate) async fn of_links(links: &Links, name: &str) -> Vec<LinkReport> {
     let image = links.manager.image().clone();
     let mut reports = Vec::new();
     for link in image.links().filter(|link| name.is_empty() || link.name == name) {
+        let mut topics: Vec<_> = image.linked_topics(&link.link_id).map(|record| topic(&image, record)).collect();
+        topics.retain(|topic| topic.partition_count > 0 || topic.state == LinkedState::Promoted);
         reports.push(LinkReport {
             link: summary(link),
             metadata_index: image.index,
             login_error: links.login(link).await.err(),
-            topics: image.linked_topics(&link.link_id).map(|record| topic(&image, record)).collect(),
+            topics,
             partitions: links.copy.partitions(&link.link_id),
             supervisor: links.follow.status(&link.link_id),
         });

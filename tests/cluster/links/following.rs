@@ -1,6 +1,9 @@
 //! What follows the source besides records: topics, configurations, offsets, ACLs and quotas.
 
+use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use thalweg_tests::Cli;
+use thalweg_tests::calls::topic_name;
 use thalweg_tests::link::{Pair, commit, committed_offset, until};
 use thalweg_tests::transaction::Producer;
 
@@ -204,6 +207,12 @@ fn a_deleted_or_recreated_source_topic_leaves_the_copy_as_it_is() {
     pair.until_status("deleted and created again");
     assert_eq!(pair.new.ok("topic consume orders -e").out, "a\nb\n");
 
+    pair.new.ok("link pause old");
     pair.new.ok("topic delete orders");
+    let named = MetadataRequestTopic::default().with_name(Some(topic_name("orders")));
+    let request = MetadataRequest::default().with_topics(Some(vec![named])).with_allow_auto_topic_creation(true);
+    assert_eq!(pair.target.conn().call(9, &request).topics[0].error_code, 3);
+    assert_eq!(pair.status()["topic_count"], 0);
+    pair.new.ok("link resume old");
     pair.assert_same_log("orders", 0);
 }

@@ -109,6 +109,7 @@ async fn create_missing(
         .filter(|name| {
             image.topic(name).is_none() && TopicName::new(name).is_ok() && !KAFKA_INTERNAL_TOPICS.contains(name)
         })
+        .filter(|name| !image.is_linked_name(name))
         .collect();
     let (allowed, denied): (BTreeSet<&str>, BTreeSet<&str>) =
         missing.into_iter().partition(|name| access.is_none_or(|access| access.may_create(name)));

@@ -300,7 +300,12 @@ impl Supervisor {
 
     fn is_promoting(&self) -> bool {
         let image = self.links.manager.next_image();
-        image.linked_topics(&self.link.link_id).any(|topic| topic.state() == LinkedTopicState::Promoting)
+        let exists = |linked: &v1::LinkedTopicRecord| {
+            image.topic(&linked.name).is_some_and(|topic| topic.id.0[..] == linked.topic_id[..])
+        };
+        image
+            .linked_topics(&self.link.link_id)
+            .any(|topic| topic.state() == LinkedTopicState::Promoting && exists(topic))
     }
 }
 

@@ -34,7 +34,7 @@ impl Image {
         self.link_table.topics_by_id.get(&topic)
     }
 
-    /// In the order of names. A promoted topic may have been deleted, and the logs of a new one may still be opening.
+    /// In the order of names. A topic may have been deleted, and the logs of a new one may still be opening.
     pub(crate) fn linked_topics(&self, link_id: &[u8]) -> impl Iterator<Item = &Arc<LinkedTopicRecord>> + use<'_> {
         let id = Bytes::copy_from_slice(link_id);
         let later = self.link_table.topics.range((id.clone(), String::new())..);
@@ -54,6 +54,12 @@ impl Image {
         let id = Bytes::copy_from_slice(link_id);
         let later = self.link_table.items.range((id.clone(), Vec::new())..);
         later.take_while(move |((link_id, _), _)| *link_id == id).map(|(_, item)| item)
+    }
+
+    /// Whether a link has a topic of this name that is not promoted. If that was deleted, the link creates it again.
+    pub(crate) fn is_linked_name(&self, name: &str) -> bool {
+        let named = |link: &Arc<LinkRecord>| self.link_table.topics.get(&(link.link_id.clone(), name.to_owned()));
+        self.links().filter_map(named).any(|topic| !topic.is_promoted())
     }
 
     /// Whether a link has the topic and has not promoted it yet.

@@ -41,7 +41,7 @@ impl Change<'_> {
                     results[position] =
                         Err(error(ErrorCode::UnknownTopicOrPartition, "the link does not copy this topic"));
                 }
-                // A restore from a bucket may have dropped the topic of a record.
+                // The topic of a record may have been deleted, or dropped by a restore.
                 stale => {
                     self.records.extend(stale.into_iter().flat_map(|stale| removals(state, stale)));
                     new.push((position, source));
@@ -125,21 +125,25 @@ impl Change<'_> {
     }
 }
 
-/// The link forgets a deleted topic that it has not promoted, and so copies it afresh.
+/// The link copies a deleted topic afresh unless it has promoted it. The topic's record reserves the name meanwhile.
 pub(super) fn consequences(state: &State, records: &[Record]) -> Vec<Record> {
     let deleted = records.iter().filter_map(|record| match &record.kind {
         Some(Kind::TopicRemoved(removed)) => state.links.unpromoted(&removed.name, topic_id(&removed.topic_id).ok()?),
         _ => None,
     });
-    deleted.flat_map(|(_, topic)| removals(state, topic)).collect()
+    deleted.flat_map(|(_, topic)| partition_removals(state, topic)).collect()
 }
 
 /// Of the link's records of a topic; the topic itself stays.
 pub(super) fn removals(state: &State, topic: &LinkedTopicRecord) -> Vec<Record> {
-    let partitions = topic_id(&topic.topic_id).into_iter().flat_map(|id| state.links.partitions_of(id));
+    let removal = LinkedTopicRecord { removed: true, configs: BTreeMap::new(), ..topic.clone() };
+    partition_removals(state, topic).chain([record(ExtendedRecord::LinkedTopic(removal))]).collect()
+}
+
+fn partition_removals<'a>(state: &'a State, topic: &LinkedTopicRecord) -> impl Iterator<Item = Record> + use<'a> {
+    let partitions = topic_id(&topic.topic_id).ok().into_iter().flat_map(|id| state.links.partitions_of(id));
     let partitions = partitions.map(|stored| LinkedPartitionRecord { removed: true, ..stored.clone() });
-    let topic = LinkedTopicRecord { removed: true, configs: BTreeMap::new(), ..topic.clone() };
-    partitions.map(ExtendedRecord::LinkedPartition).chain([ExtendedRecord::LinkedTopic(topic)]).map(record).collect()
+    partitions.map(ExtendedRecord::LinkedPartition).map(record)
 }
 
 /// `None` if the topic is promoted or does not exist.
