@@ -18,6 +18,7 @@ use super::{Links, follow, source};
 use crate::cluster::link_client;
 use crate::cluster::rpc::kafka_code;
 use crate::config::Advertised;
+use crate::machine::link_follow::Selection;
 
 type Refused = (ErrorCode, String);
 
@@ -157,6 +158,7 @@ fn checked(mut link: LinkRecord) -> Result<LinkRecord, Refused> {
             return Err(invalid(format!("'{pattern:.200}' is not a regular expression; '.*' matches any text")));
         }
     }
+    Selection::of(&link).map_err(invalid)?;
     Ok(link)
 }
 

@@ -37,6 +37,8 @@ fn bad_input_is_refused_with_its_cause_and_a_dry_run_creates_nothing() {
     assert!(pair.new.run(&pair.create_line("--topics .*")).err.contains("exists already"));
     let moved = pair.new.run(&format!("link update old --from {}", pair.target.addr()));
     assert!(moved.err.contains("but the link's source is"), "{moved:?}");
+    let too_large = pair.new.run(&format!("link update old --groups {}", [r"\pL{30}"; 12].join(",")));
+    assert!(too_large.err.contains("do not compile"), "{too_large:?}");
     pair.new.ok("link update old --acls false");
     pair.new.ok("link pause old");
     let listed = &pair.new.json("link list")[0];
