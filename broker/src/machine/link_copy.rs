@@ -238,7 +238,7 @@ impl LinkCopy {
         for assignment in assignments {
             let key = assignment.key;
             let partition = match before.remove(&key) {
-                Some(known) => known.reassigned(assignment),
+                Some(known) => known.reassigned(now, assignment),
                 None => PartitionCopy::new(now, assignment),
             };
             self.partitions.insert(key, partition);

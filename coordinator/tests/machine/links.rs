@@ -213,6 +213,16 @@ fn a_promotion_raises_the_epochs_and_ends_with_the_last_cleared_partition() {
 }
 
 #[test]
+fn a_completeness_time_from_a_clock_that_was_ahead_is_replaced() {
+    let mut cluster = Cluster::linked();
+    for age_ms in [0, 7] {
+        assert_eq!(cluster.report(0, Report::CaughtUpMsAgo(age_ms)), 0);
+    }
+    let Some(ExtendedRecord::LinkedPartition(stored)) = cluster.link_records().pop() else { panic!() };
+    assert_eq!(stored.caught_up_at_ms, cluster.time_ms - 7);
+}
+
+#[test]
 fn a_paused_link_takes_nothing_from_the_source_but_can_be_promoted_by_force() {
     let mut cluster = Cluster::linked();
     cluster.report(0, Report::Failure("diverged".into()));

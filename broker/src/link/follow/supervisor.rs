@@ -33,7 +33,7 @@ pub(super) async fn run(links: Arc<Links>, link: Arc<v1::LinkRecord>, report: Ar
     loop {
         let began = Instant::now();
         let outcome = if supervisor.link.is_paused { Ok(Step::Wait) } else { supervisor.poll(&mut connection).await };
-        supervisor.publish(&report, outcome.as_ref().err());
+        supervisor.publish(&report, began, outcome.as_ref().err());
         let (ended, spent) = (Instant::now(), began.elapsed());
         let pause = pace.pause_after(spent);
         match outcome {
@@ -259,7 +259,7 @@ impl Supervisor {
             .map_err(|error| format!("the coordinators did not take a change: {}", error.message))
     }
 
-    fn publish(&mut self, report: &Mutex<Report>, error: Option<&String>) {
+    fn publish(&mut self, report: &Mutex<Report>, began: Instant, error: Option<&String>) {
         let (local, name) = (self.local(), &self.link.name);
         if let Some(error) = error {
             self.promotion.interrupt(&local, &format!("{error}. If the source is gone, use --force"));
@@ -288,7 +288,7 @@ impl Supervisor {
             warn!(link = name, "the source has records that a promoted topic lacks; see `thalweg link status`");
         }
         if error.is_none() && !self.link.is_paused {
-            report.polled_at = Some(Instant::now());
+            report.polled_at = Some(began);
         }
         report.status = status;
     }

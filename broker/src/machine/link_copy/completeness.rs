@@ -18,6 +18,14 @@ impl Completeness {
         Completeness { at_ms, goal: None, reported_ms: is_reported.then_some(at_ms) }
     }
 
+    /// Takes the coordinators' time again, because the wall clock may have been ahead when it was first read. A time in the
+    /// future says nothing.
+    pub fn confirm(&mut self, now: MonoTime, ms_ago: i64) {
+        if ms_ago >= 0 {
+            self.at_ms = self.at_ms.max(millis(now).saturating_sub(ms_ago));
+        }
+    }
+
     pub fn age_ms(&self, now: MonoTime) -> i64 {
         millis(now).saturating_sub(self.at_ms)
     }

@@ -112,11 +112,14 @@ impl PartitionCopy {
         }
     }
 
-    pub fn reassigned(mut self, assignment: Assignment) -> PartitionCopy {
+    pub fn reassigned(mut self, now: MonoTime, assignment: Assignment) -> PartitionCopy {
         if (assignment.epoch, assignment.mode) != (self.assignment.epoch, self.assignment.mode) {
             self.stop();
             self.succeeded();
             self.retry_at = MonoTime::ZERO;
+            if assignment.is_reported {
+                self.completeness.confirm(now, assignment.complete_ms_ago);
+            }
         }
         PartitionCopy { assignment, ..self }
     }
@@ -273,6 +276,7 @@ impl PartitionCopy {
         let lag_count = self.seen.map(|seen| seen.end.since(high_watermark).max(0));
         // A new leader does not know how long the copy has been behind.
         let lag_ms = self.completeness.age_ms(now).min(millis(now) - millis(self.assigned_at));
+        let is_current = self.error.is_none() && self.seen.is_some_and(|seen| now.since(seen.at) < SEEN_AGE_MAX);
         LinkedPartitionStatus {
             topic: self.assignment.topic.to_string(),
             partition: self.assignment.key.1.0,
@@ -281,7 +285,7 @@ impl PartitionCopy {
             source_end_offset: self.seen.map(|seen| seen.end.0),
             source_age_ms: self.seen.map(|seen| millis(now) - millis(seen.at)),
             lag_count,
-            lag_ms: lag_count.map(|count| if count == 0 && self.error.is_none() { 0 } else { lag_ms }),
+            lag_ms: lag_count.map(|count| if count == 0 && is_current { 0 } else { lag_ms }),
             open_transaction_count: self.open_transaction_count,
             copied_bytes: self.copied_bytes,
             error: self.error.clone(),
@@ -371,6 +375,8 @@ pub(super) fn diverged(offset: Offset) -> String {
 pub(super) const FRESH_COPY: &str = "delete the topic here to copy it afresh, or keep it with link promote --force";
 /// Appends of one partition that wait for their commit.
 pub(super) const PENDING_MAX: usize = 4;
+/// After this, the source may have records that the copy lacks.
+const SEEN_AGE_MAX: Duration = Duration::from_secs(3);
 const DOUBTS_MAX: u32 = 3;
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);

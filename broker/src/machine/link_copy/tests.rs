@@ -210,6 +210,31 @@ fn a_copy_that_may_have_missed_tombstones_fails() {
 }
 
 #[test]
+fn a_copy_that_failed_by_a_wrong_clock_continues_once_the_clock_is_right() {
+    let mut world = copied(Some(100_000));
+    world.clock_error_ms = 30 * 86_400_000;
+    world.fail_over();
+    world.sources[0].end.0 += 5;
+    world.write(0, 1, 0);
+    world.run(2000);
+    world.assert_failed(0, "longer than delete.retention.ms");
+    world.run(100);
+    (world.clock_error_ms, world.locals[0].failure) = (0, None);
+    world.run(3000);
+    world.assert_copied(0);
+}
+
+#[test]
+fn the_time_lag_grows_while_the_source_is_silent() {
+    let mut world = copied(None);
+    let lag_ms = |world: &World| world.machine.status(world.now(), |_| Some(world.locals[0].end()))[0].lag_ms;
+    assert_eq!(lag_ms(&world), Some(0));
+    world.frozen_broker = Some(world.sources[0].leader);
+    world.run(10_000);
+    assert!(lag_ms(&world) > Some(9000));
+}
+
+#[test]
 fn an_idle_copy_tells_its_successor_that_it_is_complete() {
     let mut world = copied(Some(100_000));
     world.run(200_000);

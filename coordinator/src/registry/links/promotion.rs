@@ -101,7 +101,8 @@ impl<'a> Change<'a> {
         match (&report.kind, topic.follows_source()) {
             (Some(Kind::Failure(failure)), true) if !failure.is_empty() => next.failure = shortened(failure),
             (Some(Kind::CaughtUpMsAgo(age_ms)), true) => {
-                next.caught_up_at_ms = next.caught_up_at_ms.max(self.context.time.0.saturating_sub((*age_ms).max(0)));
+                // Also if it is earlier: the stored time may come from a clock that was ahead.
+                next.caught_up_at_ms = self.context.time.0.saturating_sub((*age_ms).max(0));
             }
             // A later leader may repeat the clearing, but the first report has the end of the source's records.
             (Some(Kind::ClearedEndOffset(offset)), false) => drop(next.cleared_end_offset.get_or_insert(*offset)),

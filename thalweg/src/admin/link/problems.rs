@@ -51,6 +51,15 @@ pub fn problems(status: &LinkStatus, commands: &Commands) -> Vec<Problem> {
             add(false, format!("has been behind its source for {}", span(ms)), remedy);
         }
     }
+    // `_schemas` is also named if the patterns leave it out on purpose.
+    let is_copied = |name: &String| status.topics.binary_search_by(|topic| topic.stored.name.cmp(name)).is_ok();
+    let mut left_out = status.supervisor.warnings.iter().filter(|warning| {
+        warning.kind == "topic" && !["", "_schemas"].contains(&warning.subject.as_str()) && !is_copied(&warning.subject)
+    });
+    if let Some(first) = left_out.next().filter(|_| is_running) {
+        let problem = format!("does not copy {} matching topic(s), such as {}", left_out.count() + 1, first.subject);
+        add(false, problem, format!("{} gives the causes", line("status", "")));
+    }
     let mut failed = status.topics.iter().filter_map(|topic| Some((&topic.stored.name, topic.failure()?)));
     if let Some((topic, failure)) = failed.next() {
         let remedy = format!(

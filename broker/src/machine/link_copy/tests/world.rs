@@ -32,6 +32,8 @@ pub struct World {
     pub stuck: Vec<usize>,
     pub fetch_count: usize,
     pub delay_ms_max: u64,
+    /// How far the leader's wall clock is ahead.
+    pub clock_error_ms: i64,
     /// With the time at which each ends.
     running: Vec<(u64, Running)>,
     batch_count: u64,
@@ -112,6 +114,7 @@ impl World {
             stuck: Vec::new(),
             fetch_count: 0,
             delay_ms_max: 30,
+            clock_error_ms: 0,
             running: Vec::new(),
             batch_count: 0,
             replaced: None,
@@ -200,7 +203,7 @@ impl World {
         let assignment = |(local, index): (&Local, i32)| Assignment {
             key: (self.template.key.0, PartitionIndex(index)),
             mode: if local.failure.is_some() { Mode::Hold } else { self.template.mode },
-            complete_ms_ago: self.now_ms.cast_signed() - local.complete_at_ms.unwrap_or(0),
+            complete_ms_ago: self.now_ms.cast_signed() + self.clock_error_ms - local.complete_at_ms.unwrap_or(0),
             is_reported: local.complete_at_ms.is_some(),
             ..self.template.clone()
         };
