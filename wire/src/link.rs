@@ -11,6 +11,8 @@ pub const KIND_LINKS: i8 = 60;
 pub const KIND_LINK_ORDER: i8 = 61;
 /// The subject is a topic. Returns a [`TopicLink`], or `null` unless a link has the topic.
 pub const KIND_TOPIC_LINK: i8 = 62;
+/// Between brokers. The subject is a [`LoginOffer`]. Returns whether the broker has the login now.
+pub const KIND_LOGIN_OFFER: i8 = 63;
 
 /// Returns an empty document, except where stated.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -99,6 +101,15 @@ pub struct LinkLogin {
     pub password: String,
     pub token_url: Option<String>,
     pub token_scope: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct LoginOffer {
+    pub link_id: String,
+    pub login_version: u32,
+    /// `None` only asks.
+    pub login: Option<LinkLogin>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]

@@ -100,7 +100,7 @@ pub(super) fn inspect_kind(body: &[u8]) -> Option<i8> {
 fn string_bytes_max(key: ApiKey, body: &[u8]) -> usize {
     match inspect_kind(body).filter(|_| key == ApiKey::Inspect) {
         Some(kind) if InspectKind::from_code(kind) == Some(InspectKind::Order) => 64 << 20,
-        Some(compaction::INSPECT_KIND | link::KIND_LINK_ORDER) => 4 << 20,
+        Some(compaction::INSPECT_KIND | link::KIND_LINK_ORDER | link::KIND_LOGIN_OFFER) => 4 << 20,
         Some(_) | None => STRING_BYTES_MAX,
     }
 }

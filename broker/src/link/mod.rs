@@ -2,6 +2,7 @@
 
 pub(crate) mod copy;
 pub(crate) mod follow;
+pub(crate) mod login_sharing;
 pub(crate) mod logins;
 pub(crate) mod orders;
 pub(crate) mod report;
@@ -61,6 +62,7 @@ pub(crate) async fn run(links: Arc<Links>) {
     tokio::join!(
         copy::run(Arc::clone(&links)),
         follow::run(Arc::clone(&links)),
+        login_sharing::run(&links),
         links.logins.remove_unused(&links.manager)
     );
 }

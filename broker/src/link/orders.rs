@@ -20,7 +20,7 @@ use crate::cluster::rpc::kafka_code;
 use crate::config::Advertised;
 use crate::machine::link_follow::Selection;
 
-type Refused = (ErrorCode, String);
+pub(super) type Refused = (ErrorCode, String);
 
 pub(crate) async fn carry_out(links: &Links, subject: &str) -> Result<Value, Refused> {
     // The parser's message could quote a secret.
@@ -41,7 +41,8 @@ pub(crate) async fn carry_out(links: &Links, subject: &str) -> Result<Value, Ref
             return Ok(json!(summary(&update(links, &name, changes, login).await?)));
         }
         LinkOrder::StoreLogin { link_id, login_version, login } => {
-            return store_login(links, &link_id, login_version, &login).await.map(|()| json!({}));
+            let link = link_with_login(links, &link_id, login_version)?;
+            return store_login(links, &link, &login).await.map(|()| json!({}));
         }
         LinkOrder::Promote { name, topics, force } => (name, Kind::Promote(LinkPromotion { names: topics, force })),
         LinkOrder::CancelPromotion { name, topics } => {
@@ -138,12 +139,15 @@ async fn update(
     change(links, &after, Kind::Update(Box::new(update))).await.map(|()| after)
 }
 
-async fn store_login(links: &Links, link_id: &str, version: u32, login: &LinkLogin) -> Result<(), Refused> {
+pub(super) fn link_with_login(links: &Links, link_id: &str, version: u32) -> Result<Arc<LinkRecord>, Refused> {
     let is_meant =
         |link: &&Arc<LinkRecord>| link.has_login && link.login_version == version && summary(link).id == link_id;
     let link = links.manager.image().links().find(is_meant).cloned();
-    let link = link.ok_or_else(|| invalid("the link or its login was replaced meanwhile"))?;
-    let stored = links.logins.store(&link, login).await;
+    link.ok_or_else(|| invalid("the link or its login was replaced meanwhile"))
+}
+
+pub(super) async fn store_login(links: &Links, link: &LinkRecord, login: &LinkLogin) -> Result<(), Refused> {
+    let stored = links.logins.store(link, login).await;
     stored.map_err(|error| (ErrorCode::KafkaStorageError, format!("no log directory takes the login: {error}")))
 }
 

@@ -6,5 +6,6 @@ mod files;
 mod fixture;
 mod grpc;
 mod lifecycle;
+mod links;
 mod permissions;
 mod replication;

@@ -17,7 +17,7 @@ use super::table::{Action, Row};
 impl Guarded for InspectRequest {
     fn admit(&mut self, access: &Access<'_>) -> Admission<InspectResponse> {
         let refuse = |error_code, error_message| InspectResponse { error_code, error_message, ..Default::default() };
-        if self.kind == crate::share::peers::KIND_OF_LEADER {
+        if matches!(self.kind, crate::share::peers::KIND_OF_LEADER | link::KIND_LOGIN_OFFER) {
             return whole(access.follower_denial(), |code| refuse(code, None));
         }
         let Some((question, resource_type, name)) = classify(self) else {

@@ -26,7 +26,7 @@ use thalweg_wire::inspect::{
     CauseReport, GroupReport, InspectKind, MemberReport, MoveReport, PartitionReport, PartitionTraffic, ProgressReport,
     RebalanceReport, SegmentReport, TopicReport, TrafficReport,
 };
-use thalweg_wire::link::{KIND_LINK_ORDER, KIND_LINKS, KIND_TOPIC_LINK};
+use thalweg_wire::link::{KIND_LINK_ORDER, KIND_LINKS, KIND_LOGIN_OFFER, KIND_TOPIC_LINK};
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
 use thalweg_wire::tiering::{KIND_BUCKET, KIND_TIERS};
 
@@ -98,6 +98,10 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
         }
         None if request.kind == KIND_TOPIC_LINK => {
             Ok(json!(link::report::of_topic(&services.image(), &request.subject)))
+        }
+        None if request.kind == KIND_LOGIN_OFFER => {
+            let taken = Box::pin(link::login_sharing::take_offer(&services.links, &request.subject)).await;
+            taken.map_err(|(code, message)| (code, Some(message)))
         }
         None if request.kind == KIND_LINK_ORDER => Box::pin(link::orders::carry_out(&services.links, &request.subject))
             .await
