@@ -1,5 +1,7 @@
 //! The same commands give the same state: on every node, after any restart, in every later version.
 
+#[path = "replay/links.rs"]
+mod links;
 #[path = "replay/streams.rs"]
 mod streams;
 #[path = "replay/tiering.rs"]
@@ -477,6 +479,7 @@ fn kind() -> impl Strategy<Value = Kind> {
         4 => groups(),
         3 => consumer_groups(),
         2 => streams::commands(),
+        8 => links::commands(),
         3 => isr(),
         3 => moves(),
         3 => nodes(),
@@ -578,7 +581,7 @@ fn with_current_epochs(state: &State, kind: Kind) -> Kind {
             command.action.iter_mut().for_each(|action| aim_transaction(state, action));
             Kind::Transaction(command)
         }
-        other => tiering::aim(state, streams::aim(state, other)),
+        other => tiering::aim(state, streams::aim(state, links::aim(state, other))),
     }
 }
 
