@@ -68,7 +68,10 @@ impl Settings {
         };
         protocols.push(file.protocol.clone());
         file.note_unused();
-        let login = file.credentials.clone().for_protocols(&protocols).and_then(|credentials| credentials.for_link());
+        // The usual message names --sasl-user, which is for this cluster.
+        let no_user = |_| Failure::usage("SASL needs a login for the source; add a username to sasl.jaas.config");
+        let credentials = file.credentials.clone().for_protocols(&protocols).map_err(no_user);
+        let login = credentials.and_then(|credentials| credentials.for_link());
         login.map(Some).map_err(|failure| failure.at(&file.path.display().to_string()))
     }
 }
