@@ -123,6 +123,12 @@ impl Aim {
         Aim { statement: "a replay fetches at most 1.2x the bytes that it serves", bound: Bound::TimesAtMost(1.2) };
     pub const OBJECT_MEMORY: Aim =
         Aim { statement: "a million objects: under 10 MB on a coordinator", bound: Bound::AtMost(10.0, "MB") };
+    pub const LINK_RATE: Aim =
+        Aim { statement: "a link: at least 3x MirrorMaker's MB/s", bound: Bound::TimesAtLeast(3.0) };
+    pub const LINK_CPU: Aim =
+        Aim { statement: "a link: at most a fifth of MirrorMaker's CPU", bound: Bound::TimesAtMost(0.2) };
+    pub const LINK_LAG: Aim =
+        Aim { statement: "a link at 10,000 records/s: under a second behind", bound: Bound::AtMost(1000.0, "ms") };
 
     fn reached(&self, value: f64) -> bool {
         match self.bound {

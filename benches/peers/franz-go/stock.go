@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -27,6 +28,7 @@ var (
 	lead          = flag.Duration("lead", time.Second, "stock: how long records flow before the measurement")
 	windowCount   = flag.Int("windows", 1, "stock: measurements in a row, each of -duration")
 	groupCount    = flag.Int("groups", 0, "stock: consumer groups of one member, in place of the consumer without a group")
+	readFrom      = flag.String("read-from", "", "stock: the broker with the copy of the topic that consumers read (default: -broker)")
 	external      = flag.String("external", "", "stock: a program that produces in place of franz-go")
 )
 
@@ -114,14 +116,18 @@ func stock(ctx context.Context) {
 
 func consumers(ends kadm.ListedOffsets) (clients []*kgo.Client) {
 	if *groupCount == 0 {
-		return []*kgo.Client{connect(kgo.ConsumePartitions(ends.Offsets().KOffsets()))}
+		return []*kgo.Client{connectReader(kgo.ConsumePartitions(ends.Offsets().KOffsets()))}
 	}
 	for number := range *groupCount {
 		// New groups, which wait for no member of an earlier run.
 		group := kgo.ConsumerGroup(fmt.Sprintf("%s-%d-%d", *topic, os.Getpid(), number))
-		clients = append(clients, connect(group, kgo.ConsumeTopics(*topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd())))
+		clients = append(clients, connectReader(group, kgo.ConsumeTopics(*topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd())))
 	}
 	return clients
+}
+
+func connectReader(options ...kgo.Opt) *kgo.Client {
+	return connect(append(options, kgo.SeedBrokers(cmp.Or(*readFrom, *broker)))...)
 }
 
 // latencies collects the times since records were due.
@@ -147,7 +153,7 @@ func (l *latencies) take() (taken []time.Duration) {
 }
 
 func endOffsets(ctx context.Context) kadm.ListedOffsets {
-	ends := must(kadm.NewClient(connect()).ListEndOffsets(ctx, *topic))
+	ends := must(kadm.NewClient(connectReader()).ListEndOffsets(ctx, *topic))
 	check(ends.Error())
 	return ends
 }

@@ -2,6 +2,7 @@
 //! middle hits all of them alike.
 
 mod assignment;
+mod cli;
 mod compaction;
 mod consume;
 mod control;
@@ -9,6 +10,7 @@ mod failover;
 mod figures;
 mod growth;
 mod latency;
+mod link;
 mod loops;
 mod matrix;
 mod memory;
@@ -68,6 +70,7 @@ pub enum Experiment {
     Uploads,
     BucketReplay,
     Objects,
+    Link,
     Paper,
     Loops,
     Produce,
@@ -88,7 +91,7 @@ pub enum Experiment {
 
 impl Experiment {
     /// Those that have a section of the same name in docs/BENCHMARKS.md.
-    pub const DOCUMENTED: [Experiment; 16] = {
+    pub const DOCUMENTED: [Experiment; 17] = {
         use Experiment::*;
         [
             Stock,
@@ -107,6 +110,7 @@ impl Experiment {
             Uploads,
             BucketReplay,
             Objects,
+            Link,
         ]
     };
 
@@ -147,6 +151,9 @@ impl Experiment {
         } else if wanted.contains(&Experiment::Queue) {
             names.push("rabbitmq");
         }
+        if wanted.contains(&Experiment::Link) {
+            names.push("mirror-maker");
+        }
         if wanted.contains(&Experiment::SlowDisk) {
             names.push("slow-sync");
         }
@@ -176,6 +183,7 @@ impl Experiment {
             Experiment::Uploads => tiering::uploads::run(bench, node()?, report),
             Experiment::BucketReplay => tiering::replay::run(bench, node()?, report),
             Experiment::Objects => tiering::objects::run(bench, node()?, report),
+            Experiment::Link => link::run(bench, node()?, report),
             Experiment::Paper => paper::run(bench, report),
             Experiment::Loops => loops::run(bench, report),
             Experiment::Produce => produce::run(bench, report),
@@ -319,7 +327,7 @@ impl Bench {
         let (client, topic) = (self.franz_go()?, topic.to_owned());
         // At the top rate, a lead would leave a backlog that counts for the measurement.
         let lead = if rate == 0 { Duration::ZERO } else { self.scaled(Duration::from_secs(1)) };
-        Ok(StockLoad { client, topic, rate, lead, duration: self.scaled(self.turn), group_count: 0 })
+        Ok(StockLoad { client, topic, rate, lead, duration: self.scaled(self.turn), group_count: 0, read_from: None })
     }
 
     /// A fifth of it with `--quick`.

@@ -1,5 +1,6 @@
 //! The stock load: four producers with default settings, keyed records of 1 KiB, and consumers at the tail.
 
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -19,6 +20,8 @@ pub struct StockLoad {
     pub duration: Duration,
     /// With 0, one consumer reads without a group.
     pub group_count: u32,
+    /// The consumers read a copy of the topic on this broker.
+    pub read_from: Option<SocketAddr>,
 }
 
 /// The figures of one run.
@@ -74,6 +77,7 @@ impl StockLoad {
         let StockLoad { topic, rate, group_count, .. } = self;
         let (lead, duration) = (self.lead.as_millis(), self.duration.as_millis());
         let flags = format!("-topic={topic} -rate={rate} -lead={lead}ms -duration={duration}ms -groups={group_count}");
+        let flags = format!("{flags} -read-from={}", self.read_from.unwrap_or(target.address));
         let (figures, (cpu_percent, flushes_per_s, result)) = self.client.watch(
             (target, "stock", &flags),
             |_| Ok((Instant::now(), target.processes.cpu()?, disk_flushes(), beside()?)),

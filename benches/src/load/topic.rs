@@ -109,15 +109,29 @@ impl Topic {
 
     /// The end of partition 0, exclusive.
     pub fn end_offset(&self) -> Result<i64> {
-        let partition =
-            ListOffsetsPartition { partition_index: 0, timestamp: LATEST, ..ListOffsetsPartition::default() };
-        let topic = ListOffsetsTopic { name: self.name.clone(), partitions: vec![partition] };
+        self.sum_end_offsets(1)
+    }
+
+    /// Of all partitions, which must have one leader.
+    pub fn end_offset_sum(&self) -> Result<i64> {
+        self.sum_end_offsets(i32::try_from(self.leaders.len())?)
+    }
+
+    fn sum_end_offsets(&self, partition_count: i32) -> Result<i64> {
+        let partition = |partition_index| ListOffsetsPartition {
+            partition_index,
+            timestamp: LATEST,
+            ..ListOffsetsPartition::default()
+        };
+        let topic =
+            ListOffsetsTopic { name: self.name.clone(), partitions: (0..partition_count).map(partition).collect() };
         let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..ListOffsetsRequest::default() };
         let answer = Connection::open(self.leader(0)?)?.call(&request, 6)?;
-        let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
-        let partition = partition.context("an empty answer to ListOffsets")?;
-        ensure!(partition.error_code == 0, "ListOffsets failed with error {}", partition.error_code);
-        Ok(partition.offset)
+        let partitions = &answer.topics.first().context("an empty answer to ListOffsets")?.partitions;
+        partitions.iter().try_fold(0, |sum, partition| {
+            ensure!(partition.error_code == 0, "ListOffsets failed with error {}", partition.error_code);
+            Ok(sum + partition.offset)
+        })
     }
 
     pub fn delete(self, target: &Target) -> Result<()> {

@@ -114,6 +114,6 @@ fn tool(class_path: &str, arguments: &[&str]) -> Result<String> {
 }
 
 /// As Kafka's own start script sets it, with the collector's settings that it recommends.
-const HEAP: [&str; 5] =
+pub(super) const HEAP: [&str; 5] =
     ["-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"];
-const QUIET: [&str; 1] = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"];
+pub(super) const QUIET: [&str; 1] = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"];

@@ -3,6 +3,7 @@
 mod activemq;
 mod cluster;
 mod kafka;
+mod mirror_maker;
 mod nats;
 mod rabbitmq;
 mod relay;
@@ -14,6 +15,7 @@ mod thalweg;
 pub use activemq::ActiveMq;
 pub use cluster::Cluster;
 pub use kafka::Kafka;
+pub use mirror_maker::MirrorMaker;
 pub use nats::Nats;
 pub use rabbitmq::RabbitMq;
 pub use relay::Relay;

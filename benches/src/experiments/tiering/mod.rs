@@ -1,4 +1,4 @@
-//! The experiments with tiered storage, and their access to a cluster through its command line.
+//! The experiments with tiered storage.
 
 pub mod drain;
 pub mod objects;
@@ -6,37 +6,17 @@ pub mod replay;
 pub mod uploads;
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
 use thalweg_tests::S3;
 
 use super::Node;
-use crate::load::Target;
+use super::cli::Cli;
 use crate::servers::{Cluster, Thalweg};
 
-/// The `thalweg` command for one cluster.
-struct Cli<'a> {
-    binary: &'a Path,
-    target: Target,
-}
-
 impl Cli<'_> {
-    /// Returns the standard output. `words` are separated by spaces.
-    fn run(&self, words: &str) -> Result<Vec<u8>> {
-        let mut command = Command::new(self.binary);
-        command.args(words.split(' ')).args(["--brokers", &self.target.address.to_string()]);
-        let output = command.stdin(Stdio::null()).output()?;
-        ensure!(output.status.success(), "`thalweg {words}` failed: {}", String::from_utf8_lossy(&output.stderr));
-        Ok(output.stdout)
-    }
-
-    fn json(&self, words: &str) -> Result<Value> {
-        Ok(serde_json::from_slice(&self.run(&format!("{words} --format json"))?)?)
-    }
-
     /// `settings` are `key=value`, separated by spaces.
     fn configure(&self, topic: &str, settings: &str) -> Result<()> {
         self.run(&format!("topic alter {topic} --set {}", settings.replace(' ', " --set "))).map(drop)
