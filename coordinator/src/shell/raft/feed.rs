@@ -1,8 +1,9 @@
 //! What brokers follow: committed records as one stream, from an index on.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
+use bytes::Bytes;
 use prost::Message;
 use thalweg_proto::v1::{FeedItem, Record};
 use tokio::sync::{mpsc, watch};
@@ -45,9 +46,10 @@ struct Inner {
     is_closed: bool,
 }
 
+/// A [`FeedItem`] stays encoded, because its decoded records take several times the memory that the limit counts.
 struct Kept {
-    item: Arc<FeedItem>,
-    bytes: usize,
+    index: u64,
+    encoded: Bytes,
 }
 
 /// A broker's place in the feed. All cursors read the same kept items, so a subscriber adds no work to applying an entry.
@@ -81,15 +83,15 @@ impl Feed {
             return;
         }
         let item = FeedItem { index, records, image_start: false, image_complete: false };
+        let encoded = Bytes::from(item.encode_to_vec());
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         inner.subscribers.retain(|subscriber| subscriber.try_send(item.clone()).is_ok());
-        let bytes = item.encoded_len();
-        inner.bytes += bytes;
-        inner.recent.push_back(Kept { item: Arc::new(item), bytes });
+        inner.bytes += encoded.len();
+        inner.recent.push_back(Kept { index, encoded });
         while inner.recent.len() > self.limits.items_max || inner.bytes > self.limits.bytes_max {
             let Some(oldest) = inner.recent.pop_front() else { break };
-            inner.bytes -= oldest.bytes;
-            inner.floor = oldest.item.index;
+            inner.bytes -= oldest.encoded.len();
+            inner.floor = oldest.index;
         }
         self.changed.send_modify(|_| {});
     }
@@ -113,11 +115,11 @@ impl Feed {
                 if cursor.index < inner.floor {
                     return None;
                 }
-                let next = inner.recent.get(inner.recent.partition_point(|kept| kept.item.index <= cursor.index));
-                (next.map(|kept| (Arc::clone(&kept.item), kept.bytes)), inner.is_closed)
+                let next = inner.recent.get(inner.recent.partition_point(|kept| kept.index <= cursor.index));
+                (next.map(|kept| kept.encoded.clone()), inner.is_closed)
             };
             let item = match next {
-                Some((item, bytes)) => blocking_if(bytes > QUICK_BYTES_MAX, || FeedItem::clone(&item)),
+                Some(encoded) => blocking_if(encoded.len() > QUICK_BYTES_MAX, || FeedItem::decode(&*encoded)).ok()?,
                 // Entries without records for brokers count too: an earlier leader may have named their index.
                 None if cursor.index < cursor.applied_index => {
                     FeedItem { index: cursor.applied_index, ..FeedItem::default() }
@@ -142,9 +144,10 @@ impl Feed {
     /// need not have fed, so any index up to it will do.
     pub fn subscribe(&self, state: &State, index: u64, from_index: u64) -> Subscription {
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        let start = if inner.has_items(from_index, index) {
-            let newer = inner.recent.iter().filter(|kept| kept.item.index > from_index);
-            let mut items: Vec<FeedItem> = newer.map(|kept| FeedItem::clone(&kept.item)).collect();
+        let newer = inner.recent.iter().filter(|kept| kept.index > from_index);
+        let start = if inner.has_items(from_index, index)
+            && let Ok(mut items) = newer.map(|kept| FeedItem::decode(&*kept.encoded)).collect::<Result<Vec<_>, _>>()
+        {
             // Entries that brokers need nothing of count too: what an earlier leader said to be at some index is known then.
             if items.last().map_or(from_index, |item| item.index) < index {
                 items.push(FeedItem { index, ..FeedItem::default() });
@@ -216,7 +219,7 @@ pub(crate) fn image(state: &State, index: u64) -> impl Iterator<Item = FeedItem>
 }
 
 const IMAGE_ITEM_BYTES: usize = 1 << 20;
-/// An item of this size is copied within a millisecond.
+/// An item of this size is decoded within a millisecond.
 const QUICK_BYTES_MAX: usize = 64 << 10;
 
 #[cfg(test)]
