@@ -12,7 +12,6 @@ use thalweg_proto::v1::{BucketHead, ObjectFooter, ObjectId};
 use thalweg_storage::ProducerReplay;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::{JoinError, JoinSet};
-use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use super::repair::{self, Repair};
@@ -250,21 +249,9 @@ fn describe_topic(term: &Term) -> Result<ObjectFooter, Failure> {
     })
 }
 
-async fn put(term: Arc<Term>, bucket: Bucket, object: Object, memory: OwnedSemaphorePermit) -> Result<(), Failure> {
+async fn put(term: Arc<Term>, bucket: Bucket, object: Object, _memory: OwnedSemaphorePermit) -> Result<(), Failure> {
     let key = term.partition.bucket_folder().key(object.entry.id.unwrap_or_default());
-    let is_small = object.entry.data_bytes < INLINE_PUT_BYTES;
-    let request = async move {
-        let _memory = memory;
-        bucket.put(&key, object.buffers).await
-    };
-    if is_small {
-        return Ok(request.await?);
-    }
-    // Signing hashes the whole object in one poll, which would stall a network thread.
-    let (runtime, cancelled) = (tokio::runtime::Handle::current(), CancellationToken::new());
-    let _cancels = cancelled.clone().drop_guard();
-    let stored = tokio::task::spawn_blocking(move || runtime.block_on(cancelled.run_until_cancelled_owned(request)));
-    Ok(stored.await.map_err(|error| panicked(&error))?.ok_or(Failure::Interrupted)??)
+    Ok(bucket.put(&key, object.buffers).await?)
 }
 
 fn panicked(error: &JoinError) -> Failure {
@@ -275,7 +262,6 @@ fn panicked(error: &JoinError) -> Failure {
 const PARTS_MAX: u32 = 16;
 /// The concurrent PUTs of one partition.
 const PUTS_MAX: usize = 4;
-const INLINE_PUT_BYTES: u64 = 256 << 10;
 
 /// A leader epoch never outlasts its leader's process, so this rises within each (S2).
 static ATTEMPTS: AtomicU64 = AtomicU64::new(0);
