@@ -43,12 +43,12 @@ def call(*command: str | Path, stdin: str = "", timeout: float = PATIENCE_S) -> 
     return done.stdout
 
 
-def documented(line: str, manual: str = "docs/DEPLOYING.md", stdin: str = "", timeout: float = PATIENCE_S) -> str:
+def documented(line: str, manual: str = "docs/DEPLOYING.md", stdin: str = "", timeout: float = PATIENCE_S, cwd: Path = ROOT) -> str:
     """Runs a shell command that must be a whole line of the manual, apart from a comment after it."""
     pattern = rf"^\s*{re.escape(line)}(\s+#.*)?$"
     check(re.search(pattern, (ROOT / manual).read_text(), re.MULTILINE), f"{manual} shows `{line}`")
     say(f"$ {line}")
-    return call("bash", "-e", "-o", "pipefail", "-c", line, stdin=stdin, timeout=timeout)
+    return call("env", f"--chdir={cwd}", "bash", "-e", "-o", "pipefail", "-c", line, stdin=stdin, timeout=timeout)
 
 
 def wait_for(condition: Callable[[], T], expectation: str, timeout: float = PATIENCE_S) -> T:
