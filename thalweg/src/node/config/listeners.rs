@@ -61,7 +61,7 @@ impl FromStr for Advertise {
             Some((name, network)) => (Some(listener_name(name)?), network.map(str::parse).transpose()?),
             None => (None, None),
         };
-        let address: Advertised = address.parse()?;
+        let address: Advertised = with_variable(address, |name| std::env::var(name).ok())?.parse()?;
         if address.host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
             return Err(format!(
                 "clients cannot connect to {}: it is a wildcard address; leave it out to advertise the address that \
@@ -131,6 +131,18 @@ pub fn listeners(
     Ok(listeners)
 }
 
+/// Replaces a `${NAME}`, for a host that only the machine knows.
+fn with_variable(address: &str, variable: impl Fn(&str) -> Option<String>) -> Result<String, String> {
+    let Some((before, (name, after))) = address.split_once("${").and_then(|(a, b)| Some((a, b.split_once('}')?)))
+    else {
+        return Ok(address.to_owned());
+    };
+    match variable(name).filter(|value| !value.trim().is_empty()) {
+        Some(value) => Ok(format!("{before}{}{after}", value.trim())),
+        None => Err(format!("'{address}' needs the environment variable {name}, which is not set")),
+    }
+}
+
 pub(super) fn listener_name(text: &str) -> Result<String, String> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
     if text.is_empty() || !text.chars().all(is_plain) {
@@ -185,6 +197,13 @@ mod tests {
         );
         assert_eq!(internal.advertised_to[1].1.to_string(), "[fd00::1]:9092");
         assert_eq!(host.advertised.as_ref().unwrap().to_string(), "localhost:19092");
+    }
+
+    #[test]
+    fn an_advertised_address_may_name_a_variable() {
+        let variable = |name: &str| (name == "HOST_IP").then(|| "fd00::1".to_owned());
+        assert_eq!(with_variable("[${HOST_IP}]:30001", variable).as_deref(), Ok("[fd00::1]:30001"));
+        assert!(with_variable("${OTHER}:1", variable).unwrap_err().contains("variable OTHER"));
     }
 
     #[test]
