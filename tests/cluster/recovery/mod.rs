@@ -4,6 +4,7 @@ mod lost_node;
 pub mod nodes;
 mod page;
 mod procedures;
+mod rejoin;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

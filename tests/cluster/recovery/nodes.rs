@@ -34,6 +34,8 @@ pub struct Nodes {
     pub grpc: BTreeMap<usize, String>,
     /// Each later start gets these with `--set`.
     pub settings: Vec<&'static str>,
+    /// Each later start gets this with `--instance`.
+    pub instance: Option<&'static str>,
     /// Has the profile of an administrator.
     cli: Rc<Cli>,
     running: BTreeMap<usize, Child>,
@@ -71,7 +73,7 @@ impl Nodes {
         let addresses = || (1..=4).map(|id| (id, free_addr())).collect();
         let (dir, cli) = (tempfile::tempdir().unwrap(), Rc::new(Cli::nowhere()));
         let (settings, running) = (Vec::new(), BTreeMap::new());
-        let nodes = Nodes { shape, dir, kafka: addresses(), grpc: addresses(), settings, cli, running };
+        let nodes = Nodes { shape, dir, kafka: addresses(), grpc: addresses(), settings, instance: None, cli, running };
         let mut profile = format!("profile create test -b {}", Vec::from_iter(nodes.kafka.values().cloned()).join(","));
         if shape == Shape::Secured {
             let dir = nodes.path("thalweg-security").display().to_string();
@@ -140,6 +142,7 @@ impl Nodes {
         if self.shape != Shape::Static && id > 1 {
             command.args(["--join", &self.grpc[&1], "--token-file"]).arg(self.path("token"));
         }
+        command.args(self.instance.iter().flat_map(|instance| ["--instance", instance]));
         command.args(self.settings.iter().flat_map(|setting| ["--set", setting])).stdin(Stdio::null());
         command
     }

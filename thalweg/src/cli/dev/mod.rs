@@ -86,6 +86,7 @@ pub fn run(arguments: &DevArguments, ignored_variables: Option<String>) -> Resul
         properties: DEV_PROPERTIES.iter().map(|(key, value)| ((*key).to_owned(), (*value).into())).collect(),
         console: arguments.console.clone(),
         joined: None,
+        instance: None,
         tls: None,
         join: JoinArguments::default(),
     };

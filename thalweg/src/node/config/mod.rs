@@ -3,6 +3,7 @@
 pub mod cgroup;
 pub mod console;
 pub mod environment;
+pub mod instance;
 pub mod join;
 mod kafka;
 mod listeners;
@@ -16,13 +17,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, bail};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use thalweg_broker::ListenerConfig;
 use thalweg_broker::config::Properties;
 use thalweg_broker::config::security::Protocol;
 use thalweg_node_tls::{Mode, NodeTls};
 
 use self::environment::variables;
+use self::instance::{InstanceFile, raise_coordinator_id};
 use self::join::JoinArguments;
 pub use self::kafka::Variables;
 use self::kafka::{ConfigFile, Import, Settings};
@@ -63,12 +65,15 @@ pub struct NodeConfig {
     /// It is to join a cluster before it starts; not a key.
     #[serde(skip)]
     pub join: JoinArguments,
+    /// The value of `--instance`; not a key.
+    #[serde(skip)]
+    pub instance: Option<String>,
     /// The node's identity, once it is loaded; not a key.
     #[serde(skip)]
     pub tls: Option<Arc<NodeTls>>,
 }
 
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     Broker,
@@ -97,10 +102,11 @@ impl NodeConfig {
         if let Some(ca) = &mut config.console.ca {
             *ca = file_argument::stored(ca, file_argument::PEM_BYTES_MAX).context("--console-ca")?;
         }
-        if !config.data_dir.as_os_str().is_empty()
-            && let Some(membership) = Membership::load(&config.data_dir)?
-        {
-            membership.apply(&mut config)?;
+        if !config.data_dir.as_os_str().is_empty() {
+            if let Some(membership) = Membership::load(&config.data_dir)? {
+                membership.apply(&mut config)?;
+            }
+            raise_coordinator_id(&mut config.coordinator, InstanceFile::load(&config.data_dir)?.coordinator_id_offset);
         }
         let config = if path.is_none() { config.checked() } else { config.checked().with_context(named) };
         Ok((config?, import))

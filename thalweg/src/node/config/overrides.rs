@@ -72,6 +72,10 @@ pub struct Overrides {
     #[arg(long, env = "THALWEG_KAFKA_ENV", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[arg(value_parser = clap::builder::BoolishValueParser::new())]
     pub kafka_env: Option<bool>,
+    /// Identifies this instance of a node with fixed ids, as a pod's UID does. After the node's removal, another instance moves
+    /// the data aside and joins again
+    #[arg(long, env = "THALWEG_INSTANCE", value_name = "ID")]
+    pub instance: Option<String>,
     #[command(flatten)]
     pub join: JoinArguments,
 }
@@ -99,6 +103,7 @@ impl Overrides {
         config.console = self.console.or(std::mem::take(&mut config.console));
         put(&mut config.log.level, self.log_level);
         put(&mut config.log.format, self.log_format);
+        config.instance = self.instance;
         config.join = self.join;
         config.set_properties(&self.set)
     }

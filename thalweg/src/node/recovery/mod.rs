@@ -2,4 +2,5 @@
 
 pub mod rebuild;
 pub mod recall;
+pub mod rejoin;
 pub mod restored_id;

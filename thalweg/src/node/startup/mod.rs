@@ -35,7 +35,7 @@ use crate::node::joining::{self, follow};
 use crate::node::process::memory;
 use crate::node::process::parent::StopWith;
 use crate::node::process::shutdown::{Shutdown, Stage};
-use crate::node::recovery::{rebuild, recall};
+use crate::node::recovery::{rebuild, recall, rejoin};
 
 /// A node that serves.
 pub struct Node {
@@ -90,6 +90,7 @@ pub fn run(mut config: NodeConfig, stop_with: StopWith, when_ready: impl FnOnce(
     // A restart skips the shutdown of the coordinator, which may hang on a failed store. To the store it is a crash.
     let outcome = outcome.map_err(|error| {
         let restarts = recall::store(&config, coordinator.as_ref(), &error)
+            || rejoin::note_removal(&config, &error)
             || rebuild::needs_restart(&config, coordinator.as_ref(), &error);
         if restarts && shutdown.signalled().now_or_never().is_none() { rebuild::restart(error) } else { error }
     });
@@ -109,6 +110,7 @@ async fn prepare(
     let arguments = config.join.clone();
     let prepared = async {
         recall::resume(config)?;
+        rejoin::resume(config)?;
         joining::join(config, &arguments).await?;
         shortage::load_identity(config).await?;
         if config.has_role(Role::Coordinator) {
@@ -216,6 +218,7 @@ async fn serve(
                 let log_dirs = log_dirs(config).into_iter().filter(|_| node.broker.is_some());
                 // Ends with the runtime.
                 tokio::spawn(reserve::maintain(log_dirs.chain(coordinator.map(|_| config.data_dir.clone())).collect()));
+                tokio::spawn(rejoin::record_membership(config.clone()));
                 when_ready(&node);
                 tokio::select! {
                     biased;

@@ -1,0 +1,33 @@
+//! `start --instance`: a removed node whose data directory is used again, as a pod's volume is.
+
+use std::fs;
+
+use crate::recovery::nodes::Nodes;
+
+#[test]
+fn a_removed_instance_stays_out_and_the_next_one_joins_empty() {
+    let mut nodes = Nodes::with_data();
+    let cli = nodes.cli();
+    nodes.stop(3);
+    nodes.instance = Some("first");
+    [3, 4].into_iter().for_each(|id| nodes.start(id));
+    let record = nodes.data(3).join("instance.toml");
+    nodes.until("a member", |_| fs::read_to_string(&record).is_ok_and(|text| text.contains("first")));
+    nodes.until("the removal", |_| cli.run("node remove 3 coordinator/3 --yes").code == 0);
+    nodes.await_exit(3);
+    nodes.start(3);
+    assert!(nodes.await_exit(3).contains("was removed"));
+
+    nodes.instance = Some("second");
+    nodes.start(3);
+    nodes.until("a new member", |_| fs::read_to_string(&record).is_ok_and(|text| text.contains("second")));
+    let mut names = fs::read_dir(nodes.data(3)).unwrap().map(|entry| entry.unwrap().file_name());
+    assert!(names.any(|name| name.to_string_lossy().starts_with("logs.removed-")), "the old logs are kept");
+
+    // The new id outlasts a restart.
+    nodes.stop(3);
+    nodes.start(3);
+    nodes.until("the lead", |_| cli.run("coordinator transfer 1003").code == 0);
+    nodes.until("a replica", |_| cli.run("partition move t:0 --to 3").code == 0);
+    assert_eq!(nodes.read("t"), "a\nb\n");
+}

@@ -1,0 +1,59 @@
+//! The file `instance.toml` of a node that is started with `--instance`.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use anyhow::{Context, Error, Result};
+use serde::{Deserialize, Serialize};
+use thalweg_storage::checkpoint;
+use thalweg_world::disk::RealDisk;
+
+use super::{CoordinatorSection, Role};
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(default)]
+pub struct InstanceFile {
+    /// The last instance that was a member of the cluster in all its roles.
+    pub member: Option<String>,
+    /// The role that the cluster has since refused as removed.
+    pub removed: Option<Role>,
+    /// Added to the configured coordinator id, because a removed id is never used again.
+    pub coordinator_id_offset: u64,
+}
+
+impl InstanceFile {
+    /// # Errors
+    /// The file exists and cannot be read.
+    pub fn load(data_dir: &Path) -> Result<InstanceFile> {
+        let path = data_dir.join(FILE);
+        match fs::read_to_string(&path) {
+            Err(cause) if cause.kind() == ErrorKind::NotFound => Ok(InstanceFile::default()),
+            read => read.map_err(Error::from).and_then(|text| Ok(toml::from_str(&text)?)).with_context(|| {
+                format!("cannot read {}; restore it, or start with an empty data directory", path.display())
+            }),
+        }
+    }
+
+    /// # Errors
+    /// The disk's.
+    pub fn store(&self, data_dir: &Path) -> Result<()> {
+        let path = data_dir.join(FILE);
+        checkpoint::replace(&RealDisk, &path, toml::to_string(self)?.as_bytes())
+            .with_context(|| format!("cannot write {}", path.display()))
+    }
+}
+
+/// Raises the coordinator's id, also in its own entry among the peers.
+pub fn raise_coordinator_id(section: &mut CoordinatorSection, offset: u64) {
+    let Some(old) = section.id.filter(|_| offset > 0) else { return };
+    let new = old.saturating_add(offset);
+    section.id = Some(new);
+    for peer in &mut section.peers {
+        if let Some(address) = peer.trim().strip_prefix(&format!("{old}@")) {
+            *peer = format!("{new}@{address}");
+        }
+    }
+}
+
+const FILE: &str = "instance.toml";

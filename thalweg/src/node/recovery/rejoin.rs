@@ -1,0 +1,122 @@
+//! Lets a removed node join again as an empty one, for orchestrators that reuse its name and its volume.
+//!
+//! The instance that was removed must stay out, although its orchestrator restarts it. So only another `--instance` rejoins.
+//! Each role starts anew once the cluster has refused it, and its data is moved aside, never deleted.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Error, Result};
+use thalweg_world::Clock;
+use tokio::time::sleep;
+use tracing::{error, warn};
+
+use super::rebuild;
+use crate::node::config::instance::{InstanceFile, raise_coordinator_id};
+use crate::node::config::{NodeConfig, Role, log_dirs};
+use crate::node::data_dir::coordinator::CoordinatorDir;
+use crate::node::identity;
+
+/// Stores `failure` for the next start if it reports this node's removal. Returns whether that start rejoins.
+pub fn note_removal(config: &NodeConfig, failure: &Error) -> bool {
+    let Some(role) = removed_role(config, &format!("{failure:#}")) else { return false };
+    let note = || -> Result<bool> {
+        let file = InstanceFile { removed: Some(role), ..InstanceFile::load(&config.data_dir)? };
+        file.store(&config.data_dir)?;
+        Ok(file.member != config.instance)
+    };
+    note().inspect_err(|cause| error!("{cause:#}")).unwrap_or(false)
+}
+
+/// At a start: gives a removed role empty data, unless this is the instance that was removed. An interrupted attempt is repeated.
+///
+/// # Errors
+/// The disk's.
+pub fn resume(config: &mut NodeConfig) -> Result<()> {
+    let mut file = InstanceFile::load(&config.data_dir)?;
+    let is_other = config.instance.is_some() && file.member != config.instance;
+    let Some(role) = file.removed.take().filter(|_| is_other) else { return Ok(()) };
+    match role {
+        Role::Broker => {
+            for dir in log_dirs(config) {
+                move_aside(&dir).with_context(|| format!("cannot move {} aside", dir.display()))?;
+            }
+            // The removal has revoked it.
+            let certificate = identity::certificate_path(config);
+            if certificate.exists() {
+                fs::remove_file(&certificate).with_context(|| format!("cannot delete {}", certificate.display()))?;
+            }
+            warn!(
+                "this broker was removed, and joins again without its logs; you may delete the *.removed-* directories"
+            );
+        }
+        Role::Coordinator => {
+            CoordinatorDir::new(&config.data_dir)
+                .replace(|_| Ok(()))
+                .context("cannot replace the coordinator's store")?;
+            file.coordinator_id_offset = file.coordinator_id_offset.saturating_add(ID_STEP);
+            raise_coordinator_id(&mut config.coordinator, ID_STEP);
+            warn!(id = config.coordinator.id, "this coordinator was removed, and joins again under a new id");
+        }
+    }
+    file.store(&config.data_dir)
+}
+
+/// Records that this instance is a member. Its broker has registered.
+pub async fn record_membership(config: NodeConfig) {
+    if config.instance.is_none() {
+        return;
+    }
+    let record = || -> Result<()> {
+        let stored = InstanceFile::load(&config.data_dir)?;
+        let file = InstanceFile { member: config.instance.clone(), removed: None, ..stored.clone() };
+        if file == stored { Ok(()) } else { file.store(&config.data_dir) }
+    };
+    while config.has_role(Role::Coordinator) && !is_listed(&config).await {
+        sleep(POLL_INTERVAL).await;
+    }
+    while let Err(cause) = record() {
+        warn!("{cause:#}");
+        sleep(WRITE_RETRY_INTERVAL).await;
+    }
+}
+
+/// Whether a confirmed leader lists this coordinator. The node's own store may be older than its removal.
+async fn is_listed(config: &NodeConfig) -> bool {
+    let peers = config.coordinator.parsed_peers().unwrap_or_default().into_iter().collect();
+    let surveyed = rebuild::survey(&peers, config.tls.as_ref()).await;
+    let memberships =
+        surveyed.into_iter().flatten().filter(|peer| peer.has_quorum).filter_map(|peer| peer.node.membership);
+    peers.is_empty() || memberships.flat_map(|known| known.nodes).any(|node| node.id == config.coordinator.number())
+}
+
+fn removed_role(config: &NodeConfig, reason: &str) -> Option<Role> {
+    config.instance.as_ref().filter(|_| config.joined.is_none())?;
+    // Without other peers, an empty coordinator would found a second cluster.
+    let has_others =
+        |own: &u64| config.coordinator.parsed_peers().is_ok_and(|all| all.iter().any(|peer| peer.id != *own));
+    if let Some(id) = config.coordinator.id.filter(has_others)
+        && reason.contains(&format!("coordinator {id} was removed"))
+    {
+        return Some(Role::Coordinator);
+    }
+    let id = config.broker.id?;
+    let refusals = [format!("broker {id} was in this cluster"), format!("the certificate of broker {id} is revoked")];
+    refusals.iter().any(|refusal| reason.contains(refusal)).then_some(Role::Broker)
+}
+
+fn move_aside(dir: &Path) -> io::Result<()> {
+    let name = dir.file_name().unwrap_or_default().display();
+    let aside = dir.with_file_name(format!("{name}.removed-{}", Clock::real().wall().0));
+    match fs::rename(dir, &aside) {
+        Err(cause) if cause.kind() == ErrorKind::NotFound => Ok(()),
+        moved => moved.and_then(|()| File::open(aside.join(".."))?.sync_all()),
+    }
+}
+
+/// Far above the ids that are given by hand, and it keeps the configured id readable.
+const ID_STEP: u64 = 1_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
