@@ -87,6 +87,7 @@ const OFFLINE: &[&str] = &[
     "generate",
     "completion",
     "man",
+    "pod",
     "security init",
     "security issue",
     "security rotate-ca",

@@ -22,6 +22,7 @@ mod node;
 mod parser;
 mod partition;
 mod perf;
+mod pod;
 mod profile;
 mod quota;
 mod rebalance;
@@ -126,6 +127,9 @@ enum Command {
     Completion(completion::Completion),
     /// Write a man page for every command into a directory
     Man(man::Man),
+    /// Commands that the Helm chart runs
+    #[command(subcommand, hide = true)]
+    Pod(pod::PodCommand),
 }
 
 /// Parses the process's arguments and runs the command.
@@ -175,6 +179,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Log(command) => log::run(command),
         Command::Profile(command) => profile::run(command),
         Command::Completion(verb) => verb.run(Arguments::command()),
+        Command::Pod(command) => in_runtime(pod::run(command)),
         Command::Man(verb) => verb.run(Arguments::command()),
     }
 }
