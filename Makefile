@@ -116,6 +116,7 @@ apps: test-packages quick
 lint: test-packages
 	.ci/lint-scripts
 	tests/tidy/citations
+	tests/releases/chart || [ $$? = 77 ]
 
 verify: rocksdb lint
 	cargo fmt --all --check

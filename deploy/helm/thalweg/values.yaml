@@ -1,25 +1,69 @@
-# Nodes, each broker and coordinator: 1, 3 or 5.
+# Nodes that are both broker and coordinator: 1, 3 or 5. They are the pods RELEASE-1 and up.
 replicas: 3
+# Further nodes that are only brokers. Their pods' numbers follow those above.
+brokers: 0
+# How long the removal of nodes may take when either number is lowered.
+scaleDownTimeout: 24h
+# Refuse `kubectl scale` to fewer pods, other than 0. It creates a ValidatingAdmissionPolicy, which needs cluster-wide rights.
+scaleGuard: false
+# Run the pods without their nodes, so that `kubectl exec` can recover or restore a volume.
+maintenance: false
+
 image:
   repository: thalweg
   tag: latest
   pullPolicy: IfNotPresent
+# Such as [{name: registry}].
+imagePullSecrets: []
+
 storage:
+  # An upgrade does not resize volumes. Its notes print the commands that do.
   size: 20Gi
   # Empty: the cluster's default.
   className: ""
 resources:
   requests: {cpu: 500m, memory: 512Mi}
   limits: {memory: 2Gi}
-# Broker properties under Kafka's names.
+
+# Broker properties under Kafka's names: texts, numbers, booleans or lists. $(NAME) stands for a variable of `env`.
 properties:
   min.insync.replicas: "2"
 logLevel: info,openraft=error
 # Seconds for a node to hand over its lead and close its logs.
 terminationGracePeriodSeconds: 120
-# Create a PodMonitor for the Prometheus Operator, with the labels that your Prometheus selects monitors by.
-podMonitor: false
-podMonitorLabels: {}
+
+# A listener for clients outside Kubernetes, with one Service for each broker.
+external:
+  enabled: false
+  # NodePort or LoadBalancer.
+  type: NodePort
+  # The host that broker {id} advertises, such as kafka-{id}.example.com. Empty, for NodePort: the IP address of its Kubernetes node.
+  host: ""
+  # Instead of `host`: one name or IP address for each broker, in the order of their ids.
+  hosts: []
+  # NodePort: the port of broker 1. Each further broker has the next port.
+  firstNodePort: 30001
+  # LoadBalancer: the port of every broker, and the networks that may connect. Empty: all.
+  port: 9094
+  sourceRanges: []
+  # For each Service. {id} and {host} are replaced.
+  annotations: {}
+
+# Tiered storage. The cluster takes these settings once; later, change them with `thalweg cluster config set`.
+bucket:
+  # Such as s3://archive/prod?region=eu-west-1.
+  url: ""
+  # A Secret whose keys become variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  secretName: ""
+  # Tier every topic. Otherwise only those with remote.storage.enable=true.
+  allTopics: false
+
+console:
+  # Left out: on with security.secretName. Without that Secret, everyone who reaches the HTTP port can read and delete all records.
+  # enabled: true
+  # Host names that browsers may use over plain HTTP, besides localhost and IP addresses.
+  hosts: []
+
 security:
   # A Secret with ca.pem, ca.key, admin.password and metrics.pem from `thalweg security init`. It turns on node certificates,
   # SASL_SSL, ACLs and HTTPS. Empty: no authentication.
@@ -31,3 +75,23 @@ networkPolicy:
   clients: [{podSelector: {}}]
   # Those that reach the HTTP port; by default, the pods of all namespaces.
   monitoring: [{namespaceSelector: {}}]
+
+# Create a PodMonitor for the Prometheus Operator, with the labels that your Prometheus selects monitors by.
+podMonitor: false
+podMonitorLabels: {}
+
+# These go into the pods as they are.
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+# Empty: prefer a machine for each pod, and a zone for each coordinator.
+affinity: {}
+priorityClassName: ""
+# An existing account, for example for a bucket's workload identity.
+serviceAccountName: ""
+env: []
+extraVolumes: []
+extraVolumeMounts: []
+# For the Service RELEASE-bootstrap.
+serviceAnnotations: {}

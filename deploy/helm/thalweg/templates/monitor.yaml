@@ -3,14 +3,14 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote .Release.Name }}
   {{- with .Values.podMonitorLabels }}
   labels: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
   jobLabel: app.kubernetes.io/name
   selector:
-    matchLabels: {app.kubernetes.io/name: thalweg, app.kubernetes.io/instance: {{ .Release.Name }}}
+    matchLabels: {{ include "thalweg.labels" . }}
   podMetricsEndpoints:
     - port: http
       path: /metrics/topic

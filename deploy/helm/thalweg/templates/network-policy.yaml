@@ -3,14 +3,19 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote .Release.Name }}
 spec:
   podSelector:
-    matchLabels: &labels {app.kubernetes.io/name: thalweg, app.kubernetes.io/instance: {{ .Release.Name }}}
+    matchLabels: {{ include "thalweg.labels" . }}
   policyTypes: [Ingress]
   ingress:
-    - from: [{podSelector: {matchLabels: *labels}}]
+    - from:
+        - podSelector: {matchLabels: {{ include "thalweg.labels" . }}}
+        - podSelector: {matchLabels: {{ include "thalweg.scaleDownLabels" . }}}
       ports: [{port: 9092}, {port: 9093}]
+    {{- if (.Values.external).enabled }}
+    - ports: [{port: 9094}]
+    {{- end }}
     {{- /* A rule with an empty `from` would admit everyone. */}}
     {{- with $policy.clients }}
     - from: {{ toJson . }}

@@ -1,103 +1,139 @@
 {{- $name := .Release.Name }}
-{{- $peers := list }}
-{{- range $id := untilStep 1 (int (add1 .Values.replicas)) 1 }}
-{{- $peers = append $peers (printf "%d@%s-%d.%s:9093" $id $name $id $name) }}
-{{- end }}
-{{- $properties := list }}
+{{- $labels := include "thalweg.labels" . }}
 {{- $secret := (.Values.security).secretName }}
-{{- $dir := "/etc/thalweg/security" }}
-{{- if $secret }}
-{{- $service := printf "%s-bootstrap.%s" $name .Release.Namespace }}
-{{- $properties = list
-  "authorizer.enable=true" "super.users=User:admin" "http.metrics.principals=User:CN=metrics"
-  (printf "node.tls.dir=%s" $dir) (printf "security.bootstrap.password.file=%s/admin.password" $dir)
-  (printf "node.tls.hosts=%s-bootstrap,%s,%s.svc,%s.svc.cluster.local" $name $service $service $service) }}
+{{- $console := .Values.console | default dict }}
+{{- /* A running node does not read its file again. The number of broker-only nodes changes no other node's file. */}}
+{{- $annotations := dict "checksum/config" (print (include "thalweg.nodeConfig" (list . 1)) (toJson (.Values.external).hosts) | sha256sum) }}
+{{- /* The cluster autoscaler would otherwise keep every machine that has a pod with an emptyDir. */}}
+{{- $_ := set $annotations "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" "tmp" }}
+{{- if not $secret }}
+{{- /* The lag alerts and the topic panels read the `topic` tier. */}}
+{{- $annotations = merge $annotations (fromYaml `{prometheus.io/scrape: "true", prometheus.io/port: "9644", prometheus.io/path: /metrics/topic}`) }}
 {{- end }}
-{{- range $key, $value := .Values.properties }}
-{{- $properties = append $properties (printf "%s=%s" $key $value) }}
-{{- end }}
+{{- /* Claim templates are immutable, so an existing StatefulSet keeps its size. */}}
+{{- $size := .Values.storage.size }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $size = (first .spec.volumeClaimTemplates).spec.resources.requests.storage }}
+{{- end -}}
+# All nodes are in one StatefulSet, because two would be updated at the same time and take two replicas away.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
-  labels: &labels {app.kubernetes.io/name: thalweg, app.kubernetes.io/instance: {{ $name }}}
+  name: {{ quote $name }}
+  labels: {{ $labels }}
+  # The scale guard admits a change to this number.
+  annotations: {thalweg/nodes: {{ include "thalweg.nodeCount" . | quote }}}
 spec:
-  serviceName: {{ $name }}
-  replicas: {{ .Values.replicas }}
+  serviceName: {{ quote $name }}
+  replicas: {{ include "thalweg.nodeCount" . }}
   # A cluster is founded once all of its coordinators run.
   podManagementPolicy: Parallel
-  # The number of a pod is the id of its node.
+  # The number of a pod is the id of its broker.
   ordinals: {start: 1}
-  selector: {matchLabels: *labels}
+  selector: {matchLabels: {{ $labels }}}
   template:
     metadata:
       # The usual scrape configuration copies pod labels to the series; alerts and dashboard select job="thalweg".
-      labels: {app.kubernetes.io/name: thalweg, app.kubernetes.io/instance: {{ $name }}, job: thalweg}
-      {{- if not $secret }}
-      # The lag alerts and the topic panels read the `topic` tier.
-      annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9644", prometheus.io/path: /metrics/topic}
-      {{- end }}
+      labels: {{ mergeOverwrite (dict "job" "thalweg") (include "thalweg.texts" .Values.podLabels | fromJson) (fromJson $labels) | toJson }}
+      annotations: {{ mergeOverwrite $annotations (include "thalweg.texts" .Values.podAnnotations | fromJson) | toJson }}
     spec:
-      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
-      automountServiceAccountToken: false
-      securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+      {{- include "thalweg.podFields" . | nindent 6 }}
+      terminationGracePeriodSeconds: {{ include "thalweg.text" .Values.terminationGracePeriodSeconds }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
-          labelSelector: {matchLabels: *labels}
+          labelSelector: {matchLabels: {{ $labels }}}
+      {{- with .Values.affinity }}
+      affinity: {{ toJson . }}
+      {{- else }}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
-              podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: *labels}}
+              podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {{ $labels }}}}
+            - weight: 50
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels: {{ $labels }}
+                  matchExpressions:
+                    - {key: apps.kubernetes.io/pod-index, operator: In, values: {{ seq (int .Values.replicas) | splitList " " | toJson }}}
+      {{- end }}
       containers:
-        - name: thalweg
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+        - {{- include "thalweg.containerFields" . | nindent 10 }}
+          {{- if .Values.maintenance }}
+          args: [pod, idle]
+          {{- else }}
           args: [start]
-          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+          # Ready once the node is back in sync, so a rolling update never takes two copies away.
+          readinessProbe: {httpGet: {path: /health/ready, port: http}, periodSeconds: 3}
+          livenessProbe: {httpGet: {path: /health/live, port: http}, periodSeconds: 10, failureThreshold: 6}
+          {{- end }}
+          # Commands that write a file need a writable directory.
+          workingDir: /tmp
+          {{- with (.Values.bucket).secretName }}
+          envFrom: [{secretRef: {name: {{ quote . }}}}]
+          {{- end }}
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-            - {name: THALWEG_BROKER_ID, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}
-            - {name: THALWEG_COORDINATOR_ID, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}
+            - {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+            {{- /* Before the properties, which may refer to them. */}}
+            {{- range $variable := .Values.env }}
+            - {{ merge (pick $variable "value" | include "thalweg.texts" | fromJson) (omit $variable "value") | toJson }}
+            {{- end }}
+            - {name: THALWEG_CONFIG, value: /etc/thalweg/nodes/$(POD).toml}
+            # The image's value would override that file.
+            - {name: THALWEG_LISTEN, value: ""}
+            # After a scale-down, a new pod on the old volume joins as an empty node.
+            - {name: THALWEG_INSTANCE, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
             # Kubernetes copies the node's zone to its pods from 1.35 on; before that it is empty, and there are no racks.
             - {name: THALWEG_RACK, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
-            - {name: THALWEG_COORDINATOR_PEERS, value: "{{ join "," $peers }}"}
-            - {name: THALWEG_ADVERTISED, value: "$(POD).{{ $name }}.$(NAMESPACE).svc:9092"}
-            - {name: THALWEG_PROPERTIES, value: "{{ join " " $properties }}"}
-            - {name: THALWEG_LOG, value: "{{ .Values.logLevel }}"}
+            - {name: THALWEG_PROPERTIES, value: {{ include "thalweg.properties" . | toJson }}}
+            - {name: THALWEG_LOG, value: {{ .Values.logLevel | default "" | toJson }}}
             - {name: THALWEG_LOG_FORMAT, value: json}
+            {{- if hasKey $console "enabled" }}
+            - {name: THALWEG_CONSOLE, value: {{ ternary "on" "off" $console.enabled | quote }}}
+            {{- end }}
+            {{- with $console.hosts }}
+            - {name: THALWEG_CONSOLE_HOSTS, value: {{ join "," . | quote }}}
+            {{- end }}
             {{- if $secret }}
-            - {name: THALWEG_LISTEN, value: "SASL_SSL://0.0.0.0:9092"}
-            # For `kubectl exec POD -- thalweg ...`.
-            - {name: THALWEG_TLS_CA, value: {{ $dir }}/ca.pem}
-            - {name: THALWEG_SASL_USER, value: admin}
-            - {name: THALWEG_SASL_PASSWORD_FILE, value: {{ $dir }}/admin.password}
-            - {name: THALWEG_IDENTITY_DIR, value: {{ $dir }}}
+            {{- include "thalweg.adminVariables" . | nindent 12 }}
             {{- end }}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: coordinator, containerPort: 9093}
             - {name: http, containerPort: 9644}
-          # Ready once the node is back in sync, so a rolling update never takes two copies away.
-          readinessProbe: {httpGet: {path: /health/ready, port: http}, periodSeconds: 3}
-          livenessProbe: {httpGet: {path: /health/live, port: http}, periodSeconds: 10, failureThreshold: 6}
-          resources: {{- toYaml .Values.resources | nindent 12 }}
+            {{- if (.Values.external).enabled }}
+            - {name: external, containerPort: 9094}
+            {{- end }}
+          resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/thalweg}
-      {{- if $secret }}
-            - {name: security, mountPath: {{ $dir }}, readOnly: true}
+            - {name: config, mountPath: /etc/thalweg/nodes, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+            {{- if $secret }}
+            - {name: security, mountPath: /etc/thalweg/security, readOnly: true}
+            {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
-        # Mode 0440: root owns the files, and the node reads them through fsGroup.
-        - {name: security, secret: {secretName: {{ quote $secret }}, defaultMode: 288}}
-      {{- end }}
+        - {name: config, configMap: {name: {{ $name }}-nodes}}
+        - {name: tmp, emptyDir: {}}
+        {{- if $secret }}
+        - {{ include "thalweg.securityVolume" . }}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.storage.className }}
-        storageClassName: {{ . }}
+        storageClassName: {{ quote . }}
         {{- end }}
-        resources: {requests: {storage: {{ .Values.storage.size }}}}
+        resources: {requests: {storage: {{ quote $size }}}}

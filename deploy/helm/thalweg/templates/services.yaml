@@ -1,13 +1,14 @@
+{{- $labels := include "thalweg.labels" . -}}
 # Names of the pods, also before they are ready: coordinators find each other by them.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
-  labels: &labels {app.kubernetes.io/name: thalweg, app.kubernetes.io/instance: {{ .Release.Name }}}
+  name: {{ quote .Release.Name }}
+  labels: {{ $labels }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: *labels
+  selector: {{ $labels }}
   ports:
     - {name: kafka, port: 9092}
     - {name: coordinator, port: 9093}
@@ -18,8 +19,11 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ .Release.Name }}-bootstrap
-  labels: &labels2 {app.kubernetes.io/name: thalweg, app.kubernetes.io/instance: {{ .Release.Name }}}
+  labels: {{ $labels }}
+  {{- with .Values.serviceAnnotations }}
+  annotations: {{ include "thalweg.texts" . }}
+  {{- end }}
 spec:
-  selector: *labels2
+  selector: {{ $labels }}
   ports:
     - {name: kafka, port: 9092}

@@ -1,0 +1,53 @@
+{{- $name := .Release.Name }}
+{{- $secret := (.Values.security).secretName }}
+{{- /* An upgrade skips the Job if `lookup` shows that no node leaves. A rollback and `helm template` cannot know that. */}}
+{{- $live := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-nodes" $name) | dig "data" "size" "" }}
+{{- if not $live }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $live = printf "%d+0" (int .spec.replicas) }}
+{{- end }}
+{{- end }}
+{{- $events := "pre-upgrade,pre-rollback" }}
+{{- if $live }}
+{{- $was := split "+" $live }}
+{{- if and (le (int $was._0) (int .Values.replicas)) (le (add $was._0 $was._1) (include "thalweg.nodeCount" . | int)) }}
+{{- $events = "pre-rollback" }}
+{{- end }}
+{{- end -}}
+# Drains and removes the nodes that the new size lacks. If it fails, Helm changes nothing.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-scale-down
+  labels: {{ include "thalweg.scaleDownLabels" . }}
+  annotations:
+    helm.sh/hook: {{ $events }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
+spec:
+  backoffLimit: 0
+  template:
+    metadata:
+      labels: {{ include "thalweg.scaleDownLabels" . }}
+    spec:
+      {{- include "thalweg.podFields" . | nindent 6 }}
+      restartPolicy: Never
+      {{- with (.Values.affinity).nodeAffinity }}
+      affinity: {nodeAffinity: {{ toJson . }}}
+      {{- end }}
+      containers:
+        - {{- include "thalweg.containerFields" . | nindent 10 }}
+          args:
+            - pod
+            - scale-down
+            - --hosts={{ include "thalweg.hostPattern" . }}
+            - --to={{ include "thalweg.size" . }}
+            - --limit={{ .Values.scaleDownTimeout | default "24h" }}
+          resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 1Gi}}
+          env:
+            - {name: THALWEG_SCALE_FROM, valueFrom: {configMapKeyRef: {name: {{ $name }}-nodes, key: size, optional: true}}}
+            {{- if $secret }}
+            {{- include "thalweg.adminVariables" . | nindent 12 }}
+          volumeMounts: [{name: security, mountPath: /etc/thalweg/security, readOnly: true}]
+      volumes: [{{ include "thalweg.securityVolume" . }}]
+            {{- end }}
