@@ -1,0 +1,228 @@
+"""Scenarios of the Helm chart."""
+
+import json
+import shutil
+from collections.abc import Callable
+
+import engine
+import kubernetes
+import machine
+from kubernetes import kubectl
+from load import Load
+from release import PARTITIONS, Release, evict, evictions_allowed, pod_ids, thalweg
+from steps import ROOT, attempt, call, check, wait_for
+
+
+def install() -> None:
+    """Install, evictions, a lost volume, and a rolling update with a new volume size."""
+    release = Release()
+    kubernetes.resolve_cluster_names()
+    release.apply(brokers=1, console={"enabled": True}, properties={"log.retention.bytes": 10 << 30, "auto.create.topics.enable": False})
+    release.expect_nodes(3, 1)
+    load = release.start_load()
+    check(str(10 << 30) in thalweg("topic", "describe", "orders", "--format=json"), "a large number reaches the broker")
+    address = kubernetes.get("pod/thalweg-1")["status"]["podIP"]
+    check("<html" in call("curl", "--silent", "--fail", f"http://{address}:9644/"), "the console is on")
+    thalweg("rebalance", "plan")
+
+    wait_for(lambda: evictions_allowed() == 1, "the budget allows one eviction")
+    # On a cordoned machine, the evicted pod cannot return.
+    kubectl("cordon", machine.HOST_NAME)
+    check(evict(4).returncode == 0, "the first eviction is allowed")
+    check("disruption budget" in evict(1).stderr, "the second eviction is refused")
+    load.advance()
+    kubectl("uncordon", machine.HOST_NAME)
+    release.expect_nodes(3, 1)
+
+    release.run("kubectl delete pvc/data-thalweg-2 pod/thalweg-2")
+    release.expect_nodes(3, 1)
+    load.advance()
+
+    before = pod_ids()
+    notes = release.apply(storage={"size": "30Gi"}, podAnnotations={"example.com/revision": 2})
+    check("patch pvc data-thalweg-4" in notes, "the notes say how to expand the volumes")
+    check(not before.items() & pod_ids().items(), "every pod was replaced")
+    before = pod_ids()
+    release.run("kubectl delete statefulset thalweg --cascade=orphan")
+    check("patch pvc" not in release.apply(brokers=2), "the new size holds")
+    check(kubernetes.get("pvc/data-thalweg-5")["spec"]["resources"]["requests"]["storage"] == "30Gi", "a new volume has the new size")
+    check(before.items() <= pod_ids().items(), "the other pods kept running")
+    release.expect_nodes(3, 2)
+
+    kubectl("scale", "statefulset/thalweg", "--replicas=4")
+    wait_for(lambda: 5 not in pod_ids(), "the pod is gone")
+    check(evictions_allowed() == 0, "the budget misses a pod that was not drained")
+    load.verify()
+
+
+def pool() -> None:
+    """From 3 to 7 nodes with broker-only ones, back to 3, and to 5 on the old volumes."""
+    release = Release()
+    kubernetes.resolve_cluster_names()
+    release.apply(scaleGuard=True)
+    load, first = release.start_load(), pod_ids()
+    release.apply(brokers=4)
+    release.expect_nodes(3, 4)
+    release.rebalance(load)
+    check("drained first" in attempt("kubectl", "scale", "statefulset/thalweg", "--replicas=3").stderr, "the guard refuses kubectl scale")
+
+    thalweg("topic", "create", "wide", "-p", "1", "-r", "4")
+    check("wide" in release.refuses(brokers=0), "the Job names the topic that does not fit")
+    release.expect_nodes(3, 4)
+    thalweg("topic", "delete", "wide", "--yes")
+
+    release.apply(brokers=0)
+    release.expect_nodes(3)
+    load.advance()
+    release.apply(brokers=2)
+    release.expect_nodes(3, 2)
+    release.rebalance(load)
+    check(first.items() <= pod_ids().items(), "the first three pods were never replaced")
+    load.verify()
+
+
+def voters() -> None:
+    """From 3 to 5 coordinators, back by a rollback, to 5 again, and to 3 with the others as brokers."""
+    release = Release()
+    kubernetes.resolve_cluster_names()
+    release.apply(scaleGuard=True)
+    load = release.start_load()
+    release.apply(replicas=5)
+    release.expect_nodes(5)
+    release.rebalance(load)
+    release.run("helm rollback thalweg --wait --timeout 10m")
+    release.expect_nodes(3)
+    load.advance()
+    release.apply(replicas=5)
+    release.expect_nodes(5)
+    release.rebalance(load)
+    release.apply(replicas=3, brokers=2)
+    release.expect_nodes(3, 2)
+    load.advance()
+    load.verify()
+
+
+def upgrade() -> None:
+    """From the last release's chart and image with 5 nodes, and then down to 3."""
+    release = Release(with_old_image=True)
+    kubernetes.resolve_cluster_names()
+    release.use_chart_of(engine.deploy_files())
+    release.apply(replicas=5, image={"tag": "old"})
+    load = release.start_load()
+    release.use_chart_of(ROOT)
+    release.apply(image={"tag": "new"}, storage={"size": "30Gi"})
+    release.run("kubectl exec thalweg-1 -- thalweg cluster upgrade finalize")
+    release.expect_nodes(5)
+    load.advance()
+    release.apply(replicas=3)
+    release.expect_nodes(3)
+    load.advance()
+    load.verify()
+
+
+def outside() -> None:
+    """A secured release with a client outside, through node ports and load balancers, while it shrinks and grows."""
+    release = Release()
+    release.run("thalweg security init --no-profile")
+    release.run("kubectl create secret generic thalweg --from-file=thalweg-security/{ca.pem,ca.key,admin.password,metrics.pem}")
+    release.apply(replicas=5, security={"secretName": "thalweg"}, external={"enabled": True})
+    password = release.run("kubectl exec thalweg-1 -- thalweg user create alice").strip()
+    release.run("kubectl exec thalweg-1 -- thalweg acl add --principal alice --producer --topic orders")
+    thalweg("acl", "add", "--principal=alice", "--consumer", "--topic=orders", "--group=*")
+    login = {
+        "security.protocol": "SASL_SSL",
+        "ssl.ca.location": str(release.directory / "thalweg-security/ca.pem"),
+        "sasl.mechanism": "SCRAM-SHA-256",
+        "sasl.username": "alice",
+        "sasl.password": password,
+    }
+    # This client cannot resolve the names of pods, so only the external addresses work.
+    load = release.start_load(f"{kubernetes.NODE_IP}:30001,{kubernetes.NODE_IP}:30002", login)
+    release.apply(replicas=3)
+    release.expect_nodes(3)
+    load.advance()
+    release.apply(replicas=5)
+    release.expect_nodes(5)
+    release.rebalance(load)
+    load.verify()
+
+    release.edit(external={"enabled": True, "type": "LoadBalancer", "host": "kafka-{id}.test"})
+    release.run("helm upgrade thalweg deploy/helm/thalweg -f values.yaml")
+    for id in pod_ids():
+        kubernetes.assign_load_balancer(f"thalweg-{id}-external", id, f"kafka-{id}.test")
+    kubectl("rollout", "status", "statefulset/thalweg")
+    load.verify("kafka-1.test:9094")
+
+
+def restore() -> None:
+    """A backup under load, its restore after all coordinators lost their stores, and a recovery from one survivor."""
+    release = Release()
+    kubernetes.resolve_cluster_names()
+    release.apply()
+    load = release.start_load()
+    thalweg("group", "seek", "readers", "--topic=orders:0", "--to=1")
+    release.run("kubectl exec thalweg-1 -- thalweg cluster backup - >metadata.backup")
+    load.advance()
+
+    _enter_maintenance(release, lost_stores=[1, 2, 3])
+    release.run("kubectl exec -i thalweg-1 -- thalweg cluster restore - --yes <metadata.backup")
+    _leave_maintenance(release)
+    check("orders" in thalweg("group", "describe", "readers"), "the committed offset is back")
+    load.advance()
+
+    _enter_maintenance(release, lost_stores=[2, 3])
+    release.run("kubectl exec thalweg-1 -- thalweg coordinator recover --yes")
+    _leave_maintenance(release)
+    load.advance()
+    load.verify()
+
+
+def bucket() -> None:
+    """Tiered storage, and a restore from the bucket into a new release."""
+    release = Release()
+    kubernetes.resolve_cluster_names()
+    directory = machine.state() / "bucket"
+    directory.mkdir()
+    shutil.chown(directory, 65532)
+    kubectl("create", "secret", "generic", "bucket", "--from-literal=URL=file:///bucket")
+    release.apply(
+        bucket={"url": "file:///bucket", "secretName": "bucket", "allTopics": True},
+        properties={"log.remote.upload.interval.ms": 1000},
+        extraVolumes=[{"name": "bucket", "hostPath": {"path": str(directory)}}],
+        extraVolumeMounts=[{"name": "bucket", "mountPath": "/bucket"}],
+    )
+    load = release.start_load()
+    load.stop()
+    wait_for(lambda: _is_uploaded(load), "every record is in the bucket")
+    call("helm", "uninstall", "thalweg", "--wait", "--cascade=foreground")
+    kubectl("delete", "pvc", "--all")
+
+    release.apply(maintenance=True)
+    thalweg("cluster", "restore", "--from=file:///bucket", "--yes")
+    _leave_maintenance(release)
+    load.verify()
+
+
+def _enter_maintenance(release: Release, lost_stores: list[int]) -> None:
+    release.apply(maintenance=True)
+    for id in lost_stores:
+        shutil.rmtree(kubernetes.volume(f"data-thalweg-{id}") / "coordinator")
+
+
+def _leave_maintenance(release: Release) -> None:
+    release.edit(maintenance=False)
+    release.run("helm upgrade thalweg deploy/helm/thalweg -f values.yaml")
+    release.run("kubectl delete pod thalweg-1")
+    release.run("kubectl delete pod -l app.kubernetes.io/instance=thalweg --field-selector metadata.name!=thalweg-1")
+    release.expect_nodes(3)
+
+
+def _is_uploaded(load: Load) -> bool:
+    partitions = json.loads(thalweg("topic", "describe", load.topic, "--format=json"))[0]["partitions"]
+    check(len(partitions) == PARTITIONS, "all partitions are described")
+    return sum(partition["tier"]["uploaded_end_offset"] or 0 for partition in partitions) == len(load.acknowledged)
+
+
+SCENARIOS: dict[str, Callable[[], None]] = {
+    f"kube-{scenario.__name__}": scenario for scenario in (install, pool, voters, upgrade, outside, restore, bucket)
+}
