@@ -40,7 +40,7 @@ pub struct Remove {
 impl Remove {
     pub async fn run(mut self) -> Result<(), Failure> {
         let Some(limit) = self.connect.connection.take_timeout() else { return self.remove().await };
-        let late = |_| Err(Failure::failed(format!("not finished after {}; {CONTINUE}", duration(limit.as_secs()))));
+        let late = |_| Err(Failure::failed(format!("--timeout has passed; {CONTINUE}")));
         timeout(limit, self.remove()).await.unwrap_or_else(late)
     }
 
@@ -53,6 +53,7 @@ impl Remove {
         let selection = inventory.select(&self.nodes).map_err(Failure::usage)?;
         selection.absent.iter().for_each(|name| note(&format!("{name} is not in the cluster")));
         if selection.brokers.is_empty() && selection.coordinators.is_empty() {
+            show_others_down(&inventory, &selection);
             return Ok(());
         }
         let request = RemoveNodesRequest {
@@ -100,13 +101,18 @@ async fn carry_out(admin: &Admin, coordinators: &Coordinators, request: &RemoveN
 
 /// Outlasts elections and restarts. A failure that persists is shown once, and returned after `patience`.
 async fn retrying<T>(patience: Duration, attempt: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
-    let (started, mut is_told) = (Instant::now(), false);
+    let (mut failing_since, mut is_told) = (None, false);
     loop {
         let failure = match attempt().await {
-            Err(failure) if started.elapsed() < patience && !failure.error_code().is_some_and(is_denial) => failure,
+            Err(failure) if !failure.error_code().is_some_and(is_denial) => failure,
             result => return result,
         };
-        if !is_told && started.elapsed() >= QUIET_TIME {
+        // From the first failure, which may itself have waited for a broker that hangs.
+        let elapsed = failing_since.get_or_insert_with(Instant::now).elapsed();
+        if elapsed >= patience {
+            return Err(failure);
+        }
+        if !is_told && elapsed >= QUIET_TIME {
             note(&format!("trying again for up to {}: {}", duration(patience.as_secs()), failure.message()));
             is_told = true;
         }
@@ -157,7 +163,11 @@ fn show(inventory: &Inventory, selection: &Selection, steps: &[PlanStep], after:
         let tolerated = after.voters.len().saturating_sub(1) / 2;
         note(&format!("The voters will be {}; that number tolerates {tolerated} failure(s).", list(&after.voters)));
     }
-    // The other id of a node that is down is found only by its host.
+    show_others_down(inventory, selection);
+}
+
+/// The other id of a node that is down is found only by its host.
+fn show_others_down(inventory: &Inventory, selection: &Selection) {
     let brokers = inventory.brokers.iter().filter(|one| !one.is_up && !selection.brokers.contains(&one.id));
     let coordinators =
         inventory.coordinators.iter().filter(|one| !one.is_up && !selection.coordinators.contains(&one.id));
