@@ -71,7 +71,8 @@ fn print(report: &GroupReport, is_wide: bool) -> Result<(), Failure> {
 
 fn summary(rebalance: &RebalanceReport) -> Table {
     let span = |ms: Option<i64>| ms.map_or("unfinished".to_owned(), time::span);
-    let (version, phases, assignor) = match rebalance.protocol.strip_prefix("consumer/") {
+    let assignor = ["consumer/", "streams/"].into_iter().find_map(|prefix| rebalance.protocol.strip_prefix(prefix));
+    let (version, phases, assignor) = match assignor {
         Some(assignor) => ("epoch", ["assigning", "reconciling"], assignor),
         None => ("generation", ["joining", "assigning"], rebalance.protocol.as_str()),
     };
