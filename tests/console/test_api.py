@@ -116,6 +116,7 @@ class Api(unittest.TestCase):
         for route, body in [
             ("cluster/config/set", {"set": "ssl.keystore.password=hunter2", "dry_run": True}),
             ("cluster/config/set", {"set": "ssl.keystore.password hunter2"}),
+            ("cluster/config/set", {"set": "remote.storage.url=s3://key:hunter2@bucket", "dry_run": True}),
             ("user/create", {"user": "a", "password": "hunter2\n"}),
             ("user/create", {"user": "a", "password": "hunter2"}),
         ]:

@@ -179,4 +179,7 @@ class Login(unittest.TestCase):
         until(lambda: not can_read("second secret"))
         self.assertNotRegex(node.log.read_text() + page.text(), "(first|second) secret")
         page.press("Log out")
+        page.type(user="watcher", password=PASSWORD + Keys.ENTER)
+        page.see("topic list")
+        page.press("Log out")
         page.see("Log in as a Kafka user")

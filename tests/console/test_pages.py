@@ -7,7 +7,7 @@ import unittest
 
 from browser import Keys, shared_browser
 from confluent_kafka import Consumer, Producer
-from nodes import commit, start_cluster, until
+from nodes import Node, commit, start_cluster, until
 
 MARKUP = '<b>"x"</b><img src=x onerror=alert(1)>'
 
@@ -355,3 +355,19 @@ class Pages(unittest.TestCase):
         self.node.kill()
         page.keys("gt")
         page.see("This node does not respond")
+
+
+class LinksAndTiers(unittest.TestCase):
+    def test_a_linked_and_tiered_topic_is_shown(self):
+        page, source, node = shared_browser(), Node(), Node()
+        for one, flags in [(source, []), (node, ["--bucket", "bucket"])]:
+            self.addCleanup(one.start("--listen", one.kafka, *flags, verb="dev").kill)
+        source.wait().cli("topic", "produce", "payments", stdin="x\n" * 10)
+        node.wait().cli("link", "create", "old", "--from", source.kafka, "--topics", "payments", "--acls", "false")
+        until(lambda: node.api("link/list")["data"][0]["topic_count"])
+        page.open(node)
+        page.see("old\tCopying", source.kafka)
+        page.check("links")
+        page.open(node, "topics", "payments", "partitions")
+        page.see("The link old copies this topic", "Tiered storage", "In the bucket")
+        page.check("tiers")

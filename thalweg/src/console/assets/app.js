@@ -33,18 +33,21 @@ const brand = () => h("div", "brand", h("img", { src: "assets/icon.svg", alt: ""
 let rights;
 const permitted = () => SECTIONS.filter(({ needs }) => !needs || rights?.[needs] !== false);
 
-async function start() {
+/** After a login, the address may still be that of the previous user. */
+async function start(isAfterLogin = false) {
   try {
     const { needs_login, user, version } = (await get("session")).data;
     if (needs_login && user === null) return showLogin();
     await loadRights();
+    const isDenied = SECTIONS.some((section) => section.path === addressPath()[0] && !permitted().includes(section));
+    if (isAfterLogin && isDenied) history.replaceState(null, "", address(""));
     const account = user !== null && [h("strong", "", user), button("Log out", logOut, "quiet")];
     const tools = [button("Switch theme", switchTheme, "quiet"), button("Keyboard shortcuts", showShortcuts, "quiet")];
     const side = h("aside", "", brand(), navigation, h("footer", "", account, tools, muted(`Version ${version}`)));
     fill(document.body, button("Skip to content", () => main.focus(), "skip"), side, main, toasts);
     showPage();
   } catch (error) {
-    fill(document.body, h("main", "login card", brand(), failure(error), button("Try again", start)));
+    fill(document.body, h("main", "login card", brand(), failure(error), button("Try again", () => start())));
   }
 }
 
@@ -74,7 +77,7 @@ function showLogin() {
     event.preventDefault();
     try {
       localStorage.setItem(TOKEN, (await post("login", { user: user.value, password: password.value })).data.token);
-      await start();
+      await start(true);
     } catch (error) {
       fill(outcome, failure(error));
       password.select();
@@ -91,12 +94,14 @@ async function logOut() {
   showLogin();
 }
 
+const addressPath = () => location.hash.slice(2).split("?")[0].split("/");
+
 function showPage() {
   if (!main.isConnected) return;
   leavePage();
   document.querySelectorAll("dialog").forEach((open) => open.close());
   if (location.hash.length <= 2) history.replaceState(null, "", address(permitted()[0].path));
-  const [first, ...rest] = location.hash.slice(2).split("?")[0].split("/");
+  const [first, ...rest] = addressPath();
   const links = permitted().map(({ path, name, icon }) => {
     const picture = svg("svg", { viewBox: "0 0 16 16", "aria-hidden": "true" }, svg("path", { d: icon }));
     return h("a", { href: address(path), ariaCurrent: path === first ? "page" : null }, picture, name);

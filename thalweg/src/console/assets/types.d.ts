@@ -79,7 +79,7 @@ interface Routes {
     topic: string; partitions: number; replicas: number; leaderless_partitions: number; under_replicated_partitions: number;
   }[];
   "topic/usage": Record<string, { size_bytes: number; bytes_in: number; bytes_out: number }>;
-  "topic/describe": { durability: string | null; partitions: Partition[]; configs: Config[] }[];
+  "topic/describe": { durability: string | null; link: { link: string } | null; partitions: Partition[]; configs: Config[] }[];
   "topic/why-kept": { partition: number; segments: Segment[]; compaction: Cleaner[]; tier?: Tier }[];
   "topic/consume": { records: KafkaRecord[]; cursor: string; ends: string; remaining: Int64; scanned: number; partial: boolean };
   "topic/download": { lines: string; count: number; cursor: string; ends: string; remaining: Int64 };

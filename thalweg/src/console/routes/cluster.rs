@@ -95,7 +95,11 @@ pub async fn set_config(call: &mut Call) -> Result<Reply> {
     let is_secret = |key: &str| {
         entries.iter().find(|entry| entry.name == key).map_or(may_hold_secret(key), |entry| entry.is_sensitive)
     };
-    if changes.iter().any(|change| matches!(change, ConfigChange::Set(key, _) if is_secret(key))) {
+    let has_password = |value: &str| url::Url::parse(value).is_ok_and(|url| url.password().is_some());
+    if changes
+        .iter()
+        .any(|change| matches!(change, ConfigChange::Set(key, value) if is_secret(key) || has_password(value)))
+    {
         return Err(ApiError::invalid("the console does not set secrets; put them into the node's configuration file"));
     }
     let mut line = call.command("cluster/config/set", None);

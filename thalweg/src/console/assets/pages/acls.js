@@ -44,7 +44,7 @@ export function addAcls() {
     const isNamed = type.value !== "Cluster";
     const operations = RESOURCES[type.value][1].split(" ").map((operation) => checkbox(operation, operation));
     const choices = h("div", { className: "choices", role: "group", ariaLabel: "Operations" }, operations);
-    fill(details, h("div", "row", field("Resource", type), isNamed && resource), isNamed && prefixed, choices);
+    fill(details, h("div", "row", field("Resource", type), isNamed && resource), isNamed && prefixed, h("div", "field", h("span", "", "Operations"), choices));
   };
   role.onchange = type.onchange = showDetails;
   showDetails();

@@ -83,9 +83,12 @@ function lag(group, feed) {
   return panel("", feed, render, { extra });
 }
 
+/** On one line. The ids of Kafka Streams are long, and differ near their end. @param {string | undefined} id */
+const clipped = (id) => (id ? h("div", { className: "clipped", title: id }, h("bdi", "", id)) : null);
+
 /** @param {Group} group */
 function caughtUp({ partitions: all, drained_in_ms: drained, keeping_up, read_rate }) {
-  if (all.some((partition) => partition.log_end_offset === null)) return NONE;
+  if (!all.length || all.some((partition) => partition.log_end_offset === null)) return NONE;
   if (drained === 0) return "Now";
   if (keeping_up) return "Keeping up";
   if (drained) return `In ${span(drained)}`;
@@ -97,10 +100,11 @@ function partitions(feed) {
   const table = new Table({ none: empty("No committed offsets"), pageSize: 12 });
   const render = (/** @type {Group[]} */ [data]) => {
     const clients = new Map(data.members.map(({ member, client }) => [member, client]));
+    const client = (/** @type {GroupPartition} */ row) => clients.get(row.member ?? "");
     /** @type {import("../table.js").Column<GroupPartition>[]} */
     const ofType = data.type === "share"
       ? [figure("In flight", (row) => row.in_flight), figure("Dead-lettered", (row) => row.dead_lettered)]
-      : [text("Client", (row) => clients.get(row.member ?? ""))];
+      : [text("Client", client, (row) => clipped(client(row)))];
     return table.show(data.partitions, [
       text("Topic", (row) => row.topic, (row) => link("topics", row.topic)),
       text("Partition", (row) => row.partition),
@@ -142,7 +146,7 @@ function rebalances(group, feed) {
       return h("div", "", sentence(kind), client, reason && muted(` “${reason}”`));
     });
     return h("li", "", [
-      h("strong", "", one.generation_id < 0 ? "In progress" : `${one.protocol.startsWith("consumer/") ? "Epoch" : "Generation"} ${one.generation_id}`),
+      h("strong", "", one.generation_id < 0 ? "In progress" : `${/^(consumer|streams)\//.test(one.protocol) ? "Epoch" : "Generation"} ${one.generation_id}`),
       h("small", "aside", `${span(one.age_ms)} ago`),
       causes,
       one.causes_left_out > 0 && h("div", "", `and ${count(one.causes_left_out)} more`),

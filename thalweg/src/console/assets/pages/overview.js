@@ -1,6 +1,6 @@
 // Health, throughput, brokers, disks and coordinators.
 
-import { badge, bar, empty, fault, fill, h, heading, mono, muted } from "../dom.js";
+import { badge, bar, empty, fault, fill, h, heading, mono, muted, prose } from "../dom.js";
 import { bytes, compact, plural, rate, sentence, span } from "../format.js";
 import { Feed, panel } from "../panel.js";
 import { binaryCeiling, plot } from "../plot.js";
@@ -28,7 +28,8 @@ function health() {
       h("summary", healthy ? "good" : failed.length ? "bad" : "warn", h("strong", "", title), muted(tally)),
       h("dl", "pairs", passed.map(({ check, detail }) => [h("dt", "", sentence(check)), h("dd", "", detail)])),
     );
-    return [details, failed.map((one) => fault("bad", one)), unknown.map((one) => fault("plain", one)), warnings.map((one) => fault("warn", one))];
+    const skipped = h("div", "fault plain", h("strong", "", `${plural(unknown.length, "check")} could not run`), unknown.map(({ problem }) => h("p", "", prose(problem))));
+    return [details, failed.map((one) => fault("bad", one)), unknown.length > 0 && skipped, warnings.map((one) => fault("warn", one))];
   });
 }
 

@@ -50,6 +50,7 @@ function partitions(topic) {
   const replicas = (/** @type {Partition} */ row) =>
     row.replicas.map((id) => (row.isr.includes(id) ? h("span", "chip plain", id) : h("span", "chip bad", `${id} (out of sync)`)));
   return panel("", new Feed("topic/describe", { topic }), ([data]) => [
+    data.link && h("p", "notice info", `The link ${data.link.link} copies this topic. The topic refuses writes until it is promoted.`),
     stats({
       Partitions: count(data.partitions.length),
       Replicas: data.partitions[0]?.replicas.length,
@@ -73,7 +74,7 @@ function partitions(topic) {
 function tiers(table, all) {
   /** @type {Record<string, Tone>} */
   const tones = { current: "good", behind: "warn", failing: "bad", opening: "bad" };
-  return table.show(all.flatMap((partition) => partition.tier ?? []), [
+  return titled("Tiered storage", table.show(all.flatMap((partition) => partition.tier ?? []), [
     text("Partition", (row) => row.partition),
     text("Uploads", (row) => row.state, ({ state, is_backup }) => [badge(tones[state] ?? "info", sentence(state)), is_backup && muted(" as a backup")]),
     offset("Local start", (row) => row.local_start_offset),
@@ -82,8 +83,11 @@ function tiers(table, all) {
     figure("In the bucket", (row) => row.bucket_bytes, bytes),
     figure("To upload", (row) => row.pending_bytes, bytes),
     figure("Waiting for", (row) => row.pending_ms, span),
-  ]);
+  ]));
 }
+
+/** A further table of a card, which is left out if it has no rows. @param {string} title @param {Child} table */
+const titled = (title, table) => table && [h("h3", "subtitle", title), table];
 
 /** @param {string} topic */
 function consumers(topic) {
@@ -108,23 +112,24 @@ function configuration(topic) {
 function retention(topic) {
   const [segments, cleaners] = [new Table({ none: empty("No segments") }), new Table({ none: "", pageSize: 12 })];
   const tiered = new Table({ none: "", pageSize: 12 });
+  const released = (/** @type {Segment} */ { rule }) => (rule.startsWith("local.") ? badge("info", "The bucket") : badge("warn", "To be deleted"));
   return panel("Why each segment is kept", new Feed("topic/why-kept", { topic }, 15_000), (data) => [
     segments.show(data.flatMap(({ partition, segments: all }) => all.map((segment) => ({ partition, ...segment }))), [
       text("Partition", (row) => row.partition),
       offset("Start offset", (row) => row.base_offset),
       offset("End offset", (row) => row.next_offset),
       figure("Size", (row) => row.size_bytes, bytes),
-      text("Kept by", (row) => row.rule, (row) => (row.is_held ? h("span", "chip plain", row.rule) : badge("warn", "To be deleted"))),
+      text("Kept by", (row) => row.rule, (row) => (row.is_held ? h("span", "chip plain", row.rule) : released(row))),
       figure("Until", (row) => row.until_ms, (ms) => time(ms).replace(/:\d+\.\d+$/, "")),
       text("Reason", (row) => sentence(row.why) + (row.is_active ? " (active segment)" : "")),
     ]),
-    cleaners.show(data.flatMap((partition) => partition.compaction), [
+    titled("Compaction", cleaners.show(data.flatMap((partition) => partition.compaction), [
       text("Partition", (row) => row.partition),
       text("Broker", (row) => row.broker),
       offset("Compacted to", (row) => row.cleaned_offset),
       figure("Not compacted", (row) => row.dirty_bytes, bytes),
       text("Cleaner", (row) => row.why, (row) => prose(row.why)),
-    ]),
+    ])),
     tiers(tiered, data),
   ]);
 }
