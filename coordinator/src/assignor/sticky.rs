@@ -127,19 +127,62 @@ impl<'a> Copies<'a> {
         !self.processes.contains(&self.problem.members[member])
     }
 
-    /// The number of tags in which the member equals a copy. A missing tag counts as equal.
     fn shared_tags(&self, member: usize) -> usize {
+        self.shared_values(&self.problem.processes[self.problem.members[member]])
+    }
+
+    /// The number of tags in which `values` equal those of a copy. A missing tag counts as equal.
+    fn shared_values(&self, values: &[Option<usize>]) -> usize {
         let is_used = |tag: usize, value| self.processes.iter().any(|one| self.problem.processes[*one][tag] == value);
-        let tags = self.problem.processes[self.problem.members[member]].iter().enumerate();
-        tags.filter(|(tag, value)| value.is_none() || is_used(*tag, **value)).count()
+        values.iter().enumerate().filter(|(tag, value)| value.is_none() || is_used(*tag, **value)).count()
     }
 
     /// The least loaded of the members that may take a copy and share the fewest tags.
     fn best(&self, loads: &Loads) -> Option<usize> {
-        let candidates = loads.by_rack.iter().filter_map(|rack| rack.iter().find(|entry| self.allows(entry.member)));
-        candidates.min_by_key(|entry| (self.shared_tags(entry.member), **entry)).map(|entry| entry.member)
+        self.candidates(loads).min().map(|(_, entry)| entry.member)
+    }
+
+    /// Members with their shared tags. The search in a rack ends at the first member that shares none of its rare values.
+    fn candidates(&self, loads: &Loads) -> impl Iterator<Item = (usize, Entry)> {
+        loads.by_rack.iter().flat_map(move |rack| {
+            let (fewest, mut has_ended) = (self.shared_values(&rack.values), false);
+            let mut allowed = rack.entries.iter().filter(move |entry| self.allows(entry.member));
+            std::iter::from_fn(move || {
+                if has_ended {
+                    return None;
+                }
+                let entry = *allowed.next()?;
+                let shared = self.shared_tags(entry.member);
+                has_ended = shared == fewest;
+                Some((shared, entry))
+            })
+        })
     }
 }
+
+/// The members whose tags differ only in rare values, such as the names of hosts. A rack for each host would make every standby
+/// cost a visit to every process.
+struct Rack {
+    /// With [`RARE`] in place of each rare value.
+    values: Vec<Option<usize>>,
+    entries: BTreeSet<Entry>,
+}
+
+/// The values of each process's [`Rack`]. A value is rare if at most the square root of the processes have it.
+fn rack_values(processes: &[Vec<Option<usize>>]) -> Vec<Vec<Option<usize>>> {
+    let mut counts: BTreeMap<_, usize> = BTreeMap::new();
+    for tagged in processes.iter().flat_map(|values| values.iter().copied().enumerate()) {
+        *counts.entry(tagged).or_default() += 1;
+    }
+    let rare_count_max = processes.len().isqrt();
+    let of_rack = |(tag, value): (usize, Option<usize>)| {
+        if counts[&(tag, value)] > rare_count_max { value } else { value.and(Some(RARE)) }
+    };
+    processes.iter().map(|values| values.iter().copied().enumerate().map(of_rack).collect()).collect()
+}
+
+/// No process has this value.
+const RARE: usize = usize::MAX;
 
 /// The members' task counts so far.
 struct Loads {
@@ -150,8 +193,7 @@ struct Loads {
     racks: Vec<usize>,
     by_process: Vec<Vec<usize>>,
     all: BTreeSet<Entry>,
-    /// One set for each combination of tag values.
-    by_rack: Vec<BTreeSet<Entry>>,
+    by_rack: Vec<Rack>,
     /// Every member has room for this many tasks, and `extra_count` more members have room for another.
     share: usize,
     extra_count: usize,
@@ -176,16 +218,18 @@ impl Loads {
             share: 0,
             extra_count: 0,
         };
-        let mut racks = BTreeMap::new();
+        let (values, mut racks) = (rack_values(&problem.processes), BTreeMap::new());
         for (member, &process) in problem.members.iter().enumerate() {
-            let rack = *racks.entry(&problem.processes[process]).or_insert(loads.by_rack.len());
-            loads.by_rack.resize_with(racks.len(), BTreeSet::new);
+            let rack = *racks.entry(&values[process]).or_insert(loads.by_rack.len());
+            loads
+                .by_rack
+                .resize_with(racks.len(), || Rack { values: values[process].clone(), entries: BTreeSet::new() });
             let entry = Entry { count: 0, rank: loads.by_process[process].len(), member };
             loads.ranks.push(entry.rank);
             loads.racks.push(rack);
             loads.by_process[process].push(member);
             loads.all.insert(entry);
-            loads.by_rack[rack].insert(entry);
+            loads.by_rack[rack].entries.insert(entry);
         }
         loads
     }
@@ -206,7 +250,7 @@ impl Loads {
         let before = Entry { count: self.counts[member], rank: self.ranks[member], member };
         self.counts[member] += 1;
         self.extra_count = self.extra_count.saturating_sub(usize::from(before.count >= self.share));
-        for set in [&mut self.all, &mut self.by_rack[self.racks[member]]] {
+        for set in [&mut self.all, &mut self.by_rack[self.racks[member]].entries] {
             set.remove(&before);
             set.insert(Entry { count: before.count + 1, ..before });
         }

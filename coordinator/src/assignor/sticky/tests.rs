@@ -90,3 +90,23 @@ fn fewer_tasks_than_threads_are_spread_over_the_processes() {
     let problem = Problem { members: vec![0, 0, 0, 0, 1, 1, 1, 1], ..problem(2, 4, 0) };
     assert_eq!(assign(&problem).iter().filter(|placement| placement.active < Some(4)).count(), 2);
 }
+
+#[test]
+fn the_search_for_a_standby_finds_the_best_member_without_visiting_every_host() {
+    let mut random = Seed::new(1, 1);
+    let mut problem = problem(400, 0, 0);
+    for (host, values) in problem.processes.iter_mut().enumerate() {
+        let (zone, shelf) = (usize::from(host % 10 == 0), random.below(40).checked_sub(1));
+        *values = vec![Some(zone), shelf, Some(host)];
+    }
+    let mut loads = Loads::new(&problem);
+    for _ in 0..500 {
+        let standbys = (0..random.below(3)).map(|_| random.below(400)).collect();
+        let copies = Copies::of(&problem, &Placement { active: Some(random.below(400)), standbys });
+        let allowed = loads.all.iter().filter(|entry| copies.allows(entry.member));
+        let best = allowed.min_by_key(|entry| copies.shared_tags(entry.member)).unwrap().member;
+        assert_eq!(copies.best(&loads), Some(best));
+        assert!(copies.candidates(&loads).count() < 20);
+        loads.add(best);
+    }
+}
