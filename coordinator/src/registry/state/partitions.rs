@@ -37,6 +37,11 @@ impl State {
         self.partitions.by_topic.get(&topic).into_iter().flatten().map(|(index, partition)| (*index, partition))
     }
 
+    /// Without a walk over the partitions.
+    pub(crate) fn partition_count_of(&self, topic: TopicId) -> usize {
+        self.partitions.by_topic.get(&topic).map_or(0, Map::size)
+    }
+
     pub fn partitions(&self) -> impl Iterator<Item = (TopicId, i32, &Partition)> {
         self.partitions.iter()
     }

@@ -28,7 +28,7 @@ type Counts<'a> = BTreeMap<&'a str, i32>;
 
 impl Layout {
     pub fn of(state: &State, topology: &StreamsTopology) -> Layout {
-        Layout::derive(topology, |name| i32::try_from(state.partitions_of(state.topic(name)?.id).count()).ok())
+        Layout::derive(topology, |name| i32::try_from(state.partition_count_of(state.topic(name)?.id)).ok())
     }
 
     /// Changes whenever the tasks or their partitions do.
