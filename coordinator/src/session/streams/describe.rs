@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_model::MonoTime;
 use thalweg_proto::v1::{
     DescribedStreamsGroup, DescribedStreamsMember, StreamsEndpointPartitions, StreamsEndpoints, StreamsTaskOffset,
     StreamsTopology, TopicPartitions,
@@ -47,7 +48,20 @@ impl Group {
         }
     }
 
-    pub fn endpoints(&self) -> StreamsEndpoints {
+    /// `None` while the group is over its rate. Every member asks for the partitions of all members after each change, so without
+    /// a limit the rebalance of a large group would occupy the coordinator.
+    pub fn paced_endpoints(&mut self, now: MonoTime) -> Option<StreamsEndpoints> {
+        if self.endpoints_paced_until > now.plus_ms(ENDPOINTS_BURST_MS) {
+            return None;
+        }
+        let endpoints = self.endpoints();
+        let topics = endpoints.members.iter().flat_map(|member| member.active.iter().chain(&member.standby));
+        let item_count = endpoints.members.len() + topics.map(|topic| topic.partitions.len()).sum::<usize>();
+        self.endpoints_paced_until = self.endpoints_paced_until.max(now).plus_ms(item_count as u64 / ITEMS_PER_MS);
+        Some(endpoints)
+    }
+
+    fn endpoints(&self) -> StreamsEndpoints {
         let members = self.members.values().filter(|member| member.profile.endpoint.is_some());
         let members = members.map(|member| StreamsEndpointPartitions {
             endpoint: member.profile.endpoint.clone(),
@@ -73,3 +87,7 @@ impl Group {
         topics
     }
 }
+
+/// The rate of one group's lists of endpoints. An item is a member or a partition.
+const ITEMS_PER_MS: u64 = 200;
+const ENDPOINTS_BURST_MS: u64 = 1_000;

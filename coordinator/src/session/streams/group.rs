@@ -39,6 +39,8 @@ pub(super) struct Group {
     pub assigned_at: Option<MonoTime>,
     /// The first assignment waits until then for more members.
     pub initial_deadline: Option<MonoTime>,
+    /// Each list of endpoints that is sent moves this time ahead, in proportion to its size.
+    pub endpoints_paced_until: MonoTime,
     pub notes: Vec<Note>,
     pub is_rebalancing: bool,
     pub is_dirty: bool,

@@ -72,14 +72,16 @@ impl Group {
         let endpoint_epoch = self.header.endpoint_epoch;
         // A joining client's epoch may be that of a deleted group.
         let needs_endpoints = request.endpoint_epoch != endpoint_epoch || (epoch == 0 && endpoint_epoch != 0);
+        let endpoints = if needs_endpoints { self.paced_endpoints(now) } else { None };
         Ok(StreamsHeartbeatResult {
             error: None,
             member_epoch,
             assignment,
             statuses: self.statuses(id),
             missing_topics: self.layout.missing.clone(),
-            endpoint_epoch,
-            endpoints: needs_endpoints.then(|| self.endpoints()),
+            // No group has the epoch -1, so the member asks again.
+            endpoint_epoch: if needs_endpoints && endpoints.is_none() { -1 } else { endpoint_epoch },
+            endpoints,
             is_waiting: self.layout.problem.is_none() && (awaits_tasks || self.is_assigning()),
         })
     }

@@ -199,6 +199,21 @@ fn a_static_member_returns_to_its_tasks_without_a_rebalance() {
 }
 
 #[test]
+fn a_large_group_gets_its_endpoints_at_a_limited_rate() {
+    let mut leader = start();
+    leader.create_u(2_000);
+    leader.create_internal("log", 2_000);
+    let endpoint = Some(StreamsEndpoint { host: "h".into(), port: 1 });
+    let joined = leader.stream(StreamsHeartbeat { endpoint, ..beat("a", 0) });
+    let outdated = || StreamsHeartbeat { endpoint_epoch: -1, ..beat("a", joined.member_epoch) };
+    let sent_count = (0..150).filter(|_| leader.stream(outdated()).endpoints.is_some()).count();
+    assert_eq!((sent_count, leader.stream(outdated()).endpoint_epoch), (100, -1));
+    leader.pass_ms(10);
+    let later = leader.stream(outdated());
+    assert_eq!((later.endpoint_epoch, later.endpoints), (joined.endpoint_epoch, joined.endpoints));
+}
+
+#[test]
 fn a_shutdown_request_survives_a_failover_and_ends_with_the_last_member() {
     let mut leader = start_ready();
     let [_, b] = ["a", "b"].map(|id| leader.stream(beat(id, 0)).member_epoch);
