@@ -5,11 +5,12 @@
 use std::fs;
 use std::path::PathBuf;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use thalweg_tests::Cli;
+use thalweg_tests::calls::list_offset;
 use thalweg_tests::cli::Running;
 use thalweg_tests::node::free_addr;
+use thalweg_tests::{Cli, Conn};
 
 /// Voters that are also brokers; the node at position `n` has the id `n + 1`.
 struct Nodes {
@@ -117,6 +118,10 @@ fn a_lone_node_expires_nothing_by_a_clock_that_jumped_until_it_is_accepted() {
     nodes.set_clock(0, "-30d");
     nodes.until_reported("the clock of broker 1 jumped");
     nodes.write("behind", "-c message.timestamp.type=LogAppendTime");
+    nodes.cli.ok("topic consume __consumer_offsets -o start -n 1 --format json");
+    let hour_ago = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap() - 3_600_000;
+    let (code, offset, ..) = list_offset(&mut Conn::open(&nodes.kafka[0]), "__consumer_offsets", 0, hour_ago);
+    assert_eq!((code, offset), (0, 0), "the copied offsets are dated with the guarded clock");
     nodes.set_clock(0, "+0");
     nodes.until_healthy();
 

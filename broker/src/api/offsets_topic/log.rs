@@ -68,8 +68,9 @@ impl<'a> Log<'a> {
         is_known.then_some(()).ok_or(WriteError::Changed)
     }
 
+    /// The time with which records are dated (REPLICATION W4).
     pub fn now(&self) -> Timestamp {
-        self.services.clock.wall()
+        self.services.clock.bounds().latest
     }
 
     pub async fn read_keys(&self) -> Result<Unconfirmed, WriteError> {
