@@ -21,6 +21,7 @@ pub(crate) mod data;
 mod documented;
 mod group_gateway;
 pub(crate) mod groups;
+mod ignored_settings;
 pub mod inspect;
 pub(crate) mod offsets_topic;
 pub(crate) mod quotas;

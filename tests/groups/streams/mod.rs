@@ -9,7 +9,7 @@ use thalweg_tests::calls::{self, group_id, text};
 use thalweg_tests::group::stable_group_on;
 use thalweg_tests::{Cli, Node};
 use thalweg_wire::messages::StreamsGroupHeartbeatRequest;
-use thalweg_wire::messages::streams_group_heartbeat::{CopartitionGroup, Endpoint, Subtopology, TaskIds};
+use thalweg_wire::messages::streams_group_heartbeat::{CopartitionGroup, Endpoint, KeyValue, Subtopology, TaskIds};
 
 use crate::consumer::set_config;
 
@@ -91,6 +91,17 @@ fn the_commands_show_tasks_and_members_learn_each_others_endpoints() {
     b.leave();
     a.heartbeat();
     assert_eq!(a.last.partitions_by_user_endpoint.unwrap().len(), 1);
+}
+
+#[test]
+fn the_settings_of_an_internal_topic_are_read_as_in_create_topics() {
+    let node = start();
+    let settings = [("min.insync.replicas", " 2 "), ("preallocate", "true")];
+    let settings = settings.map(|(key, value)| KeyValue { key: key.into(), value: value.into() });
+    let request = changed("g", 1, |one| one.state_changelog_topics[0].topic_configs.extend(settings));
+    Thread::join(&node, request).wait_for_tasks();
+    let described = Cli::at(node.addr()).ok("topic describe g-changelog").out;
+    assert!(described.contains("2, which counts as 1"), "{described}");
 }
 
 #[test]

@@ -139,7 +139,7 @@ const LAYERS: &[(&str, &str, &[&str])] = &[
             "transactions",
             "groups",
             "access HttpRoute",
-            "offsets_topic",
+            "ignored_settings offsets_topic",
             "config_resource",
             "admin_calls",
             "acl_records addresses authorized_operations group_gateway quotas",

@@ -14,9 +14,9 @@ use thalweg_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig
 use thalweg_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use super::describe_configs::topic_entries;
-use super::ignored_settings::warn_of_stored;
 use crate::api::admin_calls::{self, ANSWER_BYTES_MAX};
 use crate::api::context::RequestContext;
+use crate::api::ignored_settings::warn_of_stored;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::machine::image::{ConfigScope, Image};

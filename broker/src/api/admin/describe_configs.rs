@@ -16,10 +16,11 @@ use thalweg_wire::messages::describe_configs::{
 };
 use thalweg_wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
-use super::{broker_loggers, ignored_settings};
+use super::broker_loggers;
 use crate::api::admin_calls::Refusal;
 use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_LOGGER, KIND_TOPIC, broker_scope};
 use crate::api::context::RequestContext;
+use crate::api::ignored_settings;
 use crate::api::services::Services;
 use crate::config::groups;
 use crate::config::properties::{self, PROPERTIES, Properties, Property, Scope};

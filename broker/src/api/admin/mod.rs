@@ -23,7 +23,6 @@ pub mod describe_user_scram_credentials;
 pub mod elect_leaders;
 mod first_user;
 mod group_configs;
-mod ignored_settings;
 pub mod incremental_alter_configs;
 pub mod list_config_resources;
 pub mod list_partition_reassignments;

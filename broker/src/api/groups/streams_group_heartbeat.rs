@@ -20,6 +20,7 @@ use crate::api::access::{Access, audit};
 use crate::api::admin_calls::{self, Refusal};
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
+use crate::api::ignored_settings::warn_of_stored;
 use crate::api::services::Services;
 use crate::machine::group_config::GroupConfig;
 
@@ -201,20 +202,26 @@ async fn create_topics(
     if topics.is_empty() {
         return outcome;
     }
-    let new_topic = |topic: v1::StreamsTopic| v1::NewTopic {
-        name: topic.name,
+    // As in CreateTopics, spaces around a value are ignored.
+    let entry =
+        |(key, value): (&String, &String)| v1::ConfigEntry { key: key.clone(), value: Some(value.trim().into()) };
+    let new_topic = |topic: &v1::StreamsTopic| v1::NewTopic {
+        name: topic.name.clone(),
         partitions: topic.partition_count,
         replication_factor: if topic.replication_factor > 0 { topic.replication_factor } else { -1 },
-        configs: topic.configs.into_iter().map(|(key, value)| v1::ConfigEntry { key, value: Some(value) }).collect(),
+        configs: topic.configs.iter().map(entry).collect(),
         ..Default::default()
     };
-    let creation = admin_calls::create_topics(services, topics.into_iter().map(new_topic).collect());
+    let creation = admin_calls::create_topics(services, topics.iter().map(new_topic).collect());
     // The member's session must not expire meanwhile. Its next heartbeat shows what is still missing.
     let Ok(created) = tokio::time::timeout(CREATION_WAIT, creation).await else { return outcome };
-    for topic in created.map_err(|(_, cause)| format!("their creation failed: {cause}"))? {
-        let (code, cause) = code_and_message(topic.error.as_ref());
-        if code.is_error() && code != ErrorCode::TopicAlreadyExists {
-            return Err(format!("topic '{}' cannot be created: {}", topic.name, cause.unwrap_or_default()));
+    let (created, image) = (created.map_err(|(_, cause)| format!("their creation failed: {cause}"))?, services.image());
+    for (topic, result) in topics.iter().zip(created) {
+        let (code, cause) = code_and_message(result.error.as_ref());
+        if !code.is_error() {
+            topic.configs.iter().for_each(|(key, value)| warn_of_stored(&image, &topic.name, key, value));
+        } else if code != ErrorCode::TopicAlreadyExists && outcome.is_ok() {
+            outcome = Err(format!("topic '{}' cannot be created: {}", topic.name, cause.unwrap_or_default()));
         }
     }
     outcome
