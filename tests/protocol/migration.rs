@@ -145,13 +145,16 @@ fn a_client_changes_the_log_levels_of_a_running_broker() {
     let Some(node) = Node::own(&[]) else { return };
     let mut conn = node.conn();
     let id = metadata(&mut conn, 12, Some(&[]), false).brokers[0].node_id.0.to_string();
-    let logger = "thalweg_broker::config";
+    let logger = "thalweg_broker.config";
     for (topic, level, shown) in [("hidden", Some("ERROR"), Some("ERROR")), ("logged", None, None)] {
         assert_eq!(alter(&mut conn, 8, &id, &[(logger, level)]), 0);
         let resource = DescribeConfigsResource::default().with_resource_type(8).with_resource_name(text(&id));
         let described =
             conn.call(4, &DescribeConfigsRequest::default().with_resources(vec![resource])).results.remove(0);
         assert!(described.configs.iter().any(|entry| &*entry.name == "root" && entry.config_source == 6));
+        // Kafka's tool changes only listed loggers, and refuses a colon.
+        assert!(described.configs.iter().any(|entry| &*entry.name == "thalweg_broker.replication"));
+        assert!(described.configs.iter().all(|entry| !entry.name.contains(':')));
         let entry = described.configs.iter().find(|entry| &*entry.name == logger);
         assert_eq!(entry.and_then(|entry| entry.value.as_deref()), shown);
         create_topic(&mut conn, topic, 1, &[("preallocate", "true")]);

@@ -1,4 +1,6 @@
 //! The log levels of this process, under the names of Kafka's `broker-loggers`. A logger is a target of `tracing`.
+//!
+//! Clients see `.` in place of `::`, because Kafka's tool refuses a colon. It also changes only the loggers that are listed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -41,13 +43,14 @@ impl ProcessLog {
     pub fn levels(&self) -> Vec<(String, &'static str)> {
         let mut set = self.configured.clone();
         set.extend(self.changed.lock().unwrap_or_else(PoisonError::into_inner).clone());
-        let loggers: BTreeSet<&str> = LOGGERS.into_iter().chain(set.keys().map(String::as_str)).collect();
+        let loggers: BTreeSet<&str> =
+            LOGGERS.into_iter().chain(MODULES).chain(set.keys().map(String::as_str)).collect();
         let in_force = |logger: &str| {
             // Of the prefixes of a name, the longest sorts last.
             let nearest = set.iter().rev().find(|(prefix, _)| logger.starts_with(prefix.as_str()));
             nearest.map(|(_, level)| level).or(set.get(ROOT)).copied().unwrap_or("OFF")
         };
-        loggers.into_iter().map(|logger| (logger.to_owned(), in_force(logger))).collect()
+        loggers.into_iter().map(|logger| (logger.replace("::", "."), in_force(logger))).collect()
     }
 
     /// Makes all changes or none. A logger without a level returns to the configured one.
@@ -55,11 +58,12 @@ impl ProcessLog {
         let mut changed = self.changed.lock().unwrap_or_else(PoisonError::into_inner);
         let mut next = changed.clone();
         for (logger, name) in changes {
-            self.check_logger(logger)?;
+            let logger = logger.replace('.', "::");
+            self.check_logger(&logger)?;
             let unknown = |name| format!("'{name:.64}' is not a log level; use one of {}", LEVELS.join(", "));
             match name {
-                Some(name) => next.insert((*logger).to_owned(), level(name).ok_or_else(|| unknown(name))?),
-                None => next.remove(*logger),
+                Some(name) => next.insert(logger, level(name).ok_or_else(|| unknown(name))?),
+                None => next.remove(&logger),
             };
             if next.len() > CHANGED_MAX {
                 return Err(format!("at most {CHANGED_MAX} loggers can have a changed level; delete some"));
@@ -86,7 +90,8 @@ impl ProcessLog {
             return Ok(());
         }
         Err(format!(
-            "there is no logger '{logger:.128}'; use one of {}, or a module such as thalweg_broker::replication",
+            "there is no logger '{:.128}'; use one of {}, or a module such as thalweg_broker.replication",
+            logger.replace("::", "."),
             LOGGERS.join(", ")
         ))
     }
@@ -120,6 +125,17 @@ const LOGGERS: [&str; 10] = [
     "thalweg_coordinator",
     "thalweg_storage",
 ];
+const MODULES: [&str; 9] = [
+    "thalweg_broker::api",
+    "thalweg_broker::cluster",
+    "thalweg_broker::link",
+    "thalweg_broker::network",
+    "thalweg_broker::node",
+    "thalweg_broker::partition",
+    "thalweg_broker::replication",
+    "thalweg_broker::share",
+    "thalweg_broker::tier",
+];
 const CHANGED_MAX: usize = 100;
 
 #[cfg(test)]
@@ -127,6 +143,14 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+
+    #[test]
+    fn the_listed_modules_exist() {
+        for module in MODULES {
+            let folder = module.replace("thalweg_broker::", concat!(env!("CARGO_MANIFEST_DIR"), "/src/"));
+            assert!(std::path::Path::new(&folder).is_dir(), "{module}");
+        }
+    }
 
     #[test]
     fn changes_are_laid_over_the_configured_filter_together_or_not_at_all() {
