@@ -30,6 +30,30 @@ def unknown_versions(s, v):
         s.send_key(key, 0, b"\0" * 32, f"api key {key}")
 
 
+@conversation("ApiVersions", versions=[0])
+def switched_off(s, _):
+    for api in SWITCHED_OFF:
+        lowest, highest = s.definitions[f"{api}Request"].versions
+        for version in range(lowest, highest + 1):
+            s.ask(api, version, {}, "switched off")
+
+
+@conversation("IncrementalAlterConfigs")
+def loggers(s, v):
+    def resource(name="1", **fields):
+        return {"resources": [{"resourceType": 8, "resourceName": name, "configurationKeys": ["root"], **fields}], "validateOnly": True}
+
+    for name in ("1", "2", "", "x"):
+        s.ask("DescribeConfigs", 4, resource(name), f"loggers of '{name}'")
+    for name, logger, operation, level in [
+        ("1", "root", 0, "WARN"), ("2", "root", 0, "WARN"), ("1", "root", 0, "LOUD"), ("1", "root", 1, None), ("1", "root", 2, "WARN"),
+        ("1", "root", 3, "WARN"), ("1", "no.such.logger", 0, "WARN"),
+    ]:
+        configs = [{"name": logger, "configOperation": operation, "value": level}]
+        s.ask("IncrementalAlterConfigs", v, resource(name, configs=configs), f"loggers of {name}: {logger} {operation} {level}")
+    s.ask("AlterConfigs", 2, resource(configs=[{"name": "root", "value": "WARN"}]), "loggers")
+
+
 @conversation("Metadata")
 def metadata(s, v):
     topic = s.topic("one", 3)
@@ -88,4 +112,7 @@ def describe_topic_partitions(s, v):
 
 
 SERVED = {0, 1, 2, 3, 8, 9, 10, 11, 12, 13, 14, 15, 16, 19, 20, 21, 22, 23, 32, 33, 35, 37, 42, 43, 44, 45, 46, 47, 55, 57, 60, 61, 64,
-          68, 69, 74, 75, 76, 77, 78, 79, 90, 91, 92}
+          68, 69, 74, 75, 76, 77, 78, 79, 88, 89, 90, 91, 92}
+SWITCHED_OFF = ["CreateDelegationToken", "RenewDelegationToken", "ExpireDelegationToken", "DescribeDelegationToken", "AddRaftVoter",
+                "RemoveRaftVoter", "InitializeShareGroupState", "ReadShareGroupState", "WriteShareGroupState", "DeleteShareGroupState",
+                "ReadShareGroupStateSummary", "StreamsGroupTopologyDescriptionUpdate", "UnregisterController"]

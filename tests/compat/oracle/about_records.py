@@ -14,7 +14,8 @@ def produce(s, v):
             {"name": name, "partitionData": [{"index": partition, "records": records}]}], **changes}
 
     good = batch([b"a", b"b"])
-    ask_variants(s, "Produce", v, body(good), fixed=("acks", "transactionalId"))
+    # The response to a short timeout depends on the disk's speed.
+    ask_variants(s, "Produce", v, body(good), fixed=("acks", "transactionalId", "timeoutMs"))
     for acks in (1, 2, -2, 127):
         s.ask("Produce", v, body(good, acks=acks), f"acks {acks}")
     wrong = {
@@ -43,6 +44,14 @@ def produce(s, v):
     both["topicData"].append({"name": "unknown-name", "partitionData": [{"index": 0, "records": good}]})
     s.ask("Produce", v, both, "a good and a bad topic")
     s.ask("Fetch", 11, fetch_body(topic, 0), "what was written")
+
+
+@conversation("Produce", versions=[9])
+def minimum_above_replicas(s, v):
+    topic = s.topic("t", 1, min_insync_replicas="3")
+    s.ask("Produce", v, {"acks": -1, "timeoutMs": 30000, "topicData": [
+        {"name": topic, "partitionData": [{"index": 0, "records": batch()}]}]}, "min.insync.replicas=3")
+    s.ask("Fetch", 11, fetch_body(topic, 0), "min.insync.replicas=3")
 
 
 @conversation("Produce", versions=[13])

@@ -202,7 +202,7 @@ def every_topic_key(s, v):
 @conversation("ListConfigResources")
 def list_config_resources(s, v):
     s.topic("listed")
-    for types in ([], [2], [4], [0], [16], [32], [99], [2, 4], [2, 2]):
+    for types in ([], [2], [4], [8], [0], [16], [32], [99], [2, 4], [2, 2]):
         s.ask("ListConfigResources", v, {"resourceTypes": types}, f"types {types}")
 
 

@@ -54,7 +54,8 @@ class Producer:
     def add(self, label, version=3, partitions=(0,), topic=None, **fields):
         fields = {"transactionalId": self.name, "producerId": self.id, "producerEpoch": self.epoch,
                   "topics": [{"name": topic or self.name, "partitions": list(partitions)}], **fields}
-        self.ask("AddPartitionsToTxn", version, label, {f"v3AndBelow{k[0].upper()}{k[1:]}": value for k, value in fields.items()})
+        single = {f"v3AndBelow{k[0].upper()}{k[1:]}": value for k, value in fields.items()}
+        self.ask("AddPartitionsToTxn", version, label, {**single, "transactions": [fields]})
 
     def produce(self, label, version=None, attributes=TRANSACTIONAL, **fields):
         records = batch([b"a"], attributes=attributes, producer_id=fields.get("producerId", self.id),
@@ -124,14 +125,17 @@ def init_transactions(s, v):
     p.describe("after fencing"), p.read("after fencing")
 
 
-@conversation("AddPartitionsToTxn", versions=[0, 2, 3])
+@conversation("AddPartitionsToTxn", versions=[0, 2, 3, 4, 5])
 def add_partitions(s, v):
     p = Producer(s, "add")
     for label, fields in p.wrong_identities():
         p.add(label, v, **fields)
     p.add("unknown topic", v, topic="never-created"), p.add("a good and an unknown partition", v, (0, 9))
     p.describe("nothing added")
-    p.add("first", v), p.add("again", v), p.add("second", v, (1,)), p.add("none", v, ())
+    p.add("first", v), p.add("again", v)
+    if v >= 4:
+        p.add("verify an added partition", v, verifyOnly=True), p.add("verify another partition", v, (1,), verifyOnly=True)
+    p.add("second", v, (1,)), p.add("none", v, ())
     p.describe("two added")
     p.end("without records", True), p.read("only a marker")
 

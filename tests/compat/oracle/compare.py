@@ -29,7 +29,7 @@ class View:
             return sorted(value)
         if name in TEXTS:
             return "text" if value else None
-        if name in OWN and value not in (None, "", -1, 0, UUID(int=0)):
+        if name in OWN and (value not in (None, "", -1, 0, UUID(int=0)) or (name, value) == ("producerId", 0)):
             return f"{name} {self.names.setdefault(str(value), len(self.names) + 1)}"
         if name == "records":
             return None if value is None else [self.fields(b) for b in batches.headers(value)]
@@ -45,7 +45,10 @@ class View:
         return {name: self.value(name, value) for name, value in values.items()}
 
     def list(self, name, values):
-        if values and isinstance(values[0], dict):
+        if name == "activeProducers":
+            # Each broker has its own range of ids.
+            values = sorted(values, key=lambda producer: (producer["producerEpoch"], producer["lastSequence"]))
+        elif values and isinstance(values[0], dict):
             # Their order is nobody's promise.
             values = sorted(values, key=sort_key)
         return [self.value(name, v) for v in values]
