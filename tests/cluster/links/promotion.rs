@@ -89,6 +89,27 @@ fn a_group_that_is_used_here_and_further_at_the_source_is_reported_as_missing() 
     assert!(remarks.contains("3 at the source, and 2 here") && remarks.contains("and none here"), "{report}");
 }
 
+#[test]
+fn a_topic_that_fails_during_its_promotion_is_named_when_it_holds_up_another() {
+    let pair = Pair::start();
+    pair.old.ok("topic create broken sound");
+    let mut source = pair.source.conn();
+    let mut producer = Producer::new(&mut source);
+    assert_eq!(producer.add(&mut source, 3, "broken", &[0]), [0]);
+    assert_eq!(producer.send(&mut source, 9, "broken", 0, "open"), 0);
+    pair.link("--topics .*");
+    pair.until_copied("broken");
+    pair.until_copied("sound");
+    pair.new.ok("link promote old --topics broken --no-wait");
+    pair.old.ok("topic delete broken");
+    pair.old.ok("topic create broken");
+
+    let (held, cancel) = (pair.new.run("link promote old --topics sound"), "link promote old --topics broken --cancel");
+    assert!(held.code == 1 && held.err.contains(cancel), "{held:?}");
+    pair.new.ok(cancel);
+    pair.new.ok("link promote old --topics sound");
+}
+
 /// The brokers ask each other for the high watermarks of `private`, which the copied ACL closes to `User:ANONYMOUS`.
 #[test]
 fn another_broker_finishes_the_promotion_of_a_killed_supervisor() {

@@ -142,7 +142,10 @@ impl Promotion<'_> {
             if waiting.is_empty() {
                 return Ok(status);
             }
-            if let Some(failed) = waiting.iter().find(|topic| topic.has_failed() && !force) {
+            // All topics that are being promoted stop copying together, also those of another command.
+            let is_blocked = waiting.iter().any(|topic| topic.stored.state == LinkedState::Promoting);
+            let blocking = status.topics.iter().filter(|topic| is_blocked && topic.is_promoting());
+            if let Some(failed) = waiting.iter().copied().chain(blocking).find(|topic| topic.has_failed() && !force) {
                 return Err(self.failure_of(failed));
             }
             let new = names(waiting.iter().copied().filter(|topic| topic.stored.state == LinkedState::Copying));
@@ -165,11 +168,15 @@ impl Promotion<'_> {
     }
 
     fn failure_of(&self, topic: &TopicStatus) -> Failure {
+        let (link, name, cause) = (self.name, &topic.stored.name, printable(&topic.failure().unwrap_or_default()));
+        let others = match topic.is_promoting() {
+            true => {
+                format!("the other topics wait for it until `thalweg link promote {link} --topics {name} --cancel`")
+            }
+            false => "--topics selects the others".to_owned(),
+        };
         Failure::failed(format!(
-            "the copy of {} has failed: {}. See `thalweg link status {}`; --topics selects the others, and --force keeps what was copied",
-            topic.stored.name,
-            printable(&topic.failure().unwrap_or_default()),
-            self.name
+            "the copy of {name} has failed: {cause}. See `thalweg link status {link}`; {others}, and --force keeps what was copied"
         ))
     }
 
