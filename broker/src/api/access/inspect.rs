@@ -48,9 +48,12 @@ pub(super) fn change(request: &InspectRequest) -> Option<String> {
     let (question, ..) = classify(request)?;
     let is_change = Row::of(Action::Inspect(question))?.is_explicit || request.kind == group_rebalance::KIND_APPLY;
     if request.kind == link::KIND_LINK_ORDER {
-        // Unlike the subject, this form has no login.
-        let order = serde_json::from_str::<link::LinkOrder>(&request.subject).ok()?;
-        return Some(format!("{question} {order:?}"));
+        // Parsing drops unknown fields, so the login has only one place.
+        let mut order = serde_json::to_value(serde_json::from_str::<link::LinkOrder>(&request.subject).ok()?).ok()?;
+        if let Some(login) = order.get_mut("login").filter(|login| !login.is_null()) {
+            *login = "(hidden)".into();
+        }
+        return Some(format!("{question} {order}"));
     }
     is_change.then(|| format!("{question} {}", request.subject))
 }
