@@ -297,7 +297,7 @@ impl fmt::Debug for Bucket {
 
 /// Does not escape the key, so a listed key names the same object again.
 fn path(key: &str) -> Result<Path, BucketError> {
-    Path::parse(key).map_err(|_| BucketError::Unusable(format!("{key:?} is not a valid key")))
+    Path::parse(key).map_err(|_| BucketError::Unusable(format!("'{}' is not a valid key", key.escape_debug())))
 }
 
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -50,7 +50,7 @@ impl Acl {
             return Err(format!("the name of the cluster resource is {CLUSTER_NAME}"));
         }
         if !self.principal.contains(':') {
-            return Err(format!("{:?} is not a principal such as User:alice", self.principal));
+            return Err(format!("\"{}\" is not a principal such as User:alice", self.principal.escape_debug()));
         }
         // Kafka also stores host names, which never match.
         if self.host.contains('/') { self.host.parse::<Hosts>().map(drop) } else { Ok(()) }
@@ -157,7 +157,9 @@ impl FromStr for Hosts {
             let host_bits = prefix.map_or(Some(0), |prefix| width.checked_sub(prefix.parse().ok()?))?;
             Some(Hosts::Network { address: address.to_canonical(), host_bits })
         };
-        parse().ok_or_else(|| format!("{text:?} is not *, an IP address or a network such as 10.0.0.0/8"))
+        parse().ok_or_else(|| {
+            format!("\"{}\" is not *, an IP address or a network such as 10.0.0.0/8", text.escape_debug())
+        })
     }
 }
 
@@ -202,7 +204,7 @@ macro_rules! numbered {
             fn from_str(text: &str) -> Result<$name, String> {
                 let text = text.replace(['-', '_'], "");
                 let found = Self::VALUES.iter().copied().find(|value| value.to_string().eq_ignore_ascii_case(&text));
-                found.ok_or_else(|| format!("expected one of {:?}", Self::VALUES))
+                found.ok_or_else(|| format!("expected one of {}", [$(stringify!($variant)),+].join(", ")))
             }
         }
     )+};

@@ -79,7 +79,11 @@ impl fmt::Display for TopicNameError {
                 write!(f, "a topic name has at most {LENGTH_MAX} characters, this one has {length}")
             }
             TopicNameError::Character { character } => {
-                write!(f, "a topic name holds only a-z, A-Z, 0-9, '.', '_' and '-', this one has {character:?}")
+                write!(
+                    f,
+                    "a topic name holds only a-z, A-Z, 0-9, '.', '_' and '-', this one has '{}'",
+                    character.escape_debug()
+                )
             }
         }
     }

@@ -210,7 +210,7 @@ fn params(common_name: &str, hosts: &[String], lifetime: Duration) -> Result<Cer
         return Err(TlsError(format!("a certificate lasts at most 20 years and lists at most {HOSTS_MAX} hosts")));
     }
     if let Some(host) = hosts.iter().find(|host| !is_host(host)) {
-        return Err(TlsError(format!("{host:?} is not a DNS name or an IP address")));
+        return Err(TlsError(format!("'{}' is not a DNS name or an IP address", host.escape_debug())));
     }
     let mut params = CertificateParams::new(hosts).map_err(failed)?;
     params.distinguished_name = DistinguishedName::new();

@@ -84,7 +84,7 @@ impl Subject {
 impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.roles.is_empty() {
-            return write!(f, "{:?} (no role)", self.name);
+            return write!(f, "\"{}\" (no role)", self.name.escape_debug());
         }
         f.write_str(&self.roles.iter().map(Role::to_string).collect::<Vec<_>>().join("+"))
     }

@@ -323,8 +323,14 @@ fn never_connected(status: &Status) -> bool {
     false
 }
 
-fn reason(status: &Status) -> String {
-    format!("{:?}: {}", status.code(), status.message())
+/// The message and its innermost cause. The `Display` of a status has Rust's debug output.
+pub(crate) fn reason(status: &Status) -> String {
+    let message = if status.message().is_empty() { status.code().description() } else { status.message() };
+    let innermost = std::iter::successors(std::error::Error::source(status), |cause| (*cause).source()).last();
+    match innermost.map(ToString::to_string) {
+        Some(cause) if !message.contains(&cause) => format!("{message}: {cause}"),
+        Some(_) | None => message.to_owned(),
+    }
 }
 
 const LEADER_KEY: &str = "thalweg-leader";

@@ -94,7 +94,8 @@ async fn attempt(services: &Services) -> Result<(), Obstacle> {
     }
     if !values.is_empty() {
         propose(services, &values).await.map_err(failed)?;
-        info!(keys = ?Vec::from_iter(values.iter().map(|(key, _)| key)), "the cluster has taken this node's bucket settings");
+        let keys = Vec::from_iter(values.iter().map(|(key, _)| *key)).join(",");
+        info!(keys, "the cluster has taken this node's bucket settings");
     }
     warn_of_differences(services);
     Ok(())

@@ -221,7 +221,11 @@ impl BrokerLifecycle {
             let item = match message {
                 Ok(Some(item)) => item,
                 Ok(None) => return Ok(()),
-                Err(status) => return Err(CoordinatorError::Unknown { reason: status.to_string() }),
+                Err(status) => {
+                    return Err(CoordinatorError::Unknown {
+                        reason: crate::cluster::coordinator_client::reason(&status),
+                    });
+                }
             };
             let Some(changes) = builder.apply(&item) else { continue };
             let image = Arc::new(builder.image());

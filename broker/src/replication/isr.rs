@@ -97,17 +97,17 @@ async fn ask(manager: &ReplicaManager, call: &[Outgoing]) -> Vec<ProposalAnswer>
 
 fn told(manager: &ReplicaManager, one: &Outgoing, code: ErrorCode) -> ProposalAnswer {
     let tp = one.partition.tp();
-    let isr: Vec<i32> = one.proposal.isr.iter().map(|member| member.id.0).collect();
+    let isr = format!("[{}]", Vec::from_iter(one.proposal.isr.iter().map(|member| member.id.0.to_string())).join(", "));
     match code {
         ErrorCode::None => {
-            info!(%tp, ?isr, leader_epoch = %one.proposal.leader_epoch, "in-sync replicas change");
+            info!(%tp, %isr, leader_epoch = %one.proposal.leader_epoch, "in-sync replicas change");
             count(manager, one);
             ProposalAnswer::Decided
         }
         ErrorCode::NotController => ProposalAnswer::Retry,
         code => {
             // Our view is old; the newer one is on its way in the feed.
-            info!(%tp, ?isr, %code, "in-sync replicas do not change as proposed");
+            info!(%tp, %isr, %code, "in-sync replicas do not change as proposed");
             ProposalAnswer::Decided
         }
     }

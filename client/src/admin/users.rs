@@ -96,6 +96,6 @@ impl Admin {
         let request = AlterUserScramCredentialsRequest { deletions, upsertions };
         let mut response = self.client.call_controller(&request, self.timeout()).await?;
         let result = response.results.pop().ok_or_else(|| missing("AlterUserScramCredentials", user))?;
-        ClientError::check(result.error_code, || format!("user {user:?}"), result.error_message)
+        ClientError::check(result.error_code, || format!("user \"{}\"", user.escape_debug()), result.error_message)
     }
 }

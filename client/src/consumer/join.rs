@@ -110,7 +110,7 @@ async fn sync(shared: &Shared, config: &ConsumerConfig, answer: JoinGroupRespons
     let name = answer.protocol_name.clone().unwrap_or_default();
     let Some(assignor) = Assignor::from_name(&name) else {
         return Err(ClientError::InvalidUse {
-            what: format!("group {} chose the assignor {name:?}, which is not known here", shared.group_id),
+            what: format!("group {} chose the assignor '{name}', which is not known here", shared.group_id),
             remedy: "let all members use range, roundrobin, sticky or cooperative-sticky".to_owned(),
         });
     };

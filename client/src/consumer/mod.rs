@@ -431,7 +431,8 @@ impl Consumer {
         }
         match self.config.offset_reset.spec() {
             Some(spec) => {
-                warn!(tp = %want.tp, offset = %want.offset, policy = ?spec, "offset is not in the log, resetting");
+                let policy = if spec == OffsetSpec::Earliest { "earliest" } else { "latest" };
+                warn!(tp = %want.tp, offset = %want.offset, policy, "offset is not in the log, resetting");
                 self.positions.seek(&want.tp, Start::Reset(spec));
                 Ok(())
             }
@@ -483,7 +484,7 @@ pub fn topic_partition(topic: &str, partition: i32) -> Result<TopicPartition> {
 pub(crate) fn topic_name(topic: &str) -> Result<TopicName> {
     TopicName::new(topic).map_err(|error| ClientError::Broker {
         code: ErrorCode::InvalidTopicException,
-        subject: format!("topic {topic:?}"),
+        subject: format!("topic \"{}\"", topic.escape_debug()),
         detail: Some(error.to_string()),
     })
 }

@@ -65,7 +65,7 @@ impl Group {
         pattern.checked = Instant::now();
         match matching(&self.shared.client, &pattern.regex).await {
             Ok(topics) if self.topics.as_ref() != Some(&topics) => {
-                info!(group = self.shared.group_id, ?topics, "other topics match, joining again");
+                info!(group = self.shared.group_id, topic_count = topics.len(), "other topics match, joining again");
                 self.topics = Some(topics);
                 self.shared.membership().request_rejoin();
             }

@@ -318,7 +318,7 @@ impl Shared {
     /// Takes up what is known of a topic now.
     fn learn(&self, info: &TopicInfo) -> Result<()> {
         let name = TopicName::new(&info.name).map_err(|error| ClientError::InvalidUse {
-            what: format!("topic name {:?}: {error}", info.name),
+            what: format!("topic name \"{}\": {error}", info.name.escape_debug()),
             remedy: "choose another name".to_owned(),
         })?;
         let mut state = self.state();

@@ -32,6 +32,13 @@ pub struct Change {
     pub drop: Vec<u64>,
 }
 
+impl std::fmt::Display for Change {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let added = self.add.iter().map(|id| format!("+{id}"));
+        f.write_str(&Vec::from_iter(added.chain(self.drop.iter().map(|id| format!("-{id}")))).join(","))
+    }
+}
+
 impl Situation {
     /// The next change. `gone_after_ms`: a voter that is silent for so long is gone for good, as far as anybody knows.
     ///

@@ -94,8 +94,8 @@ fn shaped(
     let suffices = isr.len() >= min_isr || mutant!("cancel-keeps-min-isr");
     if loses_some && (!suffices || !isr.iter().any(|id| is_eligible(*id))) {
         let message = format!(
-            "of the replicas that would stay only {isr:?} are in sync, {min_isr} must be; wait until more have caught up",
-            isr = isr.iter().map(|id| id.0).collect::<Vec<_>>()
+            "of the replicas that would stay only [{isr}] are in sync, {min_isr} must be; wait until more have caught up",
+            isr = isr.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(", ")
         );
         return Err(error(ErrorCode::InvalidReplicaAssignment, message));
     }

@@ -387,7 +387,7 @@ impl Coordinator {
             && self.members.membership().voter_ids().count() > 1
             && let Err(cause) = self.members.transfer_leader(None).await
         {
-            warn!(?cause, "stops without having handed the lead over; the others elect");
+            warn!(%cause, "stops without having handed the lead over; the others elect");
         }
         self.stop.cancel();
         // Subscriptions never end by themselves, and the server waits for what is open.

@@ -47,7 +47,7 @@ pub async fn write_all(services: &Services, queue: &Arc<Queue>, permits: &Semaph
                 services.metrics.shares.dead_letter_failures.inc();
                 let error = format!("cannot write to the dead-letter topic '{topic}': {cause}");
                 if queue.dead_letter_error().as_ref() != Some(&error) {
-                    warn!(group = ?queue.group, tp = %queue.partition.tp(), error, "dead letters are delayed");
+                    warn!(group = &*queue.group, tp = %queue.partition.tp(), error, "dead letters are delayed");
                 }
                 queue.set_dead_letter_error(Some(error));
                 tokio::time::sleep(RETRY_DELAY).await;

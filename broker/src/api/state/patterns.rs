@@ -75,7 +75,10 @@ fn search<'a>(pattern: &str, names: impl Iterator<Item = &'a TopicName>) -> Matc
     let mut matches = Vec::new();
     for name in names {
         if start.elapsed() > SEARCH_TIME_MAX {
-            return Err(format!("matching it against all topics takes over {SEARCH_TIME_MAX:?}; simplify it"));
+            return Err(format!(
+                "matching it against all topics takes over {} s; simplify it",
+                SEARCH_TIME_MAX.as_secs()
+            ));
         }
         if regex.is_match(name.as_str().as_bytes()) {
             matches.push(name.clone());

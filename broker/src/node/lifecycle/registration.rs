@@ -77,7 +77,7 @@ impl BrokerLifecycle {
                                 None => {
                                     warn!(
                                         reason,
-                                        ?patience,
+                                        patience = %format!("{}s", patience.as_secs_f64()),
                                         "registration refused; waiting for the other to be fenced"
                                     );
                                     duplicate_since = Some(tokio::time::Instant::now());

@@ -80,7 +80,7 @@ impl<'a> Deletions<'a> {
             Ok(folders) if folders.is_empty() => {}
             Ok(folders) => warn!(
                 count = folders.len(),
-                first = ?Vec::from_iter(folders.iter().take(5)),
+                first = Vec::from_iter(folders.iter().take(5).map(String::as_str)).join(","),
                 "the bucket has folders of topics that this cluster does not know; delete them if they are not needed"
             ),
             Err(error) => debug!(%error, "cannot list the topics in the bucket"),

@@ -37,7 +37,7 @@ async fn hand_over(members: &Members) {
     let Some(to) = successor(&others, membership.voter_ids().count(), unix_ms(now())) else { return };
     error!(to, "this node's certificate has expired; transferring leadership");
     if let Err(cause) = members.transfer_leader(Some(to)).await {
-        warn!(?cause, "leadership transfer not confirmed");
+        warn!(%cause, "leadership transfer not confirmed");
     }
 }
 

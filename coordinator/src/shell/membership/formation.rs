@@ -303,7 +303,8 @@ impl Formation {
                 members.insert(peer.id, node);
             }
         }
-        info!(voters = ?members.keys().collect::<Vec<_>>(), "founding a cluster");
+        let voters = format!("[{}]", Vec::from_iter(members.keys().map(u64::to_string)).join(", "));
+        info!(%voters, "founding a cluster");
         self.raft.initialize(members).await.map_err(|cause| format!("the cluster cannot be founded: {cause}"))
     }
 

@@ -37,10 +37,12 @@ pub struct Members {
 }
 
 /// Why the members are as they were.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum MembersError {
     /// Whoever asked is told.
+    #[error("{}", .0.message)]
     Refused(KafkaError),
+    #[error("{0}")]
     Propose(ProposeError),
 }
 

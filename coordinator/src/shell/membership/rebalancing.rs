@@ -43,7 +43,7 @@ pub(crate) async fn run(members: &Members) {
             }
         };
         if let Err(cause) = members.decide(command).await {
-            warn!(?cause, "the change of rebalance.auto was refused; it plans again later");
+            warn!(%cause, "the change of rebalance.auto was refused; it plans again later");
         }
     }
 }

@@ -23,7 +23,7 @@ pub async fn run(members: &Members) {
             continue;
         }
         if let Err(cause) = retire_coordinators(members).await {
-            warn!(?cause, "a replaced coordinator cannot be retired yet");
+            warn!(%cause, "a replaced coordinator cannot be retired yet");
         }
         let has_fenced = members.shared.machine().state().brokers().any(|(_, broker)| broker.fenced && broker.draining);
         let steps = blocking_if(has_fenced, || next_steps(members.shared.machine().state()));
@@ -40,7 +40,7 @@ pub async fn run(members: &Members) {
                 Step::Reopen(_) | Step::Move(_) => {}
             }
             if let Err(cause) = members.decide(step.command()).await {
-                warn!(?cause, "a replaced broker cannot be retired yet");
+                warn!(%cause, "a replaced broker cannot be retired yet");
                 break;
             }
         }

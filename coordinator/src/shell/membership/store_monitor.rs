@@ -27,9 +27,9 @@ pub(crate) async fn run(store: Arc<QueuedStore>, members: Members) {
         // Under load, followers always lack the newest entries.
         let earlier_end = std::mem::replace(&mut log_end, raft.metrics().borrow_watched().last_log_index);
         if age > interval * HUNG_AFTER_TIMEOUTS && is_leader && others_can_elect(&members, earlier_end) {
-            error!(?age, "a sync of the coordinator's disk has not finished; transferring leadership");
+            error!(age = %format!("{:.1}s", age.as_secs_f64()), "a sync of the coordinator's disk has not finished; transferring leadership");
             if let Err(cause) = members.transfer_leader(None).await {
-                warn!(?cause, "leadership transfer not confirmed");
+                warn!(%cause, "leadership transfer not confirmed");
             }
         }
         // openraft's policy counts entries, and 20,000 large entries would fill a disk. The log since the previous snapshot

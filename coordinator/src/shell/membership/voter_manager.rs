@@ -9,7 +9,7 @@ use thalweg_proto::v1::config_record::Resource;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::members::{Members, MembersError};
+use super::members::Members;
 use crate::planner::coordinators::{Situation, Voter};
 use crate::registry::configs::COORDINATORS;
 use crate::registry::features;
@@ -42,7 +42,7 @@ impl Staffing {
                 if unfinished == joint
                     && let Err(cause) = self.members.finish().await
                 {
-                    warn!(reason = reason(cause), "could not finish a change of who coordinates, trying again");
+                    warn!(reason = cause.to_string(), "could not finish a change of who coordinates, trying again");
                 }
                 joint = unfinished;
                 continue;
@@ -64,13 +64,13 @@ impl Staffing {
             };
             let spares = change.add.iter().map(|id| (*id, addresses.remove(id).unwrap_or_default())).collect();
             match self.members.replace(spares, &change.drop).await {
-                Ok(()) => info!(?change, voters = situation.voters.len(), "changed who coordinates"),
+                Ok(()) => info!(%change, voters = situation.voters.len(), "changed who coordinates"),
                 // It is looked at again; said once.
                 Err((id, cause)) => {
                     failed.extend(id);
-                    let reason = reason(cause);
+                    let reason = cause.to_string();
                     if reason != told {
-                        warn!(?change, reason, "could not change who coordinates, trying again");
+                        warn!(%change, reason, "could not change who coordinates, trying again");
                         told = reason;
                     }
                 }
@@ -131,13 +131,6 @@ impl Staffing {
             (who.id == id && who.identity == identity && fits).then_some((id, address))
         });
         futures_util::future::join_all(asked).await.into_iter().flatten().collect()
-    }
-}
-
-fn reason(cause: MembersError) -> String {
-    match cause {
-        MembersError::Refused(refused) => refused.message,
-        MembersError::Propose(cause) => cause.to_string(),
     }
 }
 

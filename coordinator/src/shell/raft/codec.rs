@@ -72,7 +72,9 @@ pub fn entry_from(entry: v1::LogEntry) -> io::Result<Entry> {
         None => EntryPayload::Blank,
         Some(Payload::Commands(bytes)) => {
             let commands = Commands::decode(bytes);
-            EntryPayload::Normal(commands.map_err(|cause| invalid(format!("entry {id:?} cannot be read: {cause}")))?)
+            EntryPayload::Normal(
+                commands.map_err(|cause| invalid(format!("entry {} cannot be read: {cause}", id.index)))?,
+            )
         }
         Some(Payload::Membership(membership)) => EntryPayload::Membership(membership_from(&membership)?),
     };

@@ -237,7 +237,7 @@ impl Peer {
         limit: Duration,
         request: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> Result<T, RPCError<TypeConfig>> {
-        let late = |_| Err(Status::deadline_exceeded(format!("no response within {limit:?}")));
+        let late = |_| Err(Status::deadline_exceeded(format!("no response within {} ms", limit.as_millis())));
         let response = tokio::time::timeout(limit, request).await.unwrap_or_else(late);
         let response = response.map_err(|status| self.failed(&status))?;
         self.network.reached(self.id);

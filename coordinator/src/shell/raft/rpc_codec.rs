@@ -34,7 +34,8 @@ pub fn append_from(request: v1::RaftAppendRequest) -> io::Result<AppendEntriesRe
         let id = entry.log_id;
         let next = before.map_or(Some(0), |before| before.index.checked_add(1));
         if Some(id.index) != next || before.is_some_and(|before| before.leader_id > id.leader_id) {
-            return Err(invalid(format!("entry {id} does not follow {before:?}")));
+            let before = before.map_or_else(|| "the start of the log".to_owned(), |before| before.to_string());
+            return Err(invalid(format!("entry {id} does not follow {before}")));
         }
         within(Some(&id), &vote)?;
         before = Some(id);

@@ -57,7 +57,7 @@ pub async fn queue_problems(admin: &Admin, only: Option<&str>, commands: &Comman
 
 /// Apache Kafka, and a group that was deleted meanwhile or is hidden, give an empty list.
 async fn in_time<T>(call: impl Future<Output = thalweg_client::Result<Vec<T>>>) -> Result<Vec<T>, String> {
-    match timeout(CALL_TIMEOUT, call).await.map_err(|_| format!("no response within {CALL_TIMEOUT:?}"))? {
+    match timeout(CALL_TIMEOUT, call).await.map_err(|_| format!("no response within {} s", CALL_TIMEOUT.as_secs()))? {
         Err(thalweg_client::ClientError::UnsupportedApi { .. }) => Ok(Vec::new()),
         Err(error)
             if matches!(error.code(), Some(ErrorCode::GroupIdNotFound | ErrorCode::GroupAuthorizationFailed)) =>

@@ -3,7 +3,6 @@
 //! Each node is this binary with a configuration file of its own, as a cluster on several machines would be started. The
 //! nodes stop when this process ends, in whatever way: each holds the other end of a pipe.
 
-use std::fmt::Write as _;
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -236,33 +235,29 @@ fn config(place: &Place, places: &[Place], arguments: &DevArguments) -> String {
     properties.push(("default.replication.factor".into(), factor.to_string()));
     properties.push(("min.insync.replicas".into(), factor.div_ceil(2).to_string()));
     properties.extend(crate::node::config::property_pairs(&arguments.set).expect("checked before the nodes start"));
-    let mut text = format!(
+    let text = format!(
         "# Written by `thalweg dev -n {count}` at each start.\n\
-         data_dir = {data:?}\n\
+         data_dir = {data}\n\
          [broker]\nid = {number}\nlisten = [\"{kafka}\"]\n\
-         [coordinator]\nid = {number}\nlisten = \"{coordinator}\"\npeers = {peers:?}\n\
+         [coordinator]\nid = {number}\nlisten = \"{coordinator}\"\npeers = {peers}\n\
          [http]\nlisten = \"{http}\"\n\
          [console]\n{console}\
-         [log]\nlevel = {level:?}\n\
+         [log]\nlevel = {level}\n\
          [properties]\n",
         count = places.len(),
-        data = place.data_dir.display().to_string(),
+        data = toml::Value::from(place.data_dir.display().to_string()),
+        peers = toml::Value::from(peers),
         number = place.number,
         kafka =
             if arguments.secure { format!("{}://{}", secure::LISTENER, place.kafka) } else { place.kafka.to_string() },
         coordinator = place.coordinator,
         http = place.http,
         console = toml::to_string(&arguments.console).unwrap_or_default(),
-        level = arguments.log_level,
+        level = toml::Value::from(arguments.log_level.as_str()),
     );
     // The last of two equal keys counts, as it does on the command line.
-    let mut seen = std::collections::BTreeMap::new();
-    seen.extend(properties);
-    for (key, value) in seen {
-        // Writing to a string cannot fail.
-        let _ = writeln!(text, "{key:?} = {value:?}");
-    }
-    text
+    let table: toml::Table = properties.into_iter().map(|(key, value)| (key, value.into())).collect();
+    text + &table.to_string()
 }
 
 /// A running process.

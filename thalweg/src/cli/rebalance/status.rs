@@ -47,7 +47,7 @@ impl Status {
                     list(&step.from),
                     list(&step.to),
                     bytes(step.bytes),
-                    step.progress.map_or("-".to_owned(), |progress| format!("{progress:?}").to_lowercase()),
+                    serde_json::json!(step.progress).as_str().unwrap_or("-").to_owned(),
                     step.reason.clone(),
                 ]);
             }

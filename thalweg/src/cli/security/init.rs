@@ -103,7 +103,8 @@ impl Init {
         let (kafka, grpc) = (self.port, self.port + 1);
         properties.extend(self.host.clone().filter(|_| is_first).map(|host| ("node.tls.hosts", host)));
         properties.extend(self.host.is_some().then(|| ("min.insync.replicas", "2".to_owned())));
-        let properties = properties.into_iter().map(|(key, value)| format!("{key:?} = {}\n", toml::Value::from(value)));
+        let properties =
+            properties.into_iter().map(|(key, value)| format!("\"{key}\" = {}\n", toml::Value::from(value)));
         let head = format!(
             "[broker]\nlisten = [\"SASL_SSL://{bind}:{kafka}\"]\n\n[coordinator]\nlisten = \"{bind}:{grpc}\"\n\n\
              [http]\nlisten = \"{bind}:9644\"\n\n[properties]\n"

@@ -51,9 +51,10 @@ pub fn start(config: &mut NodeConfig) -> Result<()> {
     let digest = files.digest();
     let keys = files.load(&wanted, files.current(), true)?;
     files.save_current(&keys.certified)?;
-    info!(identity = %keys.certified.claims.subject, ?mode, has_ca_key = keys.authority.is_some(), "node identity loaded");
+    let mode_name = if mode == Mode::Required { "required" } else { "optional" };
+    info!(identity = %keys.certified.claims.subject, mode = mode_name, has_ca_key = keys.authority.is_some(), "node identity loaded");
 
-    let mut implied = vec![format!("{MODE}={}", if mode == Mode::Required { "required" } else { "optional" })];
+    let mut implied = vec![format!("{MODE}={mode_name}")];
     let has_tls = |name: &str| matches!(Protocol::of(&properties, name), Protocol::Ssl | Protocol::SaslSsl);
     if text(&properties, KEYSTORE).is_empty() && config.listeners()?.iter().any(|listener| has_tls(&listener.name)) {
         implied.push(format!("{KEYSTORE}={}", certificate_path(config).display()));
@@ -90,7 +91,7 @@ pub fn hosts(config: &NodeConfig) -> Result<Vec<String>> {
     let given = text(&properties, HOSTS).split(',').map(str::trim).filter(|host| !host.is_empty());
     let mut found: Vec<String> = given.map(str::to_owned).collect();
     if let Some(host) = found.iter().find(|host| !is_host(host)) {
-        bail!("{HOSTS}: {host:?} is not a DNS name or an IP address");
+        bail!("{HOSTS}: '{host}' is not a DNS name or an IP address");
     }
     ensure!(found.len() <= HOSTS_MAX / 2, "{HOSTS} lists at most {} hosts", HOSTS_MAX / 2);
     found.extend(config.broker.advertised.iter().map(|advertised| advertised.address.host.clone()));
