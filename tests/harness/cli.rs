@@ -9,6 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::messages::assert_no_debug_output;
 use crate::node::binary;
 
 /// A user with a home of its own and no variables set.
@@ -79,7 +80,9 @@ impl Cli {
         writer.join().expect("writing does not panic");
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         let code = output.status.code().unwrap_or_else(|| panic!("{line}: ended by a signal"));
-        Ran { code, out: text(output.stdout), err: text(output.stderr) }
+        let err = text(output.stderr);
+        assert_no_debug_output(&err);
+        Ran { code, out: text(output.stdout), err }
     }
 
     /// As [`Cli::run`]; anything but exit code 0 fails the test.
@@ -166,6 +169,7 @@ impl Running {
         }
         let err = self.err.take().expect("it ends once").join().expect("its stderr was read");
         let code = self.child.wait().expect("it was started here").code().expect("not ended by a signal");
+        assert_no_debug_output(&err);
         Ran { code, out, err }
     }
 }

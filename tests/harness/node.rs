@@ -14,6 +14,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, soc
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
+use crate::messages::assert_no_debug_output;
 use crate::target::external;
 use crate::{Conn, variables};
 
@@ -146,6 +147,8 @@ impl Drop for Node {
             if let Some(dir) = self.dir.take() {
                 eprintln!("its directory is kept: {}", dir.keep().display());
             }
+        } else {
+            assert_no_debug_output(&self.log());
         }
     }
 }

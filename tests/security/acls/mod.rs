@@ -196,6 +196,22 @@ fn the_command_line_manages_users_and_acls_and_they_survive_a_crash() {
 }
 
 #[test]
+fn audit_lines_describe_each_change_in_words() {
+    let server = Server::start(&[]);
+    server.cli.ok_with("topic produce t", b"a\nb\n");
+    for (line, logged) in [
+        ("topic trim t --to 1", r#"change="t partitions 0 before 1""#),
+        ("topic add-partitions t --to 3", r#"change="t to 3 partitions""#),
+        ("quota set --user alice --produce 1KiB", r#"change="user alice: producer_byte_rate=1024""#),
+        ("topic create t", r#"errors={"TOPIC_ALREADY_EXISTS": 1}"#),
+        ("topic create sasl.password=hunter2", r#"change="sasl.password=(hidden)""#),
+    ] {
+        server.cli.run(line);
+        assert!(server.log().contains(logged), "{line}: {}", server.log());
+    }
+}
+
+#[test]
 fn invalid_and_oversized_changes_are_refused_and_denials_cannot_flood_the_log() {
     let server = Server::start(&[]);
     let admin = &mut server.admin();

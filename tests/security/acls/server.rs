@@ -101,5 +101,8 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.kill();
+        if !std::thread::panicking() {
+            thalweg_tests::messages::assert_no_debug_output(&self.log());
+        }
     }
 }

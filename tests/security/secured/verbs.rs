@@ -15,7 +15,7 @@ fn every_verb_works_with_the_generated_profile() {
         let common = format!("--data-dir {dir}/{name} --http {} --set group.initial.rebalance.delay.ms=0", free_addr());
         ready(cli.start(&format!("start {common} {flags}")))
     };
-    let _first = start("1", &format!("--config {dir}/thalweg.toml --coordinator-listen {grpc}"));
+    let first = start("1", &format!("--config {dir}/thalweg.toml --coordinator-listen {grpc}"));
     cli.ok(&format!("cluster token create --out {dir}/token"));
     let [_second, third] = ["2", "3"].map(|name| {
         let ports = format!("--listen SASL_SSL://{} --coordinator-listen {}", free_addr(), free_addr());
@@ -34,6 +34,8 @@ fn every_verb_works_with_the_generated_profile() {
     stop(third);
     until(|| cli.run("broker remove 3").code == 0);
     until(|| cli.run("coordinator remove 3").code == 0);
+    // The harness checks the audit lines of each node that is stopped.
+    stop(first);
 }
 
 const VERBS: &str = "\

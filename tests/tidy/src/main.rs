@@ -2,6 +2,7 @@
 //!
 //! Prints each breach as `path:line: what` and exits 1 if there is any.
 
+mod debug_output;
 mod layers;
 
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ fn main() -> Result<ExitCode> {
         let name = path.strip_prefix(&root).unwrap_or(path).display().to_string();
         check_file(&name, &text, &mut breaches);
         layers::check(&name, &text, &mut breaches);
+        debug_output::check(&name, &text, &mut breaches);
     }
     for breach in &breaches {
         #[expect(clippy::print_stdout, reason = "a command's output")]
@@ -135,13 +137,12 @@ fn check_arrows(root: &Path, breaches: &mut Vec<String>) -> Result<()> {
 
 /// `name` is the path from the root. Looks at the lines before the file's tests.
 fn check_file(name: &str, text: &str, breaches: &mut Vec<String>) {
-    let is_test = name.ends_with("tests.rs") || name.ends_with("_test.rs") || name.contains("/tests/");
     let mut code_lines = 0;
     for (number, line) in text.lines().enumerate() {
         if line.contains("FIXME") {
             breaches.push(format!("{name}:{}: FIXME does not reach main", number + 1));
         }
-        if line.trim() == "#[cfg(test)]" || is_test {
+        if line.trim() == "#[cfg(test)]" || is_test(name) {
             break;
         }
         let line = line.trim_start();
@@ -170,6 +171,10 @@ fn check_file(name: &str, text: &str, breaches: &mut Vec<String>) {
     if code_lines > LINES_MAX {
         breaches.push(format!("{name}: {code_lines} lines of code; what two things is it?"));
     }
+}
+
+fn is_test(name: &str) -> bool {
+    name.ends_with("tests.rs") || name.ends_with("_test.rs") || name.contains("/tests/")
 }
 
 fn rust_files(folder: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
