@@ -26,6 +26,9 @@ fn spellings_of_rpk_and_kafka_are_accepted() {
 fn a_spelling_without_an_equivalent_names_what_to_type() {
     for (line, hint) in [
         ("topic list -X brokers=127.0.0.1:1 -X pass=hunter2", "--command-config"),
+        ("topic list --password hunter2", "--sasl-password-file"),
+        ("security user create alice -p hunter2", "`thalweg user create`"),
+        ("version", "`thalweg --version`"),
         ("topic consume t -o :10", "-n N"),
         ("topic consume t -o 5:end", "-e stops"),
         ("topic alter t --add-config retention.ms=1,segment.ms=2", "repeat the flag"),

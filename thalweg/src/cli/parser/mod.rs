@@ -2,5 +2,6 @@
 
 pub mod environment;
 pub mod files;
+mod rpk;
 pub mod spellings;
 pub mod usage;

@@ -68,12 +68,23 @@ fn with_tip(mut error: Error, words: &[OsString]) -> Error {
         (ErrorKind::UnknownArgument, "--add-config") if starts_with(words, &["quota", "set"]) => {
             "use --produce SIZE, --fetch SIZE or --request-time PERCENT"
         }
+        (ErrorKind::UnknownArgument, "--password") if starts_with(words, &["user"]) => {
+            "a password is never an argument; use --password-file FILE or --password-stdin"
+        }
+        (ErrorKind::UnknownArgument, "--password" | "--sasl-password") => {
+            "log in with --sasl-user NAME, and --sasl-password-file FILE or the variable THALWEG_SASL_PASSWORD"
+        }
+        (ErrorKind::InvalidSubcommand, _) => {
+            let Some(tip) = super::rpk::tip(words) else { return error };
+            tip
+        }
         _ if start.starts_with(':') || start.ends_with(":end") => {
             "give only the start with -o; -e stops at the current end, and -n N after N records"
         }
         _ => return error,
     };
     error.remove(ContextKind::SuggestedArg);
+    error.remove(ContextKind::SuggestedSubcommand);
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![StyledStr::from(tip)]));
     error
 }
