@@ -21,6 +21,8 @@ fn the_printed_join_line_works_and_a_foreign_token_is_not_sent() {
     second.expect_failure("the CA that the token pins");
     assert!(!foreign.log().contains("denied"));
 
+    assert!(!created.err.contains(created.out.trim()), "{}", created.err);
+    std::fs::write(second.data.with_file_name("token"), &created.out).unwrap();
     second.spawn_line(created.err.split_once("run: thalweg ").unwrap().1);
     second.until_ready();
     second.until_logged("protocol=SASL_SSL");

@@ -42,28 +42,38 @@ impl Create {
         let coordinators = self.connect.find().await?;
         let answer = coordinators.call(create).await?;
         check_error(answer.error)?;
+        let file = self.out.as_ref().filter(|path| !is_dash(path));
+        if let Some(path) = file {
+            write_whole(path, &answer.token)
+                .map_err(|cause| Failure::failed(format!("{}: {cause}", path.display())))?;
+        }
         if self.output.format.is_data() {
             let value = json!({"token": answer.token, "id": answer.id, "expires_at_ms": answer.expires_at_ms});
             return print_value(self.output.format, &value);
         }
         let lasting = lasting(self.expires);
-        if let Some(path) = self.out.as_ref().filter(|path| !is_dash(path)) {
-            write_whole(path, &answer.token)
-                .map_err(|cause| Failure::failed(format!("{}: {cause}", path.display())))?;
-            note(&format!("the token in {} is valid for {lasting}", path.display()));
-            return Ok(());
-        }
-        // Alone on standard output, for scripts.
-        print_line(&answer.token)?;
-        let place = place(&coordinators).await?;
-        let line = join_line(&place, &answer.token, coordinators.tls().is_some());
-        note(&format!("the token is valid for {lasting}; to add a node, run: {line}"));
+        let (name, advice) = match file {
+            Some(path) => {
+                let name = path.display().to_string();
+                let advice = format!("the token in {name} is valid for {lasting}; to add a node, copy it there and");
+                (name, advice)
+            }
+            None => {
+                // Alone on standard output, for scripts.
+                print_line(&answer.token)?;
+                let advice = format!("the token is valid for {lasting}; to add a node, save it there as ./token and");
+                ("token".to_owned(), advice)
+            }
+        };
+        // The token exists, so an election at this moment must not fail the command.
+        let place = place(&coordinators).await.unwrap_or_else(|| "HOST".to_owned());
+        note(&format!("{advice} run: {}", join_line(&place, &name, coordinators.tls().is_some())));
         Ok(())
     }
 }
 
 /// Only this machine can join a coordinator on loopback. Its usual ports are taken, so the line names free ones.
-fn join_line(address: &str, token: &str, is_secured: bool) -> String {
+fn join_line(address: &str, token_file: &str, is_secured: bool) -> String {
     let is_local =
         address.starts_with("localhost:") || address.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_loopback());
     let sockets: Vec<TcpListener> =
@@ -83,7 +93,9 @@ fn join_line(address: &str, token: &str, is_secured: bool) -> String {
         ),
         false => listen,
     };
-    format!("thalweg start --data-dir {dir} --listen {listen} --join {} --token {token}", shell_word(address))
+    // Not --token: every user of a machine can read its command lines.
+    let (address, token_file) = (shell_word(address), shell_word(token_file));
+    format!("thalweg start --data-dir {dir} --listen {listen} --join {address} --token-file {token_file}")
 }
 
 /// Whoever waits for the file finds the whole token or none.
@@ -102,12 +114,12 @@ fn write_whole(path: &Path, token: &str) -> io::Result<()> {
 }
 
 /// Where other machines reach the coordinator that leads.
-async fn place(coordinators: &Coordinators) -> Result<String, Failure> {
+async fn place(coordinators: &Coordinators) -> Option<String> {
     let describe = |channel| async move {
         AdminClient::new(channel).describe_coordinators(with_timeout(DescribeCoordinatorsRequest {})).await
     };
-    let known = coordinators.call(describe).await?;
-    Ok(known.nodes.into_iter().find(|node| node.leader).map_or_else(|| "HOST".to_owned(), |node| node.address))
+    let known = coordinators.call(describe).await.ok()?;
+    known.nodes.into_iter().find(|node| node.leader).map(|node| node.address)
 }
 
 /// `30m`, `12h`, `7d`, `90s`.
