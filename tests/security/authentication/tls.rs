@@ -67,7 +67,7 @@ fn plain_text_and_a_wrong_host_name_are_refused() {
     conn.expect_closed();
     secured.until_logged("plain text on a TLS listener");
     let ran = secured.files.cli.run(&format!("topic list {}", secured.login_flags().replace("127.0.0.1", "localhost")));
-    assert!(ran.err.contains("not valid for name"), "{ran:?}");
+    assert!(ran.err.contains("not valid for name") && ran.err.contains("node.tls.hosts"), "{ran:?}");
 }
 
 #[test]

@@ -34,8 +34,9 @@ const FORMS: &[&str] = &[":?}", ":#?}", "field::debug"];
 const LOG_MACROS: &[&str] = &["error!(", "warn!(", "info!(", "audit!("];
 const FOR_DEVELOPERS: &[&str] =
     &["debug!(", "trace!(", "check!(", "assert!(", "assert_eq!(", "assert_ne!(", "panic!(", "unreachable!("];
-/// A test module, and the dump of a message for the protocol tests.
-const EXEMPT_FILES: &[&str] = &["broker/src/api/documented.rs", "wire/src/messages/mod.rs"];
+/// A test module, the dump of a message for the protocol tests, and the log's own formatter.
+const EXEMPT_FILES: &[&str] =
+    &["broker/src/api/documented.rs", "wire/src/messages/mod.rs", "thalweg/src/node/process/logging.rs"];
 
 #[cfg(test)]
 mod tests {

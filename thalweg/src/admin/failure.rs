@@ -7,6 +7,7 @@ use thalweg_model::ErrorCode;
 
 use crate::admin::commands::Commands;
 use crate::common::text::{last_argument, printable};
+use crate::common::tls_error::without_type_names;
 
 /// A message for people and an exit code for scripts.
 #[derive(Debug)]
@@ -46,6 +47,8 @@ impl Failure {
             "check that the machine is up and that no firewall blocks this port"
         } else if cause.contains("CaUsedAsEndEntity") {
             "the broker presents a CA's certificate; give it one with basicConstraints=CA:FALSE"
+        } else if cause.contains("not valid for name") {
+            "use one of these names, or restart that node with --set node.tls.hosts=NAME if the cluster issues its certificate"
         } else if cause.contains("invalid peer certificate") {
             "name the brokers' CA with --tls-ca, and use a host name that their certificate lists"
         } else if cause.contains("fatal alert") {
@@ -53,8 +56,10 @@ impl Failure {
         } else if cause.contains("TLS handshake") {
             "check that this listener uses TLS"
         } else {
-            "check that it is a Kafka listener, not one for HTTP or gRPC; a TLS listener needs --tls or --tls-ca"
+            "check that it is a Kafka listener, not one for HTTP or gRPC; a TLS listener needs --tls or --tls-ca, \
+             or a profile: see `thalweg profile create --help`"
         };
+        let cause = without_type_names(cause);
         Failure {
             code: 4,
             error_code: None,

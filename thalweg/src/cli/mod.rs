@@ -42,7 +42,6 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use self::parser::{environment, spellings, usage};
 use self::shared::output::note;
 use crate::admin::failure::Failure;
-use crate::common::text::hide_passwords;
 use crate::node::process::stdio::one_line;
 
 #[derive(Parser)]
@@ -142,7 +141,7 @@ pub fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             if !failure.message().is_empty() {
-                note(&format!("thalweg: {}", hide_passwords(failure.message())));
+                note(&format!("thalweg: {}", failure.message()));
             }
             ExitCode::from(failure.code())
         }

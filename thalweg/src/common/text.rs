@@ -1,7 +1,5 @@
 //! Escapes, quotes and encodes text from users and clients, so that neither a terminal nor a shell interprets it.
 
-use regex::Regex;
-
 /// Replaces control characters, including line breaks, with escapes such as `\n` and `\u{1b}`.
 pub fn printable(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
@@ -56,12 +54,6 @@ pub fn without_secret(message: String, value: &str) -> String {
         return message;
     }
     [value, value.trim()].iter().fold(message, |message, value| message.replace(&format!("'{value}'"), "'(hidden)'"))
-}
-
-/// Hides the value of each `...password=VALUE` that an error quotes, as when a setting was typed in place of a name.
-pub fn hide_passwords(message: &str) -> String {
-    let setting = Regex::new(r"(?i)(password|secret|\bpass)=[^\s']+").expect("the pattern is valid");
-    setting.replace_all(message, "$1=(hidden)").into_owned()
 }
 
 /// Includes Unicode's line separators and direction overrides.

@@ -7,11 +7,13 @@ use std::path::PathBuf;
 use clap::builder::{OsStr, PathBufValueParser, Resettable, TypedValueParser};
 use clap::{Arg, Command};
 
+use crate::common::redaction::has_secret;
 use crate::common::values;
 use crate::node::config;
 use crate::node::config::environment::{is_service_link, variables};
 
-/// Treats empty variables as unset, and reads every path and listen address with [`values`].
+/// Treats empty variables as unset, keeps secrets in variables out of the help, and reads every path and listen address
+/// with [`values`].
 pub fn prepare(command: Command) -> Command {
     let is_empty = |name: &std::ffi::OsStr| std::env::var(name).is_ok_and(|value| value.trim().is_empty());
     with_shared_parsers(forget(command, &is_empty))
@@ -46,6 +48,7 @@ fn with_shared_parsers(command: Command) -> Command {
 fn forget(command: Command, is_empty: &impl Fn(&std::ffi::OsStr) -> bool) -> Command {
     let kept = |arg: Arg| match arg.get_env() {
         Some(name) if is_empty(name) => arg.env(Resettable::<OsStr>::Reset),
+        Some(name) if std::env::var(name).is_ok_and(|value| has_secret(&value)) => arg.hide_env_values(true),
         Some(_) | None => arg,
     };
     command.mut_args(kept).mut_subcommands(|verb| forget(verb, is_empty))

@@ -5,7 +5,8 @@ use std::ffi::OsString;
 use clap::Error;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-use crate::common::text::{hide_passwords, may_hold_secret};
+use crate::common::redaction::{password_in_address, presentable};
+use crate::common::text::may_hold_secret;
 
 /// Hides the argument that `error` quotes if it may be a secret. `words` is the command line, with the program's name.
 pub fn without_secrets(mut error: Error, words: &[OsString]) -> Error {
@@ -25,7 +26,11 @@ pub fn without_secrets(mut error: Error, words: &[OsString]) -> Error {
 /// The cause from a value's parser can only be changed as text.
 fn without_passwords(error: Error) -> Error {
     let text = error.to_string();
-    let hidden = hide_passwords(&text);
+    // An address without a port is not recognized inside a message.
+    let quoted = [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand];
+    let passwords = quoted.into_iter().filter_map(|kind| password_in_address(context(&error, kind)));
+    let hidden =
+        passwords.fold(presentable(&text), |text, password| text.replace(&format!(":{password}@"), ":(hidden)@"));
     if !error.use_stderr() || hidden == text {
         return error;
     }

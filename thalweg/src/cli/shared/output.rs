@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::suggest;
 use crate::admin::Notes;
 use crate::admin::failure::Failure;
+use crate::common::redaction::presentable;
 use crate::common::text::{printable, printable_lines};
 
 /// Options of every verb that shows a list.
@@ -108,10 +109,10 @@ pub fn print_line(line: &str) -> Result<(), Failure> {
     Ok(writeln!(io::stdout().lock(), "{}", printable_lines(line))?)
 }
 
-/// A line for people, on stderr.
+/// A line for people, on stderr, without the secrets that it may quote.
 pub fn note(line: &str) {
     // Without a stderr there is nobody to tell.
-    let _ = writeln!(io::stderr(), "{}", printable_lines(&suggest::complete(line)));
+    let _ = writeln!(io::stderr(), "{}", printable_lines(&presentable(&suggest::complete(line))));
 }
 
 /// Runs an operation and prints its notes, whether or not it succeeds.

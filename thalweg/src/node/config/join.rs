@@ -4,15 +4,16 @@ use std::net::Ipv6Addr;
 use std::path::PathBuf;
 
 use anyhow::Result;
+use thalweg_coordinator::JoinToken;
 
 /// The coordinator to join through, and the token.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct JoinArguments {
-    /// Join a running cluster through one of its coordinators (default port 9093). The first start needs --token or
-    /// --token-file
+    /// Join a running cluster through one of its coordinators (default port 9093). The first start needs
+    /// --token-file or --token
     #[arg(long, env = "THALWEG_JOIN", value_name = "HOST[:PORT]", value_parser = join_address)]
     pub join: Option<String>,
-    /// A token from `thalweg cluster token create`
+    /// A token from `thalweg cluster token create`. Other users of the machine can read this flag; prefer --token-file
     #[arg(long, env = "THALWEG_JOIN_TOKEN", value_name = "TOKEN", hide_env_values = true)]
     pub token: Option<String>,
     /// A file with the token; the node waits for it to appear
@@ -22,6 +23,12 @@ pub struct JoinArguments {
 
 /// `HOST` or `HOST:PORT`; an IPv6 address with a port in brackets.
 fn join_address(text: &str) -> Result<String, String> {
+    // It would be sent to a name server.
+    if text.parse::<JoinToken>().is_ok() {
+        return Err(
+            "this is a token; give --join a coordinator's HOST:PORT, and the token with --token-file".to_owned()
+        );
+    }
     if let Ok(address) = text.parse::<Ipv6Addr>() {
         return Ok(format!("[{address}]:{PORT}"));
     }

@@ -34,6 +34,7 @@ pub use self::overrides::Overrides;
 use self::properties::flatten;
 pub use self::properties::pairs as property_pairs;
 pub use self::sections::{BrokerSection, CoordinatorSection, HttpSection, LogFormat, LogSection};
+use crate::common::redaction::password_in_address;
 use crate::common::text::may_hold_secret;
 use crate::common::{file_argument, text_file, values};
 use thalweg_broker::config::kafka_keys::{Support, support};
@@ -157,6 +158,11 @@ impl NodeConfig {
         }
         if config.broker.id.is_some_and(|id| id < 0) {
             bail!("broker.id must be 0 or more; omit it to have one assigned");
+        }
+        for address in &config.broker.coordinators {
+            if password_in_address(address).is_some() {
+                bail!("broker.coordinators takes HOST:PORT, without a user or a password");
+            }
         }
         config.coordinator.check()?;
         config.listeners()?;

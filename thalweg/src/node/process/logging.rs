@@ -1,10 +1,13 @@
 //! Sets up the log on standard error.
 
-use std::io::{self, IsTerminal};
+use std::fmt::Debug;
+use std::io::{self, IsTerminal, Write};
 
 use anyhow::{Context, Result};
+use serde_json::Value;
 use thalweg_broker::config::log_levels;
-use tracing_subscriber::field::RecordFields;
+use tracing::field::{Field, Visit};
+use tracing_subscriber::field::{MakeVisitor, RecordFields, VisitOutput};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt;
@@ -12,6 +15,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
 
 use super::recent_log::RecentLog;
+use crate::common::redaction::presentable;
 use crate::common::text::printable;
 use crate::node::config::LogFormat;
 
@@ -32,7 +36,7 @@ pub fn start(format: LogFormat, level: &str) -> Result<()> {
     let logs = tracing_subscriber::fmt::layer().with_writer(io::stderr).log_internal_errors(false);
     match format {
         LogFormat::Text => filtered.with(logs.with_ansi(io::stderr().is_terminal()).fmt_fields(EscapedFields)).init(),
-        LogFormat::Json => filtered.with(logs.json().flatten_event(true)).init(),
+        LogFormat::Json => filtered.with(logs.json().flatten_event(true).with_writer(|| RedactedJson)).init(),
     }
     log_levels::install(&filter, move |filter| {
         let parsed = EnvFilter::try_new(filter).map_err(|error| error.to_string())?;
@@ -77,15 +81,59 @@ fn level_name(word: &str) -> &str {
     }
 }
 
-/// Keeps each entry on one line, whatever names clients choose.
+/// Keeps each entry on one line and free of secrets, whatever names clients choose.
 struct EscapedFields;
 
 impl<'w> FormatFields<'w> for EscapedFields {
     fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> std::fmt::Result {
         let mut text = String::new();
-        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        let mut visitor = RedactedValues(DefaultFields::new().make_visitor(Writer::new(&mut text)));
+        fields.record(&mut visitor);
+        visitor.0.finish()?;
         writer.write_str(&printable(&text))
     }
+}
+
+/// Treats each value alone, so that a name which looks like a secret cannot hide the fields after it.
+struct RedactedValues<V>(V);
+
+impl<V: Visit> Visit for RedactedValues<V> {
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.0.record_str(field, &presentable(value));
+    }
+
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        // tracing passes messages and `Display` values this way too.
+        let text = format!("{value:?}");
+        self.0.record_debug(field, &format_args!("{}", presentable(&text)));
+    }
+}
+
+/// Standard error for JSON entries. Each write is one entry.
+struct RedactedJson;
+
+impl Write for RedactedJson {
+    fn write(&mut self, entry: &[u8]) -> io::Result<usize> {
+        let redacted = redacted_entry(entry);
+        io::stderr().write_all(redacted.as_ref().map_or(entry, String::as_bytes))?;
+        Ok(entry.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
+}
+
+/// `None` if the entry can stay as it is.
+fn redacted_entry(entry: &[u8]) -> Option<String> {
+    let original: Value = serde_json::from_slice(entry).ok()?;
+    let mut redacted = original.clone();
+    for value in redacted.as_object_mut()?.values_mut() {
+        if let Value::String(text) = value {
+            *text = presentable(text);
+        }
+    }
+    (redacted != original).then(|| format!("{redacted}\n"))
 }
 
 const LEVELS: &str = "use error, warn, info, debug, trace, or a filter such as info,thalweg_broker=debug";
@@ -100,6 +148,13 @@ mod tests {
         assert_eq!(directives("WARNING, audit=fatal"), ("warn,audit=error".to_owned(), vec![]));
         assert_eq!(directives("verbose"), ("info,openraft=error,verbose".to_owned(), vec!["verbose"]));
         assert_eq!(directives("thalweg_broker").0, "thalweg_broker");
+    }
+
+    #[test]
+    fn a_json_entry_loses_its_secrets_and_stays_json() {
+        let redacted = redacted_entry(br#"{"change":"password=a","peer":"b"}"#);
+        assert_eq!(redacted.unwrap(), "{\"change\":\"password=(hidden)\",\"peer\":\"b\"}\n");
+        assert_eq!(redacted_entry(br#"{"peer":"b"}"#), None);
     }
 
     #[test]

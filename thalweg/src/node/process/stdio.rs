@@ -2,7 +2,8 @@
 
 use std::io::{self, Write};
 
-use crate::common::text::{hide_passwords, printable_lines};
+use crate::common::redaction::presentable;
+use crate::common::text::printable_lines;
 
 /// One message to standard output, flushed, so that whoever started the process sees it at once.
 pub fn say(text: &str) {
@@ -18,7 +19,7 @@ pub fn pass_on(line: &str) {
 
 /// An error with its causes, on one line of standard error.
 pub fn complain(error: &anyhow::Error) {
-    let _ = writeln!(io::stderr(), "thalweg: {}", printable_lines(&hide_passwords(&one_line(error))));
+    let _ = writeln!(io::stderr(), "thalweg: {}", printable_lines(&presentable(&one_line(error))));
 }
 
 /// Many errors quote their cause themselves; it is not said twice.

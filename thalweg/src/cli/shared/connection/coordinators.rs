@@ -18,6 +18,7 @@ use tonic::{Code, Response, Status};
 use super::Connection;
 use crate::admin::failure::Failure;
 use crate::cli::shared::suggest;
+use crate::common::redaction::password_in_address;
 use crate::common::text::shell_word;
 use crate::node::identity;
 
@@ -58,6 +59,9 @@ impl Connect {
     /// # Errors
     /// No broker answers, or it knows of no coordinators.
     pub async fn find(&self) -> Result<Coordinators, Failure> {
+        if password_in_address(&self.coordinators.join(",")).is_some() {
+            return Err(Failure::usage("--coordinators takes HOST:PORT, without a user or a password"));
+        }
         suggest::install(self.connection.commands().with_grpc_flags(self.flags()));
         let tls = self.admin_tls()?;
         if !self.coordinators.is_empty() {

@@ -179,6 +179,13 @@ impl Connection {
 
 /// Removes listener names, as in `PLAINTEXT://host:9092`. Returns the addresses, and the names in upper case.
 pub fn split_listener_names(brokers: &str) -> Result<(String, Vec<String>), Failure> {
+    // A password must not reach a name server, a profile or a link.
+    if brokers.contains('@') {
+        return Err(Failure::usage(
+            "a broker's address is HOST:PORT, without an @; log in with --sasl-user and --sasl-password-file, or with a \
+             file for --command-config",
+        ));
+    }
     let (mut addresses, mut names) = (Vec::new(), Vec::new());
     for item in brokers.split([',', ' ']).filter(|item| !item.is_empty()) {
         let (name, address) = item.split_once("://").unwrap_or(("", item));
