@@ -90,6 +90,22 @@ fn a_restart_neither_resets_the_password_nor_drops_the_security() {
 }
 
 #[test]
+fn open_data_is_secured_only_after_a_confirmation() {
+    let (cli, kafka) = (Cli::nowhere(), free_addr());
+    let line = format!("dev --data-dir {}/data --listen {kafka} --http {}", cli.home().display(), free_addr());
+    let open = ready(cli.start(&line));
+    cli.ok_with(&format!("topic produce t -b {kafka}"), b"kept\n");
+    stop(open);
+    let before = files(cli.home());
+    let mut refused = cli.start(&format!("{line} --secure"));
+    assert_eq!(refused.line(), "");
+    let ran = refused.end();
+    assert!(ran.code == 2 && ran.err.contains("add --yes"), "{ran:?}");
+    assert_eq!(files(cli.home()), before);
+    assert_eq!(Dev::start(cli, " --yes").cli.ok("topic consume t -e").out, "kept\n");
+}
+
+#[test]
 fn a_denial_names_the_principal_and_the_operation() {
     let dev = Dev::start(Cli::nowhere(), "");
     let alice = dev.create_user("alice", "password");

@@ -152,7 +152,10 @@ fn run(command: Command) -> Result<(), Failure> {
     let ignored_variables = |verb| environment::unread_variables(&Arguments::command(), verb);
     let node_failure = |error| Failure::failed(one_line(&error));
     match command {
-        Command::Dev(verb) => dev::run(&verb, ignored_variables("dev")).map_err(node_failure),
+        Command::Dev(verb) => {
+            dev::confirm_conversion(&verb)?;
+            dev::run(&verb, ignored_variables("dev")).map_err(node_failure)
+        }
         Command::Start(verb) => start::run(*verb, ignored_variables("start")).map_err(node_failure),
         Command::Topic(command) => in_runtime(topic::run(command)),
         Command::Group(command) => in_runtime(group::run(command)),

@@ -13,6 +13,7 @@ use std::{fs, thread};
 
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
+use thalweg_security::authority::write_private;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{DEV_PROPERTIES, DevArguments, secure};
@@ -50,7 +51,8 @@ pub fn run(arguments: &DevArguments, started: Instant) -> Result<()> {
         fs::create_dir_all(&place.data_dir)
             .with_context(|| format!("cannot make the data directory {}", place.data_dir.display()))?;
         let path = place.config_file();
-        fs::write(&path, config(place, &places, arguments))
+        // The properties may include passwords.
+        write_private(&path, &config(place, &places, arguments))
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
     let (news, receiver) = channel();
@@ -405,6 +407,7 @@ mod tests {
         let arguments = DevArguments {
             nodes: 3,
             secure: false,
+            confirm: Default::default(),
             bucket: None,
             data_dir: dir.path().to_owned(),
             listen: vec!["127.0.0.1:21900".parse().unwrap()],

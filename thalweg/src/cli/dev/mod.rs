@@ -10,6 +10,8 @@ use std::time::Instant;
 
 use anyhow::Result;
 
+pub use self::secure::confirm_conversion;
+use crate::cli::shared::confirm::Confirm;
 use crate::node::config::join::JoinArguments;
 use crate::node::config::{
     Advertise, BrokerSection, CoordinatorSection, HttpSection, Listen, LogSection, NodeConfig, Role,
@@ -36,9 +38,12 @@ pub struct DevArguments {
     /// Metrics and health; with several nodes the first one's address
     #[arg(long, env = "THALWEG_HTTP", default_value = "127.0.0.1:9644")]
     http: SocketAddr,
-    /// Use TLS, logins and ACLs, with a new CA and the user admin in DATA_DIR/security
+    /// Use TLS, logins and ACLs, with a new CA and the user admin in DATA_DIR/security; asks before it secures
+    /// existing data
     #[arg(long)]
     secure: bool,
+    #[command(flatten)]
+    confirm: Confirm,
     /// Tier all topics to a bucket in this directory, which is created if missing; also takes a bucket's URL
     #[arg(long, value_name = "DIR")]
     bucket: Option<PathBuf>,

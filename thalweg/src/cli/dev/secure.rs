@@ -5,9 +5,29 @@ use std::net::{Ipv4Addr, SocketAddr};
 use anyhow::{Result, bail};
 
 use super::DevArguments;
-use crate::cli::shared::security_dir::SecurityDir;
+use crate::admin::failure::Failure;
+use crate::cli::shared::output::note;
+use crate::cli::shared::security_dir::{PASSWORD, SecurityDir};
 use crate::node::process::stdio;
 use crate::node::startup::first_user::ADMIN;
+
+/// Asks before `--secure` converts the data of an open cluster.
+///
+/// # Errors
+/// The user did not agree.
+pub fn confirm_conversion(arguments: &DevArguments) -> Result<(), Failure> {
+    let data = &arguments.data_dir;
+    let has_data = [data.clone(), data.join("1")].iter().any(|node| node.join("coordinator").exists());
+    if !arguments.secure || !has_data || directory(arguments).is_ok_and(|dir| dir.has(PASSWORD)) {
+        return Ok(());
+    }
+    note(&format!(
+        "{} holds the data of a cluster without security. --secure converts it: the topics stay, every client then needs TLS \
+         and a login, and it no longer starts without --secure. To leave it as it is, choose another --data-dir.",
+        data.display()
+    ));
+    arguments.confirm.ask()
+}
 
 /// With `--secure`, creates the missing files and puts their properties before those of `--set`.
 ///
@@ -16,7 +36,7 @@ use crate::node::startup::first_user::ADMIN;
 pub fn prepare(arguments: &DevArguments) -> Result<DevArguments> {
     let (dir, mut arguments) = (directory(arguments)?, arguments.clone());
     if !arguments.secure {
-        if dir.has("admin.password") {
+        if dir.has(PASSWORD) {
             bail!("{} holds secured data; add --secure, or choose another --data-dir", arguments.data_dir.display());
         }
         return Ok(arguments);

@@ -8,7 +8,7 @@ use super::output;
 use crate::admin::failure::Failure;
 use crate::common::file_argument;
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub struct Confirm {
     /// Do not ask for confirmation
     #[arg(long)]

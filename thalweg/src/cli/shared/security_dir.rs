@@ -172,5 +172,5 @@ fn java_escaped(text: &str) -> String {
 
 pub const DAY: Duration = Duration::from_secs(86_400);
 pub const LIFETIME_DAYS: u32 = 365;
-const PASSWORD: &str = "admin.password";
+pub const PASSWORD: &str = "admin.password";
 const METRICS: &str = "metrics";
