@@ -21,6 +21,17 @@ fn an_error_does_not_quote_a_mistyped_secret() {
         ("topic list -F sasl.password=hunter2", "No such file"),
         ("topic list -X brokers=127.0.0.1:1,pass=hunter2", "-X takes only"),
         ("user create alice hunter2", "unexpected argument"),
+        ("topic list -b al:hunter2@127.0.0.1", "--sasl-user"),
+        ("topic list -b SASL_SSL://al:a,hunter2@127.0.0.1:1", "--sasl-user"),
+        ("profile create p -b al:hunter2@127.0.0.1:1", "--sasl-user"),
+        ("link create l --topics t --from al:hunter2@127.0.0.1:1 -b 127.0.0.1:1", "--command-config"),
+        ("coordinator list --coordinators al:hunter2@127.0.0.1:1", "HOST:PORT"),
+        ("start --data-dir d --roles broker --coordinators al:hunter2@127.0.0.1:1", "HOST:PORT"),
+        ("start --data-dir d --join al:hunter2@127.0.0.1", "al:(hidden)@"),
+        ("start --data-dir d --advertised al:hunter2@127.0.0.1", "al:(hidden)@"),
+        ("topic list -F https://al:hunter2@127.0.0.1/", "al:(hidden)@"),
+        ("topic list -b 127.0.0.1:1 --oauth-token-file eyJhbGciOiJ9.eyJzdWIiOiJ9.hunter2", "(hidden)"),
+        ("start --data-dir d thalweg1.A234567890123456789012.0000000a.hunter2.0", ".0000000a.(hidden)"),
     ] {
         let ran = shell(&cli, &format!("thalweg {line}"));
         assert!(ran.code != 0 && ran.err.contains(hint) && !ran.err.contains("hunter2"), "{line}: {ran:?}");
@@ -46,6 +57,8 @@ fn a_brokers_error_does_not_quote_a_password() {
 fn the_help_does_not_show_the_properties_of_the_environment() {
     let help = shell(&Cli::nowhere(), "THALWEG_PROPERTIES=ssl.key.password=hunter2 thalweg start --help").out;
     assert!(help.contains("THALWEG_PROPERTIES") && !help.contains("hunter2"), "{help}");
+    let help = shell(&Cli::nowhere(), "THALWEG_JOIN=al:hunter2@a thalweg start --help").out;
+    assert!(help.contains("THALWEG_JOIN]") && !help.contains("hunter2"), "{help}");
 }
 
 #[test]
@@ -54,4 +67,13 @@ fn security_init_suggests_a_token_file() {
     let text = format!("{}{}", ran.out, ran.err);
     assert!(text.contains("token create --out token ") && text.contains(" --token-file token"), "{text}");
     assert!(!text.contains("--token "), "{text}");
+}
+
+#[test]
+fn security_init_does_not_guess_the_grpc_port() {
+    let cli = Cli::nowhere();
+    let init = |flags: &str| shell(&cli, &format!("thalweg security init --host 127.0.0.1 --no-profile {flags}")).out;
+    assert!(init("--dir a").contains("--join 127.0.0.1:9093 "));
+    assert!(init("--dir b --port 9094").contains("--join 127.0.0.1:GRPC_PORT "));
+    assert!(init("--dir b").contains("--join 127.0.0.1:GRPC_PORT "), "the kept configuration has another port");
 }

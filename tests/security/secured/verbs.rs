@@ -17,11 +17,19 @@ fn every_verb_works_with_the_generated_profile() {
     };
     let first = start("1", &format!("--config {dir}/thalweg.toml --coordinator-listen {grpc}"));
     cli.ok(&format!("cluster token create --out {dir}/token"));
-    let [_second, third] = ["2", "3"].map(|name| {
-        let ports = format!("--listen SASL_SSL://{} --coordinator-listen {}", free_addr(), free_addr());
+    let joined = [free_addr(), free_addr()];
+    let [_second, third] = [("2", &joined[0]), ("3", &joined[1])].map(|(name, kafka)| {
+        let ports = format!("--listen SASL_SSL://{kafka} --coordinator-listen {}", free_addr());
         start(name, &format!("--config {dir}/join.toml {ports} --join {grpc} --token-file {dir}/token"))
     });
     until(|| cli.run("broker safe-to-restart 1").code == 0 && cli.run("cluster health").code == 0);
+    // The profile of a joined machine, which has no CA key.
+    let other = Cli::nowhere();
+    for name in ["ca.pem", "admin.pem", "admin.key", "admin.password"] {
+        std::fs::copy(cli.home().join(name), other.home().join(name)).unwrap();
+    }
+    other.ok(&format!("profile create secure -b {} --admin-dir {}", joined[0], other.home().display()));
+    until(|| other.run("user list").code == 0 && other.run("cluster token list").code == 0);
     let mut failures = Vec::new();
     for line in VERBS.lines().flat_map(|line| line.split("; ")) {
         let (line, refusal) = line.split_once(" => ").map_or((line, None), |(line, text)| (line, Some(text)));

@@ -25,6 +25,7 @@ const PATHS: &[(&str, &str, Role)] = &[
     ("profile create", "tls_key", Role::Saved),
     ("profile create", "sasl_password_file", Role::Saved),
     ("profile create", "oauth_token_file", Role::Saved),
+    ("profile create", "admin_dir", Role::Directory),
     ("", "tls_ca", Role::Input),
     ("", "tls_cert", Role::Input),
     ("", "tls_key", Role::Input),

@@ -1,13 +1,17 @@
 //! `thalweg profile create`.
 
+use std::path::PathBuf;
+
 use clap::Args;
 
 use crate::admin::failure::Failure;
 use crate::cli::shared::connection::credentials::Credentials;
 use crate::cli::shared::connection::credentials::properties::ClientProperties;
 use crate::cli::shared::connection::profiles::{Profile, Profiles, check_name, profile_path};
+use crate::cli::shared::connection::split_listener_names;
 use crate::cli::shared::output::note;
 use crate::common::values;
+use crate::node::startup::first_user::ADMIN;
 
 #[derive(Debug, Args)]
 pub struct Create {
@@ -25,6 +29,10 @@ pub struct Create {
     /// Copy bootstrap.servers, TLS and SASL settings from a client.properties file
     #[arg(short = 'F', long, value_name = "FILE", value_parser = ClientProperties::read)]
     command_config: Option<ClientProperties>,
+    /// Log in as admin with the files of `thalweg security init` in this directory: ca.pem, admin.pem, admin.key and
+    /// admin.password
+    #[arg(long, value_name = "DIR", conflicts_with = "command_config")]
+    admin_dir: Option<PathBuf>,
     /// Request timeout, in seconds or as 2m
     #[arg(long, value_name = "DURATION", value_parser = |text: &str| values::seconds(text).and_then(values::positive))]
     timeout: Option<u64>,
@@ -48,7 +56,9 @@ impl Create {
         file.note_unused();
         let brokers = self.brokers.or(file.brokers);
         let brokers = brokers.ok_or_else(|| Failure::usage("the file has no bootstrap.servers; add -b HOST:PORT"))?;
-        let security = self.credentials.or(file.credentials).for_protocols(&[file.protocol])?.for_profile()?;
+        split_listener_names(&brokers)?;
+        let given = self.admin_dir.map_or(file.credentials, |dir| Credentials::of_admin(ADMIN, &dir));
+        let security = self.credentials.or(given).for_protocols(&[file.protocol])?.for_profile()?;
         profiles.profiles.insert(self.name.clone(), Profile { brokers, timeout: self.timeout, security });
         profiles.current = Some(self.name.clone());
         profiles.write(&path)?;

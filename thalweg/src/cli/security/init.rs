@@ -16,8 +16,8 @@ pub struct Init {
     /// The first node's name or address, as other machines reach it [default: a node on 127.0.0.1 only]
     #[arg(long, value_parser = parse_host)]
     host: Option<String>,
-    /// The Kafka port; the gRPC port is the next one
-    #[arg(long, default_value_t = 9_092, value_parser = clap::value_parser!(u16).range(1..65_535))]
+    /// The Kafka port; the new configurations have the next one as the gRPC port
+    #[arg(long, default_value_t = PORT, value_parser = clap::value_parser!(u16).range(1..65_535))]
     port: u16,
     /// The profile to create and use from now on
     #[arg(long, value_name = "NAME", default_value = "secure")]
@@ -40,10 +40,12 @@ impl Init {
         let mut lines =
             vec![format!("{} the CA in {}", if had_authority { "Kept" } else { "Created" }, dir.path.display())];
         lines.push(CONTENTS.to_owned());
+        let mut is_port_known = self.port == PORT;
         for (name, text) in files {
             if !dir.has(name) {
                 dir.write(name, &text)?;
             } else if dir.read(name)? != text {
+                is_port_known &= name != "thalweg.toml";
                 lines.push(format!("Kept {name}, which differs from these flags; delete it to get a new one."));
             }
         }
@@ -63,14 +65,22 @@ impl Init {
             dir.word("thalweg.toml")
         ));
         if self.host.is_some() {
+            // A cluster that gains a secured listener on another port keeps its gRPC port, whatever that is.
+            let (port, source) = match is_port_known {
+                true => ((PORT + 1).to_string(), ""),
+                false => ("GRPC_PORT".to_owned(), "The first command prints the address for --join.\n"),
+            };
             lines.push(format!(
                 "\nFor more nodes, create a token, copy it and join.toml to their machines, and start them:\n  \
                  thalweg cluster token create --out token{flags}\n  \
-                 thalweg start --config join.toml --data-dir thalweg-data --join {}:{} --token-file token\n\
+                 thalweg start --config join.toml --data-dir thalweg-data --join {host}:{port} --token-file token \
+                 --set node.tls.hosts=NAME\n\
+                 {source}NAME is the DNS name that clients use for that machine. For commands there, copy ca.pem and admin.* too:\n  \
+                 thalweg profile create secure -b NAME:{kafka} --admin-dir DIR\n\n\
                  Writes survive the loss of a node only with min.insync.replicas=2. A new thalweg.toml sets it for a new cluster; \
                  for one that has run before:\n  thalweg cluster config set min.insync.replicas 2{flags}",
-                self.host(),
-                self.port + 1
+                host = self.host(),
+                kafka = self.port
             ));
         }
         Ok(lines.join("\n"))
@@ -113,6 +123,7 @@ impl Init {
     }
 }
 
+const PORT: u16 = 9_092;
 const CONTENTS: &str = "  ca.pem                  give it to clients
   ca.key                  issues certificates; keep it secret, and back it up
   admin.password          of the super user admin, which the first node creates
