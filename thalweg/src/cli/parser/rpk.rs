@@ -43,7 +43,7 @@ const TIPS: &[(&str, &str)] = &[
     ("cluster brokers, redpanda admin brokers", "use `thalweg broker list`"),
     (
         "cluster brokers decommission, redpanda admin brokers decommission, broker decommission",
-        "use `thalweg broker drain ID`, then `thalweg broker remove ID`",
+        "use `thalweg node remove ID`, or `thalweg broker drain ID` to move only its replicas",
     ),
     (
         "cluster brokers recommission, redpanda admin brokers recommission, broker recommission",
