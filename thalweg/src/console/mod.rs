@@ -71,7 +71,7 @@ pub fn router(
 ) -> anyhow::Result<Router> {
     let is_name = |host: &str| host.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
     if let Some(host) = settings.hosts.iter().find(|host| !is_name(host)) {
-        anyhow::bail!("console.hosts has {host:?}; give a host name without a scheme, port or wildcard");
+        anyhow::bail!("console.hosts has '{host}'; give a host name without a scheme, port or wildcard");
     }
     let upstream = match (broker, coordinator) {
         (Some(broker), _) => Upstream::of_broker(&settings, broker)?,
@@ -187,11 +187,11 @@ impl Console {
             let principal = format!("User:{user:.64}");
             let (login, client) = console.upstream.log_in(&user, &password).await.inspect_err(|error| {
                 if error.status == StatusCode::UNAUTHORIZED {
-                    warn!(target: "audit", event = "console_login_failed", ?principal, %peer);
+                    warn!(target: "audit", event = "console_login_failed", principal, %peer);
                 }
             })?;
             console.upstream.check_peer(Some(&login), peer.ip())?;
-            info!(target: "audit", event = "console_login", ?principal, %peer);
+            info!(target: "audit", event = "console_login", principal, %peer);
             let token = console.sessions().start(login, Instant::now());
             console.sessions().return_link(token.clone(), Link::new(client));
             Ok(Json(json!({ "data": { "token": token } })).into_response())

@@ -40,7 +40,7 @@ impl Explain {
             return Err(Failure::usage("no request needs All; name one operation, such as read"));
         }
         check_operation(resource_type, operation).map_err(Failure::usage)?;
-        let question = format!("{operation} on {resource_type} {name:?} for {principal}");
+        let question = format!("{operation} on {resource_type} \"{name}\" for {principal}");
         let request = AccessRequest {
             principal,
             host,
