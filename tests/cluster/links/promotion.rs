@@ -94,7 +94,7 @@ fn a_topic_that_fails_during_its_promotion_is_named_when_it_holds_up_another() {
     let pair = Pair::start();
     pair.old.ok("topic create broken sound");
     let mut source = pair.source.conn();
-    let mut producer = Producer::new(&mut source);
+    let producer = Producer::new(&mut source);
     assert_eq!(producer.add(&mut source, 3, "broken", &[0]), [0]);
     assert_eq!(producer.send(&mut source, 9, "broken", 0, "open"), 0);
     pair.link("--topics .*");
