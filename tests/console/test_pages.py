@@ -138,6 +138,10 @@ class Pages(unittest.TestCase):
         page.press(group)
         page.see("1,034", "9007199254740993", f"Joined: {MARKUP}")
         page.check("group-markup")
+        page.press("Delete group")
+        page.press("Delete")
+        page.see("has members; stop them first")
+        page.confirm("Close")
         page.press("Reset offsets")
         page.see("rereads 200", "rereads 9,007,199,254,740,993", "--to earliest")
         page.press("Reset")
@@ -148,9 +152,6 @@ class Pages(unittest.TestCase):
         page.check("reset")
         page.confirm("Reset")
         page.see("1,234", within=".stats")
-        page.press("Delete group")
-        page.press("Delete")
-        page.see("has members; stop them first")
 
     def test_5_consumer_and_share_groups_show_their_type_and_lag(self):
         page, node = self.browser, self.node
@@ -321,7 +322,12 @@ class Pages(unittest.TestCase):
         page.press("Drain broker 2")
         page.see("thalweg broker drain 2")
         page.check("drain")
-        page.confirm("Drain")
+        page.press("Drain")
+        # The other topics have a replica on every broker, so only those of this one move.
+        page.see("must keep its data", within="[role=alert]")
+        page.confirm("Close")
+        page.see("Drain blocked")
+        page.check("drain-blocked")
         until(lambda: brokers() == {1, 3} and node.api("rebalance/status")["data"]["plan"] is None)
         page.press("Undrain broker 2")
         page.confirm("Undrain")
