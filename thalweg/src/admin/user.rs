@@ -53,7 +53,7 @@ pub fn password_note(name: &str, is_new: bool) -> String {
 pub fn deletion_warnings(name: &str) -> Notes {
     vec![
         format!("User {} will no longer be able to log in.", shell_word(name)),
-        "If it is the last administrator, `thalweg security reset-password` restores access.".to_owned(),
+        "If it is the last administrator, see `thalweg security reset-password --help`.".to_owned(),
     ]
 }
 
