@@ -1,6 +1,6 @@
 //! Parses the parameters that stand for flags. An error names the flag, as the equivalent command would.
 
-use std::fmt::{Debug, Display};
+use std::fmt::Display;
 use std::ops::RangeInclusive;
 
 use thalweg_client::admin::ConfigChange;
@@ -60,7 +60,7 @@ pub fn missing(flag: &str) -> ApiError {
     ApiError::invalid(format!("the following required arguments were not provided:\n  {flag}"))
 }
 
-pub fn number<T: TryFrom<i64> + PartialOrd + Debug>(
+pub fn number<T: TryFrom<i64> + PartialOrd + Display>(
     text: &str,
     range: RangeInclusive<T>,
 ) -> std::result::Result<T, String> {
@@ -68,5 +68,5 @@ pub fn number<T: TryFrom<i64> + PartialOrd + Debug>(
     T::try_from(number)
         .ok()
         .filter(|number| range.contains(number))
-        .ok_or_else(|| format!("{number} is not in {range:?}"))
+        .ok_or_else(|| format!("{number} is not in {}..={}", range.start(), range.end()))
 }

@@ -51,5 +51,5 @@ pub async fn cancel(call: &mut Call) -> Result<Reply> {
 
 fn goal(name: &str) -> Result<Goal> {
     let found = Goal::ALL.into_iter().find(|goal| goal.name().eq_ignore_ascii_case(name));
-    found.ok_or_else(|| ApiError::invalid(format!("unknown goal {name:?}")))
+    found.ok_or_else(|| ApiError::invalid(format!("unknown goal '{name}'")))
 }
