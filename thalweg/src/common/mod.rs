@@ -5,7 +5,6 @@ pub mod format;
 pub mod password_file;
 pub mod record_json;
 pub mod redact;
-pub mod redaction;
 pub mod text;
 pub mod text_file;
 pub mod time;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::builder::{OsStr, PathBufValueParser, Resettable, TypedValueParser};
 use clap::{Arg, Command};
 
-use crate::common::redaction::has_secret;
+use crate::common::redact::messages::has_secret;
 use crate::common::values;
 use crate::node::config;
 use crate::node::config::environment::{is_service_link, variables};

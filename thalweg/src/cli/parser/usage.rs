@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::Error;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-use crate::common::redaction::{password_in_address, presentable};
+use crate::common::redact::messages::{password_in_address, presentable};
 use crate::common::text::may_hold_secret;
 
 /// Hides the argument that `error` quotes if it may be a secret. `words` is the command line, with the program's name.

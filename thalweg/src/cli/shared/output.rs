@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::suggest;
 use crate::admin::Notes;
 use crate::admin::failure::Failure;
-use crate::common::redaction::presentable;
+use crate::common::redact::messages::presentable;
 use crate::common::text::{printable, printable_lines};
 
 /// Options of every verb that shows a list.

@@ -34,7 +34,7 @@ pub use self::overrides::Overrides;
 use self::properties::flatten;
 pub use self::properties::pairs as property_pairs;
 pub use self::sections::{BrokerSection, CoordinatorSection, HttpSection, LogFormat, LogSection};
-use crate::common::redaction::password_in_address;
+use crate::common::redact::messages::password_in_address;
 use crate::common::text::may_hold_secret;
 use crate::common::{file_argument, text_file, values};
 use thalweg_broker::config::kafka_keys::{Support, support};

@@ -15,7 +15,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
 
 use super::recent_log::RecentLog;
-use crate::common::redaction::presentable;
+use crate::common::redact::messages::presentable;
 use crate::common::text::printable;
 use crate::node::config::LogFormat;
 

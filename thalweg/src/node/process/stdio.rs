@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use crate::common::redaction::presentable;
+use crate::common::redact::messages::presentable;
 use crate::common::text::printable_lines;
 
 /// One message to standard output, flushed, so that whoever started the process sees it at once.

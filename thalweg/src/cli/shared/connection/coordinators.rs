@@ -18,7 +18,7 @@ use tonic::{Code, Response, Status};
 use super::Connection;
 use crate::admin::failure::Failure;
 use crate::cli::shared::suggest;
-use crate::common::redaction::password_in_address;
+use crate::common::redact::messages::password_in_address;
 use crate::common::text::shell_word;
 use crate::node::identity;
 

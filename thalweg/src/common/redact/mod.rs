@@ -1,4 +1,7 @@
-//! Removes secrets from text that is meant to be passed on.
+//! Removes secrets from text that is meant to be passed on. These patterns hide more than those of [`messages`], and may
+//! hide parts of an explanation.
+
+pub mod messages;
 
 use std::sync::LazyLock;
 
@@ -8,7 +11,7 @@ use serde_json::Value;
 /// Hides logins in URLs, join and bearer tokens, JAAS options, private keys, and the values of keys that are named like secrets.
 pub fn redact(text: &str) -> String {
     let hidden = format!("${{kept}}{HIDDEN}");
-    PATTERNS.iter().fold(text.to_owned(), |text, pattern| pattern.replace_all(&text, &hidden).into_owned())
+    PATTERNS.iter().fold(messages::hide_secrets(text), |text, pattern| pattern.replace_all(&text, &hidden).into_owned())
 }
 
 /// [`redact`] for every string, which also hides each of the `known` secrets.
@@ -66,6 +69,7 @@ mod tests {
             "<AWSAccessKeyId>PLANTED</AWSAccessKeyId>",
             "<CanonicalRequestBytes>PLANTED 0a</CanonicalRequestBytes>",
             "--token thalweg1.cluster.0a1b2c3d.PLANTED.ab",
+            "al:PLANTED@broker:9092",
             "Bearer PLANTED0123456789",
             "-----BEGIN EC PRIVATE KEY-----\nPLANTED",
         ] {

@@ -4,7 +4,8 @@ use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
 
-use super::tls_error::without_type_names;
+use super::HIDDEN;
+use crate::common::tls_error::without_type_names;
 
 /// What every message passes through on its way to a terminal or a log.
 pub fn presentable(message: &str) -> String {
@@ -16,7 +17,7 @@ pub fn has_secret(value: &str) -> bool {
 }
 
 /// Hides passwords in settings and addresses, join tokens, access tokens and private keys.
-fn hide_secrets(message: &str) -> String {
+pub(super) fn hide_secrets(message: &str) -> String {
     let mut text = message.to_owned();
     for (clue, pattern) in &SECRETS {
         // Most messages never compile or run a pattern.
@@ -32,7 +33,7 @@ fn hide(found: &Captures<'_>) -> String {
     if found.name("user").is_some() && !is_login(part("user"), part("secret")) {
         return found[0].to_owned();
     }
-    format!("{}(hidden){}", part("before"), part("after"))
+    format!("{}{HIDDEN}{}", part("before"), part("after"))
 }
 
 /// The password of an argument such as `user:password@host`, with or without a scheme or a port.
