@@ -23,6 +23,7 @@ fn an_error_does_not_quote_a_mistyped_secret() {
         ("user create alice hunter2", "unexpected argument"),
         ("topic list -b al:hunter2@127.0.0.1", "--sasl-user"),
         ("topic list -b SASL_SSL://al:a,hunter2@127.0.0.1:1", "--sasl-user"),
+        ("topic list -b 127.0.0.1:1 --sasl-user al:hunter2", "al:(hidden)"),
         ("profile create p -b al:hunter2@127.0.0.1:1", "--sasl-user"),
         ("link create l --topics t --from al:hunter2@127.0.0.1:1 -b 127.0.0.1:1", "--command-config"),
         ("coordinator list --coordinators al:hunter2@127.0.0.1:1", "HOST:PORT"),

@@ -214,6 +214,8 @@ impl Credentials {
             (None, Some(password)) => password.expose().to_owned(),
             (None, None) => {
                 let remedy = "set THALWEG_SASL_PASSWORD, or give --sasl-password-file";
+                // As typed for curl: NAME:PASSWORD.
+                let user = user.split_once(':').map_or_else(|| user.clone(), |(name, _)| format!("{name}:(hidden)"));
                 return Err(Failure::usage(format!("no password for user {user}; {remedy}")));
             }
         };
