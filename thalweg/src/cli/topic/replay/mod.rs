@@ -226,15 +226,24 @@ impl Replay {
             producer.commit().await
         };
         let result: Result<(), TransactionError> = committed.await;
+        if matches!(result, Err(TransactionError::Abortable(_))) {
+            // If this fails, the next run or the timeout aborts it.
+            let _ = producer.abort().await;
+        }
         let failure = match result {
             Ok(()) => return Ok(()),
-            Err(TransactionError::Abortable(cause)) => {
-                // If this fails, the next run or the timeout aborts it.
-                let _ = producer.abort().await;
+            Err(TransactionError::Abortable(cause))
+                if matches!(cause.code(), Some(ErrorCode::InvalidRecord | ErrorCode::MessageTooLarge)) =>
+            {
                 let pass = self.seek(tp, &offsets.end.to_string());
                 format!("{}; fix this and repeat the command, or pass them with {pass}", Failure::from(cause).message())
             }
-            Err(error) => format!("{error}; unless another replay has started, repeat the command to continue"),
+            Err(
+                TransactionError::Abortable(cause)
+                | TransactionError::OutcomeUnknown(cause)
+                | TransactionError::Fatal { cause, .. },
+            ) => format!("{cause}; unless another replay has started, repeat the command to continue"),
+            Err(error @ TransactionError::InvalidState(_)) => error.to_string(),
         };
         Err(Failure::failed(format!("{tp}, letters from offset {}: {failure}", offsets.start)))
     }
