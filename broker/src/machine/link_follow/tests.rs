@@ -187,12 +187,12 @@ fn a_promotion_waits_for_a_group_until_its_offsets_are_final() {
 }
 
 #[test]
-fn a_local_group_gets_no_offsets_and_delays_no_promotion() {
+fn a_local_group_is_compared_once_and_delays_no_promotion() {
     let (local, mut offsets) = (local(&[("a", Promoting)]), Offsets::default());
     offsets.observe(at(0), vec![group(Some(3), true)], None, |_| Scope::Copied);
     let change = offsets.changes(at(0), &local, &ends(&[("a", 5)])).remove(0);
     offsets.answered(at(0), &local, change, Outcome::Local);
-    assert_eq!(follow(&mut offsets, 1, &local, vec![group(Some(4), true)], 5), []);
+    assert_eq!(follow(&mut offsets, 1, &local, vec![group(Some(3), true)], 5), []);
     assert!(offsets.waits(at(1), &local, &ends(&[("a", 5)])).is_empty());
     assert!(offsets.statuses(&local).next().unwrap().is_local);
 }
