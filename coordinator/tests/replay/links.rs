@@ -110,3 +110,15 @@ pub fn aim(state: &State, kind: Kind) -> Kind {
     }
     ExtendedCommand::ChangeLink(change).into_kind()
 }
+
+/// Goal: the recording fixes what links do, and not only how their changes are refused.
+#[test]
+fn the_level_12_recording_copies_and_promotes_topics() {
+    let (mut machine, mut text) = (Machine::default(), String::new());
+    for (index, batch) in (1..).zip(entries(include_bytes!("../golden/level-12.bin"))) {
+        let records = apply(&mut machine, index, &batch).0;
+        text.extend(records.iter().filter_map(|one| Some(format!("{:?}", ExtendedRecord::of(one.kind.as_ref()?)?))));
+    }
+    let wanted = ["LinkedGroup", "LinkedItem", "LinkedPartition", "Promoting", "Clearing", "Promoted"];
+    assert_eq!(wanted.map(|name| text.contains(name)), [true; 6]);
+}
