@@ -46,10 +46,11 @@ impl Remove {
 
     async fn remove(&self) -> Result<(), Failure> {
         let admin = self.connect.connection.open().await?.admin();
-        let coordinators = self.connect.find().await?;
+        let coordinators = after_election(async || self.connect.find().await).await?;
         // A broker that has just died is fenced within its session timeout.
         let brokers = retrying(SURVEY_PATIENCE, async || brokers(&admin).await).await?;
-        let inventory = Inventory { brokers, coordinators: list_coordinators(&coordinators).await? };
+        let listed = after_election(async || list_coordinators(&coordinators).await).await?;
+        let inventory = Inventory { brokers, coordinators: listed };
         let selection = inventory.select(&self.nodes).map_err(Failure::usage)?;
         selection.absent.iter().for_each(|name| note(&format!("{name} is not in the cluster")));
         if selection.brokers.is_empty() && selection.coordinators.is_empty() {
@@ -62,7 +63,8 @@ impl Remove {
             validate_only: false,
         };
         let checks = async {
-            let voters = call(&coordinators, &RemoveNodesRequest { validate_only: true, ..request.clone() }).await?;
+            let trial = RemoveNodesRequest { validate_only: true, ..request.clone() };
+            let voters = after_election(async || call(&coordinators, &trial).await).await?;
             let ids = &request.broker_ids;
             Ok((voters, if ids.is_empty() { Vec::new() } else { preview(&admin, ids).await? }))
         };
@@ -97,6 +99,15 @@ async fn carry_out(admin: &Admin, coordinators: &Coordinators, request: &RemoveN
         // Each step reads the placement of the whole cluster.
         sleep((started.elapsed() * 4).clamp(PAUSE, PROGRESS_INTERVAL)).await;
     }
+}
+
+/// Repeats the attempt only while no coordinator leads; a refusal is returned at once.
+async fn after_election<T>(attempt: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+    let settled = async || match attempt().await {
+        Err(failure) if failure.code() == Failure::no_cluster("").code() => Err(failure),
+        result => Ok(result),
+    };
+    retrying(SURVEY_PATIENCE, settled).await?
 }
 
 /// Outlasts elections and restarts. A failure that persists is shown once, and returned after `patience`.
