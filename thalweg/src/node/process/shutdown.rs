@@ -100,7 +100,7 @@ fn overdue(stages: &Receiver<Stage>, timeout: Duration) -> Option<Stage> {
 fn exit(stage: Stage) -> ! {
     let waiting_for = match stage {
         Stage::Requested => "startup or the broker's logs (node.shutdown.timeout.ms)",
-        Stage::BrokerStopped => "the coordinator or background I/O",
+        Stage::BrokerStopped => "the coordinator, background I/O or a DNS lookup",
     };
     // From another thread, because the log may go to the same disk.
     drop(
