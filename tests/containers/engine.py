@@ -22,6 +22,8 @@ def running(networks: bool = True) -> Iterator[None]:
         plugin.symlink_to(tools.BIN / "docker-compose")
     # A relative cgroup parent lies below the machine's own. Without --dns, containers get public resolvers.
     dockerd = ["dockerd", "--cgroup-parent=containers", "--dns=127.0.0.1", "--oom-score-adjust=0", "--storage-driver=overlay2"]
+    # Nothing answers at that address, and the name of a stopped container is looked up there.
+    dockerd += ["--dns-opt=timeout:1", "--dns-opt=attempts:1"]
     if not networks:
         dockerd += ["--bridge=none", "--iptables=false"]
     # The engine would fail to write the read-only hierarchies if it saw them.
