@@ -259,7 +259,7 @@ def verify_from(service: str, broker_id: int, load: Load) -> None:
 
 def check_broker_ids(ids: list[int]) -> None:
     """`ids` are those of broker-1, broker-2 and broker-3."""
-    found = {broker["host"]: broker["id"] for broker in thalweg_json("broker-1", "cluster", "info")["brokers"]}
+    found = {broker["host"]: broker["broker"] for broker in thalweg_json("broker-1", "cluster", "info")["brokers"]}
     check(found == dict(zip(BROKERS, ids, strict=True)), f"the brokers have the ids {ids}, not {found}")
 
 
