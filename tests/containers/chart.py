@@ -82,7 +82,7 @@ def pool() -> None:
 
 
 def voters() -> None:
-    """From 3 to 5 coordinators, back by a rollback, to 5 again, and to 3 with the others as brokers."""
+    """From 3 to 5 coordinators, back by a rollback, and to 5 again. Then two of them lose and regain their vote."""
     release = Release()
     kubernetes.resolve_cluster_names()
     release.apply(scaleGuard=True)
@@ -98,6 +98,9 @@ def voters() -> None:
     release.rebalance(load)
     release.apply(replicas=3, brokers=2)
     release.expect_nodes(3, 2)
+    release.rebalance(load)
+    release.apply(replicas=5, brokers=0)
+    release.expect_nodes(5)
     load.advance()
     load.verify()
 
@@ -121,23 +124,23 @@ def upgrade() -> None:
 
 
 def outside() -> None:
-    """A secured release with a client outside, through node ports and load balancers, while it shrinks and grows."""
+    """A client outside a secured release, through node ports and then load balancers."""
     release = Release()
-    release.run("thalweg security init --no-profile")
-    release.run("kubectl create secret generic thalweg --from-file=thalweg-security/{ca.pem,ca.key,admin.password,metrics.pem}")
-    release.apply(replicas=5, security={"secretName": "thalweg"}, external={"enabled": True})
-    password = release.run("kubectl exec thalweg-1 -- thalweg user create alice").strip()
-    release.run("kubectl exec thalweg-1 -- thalweg acl add --principal alice --producer --topic orders")
-    thalweg("acl", "add", "--principal=alice", "--consumer", "--topic=orders", "--group=*")
-    login = {
-        "security.protocol": "SASL_SSL",
-        "ssl.ca.location": str(release.directory / "thalweg-security/ca.pem"),
-        "sasl.mechanism": "SCRAM-SHA-256",
-        "sasl.username": "alice",
-        "sasl.password": password,
-    }
-    # This client cannot resolve the names of pods, so only the external addresses work.
-    load = release.start_load(f"{kubernetes.NODE_IP}:30001,{kubernetes.NODE_IP}:30002", login)
+    load = _install_secured(release, replicas=3)
+    release.edit(external={"enabled": True, "type": "LoadBalancer", "host": "kafka-{id}.test"})
+    # Helm would wait for the load balancers.
+    release.run("helm upgrade thalweg deploy/helm/thalweg -f values.yaml")
+    for id in pod_ids():
+        kubernetes.assign_load_balancer(f"thalweg-{id}-external", id, f"kafka-{id}.test")
+    kubectl("rollout", "status", "statefulset/thalweg")
+    load.advance()
+    load.verify("kafka-1.test:9094")
+
+
+def secured() -> None:
+    """A secured release from 5 to 3 nodes, which revokes certificates, and back to 5."""
+    release = Release()
+    load = _install_secured(release, replicas=5)
     release.apply(replicas=3)
     release.expect_nodes(3)
     load.advance()
@@ -145,13 +148,6 @@ def outside() -> None:
     release.expect_nodes(5)
     release.rebalance(load)
     load.verify()
-
-    release.edit(external={"enabled": True, "type": "LoadBalancer", "host": "kafka-{id}.test"})
-    release.run("helm upgrade thalweg deploy/helm/thalweg -f values.yaml")
-    for id in pod_ids():
-        kubernetes.assign_load_balancer(f"thalweg-{id}-external", id, f"kafka-{id}.test")
-    kubectl("rollout", "status", "statefulset/thalweg")
-    load.verify("kafka-1.test:9094")
 
 
 def restore() -> None:
@@ -203,6 +199,24 @@ def bucket() -> None:
     load.verify()
 
 
+def _install_secured(release: Release, replicas: int) -> Load:
+    """The load cannot resolve the names of pods, so only the external addresses work for it."""
+    release.run("thalweg security init --no-profile")
+    release.run("kubectl create secret generic thalweg --from-file=thalweg-security/{ca.pem,ca.key,admin.password,metrics.pem}")
+    release.apply(replicas=replicas, security={"secretName": "thalweg"}, external={"enabled": True})
+    password = release.run("kubectl exec thalweg-1 -- thalweg user create alice").strip()
+    release.run("kubectl exec thalweg-1 -- thalweg acl add --principal alice --producer --topic orders")
+    thalweg("acl", "add", "--principal=alice", "--consumer", "--topic=orders", "--group=unused")
+    login = {
+        "security.protocol": "SASL_SSL",
+        "ssl.ca.location": str(release.directory / "thalweg-security/ca.pem"),
+        "sasl.mechanism": "SCRAM-SHA-256",
+        "sasl.username": "alice",
+        "sasl.password": password,
+    }
+    return release.start_load(f"{kubernetes.NODE_IP}:30001,{kubernetes.NODE_IP}:30002", login)
+
+
 def _enter_maintenance(release: Release, lost_stores: list[int]) -> None:
     release.apply(maintenance=True)
     for id in lost_stores:
@@ -224,5 +238,5 @@ def _is_uploaded(load: Load) -> bool:
 
 
 SCENARIOS: dict[str, Callable[[], None]] = {
-    f"kube-{scenario.__name__}": scenario for scenario in (install, pool, voters, upgrade, outside, restore, bucket)
+    f"kube-{scenario.__name__}": scenario for scenario in (install, pool, voters, upgrade, outside, secured, restore, bucket)
 }
