@@ -14,9 +14,12 @@ fn a_removed_instance_stays_out_and_the_next_one_joins_empty() {
     let record = nodes.data(3).join("instance.toml");
     nodes.until("a member", |_| fs::read_to_string(&record).is_ok_and(|text| text.contains("first")));
     nodes.until("the removal", |_| cli.run("node remove 3 coordinator/3 --yes").code == 0);
-    nodes.await_exit(3);
+    let waits = |nodes: &Nodes| nodes.log(3).matches("waits to be stopped").count();
+    nodes.until("the wait", |nodes| waits(nodes) == 1);
+    nodes.kill(3);
     nodes.start(3);
-    assert!(nodes.await_exit(3).contains("was removed"));
+    nodes.until("the wait after a restart", |nodes| waits(nodes) == 2);
+    nodes.stop(3);
 
     nodes.instance = Some("second");
     nodes.start(3);

@@ -1,43 +1,47 @@
 //! Lets a removed node join again as an empty one, for orchestrators that reuse its name and its volume.
 //!
-//! The instance that was removed must stay out, although its orchestrator restarts it. So only another `--instance` rejoins.
+//! The instance that was removed must stay out until its orchestrator deletes it, so only another `--instance` rejoins.
 //! Each role starts anew once the cluster has refused it, and its data is moved aside, never deleted.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result};
+use axum::Router;
+use futures_util::future::BoxFuture;
+use thalweg_broker::topic_metrics::MetricsDetail;
 use thalweg_world::Clock;
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
 use super::rebuild;
 use crate::node::config::instance::{InstanceFile, raise_coordinator_id};
 use crate::node::config::{NodeConfig, Role, log_dirs};
 use crate::node::data_dir::coordinator::CoordinatorDir;
-use crate::node::identity;
+use crate::node::{http, identity};
 
-/// Stores `failure` for the next start if it reports this node's removal. Returns whether that start rejoins.
+/// Stores `failure` for the next start if it reports this node's removal, and returns whether it did.
 pub fn note_removal(config: &NodeConfig, failure: &Error) -> bool {
     let Some(role) = removed_role(config, &format!("{failure:#}")) else { return false };
-    let note = || -> Result<bool> {
-        let file = InstanceFile { removed: Some(role), ..InstanceFile::load(&config.data_dir)? };
-        file.store(&config.data_dir)?;
-        Ok(file.member != config.instance)
-    };
-    note().inspect_err(|cause| error!("{cause:#}")).unwrap_or(false)
+    let stored = InstanceFile::load(&config.data_dir)
+        .and_then(|file| InstanceFile { removed: Some(role), ..file }.store(&config.data_dir));
+    stored.inspect_err(|cause| error!("{cause:#}")).is_ok()
 }
 
-/// At a start: gives a removed role empty data, unless this is the instance that was removed. An interrupted attempt is repeated.
+/// At a start: gives a removed role empty data. An interrupted attempt is repeated. Never returns in the instance that was removed.
 ///
 /// # Errors
 /// The disk's.
-pub fn resume(config: &mut NodeConfig) -> Result<()> {
+pub async fn resume(config: &mut NodeConfig) -> Result<()> {
     let mut file = InstanceFile::load(&config.data_dir)?;
-    let is_other = config.instance.is_some() && file.member != config.instance;
-    let Some(role) = file.removed.take().filter(|_| is_other) else { return Ok(()) };
+    let Some(role) = file.removed.take().filter(|_| config.instance.is_some()) else { return Ok(()) };
+    if file.member == config.instance {
+        return stay_out(config).await;
+    }
     match role {
         Role::Broker => {
             for dir in log_dirs(config) {
@@ -62,6 +66,25 @@ pub fn resume(config: &mut NodeConfig) -> Result<()> {
         }
     }
     file.store(&config.data_dir)
+}
+
+/// Stays live and never ready. An exit would be a crash loop, and Helm fails an upgrade that sees one.
+async fn stay_out(config: &NodeConfig) -> Result<()> {
+    warn!("{REMOVED}");
+    http::start(config.http.listen, Arc::new(Removed), Router::new(), CancellationToken::new(), None).await?;
+    std::future::pending().await
+}
+
+struct Removed;
+
+impl http::Status for Removed {
+    fn metrics(&self, _: MetricsDetail) -> BoxFuture<'_, String> {
+        Box::pin(async { "# EOF\n".to_owned() })
+    }
+
+    fn ready(&self) -> Result<(), String> {
+        Err(REMOVED.to_owned())
+    }
 }
 
 /// Records that this instance is a member. Its broker has registered.
@@ -116,6 +139,7 @@ fn move_aside(dir: &Path) -> io::Result<()> {
     }
 }
 
+const REMOVED: &str = "this node was removed, and waits to be stopped; another instance would join as an empty node";
 /// Far above the ids that are given by hand, and it keeps the configured id readable.
 const ID_STEP: u64 = 1_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -110,7 +110,7 @@ async fn prepare(
     let arguments = config.join.clone();
     let prepared = async {
         recall::resume(config)?;
-        rejoin::resume(config)?;
+        rejoin::resume(config).await?;
         joining::join(config, &arguments).await?;
         shortage::load_identity(config).await?;
         if config.has_role(Role::Coordinator) {
