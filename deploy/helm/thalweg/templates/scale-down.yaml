@@ -25,7 +25,8 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:
-  backoffLimit: 0
+  # An election can fail the first request.
+  backoffLimit: 2
   template:
     metadata:
       labels: {{ include "thalweg.scaleDownLabels" . }}
