@@ -69,7 +69,7 @@ def pool() -> None:
     thalweg("topic", "create", "wide", "-p", "1", "-r", "4")
     check("wide" in release.refuses(brokers=0), "the Job names the topic that does not fit")
     release.expect_nodes(3, 4)
-    thalweg("topic", "delete", "wide", "--yes")
+    thalweg("topic", "delete", "wide")
 
     release.apply(brokers=0)
     release.expect_nodes(3)
@@ -190,7 +190,7 @@ def bucket() -> None:
     load = release.start_load()
     load.stop()
     wait_for(lambda: _is_uploaded(load), "every record is in the bucket")
-    call("helm", "uninstall", "thalweg", "--wait", "--cascade=foreground")
+    call("helm", "uninstall", "thalweg")
     kubectl("delete", "pvc", "--all")
 
     release.apply(maintenance=True)
