@@ -2,5 +2,4 @@
 
 pub mod rebuild;
 pub mod recall;
-pub mod rejoin;
 pub mod restored_id;

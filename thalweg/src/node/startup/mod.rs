@@ -2,6 +2,7 @@
 
 mod broker_id;
 pub mod first_user;
+mod rejoin;
 mod roles;
 mod shortage;
 
@@ -35,7 +36,7 @@ use crate::node::joining::{self, follow};
 use crate::node::process::memory;
 use crate::node::process::parent::StopWith;
 use crate::node::process::shutdown::{Shutdown, Stage};
-use crate::node::recovery::{rebuild, recall, rejoin};
+use crate::node::recovery::{rebuild, recall};
 
 /// A node that serves.
 pub struct Node {

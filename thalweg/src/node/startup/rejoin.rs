@@ -18,10 +18,10 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
-use super::rebuild;
 use crate::node::config::instance::{InstanceFile, raise_coordinator_id};
 use crate::node::config::{NodeConfig, Role, log_dirs};
 use crate::node::data_dir::coordinator::CoordinatorDir;
+use crate::node::recovery::rebuild;
 use crate::node::{http, identity};
 
 /// Stores `failure` for the next start if it reports this node's removal, and returns whether it did.
