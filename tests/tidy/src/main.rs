@@ -100,6 +100,8 @@ const BANNED_IN_PURE: &[(&str, &str)] = &[
 
 /// Folders that return values and leave arguments and output to the command line.
 const WITHOUT_TERMINAL: &[&str] = &["thalweg/src/admin/", "thalweg/src/common/", "thalweg/src/console/"];
+/// The node reads files named `-` too, so their one reader lies below the command line.
+const STANDARD_STREAMS: &str = "thalweg/src/common/file_argument.rs";
 const TERMINAL_WORDS: &[&str] = &["clap::", "print!", "println!", "stdin", "stdout", "stderr"];
 
 /// What only one place may name.
@@ -157,7 +159,7 @@ fn check_file(name: &str, text: &str, breaches: &mut Vec<String>) {
                 }
             }
         }
-        if WITHOUT_TERMINAL.iter().any(|folder| name.starts_with(folder)) {
+        if name != STANDARD_STREAMS && WITHOUT_TERMINAL.iter().any(|folder| name.starts_with(folder)) {
             for word in TERMINAL_WORDS.iter().filter(|word| line.contains(*word)) {
                 breaches.push(format!("{name}:{}: {word} belongs to thalweg/src/cli", number + 1));
             }
