@@ -28,16 +28,16 @@ class Session:
         payload = schema.encode(request, version, body)
         answer = self.exchange(api, request, version, payload, patience)
         if isinstance(answer, dict):
-            self.leave_out_others(answer)
+            self.leave_out_others(api, answer)
         if not quiet:
             self.transcript.append((api, version, label, body, answer))
         return answer if isinstance(answer, dict) else None
 
-    def leave_out_others(self, answer):
+    def leave_out_others(self, api, answer):
         """Lists of all there is hold what other conversations left, which time may have changed."""
         for name, field in (("groups", "groupId"), ("configResources", "resourceName"), ("topics", "name")):
             for holder in [answer, *answer.get("results", [])]:
-                if isinstance(holder, dict) and len(holder.get(name) or []) > 9:
+                if isinstance(holder, dict) and len(holder.get(name) or []) > (0 if api == "ListGroups" else 9):
                     holder[name] = [one for one in holder[name] if (one.get(field) or "").startswith(self.prefix)]
 
     def send_bytes_at(self, api, version, payload, label):
