@@ -2,6 +2,7 @@
 
 from uuid import UUID
 
+from about_transactions import ask_until
 from conversations import ask_variants, conversation
 from mutate import NOT_UTF8, STRANGER
 
@@ -148,13 +149,23 @@ def alter_cases(topic):
         yield f"broker {name}", name, 4, [("log.retention.ms", "1000000")]
 
 
+def await_changes(s, marker):
+    """Kafka's broker applies changes in order, but after its response. So this changes the topic `marker` and waits for that."""
+    value = str(len(s.transcript))
+    resource = {"resourceType": 2, "resourceName": marker, "configurationKeys": ["retention.bytes"],
+                "configs": [{"name": "retention.bytes", "configOperation": 0, "value": value}]}
+    s.ask("IncrementalAlterConfigs", 1, {"resources": [resource]}, quiet=True)
+    ask_until(s, "DescribeConfigs", 2, {"resources": [resource]}, None, lambda shown: shown["results"][0]["configs"][0]["value"] == value)
+
+
 @conversation("AlterConfigs")
 def alter_configs(s, v):
-    topic = s.topic("alter", 1, retention_bytes="1000")
+    topic, marker = s.topic("alter", 1, retention_bytes="1000"), s.topic("marker")
     for only in (True, False):
         for label, name, kind, configs in alter_cases(topic):
             resource = {"resourceType": kind, "resourceName": name, "configs": [{"name": k, "value": x} for k, x in configs]}
             s.ask("AlterConfigs", v, {"resources": [resource], "validateOnly": only}, f"{label} validateOnly={only}")
+            await_changes(s, marker)
             s.ask("DescribeConfigs", 2, {"resources": [{"resourceType": 2, "resourceName": topic, "configurationKeys": [
                 "retention.bytes", "retention.ms"]}]}, f"after {label}")
     s.ask("AlterConfigs", v, {"resources": [], "validateOnly": False}, "none")
@@ -162,7 +173,7 @@ def alter_configs(s, v):
 
 @conversation("IncrementalAlterConfigs")
 def incremental_alter_configs(s, v):
-    topic = s.topic("increment", 1, retention_bytes="1000")
+    topic, marker = s.topic("increment", 1, retention_bytes="1000"), s.topic("marker")
 
     def ask(label, name, kind, configs, only=False):
         changes = [{"name": k, "configOperation": op, "value": x} for k, op, x in configs]
@@ -183,6 +194,7 @@ def incremental_alter_configs(s, v):
         "a good and a bad one": [("retention.ms", 0, "5000"), ("segment.bytes", 0, "x")],
     }.items():
         ask(label, topic, 2, configs)
+        await_changes(s, marker)
         s.ask("DescribeConfigs", 2, {"resources": [{"resourceType": 2, "resourceName": topic, "configurationKeys": [
             "retention.bytes", "retention.ms", "cleanup.policy"]}]}, f"after {label}")
     s.ask("IncrementalAlterConfigs", v, {"resources": [], "validateOnly": False}, "none")
