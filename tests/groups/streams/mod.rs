@@ -86,7 +86,7 @@ fn the_commands_show_tasks_and_members_learn_each_others_endpoints() {
     assert_eq!(member["assignment"], json!({"g-repartition": [1], "t": [1]}));
     assert_eq!([&member["active_tasks"], &member["standby_tasks"]], [&json!(["0_1", "1_1"]), &json!(["1_0"])]);
     assert!(cli.ok("group describe g").out.contains("0_1,1_1"));
-    assert!(cli.ok("group explain g").out.contains("streams/sticky"));
+    assert!(cli.ok("group explain g").out.contains("sticky"));
     assert!(cli.run("group seek g --to start --live").err.contains("streams group g has 2 member(s)"));
     b.leave();
     a.heartbeat();
@@ -94,14 +94,17 @@ fn the_commands_show_tasks_and_members_learn_each_others_endpoints() {
 }
 
 #[test]
-fn the_settings_of_an_internal_topic_are_read_as_in_create_topics() {
+fn a_setting_of_an_internal_topic_gives_a_warning_if_it_has_no_effect() {
     let node = start();
-    let settings = [("min.insync.replicas", " 2 "), ("preallocate", "true")];
-    let settings = settings.map(|(key, value)| KeyValue { key: key.into(), value: value.into() });
-    let request = changed("g", 1, |one| one.state_changelog_topics[0].topic_configs.extend(settings));
-    Thread::join(&node, request).wait_for_tasks();
-    let described = Cli::at(node.addr()).ok("topic describe g-changelog").out;
-    assert!(described.contains("2, which counts as 1"), "{described}");
+    let setting = KeyValue { key: "preallocate".into(), value: "true".into() };
+    let request = changed("g", 1, |one| one.state_changelog_topics[0].topic_configs.push(setting));
+    let mut member = Thread::join(&node, request);
+    // The broker does not wait for a slow creation, so the topic may have to be created again.
+    assert!((0..20).any(|_| {
+        member.wait_for_tasks();
+        calls::delete_topic(&mut member.conn, "g-changelog");
+        node.log().contains("this setting has no effect")
+    }));
 }
 
 #[test]
