@@ -27,6 +27,8 @@ ACCIDENT_SEED ?= 1
 POWER_CUTS ?= 5
 ROLLING_ROUNDS ?= 2
 MOVES_MEGABYTES ?= 200
+# Property tests try the same cases in every run; another seed tries others.
+export PROPTEST_RNG_SEED ?= 1
 # End-to-end tests mostly wait for their nodes.
 export RUST_TEST_THREADS ?= $(shell echo $$(($$(nproc) + 2)))
 # A workspace of its own.
