@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::recovery::nodes::Nodes;
+use crate::recovery::nodes::{Nodes, Shape};
 
 #[test]
 fn a_removed_instance_stays_out_and_the_next_one_joins_empty() {
@@ -33,4 +33,26 @@ fn a_removed_instance_stays_out_and_the_next_one_joins_empty() {
     nodes.until("the lead", |_| cli.run("coordinator transfer 1003").code == 0);
     nodes.until("a replica", |_| cli.run("partition move t:0 --to 3").code == 0);
     assert_eq!(nodes.read("t"), "a\nb\n");
+}
+
+/// Goal: a revocation is not taken for a removal, because the broker still holds replicas.
+#[test]
+fn the_next_instance_of_a_revoked_broker_keeps_its_logs() {
+    let mut nodes = Nodes::with_topic(Shape::Secured, "t");
+    let cli = nodes.cli();
+    nodes.stop(1);
+    nodes.instance = Some("first");
+    nodes.start(1);
+    let record = nodes.data(1).join("instance.toml");
+    nodes.until("a member", |_| fs::read_to_string(&record).is_ok_and(|text| text.contains("first")));
+    let waits = |nodes: &Nodes| nodes.log(1).contains("waits to be stopped");
+    nodes.until("the revocation", |nodes| waits(nodes) || cli.run("security revoke --broker-id 1 --yes").code == 0);
+    nodes.until("the wait", waits);
+    nodes.stop(1);
+
+    nodes.instance = Some("second");
+    nodes.start(1);
+    nodes.until("a new member", |_| fs::read_to_string(&record).is_ok_and(|text| text.contains("second")));
+    let mut names = fs::read_dir(nodes.data(1)).unwrap().map(|entry| entry.unwrap().file_name());
+    assert!(!names.any(|name| name.to_string_lossy().starts_with("logs.removed-")), "the logs stay in place");
 }

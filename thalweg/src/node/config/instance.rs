@@ -9,17 +9,26 @@ use serde::{Deserialize, Serialize};
 use thalweg_storage::checkpoint;
 use thalweg_world::disk::RealDisk;
 
-use super::{CoordinatorSection, Role};
+use super::CoordinatorSection;
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(default)]
 pub struct InstanceFile {
     /// The last instance that was a member of the cluster in all its roles.
     pub member: Option<String>,
-    /// The role that the cluster has since refused as removed.
-    pub removed: Option<Role>,
+    /// What the cluster has refused since.
+    pub removed: Option<Refused>,
     /// Added to the configured coordinator id, because a removed id is never used again.
     pub coordinator_id_offset: u64,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "lowercase")]
+pub enum Refused {
+    Broker,
+    Coordinator,
+    /// The broker's certificate. The broker may still be registered and hold replicas.
+    Certificate,
 }
 
 impl InstanceFile {

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, bail};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use thalweg_broker::ListenerConfig;
 use thalweg_broker::config::Properties;
 use thalweg_broker::config::security::Protocol;
@@ -74,7 +74,7 @@ pub struct NodeConfig {
     pub tls: Option<Arc<NodeTls>>,
 }
 
-#[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     Broker,

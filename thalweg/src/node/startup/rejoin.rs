@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
-use crate::node::config::instance::{InstanceFile, raise_coordinator_id};
+use crate::node::config::instance::{InstanceFile, Refused, raise_coordinator_id};
 use crate::node::config::{NodeConfig, Role, log_dirs};
 use crate::node::data_dir::coordinator::CoordinatorDir;
 use crate::node::recovery::rebuild;
@@ -26,9 +26,9 @@ use crate::node::{http, identity};
 
 /// Stores `failure` for the next start if it reports this node's removal, and returns whether it did.
 pub fn note_removal(config: &NodeConfig, failure: &Error) -> bool {
-    let Some(role) = removed_role(config, &format!("{failure:#}")) else { return false };
+    let Some(refused) = refused_part(config, &format!("{failure:#}")) else { return false };
     let stored = InstanceFile::load(&config.data_dir)
-        .and_then(|file| InstanceFile { removed: Some(role), ..file }.store(&config.data_dir));
+        .and_then(|file| InstanceFile { removed: Some(refused), ..file }.store(&config.data_dir));
     stored.inspect_err(|cause| error!("{cause:#}")).is_ok()
 }
 
@@ -38,25 +38,28 @@ pub fn note_removal(config: &NodeConfig, failure: &Error) -> bool {
 /// The disk's.
 pub async fn resume(config: &mut NodeConfig) -> Result<()> {
     let mut file = InstanceFile::load(&config.data_dir)?;
-    let Some(role) = file.removed.take().filter(|_| config.instance.is_some()) else { return Ok(()) };
+    let Some(refused) = file.removed.take().filter(|_| config.instance.is_some()) else { return Ok(()) };
     if file.member == config.instance {
         return stay_out(config).await;
     }
-    match role {
-        Role::Broker => {
-            for dir in log_dirs(config) {
-                move_aside(&dir).with_context(|| format!("cannot move {} aside", dir.display()))?;
-            }
-            // The removal has revoked it.
+    match refused {
+        // If the broker was removed too, its registration with the next certificate is refused.
+        Refused::Certificate => {
             let certificate = identity::certificate_path(config);
             if certificate.exists() {
                 fs::remove_file(&certificate).with_context(|| format!("cannot delete {}", certificate.display()))?;
+            }
+            warn!("this broker's certificate was revoked, and is replaced");
+        }
+        Refused::Broker => {
+            for dir in log_dirs(config) {
+                move_aside(&dir).with_context(|| format!("cannot move {} aside", dir.display()))?;
             }
             warn!(
                 "this broker was removed, and joins again without its logs; you may delete the *.removed-* directories"
             );
         }
-        Role::Coordinator => {
+        Refused::Coordinator => {
             CoordinatorDir::new(&config.data_dir)
                 .replace(|_| Ok(()))
                 .context("cannot replace the coordinator's store")?;
@@ -115,7 +118,7 @@ async fn is_listed(config: &NodeConfig) -> bool {
     peers.is_empty() || memberships.flat_map(|known| known.nodes).any(|node| node.id == config.coordinator.number())
 }
 
-fn removed_role(config: &NodeConfig, reason: &str) -> Option<Role> {
+fn refused_part(config: &NodeConfig, reason: &str) -> Option<Refused> {
     config.instance.as_ref().filter(|_| config.joined.is_none())?;
     // Without other peers, an empty coordinator would found a second cluster.
     let has_others =
@@ -123,11 +126,13 @@ fn removed_role(config: &NodeConfig, reason: &str) -> Option<Role> {
     if let Some(id) = config.coordinator.id.filter(has_others)
         && reason.contains(&format!("coordinator {id} was removed"))
     {
-        return Some(Role::Coordinator);
+        return Some(Refused::Coordinator);
     }
     let id = config.broker.id?;
-    let refusals = [format!("broker {id} was in this cluster"), format!("the certificate of broker {id} is revoked")];
-    refusals.iter().any(|refusal| reason.contains(refusal)).then_some(Role::Broker)
+    if reason.contains(&format!("broker {id} was in this cluster")) {
+        return Some(Refused::Broker);
+    }
+    reason.contains(&format!("the certificate of broker {id} is revoked")).then_some(Refused::Certificate)
 }
 
 fn move_aside(dir: &Path) -> io::Result<()> {
@@ -139,7 +144,7 @@ fn move_aside(dir: &Path) -> io::Result<()> {
     }
 }
 
-const REMOVED: &str = "this node was removed, and waits to be stopped; another instance would join as an empty node";
+const REMOVED: &str = "this node was removed or locked out, and waits to be stopped; another instance would join again";
 /// Far above the ids that are given by hand, and it keeps the configured id readable.
 const ID_STEP: u64 = 1_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
