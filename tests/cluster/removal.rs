@@ -1,5 +1,7 @@
 //! `thalweg node remove` on clusters of each shape.
 
+use std::fs;
+
 use serde_json::{Value, json};
 
 use crate::recovery::nodes::{Nodes, Shape};
@@ -45,6 +47,19 @@ fn the_leading_founder_leaves_a_token_cluster() {
 #[test]
 fn the_leading_founder_leaves_a_secured_cluster() {
     the_leading_founder_is_removed(Shape::Secured, "is revoked");
+}
+
+/// Goal: a node that has stored only a removed coordinator learns the present ones. Method: nothing listens at its address.
+#[test]
+fn a_joined_node_replaces_a_list_of_removed_coordinators() {
+    let mut nodes = Nodes::with_topic(Shape::Token, "t");
+    nodes.stop(3);
+    let path = nodes.data(3).join("node.toml");
+    let stored = fs::read_to_string(&path).unwrap();
+    let (ids, _) = stored.split_once("coordinators = ").unwrap();
+    fs::write(&path, format!("{ids}coordinators = ['9@{}']\n", nodes.grpc[&4])).unwrap();
+    nodes.start(3);
+    nodes.until("the new list", |nodes| fs::read_to_string(&path).is_ok_and(|text| text.contains(&nodes.grpc[&2])));
 }
 
 /// Goal: neither the quorum nor a last copy is given up, and a drain that was begun is continued. Method: node 3 is dead, and

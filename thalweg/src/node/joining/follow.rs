@@ -13,14 +13,26 @@ use tonic::transport::Endpoint;
 use tracing::warn;
 
 use crate::node::config::membership::Membership;
+use crate::node::data_dir::coordinator::CoordinatorDir;
 
 /// Passes the current coordinators to `learn` and stores them in `node.toml`, so that the node finds its cluster after
 /// all the original ones are replaced.
-pub async fn follow_coordinators(data_dir: PathBuf, tls: Option<Arc<NodeTls>>, learn: impl Fn(Vec<String>)) {
+///
+/// The stored coordinators may all be removed between two rounds. The node then asks those that its broker has `heard` of, and
+/// those that its coordinator has recorded.
+pub async fn follow_coordinators(
+    data_dir: PathBuf,
+    tls: Option<Arc<NodeTls>>,
+    heard: impl Fn() -> Vec<String>,
+    learn: impl Fn(Vec<String>),
+) {
     loop {
         match Membership::load(&data_dir) {
             Ok(Some(known)) => {
-                if let Some(now) = refreshed(&known, tls.as_ref()).await {
+                let recorded = CoordinatorDir::new(&data_dir).members();
+                let mut addresses: Vec<String> = known.peers().chain(recorded).map(|peer| peer.address).collect();
+                addresses.extend(heard());
+                if let Some(now) = refreshed(&known, &addresses, tls.as_ref()).await {
                     learn(now.peers().map(|peer| peer.address).collect());
                     if now != known
                         && let Err(error) = now.store(&data_dir)
@@ -37,9 +49,12 @@ pub async fn follow_coordinators(data_dir: PathBuf, tls: Option<Arc<NodeTls>>, l
 }
 
 /// `known` with the list of the first coordinator that responds.
-async fn refreshed(known: &Membership, tls: Option<&Arc<NodeTls>>) -> Option<Membership> {
-    for peer in known.peers() {
-        let Ok(endpoint) = Endpoint::from_shared(format!("http://{}", peer.address)) else { continue };
+async fn refreshed(known: &Membership, addresses: &[String], tls: Option<&Arc<NodeTls>>) -> Option<Membership> {
+    for (index, address) in addresses.iter().enumerate() {
+        if addresses[..index].contains(address) {
+            continue;
+        }
+        let Ok(endpoint) = Endpoint::from_shared(format!("http://{address}")) else { continue };
         let mut client = AdminClient::new(thalweg_node_tls::channel(endpoint.connect_timeout(CONNECT_TIMEOUT), tls));
         let mut call = tonic::Request::new(DescribeCoordinatorsRequest {});
         call.set_timeout(CALL_TIMEOUT);

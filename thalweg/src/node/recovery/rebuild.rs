@@ -31,8 +31,12 @@ use crate::node::data_dir::coordinator::CoordinatorDir;
 pub async fn open_store(config: &mut NodeConfig) -> Result<RocksStore> {
     let dir = CoordinatorDir::new(&config.data_dir);
     // The founder of a cluster that grew by tokens has no configured peers. With an empty store it would found another cluster.
-    if config.coordinator.parsed_peers()?.iter().all(|peer| peer.id == config.coordinator.number()) {
-        config.coordinator.peers.extend(dir.members().iter().map(ToString::to_string));
+    // The peers that a joined node has stored may all have been removed since.
+    let listed = config.coordinator.parsed_peers()?;
+    if config.joined.is_some() || listed.iter().all(|peer| peer.id == config.coordinator.number()) {
+        let mut members = dir.members();
+        members.retain(|member| listed.iter().all(|peer| peer.id != member.id && peer.address != member.address));
+        config.coordinator.peers.extend(members.iter().map(ToString::to_string));
     }
     let context = || format!("the coordinator's store in {} cannot be opened", dir.store_path().display());
     let memory_bytes = config.store_memory_bytes()?;

@@ -173,13 +173,17 @@ async fn serve(
     };
     if config.joined.is_some() {
         let services = broker.as_ref().map(|broker| Arc::clone(broker.services()));
+        let heard = {
+            let services = services.clone();
+            move || services.as_ref().map(|services| services.coordinators.addresses()).unwrap_or_default()
+        };
         let learn = move |addresses| {
             if let Some(services) = &services {
                 services.coordinators.know(addresses);
             }
         };
         // Ends with the runtime; what it writes is whole at any time.
-        tokio::spawn(follow::follow_coordinators(config.data_dir.clone(), config.tls.clone(), learn));
+        tokio::spawn(follow::follow_coordinators(config.data_dir.clone(), config.tls.clone(), heard, learn));
     }
     let stop = CancellationToken::new();
     let exposition = Exposition::new(
