@@ -56,3 +56,27 @@ fn the_next_instance_of_a_revoked_broker_keeps_its_logs() {
     let mut names = fs::read_dir(nodes.data(1)).unwrap().map(|entry| entry.unwrap().file_name());
     assert!(!names.any(|name| name.to_string_lossy().starts_with("logs.removed-")), "the logs stay in place");
 }
+
+/// Goal: a lost disk is replaced although all other peers have other ids than the configured ones.
+#[test]
+fn an_empty_node_finds_peers_that_have_joined_again() {
+    let mut nodes = Nodes::with_data();
+    let cli = nodes.cli();
+    cli.ok("topic delete t");
+    cli.ok("node remove 2 3 --yes");
+    for id in [2, 3] {
+        nodes.await_exit(id);
+    }
+    nodes.instance = Some("next");
+    let is_member = |nodes: &Nodes, id| {
+        fs::read_to_string(nodes.data(id).join("instance.toml")).is_ok_and(|text| text.contains("next"))
+    };
+    [2, 3].into_iter().for_each(|id| nodes.start(id));
+    nodes.until("two new members", |nodes| is_member(nodes, 2) && is_member(nodes, 3));
+    nodes.await_voters();
+
+    nodes.stop(1);
+    fs::remove_dir_all(nodes.data(1)).unwrap();
+    nodes.start(1);
+    nodes.until("the rebuilt member", |nodes| is_member(nodes, 1));
+}

@@ -58,6 +58,10 @@ pub fn raise_coordinator_id(section: &mut CoordinatorSection, offset: u64) {
     let Some(old) = section.id.filter(|_| offset > 0) else { return };
     let new = old.saturating_add(offset);
     section.id = Some(new);
+    change_peer_id(section, old, new);
+}
+
+pub fn change_peer_id(section: &mut CoordinatorSection, old: u64, new: u64) {
     for peer in &mut section.peers {
         if let Some(address) = peer.trim().strip_prefix(&format!("{old}@")) {
             *peer = format!("{new}@{address}");

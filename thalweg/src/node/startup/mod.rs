@@ -115,7 +115,9 @@ async fn prepare(
         joining::join(config, &arguments).await?;
         shortage::load_identity(config).await?;
         if config.has_role(Role::Coordinator) {
-            shortage::open_store(config, shutdown.token()).await.map(Some)
+            let store = shortage::open_store(config, shutdown.token()).await?;
+            rejoin::adopt_peer_ids(config).await?;
+            Ok(Some(store))
         } else {
             Ok(None)
         }

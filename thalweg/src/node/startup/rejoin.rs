@@ -3,6 +3,7 @@
 //! The instance that was removed must stay out until its orchestrator deletes it, so only another `--instance` rejoins.
 //! Each role starts anew once the cluster has refused it, and its data is moved aside, never deleted.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -11,14 +12,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Error, Result};
 use axum::Router;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use thalweg_broker::topic_metrics::MetricsDetail;
 use thalweg_world::Clock;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
-use crate::node::config::instance::{InstanceFile, Refused, raise_coordinator_id};
+use crate::node::config::instance::{InstanceFile, Refused, change_peer_id, raise_coordinator_id};
 use crate::node::config::{NodeConfig, Role, log_dirs};
 use crate::node::data_dir::coordinator::CoordinatorDir;
 use crate::node::recovery::rebuild;
@@ -69,6 +70,28 @@ pub async fn resume(config: &mut NodeConfig) -> Result<()> {
         }
     }
     file.store(&config.data_dir)
+}
+
+/// Gives each configured peer that has joined again the id that it has now. A node with an empty store would ignore it otherwise.
+///
+/// # Errors
+/// The peers are malformed.
+pub async fn adopt_peer_ids(config: &mut NodeConfig) -> Result<()> {
+    if config.instance.is_none() {
+        return Ok(());
+    }
+    let (own, tls) = (config.coordinator.number(), config.tls.as_ref());
+    let others = config.coordinator.parsed_peers()?.into_iter().filter(|peer| peer.id != own);
+    let surveys = others.map(|peer| async move { (peer.id, rebuild::survey(&BTreeSet::from([peer]), tls).await) });
+    let surveyed = join_all(surveys).await;
+    for (configured, responses) in surveyed {
+        for id in responses.into_iter().flatten().map(|peer| peer.node.id) {
+            if id.checked_sub(configured).is_some_and(|rise| rise.is_multiple_of(ID_STEP)) {
+                change_peer_id(&mut config.coordinator, configured, id);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Stays live and never ready. An exit would be a crash loop, and Helm fails an upgrade that sees one.
