@@ -47,6 +47,10 @@ impl Remove {
     async fn remove(&self) -> Result<(), Failure> {
         let admin = self.connect.connection.open().await?.admin();
         let coordinators = after_election(async || self.connect.find().await).await?;
+        // Without a quorum, dead brokers are never fenced, and the survey below would blame one of them.
+        let nothing = RemoveNodesRequest { validate_only: true, ..RemoveNodesRequest::default() };
+        let leader = after_election(async || call(&coordinators, &nothing).await).await;
+        leader.map_err(|failure| failure.at("nothing was changed"))?;
         // A broker that has just died is fenced within its session timeout.
         let brokers = retrying(SURVEY_PATIENCE, async || brokers(&admin).await).await?;
         let listed = after_election(async || list_coordinators(&coordinators).await).await?;

@@ -16,7 +16,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Response, Status};
 
 use super::Connection;
-use crate::admin::failure::Failure;
+use crate::admin::failure::{Failure, is_denial};
 use crate::cli::shared::suggest;
 use crate::common::redact::messages::password_in_address;
 use crate::common::text::shell_word;
@@ -87,6 +87,9 @@ impl Connect {
                 return Ok(Coordinators { addresses, source: Source::Brokers(brokers), tls });
             }
             Err(ClientError::UnsupportedApi { .. }) => "its version is too old".to_owned(),
+            Err(error) if error.code().is_some_and(is_denial) => {
+                return Err(Failure::from(error).at("cannot discover the coordinators without --coordinators"));
+            }
             Err(error) => error.to_string(),
         };
         Err(Failure::no_cluster(format!(
