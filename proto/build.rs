@@ -21,6 +21,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "rebalancing",
         "recovery",
         "replicas",
+        "schema",
         "security",
         "share",
         "streams",

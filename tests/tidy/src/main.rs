@@ -53,6 +53,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("coordinator/rocks", &["coordinator"]),
     ("broker", &["model", "wire", "proto", "security", "node-tls", "storage", "bucket", "client", "world"]),
     ("client", &["model", "security", "wire", "world"]),
+    ("schema", &[]),
+    ("schema/registry", &["proto", "schema", "security"]),
     (
         "thalweg",
         &[
@@ -68,6 +70,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "coordinator-rocks",
             "broker",
             "client",
+            "schema",
+            "schema-registry",
         ],
     ),
 ];

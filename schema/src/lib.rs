@@ -1,0 +1,17 @@
+//! Avro, Protobuf and JSON schemas: parsing, compatibility, and the records written with them.
+//!
+//! This crate does no I/O. The caller supplies the text of every reference.
+
+mod avro;
+mod error;
+mod frame;
+mod json;
+pub mod limits;
+mod protobuf;
+mod schema;
+mod value;
+
+pub use self::error::{Error, Result};
+pub use self::frame::Frame;
+pub use self::schema::{Format, Incompatibility, Schema, Source};
+pub use self::value::{Field, TimeUnit, Type, Value};

@@ -1,0 +1,42 @@
+//! PLACEHOLDER: replaced by the format's implementation.
+#![allow(clippy::unimplemented, unused_variables)]
+
+use crate::{Incompatibility, Result, Source, Type, Value};
+
+pub(crate) struct ProtobufSchema;
+
+impl ProtobufSchema {
+    pub(crate) fn parse(text: &str, references: &[Source<'_>]) -> Result<ProtobufSchema> {
+        unimplemented!()
+    }
+    pub(crate) fn text(&self) -> String {
+        unimplemented!()
+    }
+    pub(crate) fn identity(&self) -> Vec<u8> {
+        unimplemented!()
+    }
+    pub(crate) fn normalized_text(&self) -> String {
+        unimplemented!()
+    }
+    pub(crate) fn incompatibilities(&self, writer: &ProtobufSchema) -> Vec<Incompatibility> {
+        unimplemented!()
+    }
+    pub(crate) fn to_json(&self, payload: &[u8]) -> Result<String> {
+        unimplemented!()
+    }
+    pub(crate) fn to_value<'a>(&'a self, payload: &'a [u8]) -> Result<Value<'a>> {
+        unimplemented!()
+    }
+    pub(crate) fn serialized(&self) -> String {
+        unimplemented!()
+    }
+    pub(crate) fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
+        unimplemented!()
+    }
+    pub(crate) fn message_of(&self, payload: &[u8]) -> Result<usize> {
+        unimplemented!()
+    }
+    pub(crate) fn value_type(&self, message: usize) -> Option<Type> {
+        unimplemented!()
+    }
+}
