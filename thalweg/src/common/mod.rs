@@ -1,5 +1,6 @@
 //! Text, values and small files, for every other part.
 
+pub mod conditions;
 pub mod file_argument;
 pub mod format;
 pub mod password_file;

@@ -4,7 +4,7 @@ use regex::bytes::Regex;
 use serde_json::json;
 use thalweg_client::Record;
 
-use super::conditions::Conditions;
+use crate::common::conditions::Conditions;
 use crate::common::text::shell_word;
 use crate::console::error::{ApiError, Result};
 

@@ -1,6 +1,5 @@
 //! Reading, searching and writing records.
 
-mod conditions;
 mod filter;
 mod lines;
 mod page;
