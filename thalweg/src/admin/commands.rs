@@ -7,11 +7,13 @@ pub struct Commands {
     flags: String,
     /// Further flags for the commands in [`USE_GRPC`].
     grpc_flags: String,
+    /// Further flags for `thalweg schema`.
+    registry_flags: String,
 }
 
 impl Commands {
     pub fn new(flags: String) -> Commands {
-        Commands { flags, grpc_flags: String::new() }
+        Commands { flags, ..Commands::default() }
     }
 
     #[must_use]
@@ -19,7 +21,15 @@ impl Commands {
         Commands { grpc_flags, ..self }
     }
 
+    #[must_use]
+    pub fn with_registry_flags(self, registry_flags: String) -> Commands {
+        Commands { registry_flags, ..self }
+    }
+
     fn flags_of(&self, words: &str) -> String {
+        if words.starts_with("schema ") {
+            return format!("{}{}", self.flags, self.registry_flags);
+        }
         let uses_grpc = USE_GRPC.iter().any(|command| words.starts_with(command));
         if NAME_A_SOURCE.iter().any(|command| words.starts_with(command)) {
             return self.flags.replacen(" --command-config ", " --local-config ", 1);

@@ -4,6 +4,7 @@ use std::io;
 
 use thalweg_client::ClientError;
 use thalweg_model::ErrorCode;
+use thalweg_schema_registry::client::Error as RegistryError;
 
 use crate::admin::commands::Commands;
 use crate::common::text::{last_argument, printable};
@@ -144,6 +145,26 @@ impl From<ClientError> for Failure {
     }
 }
 
+impl From<RegistryError> for Failure {
+    fn from(error: RegistryError) -> Failure {
+        // Any server can answer at a registry's URL.
+        let text = printable(&without_type_names(&format!("{:.REGISTRY_MESSAGE_CHARS_MAX$}", error.to_string())));
+        match error {
+            _ if error.is_not_found() => Failure::not_found(text),
+            RegistryError::Refused { status: 401, .. } => {
+                Failure::failed(format!("the schema registry needs a valid login: {text}"))
+            }
+            RegistryError::Refused { code: 404 | 405, .. } => {
+                Failure::no_cluster(format!("{text}; check that the URL is that of a schema registry"))
+            }
+            RegistryError::Unreachable(_) | RegistryError::Refused { status: 502..=504, .. } => {
+                Failure::no_cluster(text)
+            }
+            _ => Failure::failed(text),
+        }
+    }
+}
+
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         match error.kind() {
@@ -164,3 +185,5 @@ impl From<serde_json::Error> for Failure {
 pub fn is_denial(code: ErrorCode) -> bool {
     code == ErrorCode::SaslAuthenticationFailed || code.name().ends_with("AUTHORIZATION_FAILED")
 }
+
+const REGISTRY_MESSAGE_CHARS_MAX: usize = 20_000;

@@ -34,6 +34,8 @@ const PATHS: &[(&str, &str, Role)] = &[
     ("", "command_config", Role::Input),
     ("", "source_config", Role::Input),
     ("", "password_file", Role::Input),
+    ("", "schema_registry_password_file", Role::Input),
+    ("", "schema_registry_ca", Role::Input),
     ("", "console_ca", Role::Input),
     ("", "data_dir", Role::Directory),
     ("", "identity_dir", Role::Directory),

@@ -8,6 +8,8 @@ pub mod new_password;
 pub mod output;
 pub mod producer_options;
 pub mod record_format;
+pub mod registry;
+pub mod registry_endpoint;
 pub mod security_dir;
 pub mod stop;
 pub mod stopped_node;

@@ -4,11 +4,13 @@ pub mod coordinators;
 pub mod credentials;
 pub mod profiles;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use thalweg_client::{Client, ClientConfig, ClientError, Identity, Security};
+use thalweg_schema_registry::client::Options;
 
 use self::credentials::Credentials;
 use self::credentials::properties::ClientProperties;
@@ -60,15 +62,23 @@ impl Connection {
     /// # Errors
     /// Nobody answers; says which address was tried, for how long, and what to check.
     pub async fn open(&self) -> Result<Client, Failure> {
+        let mut file = self.command_config.clone().unwrap_or_default();
+        for key in ["request.timeout.ms", "client.id"] {
+            file.take(key, |_| Ok(()))?;
+        }
+        file.note_unused();
+        self.connect().await
+    }
+
+    /// As [`Connection::open`], without the note about unused settings.
+    pub async fn connect(&self) -> Result<Client, Failure> {
         let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
         suggest::install(self.commands());
         let (addresses, _) = split_listener_names(&target.brokers)?;
         let mut file = self.command_config.clone().unwrap_or_default();
-        let of_file = file.take("request.timeout.ms", |ms| values::timeout(&format!("{ms}ms")))?;
-        let timeout = self.timeout.or(of_file).unwrap_or(target.timeout);
+        let timeout = self.request_timeout()?;
         let mut config = ClientConfig::new(&addresses).request_timeout(timeout);
         config.client_id = file.take("client.id", |id| Ok(id.to_owned()))?.unwrap_or(config.client_id);
-        file.note_unused();
         config.connect_timeout = config.connect_timeout.min(timeout);
         let started = Instant::now();
         match Client::connect_secure(config, self.security(&target)?).await {
@@ -86,6 +96,37 @@ impl Connection {
             }
             result => Ok(result?),
         }
+    }
+
+    pub fn request_timeout(&self) -> Result<Duration, Failure> {
+        let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
+        let mut file = self.command_config.clone().unwrap_or_default();
+        let of_file = file.take("request.timeout.ms", |ms| values::timeout(&format!("{ms}ms")))?;
+        Ok(self.timeout.or(of_file).unwrap_or(target.timeout))
+    }
+
+    /// The hosts of the bootstrap addresses, each once, as a URL writes them.
+    pub fn bootstrap_hosts(&self) -> Result<Vec<String>, Failure> {
+        let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
+        let (addresses, _) = split_listener_names(&target.brokers)?;
+        let hosts = addresses.split(',').map(|address| match address.rsplit_once(':') {
+            Some((host, port)) if !port.ends_with(']') => host.to_owned(),
+            _ => address.to_owned(),
+        });
+        Ok(hosts.collect::<BTreeSet<_>>().into_iter().collect())
+    }
+
+    /// The cluster's CA, certificate and login, for its own schema registry.
+    pub fn registry_options(&self) -> Result<Options, Failure> {
+        let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
+        let mut options = self.merged_credentials(&target)?.for_registry()?;
+        options.timeout = self.request_timeout()?;
+        Ok(options)
+    }
+
+    /// The file of --command-config.
+    pub fn properties(&self) -> Option<&ClientProperties> {
+        self.command_config.as_deref()
     }
 
     /// The files of the CA and the client certificate, if both are given.

@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thalweg_client::{Identity, OAuthEndpoint, SaslMechanism, Security, TokenSource};
+use thalweg_schema_registry::client::Options;
 use thalweg_security::Secret;
-use thalweg_security::tls::read_pem;
+use thalweg_security::tls::{client_config, read_pem};
 use thalweg_wire::link::LinkLogin;
 
 use super::variable;
@@ -179,8 +180,8 @@ impl Credentials {
 
     /// The files of the CA and the client certificate, if both are given.
     pub fn certificate(self) -> Option<(PathBuf, Identity)> {
-        let certificate = self.tls_cert?;
-        Some((self.tls_ca?, Identity { key: self.tls_key.unwrap_or_else(|| certificate.clone()), certificate }))
+        let identity = self.identity()?;
+        Some((self.tls_ca?, identity))
     }
 
     /// Reads the files.
@@ -190,11 +191,7 @@ impl Credentials {
             return Err(Failure::usage("--tls-key needs --tls-cert"));
         }
         if self.uses_tls() {
-            let identity = self.tls_cert.as_ref().map(|certificate| Identity {
-                certificate: certificate.clone(),
-                key: self.tls_key.as_ref().unwrap_or(certificate).clone(),
-            });
-            let with_tls = security.tls(self.tls_ca.as_deref(), identity.as_ref());
+            let with_tls = security.tls(self.tls_ca.as_deref(), self.identity().as_ref());
             security = with_tls.map_err(|error| Failure::usage(error.to_string()))?;
         }
         let mechanism = self.mechanism()?;
@@ -209,21 +206,43 @@ impl Credentials {
             }
             return Ok(security);
         };
-        let password = match (&self.sasl_password_file, &self.sasl_password) {
-            (Some(path), _) => read_password_file(path)?,
-            (None, Some(password)) => password.expose().to_owned(),
-            (None, None) => {
-                let remedy = "set THALWEG_SASL_PASSWORD, or give --sasl-password-file";
-                // As typed for curl: NAME:PASSWORD.
-                let user = user.split_once(':').map_or_else(|| user.clone(), |(name, _)| format!("{name}:(hidden)"));
-                return Err(Failure::usage(format!("no password for user {user}; {remedy}")));
-            }
-        };
+        let password = self.password(user)?;
         let Some(url) = &self.oauth_token_url else { return Ok(security.sasl(mechanism, user, password)) };
         let endpoint = url.parse::<OAuthEndpoint>().ok().filter(|endpoint| !endpoint.is_file());
         let endpoint = endpoint
             .ok_or_else(|| Failure::usage("--oauth-token-url takes an https: or http: URL without a password"))?;
         Ok(security.oauth(TokenSource::client_credentials(endpoint, user, &password, self.oauth_scope.as_deref())))
+    }
+
+    /// For the cluster's own schema registry. An OAuth client's secret is not a password, and is left out.
+    pub fn for_registry(&self) -> Result<Options, Failure> {
+        let mut options = Options::default();
+        if self.uses_tls() {
+            let tls = client_config(self.tls_ca.as_deref(), self.identity().as_ref());
+            options.tls = Some(tls.map_err(|error| Failure::usage(error.to_string()))?);
+        }
+        if let Some(user) = self.sasl_user.as_ref().filter(|_| !self.uses_oauth()) {
+            options.login = Some((user.clone(), Secret::new(self.password(user)?)));
+        }
+        Ok(options)
+    }
+
+    fn identity(&self) -> Option<Identity> {
+        let certificate = self.tls_cert.clone()?;
+        Some(Identity { key: self.tls_key.clone().unwrap_or_else(|| certificate.clone()), certificate })
+    }
+
+    fn password(&self, user: &str) -> Result<String, Failure> {
+        match (&self.sasl_password_file, &self.sasl_password) {
+            (Some(path), _) => read_password_file(path),
+            (None, Some(password)) => Ok(password.expose().to_owned()),
+            (None, None) => {
+                let remedy = "set THALWEG_SASL_PASSWORD, or give --sasl-password-file";
+                // As typed for curl: NAME:PASSWORD.
+                let user = user.split_once(':').map_or_else(|| user.to_owned(), |(name, _)| format!("{name}:(hidden)"));
+                Err(Failure::usage(format!("no password for user {user}; {remedy}")))
+            }
+        }
     }
 
     /// With the contents of the files, for brokers that log in to the source of a link.

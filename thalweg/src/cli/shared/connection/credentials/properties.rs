@@ -19,6 +19,8 @@ pub struct ClientProperties {
     pub credentials: Credentials,
     /// `security.protocol` in upper case; empty if unset.
     pub protocol: String,
+    /// The settings for a schema registry.
+    pub registry: BTreeMap<String, String>,
     /// The settings that the command has not taken yet.
     rest: BTreeMap<String, String>,
 }
@@ -50,6 +52,8 @@ impl ClientProperties {
         {
             return Err(format!("{key} uses config.providers, which is not supported; write the value itself"));
         }
+        (file.registry, file.rest) =
+            std::mem::take(&mut file.rest).into_iter().partition(|(key, _)| is_for_registry(key));
         file.brokers = file.any(&["bootstrap.servers", "metadata.broker.list"]);
         let protocol = file.any(&["security.protocol"]).unwrap_or_default().to_ascii_uppercase();
         if !["", "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(&protocol.as_str()) {
@@ -138,6 +142,12 @@ impl fmt::Debug for ClientProperties {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ClientProperties").field("path", &self.path).finish_non_exhaustive()
     }
+}
+
+fn is_for_registry(key: &str) -> bool {
+    let is_tls_file = key.starts_with("schema.registry.ssl.") && key.ends_with(".location");
+    let is_login = key.strip_prefix("schema.registry.").unwrap_or(key).starts_with("basic.auth.");
+    key == "schema.registry.url" || is_tls_file || is_login
 }
 
 /// The options of `MODULE required name="value" name = 'value';`.
