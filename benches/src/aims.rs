@@ -129,6 +129,14 @@ impl Aim {
         Aim { statement: "a link: at most a fifth of MirrorMaker's CPU", bound: Bound::TimesAtMost(0.2) };
     pub const LINK_LAG: Aim =
         Aim { statement: "a link at 10,000 records/s: under a second behind", bound: Bound::AtMost(1000.0, "ms") };
+    pub const SCHEMA_MEMORY: Aim =
+        Aim { statement: "100,000 schemas: under 200 MB on a node", bound: Bound::AtMost(200.0, "MB") };
+    pub const SCHEMA_LOOKUPS: Aim = Aim {
+        statement: "20,000 lookups of a schema a second on one core",
+        bound: Bound::AtLeast(20_000.0, "a second"),
+    };
+    pub const DECODED_EXPORT: Aim =
+        Aim { statement: "Avro records are exported at 100 MB/s", bound: Bound::AtLeast(100.0, "MB/s") };
 
     fn reached(&self, value: f64) -> bool {
         match self.bound {

@@ -22,6 +22,7 @@ mod produce;
 mod queue;
 mod readers;
 mod replay;
+mod schemas;
 mod security;
 mod sendfile;
 mod slow_disk;
@@ -71,6 +72,7 @@ pub enum Experiment {
     BucketReplay,
     Objects,
     Link,
+    Schemas,
     Paper,
     Loops,
     Produce,
@@ -91,7 +93,7 @@ pub enum Experiment {
 
 impl Experiment {
     /// Those that have a section of the same name in docs/BENCHMARKS.md.
-    pub const DOCUMENTED: [Experiment; 17] = {
+    pub const DOCUMENTED: [Experiment; 18] = {
         use Experiment::*;
         [
             Stock,
@@ -111,6 +113,7 @@ impl Experiment {
             BucketReplay,
             Objects,
             Link,
+            Schemas,
         ]
     };
 
@@ -184,6 +187,7 @@ impl Experiment {
             Experiment::BucketReplay => tiering::replay::run(bench, node()?, report),
             Experiment::Objects => tiering::objects::run(bench, node()?, report),
             Experiment::Link => link::run(bench, node()?, report),
+            Experiment::Schemas => schemas::run(bench, node()?, report),
             Experiment::Paper => paper::run(bench, report),
             Experiment::Loops => loops::run(bench, report),
             Experiment::Produce => produce::run(bench, report),

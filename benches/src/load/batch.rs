@@ -32,7 +32,8 @@ impl Batch {
         Batch::from_values(values, batch_bytes_max, compression)
     }
 
-    fn from_values(
+    /// As many of `values` as fit into `batch_bytes_max`, at least one.
+    pub fn from_values(
         values: impl Iterator<Item = Vec<u8>>,
         batch_bytes_max: usize,
         compression: Compression,
