@@ -12,13 +12,14 @@ services:
       dockerfile: deploy/Dockerfile
     command: [dev]
     stop_grace_period: 90s
-    ports: ["127.0.0.1:9092:19092", "127.0.0.1:9644:9644"]
+    ports: ["127.0.0.1:9092:19092", "127.0.0.1:9644:9644", "127.0.0.1:18081:8081"]
     volumes: ["data:/var/lib/thalweg"]
     environment:
       THALWEG_LISTEN: internal://0.0.0.0:9092,host://0.0.0.0:19092
       THALWEG_ADVERTISED: host://127.0.0.1:9092
-      # The console has no login here. Publish its port only on 127.0.0.1.
+      # The console and the schema registry have no login here. Publish their ports only on 127.0.0.1.
       THALWEG_CONSOLE: "on"
+      THALWEG_SCHEMA_REGISTRY_LISTEN: 0.0.0.0:8081
 
 networks:
   default:

@@ -20,6 +20,7 @@ x-environment: &environment
   THALWEG_COORDINATOR_PEERS: 1@node-1:9093,2@node-2:9093,3@node-3:9093
   THALWEG_LISTEN: internal://0.0.0.0:9092,host://0.0.0.0:19092
   THALWEG_PROPERTIES: min.insync.replicas=2 listener.security.protocol.map=internal:SASL_SSL,host:SASL_SSL
+  THALWEG_SCHEMA_REGISTRY_LISTEN: 0.0.0.0:8081
   # For `docker compose exec NODE thalweg ...`.
   THALWEG_TLS_CA: /var/lib/thalweg-security/ca.pem
   THALWEG_SASL_USER: admin
@@ -40,7 +41,7 @@ services:
   node-1:
     <<: *node
     volumes: ["node-1:/var/lib/thalweg", "security:/var/lib/thalweg-security:ro"]
-    ports: ["127.0.0.1:9092:19092", "127.0.0.1:9644:9644"]
+    ports: ["127.0.0.1:9092:19092", "127.0.0.1:9644:9644", "127.0.0.1:18081:8081"]
     environment:
       <<: *environment
       THALWEG_BROKER_ID: "1"
@@ -49,7 +50,7 @@ services:
   node-2:
     <<: *node
     volumes: ["node-2:/var/lib/thalweg", "security:/var/lib/thalweg-security:ro"]
-    ports: ["127.0.0.1:9093:19092", "127.0.0.1:9645:9644"]
+    ports: ["127.0.0.1:9093:19092", "127.0.0.1:9645:9644", "127.0.0.1:18082:8081"]
     environment:
       <<: *environment
       THALWEG_BROKER_ID: "2"
@@ -58,7 +59,7 @@ services:
   node-3:
     <<: *node
     volumes: ["node-3:/var/lib/thalweg", "security:/var/lib/thalweg-security:ro"]
-    ports: ["127.0.0.1:9094:19092", "127.0.0.1:9646:9644"]
+    ports: ["127.0.0.1:9094:19092", "127.0.0.1:9646:9644", "127.0.0.1:18083:8081"]
     environment:
       <<: *environment
       THALWEG_BROKER_ID: "3"

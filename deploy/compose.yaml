@@ -30,8 +30,9 @@ x-broker-environment: &broker-environment
   THALWEG_COORDINATORS: *coordinators
   THALWEG_LISTEN: internal://0.0.0.0:9092,host://0.0.0.0:19092
   THALWEG_PROPERTIES: *properties
-  # The console has no login here. Publish its port only on 127.0.0.1.
+  # The console and the schema registry have no login here. Publish their ports only on 127.0.0.1.
   THALWEG_CONSOLE: "on"
+  THALWEG_SCHEMA_REGISTRY_LISTEN: 0.0.0.0:8081
 
 services:
   coordinator-1:
@@ -76,7 +77,7 @@ services:
   broker-1:
     <<: *broker
     volumes: ["broker-1:/var/lib/thalweg"]
-    ports: ["127.0.0.1:9092:19092", "127.0.0.1:9644:9644"]
+    ports: ["127.0.0.1:9092:19092", "127.0.0.1:9644:9644", "127.0.0.1:18081:8081"]
     environment:
       <<: *broker-environment
       THALWEG_PREFERRED_BROKER_ID: "1"
@@ -84,7 +85,7 @@ services:
   broker-2:
     <<: *broker
     volumes: ["broker-2:/var/lib/thalweg"]
-    ports: ["127.0.0.1:9093:19092", "127.0.0.1:9645:9644"]
+    ports: ["127.0.0.1:9093:19092", "127.0.0.1:9645:9644", "127.0.0.1:18082:8081"]
     environment:
       <<: *broker-environment
       THALWEG_PREFERRED_BROKER_ID: "2"
@@ -92,7 +93,7 @@ services:
   broker-3:
     <<: *broker
     volumes: ["broker-3:/var/lib/thalweg"]
-    ports: ["127.0.0.1:9094:19092", "127.0.0.1:9646:9644"]
+    ports: ["127.0.0.1:9094:19092", "127.0.0.1:9646:9644", "127.0.0.1:18083:8081"]
     environment:
       <<: *broker-environment
       THALWEG_PREFERRED_BROKER_ID: "3"

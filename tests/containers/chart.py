@@ -17,12 +17,15 @@ def install() -> None:
     """Install, evictions, a lost volume, and a rolling update with a new volume size."""
     release = Release()
     kubernetes.resolve_cluster_names()
-    release.apply(brokers=1, console={"enabled": True}, properties={"log.retention.bytes": 10 << 30, "auto.create.topics.enable": False})
+    properties = {"log.retention.bytes": 10 << 30, "auto.create.topics.enable": False}
+    release.apply(brokers=1, console={"enabled": True}, schemaRegistry={"enabled": True}, properties=properties)
     release.expect_nodes(3, 1)
     load = release.start_load()
     check(str(10 << 30) in thalweg("topic", "describe", "orders", "--format=json"), "a large number reaches the broker")
     address = kubernetes.get("pod/thalweg-1")["status"]["podIP"]
     check("<html" in call("curl", "--silent", "--fail", f"http://{address}:9644/"), "the console is on")
+    service = kubernetes.get("service/thalweg-bootstrap")["spec"]["clusterIP"]
+    check(call("curl", "--silent", "--fail", f"http://{service}:8081/subjects").strip() == "[]", "the schema registry is on")
     thalweg("rebalance", "plan")
 
     wait_for(lambda: evictions_allowed() == 1, "the budget allows one eviction")

@@ -31,6 +31,7 @@ def dev() -> None:
     with project("compose.dev.yaml"):
         documented(DEV_UP)
         check_console("http://127.0.0.1:9644/")
+        check_schemas("thalweg", "http://127.0.0.1:18081")
         thalweg("thalweg", "doctor")
         load = start_load("thalweg")
         compose("kill")
@@ -57,6 +58,7 @@ def cluster() -> None:
         call("thalweg", "doctor")
         call("thalweg", "doctor", "listeners")
         check_console("http://127.0.0.1:9644/")
+        check_schemas("broker-1", "http://127.0.0.1:18083")
 
         load = start_load("broker-1")
         documented("docker compose exec broker-1 thalweg broker safe-to-restart broker-1")
@@ -96,6 +98,7 @@ def secured() -> None:
         thalweg("node-1", "doctor")
         load = start_load("node-1", create_user())
         check_console("https://127.0.0.1:9644/", ssl.create_default_context(cafile=ca_file()))
+        check_schemas("node-1")
         kill_each(SECURED_NODES, "node-1", load)
         wipe("node-1", "thalweg-secure")
         load.advance()
@@ -266,6 +269,15 @@ def check_broker_ids(ids: list[int]) -> None:
 def check_console(url: str, context: ssl.SSLContext | None = None) -> None:
     with urllib.request.urlopen(url, context=context, timeout=60) as page:
         check(page.headers.get_content_type() == "text/html", f"{url} serves the console")
+
+
+def check_schemas(service: str, published: str | None = None) -> None:
+    register = ["exec", "-T", service, "thalweg", "schema", "register", "notes-value", "-", "--type", "avro"]
+    call("docker", "compose", *register, stdin='"string"')
+    check("notes-value" in thalweg(service, "schema", "list"), "the registry lists the new subject")
+    if published:
+        with urllib.request.urlopen(f"{published}/subjects", timeout=60) as subjects:
+            check(json.load(subjects) == ["notes-value"], f"{published} serves the schema registry")
 
 
 def check_container_client(network: str, address: str, load: Load) -> None:

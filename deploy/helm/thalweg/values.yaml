@@ -64,6 +64,10 @@ console:
   # Host names that browsers may use over plain HTTP, besides localhost and IP addresses.
   hosts: []
 
+schemaRegistry:
+  # Serve it on port 8081 of the bootstrap Service. It needs TLS and a login with security.secretName.
+  enabled: false
+
 security:
   # A Secret with ca.pem, ca.key, admin.password and metrics.pem from `thalweg security init`. It turns on node certificates,
   # SASL_SSL, ACLs and HTTPS. Empty: no authentication.

@@ -19,7 +19,7 @@ spec:
     {{- /* A rule with an empty `from` would admit everyone. */}}
     {{- with $policy.clients }}
     - from: {{ toJson . }}
-      ports: [{port: 9092}]
+      ports: [{port: 9092}{{ if ($.Values.schemaRegistry).enabled }}, {port: 8081}{{ end }}]
     {{- end }}
     {{- with $policy.monitoring }}
     - from: {{ toJson . }}

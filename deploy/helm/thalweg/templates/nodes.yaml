@@ -99,6 +99,9 @@ spec:
             {{- with $console.hosts }}
             - {name: THALWEG_CONSOLE_HOSTS, value: {{ join "," . | quote }}}
             {{- end }}
+            {{- if (.Values.schemaRegistry).enabled }}
+            - {name: THALWEG_SCHEMA_REGISTRY_LISTEN, value: "0.0.0.0:8081"}
+            {{- end }}
             {{- if $secret }}
             {{- include "thalweg.adminVariables" . | nindent 12 }}
             {{- end }}
@@ -106,6 +109,9 @@ spec:
             - {name: kafka, containerPort: 9092}
             - {name: coordinator, containerPort: 9093}
             - {name: http, containerPort: 9644}
+            {{- if (.Values.schemaRegistry).enabled }}
+            - {name: schemas, containerPort: 8081}
+            {{- end }}
             {{- if (.Values.external).enabled }}
             - {name: external, containerPort: 9094}
             {{- end }}

@@ -27,3 +27,6 @@ spec:
   selector: {{ $labels }}
   ports:
     - {name: kafka, port: 9092}
+    {{- if (.Values.schemaRegistry).enabled }}
+    - {name: schemas, port: 8081}
+    {{- end }}
