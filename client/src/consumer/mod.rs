@@ -220,10 +220,12 @@ impl Consumer {
                 debug!(%error, "no fresh metadata");
             }
             self.find_starts().await?;
-            self.start_fetches();
             while let Ok(done) = self.fetched.try_recv() {
                 self.take_up(done)?;
             }
+            // Last, because a finished fetch frees its broker. If that fetch brought nothing, as after a seek, the wait
+            // below would begin with no fetch under way.
+            self.start_fetches();
             if let Some(set) = self.next_ready() {
                 // What comes next travels while the application works.
                 self.start_fetches();
