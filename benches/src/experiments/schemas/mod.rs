@@ -17,11 +17,11 @@ use super::{Bench, Node};
 use crate::aims::Aim;
 use crate::process::Processes;
 use crate::report::{Report, Table, progress};
-use crate::servers::{Thalweg, free_address};
+use crate::servers::{Thalweg, free_addresses};
 use crate::stats::{Series, number};
 
 pub fn run(bench: &Bench, node: &Node, report: &mut Report) -> Result<()> {
-    let (folder, address) = (tempfile::tempdir_in(&bench.dir)?, free_address()?);
+    let (folder, address) = (tempfile::tempdir_in(&bench.dir)?, free_addresses(1)?[0]);
     let mut command = Command::new(&node.binary);
     command.env("THALWEG_SCHEMA_REGISTRY_LISTEN", address.to_string());
     let (cluster, _) = Thalweg::start_as(command, folder.path(), &[])?;
