@@ -155,7 +155,7 @@ fn by_partition(report: &Report) -> Table {
 fn remarks(topic: &Topic) -> String {
     let empty = match topic.partitions.iter().filter(|one| !one.has_records()).count() {
         0 => None,
-        count if count == topic.partitions.len() => Some("ALL RECORDS ARE LOST".to_owned()),
+        count if count == topic.partitions.len() => Some("ALL RECORDS ARE LOST, if it had any".to_owned()),
         count => Some(format!("no records in {count} of {} partitions", topic.partitions.len())),
     };
     let newer = topic.newer_than_backup.then(|| "newer than the backup".to_owned());
