@@ -41,10 +41,12 @@ const FILES: &[(&str, &str)] = files![
     "pages/download.js",
     "pages/groups.js",
     "pages/overview.js",
+    "pages/produce.js",
     "pages/quotas.js",
     "pages/rebalance.js",
     "pages/record.js",
     "pages/records.js",
+    "pages/schemas.js",
     "pages/topics.js",
     "pages/transactions.js",
 ];

@@ -15,6 +15,7 @@ use thalweg_model::limits::STRING_BYTES_MAX;
 use super::command_line::CommandLine;
 use super::error::{ApiError, Result};
 use super::guard;
+use super::schemas::Schemas;
 use super::sessions::Link;
 use crate::admin::commands::Commands;
 
@@ -23,6 +24,7 @@ pub struct Call {
     pub parameters: Parameters,
     /// Connection flags; the value of a switch is empty.
     pub flags: Vec<(&'static str, String)>,
+    pub schemas: Schemas,
 }
 
 #[derive(Default, Serialize)]
@@ -39,6 +41,13 @@ impl Call {
     /// `verb` is a route's path, such as `topic/list`.
     pub fn command(&self, verb: &'static str, operand: Option<&str>) -> CommandLine {
         CommandLine::new(verb, operand, &self.flags)
+    }
+
+    /// For a command that uses the schema registry.
+    pub fn schema_command(&self, verb: &'static str, operand: Option<&str>) -> CommandLine {
+        let mut line = self.command(verb, operand);
+        line.option("--schema-registry", self.schemas.url());
+        line
     }
 
     pub fn admin(&self) -> Admin {
@@ -162,7 +171,9 @@ impl Parameters {
 
 fn scalar(name: &str, value: Value) -> Result<String> {
     match value {
-        Value::String(text) if text.len() > STRING_BYTES_MAX && matches!(name, "topic" | "group" | "id") => {
+        Value::String(text)
+            if text.len() > STRING_BYTES_MAX && matches!(name, "topic" | "group" | "id" | "subject") =>
+        {
             Err(ApiError::invalid(format!("{name} has {} bytes, and the limit is {STRING_BYTES_MAX}", text.len())))
         }
         Value::String(text) => Ok(text),

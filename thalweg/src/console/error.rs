@@ -5,6 +5,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use thalweg_client::{ClientError, ErrorCode};
+use thalweg_schema_registry::client::Error as RegistryError;
 
 use crate::admin::failure::{Failure, is_denial};
 
@@ -52,6 +53,19 @@ impl From<Failure> for ApiError {
 impl From<ClientError> for ApiError {
     fn from(error: ClientError) -> ApiError {
         if error.is_retriable() { ApiError::unavailable(error.to_string()) } else { Failure::from(error).into() }
+    }
+}
+
+/// Never the status 401: an outside registry refuses the console's login, and the user's session must go on.
+impl From<RegistryError> for ApiError {
+    fn from(error: RegistryError) -> ApiError {
+        let status = match error {
+            _ if error.is_not_found() => StatusCode::NOT_FOUND,
+            RegistryError::Refused { status: 403, .. } => StatusCode::FORBIDDEN,
+            RegistryError::Refused { status: 422, .. } | RegistryError::Invalid(_) => StatusCode::BAD_REQUEST,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        ApiError::new(status, Failure::from(error).message())
     }
 }
 

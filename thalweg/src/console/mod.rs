@@ -9,10 +9,11 @@ mod command_line;
 mod error;
 mod guard;
 mod routes;
+mod schemas;
 mod sessions;
 mod upstream;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -26,6 +27,7 @@ use axum::{Json, Router};
 use serde_json::json;
 use thalweg_broker::Broker;
 use thalweg_coordinator::Coordinator;
+use thalweg_schema_registry::{Caller, Registry};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -33,6 +35,8 @@ use tracing::{info, warn};
 
 use self::call::{Call, Input};
 use self::error::{ApiError, Result};
+pub use self::schemas::OutsideRegistry;
+use self::schemas::Schemas;
 use self::sessions::{Link, Sessions};
 use self::upstream::Upstream;
 
@@ -48,10 +52,22 @@ pub struct Settings {
     pub ca: Option<PathBuf>,
     /// The CA to trust without `ca`; without either, the system's.
     pub default_ca: Option<PathBuf>,
+    pub schemas: Option<LocalSchemas>,
+    /// Takes the place of the registry in `schemas`, whose permissions still apply.
+    pub outside_registry: Option<OutsideRegistry>,
 }
 
+/// The node's own schema registry.
+pub struct LocalSchemas {
+    pub registry: Registry,
+    pub caller: CallerOf,
+}
+
+/// The permissions of a user at an address. The user is `None` on a console without a login.
+pub type CallerOf = Arc<dyn Fn(Option<&str>, IpAddr) -> std::result::Result<Caller, String> + Send + Sync>;
+
 struct Console {
-    settings: Settings,
+    settings: Arc<Settings>,
     is_loopback: bool,
     upstream: Upstream,
     sessions: Mutex<Sessions>,
@@ -86,7 +102,7 @@ pub fn router(
         warn!(address = %settings.http_address, "the console has no login: anyone who reaches it can read and delete records");
     }
     let console = Arc::new(Console {
-        settings,
+        settings: Arc::new(settings),
         is_loopback,
         upstream,
         sessions: Mutex::default(),
@@ -160,7 +176,9 @@ impl Console {
                     link.client.admin().explain_any_broker().await?;
                 }
                 let parameters = input.parse(if has_plan { PLAN_ITEMS_MAX } else { ITEMS_MAX })?;
-                let mut call = Call { link, parameters, flags };
+                let user = login.as_ref().map(|login| login.user.clone());
+                let schemas = Schemas { settings: Arc::clone(&console.settings), user, peer: peer.ip() };
+                let mut call = Call { link, parameters, flags, schemas };
                 let reply = route.run(&mut call).await;
                 console.sessions().return_link(token.clone(), call.link);
                 Ok(Json(reply?).into_response())

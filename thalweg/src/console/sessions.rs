@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use thalweg_client::{Client, Consumer};
+use thalweg_schema_registry::client::Resolver;
 
 use super::upstream::Login;
 
@@ -33,12 +34,14 @@ pub struct Link {
     pub client: Client,
     /// Kept so that a live tail does not log in for each poll. The first reads only committed records.
     pub consumers: Option<[Consumer; 2]>,
+    /// The schemas that this user has read from that address.
+    pub resolver: Option<(IpAddr, Arc<Resolver>)>,
     opened: Instant,
 }
 
 impl Link {
     pub fn new(client: Client) -> Link {
-        Link { client, consumers: None, opened: Instant::now() }
+        Link { client, consumers: None, resolver: None, opened: Instant::now() }
     }
 }
 

@@ -37,6 +37,8 @@ const PATHS: &[(&str, &str, Role)] = &[
     ("", "schema_registry_password_file", Role::Input),
     ("", "schema_registry_ca", Role::Input),
     ("", "console_ca", Role::Input),
+    ("", "console_schema_registry_password_file", Role::Input),
+    ("", "console_schema_registry_ca", Role::Input),
     ("", "data_dir", Role::Directory),
     ("", "identity_dir", Role::Directory),
     ("", "dir", Role::Directory),

@@ -12,12 +12,13 @@ import { button, command, dialog, failure, fill, h, notices, toast } from "./dom
  * @param {Child} action.content
  * @param {(form: Record<string, string | undefined>) => Values} action.parameters empty fields are undefined
  * @param {boolean} [action.isDestructive]
+ * @param {boolean} [action.hasCommand] false if the command of the dry run would not do the same
  * @param {(data: Routes[R]) => Child} [action.preview] shows the dry run, which must succeed before the change
  * @param {(data: Routes[R]) => void} [action.done]
  * @param {(values: Values, show: (progress: Child) => void, closed: AbortSignal) => Promise<void>} [action.run] takes the place of the
  *   request, for work that has several steps and changes nothing; the dialog stays open
  */
-export function act(route, { title, verb, content, parameters, isDestructive, preview, done, run }) {
+export function act(route, { title, verb, content, parameters, isDestructive, hasCommand = true, preview, done, run }) {
   const [outcome, equivalent] = [h("div", "outcome"), h("div", "outcome")];
   const confirm = h("button", isDestructive ? "danger" : "primary", verb);
   const cancel = button("Close", () => element.close());
@@ -38,7 +39,7 @@ export function act(route, { title, verb, content, parameters, isDestructive, pr
       const reply = await post(route, { ...read(), password: undefined, dry_run: true });
       if (turn !== newest) return;
       fill(outcome, notices(reply.notes.filter((note) => !note.includes("--dry-run"))), preview?.(reply.data));
-      fill(equivalent, command(reply.command));
+      fill(equivalent, hasCommand && command(reply.command));
       confirm.disabled = false;
     } catch (error) {
       if (turn !== newest) return;

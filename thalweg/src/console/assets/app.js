@@ -8,6 +8,7 @@ import { groups } from "./pages/groups.js";
 import { overview } from "./pages/overview.js";
 import { quotas } from "./pages/quotas.js";
 import { rebalance } from "./pages/rebalance.js";
+import { schemas } from "./pages/schemas.js";
 import { topics } from "./pages/topics.js";
 import { transactions } from "./pages/transactions.js";
 import { leavePage } from "./panel.js";
@@ -16,6 +17,7 @@ import { leavePage } from "./panel.js";
 const SECTIONS = [
   { path: "", name: "Overview", key: "o", page: overview, needs: "describe", icon: "M1 8h3l2-5 4 10 2-5h3" },
   { path: "topics", name: "Topics", key: "t", page: topics, icon: "M2 4h12M2 8h8M2 12h10" },
+  { path: "schemas", name: "Schemas", key: "s", page: schemas, icon: "M6 2C3 2 5.5 8 2 8c3.5 0 1 6 4 6M10 2c3 0 .5 6 4 6-3.5 0-1 6-4 6" },
   { path: "groups", name: "Groups", key: "g", page: groups, icon: "M1 8h5M10 4H6v8h4M10 2h4v4h-4zM10 10h4v4h-4z" },
   { path: "brokers", name: "Brokers", key: "b", page: brokers, needs: "describe", icon: "M2 2.5h12v4H2zM2 9.5h12v4H2zM4.5 4.5h.1M4.5 11.5h.1" },
   { path: "rebalance", name: "Rebalancing", key: "r", page: rebalance, needs: "describe", icon: "M2 5h12l-3-3M14 11H2l3 3" },

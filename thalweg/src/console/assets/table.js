@@ -24,6 +24,14 @@ export const offset = (name, value) => ({ name, value, className: "figure" });
 /** @template T @param {Column<T>["show"]} show @returns {Column<T>} */
 export const controls = (show) => ({ name: "", show, className: "figure controls" });
 
+/** Pages count from 0. @param {number} page @param {number} last @param {(page: number) => unknown} turnTo @returns {Child} */
+export function pager(page, last, turnTo) {
+  const turn = (/** @type {string} */ label, /** @type {number} */ to) =>
+    h("button", { type: "button", ariaDisabled: String(to === page), onclick: () => turnTo(to) }, label);
+  const turns = [turn("Previous", Math.max(0, page - 1)), turn("Next", Math.min(last, page + 1))];
+  return (last > 0 || page > 0) && [muted(`Page ${count(page + 1)} of ${count(last + 1)}`), turns];
+}
+
 const collator = new Intl.Collator("en", { numeric: true });
 
 export class Table {
@@ -54,10 +62,7 @@ export class Table {
       const head = h("thead", "", h("tr", "", columns.map((column, index) => this.#header(column, index))));
       fill(this.#grid, h("table", "", head, h("tbody", "", lines)), !found.length && empty("Nothing matches the filter"));
       fill(this.#total, `${count(found.length)} of ${count(rows.length)}`);
-      const turn = (/** @type {string} */ label, /** @type {number} */ to) =>
-        h("button", { type: "button", ariaDisabled: String(to === page), onclick: () => this.#turnTo(to) }, label);
-      const turns = [turn("Previous", Math.max(0, page - 1)), turn("Next", Math.min(last, page + 1))];
-      fill(this.#pager, last > 0 && [muted(`Page ${page + 1} of ${last + 1}`), turns]);
+      fill(this.#pager, pager(page, last, (to) => this.#turnTo(to)));
     };
     this.#draw();
     return rows.length ? this.element : this.none;

@@ -27,7 +27,11 @@ type Segment = {
   rule: string; why: string; until_ms: Int64 | null;
 };
 type Cleaner = { partition: number; broker: number; cleaned_offset: Int64; dirty_bytes: number; why: string };
-type Field = { size: number; text: string | null; base64: string | null } | null;
+/** `json` is text, so that its numbers stay exact. */
+type Decoding = { id: number; json: string | null; error: string | null };
+type Field = { size: number; text: string | null; base64: string | null; schema?: Decoding } | null;
+type SubjectSummary = { subject: string; version: number | null; id: number | null; type: string | null };
+type DiffLine = { change: "added" | "removed" | "same"; text: string };
 type KafkaRecord = {
   partition: number; offset: Int64; time_ms: Int64; key: Field; value: Field;
   headers: { key: Field; value: Field }[]; truncated: boolean;
@@ -88,6 +92,12 @@ interface Routes {
   "topic/create": { topic: string }[];
   "topic/alter": null;
   "topic/delete": null;
+  "schema/subjects": { subjects: SubjectSummary[]; matching: number; total: number };
+  "schema/subject": {
+    topic: string | null; versions: number[]; compatibility: string | null; version: number; id: number; type: string; text: string;
+    references: { name: string; subject: string; version: number }[];
+  };
+  "schema/diff": { hunks: DiffLine[][] };
   "group/list": { group: string; state: string; type: string; members?: number; lag?: Int64 | null; time_lag_ms?: number | null }[];
   "group/delete": null;
   "group/lags": Record<string, Lag>;

@@ -11,6 +11,7 @@ mod link;
 mod quota;
 mod rebalance;
 mod records;
+mod schema;
 mod topic;
 mod txn;
 mod user;
@@ -57,7 +58,7 @@ async fn live_brokers(call: &Call) -> Result<Metadata> {
     Ok(call.link.client.fetch_brokers().await?)
 }
 
-static ROUTES: [Route; 45] = [
+static ROUTES: [Route; 48] = [
     route(Method::GET, "cluster/health", |call| Box::pin(cluster::health(call))),
     route(Method::GET, "cluster/brokers", |call| Box::pin(cluster::brokers(call))),
     route(Method::GET, "cluster/coordinators", |call| Box::pin(cluster::coordinators(call))),
@@ -76,6 +77,9 @@ static ROUTES: [Route; 45] = [
     route(Method::POST, "topic/alter", |call| Box::pin(topic::alter(call))),
     route(Method::POST, "topic/add-partitions", |call| Box::pin(topic::add_partitions(call))),
     route(Method::POST, "topic/delete", |call| Box::pin(topic::delete(call))),
+    route(Method::GET, "schema/subjects", |call| Box::pin(schema::subjects(call))),
+    route(Method::GET, "schema/subject", |call| Box::pin(schema::subject(call))),
+    route(Method::GET, "schema/diff", |call| Box::pin(schema::diff(call))),
     route(Method::GET, "group/list", |call| Box::pin(group::list(call))),
     route(Method::GET, "group/lags", |call| Box::pin(group::lags(call))),
     route(Method::GET, "group/lag-history", |call| Box::pin(group::lag_history(call))),
@@ -117,7 +121,10 @@ mod tests {
         };
         let handler = find(&format!(r#""{path}", \|call\| Box::pin\(([\w:]+)"#), &read("mod.rs")).remove(0);
         let (module, function) = handler.split_once("::").unwrap();
-        let source = read(&if module == "records" { "records/mod.rs".to_owned() } else { format!("{module}.rs") });
+        let source = read(&match module {
+            "records" | "schema" => format!("{module}/mod.rs"),
+            _ => format!("{module}.rs"),
+        });
         let body_of = |function: &str| find(&format!(r"(?s)fn {function}\((.*?)\n\}}"), &source).remove(0);
         let mut body = body_of(function);
         for helper in find(r"\b(read_\w+)\(call", &body) {

@@ -19,6 +19,22 @@ pub struct ConsoleSection {
     /// The CA of that listener's certificates [default: the cluster's, ssl.truststore.location, or else the system's]
     #[arg(id = "console_ca", long = "console-ca", env = "THALWEG_CONSOLE_CA", value_name = "FILE")]
     pub ca: Option<PathBuf>,
+    /// A schema registry that the console uses instead of the cluster's own
+    #[arg(id = "console_schema_registry", long = "console-schema-registry", value_name = "URL")]
+    #[arg(env = "THALWEG_CONSOLE_SCHEMA_REGISTRY", hide_env_values = true)]
+    pub schema_registry: Option<String>,
+    /// The console's user at that registry
+    #[arg(id = "console_schema_registry_user", long = "console-schema-registry-user", value_name = "NAME")]
+    #[arg(env = "THALWEG_CONSOLE_SCHEMA_REGISTRY_USER")]
+    pub schema_registry_user: Option<String>,
+    /// File with that user's password
+    #[arg(id = "console_schema_registry_password_file", long = "console-schema-registry-password-file")]
+    #[arg(env = "THALWEG_CONSOLE_SCHEMA_REGISTRY_PASSWORD_FILE", value_name = "FILE")]
+    pub schema_registry_password_file: Option<PathBuf>,
+    /// The CA of that registry's certificate [default: the system's]
+    #[arg(id = "console_schema_registry_ca", long = "console-schema-registry-ca", value_name = "FILE")]
+    #[arg(env = "THALWEG_CONSOLE_SCHEMA_REGISTRY_CA")]
+    pub schema_registry_ca: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, clap::ValueEnum)]
@@ -42,6 +58,10 @@ impl ConsoleSection {
             hosts: if self.hosts.is_empty() { other.hosts } else { self.hosts },
             listener: self.listener.or(other.listener),
             ca: self.ca.or(other.ca),
+            schema_registry: self.schema_registry.or(other.schema_registry),
+            schema_registry_user: self.schema_registry_user.or(other.schema_registry_user),
+            schema_registry_password_file: self.schema_registry_password_file.or(other.schema_registry_password_file),
+            schema_registry_ca: self.schema_registry_ca.or(other.schema_registry_ca),
         }
     }
 

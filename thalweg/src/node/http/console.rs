@@ -1,16 +1,23 @@
 //! Derives the web console's settings from a node's configuration.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use thalweg_broker::config::Properties;
+use thalweg_schema_registry::client::{Client, Options};
+use thalweg_security::Secret;
+use thalweg_security::tls::client_config;
 
-use crate::console::Settings;
+use crate::common::password_file::password_in;
+use crate::common::{file_argument, values};
+use crate::console::{OutsideRegistry, Settings};
 use crate::node::config::NodeConfig;
+use crate::node::config::console::ConsoleSection;
 use crate::node::identity;
 
 /// # Errors
-/// A property is not valid.
+/// A property or a setting for an outside schema registry is not valid.
 pub fn settings(config: &NodeConfig, properties: &Properties) -> Result<Settings> {
     let text = |key| properties.text(key).unwrap_or_default().0;
     let default_ca = if Path::new(text("ssl.keystore.location")) == identity::certificate_path(config) {
@@ -26,5 +33,40 @@ pub fn settings(config: &NodeConfig, properties: &Properties) -> Result<Settings
         listener: section.listener,
         ca: section.ca,
         default_ca,
+        schemas: None,
+        outside_registry: outside_registry(&config.console)?,
     })
 }
+
+fn outside_registry(section: &ConsoleSection) -> Result<Option<OutsideRegistry>> {
+    let (user, ca) = (&section.schema_registry_user, &section.schema_registry_ca);
+    let password_file = &section.schema_registry_password_file;
+    let Some(url) = &section.schema_registry else {
+        let is_unset = user.is_none() && password_file.is_none() && ca.is_none();
+        ensure!(is_unset, "the console has a login or CA for a schema registry, but no URL; add {FLAG}");
+        return Ok(None);
+    };
+    let mut options = Options::default();
+    options.timeout = REGISTRY_TIMEOUT;
+    options.login = match (user, password_file) {
+        (None, None) => None,
+        (Some(user), Some(file)) => {
+            let password = values::path(file.clone()).and_then(|file| password_in(&file));
+            Some((user.clone(), Secret::new(password.map_err(|cause| anyhow!("{FLAG}-password-file: {cause}"))?)))
+        }
+        _ => bail!("give both {FLAG}-user and {FLAG}-password-file"),
+    };
+    if let Some(ca) = ca {
+        let is_https = url.to_ascii_lowercase().starts_with("https:");
+        ensure!(is_https, "{FLAG}-ca is set, but the registry's URL does not start with https://");
+        let read = || -> Result<_> {
+            let ca = values::path(ca.clone()).map_err(|cause| anyhow!(cause))?;
+            Ok(client_config(Some(&file_argument::stored(&ca, file_argument::PEM_BYTES_MAX)?), None)?)
+        };
+        options.tls = Some(read().with_context(|| format!("{FLAG}-ca"))?);
+    }
+    Ok(Some(OutsideRegistry { client: Client::new(url, options).context(FLAG)?, url: url.clone() }))
+}
+
+const FLAG: &str = "--console-schema-registry";
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);

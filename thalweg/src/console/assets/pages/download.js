@@ -8,14 +8,17 @@ import { bytes, plural } from "../format.js";
 /** The browser holds the whole file until it is saved. */
 const BYTES_MAX = 256 << 20;
 
-/** @param {string} topic @param {{from?: string}} search @param {boolean} isFiltered */
-export function download(topic, search, isFiltered) {
+/** @param {string} topic @param {{from?: string}} search @param {boolean} isFiltered @param {boolean} hasSchemas */
+export function download(topic, search, isFiltered, hasSchemas) {
+  const hasCommand = !(isFiltered && hasSchemas);
   const from = input("from", { required: true, value: search.from ?? (isFiltered ? "earliest" : "-1000") });
   act("topic/download", {
     title: `Download records of ${topic}`,
     verb: "Download",
+    hasCommand,
     content: [
       h("p", "", prose(`Saves the ${isFiltered ? "matching " : ""}records as JSON lines, one partition after another. \`thalweg topic produce --json\` reads them.`)),
+      hasSchemas && h("p", "", "The file holds the encoded bytes, not the JSON that this page shows."),
       h("div", "row", [
         field("Start in each partition", from, "earliest, 123, -1000, 15m, or 2026-01-31T12:00Z"),
         field("Records at most", input("limit", { type: "number", min: "1", placeholder: "All" }), `A file holds at most ${bytes(BYTES_MAX)}`),
@@ -35,7 +38,7 @@ export function download(topic, search, isFiltered) {
         [position, count, size] = [{ cursor: data.cursor, until: data.ends }, count + data.count, size + part.size];
         if (!data.remaining || count >= limit) break;
         if (size >= BYTES_MAX) {
-          notes.add(`The file is incomplete: it stops at ${bytes(BYTES_MAX)}. The command below has no such limit.`);
+          notes.add(`The file is incomplete: it stops at ${bytes(BYTES_MAX)}.${hasCommand ? " The command below has no such limit." : ""}`);
           break;
         }
         show(h("p", { role: "status" }, `${plural(count, "record")} so far, ${bytes(size)} · ${plural(data.remaining, "offset")} left`));

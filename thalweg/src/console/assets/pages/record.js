@@ -1,15 +1,21 @@
-// One record: its JSON, text and hex views, and the form that produces one.
+// One record: its JSON, text and hex views.
 
-import { act, lines } from "../action.js";
 import { post } from "../api.js";
-import { badge, button, checkbox, copy, dialog, failure, field, fill, h, input, muted, notices, toast } from "../dom.js";
+import { badge, button, copy, dialog, failure, fill, h, muted, notices } from "../dom.js";
 import { bytes, sentence, time } from "../format.js";
 
 /** One line. @param {Field} part */
 export function preview(part, length = 200) {
   if (!part?.size) return h("em", "muted", part ? "empty" : "null");
-  return isText(part) ? part.text?.slice(0, length) : [h("span", "chip plain", "hex"), hex(bytesOf(part).subarray(0, length))];
+  const { schema } = part;
+  if (schema?.json) return [h("span", { className: "chip info", title: `Schema id ${schema.id}` }, `id ${schema.id}`), schema.json.slice(0, length)];
+  if (isText(part)) return part.text?.slice(0, length);
+  const chip = schema ? h("span", { className: "chip warn", title: rawReason(schema) }, "hex") : h("span", "chip plain", "hex");
+  return [chip, hex(bytesOf(part).subarray(0, length))];
 }
+
+/** Other binary data can start like a schema id. @param {Decoding} schema */
+const rawReason = ({ id, error }) => `Starts like a record of schema ${id}, but is not decoded: ${error}`;
 
 /** @type {Record<string, [Tone, string]>} */
 const OUTCOMES = {
@@ -59,7 +65,9 @@ function details({ time_ms, key, value, headers, truncated, transaction }) {
 function viewer(title, part) {
   if (!part?.size) return h("section", "", h("h3", "", title), preview(part));
   const text = part.text ?? new TextDecoder().decode(bytesOf(part));
-  const views = { ...(isJson(text) && { JSON: () => indented(text) }), Text: () => text, Hex: () => hexDump(bytesOf(part)) };
+  const { schema } = part;
+  const json = schema?.json ?? (isJson(text) ? text : null);
+  const views = { ...(json !== null && { JSON: () => indented(json) }), Text: () => text, Hex: () => hexDump(bytesOf(part)) };
   const content = h("pre", "");
   const choices = Object.entries(views).map(([name, render]) => {
     const choose = () => {
@@ -68,9 +76,11 @@ function viewer(title, part) {
     };
     return button(name, choose, "quiet", `${title} as ${name}`);
   });
-  choices.at(isText(part) ? 0 : -1)?.click();
+  choices.at(schema?.json || isText(part) ? 0 : -1)?.click();
   const tools = h("div", "actions", choices, button("Copy", () => copy(content), "quiet", `Copy ${title}`));
-  return h("section", "", h("header", "heading", h("h3", "", title), muted(bytes(part.size)), tools), content);
+  const source = schema?.json && h("a", { href: `#/schemas?id=${schema.id}` }, `Schema ${schema.id}`);
+  const header = h("header", "heading", h("h3", "", title), muted(bytes(part.size)), source, tools);
+  return h("section", "", header, schema?.error && notices([rawReason(schema)]), content);
 }
 
 /** @param {NonNullable<Field>} part */
@@ -93,7 +103,7 @@ function isJson(text) {
 
 /** Works on tokens, so that large numbers and repeated keys stay as they were written. @param {string} json */
 function indented(json) {
-  const tokens = json.match(/"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:]+/g) ?? [];
+  const tokens = json.match(/"[^"\\]*(?:\\.[^"\\]*)*"?|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:]+/g) ?? [];
   const isColored = tokens.length < 10_000;
   let depth = 0;
   const newline = (/** @type {number} */ level) => `\n${"  ".repeat(Math.min(level, 16))}`;
@@ -118,27 +128,4 @@ function hexDump(data) {
     rows.push(`${position.toString(16).padStart(6, "0")}  ${hex(row).padEnd(47)}  ${String.fromCharCode(...row).replace(/[^ -~]/g, ".")}`);
   }
   return rows.join("\n");
-}
-
-/** @param {string} topic */
-export function produce(topic) {
-  const partition = input("partition", { type: "number", min: "0", placeholder: "Chosen by key" });
-  act("topic/produce", {
-    title: `Produce to ${topic}`,
-    verb: "Produce",
-    content: [
-      h("div", "row", field("Key", input("key", { placeholder: "None" })), field("Partition", partition)),
-      field("Value", h("textarea", { name: "value", rows: 6, spellcheck: false })),
-      field("Headers", h("textarea", { name: "header", spellcheck: false }), "One NAME=VALUE per line"),
-      checkbox("tombstone", "Send a null value, which deletes the key from a compacted topic"),
-    ],
-    parameters: (form) => ({
-      ...form,
-      topic,
-      header: lines(form.header),
-      value: form.tombstone ? form.value : (form.value ?? ""),
-      tombstone: Boolean(form.tombstone),
-    }),
-    done: (written) => toast(`Written to partition ${written.partition} at offset ${written.offset}`),
-  });
 }

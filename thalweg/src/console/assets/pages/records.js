@@ -14,12 +14,13 @@ const ROWS_MAX = 500;
 export function records(topic) {
   const page = pageSignal();
   const tail = button("Live tail", () => search(tail.ariaPressed !== "true"));
-  const save = button("Download", () => form.reportValidity() && download(topic, parameters(), isFiltered(parameters())));
+  const save = button("Download", () => form.reportValidity() && download(topic, parameters(), isFiltered(parameters()), hasSchemas));
   const { form, parameters } = searchForm([tail, save]);
   const [notes, results, status, footer] = [h("div", ""), h("div", "records"), h("div", "pager"), h("div", "")];
   const element = card("", form, notes, results, status, footer);
   const table = new Table({ pageSize: ROWS_MAX });
   let current = new AbortController();
+  let hasSchemas = false;
 
   /** @param {boolean} isLive */
   function search(isLive) {
@@ -45,6 +46,7 @@ export function records(topic) {
         const isSettled = isLive && (await settle(rows, query, signal));
         rows = isLive ? [...data.records, ...rows].slice(0, ROWS_MAX) : [...rows, ...data.records].slice(-ROWS_MAX);
         scanned += data.scanned;
+        hasSchemas ||= data.records.some(({ key, value }) => key?.schema?.json || value?.schema?.json);
         if (position.since) skipped += Number(data.remaining);
         const isSearch = isFiltered(query);
         const none = empty(isLive ? "Waiting for records" : isSearch ? "No matching records" : "No records");
@@ -57,8 +59,9 @@ export function records(topic) {
         ];
         const more = button(isSearch ? "Continue search" : "Load more", () => element.ariaBusy === "true" || load({ cursor: data.cursor }));
         fill(status, muted(facts.filter(Boolean).join(" · ")), !isLive && data.remaining > 0 && more);
-        fill(notes, notices(reply.notes));
-        fill(footer, command(reply.command));
+        // The notes and the command depend on the schemas of the records that were read.
+        if (data.scanned || !scanned || reply.notes.length || notes.querySelector("[role=alert]")) fill(notes, notices(reply.notes));
+        if (data.scanned || !scanned) fill(footer, command(reply.command));
         if (isLive) poll(data.ends);
       } catch (error) {
         if (signal.aborted) return;

@@ -8,10 +8,11 @@ import { Feed, panel } from "../panel.js";
 import { affectsRecords, change, settings } from "../settings.js";
 import { Table, figure, offset, text } from "../table.js";
 import { GROUP_COLUMNS } from "./groups.js";
-import { produce } from "./record.js";
+import { produce } from "./produce.js";
 import { records } from "./records.js";
+import { subjectsOf } from "./schemas.js";
 
-const TABS = new Map(Object.entries({ records, partitions, consumers, configuration, retention }));
+const TABS = new Map(Object.entries({ records, partitions, consumers, schemas: subjectsOf, configuration, retention }));
 
 /** @param {string} [topic] */
 export function topics(topic, tab = "records") {

@@ -1,4 +1,6 @@
 //! One step of a download: whole records as the lines of `topic consume --json`, one partition after another.
+//!
+//! The filter sees decoded records, but the lines hold the raw bytes, so that they can be produced again.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -7,6 +9,7 @@ use std::time::Instant;
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Consumer, Offset, StartAt};
 
+use super::decoder::Decoder;
 use super::filter::{Filter, cost_bytes};
 use super::scan::{BYTES_BUDGET, TIME_BUDGET, TIME_MAX, too_slow};
 use crate::admin::failure::Failure;
@@ -26,6 +29,7 @@ impl Lines {
         consumer: &mut Consumer,
         topic: &str,
         filter: &Filter,
+        decoder: &mut Decoder,
         limit: u64,
         unread: &mut BTreeMap<i32, Range<i64>>,
     ) -> Result<Lines> {
@@ -50,7 +54,7 @@ impl Lines {
                     }
                     range.start = record.offset.0 + 1;
                     lines.scanned_bytes += cost_bytes(&record);
-                    if filter.matches(&record) {
+                    if filter.is_empty() || filter.select(&record, decoder).await.is_some() {
                         let printed = Printed {
                             topic,
                             partition: *partition,
@@ -63,7 +67,7 @@ impl Lines {
                         print_json(&mut lines.text, &printed).map_err(Failure::from)?;
                         lines.count += 1;
                     }
-                    if lines.count >= limit || lines.is_full() || started.elapsed() >= TIME_BUDGET {
+                    if lines.count >= limit || lines.is_full(decoder) || started.elapsed() >= TIME_BUDGET {
                         break 'partitions;
                     }
                 }
@@ -74,8 +78,8 @@ impl Lines {
         Ok(lines)
     }
 
-    fn is_full(&self) -> bool {
-        self.text.len() >= TEXT_BYTES_BUDGET || self.scanned_bytes >= BYTES_BUDGET
+    fn is_full(&self, decoder: &Decoder) -> bool {
+        self.text.len() >= TEXT_BYTES_BUDGET || self.scanned_bytes + decoder.json_bytes >= BYTES_BUDGET
     }
 }
 

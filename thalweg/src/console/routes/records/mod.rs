@@ -1,5 +1,7 @@
 //! Reading, searching and writing records.
 
+mod decoder;
+mod encoder;
 mod filter;
 mod lines;
 mod page;
@@ -16,6 +18,8 @@ use thalweg_client::{
     Client, Consumer, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, Producer, ProducerConfig, ProducerRecord,
 };
 
+use self::decoder::Decoder;
+use self::encoder::Encoder;
 use self::filter::Filter;
 use self::lines::Lines;
 use self::page::{Direction, Page};
@@ -38,7 +42,7 @@ pub async fn consume(call: &mut Call) -> Result<Reply> {
     let direction = if search.from.is_some() { Direction::Forward } else { Direction::Backward };
     let newest = if search.filter.is_empty() { Position::By(-(limit as i64)) } else { Position::Earliest };
     let from = if since.is_empty() { search.from.unwrap_or(newest) } else { Position::Latest };
-    let command = search.command(call, from, since.is_empty());
+    let (stops_at_end, mut decoder) = (since.is_empty(), Decoder::new(call));
 
     let client = &call.link.client;
     let bounds = search.bounds(client, &mut notes).await?;
@@ -55,11 +59,12 @@ pub async fn consume(call: &mut Call) -> Result<Reply> {
         unread.insert(index, range);
     }
     let stable_ends = client.list_offsets(&latest, Isolation::ReadCommitted).await?;
-    let scan = Scan {
+    let mut scan = Scan {
         topic: &search.topic,
         direction,
         limit,
         filter: &search.filter,
+        decoder: &mut decoder,
         includes_aborted: !search.is_committed,
         stable_ends: stable_ends.iter().map(|(tp, listed)| (tp.partition.0, listed.offset.0)).collect(),
     };
@@ -81,7 +86,8 @@ pub async fn consume(call: &mut Call) -> Result<Reply> {
         "scanned": scanned.record_count,
         "partial": scanned.is_partial,
     });
-    Ok(Reply { data, command: Some(command), notes })
+    notes.extend(decoder.note());
+    Ok(Reply { data, command: Some(search.command(call, from, stops_at_end, decoder.has_decoded())), notes })
 }
 
 /// Reads forward, up to the ends that the first step has found.
@@ -94,11 +100,12 @@ pub async fn download(call: &mut Call) -> Result<Reply> {
         return Err(ApiError::invalid("limit must be at least 1"));
     }
     let head = limit.map(|limit| format!(" | head -n {limit}")).unwrap_or_default();
-    let command = Some(search.command(call, search.from.unwrap_or(Position::Earliest), true) + &head);
+    let command = Some(search.command(call, search.from.unwrap_or(Position::Earliest), true, false) + &head);
     if is_dry_run {
         return Ok(Reply { command, ..Reply::default() });
     }
 
+    let mut decoder = Decoder::new(call);
     let (client, is_first_step, mut unread) = (&call.link.client, until.is_empty(), BTreeMap::new());
     for (tp, Bounds { log_start, offsets }) in search.bounds(client, &mut notes).await? {
         let index = tp.partition.0;
@@ -110,7 +117,8 @@ pub async fn download(call: &mut Call) -> Result<Reply> {
     }
     let mut consumers = call.link.consumers.take().map_or_else(|| new_consumers(client), Ok)?;
     let consumer = &mut consumers[usize::from(!search.is_committed)];
-    let lines = Lines::read(consumer, &search.topic, &search.filter, limit.unwrap_or(u64::MAX), &mut unread).await?;
+    let limit = limit.unwrap_or(u64::MAX);
+    let lines = Lines::read(consumer, &search.topic, &search.filter, &mut decoder, limit, &mut unread).await?;
     call.link.consumers = Some(consumers);
 
     search.cursor.extend(unread.iter().map(|(partition, range)| (*partition, range.start)));
@@ -121,7 +129,9 @@ pub async fn download(call: &mut Call) -> Result<Reply> {
         "ends": cursor_text(&until),
         "remaining": remaining(&unread),
     });
-    Ok(Reply { data, command, notes })
+    notes.extend(decoder.note());
+    // No command selects by the decoded records and prints the raw ones.
+    Ok(Reply { data, command: command.filter(|_| !decoder.has_decoded()), notes })
 }
 
 fn read_search(call: &mut Call) -> Result<Search> {
@@ -130,7 +140,7 @@ fn read_search(call: &mut Call) -> Result<Search> {
         topic: parameters.required("topic")?,
         partition: parameters.parsed("partition")?,
         from: parameters.parsed("from")?,
-        filter: Filter::new(parameters.text("key")?, parameters.text("contains")?, parameters.parsed("where")?)?,
+        filter: Filter::new(parameters.text("key")?, parameters.text("contains")?, parameters.text("where")?)?,
         is_committed: parameters.switch("committed")?,
         cursor: parse_cursor(parameters.text("cursor")?)?,
     })
@@ -177,18 +187,27 @@ pub async fn produce(call: &mut Call) -> Result<Reply> {
     let parameters = &mut call.parameters;
     let (topic, partition) = (parameters.required("topic")?, parameters.parsed::<i32>("partition")?);
     let (key, value, headers) = (parameters.text("key")?, parameters.text("value")?, parameters.list("header")?);
+    let key_encoder = Encoder::new("key", parameters.text("key_schema")?, parameters.text("key_message")?)?;
+    let value_encoder = Encoder::new("value", parameters.text("value_schema")?, parameters.text("value_message")?)?;
     let (is_tombstone, is_dry_run) = (parameters.switch("tombstone")?, parameters.switch("dry_run")?);
     parameters.finish()?;
     if is_tombstone == value.is_some() {
         return Err(ApiError::invalid("give either a value or tombstone"));
     }
-    let mut line = call.command("topic/produce", Some(&topic));
+    // A null stays null.
+    let (key_encoder, value_encoder) = (key_encoder.filter(|_| key.is_some()), value_encoder.filter(|_| !is_tombstone));
+    let command = if key_encoder.is_some() || value_encoder.is_some() { Call::schema_command } else { Call::command };
+    let mut line = command(call, "topic/produce", Some(&topic));
     line.option("-p", partition);
     line.option("--key", &key);
     line.option("--header", &headers);
     line.option("--value", [value.as_deref().unwrap_or_default()]);
     line.switch("--null-empty", is_tombstone);
-    let (key, value) = (key.map(Into::into), value.map(Into::into));
+    let mut bytes = async |text: Option<String>, encoder: Option<Encoder>| match (text, encoder) {
+        (Some(json), Some(encoder)) => encoder.encode(&call.schemas, &json, &mut line).await.map(Some),
+        (text, _) => Ok(text.map(Into::into)),
+    };
+    let (key, value) = (bytes(key, key_encoder).await?, bytes(value, value_encoder).await?);
     let mut record = ProducerRecord { partition, key, value, ..ProducerRecord::new(topic) };
     for header in &headers {
         let (name, value) = header.split_once('=').ok_or_else(|| ApiError::invalid("write a header as NAME=VALUE"))?;

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Consumer, Offset, Record, RecordSet, StartAt};
 
-use super::filter::{Filter, cost_bytes};
+use super::decoder::{Decoded, Decoder};
+use super::filter::{Filter, Match, cost_bytes};
 use super::page::{Direction, Found, Page};
 use crate::common::text::{as_base64, as_text};
 use crate::console::error::{ApiError, Result};
@@ -18,6 +19,7 @@ pub struct Scan<'a> {
     pub direction: Direction,
     pub limit: usize,
     pub filter: &'a Filter,
+    pub decoder: &'a mut Decoder,
     pub includes_aborted: bool,
     /// The last stable offset of each partition. Brokers report the outcome of a transaction only below it.
     pub stable_ends: BTreeMap<i32, i64>,
@@ -41,7 +43,7 @@ struct Window {
 
 impl Scan<'_> {
     /// The first consumer reads the stable offsets with `read_committed`, and the second the others.
-    pub async fn fill(&self, consumers: &mut [Consumer; 2], page: &mut Page<Value>) -> Result<Scanned> {
+    pub async fn fill(&mut self, consumers: &mut [Consumer; 2], page: &mut Page<Value>) -> Result<Scanned> {
         let (started, mut scanned) = (Instant::now(), Scanned::default());
         let unread = page.unread.iter().filter(|(_, range)| !range.is_empty());
         let first_count = (self.limit / unread.clone().count().max(1) + 1) as i64;
@@ -87,7 +89,7 @@ impl Scan<'_> {
 
     /// Takes the windows that it has read to their end out of `open`.
     async fn read(
-        &self,
+        &mut self,
         consumer: &mut Consumer,
         open: &mut BTreeMap<i32, Window>,
         deadline: Instant,
@@ -114,11 +116,12 @@ impl Scan<'_> {
                 if Instant::now() >= deadline {
                     break 'polls;
                 }
-                let bytes = cost_bytes(&record);
+                let json_bytes_before = self.decoder.json_bytes;
+                self.collect(window, &set, &record).await;
+                let bytes = cost_bytes(&record) + self.decoder.json_bytes - json_bytes_before;
                 window.bytes += bytes;
                 scanned.bytes += bytes;
                 scanned.record_count += 1;
-                self.collect(window, &set, &record);
             }
             if next_offset >= window.offsets.end {
                 consumer.pause(&tp)?;
@@ -130,17 +133,17 @@ impl Scan<'_> {
     }
 
     /// `record` is the one that `set` has returned last.
-    fn collect(&self, window: &mut Window, set: &RecordSet, record: &Record) {
-        let is_match = window.offsets.contains(&record.offset.0) && self.filter.matches(record);
+    async fn collect(&mut self, window: &mut Window, set: &RecordSet, record: &Record) {
         let is_full = window.matches.len() > self.limit;
-        if !is_match || (is_full && self.direction == Direction::Forward) {
+        if !window.offsets.contains(&record.offset.0) || (is_full && self.direction == Direction::Forward) {
             return;
         }
+        let Some(found) = self.filter.select(record, self.decoder).await else { return };
         if is_full {
             window.matches.pop_front();
         }
         let bytes_max = if self.limit == 1 { FIELD_BYTES_MAX } else { PREVIEW_BYTES };
-        let mut value = record_value(set.tp.partition.0, record, bytes_max);
+        let mut value = record_value(set.tp.partition.0, record, &found, bytes_max);
         value["transaction"] = json!(set.transactional_producer().map(|producer| {
             let state = match (window.is_stable, set.is_aborted()) {
                 (false, _) => PENDING,
@@ -157,8 +160,8 @@ pub fn too_slow() -> ApiError {
     ApiError::unavailable("the leaders sent too few records in time; check the cluster's health")
 }
 
-/// The key, the value and all headers together are each cut to `bytes_max`.
-fn record_value(partition: i32, record: &Record, bytes_max: usize) -> Value {
+/// The key, the value, their JSON and all headers together are each cut to `bytes_max`.
+fn record_value(partition: i32, record: &Record, found: &Match, bytes_max: usize) -> Value {
     let header_count = record.headers.iter().count();
     let shown_count = header_count.min(bytes_max / 256).min(HEADERS_MAX);
     let mut is_truncated = shown_count < header_count;
@@ -178,7 +181,15 @@ fn record_value(partition: i32, record: &Record, bytes_max: usize) -> Value {
     let headers: Value = (record.headers.iter().take(shown_count))
         .map(|header| json!({ "key": field(Some(&header.key), each), "value": field(header.value.as_deref(), each) }))
         .collect();
-    let (key, value) = (field(record.key.as_deref(), bytes_max), field(record.value.as_deref(), bytes_max));
+    let (mut key, mut value) = (field(record.key.as_deref(), bytes_max), field(record.value.as_deref(), bytes_max));
+    for (part, decoded) in [(&mut key, &found.key), (&mut value, &found.value)] {
+        let Some(Decoded { id, json }) = decoded else { continue };
+        let (Ok(text) | Err(text)) = json;
+        let end = (0..=text.len().min(bytes_max)).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
+        is_truncated |= end < text.len();
+        let (json, error) = if json.is_ok() { (Some(&text[..end]), None) } else { (None, Some(&text[..end])) };
+        part["schema"] = json!({ "id": id, "json": json, "error": error });
+    }
     json!({
         "partition": partition,
         "offset": record.offset.0,

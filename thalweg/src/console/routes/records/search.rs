@@ -68,7 +68,7 @@ impl Search {
     }
 
     /// Without `stops_at_end`, the command waits for new records.
-    pub fn command(&self, call: &Call, from: Position, stops_at_end: bool) -> String {
+    pub fn command(&self, call: &Call, from: Position, stops_at_end: bool, is_decoded: bool) -> String {
         let start = match from {
             Position::Earliest => "beginning".to_owned(),
             Position::Latest | Position::By(0..) => "end".to_owned(),
@@ -77,13 +77,14 @@ impl Search {
             Position::Time(time) => format!("@{}", time.0),
             Position::Ago(ms) => format!("@{}", time::now().0.saturating_sub(ms)),
         };
-        let mut line = call.command("topic/consume", Some(&self.topic));
+        let command = if is_decoded { Call::schema_command } else { Call::command };
+        let mut line = command(call, "topic/consume", Some(&self.topic));
         line.option("-p", self.partition);
         line.switch("-e", stops_at_end);
         line.option("--offset", [start]);
         line.switch("--committed", self.is_committed);
         line.switch("--json", true);
-        line.text() + &self.filter.pipeline()
+        self.filter.command(line, is_decoded)
     }
 }
 

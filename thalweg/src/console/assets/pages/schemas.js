@@ -1,0 +1,133 @@
+// The list of subjects, one subject's versions, and the differences between two.
+
+import { get } from "../api.js";
+import { address, command, empty, failure, field, fill, h, heading, input, link, muted, notices, select, stats } from "../dom.js";
+import { NONE, count } from "../format.js";
+import { card, pageSignal } from "../panel.js";
+import { Table, pager } from "../table.js";
+
+const PAGE_SIZE = 50;
+/** @type {Record<string, string>} */
+const FORMATS = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" };
+
+/** @param {string} [subject] @param {string} [version] */
+export function schemas(subject, version) {
+  if (subject) return [heading(subject, null, "schemas"), details(subject, version)];
+  const id = new URLSearchParams(location.hash.split("?")[1]).get("id");
+  if (id) return [heading(`Schema ${id}`, null, "schemas"), list({ id }, empty("No subject has this schema", "Its versions may have been deleted."))];
+  return [heading("Schemas"), list({}, empty("No subjects", "Serializers register their schemas, and so does thalweg schema register."), true)];
+}
+
+/** @param {string} topic */
+export function subjectsOf(topic) {
+  return list({ topic }, empty("This topic has no subjects", `Their names would be ${topic}-key and ${topic}-value.`));
+}
+
+/** The node searches and pages, because there can be 100,000. @param {Record<string, string>} query @param {Child} none */
+function list(query, none, hasFilter = false) {
+  const filter = input("filter", { type: "search", placeholder: "Filter subjects", ariaLabel: "Filter subjects" });
+  const [total, body, table] = [muted(""), h("div", ""), new Table({ none: empty("Nothing matches the filter") })];
+  const element = card("", hasFilter && h("div", "toolbar", filter, total), body);
+  const load = loader(element, body);
+  /** @param {number} page @returns {Promise<void>} */
+  const turnTo = (page) =>
+    load("schema/subjects", { ...query, contains: filter.value, skip: String(page * PAGE_SIZE) }, (data) => {
+      const last = Math.max(0, Math.ceil(data.matching / PAGE_SIZE) - 1);
+      fill(total, `${count(data.matching)} of ${count(data.total)}`);
+      if (!data.total) return none;
+      return [
+        table.show(data.subjects, [
+          { name: "Subject", show: ({ subject, version }) => versionLink(subject, query.id ? version : null) },
+          { name: "Format", show: ({ type }) => type && formatName(type) },
+          { name: query.id ? "Version" : "Latest version", show: (row) => row.version, className: "figure" },
+          { name: "Schema id", show: (row) => row.id, className: "figure" },
+        ]),
+        h("div", "pager", pager(page, last, turnTo)),
+      ];
+    });
+  let timer = 0;
+  filter.oninput = () => {
+    clearTimeout(timer);
+    element.ariaBusy = "true";
+    timer = setTimeout(turnTo, 200, 0);
+  };
+  turnTo(0);
+  return element;
+}
+
+/** @param {string} subject @param {string} [version] */
+function details(subject, version) {
+  const [body, changes] = [h("div", ""), h("div", "outcome")];
+  const element = card("", body);
+  loader(element, body)("schema/subject", { subject, ...(version && { version }) }, (data) => {
+    const versions = [...new Set([...data.versions, data.version])].sort((a, b) => b - a);
+    const chosen = select("version", versions.map(String), String(data.version));
+    chosen.ariaLabel = "Version";
+    chosen.onchange = () => location.assign(address("schemas", subject, chosen.value));
+    if (versions.length > 1) fill(changes, differences(subject, data.version, versions));
+    return [
+      stats({
+        Version: [chosen, " ", muted(data.versions.includes(data.version) ? (data.version === versions[0] ? "latest" : "") : "deleted")],
+        "Schema id": data.id,
+        Format: formatName(data.type),
+        Compatibility: data.compatibility ?? NONE,
+        ...(data.topic && { Topic: link("topics", data.topic) }),
+      }),
+      new Table({ none: "" }).show(data.references, [
+        { name: "Reference", show: (row) => row.name, className: "mono" },
+        { name: "Subject", show: (row) => versionLink(row.subject, row.version) },
+        { name: "Version", show: (row) => row.version, className: "figure" },
+      ]),
+      h("div", "padded", h("pre", { tabIndex: 0, ariaLabel: "Schema text" }, data.text)),
+    ];
+  });
+  return [element, changes];
+}
+
+/** From the older to the newer version. @param {string} subject @param {number} version @param {number[]} versions newest first */
+function differences(subject, version, versions) {
+  const others = versions.filter((one) => one !== version);
+  const other = select("compare", others.map(String), String(others.find((one) => one < version) ?? others.at(-1)));
+  const body = h("div", "");
+  const element = card("Differences", h("div", "toolbar", field("Compare with version", other)), body);
+  const load = loader(element, body);
+  /** @param {DiffLine} line */
+  const show = ({ change, text }) => (change === "same" ? h("span", "", `  ${text}`) : change === "added" ? h("ins", "good", `+ ${text}`) : h("del", "bad", `- ${text}`));
+  const compare = () => {
+    const [from, to] = [Math.min(version, Number(other.value)), Math.max(version, Number(other.value))];
+    load("schema/diff", { subject, from: String(from), to: String(to) }, ({ hunks }) => {
+      if (!hunks.length) return empty(`Versions ${from} and ${to} differ at most in their layout`);
+      const lines = hunks.map((hunk, index) => [index > 0 && muted("  …"), hunk.map(show)]);
+      return h("div", "padded", muted(`From version ${from} to version ${to}`), h("pre", { className: "diff", tabIndex: 0, ariaLabel: "Differences" }, lines));
+    });
+  };
+  other.onchange = compare;
+  compare();
+  return element;
+}
+
+/** Fills `body` from the newest request. Schemas rarely change, so nothing is polled. @param {HTMLElement} element @param {HTMLElement} body */
+function loader(element, body) {
+  const signal = pageSignal();
+  let newest = 0;
+  fill(body, h("div", "empty", "Loading…"));
+  /** @template {keyof Routes} R @param {R} route @param {Record<string, string>} query @param {(data: Routes[R]) => Child} render */
+  async function load(route, query, render) {
+    const turn = ++newest;
+    element.ariaBusy = "true";
+    try {
+      const reply = await get(route, query, signal);
+      if (turn === newest) fill(body, notices(reply.notes), render(reply.data), command(reply.command));
+    } catch (error) {
+      if (turn === newest) fill(body, failure(error));
+    }
+    if (turn === newest) element.ariaBusy = "false";
+  }
+  return load;
+}
+
+/** @param {string} subject @param {number | null} version */
+const versionLink = (subject, version) => h("a", { href: address("schemas", subject, ...(version ? [String(version)] : [])) }, subject);
+
+/** @param {string} type */
+const formatName = (type) => FORMATS[type] ?? type;
