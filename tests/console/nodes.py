@@ -48,6 +48,7 @@ class Node:
     def start(self, *flags, verb="start", host="127.0.0.1"):
         words = [BINARY, verb, "--data-dir", "data", "--http", f"{host}:{self.port}", *flags]
         words += ["--stop-with-parent"] if verb == "start" else []
+        words += ["--schema-registry", "off"] if verb == "dev" and "--schema-registry" not in flags else []
         with self.log.open("w") as log:
             # `dev --secure` saves a profile.
             environment = {**os.environ, "XDG_CONFIG_HOME": self.directory.name}
@@ -60,6 +61,12 @@ class Node:
             return any(line.startswith("thalweg ") and " ready" in line for line in self.log.read_text().splitlines())
 
         until(is_ready, self.log.read_text)
+        return self
+
+    def stop(self):
+        self.process.terminate()
+        self.process.wait()
+        self.process.stdin.close()
         return self
 
     def kill(self):

@@ -111,7 +111,7 @@ class Login(unittest.TestCase):
         page.check("login")
         page.keys(PASSWORD, Keys.ENTER)
         page.see("public", "topic list")
-        self.assertEqual(page.text("aside nav").split(), ["Topics", "Groups", "Transactions"])
+        self.assertEqual(page.text("aside nav").split(), ["Topics", "Schemas", "Groups", "Transactions"])
         page.check("denied-overview")
         for path, text in {"topics": "public", "topics/public": "public record", "topics/public/partitions": "End offset", "groups/readers": "Committed"}.items():
             page.open(self.node, *path.split("/"))

@@ -24,8 +24,8 @@ class Pages(unittest.TestCase):
         page.open(self.node)
         page.see("The cluster is healthy", "0 topics", *(node.kafka for node in self.nodes), self.nodes[2].grpc)
         page.check("empty-overview")
-        texts = ["No topics", "No groups", "Configuration", "Nothing to move", "No transactions", "ACLs are off", "No quotas"]
-        for key, text in zip("tgbrxuq", texts, strict=True):
+        texts = ["No topics", "No subjects", "No groups", "Configuration", "Nothing to move", "No transactions", "ACLs are off", "No quotas"]
+        for key, text in zip("tsgbrxuq", texts, strict=True):
             page.keys("g", key)
             page.see(text)
             page.check(f"empty-{key}")
