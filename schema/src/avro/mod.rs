@@ -1,36 +1,86 @@
-//! PLACEHOLDER: replaced by the format's implementation.
-#![allow(clippy::unimplemented, unused_variables)]
+//! Avro schemas and their binary records.
+//!
+//! Source: the Apache Avro specification, 1.12. Where Apache Avro for Java accepts more, so does this module, because
+//! registries hold such schemas.
 
-use crate::{Incompatibility, Result, Source, Type, Value};
+mod binary;
+mod canonical;
+mod columns;
+mod compatibility;
+mod decimal;
+mod decode;
+mod encode;
+mod json;
+mod logical;
+mod model;
+mod parse;
+#[cfg(test)]
+mod tests;
 
-pub(crate) struct AvroSchema;
+use std::sync::OnceLock;
+
+use self::canonical::Numbers;
+use self::decode::Decoder;
+use self::model::Model;
+use crate::{Error, Incompatibility, Result, Source, Type, Value};
+
+pub(crate) struct AvroSchema {
+    /// Without white space and comments.
+    text: Box<str>,
+    model: Model,
+    value_type: OnceLock<Type>,
+}
 
 impl AvroSchema {
     pub(crate) fn parse(text: &str, references: &[Source<'_>]) -> Result<AvroSchema> {
-        unimplemented!()
+        let (text, model) = parse::parse(text, references).map_err(Error::InvalidSchema)?;
+        Ok(AvroSchema { text: text.into(), model, value_type: OnceLock::new() })
     }
+
     pub(crate) fn text(&self) -> String {
-        unimplemented!()
+        self.text.to_string()
     }
+
     pub(crate) fn identity(&self) -> Vec<u8> {
-        unimplemented!()
+        canonical::print(&self.text, &self.model, Numbers::ByValue).into_bytes()
     }
+
     pub(crate) fn normalized_text(&self) -> String {
-        unimplemented!()
+        canonical::print(&self.text, &self.model, Numbers::AsWritten)
     }
+
     pub(crate) fn incompatibilities(&self, writer: &AvroSchema) -> Vec<Incompatibility> {
-        unimplemented!()
+        compatibility::compare(&self.model, &writer.model)
     }
+
     pub(crate) fn to_json(&self, payload: &[u8]) -> Result<String> {
-        unimplemented!()
+        let decoded = Decoder::new(&self.model, payload).whole(|decoder| decoder.json(self.model.root, 0));
+        decoded.map_err(|fault| self.invalid_record(&fault))
     }
+
     pub(crate) fn to_value<'a>(&'a self, payload: &'a [u8]) -> Result<Value<'a>> {
-        unimplemented!()
+        let kind = self.cached_value_type();
+        let decoded = Decoder::new(&self.model, payload).whole(|decoder| decoder.value(self.model.root, kind, 0));
+        decoded.map_err(|fault| self.invalid_record(&fault))
     }
+
     pub(crate) fn encode(&self, json: &str) -> Result<Vec<u8>> {
-        unimplemented!()
+        let record = json::parse(json).map_err(|reason| Error::InvalidRecord(format!("the record {reason}")))?;
+        let payload = encode::record(&self.model, &record, json.len()).map_err(|fault| self.invalid_record(&fault))?;
+        // Defaults can make a record deeper or larger than the decoder's limits.
+        self.to_json(&payload)?;
+        Ok(payload)
     }
+
     pub(crate) fn value_type(&self) -> Type {
-        unimplemented!()
+        self.cached_value_type().clone()
+    }
+
+    fn cached_value_type(&self) -> &Type {
+        self.value_type.get_or_init(|| columns::value_type(&self.model))
+    }
+
+    fn invalid_record(&self, fault: &binary::Fault) -> Error {
+        Error::InvalidRecord(fault.describe(self.model.root_name()))
     }
 }
