@@ -1,5 +1,6 @@
 //! What the fuzz targets do with their bytes. Plain functions, so that stable tests replay the corpus through them.
 
+pub mod avro_targets;
 pub mod bucket_targets;
 pub mod counting_allocator;
 pub mod group_targets;
