@@ -8,6 +8,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request, StatusCode, header};
 use bytes::Bytes;
 use thalweg_security::Secret;
+use thalweg_security::oauth::TokenSource;
 use thalweg_security::tls::{client_config, provider};
 use tower::ServiceExt;
 use url::{Host, Url};
@@ -20,6 +21,8 @@ use crate::Caller;
 pub struct Options {
     /// The user and password for basic authentication.
     pub login: Option<(String, Secret)>,
+    /// For bearer authentication, if there is no `login`.
+    pub tokens: Option<TokenSource>,
     /// `None` trusts the system's CAs.
     pub tls: Option<Arc<rustls::ClientConfig>>,
     pub timeout: Duration,
@@ -27,13 +30,13 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Options {
-        Options { login: None, tls: None, timeout: Duration::from_secs(30) }
+        Options { login: None, tokens: None, tls: None, timeout: Duration::from_secs(30) }
     }
 }
 
 #[derive(Clone)]
 pub(super) enum Transport {
-    Http { client: reqwest::Client, login: Option<(String, Secret)> },
+    Http { client: reqwest::Client, login: Option<(String, Secret)>, tokens: Option<TokenSource> },
     Local { router: Router, caller: Caller },
 }
 
@@ -57,7 +60,7 @@ impl Transport {
         if is_loopback(url) {
             builder = builder.no_proxy();
         }
-        Ok(Transport::Http { client: builder.build().map_err(invalid)?, login: options.login })
+        Ok(Transport::Http { client: builder.build().map_err(invalid)?, login: options.login, tokens: options.tokens })
     }
 
     /// # Errors
@@ -69,10 +72,13 @@ impl Transport {
         body: Option<String>,
     ) -> Result<(StatusCode, Bytes), String> {
         match self {
-            Transport::Http { client, login } => {
+            Transport::Http { client, login, tokens } => {
                 let mut request = client.request(method, url).header(header::ACCEPT, MEDIA_TYPE);
                 if let Some((user, password)) = login {
                     request = request.basic_auth(user, Some(password.expose()));
+                } else if let Some(tokens) = tokens.clone() {
+                    let token = tokio::task::spawn_blocking(move || tokens.token()).await.map_err(root_cause)?;
+                    request = request.bearer_auth(token.map_err(|error| error.to_string())?.expose());
                 }
                 if let Some(body) = body {
                     request = request.header(header::CONTENT_TYPE, MEDIA_TYPE).body(body);

@@ -56,7 +56,7 @@ fn forget(command: Command, is_empty: &impl Fn(&std::ffi::OsStr) -> bool) -> Com
 
 /// Prefixes of the variables for client commands and for the build.
 const NOT_FOR_NODES: [&str; 9] =
-    ["BROKERS", "PROFILE", "TLS", "SASL_", "OAUTH_", "SCHEMA_REGISTRY_", "IDENTITY_DIR", "BIN", "CACHE"];
+    ["BROKERS", "PROFILE", "TLS", "SASL_", "OAUTH_", "SCHEMA_REGISTRY", "IDENTITY_DIR", "BIN", "CACHE"];
 
 #[cfg(test)]
 mod tests {

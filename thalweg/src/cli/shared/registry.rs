@@ -18,7 +18,7 @@ use crate::common::text::shell_word;
 /// Options of every verb that uses a schema registry.
 #[derive(Clone, Debug, Default, Args)]
 pub struct RegistryOptions {
-    /// The registry's URL [default: schema.registry.url of --command-config, THALWEG_SCHEMA_REGISTRY_URL, or the
+    /// The registry's URL [default: schema.registry.url of --command-config, THALWEG_SCHEMA_REGISTRY, or the
     /// cluster's own registry on port 8081]
     #[arg(long, value_name = "URL", help_heading = HEADING)]
     schema_registry: Option<String>,
@@ -81,7 +81,7 @@ impl RegistryOptions {
         };
         let of_file = connection.properties().map(Endpoint::from_properties).transpose()?.unwrap_or_default();
         let of_variables = Endpoint {
-            urls: variable("THALWEG_SCHEMA_REGISTRY_URL"),
+            urls: variable("THALWEG_SCHEMA_REGISTRY"),
             user: variable("THALWEG_SCHEMA_REGISTRY_USER"),
             password: variable("THALWEG_SCHEMA_REGISTRY_PASSWORD").map(Secret::new),
             ..Endpoint::default()
@@ -113,7 +113,7 @@ impl RegistryOptions {
         let mut options = connection.registry_options()?;
         let scheme = if options.tls.is_some() || own.tls.is_some() { "https" } else { "http" };
         if !self.schema_registry_cluster_login && (options.tls.is_none() || own.tls.is_some()) {
-            options.login = None;
+            (options.login, options.tokens) = (None, None);
         }
         options.tls = own.tls.clone().or(options.tls);
         let hosts = connection.bootstrap_hosts()?;
@@ -171,7 +171,7 @@ impl Cluster {
         let mut options = of_cluster.clone();
         options.login = own.login.clone().or(options.login);
         let mut probe = options.clone();
-        (probe.login, probe.timeout) = (None, options.timeout.min(PROBE_TIMEOUT));
+        (probe.login, probe.tokens, probe.timeout) = (None, None, options.timeout.min(PROBE_TIMEOUT));
         let client = Client::new(url, options)?;
         let id = match Client::new(url, probe)?.cluster_id().await {
             Err(Error::Refused { status: 401, .. }) => client.cluster_id().await?,

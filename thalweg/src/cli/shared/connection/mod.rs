@@ -62,12 +62,17 @@ impl Connection {
     /// # Errors
     /// Nobody answers; says which address was tried, for how long, and what to check.
     pub async fn open(&self) -> Result<Client, Failure> {
+        self.note_unused();
+        self.connect().await
+    }
+
+    /// Lists the settings of --command-config that neither the verb nor the connection takes.
+    pub fn note_unused(&self) {
         let mut file = self.command_config.clone().unwrap_or_default();
         for key in ["request.timeout.ms", "client.id"] {
-            file.take(key, |_| Ok(()))?;
+            let _ = file.take(key, |_| Ok(()));
         }
         file.note_unused();
-        self.connect().await
     }
 
     /// As [`Connection::open`], without the note about unused settings.

@@ -207,22 +207,33 @@ impl Credentials {
             return Ok(security);
         };
         let password = self.password(user)?;
-        let Some(url) = &self.oauth_token_url else { return Ok(security.sasl(mechanism, user, password)) };
+        Ok(match self.token_endpoint(user, &password)? {
+            Some(tokens) => security.oauth(tokens),
+            None => security.sasl(mechanism, user, password),
+        })
+    }
+
+    fn token_endpoint(&self, user: &str, secret: &str) -> Result<Option<TokenSource>, Failure> {
+        let Some(url) = &self.oauth_token_url else { return Ok(None) };
         let endpoint = url.parse::<OAuthEndpoint>().ok().filter(|endpoint| !endpoint.is_file());
         let endpoint = endpoint
             .ok_or_else(|| Failure::usage("--oauth-token-url takes an https: or http: URL without a password"))?;
-        Ok(security.oauth(TokenSource::client_credentials(endpoint, user, &password, self.oauth_scope.as_deref())))
+        Ok(Some(TokenSource::client_credentials(endpoint, user, secret, self.oauth_scope.as_deref())))
     }
 
-    /// For the cluster's own schema registry. An OAuth client's secret is not a password, and is left out.
+    /// For the cluster's own schema registry.
     pub fn for_registry(&self) -> Result<Options, Failure> {
         let mut options = Options::default();
         if self.uses_tls() {
             let tls = client_config(self.tls_ca.as_deref(), self.identity().as_ref());
             options.tls = Some(tls.map_err(|error| Failure::usage(error.to_string()))?);
         }
-        if let Some(user) = self.sasl_user.as_ref().filter(|_| !self.uses_oauth()) {
-            options.login = Some((user.clone(), Secret::new(self.password(user)?)));
+        if let Some(path) = &self.oauth_token_file {
+            options.tokens = Some(TokenSource::file(path));
+        } else if let Some(user) = &self.sasl_user {
+            let password = self.password(user)?;
+            options.tokens = self.token_endpoint(user, &password)?;
+            options.login = options.tokens.is_none().then(|| (user.clone(), Secret::new(password)));
         }
         Ok(options)
     }
