@@ -1,6 +1,7 @@
 //! A client for any registry with Confluent's REST API.
 
 mod error;
+pub mod import;
 mod resolver;
 mod transport;
 mod types;

@@ -1,0 +1,127 @@
+//! Makes the changes of a plan in the target registry.
+
+use std::sync::atomic::Ordering;
+
+use axum::http::Method;
+use futures_util::{StreamExt, stream};
+use serde_json::{Value, json};
+
+use super::{Import, Omission, Plan, REQUESTS_IN_FLIGHT, Scope, VersionKey, call, scope_name, scope_path};
+use crate::client::{Error, Result};
+
+/// What an import has changed. Another run completes one that failed or was stopped.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Outcome {
+    pub copied_count: usize,
+    pub deleted_count: usize,
+    pub config_count: usize,
+    /// What the target refused, in addition to the plan's omissions.
+    pub omissions: Vec<Omission>,
+    pub is_stopped: bool,
+    pub error: Option<Error>,
+    /// The target may still be in IMPORT mode.
+    pub restore_error: Option<Error>,
+}
+
+impl Import {
+    /// The target is in IMPORT mode meanwhile, so it gives none of the source's ids to a client. Unless
+    /// `keeps_import_mode`, the mode is READWRITE afterwards, also after an error or `stop`.
+    pub async fn apply(&self, plan: &Plan, keeps_import_mode: bool, stop: impl Future<Output = ()>) -> Outcome {
+        self.progress.store(0, Ordering::Relaxed);
+        let mut outcome = Outcome::default();
+        if let Some(conflict) = plan.conflicts.first() {
+            return Outcome { error: Some(Error::Invalid(conflict.clone())), ..outcome };
+        }
+        let mut scopes = plan.import_scopes.clone();
+        scopes.extend(keeps_import_mode.then_some(None));
+        let mut entered = Vec::new();
+        // This is never cancelled, because a late request could undo the restoration.
+        for scope in &scopes {
+            outcome.error = self.set_mode(scope, "IMPORT").await.err();
+            if !matches!(outcome.error, Some(Error::Refused { status: ..500, .. })) {
+                entered.push(scope);
+            }
+            if outcome.error.is_some() {
+                break;
+            }
+        }
+        if outcome.error.is_none() {
+            let copied = tokio::select! {
+                biased;
+                () = stop => None,
+                copied = self.copy(plan, &mut outcome) => Some(copied),
+            };
+            (outcome.is_stopped, outcome.error) = (copied.is_none(), copied.and_then(Result::err));
+        }
+        for scope in entered.into_iter().rev().filter(|_| !keeps_import_mode) {
+            if let Err(error) = self.set_mode(scope, "READWRITE").await {
+                return Outcome { restore_error: Some(error), ..outcome };
+            }
+        }
+        outcome
+    }
+
+    async fn copy(&self, plan: &Plan, outcome: &mut Outcome) -> Result<()> {
+        for round in &plan.rounds {
+            // The versions of one subject go in order.
+            let subjects = round.chunk_by(|a, b| a.subject == b.subject);
+            let subjects = subjects.map(|keys| Box::pin(stream::iter(keys).then(|key| self.register(plan, key))));
+            let mut results = stream::iter(subjects).flatten_unordered(REQUESTS_IN_FLIGHT);
+            while let Some(result) = results.next().await {
+                self.progress.fetch_add(1, Ordering::Relaxed);
+                match result? {
+                    None => outcome.copied_count += 1,
+                    Some(omission) => outcome.omissions.push(omission),
+                }
+            }
+        }
+        for key in &plan.deletions {
+            let path = ["subjects", &key.subject, "versions", &key.version.to_string()];
+            match call::<Value>(&self.target, Method::DELETE, &path, &[], None).await {
+                Ok(_) => outcome.deleted_count += 1,
+                Err(error) if error.is_not_found() => {}
+                Err(error @ Error::Refused { status: 422, .. }) => {
+                    outcome.omissions.push(Omission::detail(format!("the soft deletion of {key}: {error}")));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        for (scope, body) in &plan.configs {
+            match call::<Value>(&self.target, Method::PUT, &scope_path("config", scope), &[], Some(body)).await {
+                Ok(_) => outcome.config_count += 1,
+                Err(error @ Error::Refused { status: 422, .. }) => {
+                    outcome.omissions.push(Omission::detail(format!("the settings of {}: {error}", scope_name(scope))));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// `Some` if the target refuses only this version.
+    async fn register(&self, plan: &Plan, key: &VersionKey) -> Result<Option<Omission>> {
+        let id = plan.source.versions[key].id;
+        let mut body = json!(plan.source.schemas[&id]);
+        (body["id"], body["version"]) = (id.into(), key.version.into());
+        let path = ["subjects", &key.subject, "versions"];
+        let cause = match call::<Value>(&self.target, Method::POST, &path, &[], Some(&body)).await {
+            Ok(answer) if answer["id"] == id => return Ok(None),
+            Ok(answer) => format!("the registry answered with the id {}", answer["id"]),
+            Err(Error::Refused { code: INVALID_SCHEMA | INVALID_SUBJECT, message, .. }) => message,
+            Err(Error::Refused { status, code, message }) => {
+                return Err(Error::Refused { status, code, message: format!("{key} (id {id}): {message}") });
+            }
+            Err(error) => return Err(error),
+        };
+        Ok(Some(Omission::schema(format!("{key} (id {id}): {cause}"))))
+    }
+
+    async fn set_mode(&self, scope: &Scope, mode: &str) -> Result<()> {
+        let (path, body) = (scope_path("mode", scope), json!({ "mode": mode }));
+        call::<Value>(&self.target, Method::PUT, &path, &[("force", "true")], Some(&body)).await.map(drop)
+    }
+}
+
+const INVALID_SCHEMA: u32 = 42201;
+const INVALID_SUBJECT: u32 = 42208;

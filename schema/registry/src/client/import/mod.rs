@@ -1,0 +1,125 @@
+//! Copies one registry into another, with its ids and version numbers.
+
+mod apply;
+mod plan;
+mod snapshot;
+
+use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use axum::http::Method;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+pub use self::apply::Outcome;
+pub use self::plan::Plan;
+use super::{Client, Error, Result};
+
+pub struct Import {
+    source: Client,
+    target: Client,
+    progress: AtomicUsize,
+}
+
+/// Something of the source that is not copied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Omission {
+    pub message: String,
+    /// Whether a schema is missing, rather than a setting or an annotation.
+    pub is_schema: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct VersionKey {
+    subject: String,
+    version: i32,
+}
+
+impl Import {
+    pub fn new(source: Client, target: Client) -> Import {
+        Import { source, target, progress: AtomicUsize::new(0) }
+    }
+
+    /// Reads both registries, and changes neither.
+    ///
+    /// # Errors
+    /// A registry is unavailable or refuses the login.
+    pub async fn plan(&self) -> Result<Plan> {
+        // Without retries, so that a wrong address fails at once.
+        for client in [&self.target, &self.source] {
+            client.call::<Vec<String>>(Method::GET, &["subjects"], &[("limit", "1")], None).await?;
+        }
+        let mut source = snapshot::read(&self.source, &self.progress).await?;
+        let mut target = snapshot::read(&self.target, &self.progress).await?;
+        let scopes = source.scopes();
+        source.configs = snapshot::settings(&self.source, "config", &scopes).await?;
+        target.configs = snapshot::settings(&self.target, "config", &scopes).await?;
+        target.modes = snapshot::settings(&self.target, "mode", &scopes).await?;
+        let planned = tokio::task::spawn_blocking(move || Plan::new(source, &target)).await;
+        planned.map_err(|error| Error::Invalid(error.to_string()))
+    }
+
+    /// The versions that the running [`Import::plan`] has read, or that the running [`Import::apply`] has written.
+    pub fn progress(&self) -> usize {
+        self.progress.load(Ordering::Relaxed)
+    }
+}
+
+impl Omission {
+    fn schema(message: String) -> Omission {
+        Omission { message, is_schema: true }
+    }
+
+    fn detail(message: String) -> Omission {
+        Omission { message, is_schema: false }
+    }
+}
+
+impl fmt::Display for VersionKey {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "version {} of {}", self.version, self.subject)
+    }
+}
+
+/// A subject, or `None` for the whole registry.
+type Scope = Option<String>;
+
+fn scope_name(scope: &Scope) -> String {
+    scope.as_ref().map_or_else(|| "the registry".to_owned(), |subject| format!("subject {subject}"))
+}
+
+fn scope_path<'a>(route: &'a str, scope: &'a Scope) -> Vec<&'a str> {
+    [route].into_iter().chain(scope.as_deref()).collect()
+}
+
+/// Repeats a request through a failover or a rate limit. Every request of an import is idempotent.
+async fn call<T: DeserializeOwned>(
+    client: &Client,
+    method: Method,
+    path: &[&str],
+    query: &[(&str, &str)],
+    body: Option<&Value>,
+) -> Result<T> {
+    let mut retries = 0;
+    loop {
+        let result = client.call(method.clone(), path, query, body).await;
+        let retries_max = match &result {
+            Err(Error::Refused { status: 429, .. }) => RATE_LIMIT_RETRIES,
+            Err(Error::Unreachable(_) | Error::Refused { status: 500.., .. }) => RETRIES,
+            _ => 0,
+        };
+        if retries >= retries_max {
+            return result;
+        }
+        drop(result);
+        tokio::time::sleep(FIRST_BACKOFF * (1 << retries.min(RETRIES))).await;
+        retries += 1;
+    }
+}
+
+const REQUESTS_IN_FLIGHT: usize = 16;
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+const RETRIES: u32 = 6;
+const RATE_LIMIT_RETRIES: u32 = 30;
