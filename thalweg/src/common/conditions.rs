@@ -8,10 +8,10 @@ use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess,
 use serde_json::{Number, Value, json};
 
 /// All must hold. A value that is not JSON matches none, and a missing field counts as null.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Conditions(Vec<Condition>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Condition {
     /// Strings for the fields of objects, and numbers for the items of arrays.
     path: Vec<Value>,

@@ -1,13 +1,17 @@
 //! A record as one line of JSON, for `topic consume --json`, `export` and the console's download, and back.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde::de::IgnoredAny;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::ser::{self, SerializeMap};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::value::RawValue;
 use thalweg_client::{Header, ProducerRecord, RecordHeaders, Timestamp};
+use thalweg_schema_registry::client::Decoded;
 
 use super::text::{as_base64, as_text};
 
@@ -34,15 +38,46 @@ struct JsonRecord<'a> {
     headers: Vec<Option<String>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     headers_base64: Vec<Option<String>>,
-    key: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key_base64: Option<String>,
-    payload: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    payload_base64: Option<String>,
+    #[serde(flatten)]
+    key: Part<'a>,
+    #[serde(flatten)]
+    payload: Part<'a>,
+}
+
+/// The fields for a key or a value.
+struct Part<'a> {
+    /// Of the content, its base64, its schema id and its error.
+    names: [&'static str; 4],
+    bytes: Option<&'a [u8]>,
+    decoded: &'a Decoded,
+}
+
+impl Serialize for Part<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let [name, base64_name, id_name, error_name] = self.names;
+        let mut fields = serializer.serialize_map(None)?;
+        if let Decoded::Json { id, json } = self.decoded {
+            fields.serialize_entry(name, serde_json::from_str::<&RawValue>(json).map_err(ser::Error::custom)?)?;
+            fields.serialize_entry(id_name, id)?;
+            return fields.end();
+        }
+        fields.serialize_entry(name, &as_text(self.bytes))?;
+        if let Some(encoded) = as_base64(self.bytes) {
+            fields.serialize_entry(base64_name, &encoded)?;
+        }
+        if let Decoded::Raw { reason, .. } = self.decoded {
+            fields.serialize_entry(error_name, reason)?;
+        }
+        fields.end()
+    }
 }
 
 pub fn print_json(out: &mut impl Write, record: &Printed) -> io::Result<()> {
+    print_decoded_json(out, record, &Decoded::Unframed, &Decoded::Unframed)
+}
+
+/// A decoded key or value is printed as JSON with its schema id. One that failed keeps its bytes and gets the reason.
+pub fn print_decoded_json(out: &mut impl Write, record: &Printed, key: &Decoded, value: &Decoded) -> io::Result<()> {
     let headers = record.headers.iter().flat_map(|header| {
         let value = as_text(header.value.as_deref()).map(str::to_owned);
         [Some(header.key_text().into_owned()), value]
@@ -59,10 +94,8 @@ pub fn print_json(out: &mut impl Write, record: &Printed) -> io::Result<()> {
         ts: record.timestamp,
         headers: headers.collect(),
         headers_base64,
-        key: as_text(record.key),
-        key_base64: as_base64(record.key),
-        payload: as_text(record.value),
-        payload_base64: as_base64(record.value),
+        key: Part { names: KEY_FIELDS, bytes: record.key, decoded: key },
+        payload: Part { names: PAYLOAD_FIELDS, bytes: record.value, decoded: value },
     };
     serde_json::to_writer(&mut *out, &json).map_err(io::Error::from)?;
     out.write_all(b"\n")
@@ -85,6 +118,10 @@ struct SavedRecord {
     payload_base64: Option<String>,
     #[serde(rename = "offset")]
     _offset: Option<IgnoredAny>,
+    #[serde(rename = "key_error")]
+    _key_error: Option<IgnoredAny>,
+    #[serde(rename = "payload_error")]
+    _payload_error: Option<IgnoredAny>,
     /// kcat prints this and the next.
     #[serde(rename = "tstype")]
     _tstype: Option<IgnoredAny>,
@@ -103,6 +140,11 @@ pub fn parse(line: &[u8]) -> Result<ProducerRecord, String> {
         return Err("expected one JSON object on each line, as `topic consume --json` prints them".to_owned());
     }
     let saved: SavedRecord = serde_json::from_slice(line).map_err(|error| {
+        if is_decoded(line) {
+            return "the record was printed with --decode, and lacks its bytes; print it without, or give only the \
+                    values to `thalweg topic produce --value-schema SCHEMA TOPIC`"
+                .to_owned();
+        }
         let hint = if error.is_eof() { "; each record must be complete and on one line" } else { "" };
         error.to_string().replace(" at line 1 column ", " at column ") + hint
     })?;
@@ -120,6 +162,11 @@ pub fn parse(line: &[u8]) -> Result<ProducerRecord, String> {
         headers: headers(saved.headers.unwrap_or_default(), saved.headers_base64.unwrap_or_default())?,
         timestamp: saved.ts.map(Timestamp),
     })
+}
+
+fn is_decoded(line: &[u8]) -> bool {
+    let fields = serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(line);
+    fields.is_ok_and(|fields| fields.keys().any(|name| name.ends_with("_schema_id")))
 }
 
 fn headers(texts: Vec<Option<String>>, encoded: Vec<Option<String>>) -> Result<Vec<Header>, String> {
@@ -148,6 +195,9 @@ fn bytes(name: &str, text: Option<String>, encoded: Option<String>) -> Result<Op
     }
 }
 
+const KEY_FIELDS: [&str; 4] = ["key", "key_base64", "key_schema_id", "key_error"];
+const PAYLOAD_FIELDS: [&str; 4] = ["payload", "payload_base64", "payload_schema_id", "payload_error"];
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -168,6 +218,7 @@ mod tests {
             (r#"{"value":"v"}"#, "unknown field `value`"),
             (r#"{"payload":{"a":1}}"#, "expected a string"),
             (r#"{"payload":"a","payload_base64":"YQ=="}"#, "both have a value"),
+            (r#"{"payload":"a","payload_schema_id":1}"#, "printed with --decode"),
             (r#"{"payload_base64":"?"}"#, "not base64"),
             (r#"{"payload":"a","headers":["a"]}"#, "a name as text"),
             (r#"{"payload":"a","headers_base64":[null,"YQ=="]}"#, "as long as"),

@@ -84,6 +84,13 @@ impl Printer {
         Ok(Printer::Words(words))
     }
 
+    pub fn shows_key(&self) -> bool {
+        match self {
+            Printer::Words(words) => words.contains(&Word::Key),
+            Printer::Json => true,
+        }
+    }
+
     pub fn print(&self, out: &mut impl Write, record: &Printed) -> io::Result<()> {
         match self {
             Printer::Words(words) => words.iter().try_for_each(|word| word.print(out, record)),

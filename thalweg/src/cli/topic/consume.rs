@@ -15,11 +15,13 @@ use thalweg_model::{ErrorCode, Offset, TopicPartition};
 
 use super::consume_share::Worker;
 use super::start::StartPoint;
+use super::view::{View, ViewOptions};
 use crate::admin::failure::Failure;
 use crate::admin::group::intent::refuse_share_id;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::note;
-use crate::cli::shared::record_format::{Printed, Printer};
+use crate::cli::shared::record_format::Printer;
+use crate::cli::shared::registry::RegistryOptions;
 use crate::cli::shared::stop::Stop;
 use crate::common::format::grouped;
 use crate::common::text::shell_word;
@@ -78,7 +80,11 @@ pub struct Consume {
     #[arg(short, long)]
     verbose: bool,
     #[command(flatten)]
+    view: ViewOptions,
+    #[command(flatten)]
     pub(super) connection: Connection,
+    #[command(flatten)]
+    registry: RegistryOptions,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -99,6 +105,7 @@ impl Consume {
         self.take_properties()?;
         let printer = self.printer()?;
         let (protocol, config) = (self.group_protocol()?, self.config()?);
+        let view = View::open(printer, &self.view, &self.registry, &self.connection).await?;
         let client = self.connection.open().await?;
         let mut topics = Vec::new();
         for topic in &self.topics {
@@ -106,7 +113,7 @@ impl Consume {
         }
         if let Some(group) = self.group.as_deref().filter(|_| self.share) {
             let (count_max, exits_when_drained) = (self.count.unwrap_or(u64::MAX), self.exit);
-            let worker = Worker { client: &client, group, topics: &topics, printer, count_max, exits_when_drained };
+            let mut worker = Worker { client: &client, group, topics: &topics, view, count_max, exits_when_drained };
             let start = self.offset.or(self.from_beginning.then_some(StartPoint::Beginning));
             worker.configure(start, self.committed, &self.connection.commands()).await?;
             return worker.run().await.map(|count| self.note_count(count));
@@ -128,7 +135,7 @@ impl Consume {
         }
         let mut reading = Reading {
             out: BufWriter::with_capacity(OUT_BYTES, io::stdout().lock()),
-            printer,
+            view,
             ends: self.exit.then(|| ends.into_iter().map(|(tp, log)| (tp, log.end)).collect()),
             left_count: self.count,
             printed_count: 0,
@@ -260,11 +267,17 @@ impl Consume {
 /// A consumption under way.
 struct Reading<W: Write> {
     out: W,
-    printer: Printer,
+    view: View,
     /// Where to stop, with `--exit`.
     ends: Option<BTreeMap<TopicPartition, Offset>>,
     left_count: Option<u64>,
     printed_count: u64,
+}
+
+/// What ends before the end of a set.
+enum Halt {
+    Partition,
+    Command(Result<(), Failure>),
 }
 
 impl<W: Write> Reading<W> {
@@ -293,13 +306,13 @@ impl<W: Write> Reading<W> {
                 let tp = set.tp.clone();
                 let first = set.first_offset();
                 // Flush before the next poll or the close, which commit the set in a group.
-                match self.print(set).and_then(|next| Ok(self.out.flush().map(|()| next)?)) {
+                match self.print(set, &mut stop).await.and_then(|next| Ok(self.out.flush().map(|()| next)?)) {
                     Ok(None) => {}
-                    Ok(Some(next)) => {
+                    Ok(Some((next, halt))) => {
                         // Stopped in the middle: the rest of the set is not printed and must not be stored.
                         let _ = consumer.seek(&tp, StartAt::Offset(next));
-                        if self.left_count == Some(0) {
-                            return Ok(());
+                        if let Halt::Command(result) = halt {
+                            return result;
                         }
                         let _ = consumer.pause(&tp);
                     }
@@ -315,32 +328,32 @@ impl<W: Write> Reading<W> {
         }
     }
 
-    /// Prints a set. `Some` if the count or the end was reached: the offset of the first record that was not printed.
-    fn print(&mut self, set: RecordSet) -> Result<Option<Offset>, Failure> {
+    /// Prints a set. `Some` has the offset of the first record that was not handled.
+    async fn print(&mut self, set: RecordSet, stop: &mut Stop) -> Result<Option<(Offset, Halt)>, Failure> {
         let tp = set.tp.clone();
         let end = self.ends.as_ref().and_then(|ends| ends.get(&tp).copied());
         for record in set {
             let record = record?;
             if end.is_some_and(|end| record.offset >= end) {
-                return Ok(Some(record.offset));
+                return Ok(Some((record.offset, Halt::Partition)));
             }
-            self.printer.print(
-                &mut self.out,
-                &Printed {
-                    topic: tp.topic.as_str(),
-                    partition: tp.partition.0,
-                    offset: record.offset.0,
-                    timestamp: record.timestamp.0,
-                    key: record.key.as_deref(),
-                    value: record.value.as_deref(),
-                    headers: &record.headers,
-                },
-            )?;
+            let decoded = tokio::select! {
+                biased;
+                decoded = self.view.decode(&tp, &record) => decoded,
+                () = stop.asked() => return Ok(Some((record.offset, Halt::Command(Ok(()))))),
+            };
+            let contents = match decoded {
+                Ok(contents) => contents,
+                Err(failure) => return Ok(Some((record.offset, Halt::Command(Err(failure))))),
+            };
+            if !self.view.print(&mut self.out, &tp, &record, &contents)? {
+                continue;
+            }
             self.printed_count += 1;
             if let Some(left) = &mut self.left_count {
                 *left -= 1;
                 if *left == 0 {
-                    return Ok(Some(record.offset.plus(1)));
+                    return Ok(Some((record.offset.plus(1), Halt::Command(Ok(())))));
                 }
             }
         }

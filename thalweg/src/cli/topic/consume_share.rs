@@ -8,11 +8,11 @@ use thalweg_client::{Acknowledge, Client, ShareConfig, ShareConsumer, ShareRecor
 use thalweg_model::ErrorCode;
 
 use super::start::StartPoint;
+use super::view::{Contents, View};
 use crate::admin::commands::Commands;
 use crate::admin::failure::Failure;
 use crate::admin::group::progress::Progress;
 use crate::cli::shared::output::note;
-use crate::cli::shared::record_format::{Printed, Printer};
 use crate::cli::shared::stop::Stop;
 use crate::common::text::{last_argument, shell_word};
 
@@ -20,7 +20,7 @@ pub(super) struct Worker<'a> {
     pub(super) client: &'a Client,
     pub(super) group: &'a str,
     pub(super) topics: &'a [TopicInfo],
-    pub(super) printer: Printer,
+    pub(super) view: View,
     pub(super) count_max: u64,
     pub(super) exits_when_drained: bool,
 }
@@ -84,7 +84,7 @@ impl Worker<'_> {
     }
 
     /// Returns how many records were printed.
-    pub(super) async fn run(&self) -> Result<u64, Failure> {
+    pub(super) async fn run(&mut self) -> Result<u64, Failure> {
         let mut config = ShareConfig::new(self.group, self.topics.iter().map(|topic| &topic.name));
         // A record that is acquired and not printed loses one of its delivery attempts.
         config.acquires_whole_batches = self.count_max == u64::MAX;
@@ -94,7 +94,7 @@ impl Worker<'_> {
         printed.and_then(|count| Ok(closed.map(|()| count)?))
     }
 
-    async fn work(&self, consumer: &mut ShareConsumer) -> Result<u64, Failure> {
+    async fn work(&mut self, consumer: &mut ShareConsumer) -> Result<u64, Failure> {
         let mut stop = Stop::listen()?;
         let mut printed_count = 0;
         while printed_count < self.count_max {
@@ -113,7 +113,21 @@ impl Worker<'_> {
                 break;
             }
             records.truncate(usize::try_from(left_count).unwrap_or(usize::MAX));
-            self.print(&records)?;
+            let mut contents = Vec::new();
+            let decode = async {
+                for ShareRecord { tp, record, .. } in &records {
+                    contents.push(self.view.decode(tp, record).await?);
+                }
+                Ok::<(), Failure>(())
+            };
+            let decoded = tokio::select! {
+                biased;
+                decoded = decode => decoded,
+                () = stop.asked() => break,
+            };
+            // Closing the consumer releases the records that were not decoded.
+            records.truncate(contents.len());
+            self.print(&records, &contents)?;
             printed_count += records.len() as u64;
             for record in &records {
                 consumer.acknowledge(record, Acknowledge::Accept);
@@ -121,23 +135,16 @@ impl Worker<'_> {
             if let Err(error) = consumer.commit().await {
                 note(&format!("warning: printed records may be delivered again: {error}"));
             }
+            decoded?;
         }
         Ok(printed_count)
     }
 
-    fn print(&self, records: &[ShareRecord]) -> io::Result<()> {
+    /// Prints the records that have contents.
+    fn print(&mut self, records: &[ShareRecord], contents: &[Contents]) -> io::Result<()> {
         let mut out = BufWriter::new(io::stdout().lock());
-        for ShareRecord { tp, record, .. } in records {
-            let printed = Printed {
-                topic: tp.topic.as_str(),
-                partition: tp.partition.0,
-                offset: record.offset.0,
-                timestamp: record.timestamp.0,
-                key: record.key.as_deref(),
-                value: record.value.as_deref(),
-                headers: &record.headers,
-            };
-            self.printer.print(&mut out, &printed)?;
+        for (ShareRecord { tp, record, .. }, contents) in records.iter().zip(contents) {
+            self.view.print(&mut out, tp, record, contents)?;
         }
         out.flush()
     }

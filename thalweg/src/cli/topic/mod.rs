@@ -16,6 +16,7 @@ mod replay;
 mod start;
 mod tiers;
 mod trim;
+mod view;
 mod why_kept;
 
 use clap::Subcommand;

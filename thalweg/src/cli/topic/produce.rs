@@ -10,6 +10,7 @@ use thalweg_client::{Acks, Client, ClientError, Delivery, Header, Producer, Prod
 use thalweg_model::ErrorCode;
 use tokio::sync::mpsc;
 
+use super::input::encoding::{Encoder, EncodingOptions};
 use super::input::lines::LineSplitter;
 use super::input::saved::{self, SavedReader};
 use super::input::sources::{self, Source};
@@ -19,6 +20,7 @@ use crate::admin::failure::Failure;
 use crate::cli::shared::connection::Connection;
 use crate::cli::shared::output::note;
 use crate::cli::shared::producer_options::{AcksName, CodecName};
+use crate::cli::shared::registry::RegistryOptions;
 use crate::cli::shared::stop::Stop;
 use crate::common::file_argument;
 use crate::common::format::grouped;
@@ -85,7 +87,11 @@ pub struct Produce {
     #[arg(short, long)]
     verbose: bool,
     #[command(flatten)]
+    encoding: EncodingOptions,
+    #[command(flatten)]
     pub(super) connection: Connection,
+    #[command(flatten)]
+    registry: RegistryOptions,
 }
 
 /// What ended the input before its time.
@@ -118,6 +124,7 @@ impl Produce {
         self.connection
             .take_property::<()>("transactional.id", |_| Err("this command does not use transactions".into()))?;
         let input = self.open_input().await?;
+        let encoder = self.encoding.open(&self.topic, &self.registry, &self.connection).await?;
         let client = self.connection.open().await?;
         self.announce(&client).await?;
         let acks = acks.unwrap_or(AcksName::All).acks();
@@ -137,7 +144,7 @@ impl Produce {
         let (deliveries, queue) = mpsc::channel(DELIVERIES_MAX);
         let is_shown = std::io::stderr().is_terminal();
         let tally = tokio::spawn(count(queue, is_shown.then_some(started)));
-        let mut records = self.records(input, &client).await?;
+        let mut records = self.records(input, encoder, &client).await?;
         let mut stop = Stop::listen()?;
         // Biased, so that a key that was pressed ends it however fast lines come.
         let sent = tokio::select! {
@@ -178,7 +185,7 @@ impl Produce {
     }
 
     /// Starts to read `input`.
-    async fn records(&self, input: Input, client: &Client) -> Result<Records, Failure> {
+    async fn records(&self, input: Input, encoder: Encoder, client: &Client) -> Result<Records, Failure> {
         let header = |(key, value): &(String, String)| Header {
             key: key.clone(),
             value: (!value.is_empty() || !self.null_empty).then(|| Bytes::from(value.clone())),
@@ -190,16 +197,20 @@ impl Produce {
             ..ProducerRecord::new(&self.topic)
         };
         let delimiter = self.key_delimiter.as_deref().map(unescape);
-        let line_bytes_max = self.max_record_bytes.saturating_add(delimiter.as_ref().map_or(0, Vec::len));
-        let (splitter, null_empty) = (LineSplitter::new(line_bytes_max, self.strip), self.null_empty);
+        let growth = if encoder.encodes_values() { saved::JSON_GROWTH_MAX } else { 1 };
+        let line_bytes_max =
+            self.max_record_bytes.saturating_mul(growth).saturating_add(delimiter.as_ref().map_or(0, Vec::len));
+        let splitter = LineSplitter::new(line_bytes_max, self.strip || encoder.encodes_values());
+        let null_empty = self.null_empty;
         Ok(match input {
             Input::Value(value) => input::spawn(move |sink| {
                 splitter.check_length(value.len())?;
-                sink.push(Place::line(1), record_of_line(value, None, &template, null_empty));
+                sink.push(Place::line(1), encoder.encode(record_of_line(value, None, &template, null_empty))?);
                 Ok(())
             }),
             Input::Lines(lines) => input::spawn(move |sink| {
-                let convert = |line| Ok(Some(record_of_line(line, delimiter.as_deref(), &template, null_empty)));
+                let convert =
+                    |line| encoder.encode(record_of_line(line, delimiter.as_deref(), &template, null_empty)).map(Some);
                 splitter.read(lines, None, sink, convert)
             }),
             Input::Saved(sources) => {

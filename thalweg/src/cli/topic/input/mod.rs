@@ -1,5 +1,6 @@
 //! The input of `topic produce`, which a blocking thread turns into records.
 
+pub mod encoding;
 pub mod lines;
 mod parquet_file;
 pub mod saved;

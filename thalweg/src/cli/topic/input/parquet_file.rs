@@ -20,6 +20,11 @@ pub fn read(
 ) -> Result<(), Failure> {
     let failed = |error: ParquetError| Failure::failed(format!("not a complete file of `thalweg export`: {error}"));
     let file = SerializedFileReader::new(file).map_err(failed)?;
+    if file.metadata().file_metadata().schema().get_fields().iter().any(|field| field.name() == "value_schema_id") {
+        return Err(Failure::failed(
+            "the file was exported with --decode, and lacks the bytes of its records; export without --decode",
+        ));
+    }
     let expected = SchemaDescriptor::new(Arc::new(parse_message_type(PARQUET_SCHEMA).map_err(failed)?));
     let layout = |schema: &SchemaDescriptor| -> Vec<_> {
         let columns = schema.columns().iter();

@@ -142,7 +142,7 @@ pub async fn check_timestamps(admin: &Admin, topic: &str) -> Option<Timestamp> {
 }
 
 /// A control character takes six bytes in JSON.
-const JSON_GROWTH_MAX: usize = 8;
+pub const JSON_GROWTH_MAX: usize = 8;
 const PIPED_BYTES_MAX: u64 = 2 << 30;
 /// An export ends a file for a bucket with the record that passes 2 GiB.
 const OBJECT_BYTES_MAX: u64 = 3 << 30;
