@@ -9,4 +9,5 @@ mod library;
 mod library_examples;
 mod library_transactions;
 mod saved_records;
+mod schemas;
 mod verbs;

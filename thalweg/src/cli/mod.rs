@@ -26,6 +26,7 @@ mod pod;
 mod profile;
 mod quota;
 mod rebalance;
+mod schema;
 mod security;
 mod shared;
 mod start;
@@ -66,6 +67,9 @@ enum Command {
     /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(txn::TxnCommand),
+    /// Register, check, list and import the schemas of records
+    #[command(subcommand)]
+    Schema(schema::SchemaCommand),
     /// Set up TLS and logins, and issue, rotate and revoke certificates
     #[command(subcommand)]
     Security(security::SecurityCommand),
@@ -160,6 +164,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Topic(command) => in_runtime(topic::run(command)),
         Command::Group(command) => in_runtime(group::run(command)),
         Command::Txn(command) => in_runtime(txn::run(command)),
+        Command::Schema(command) => in_runtime(schema::run(command)),
         Command::Security(command) => in_runtime(security::run(command)),
         Command::User(command) => in_runtime(user::run(command)),
         Command::Quota(command) => in_runtime(quota::run(command)),
@@ -268,6 +273,10 @@ mod tests {
             "topic alter-config t --set retention.ms=7d --delete segment.ms",
             "topic trim-prefix t -o 42",
             "topic ls --timeout 500ms",
+            "topic consume --decode t --where a==1",
+            "topic consume t --use-schema-registry=key,value",
+            "schema get s --schema-version 2",
+            "schema config s --compatibility full_transitive --mode default",
             "export t -g g --dir d --max-file-bytes 1GiB",
             "perf produce t -s 1KiB --linger 1s --throughput -1",
         ] {
@@ -314,6 +323,10 @@ mod tests {
             "broker cordon one",
             "partition move a --to 1 --cancel",
             "partition move --to 1",
+            "topic consume t -G g --share --where a==1",
+            "topic produce t --key-schema s",
+            "topic produce t --json --value-schema s",
+            "schema get s --id 1",
             "export t --dir d",
             "export t --group g",
             "export t --group g --dir d --max-file-bytes 0",

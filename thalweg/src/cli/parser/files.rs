@@ -57,6 +57,11 @@ const PATHS: &[(&str, &str, Role)] = &[
     ("log verify", "paths", Role::Input),
     ("rebalance plan", "out", Role::Output),
     ("rebalance apply", "file", Role::Input),
+    ("schema register", "file", Role::Input),
+    ("schema check", "file", Role::Input),
+    ("schema import", "from_password_file", Role::Input),
+    ("schema import", "from_ca", Role::Input),
+    ("schema import", "from_config", Role::Input),
     ("topic produce", "file", Role::Input),
     ("topic produce", "from_export", Role::Input),
 ];

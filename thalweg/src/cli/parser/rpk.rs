@@ -63,9 +63,12 @@ const TIPS: &[(&str, &str)] = &[
         "scrape /metrics on each node's HTTP port; see `thalweg generate prometheus-alerts`",
     ),
     (
-        "registry, connect, transform",
-        "Thalweg has no schema registry, connectors or transforms; use those made for Kafka",
+        "registry",
+        "use `thalweg schema list`, `thalweg schema get`, `thalweg schema register` or `thalweg schema delete`",
     ),
+    ("registry schema check-compatibility", "use `thalweg schema check`"),
+    ("registry compatibility-level, registry mode", "use `thalweg schema config`"),
+    ("connect, transform", "Thalweg has no connectors or transforms; use those made for Kafka"),
 ];
 
 #[cfg(test)]
