@@ -2,6 +2,8 @@
 
 #[path = "replay/links.rs"]
 mod links;
+#[path = "replay/schemas.rs"]
+mod schemas;
 #[path = "replay/streams.rs"]
 mod streams;
 #[path = "replay/tiering.rs"]
@@ -581,7 +583,7 @@ fn with_current_epochs(state: &State, kind: Kind) -> Kind {
             command.action.iter_mut().for_each(|action| aim_transaction(state, action));
             Kind::Transaction(command)
         }
-        other => tiering::aim(state, streams::aim(state, links::aim(state, other))),
+        other => tiering::aim(state, streams::aim(state, links::aim(state, schemas::aim(state, other)))),
     }
 }
 
@@ -606,7 +608,7 @@ proptest! {
     /// store holds, one from a copy of all records; outcomes, states and rolling hashes are equal at every entry.
     #[test]
     fn three_nodes_with_different_pasts_agree(
-        entries in prop::collection::vec((prop::collection::vec(kind(), 1..4), any::<(u64, u64)>()), 1..100),
+        entries in prop::collection::vec((prop::collection::vec(prop_oneof![12 => kind(), 1 => schemas::commands()], 1..4), any::<(u64, u64)>()), 1..100),
     ) {
         let mut nodes = [Machine::default(), Machine::default(), Machine::default()];
         let mut held = BTreeMap::new();
@@ -710,8 +712,10 @@ fn record_commands() {
     let mut machine = Machine::default();
     let mut bytes = Vec::new();
     let mut batches = Vec::new();
-    for i in 0..2_000u64 {
-        let kind = kind().new_tree(&mut runner).unwrap().current();
+    for i in 0..2_100u64 {
+        // Schemas depend on no other registry.
+        let commands = if i < 2_000 { kind().boxed() } else { schemas::commands().boxed() };
+        let kind = commands.new_tree(&mut runner).unwrap().current();
         let kind = match i {
             0 => features::founding([5; 16], features::LEVEL - 1),
             RAISED_AT => raise(machine.state()),

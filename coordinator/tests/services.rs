@@ -4,6 +4,8 @@
 mod inflated;
 #[path = "services/queries.rs"]
 mod queries;
+#[path = "services/schemas.rs"]
+mod schemas;
 #[path = "services/tiering.rs"]
 mod tiering;
 

@@ -74,6 +74,13 @@ pub const LEVEL_OF_KAFKA_VALUES: u32 = 12;
 /// The level of cluster links.
 pub const LEVEL_OF_LINKS: u32 = 12;
 
+/// The level of the schema registry.
+pub const LEVEL_OF_SCHEMAS: u32 = 12;
+
+/// The refusal of a change of schemas below that level.
+pub const SCHEMAS_NEED_LEVEL: &str =
+    "schemas need level 12 of thalweg.version; upgrade every node, then run `thalweg cluster upgrade finalize`";
+
 /// The cluster-wide property that names the bucket.
 pub const BUCKET_URL_KEY: &str = "remote.storage.url";
 

@@ -31,6 +31,7 @@ pub fn level_of(kind: &Kind) -> u32 {
                 thalweg_proto::LEVEL_OF_TIERING
             }
             ExtendedCommand::ChangeLink(_) => thalweg_proto::LEVEL_OF_LINKS,
+            ExtendedCommand::ChangeSchemas(_) => thalweg_proto::LEVEL_OF_SCHEMAS,
             ExtendedCommand::ExpireShareGroups(_) | ExtendedCommand::ReportDrained(_) => {
                 thalweg_proto::LEVEL_OF_SHARE_EXPIRY
             }

@@ -2,9 +2,9 @@
 
 use prost::Message;
 use thalweg_proto::extension::ExtendedRecord;
-use thalweg_proto::v1::Record;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::streams_record::Part;
+use thalweg_proto::v1::{Record, schema_entry};
 
 use super::state::ReplayError;
 
@@ -77,6 +77,20 @@ pub fn ops_of(record: &Record, bytes: &[u8]) -> Result<Vec<Op>, ReplayError> {
                 let key = Key::new(LINKED_ITEM).raw(&record.link_id).raw(&record.item_key()).end();
                 vec![if record.removed { Op::Delete { key } } else { put(key) }]
             }
+            ExtendedRecord::SchemaEntry(entry) => {
+                let (key, is_kept) = match entry.kind.as_ref().ok_or(ReplayError::UnknownKind)? {
+                    // The digest of a removed schema takes its place.
+                    schema_entry::Kind::Schema(one) => (Key::new(SCHEMA).int(one.id).end(), !one.digest.is_empty()),
+                    schema_entry::Kind::Version(one) => {
+                        (Key::new(SCHEMA_VERSION).text(&one.subject).int(one.version).end(), !entry.is_removed)
+                    }
+                    schema_entry::Kind::Settings(one) => {
+                        (Key::new(SCHEMA_SETTINGS).rest(&one.subject), !entry.is_removed)
+                    }
+                };
+                vec![if is_kept { put(key) } else { Op::Delete { key } }]
+            }
+            ExtendedRecord::SchemaHead(_) => vec![put(vec![SCHEMA_HEAD])],
             ExtendedRecord::Bucket(_) => vec![put(vec![BUCKET])],
             ExtendedRecord::BucketTopic(record) => {
                 let key = Key::new(BUCKET_TOPIC).raw(&record.topic_id).end();
@@ -244,6 +258,10 @@ const LINKED_TOPIC: u8 = 61;
 const LINKED_PARTITION: u8 = 62;
 const LINKED_GROUP: u8 = 63;
 const LINKED_ITEM: u8 = 64;
+const SCHEMA: u8 = 66;
+const SCHEMA_VERSION: u8 = 67;
+const SCHEMA_SETTINGS: u8 = 68;
+const SCHEMA_HEAD: u8 = 69;
 const TRANSACTIONAL_ID: u8 = 75;
 const TRANSACTION_PARTITION: u8 = 77;
 const STAGED_OFFSET: u8 = 78;

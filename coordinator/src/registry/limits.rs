@@ -4,6 +4,7 @@
 
 mod fields;
 pub(crate) mod links;
+pub(crate) mod schemas;
 
 use std::collections::BTreeMap;
 
@@ -50,6 +51,7 @@ fn check_sizes(kind: &Kind) -> Checked {
             ExtendedCommand::CommitHeads(request) => check_count(request.changes.len(), PARTITIONS_MAX, "changes"),
             ExtendedCommand::ForgetTopics(emptied) => check_count(emptied.topic_ids.len(), PARTITIONS_MAX, "topics"),
             ExtendedCommand::ChangeLink(change) => links::check(&change),
+            ExtendedCommand::ChangeSchemas(change) => schemas::check(&change),
             // These store no new names.
             ExtendedCommand::ExpireShareGroups(_)
             | ExtendedCommand::ReportDrained(_)

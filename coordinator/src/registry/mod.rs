@@ -35,6 +35,7 @@ pub(crate) mod recovery;
 mod replicas;
 pub(crate) mod resources;
 pub(crate) mod revocations;
+pub(crate) mod schemas;
 mod security;
 pub(crate) mod shares;
 pub mod state;
@@ -238,6 +239,7 @@ fn dispatch(
             ExtendedCommand::CommitHeads(request) => tiering::heads::commit(state, &request),
             ExtendedCommand::ClaimBucket(claim) => tiering::ownership::claim(state, &claim),
             ExtendedCommand::ChangeLink(change) => links::decide(state, context, &change),
+            ExtendedCommand::ChangeSchemas(change) => schemas::decide(state, &change),
             ExtendedCommand::ForgetTopics(emptied) => tiering::removals::forget(state, &emptied),
             ExtendedCommand::ReportDrained(report) => shares::report_drained(state, &report),
         };

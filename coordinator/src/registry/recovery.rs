@@ -20,7 +20,7 @@ use thalweg_proto::v1::{
 };
 
 use super::state::State;
-use super::{features, shares, tokens, transactions};
+use super::{features, schemas, shares, tokens, transactions};
 
 /// Where the old registries end.
 #[derive(Clone, Copy, Debug, Default)]
@@ -64,7 +64,7 @@ pub fn records(state: &State, recovery: &RecoveryRecord, now: Timestamp) -> impl
         }),
         Kind::Recovery(recovery.clone()),
     ];
-    kept.chain(added).map(|kind| Record { kind: Some(kind) })
+    kept.chain(added).chain(schemas::recovered_head(state, recovery)).map(|kind| Record { kind: Some(kind) })
 }
 
 /// Whether the broker has to report its logs before it may register.
@@ -118,7 +118,9 @@ fn reset(kind: Kind, source: &State, recovery: &RecoveryRecord, now: Timestamp) 
             | ExtendedRecord::LinkedPartition(_)
             | ExtendedRecord::LinkedGroup(_)
             | ExtendedRecord::LinkedItem(_) => Some(kind),
-            ExtendedRecord::BucketTopic(_) => Some(kind),
+            ExtendedRecord::BucketTopic(_) | ExtendedRecord::SchemaEntry(_) | ExtendedRecord::SchemaHead(_) => {
+                Some(kind)
+            }
             // The logs that a broker still has of such a topic may be what the operator wants back.
             ExtendedRecord::DeletedTopic(_) => None,
         };

@@ -46,6 +46,10 @@ impl Security {
         }
     }
 
+    pub fn has_acls(&self) -> bool {
+        !self.acls.is_empty()
+    }
+
     pub fn records(&self) -> impl Iterator<Item = Kind> {
         let Security { acls, credentials, decoy_key, quotas } = self;
         let acls = acls.iter().map(|acl| Kind::Acl(acl.into()));

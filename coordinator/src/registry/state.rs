@@ -30,6 +30,7 @@ use super::deleted_topics::DeletedTopics;
 use super::election::Partition;
 use super::links::table::LinkTable;
 use super::persistent::{Map, shrink, upsert};
+use super::schemas::table::SchemaTable;
 use super::security::Security;
 use super::shares::table::ShareTable;
 use super::streams::StreamsGroups;
@@ -66,6 +67,7 @@ pub struct State {
     pub(super) deleted_topics: DeletedTopics,
     pub(super) tiering: TierTable,
     pub(super) links: LinkTable,
+    pub(crate) schemas: SchemaTable,
     usage: Usage,
 }
 
@@ -165,6 +167,13 @@ impl State {
         self.usage
     }
 
+    /// Whether the cluster stores an ACL, or a broker has a listener with TLS or SASL.
+    pub fn is_secured(&self) -> bool {
+        let mut protocols =
+            self.brokers.values().flat_map(|broker| &broker.endpoints).map(|one| &one.security_protocol);
+        protocols.any(|protocol| !matches!(protocol.as_str(), "" | "PLAINTEXT")) || self.security.has_acls()
+    }
+
     pub(crate) fn has_share_group(&self, id: &str) -> bool {
         self.shares.group(id).is_some()
     }
@@ -245,6 +254,11 @@ impl State {
                 ExtendedRecord::LinkedPartition(record) => self.links.replay_partition(record),
                 ExtendedRecord::LinkedGroup(record) => self.links.replay_group(record),
                 ExtendedRecord::LinkedItem(record) => self.links.replay_item(record),
+                ExtendedRecord::SchemaEntry(entry) => self.schemas.replay(&entry),
+                ExtendedRecord::SchemaHead(head) => {
+                    self.schemas.head = Some(head);
+                    Ok(())
+                }
                 ExtendedRecord::BucketTopic(record) => self.tiering.replay_deleted_topic(record),
                 ExtendedRecord::DeletedTopic(record) => self.deleted_topics.replay(&record),
             };

@@ -392,6 +392,7 @@ impl Coordinator {
         self.stop.cancel();
         // Subscriptions never end by themselves, and the server waits for what is open.
         self.shared.feed.close();
+        self.shared.schema_feed.close();
         // Others still ask us; Raft calls it an error when it is asked after its end. A call that waits for Raft ends with Raft.
         if let Some(mut serving) = self.serving.take() {
             match tokio::time::timeout(CALLS_END_WITHIN, &mut serving).await {

@@ -218,6 +218,7 @@ impl LeaderRunner {
             opener.send_replace(None);
             self.metrics.is_leader.store(0, Ordering::Relaxed);
             self.shared.feed.cut(None);
+            self.shared.schema_feed.wake();
             turn_away(&mut asked);
             if !raft_goes_on {
                 return;

@@ -21,8 +21,9 @@ const STRING_BYTES: usize = 40_000;
 const ELEMENTS: usize = 4_500;
 const NAME_BYTES: usize = 32_000;
 const RESULT_BYTES_MAX: usize = 16 << 20;
-/// Opaque to the coordinators, and bounded for a whole group.
-const STORED_BYTES: [&str; 2] = ["thalweg.v1.JoinProtocol.metadata", "thalweg.v1.SyncAssignment.assignment"];
+/// Opaque to the coordinators, and bounded for a whole group or registry.
+const STORED_BYTES: [&str; 3] =
+    ["thalweg.v1.JoinProtocol.metadata", "thalweg.v1.SyncAssignment.assignment", "thalweg.v1.SchemaRecord.text"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_method_stores_a_long_string_or_multiplies_a_name() {
@@ -156,6 +157,8 @@ impl Site {
             // The coordinator connects to these. No name can be resolved with this character.
             (Type::String, "address" | "host") => filler(field, 1),
             (Type::String, _) => text("t"),
+            (Type::Bytes, "digest") if owner == "SchemaRecord" => Value::Bytes(vec![1; 32].into()),
+            (Type::Int32, "id") if owner == "SchemaRecord" => Value::I32(1),
             (Type::Bytes, _) => Value::Bytes(self.topic_id.clone()),
             (Type::Int32, "broker_id") if owner == "RegisterBrokerRequest" => Value::I32(2),
             (Type::Int32, "broker_id" | "leader_id" | "writer" | "replicas" | "from" | "to") => Value::I32(1),

@@ -86,7 +86,7 @@ impl ImageBuilder {
                 ExtendedRecord::LinkedTopic(topic) => self.image.link_table.apply_topic(topic),
                 ExtendedRecord::LinkedPartition(partition) => self.image.link_table.apply_partition(partition),
                 ExtendedRecord::LinkedItem(item) => self.image.link_table.apply_item(item),
-                ExtendedRecord::LinkedGroup(_) => {}
+                ExtendedRecord::LinkedGroup(_) | ExtendedRecord::SchemaEntry(_) | ExtendedRecord::SchemaHead(_) => {}
             };
         }
         match kind {

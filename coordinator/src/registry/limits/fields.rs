@@ -15,7 +15,7 @@ use crate::registry::transactions::producer_of;
 pub(super) fn longest(kind: &Kind) -> usize {
     if let Some(extended) = ExtendedCommand::of(kind) {
         return match extended {
-            ExtendedCommand::ChangeStreamsGroup(_) => 0,
+            ExtendedCommand::ChangeStreamsGroup(_) | ExtendedCommand::ChangeSchemas(_) => 0,
             ExtendedCommand::StartAutomaticPlan(plan) => plan.cause.len(),
             ExtendedCommand::ReportDrained(report) => most(&report.partitions, |partition| of_key(&partition.key)),
             ExtendedCommand::CommitHeads(request) => most(&request.changes, of_head_change),

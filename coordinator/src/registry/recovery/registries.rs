@@ -78,6 +78,8 @@ registries! {
         "the objects of topics that were deleted later stay";
     Links: "cluster links", Origin::Source,
         "they are paused; repeat later promotions with `thalweg link promote --force` before you resume them";
+    Schemas: "schemas", Origin::Source,
+        "records with newer ones cannot be decoded until you import those; new schema ids skip ahead, so none is used twice";
     Topics: "topics and assignments", Origin::Catalog { level: 0 },
         "a topic in no catalog is adopted from its logs, with unlimited retention";
     Configs: "topic and broker configuration", Origin::Catalog { level: 0 },
@@ -119,6 +121,8 @@ impl Registry {
                 | ExtendedRecord::LinkedPartition(_)
                 | ExtendedRecord::LinkedGroup(_)
                 | ExtendedRecord::LinkedItem(_) => Registry::Links,
+                ExtendedRecord::SchemaEntry(_) => Registry::Schemas,
+                ExtendedRecord::SchemaHead(_) => Registry::Counters,
                 ExtendedRecord::BucketTopic(_) => Registry::BucketTopics,
                 ExtendedRecord::DeletedTopic(_) => Registry::DeletedTopics,
             };

@@ -47,6 +47,10 @@ fn filled_extension(mut extended: ExtendedRecord) -> Kind {
         ExtendedRecord::LinkedPartition(partition) => partition.topic_id = id_bytes(TOPIC),
         ExtendedRecord::LinkedGroup(group) => group.link_id = id_bytes(TOPIC),
         ExtendedRecord::LinkedItem(item) => item.link_id = id_bytes(TOPIC),
+        ExtendedRecord::SchemaEntry(entry) => {
+            entry.kind = Some(thalweg_proto::v1::schema_entry::Kind::Version(Default::default()));
+        }
+        ExtendedRecord::SchemaHead(head) => head.last_id = 1,
         ExtendedRecord::Bucket(bucket) => bucket.owner = 1,
         ExtendedRecord::BucketTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),
         ExtendedRecord::DeletedTopic(record) => record.topic_id = id_bytes(TopicId([2; 16])),

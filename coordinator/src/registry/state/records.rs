@@ -45,6 +45,7 @@ impl State {
             deleted_topics,
             tiering,
             links,
+            schemas,
             configs: _,
             usage: _,
         } = self;
@@ -83,6 +84,7 @@ impl State {
             .chain(tiering.records())
             .chain(links.fed_records())
             .chain(links.group_records().take_while(move |_| with_unfed))
+            .chain(with_unfed.then(|| schemas.records()).into_iter().flatten())
             .chain(revocations.iter().map(|(role, until_ms)| {
                 Kind::Revocation(RevocationRecord { role: role.clone(), enrolled_until_ms: *until_ms })
             }))
@@ -113,7 +115,7 @@ pub fn is_fed(record: &Record) -> bool {
             | ExtendedRecord::LinkedTopic(_)
             | ExtendedRecord::LinkedPartition(_)
             | ExtendedRecord::LinkedItem(_) => true,
-            ExtendedRecord::LinkedGroup(_) => false,
+            ExtendedRecord::LinkedGroup(_) | ExtendedRecord::SchemaEntry(_) | ExtendedRecord::SchemaHead(_) => false,
             ExtendedRecord::BucketHead(_)
             | ExtendedRecord::Bucket(_)
             | ExtendedRecord::BucketTopic(_)

@@ -28,6 +28,7 @@ static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Transactions", &["WatchMarkers", "ReportMarkers", "ResolveTransactions", "DescribeTransactions", "ListTransactions"], BROKER),
     ("Replicas", &["WithdrawReplicas", "ElectReplica"], BROKER),
     ("Links", &["ChangeLink"], BROKER),
+    ("Schemas", &["Follow", "ReadPosition", "Change"], BROKER | COORDINATOR),
     ("Tiering", &["CommitHeads", "ClaimBucket", "ForgetTopics", "BackupForBucket"], BROKER),
     ("Rebalancing", &["ReportDisk"], BROKER),
     ("Security", &["AlterSecurity"], BROKER | ADMIN),

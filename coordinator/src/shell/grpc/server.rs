@@ -19,6 +19,7 @@ use thalweg_proto::v1::rebalancing_server::RebalancingServer;
 use thalweg_proto::v1::recovery_server::RecoveryServer;
 use thalweg_proto::v1::registry_server::RegistryServer;
 use thalweg_proto::v1::replicas_server::ReplicasServer;
+use thalweg_proto::v1::schemas_server::SchemasServer;
 use thalweg_proto::v1::security_server::SecurityServer;
 use thalweg_proto::v1::share_retention_server::ShareRetentionServer;
 use thalweg_proto::v1::shares_server::SharesServer;
@@ -67,6 +68,7 @@ pub async fn serve(
         .add_service(ShareRetentionServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(SharesServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(LinksServer::new(services.clone()).max_decoding_message_size(limit))
+        .add_service(SchemasServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(TieringServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(TransactionsServer::new(services.clone()).max_decoding_message_size(limit))
         .add_service(ConsumerGroupsServer::new(services.clone()).max_decoding_message_size(limit))

@@ -31,6 +31,7 @@ impl EntryTime {
                 Some(
                     ExtendedCommand::CommitHeads(_)
                     | ExtendedCommand::ChangeLink(_)
+                    | ExtendedCommand::ChangeSchemas(_)
                     | ExtendedCommand::ClaimBucket(_)
                     | ExtendedCommand::ForgetTopics(_)
                     | ExtendedCommand::ReportDrained(_),

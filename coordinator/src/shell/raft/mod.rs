@@ -17,6 +17,7 @@ pub mod proposer;
 pub mod query_pool;
 pub mod queued_store;
 pub mod rpc_codec;
+pub(crate) mod schema_feed;
 pub mod snapshot;
 pub mod state_machine;
 pub mod timers;

@@ -18,6 +18,7 @@ use super::identity::Positions;
 use super::newest_snapshot::NewestSnapshot;
 use super::pending_offsets::Unwritten;
 use super::query_pool::QueryPool;
+use super::schema_feed::SchemaFeed;
 use super::types::{Answers, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use super::{codec, snapshot};
 use crate::metrics::TransactionMetrics;
@@ -31,6 +32,7 @@ use crate::store::{Batch, KvStore, SnapshotFile, Space, View, retry_blocking};
 pub struct Shared {
     machine: RwLock<Machine>,
     pub feed: Feed,
+    pub(crate) schema_feed: Arc<SchemaFeed>,
     pub(crate) transaction_metrics: TransactionMetrics,
     pub(crate) queries: QueryPool,
     pub(crate) disk_reports: super::disk_reports::DiskReports,
@@ -89,6 +91,7 @@ impl StateMachine {
                 diagnostics: Default::default(),
                 machine: RwLock::new(machine),
                 feed,
+                schema_feed: Arc::default(),
                 transaction_metrics: TransactionMetrics::default(),
                 queries: QueryPool::default(),
             }),
@@ -122,6 +125,7 @@ impl StateMachine {
         let mut held = None;
         let shared = Arc::clone(&self.shared);
         let mut machine = shared.machine.write().unwrap_or_else(PoisonError::into_inner);
+        let mut schemas = shared.schema_feed.collector(machine.state());
         match &entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(commands) => {
@@ -131,6 +135,9 @@ impl StateMachine {
                     let mut ops = Ok(());
                     let outcome = machine.apply_each(&context, command, |record, bytes| {
                         ops = std::mem::replace(&mut ops, Ok(())).and_then(|()| self.take(&mut batch, &record, bytes));
+                        if let Some(schemas) = &mut schemas {
+                            schemas.take(&record);
+                        }
                         if is_fed(&record) {
                             fed.push(record);
                         }
@@ -154,6 +161,9 @@ impl StateMachine {
         }
         // Still under the lock: who subscribes sees an entry in the image or in the stream, never in both or neither.
         self.shared.feed.publish(index, &fed);
+        if let Some(schemas) = schemas {
+            shared.schema_feed.publish(schemas);
+        }
         Ok(answers)
     }
 
@@ -322,13 +332,15 @@ fn install(
     let (applied, mut reader) = snapshot::Reader::open(io::BufReader::new(&mut copy))?;
     clear(store, target)?;
     let mut state = State::default();
-    let mut batch = Batch::default();
+    let (mut batch, mut batch_bytes) = (Batch::default(), 0);
     while let Some(bytes) = reader.next_record()? {
         let record: Record = codec::decode(&bytes, "a record of the snapshot")?;
         state.replay(&record).map_err(|cause| codec::invalid(cause.to_string()))?;
         let ops = keys::ops(&record).map_err(|cause| codec::invalid(cause.to_string()))?;
         batch.ops.extend(ops.into_iter().map(|op| (target, op)));
-        if batch.ops.len() >= INSTALL_BATCH {
+        batch_bytes += bytes.len();
+        if batch.ops.len() >= INSTALL_BATCH || batch_bytes >= INSTALL_BATCH_BYTES {
+            batch_bytes = 0;
             store.write(std::mem::take(&mut batch))?;
         }
     }
@@ -393,3 +405,4 @@ const GENERATION: &[u8] = b"generation";
 /// Partitions and staged offsets of all transactions.
 const QUICK_ITEMS_MAX: usize = 2_000;
 const INSTALL_BATCH: usize = 1_000;
+const INSTALL_BATCH_BYTES: usize = 8 << 20;

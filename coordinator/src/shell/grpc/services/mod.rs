@@ -17,6 +17,7 @@ mod rebalancing;
 pub(crate) mod recovery;
 mod registry;
 mod replicas;
+mod schemas;
 mod security;
 mod shares;
 mod streams;

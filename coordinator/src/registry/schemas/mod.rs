@@ -1,0 +1,111 @@
+//! The schema registry's state (docs/decisions/0014). A change applies only to the position that it was decided on, and an id
+//! never takes another text. Nothing here parses a schema.
+
+pub(crate) mod table;
+#[cfg(test)]
+mod tests;
+
+use thalweg_model::ErrorCode;
+use thalweg_proto::LEVEL_OF_SCHEMAS;
+use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::v1::schema_entry::Kind;
+use thalweg_proto::v1::{
+    KafkaError, Record, RecoveryRecord, SchemaChange, SchemaEntry, SchemaHead, SchemaPosition, record,
+};
+
+use self::table::{Digest, SchemaTable, removal};
+use super::state::State;
+use super::{Outcome, error, features};
+
+/// The code of the refusal of a change that was decided on another position.
+pub(crate) const CONFLICT: ErrorCode = ErrorCode::InvalidUpdateVersion;
+
+/// A recovery below [`LEVEL_OF_SCHEMAS`] cannot store a head, but the lost state may have reached that level and assigned ids.
+pub(crate) fn head(state: &State) -> SchemaHead {
+    state.schemas.head.unwrap_or_else(|| SchemaHead {
+        position: Some(SchemaPosition { revision: state.recovery_index(), nonce: 0 }),
+        last_id: epoch_floor(state),
+    })
+}
+
+pub(crate) fn position(state: &State) -> SchemaPosition {
+    head(state).position.unwrap_or_default()
+}
+
+/// The position once `change` is applied.
+pub(crate) fn position_after(change: &SchemaChange) -> SchemaPosition {
+    SchemaPosition { revision: change.expected.unwrap_or_default().revision.saturating_add(1), nonce: change.nonce }
+}
+
+pub(super) fn decide(state: &State, change: &SchemaChange) -> (Outcome, Vec<Record>) {
+    let entries = match changed(state, change) {
+        Ok((_, entries)) => entries,
+        Err(refused) => return (Outcome::Refused(refused), Vec::new()),
+    };
+    let ids = entries.iter().filter_map(|entry| match &entry.kind {
+        Some(Kind::Schema(schema)) => Some(schema.id),
+        Some(_) | None => None,
+    });
+    let head = SchemaHead { position: Some(position_after(change)), last_id: ids.fold(head(state).last_id, i32::max) };
+    let records = entries.into_iter().map(ExtendedRecord::SchemaEntry).chain([ExtendedRecord::SchemaHead(head)]);
+    (Outcome::Done, records.map(|record| Record { kind: Some(record.into_kind()) }).collect())
+}
+
+/// The table after the change, and the entries that have an effect.
+pub(super) fn changed(state: &State, change: &SchemaChange) -> Result<(SchemaTable, Vec<SchemaEntry>), KafkaError> {
+    if change.expected.unwrap_or_default() != position(state) {
+        return Err(error(CONFLICT, "another change of the schemas came first"));
+    }
+    let (mut table, mut entries) = (state.schemas.clone(), Vec::new());
+    let mut take = |table: &mut SchemaTable, entry: SchemaEntry| {
+        table.replay(&entry).expect("an effective entry has a kind");
+        entries.push(entry);
+    };
+    for entry in &change.entries {
+        if let Some(entry) = effect(&table, entry)? {
+            take(&mut table, entry);
+        }
+        if let Some(id) = table.excess_deletion(DELETED_IDS_MAX) {
+            take(&mut table, removal(id, &[]));
+        }
+    }
+    Ok((table, entries))
+}
+
+/// The entry as it is stored, or `None` if it changes nothing.
+fn effect(table: &SchemaTable, entry: &SchemaEntry) -> Result<Option<SchemaEntry>, KafkaError> {
+    let invalid = |message: &str| error(ErrorCode::InvalidRequest, message);
+    let kind = entry.kind.as_ref().ok_or_else(|| invalid("an entry of the schema registry has no kind"))?;
+    let is_stored = table.contains(kind);
+    let Kind::Schema(schema) = kind else { return Ok((is_stored || !entry.is_removed).then(|| entry.clone())) };
+    let known = table.digest(schema.id);
+    if entry.is_removed {
+        return Ok(known.filter(|_| is_stored).map(|digest| removal(schema.id, &digest)));
+    }
+    let digest = Digest::try_from(&schema.digest[..]).ok().filter(|_| schema.id > 0);
+    let digest = digest.ok_or_else(|| invalid("a schema needs an id above 0 and a digest of 32 bytes"))?;
+    if known.is_some_and(|known| known != digest) {
+        let verb = if is_stored { "belongs" } else { "belonged" };
+        let message = format!("id {} {verb} to another schema, and records may carry it; use another id", schema.id);
+        return Err(error(ErrorCode::PolicyViolation, message));
+    }
+    Ok((!is_stored).then(|| entry.clone()))
+}
+
+/// The head of recovered registries. The ids also skip as many numbers as the epochs do, which follow the clock, so two restores
+/// of one backup continue at different ids.
+pub(super) fn recovered_head(source: &State, recovery: &RecoveryRecord) -> Option<record::Kind> {
+    let skipped = recovery.epoch_floor.saturating_sub(epoch_floor(source)).saturating_add(ID_MARGIN);
+    let position = Some(SchemaPosition { revision: recovery.index, nonce: 0 });
+    let head = SchemaHead { position, last_id: head(source).last_id.saturating_add(skipped) };
+    (source.feature_level(features::VERSION) >= LEVEL_OF_SCHEMAS).then(|| ExtendedRecord::SchemaHead(head).into_kind())
+}
+
+fn epoch_floor(state: &State) -> i32 {
+    state.recovery().map_or(0, |recovery| recovery.epoch_floor)
+}
+
+/// Twice the schemas that a registry holds.
+const ID_MARGIN: i32 = 1_000_000;
+/// Beyond it the lowest are forgotten. Only an import can name them again.
+const DELETED_IDS_MAX: usize = 1_000_000;

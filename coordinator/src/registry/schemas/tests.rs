@@ -1,0 +1,124 @@
+use thalweg_model::Timestamp;
+use thalweg_proto::v1::{FeatureRecord, SchemaRecord, SchemaVersionRecord};
+
+use super::*;
+use crate::registry::limits;
+use crate::registry::recovery::{self, Source};
+
+fn at_level(level: u32) -> State {
+    let feature = record::Kind::Feature(FeatureRecord { name: features::VERSION.into(), level });
+    replayed([Record { kind: Some(feature) }])
+}
+
+fn replayed(records: impl IntoIterator<Item = Record>) -> State {
+    let mut state = State::default();
+    records.into_iter().for_each(|record| state.replay(&record).unwrap());
+    state
+}
+
+fn schema(id: i32, digest: u8, text: &str) -> SchemaEntry {
+    let schema =
+        SchemaRecord { id, digest: vec![digest; 32].into(), text: text.to_owned().into(), ..Default::default() };
+    SchemaEntry { kind: Some(Kind::Schema(schema)), is_removed: false }
+}
+
+fn version(subject: &str, is_soft_deleted: bool) -> SchemaEntry {
+    let version = SchemaVersionRecord { subject: subject.into(), version: 1, id: 1, is_soft_deleted };
+    SchemaEntry { kind: Some(Kind::Version(version)), is_removed: false }
+}
+
+fn next(state: &State, entries: Vec<SchemaEntry>) -> SchemaChange {
+    SchemaChange { expected: Some(position(state)), nonce: 7, entries }
+}
+
+fn submit(state: &mut State, change: &SchemaChange) -> Result<(), KafkaError> {
+    let (outcome, records) = decide(state, change);
+    records.iter().for_each(|record| state.replay(record).unwrap());
+    if let Outcome::Refused(refused) = outcome { Err(refused) } else { Ok(()) }
+}
+
+fn apply(state: &mut State, entries: Vec<SchemaEntry>) -> Result<(), KafkaError> {
+    submit(state, &next(state, entries))
+}
+
+fn restored(source: &State, seconds: i64) -> State {
+    let now = Timestamp(1_900_000_000_000 + seconds * 1_000);
+    let plan = recovery::plan(source, Source::default(), now, &[]).unwrap();
+    replayed(recovery::records(source, &plan, now))
+}
+
+#[test]
+fn of_two_changes_of_one_position_only_the_first_applies() {
+    let mut state = at_level(12);
+    let [first, second] = [1, 2].map(|id| next(&state, vec![schema(id, 1, "a")]));
+    submit(&mut state, &first).unwrap();
+    for late in [first, second] {
+        assert_eq!(submit(&mut state, &late).unwrap_err().code, i32::from(CONFLICT.code()));
+    }
+    assert_eq!(Vec::from_iter(state.schemas.entries()), [schema(1, 1, "a")]);
+}
+
+#[test]
+fn an_id_takes_no_other_text_even_after_its_deletion() {
+    let mut state = at_level(12);
+    apply(&mut state, vec![schema(5, 1, "a")]).unwrap();
+    apply(&mut state, vec![schema(5, 1, "a, spelled differently")]).unwrap();
+    assert_eq!(Vec::from_iter(state.schemas.entries()), [schema(5, 1, "a")]);
+    let before = state.clone();
+    for entries in [vec![version("s", false), schema(5, 2, "b")], vec![removal(5, &[]), schema(5, 2, "b")]] {
+        assert!(apply(&mut state, entries).unwrap_err().message.contains("id 5"));
+        assert_eq!(state, before);
+    }
+    apply(&mut state, vec![removal(5, &[9; 32]), removal(5, &[]), removal(6, &[])]).unwrap();
+    let mut state = replayed(state.records());
+    assert_eq!((state.schemas.entry_count(), state.schemas.bytes(), head(&state).last_id), (0, 0, 5));
+    assert_eq!([0, 1].map(|count_max| state.schemas.excess_deletion(count_max)), [Some(5), None]);
+    assert!(apply(&mut state, vec![schema(5, 2, "b")]).unwrap_err().message.contains("belonged"));
+    apply(&mut state, vec![schema(5, 1, "a"), schema(2, 2, "b")]).unwrap();
+    assert_eq!((state.schemas.entry_count(), head(&state).last_id), (2, 5));
+}
+
+/// Method: each backup is restored twice, a minute apart. Its cluster has used 50 ids before each restore.
+#[test]
+fn a_recovery_repeats_no_id_and_no_position() {
+    let mut used = at_level(12);
+    apply(&mut used, vec![schema(100_000_000, 1, "a")]).unwrap();
+    let recovered_before = [restored(&used, 0), restored(&at_level(11), 0)];
+    for backup in [at_level(11), at_level(12), used].into_iter().chain(recovered_before) {
+        let lives = [backup.clone(), restored(&backup, 2_000), restored(&backup, 2_060)];
+        for pair in lives.windows(2) {
+            assert!(head(&pair[1]).last_id > head(&pair[0]).last_id + 50);
+            assert!(position(&pair[1]).revision > position(&pair[0]).revision + 50);
+            assert!(pair[1].schemas.entries().eq(backup.schemas.entries()));
+        }
+    }
+    assert_eq!(restored(&at_level(11), 0).schemas.records().count(), 0, "an earlier release must read the store");
+}
+
+#[test]
+fn a_full_registry_refuses_additions_and_takes_deletions() {
+    let mut state = at_level(12);
+    apply(&mut state, vec![schema(1, 1, "a"), version("s", false)]).unwrap();
+    for (count_max, bytes_max) in [(2, usize::MAX), (usize::MAX, state.schemas.bytes())] {
+        let fits =
+            |entries| limits::schemas::check_totals(&state, &next(&state, entries), count_max, bytes_max).is_ok();
+        assert!(!fits(vec![version("t", false)]));
+        assert!(fits(vec![version("s", true)]));
+        assert!(fits(vec![removal(1, &[])]));
+    }
+}
+
+#[test]
+fn oversized_changes_are_refused_before_raft() {
+    let state = at_level(12);
+    let passes = |entries| limits::schemas::check(&next(&state, entries)).is_ok();
+    let text = "x".repeat(1 << 20);
+    assert!(passes(vec![schema(1, 1, &text), version(&text[..1_024], false)]));
+    assert!(passes(vec![removal(1, &[]); 10_000]));
+    assert!(!passes(vec![removal(1, &[]); 10_001]));
+    assert!(!passes(vec![schema(1, 1, &format!("{text}x"))]));
+    assert!(!passes(vec![schema(1, 1, &text); 2]));
+    assert!(!passes(vec![version(&text[..1_025], false)]));
+    let refused = limits::schemas::check_room(&at_level(11), &next(&state, Vec::new())).unwrap_err();
+    assert!(refused.message.contains("finalize"), "{refused:?}");
+}

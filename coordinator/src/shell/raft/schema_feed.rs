@@ -1,0 +1,178 @@
+//! Recent changes of the schema registry, kept only while a node follows them.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use prost::Message;
+use thalweg_proto::extension::ExtendedRecord;
+use thalweg_proto::v1::{Record, SchemaEntry, SchemaPosition, SchemaUpdate};
+use tokio::sync::watch;
+
+use crate::registry::schemas;
+use crate::registry::state::State;
+
+#[derive(Default)]
+pub(crate) struct SchemaFeed {
+    recent: Mutex<Recent>,
+    /// Wakes the followers. True once the node stops.
+    is_closed: watch::Sender<bool>,
+}
+
+#[derive(Default)]
+struct Recent {
+    /// By rising revision. A position identifies a state, so a gap or a new snapshot makes none of them wrong.
+    changes: VecDeque<Change>,
+    bytes: usize,
+}
+
+struct Change {
+    before: SchemaPosition,
+    /// A [`SchemaUpdate`].
+    encoded: Bytes,
+}
+
+/// Turns the records of one Raft entry into changes.
+pub(super) struct Collector {
+    position: SchemaPosition,
+    entries: Vec<SchemaEntry>,
+    changes: Vec<Change>,
+}
+
+/// Every change that is applied while it exists is kept for a while.
+pub(crate) struct Follower {
+    feed: Arc<SchemaFeed>,
+    is_closed: watch::Receiver<bool>,
+}
+
+impl SchemaFeed {
+    pub fn follow(self: &Arc<Self>) -> Follower {
+        Follower { feed: Arc::clone(self), is_closed: self.is_closed.subscribe() }
+    }
+
+    /// `None` without followers. The caller keeps readers from the state until it has published.
+    pub(super) fn collector(&self, state: &State) -> Option<Collector> {
+        let is_followed = self.is_closed.receiver_count() > 0;
+        is_followed.then(|| Collector { position: schemas::position(state), entries: Vec::new(), changes: Vec::new() })
+    }
+
+    pub(super) fn publish(&self, collector: Collector) {
+        if collector.changes.is_empty() {
+            return;
+        }
+        let mut recent = self.recent();
+        for change in collector.changes {
+            recent.bytes += change.encoded.len();
+            recent.changes.push_back(change);
+        }
+        while recent.changes.len() > CHANGES_MAX || recent.bytes > BYTES_MAX {
+            let Some(oldest) = recent.changes.pop_front() else { break };
+            recent.bytes -= oldest.encoded.len();
+        }
+        self.wake();
+    }
+
+    /// Makes the followers look at the state and the leadership again.
+    pub fn wake(&self) {
+        self.is_closed.send_modify(|_| {});
+    }
+
+    /// Ends all streams, and later ones too.
+    pub fn close(&self) {
+        self.is_closed.send_replace(true);
+    }
+
+    fn recent(&self) -> MutexGuard<'_, Recent> {
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Collector {
+    pub fn take(&mut self, record: &Record) {
+        match record.kind.as_ref().and_then(ExtendedRecord::of) {
+            Some(ExtendedRecord::SchemaEntry(entry)) => self.entries.push(entry),
+            Some(ExtendedRecord::SchemaHead(head)) => {
+                let entries = std::mem::take(&mut self.entries);
+                let update = SchemaUpdate { is_reset: false, entries, position: head.position, last_id: head.last_id };
+                let before = std::mem::replace(&mut self.position, head.position.unwrap_or_default());
+                self.changes.push(Change { before, encoded: update.encode_to_vec().into() });
+            }
+            Some(_) | None => {}
+        }
+    }
+}
+
+impl Follower {
+    /// Call it before reading the state, so that [`Follower::woken`] misses no later change.
+    pub fn is_closed(&mut self) -> bool {
+        *self.is_closed.borrow_and_update()
+    }
+
+    pub async fn woken(&mut self) {
+        // The sender lives as long as `self`.
+        let _ = self.is_closed.changed().await;
+    }
+
+    /// The encoded [`SchemaUpdate`] that follows `position`, if it is kept.
+    pub fn change_after(&self, position: SchemaPosition) -> Option<Bytes> {
+        let recent = self.feed.recent();
+        let at = recent.changes.partition_point(|change| change.before.revision < position.revision);
+        recent.changes.get(at).filter(|change| change.before == position).map(|change| change.encoded.clone())
+    }
+}
+
+impl Drop for Follower {
+    fn drop(&mut self) {
+        if self.feed.is_closed.receiver_count() == 1 {
+            *self.feed.recent() = Recent::default();
+        }
+    }
+}
+
+/// The whole registry, in parts that take about [`PART_BYTES`] of memory.
+pub(crate) fn parts(state: &State) -> impl Iterator<Item = SchemaUpdate> + Send {
+    let (head, mut entries) = (schemas::head(state), state.schemas.entries().peekable());
+    let (mut is_first, mut is_complete) = (true, false);
+    std::iter::from_fn(move || {
+        if is_complete {
+            return None;
+        }
+        let mut part = SchemaUpdate { is_reset: std::mem::take(&mut is_first), ..SchemaUpdate::default() };
+        let mut bytes = 0;
+        while let Some(entry) = entries.next_if(|_| bytes < PART_BYTES) {
+            bytes += size_of::<SchemaEntry>() + entry.encoded_len();
+            part.entries.push(entry);
+        }
+        is_complete = entries.peek().is_none();
+        Some(if is_complete { SchemaUpdate { position: head.position, last_id: head.last_id, ..part } } else { part })
+    })
+}
+
+const CHANGES_MAX: usize = 10_000;
+const BYTES_MAX: usize = 16 << 20;
+const PART_BYTES: usize = 256 << 10;
+
+#[cfg(test)]
+mod tests {
+    use thalweg_proto::v1::SchemaHead;
+
+    use super::*;
+
+    #[test]
+    fn changes_are_kept_up_to_a_limit_and_only_for_followers() {
+        let (feed, state) = (Arc::<SchemaFeed>::default(), State::default());
+        assert!(feed.collector(&state).is_none());
+        let follower = feed.follow();
+        let mut collector = feed.collector(&state).unwrap();
+        let at = |revision| SchemaPosition { revision, nonce: 0 };
+        for revision in 1..=CHANGES_MAX as u64 + 1 {
+            let head = SchemaHead { position: Some(at(revision)), last_id: 0 };
+            collector.take(&Record { kind: Some(ExtendedRecord::SchemaHead(head).into_kind()) });
+        }
+        feed.publish(collector);
+        let next = |position| SchemaUpdate::decode(follower.change_after(position)?).unwrap().position;
+        assert_eq!([at(0), at(1), SchemaPosition { nonce: 1, ..at(1) }].map(next), [None, Some(at(2)), None]);
+        drop(follower);
+        assert!(feed.recent().changes.is_empty());
+    }
+}
