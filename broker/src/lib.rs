@@ -23,11 +23,15 @@ pub use api::services::Services;
 pub use cluster::endpoints::{Interface, interfaces};
 pub use cluster::quorum_probe;
 #[doc(hidden)]
+pub use cluster::schema_client::SchemaClient;
+#[doc(hidden)]
 pub use compat::{services, shell, tiers, tiers::Tier};
 pub use config::{Advertised, BrokerConfig, ListenerConfig};
 pub use error::BrokerError;
 pub use metrics::Metrics;
 pub use network::http_gate;
+#[doc(hidden)]
+pub use network::schema_gate::SchemaGate;
 pub use node::broker::Broker;
 pub use node::topic_metrics;
 pub use partition::log_dirs::{Identity, boot_id, stored_identity};

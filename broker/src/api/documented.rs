@@ -71,6 +71,7 @@ fn every_served_api_has_documented_permissions() {
             Action::ExtendedApi(key) => key.to_string(),
             Action::Inspect(question) => format!("Inspect {question}"),
             Action::Http(path) => format!("HTTP {path}"),
+            Action::Schemas(verb) => format!("Schemas {verb}"),
             other => format!("{other:?}"),
         };
         let needs: Vec<String> =

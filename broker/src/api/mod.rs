@@ -45,6 +45,8 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 
 pub(crate) use access::http::HttpRoute;
+#[doc(hidden)]
+pub use access::schemas::{SchemaAccess, SchemaOperation};
 pub use context::{CloseReason, ConnectionInfo, Reply, RequestContext};
 pub(crate) use state::denial_limit::DenialLimit;
 

@@ -51,6 +51,8 @@ pub(crate) enum Lane {
     Transactions,
     /// Backups of the metadata, on their way to the bucket, and the changes of groups for `__consumer_offsets`.
     Backups,
+    /// The schema registry, whose first update may be large.
+    Schemas,
 }
 
 /// Why a call to the coordinators has no answer.

@@ -17,6 +17,7 @@ pub(crate) mod peers;
 pub mod producer_ids;
 pub mod quorum_probe;
 pub mod rpc;
+pub mod schema_client;
 pub(crate) mod share_client;
 pub(crate) mod txn_client;
 pub mod unreachable;

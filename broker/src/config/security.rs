@@ -23,6 +23,7 @@ pub enum Protocol {
 /// The settings of a listener that is not PLAINTEXT.
 #[derive(Debug)]
 pub(crate) struct ListenerSecurity {
+    pub protocol: Protocol,
     pub tls: Option<ServerFiles>,
     pub principal_rules: PrincipalRules,
     /// Empty without SASL.
@@ -104,6 +105,7 @@ impl ListenerSecurity {
         let properties = &config.properties.of_listener(listener);
         let client_auth = client_auth(&config.properties, listener);
         Ok(Some(ListenerSecurity {
+            protocol,
             tls: protocol.has_tls().then(|| server_files(properties, &client_auth)).transpose()?,
             principal_rules: text(properties, MAPPING_RULES).parse()?,
             mechanisms: if protocol.has_sasl() { mechanisms(text(properties, MECHANISMS))? } else { Vec::new() },

@@ -20,7 +20,7 @@ fn of_listener(listener: &BoundListener, interfaces: &[Interface]) -> Vec<v1::En
         listener: listener.config.name.clone(),
         host: advertised.host.clone(),
         port: u32::from(advertised.port),
-        security_protocol: "PLAINTEXT".to_owned(),
+        security_protocol: listener.protocol().name().to_owned(),
         clients,
         network: String::new(),
     };

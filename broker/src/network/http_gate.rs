@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
 use super::authenticator::Users;
+use super::password_cache::PasswordCache;
 use crate::api::caller::Caller;
 use crate::api::services::Services;
 use crate::api::{DenialLimit, HttpRoute};
@@ -32,7 +33,10 @@ pub struct HttpGate {
     principal_rules: PrincipalRules,
     /// `http.metrics.principals` and `super.users`.
     metrics_principals: BTreeSet<String>,
-    failure_delay: Duration,
+    pub(super) failure_delay: Duration,
+    /// The listener's name in the log.
+    listener: &'static str,
+    passwords: PasswordCache,
     pool: CryptoPool,
     log_limit: DenialLimit,
     clock: Clock,
@@ -70,10 +74,16 @@ impl HttpGate {
             principal_rules: text("ssl.principal.mapping.rules").parse().expect("values are checked when they are set"),
             metrics_principals: lists.into_iter().flat_map(authorizer::super_users).map(str::to_owned).collect(),
             failure_delay: properties.millis("connection.failed.authentication.delay.ms"),
+            listener: "HTTP",
+            passwords: PasswordCache::new(),
             pool: CryptoPool::new(1),
             log_limit: DenialLimit::default(),
             clock: Clock::real(),
         })
+    }
+
+    pub(super) fn named(self, listener: &'static str) -> HttpGate {
+        HttpGate { listener, ..self }
     }
 
     pub fn tls(&self) -> Arc<ServerConfig> {
@@ -88,7 +98,7 @@ impl HttpGate {
 
     /// Reloads the TLS files when they change, until it is cancelled.
     pub async fn watch_files(&self) {
-        Arc::clone(&self.certificates).watch(LISTENER.to_owned()).await;
+        Arc::clone(&self.certificates).watch(self.listener.to_owned()).await;
     }
 
     /// # Errors
@@ -100,11 +110,8 @@ impl HttpGate {
         if route.is_public() {
             return Ok(());
         }
-        let refuse_at = Instant::now() + self.failure_delay;
-        let Some(principal) = self.authenticate(peer, login.ok_or(HttpRefusal::Unauthenticated)?).await else {
-            sleep_until(refuse_at).await;
-            return Err(HttpRefusal::Unauthenticated);
-        };
+        let login = login.ok_or(HttpRefusal::Unauthenticated)?;
+        let principal = self.log_in(peer, login).await.ok_or(HttpRefusal::Unauthenticated)?;
         let outcome = match &self.services {
             _ if path.starts_with("/metrics") && self.metrics_principals.contains(&principal) => Ok(()),
             Some(services) => route.authorize(services, &principal, peer.ip().to_canonical()),
@@ -120,11 +127,13 @@ impl HttpGate {
         }
         if let Some(skipped_count) = self.log_limit.admit(self.clock.mono()) {
             let principal = principal.map(shortened);
-            warn!(target: "audit", event = "login_failed", principal, %peer, listener = %LISTENER, skipped_count, cause);
+            warn!(target: "audit", event = "login_failed", principal, %peer, listener = %self.listener, skipped_count, cause);
         }
     }
 
-    async fn authenticate(&self, peer: SocketAddr, login: HttpLogin) -> Option<String> {
+    /// Returns the principal. A failure is audited and delayed.
+    pub(super) async fn log_in(&self, peer: SocketAddr, login: HttpLogin) -> Option<String> {
+        let refuse_at = Instant::now() + self.failure_delay;
         let (outcome, user) = match login {
             HttpLogin::Password { user, password } => (self.check_password(&user, &password).await, Some(user)),
             HttpLogin::Certificate(certificate) => {
@@ -138,23 +147,32 @@ impl HttpGate {
             Err(cause) => cause,
         };
         self.login_failed(peer, principal.as_deref(), &cause);
+        sleep_until(refuse_at).await;
         None
     }
 
     async fn check_password(&self, user: &str, password: &Secret) -> Result<(), String> {
         let services = self.services.as_ref().ok_or("a node without a broker accepts only client certificates")?;
+        let image = Arc::clone(&services.next_image());
+        let attempt = self.passwords.attempt(&image, user, password);
+        if self.passwords.was_accepted(user, &attempt) {
+            return Ok(());
+        }
         let token = format!("\0{user}\0{}", password.expose());
         let mut exchange = ServerExchange::new(SaslMechanism::Plain, String::new());
-        let step = exchange.step(token.as_bytes(), &Users(&services.next_image()));
+        let step = exchange.step(token.as_bytes(), &Users(&image));
+        drop(image);
         let Ok(ServerStep::Check(check)) = step else { return Err("malformed credentials".to_owned()) };
         let checked = self.pool.run(move || check.run()).await.map_err(|error| error.to_string())?;
-        checked.map_err(|error| error.to_string())
+        checked.map_err(|error| error.to_string())?;
+        self.passwords.accept(user, attempt);
+        Ok(())
     }
 
     fn deny(&self, path: &str, peer: SocketAddr, principal: Option<&str>, reason: String) -> HttpRefusal {
         if let Some(skipped_count) = self.log_limit.admit(self.clock.mono()) {
             let path = shortened(path);
-            info!(target: "audit", event = "denied", principal, %peer, listener = %LISTENER, path, reason, skipped_count);
+            info!(target: "audit", event = "denied", principal, %peer, listener = %self.listener, path, reason, skipped_count);
         }
         HttpRefusal::Denied(reason)
     }
@@ -164,5 +182,4 @@ fn shortened(text: &str) -> &str {
     text.char_indices().nth(LOGGED_CHARS_MAX).map_or(text, |(end, _)| &text[..end])
 }
 
-const LISTENER: &str = "HTTP";
 const LOGGED_CHARS_MAX: usize = 512;

@@ -17,7 +17,7 @@ use super::connection::Connection;
 use super::node_login::NodeLogin;
 use crate::api::ConnectionInfo;
 use crate::api::services::Services;
-use crate::config::{BrokerConfig, ListenerConfig};
+use crate::config::{BrokerConfig, ListenerConfig, security};
 use crate::transport::certificates::Certificates;
 use crate::transport::crypto_pool::CryptoPool;
 use crate::transport::frame_reader::Input;
@@ -69,6 +69,10 @@ impl BoundListener {
     /// `None` without TLS.
     pub(crate) fn certificates(&self) -> Option<Arc<Certificates>> {
         self.authenticator.as_ref()?.certificates.clone()
+    }
+
+    pub(super) fn protocol(&self) -> security::Protocol {
+        self.authenticator.as_ref().map_or(security::Protocol::Plaintext, |secured| secured.settings.protocol)
     }
 
     /// Binds a PLAINTEXT listener.

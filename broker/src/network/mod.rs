@@ -9,5 +9,7 @@ mod list_offsets_v0;
 pub mod listener;
 mod login;
 mod node_login;
+mod password_cache;
+pub mod schema_gate;
 mod throttle;
 mod token_validator;

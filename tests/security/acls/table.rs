@@ -81,7 +81,11 @@ fn implies(granted: Operation, needed: Operation) -> bool {
 fn rows() -> Vec<(&'static str, Vec<Need>, Option<Need>)> {
     let (_, table) = include_str!("../../../docs/ACLS.md").split_once("## Permissions").unwrap();
     let mut rows = Vec::new();
-    for line in table.lines().filter(|line| line.starts_with('|') && !line.starts_with("| HTTP")).skip(2) {
+    for line in table
+        .lines()
+        .filter(|line| line.starts_with('|') && !line.starts_with("| HTTP") && !line.starts_with("| Schemas"))
+        .skip(2)
+    {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         for name in cells[1].split(", ").filter(|name| *name != "ApiVersions" && !name.starts_with("Sasl")) {
             let needs = cells[2].split_terminator(", ").map(|need| {

@@ -138,7 +138,7 @@ const LAYERS: &[(&str, &str, &[&str])] = &[
             "data",
             "transactions",
             "groups",
-            "access HttpRoute",
+            "access HttpRoute SchemaAccess SchemaOperation",
             "ignored_settings offsets_topic",
             "config_resource",
             "admin_calls",

@@ -56,7 +56,7 @@ pub(super) fn finished(access: &Access<'_>, error_codes: &[i16]) {
     audit!(access, "admin_result", errors = %format!("{{{counts}}}"));
 }
 
-fn shortened(text: &str) -> &str {
+pub(super) fn shortened(text: &str) -> &str {
     text.char_indices().nth(TEXT_CHARS_MAX).map_or(text, |(end, _)| &text[..end])
 }
 

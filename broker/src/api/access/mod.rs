@@ -13,6 +13,7 @@ pub mod http;
 mod inspect;
 mod proxy;
 mod quotas;
+pub mod schemas;
 mod shares;
 mod streams;
 pub mod table;

@@ -7,7 +7,7 @@ use thalweg_model::acl::ResourceType::{self, Cluster, Group, Topic, Transactiona
 use thalweg_wire::{ApiKey, ExtendedApiKey};
 
 use self::Action::{
-    AlterSuperUser, Api, AutoCreateTopic, ExtendedApi, FollowerFetch, Http, IdempotentProducer, Inspect,
+    AlterSuperUser, Api, AutoCreateTopic, ExtendedApi, FollowerFetch, Http, IdempotentProducer, Inspect, Schemas,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +24,8 @@ pub enum Action {
     Inspect(&'static str),
     /// A path of the HTTP port. A final `*` makes it a prefix.
     Http(&'static str),
+    /// A request to the schema registry. Its topic is that of the subject.
+    Schemas(&'static str),
 }
 
 #[derive(Debug)]
@@ -162,4 +164,10 @@ pub static TABLE: &[Row] = &[
     row(Http("/"), &[]),
     row(Http("/assets/*"), &[]),
     row(Http("/api/v1/*"), &[]),
+    row(Schemas("read"), &[(Topic, Describe)]),
+    row(Schemas("register"), &[(Topic, Write)]),
+    row(Schemas("delete"), &[(Topic, Delete)]),
+    row(Schemas("configure"), &[(Topic, AlterConfigs)]),
+    row(Schemas("read-registry"), &[(Cluster, Describe)]),
+    row(Schemas("configure-registry"), &[(Cluster, AlterConfigs)]),
 ];
