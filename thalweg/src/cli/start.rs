@@ -8,7 +8,7 @@ use crate::node::config::{self, NodeConfig, Overrides};
 use crate::node::data_dir::kafka;
 use crate::node::process::parent::StopWith;
 use crate::node::process::{logging, stdio};
-use crate::node::startup;
+use crate::node::startup::{self, SCHEMA_REGISTRY_LINE};
 
 #[derive(clap::Args)]
 pub struct StartArguments {
@@ -44,6 +44,9 @@ pub fn run(arguments: StartArguments, ignored_variables: Option<String>) -> Resu
     import.remember(&config.data_dir)?;
     let stop_with = if arguments.stop_with_parent { StopWith::Parent } else { StopWith::Signals };
     startup::run(config, stop_with, |node| {
+        if let Some(registry) = node.schema_registry() {
+            stdio::say(&format!("{SCHEMA_REGISTRY_LINE}{registry}"));
+        }
         let listening: Vec<String> = node.addresses().iter().map(ToString::to_string).collect();
         stdio::say(&format!("thalweg {} ready, listening on {}", env!("CARGO_PKG_VERSION"), listening.join(", ")));
     })

@@ -7,7 +7,7 @@ mod assets;
 mod call;
 mod command_line;
 mod error;
-mod guard;
+pub(crate) mod guard;
 mod routes;
 mod schemas;
 mod sessions;

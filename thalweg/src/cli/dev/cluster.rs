@@ -20,6 +20,7 @@ use super::{DEV_PROPERTIES, DevArguments, secure};
 use crate::cli::shared::dev_control::{self, Asked};
 use crate::node::config::Listen;
 use crate::node::process::stdio;
+use crate::node::startup::SCHEMA_REGISTRY_LINE;
 
 /// One node's addresses and files.
 struct Place {
@@ -32,6 +33,8 @@ struct Place {
 
 enum News {
     Ready(u16),
+    /// The URL of the schema registry, or why it is off.
+    SchemaRegistry(String),
     /// Somebody wants a node restarted.
     Asked(Asked),
     Ended(u16, String),
@@ -93,6 +96,7 @@ fn attend(
 ) -> Result<()> {
     let (mut ready, mut ended) = (0, 0);
     let mut restarting: Option<Restart> = None;
+    let mut registry = "off".to_owned();
     while let Ok(event) = news.recv() {
         match event {
             News::Ready(number) => {
@@ -102,9 +106,10 @@ fn attend(
                 }
                 ready += 1;
                 if ready == nodes.len() {
-                    stdio::say(&banner(places, arguments, started));
+                    stdio::say(&banner(places, arguments, started, &registry));
                 }
             }
+            News::SchemaRegistry(text) => registry = text,
             News::Asked(asked) => match restart(nodes, &asked, restarting.is_some(), ready) {
                 Ok(()) => restarting = Some(Restart { asked, began: Instant::now(), again: false }),
                 // Whoever asked may have gone.
@@ -243,6 +248,7 @@ fn config(place: &Place, places: &[Place], arguments: &DevArguments) -> String {
          [broker]\nid = {number}\nlisten = [\"{kafka}\"]\n\
          [coordinator]\nid = {number}\nlisten = \"{coordinator}\"\npeers = {peers}\n\
          [http]\nlisten = \"{http}\"\n\
+         [schema_registry]\n{registry}\
          [console]\n{console}\
          [log]\nlevel = {level}\n\
          [properties]\n",
@@ -254,6 +260,7 @@ fn config(place: &Place, places: &[Place], arguments: &DevArguments) -> String {
             if arguments.secure { format!("{}://{}", secure::LISTENER, place.kafka) } else { place.kafka.to_string() },
         coordinator = place.coordinator,
         http = place.http,
+        registry = if place.number == 1 { arguments.schema_registry().to_toml() } else { String::new() },
         console = toml::to_string(&arguments.console).unwrap_or_default(),
         level = toml::Value::from(arguments.log_level.as_str()),
     );
@@ -302,7 +309,9 @@ impl Node {
             thread::spawn(move || {
                 let mut is_ready = false;
                 for line in BufReader::new(said).lines().map_while(Result::ok) {
-                    if !is_ready && line.contains(" ready") {
+                    if let Some(text) = line.strip_prefix(SCHEMA_REGISTRY_LINE) {
+                        drop(news.send(News::SchemaRegistry(text.to_owned())));
+                    } else if !is_ready && line.contains(" ready") {
                         is_ready = true;
                         // Nobody listens any more: the cluster stops.
                         drop(news.send(News::Ready(number)));
@@ -357,12 +366,12 @@ fn watch_signals(news: Sender<News>) -> Result<()> {
     Ok(())
 }
 
-fn banner(places: &[Place], arguments: &DevArguments, started: Instant) -> String {
+fn banner(places: &[Place], arguments: &DevArguments, started: Instant, registry: &str) -> String {
     if arguments.secure {
         let (version, ms) = (env!("CARGO_PKG_VERSION"), started.elapsed().as_millis());
         let headline = format!("thalweg {version}: {} nodes ready in {ms} ms", places.len());
         let kafka: Vec<SocketAddr> = places.iter().map(|place| place.kafka).collect();
-        return secure::announce(arguments, &headline, &kafka, arguments.http);
+        return secure::announce(arguments, &headline, &kafka, arguments.http, registry);
     }
     let kafka: Vec<String> = places.iter().map(|place| place.kafka.to_string()).collect();
     let first = &kafka[0];
@@ -372,6 +381,7 @@ fn banner(places: &[Place], arguments: &DevArguments, started: Instant) -> Strin
 
   Kafka clients   {clients}
   web console     {console}
+  schema registry {registry}
   metrics, health http://{host}, ports {http}
   data            {data}/1 to {count}, each with its configuration in {CONFIG_FILE}
 
@@ -414,6 +424,7 @@ mod tests {
             advertised: Vec::new(),
             http: "127.0.0.1:21950".parse().unwrap(),
             console: Default::default(),
+            schema_registry: None,
             set: vec!["num.partitions=4".into(), "min.insync.replicas = 1".into()],
             log_level: "warn".into(),
         };

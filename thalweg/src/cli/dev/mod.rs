@@ -13,6 +13,7 @@ use anyhow::Result;
 pub use self::secure::confirm_conversion;
 use crate::cli::shared::confirm::Confirm;
 use crate::node::config::join::JoinArguments;
+use crate::node::config::schema_registry::{RegistryAddress, SchemaRegistrySection};
 use crate::node::config::{
     Advertise, BrokerSection, CoordinatorSection, HttpSection, Listen, LogSection, NodeConfig, Role,
 };
@@ -38,6 +39,9 @@ pub struct DevArguments {
     /// Metrics and health; with several nodes the first one's address
     #[arg(long, env = "THALWEG_HTTP", default_value = "127.0.0.1:9644")]
     http: SocketAddr,
+    /// The schema registry's address, or off; the first node serves it [default: 127.0.0.1:8081, if that port is free]
+    #[arg(long, env = "THALWEG_SCHEMA_REGISTRY_LISTEN", value_name = "ADDRESS")]
+    schema_registry: Option<RegistryAddress>,
     /// Use TLS, logins and ACLs, with a new CA and the user admin in DATA_DIR/security; asks before it secures
     /// existing data
     #[arg(long)]
@@ -55,6 +59,16 @@ pub struct DevArguments {
     /// error, warn, info, debug, trace, or a filter
     #[arg(long, env = "THALWEG_LOG", default_value = "warn,openraft=error,audit=info")]
     log_level: String,
+}
+
+impl DevArguments {
+    fn schema_registry(&self) -> SchemaRegistrySection {
+        let usual = RegistryAddress(Some(SocketAddr::from(([127, 0, 0, 1], 8081))));
+        SchemaRegistrySection {
+            listen: self.schema_registry.unwrap_or(usual),
+            optional: self.schema_registry.is_none(),
+        }
+    }
 }
 
 /// Runs until a signal stops it.
@@ -90,6 +104,7 @@ pub fn run(arguments: &DevArguments, ignored_variables: Option<String>) -> Resul
         log: LogSection { level: arguments.log_level.clone(), ..LogSection::default() },
         properties: DEV_PROPERTIES.iter().map(|(key, value)| ((*key).to_owned(), (*value).into())).collect(),
         console: arguments.console.clone(),
+        schema_registry: arguments.schema_registry(),
         joined: None,
         instance: None,
         tls: None,
@@ -107,9 +122,10 @@ pub fn run(arguments: &DevArguments, ignored_variables: Option<String>) -> Resul
 
 fn banner(node: &Node, arguments: &DevArguments, started: Instant) -> String {
     let kafka = node.addresses();
+    let registry = node.schema_registry().unwrap_or("off");
     if arguments.secure {
         let headline = format!("thalweg {} ready in {} ms", env!("CARGO_PKG_VERSION"), started.elapsed().as_millis());
-        return secure::announce(arguments, &headline, &kafka[..1], node.http_address());
+        return secure::announce(arguments, &headline, &kafka[..1], node.http_address(), registry);
     }
     let first = kafka.first().map(ToString::to_string).unwrap_or_default();
     let all: Vec<String> = kafka.iter().map(ToString::to_string).collect();
@@ -118,6 +134,7 @@ fn banner(node: &Node, arguments: &DevArguments, started: Instant) -> String {
 
   Kafka clients   {clients}
   web console     {console}
+  schema registry {registry}
   metrics, health http://{http}/metrics, /health/ready
   data            {data}
 

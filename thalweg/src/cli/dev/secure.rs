@@ -50,15 +50,21 @@ pub fn prepare(arguments: &DevArguments) -> Result<DevArguments> {
 }
 
 /// Writes the clients' files and the profile, and returns the banner. It shows no password, because it often ends up in a log.
-pub fn announce(arguments: &DevArguments, headline: &str, kafka: &[SocketAddr], http: SocketAddr) -> String {
+pub fn announce(
+    arguments: &DevArguments,
+    headline: &str,
+    kafka: &[SocketAddr],
+    http: SocketAddr,
+    registry: &str,
+) -> String {
     let brokers = kafka.iter().map(|address| reachable(*address).to_string()).collect::<Vec<_>>().join(",");
-    match settings(arguments, &brokers, reachable(http)) {
+    match settings(arguments, &brokers, reachable(http), registry) {
         Ok(settings) => format!("{headline}, with TLS, SCRAM and ACLs\n\n{settings}"),
         Err(error) => format!("{headline} at {brokers}, but the clients' settings are missing: {error:#}"),
     }
 }
 
-fn settings(arguments: &DevArguments, brokers: &str, http: SocketAddr) -> Result<String> {
+fn settings(arguments: &DevArguments, brokers: &str, http: SocketAddr, registry: &str) -> Result<String> {
     let dir = directory(arguments)?;
     for (name, text) in dir.client_files(brokers)? {
         dir.write(name, &text)?;
@@ -75,6 +81,7 @@ fn settings(arguments: &DevArguments, brokers: &str, http: SocketAddr) -> Result
     Ok(format!(
         r#"  Kafka clients   {brokers} (SASL_SSL)
   web console     {console}
+  schema registry {registry}
   metrics, health https://{http}/metrics, /health/ready
   data            {data}
   user            {ADMIN}, with the password in {password}

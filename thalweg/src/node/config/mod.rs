@@ -10,6 +10,7 @@ mod listeners;
 pub mod membership;
 mod overrides;
 mod properties;
+pub mod schema_registry;
 mod sections;
 
 use std::collections::BTreeMap;
@@ -58,6 +59,8 @@ pub struct NodeConfig {
     pub log: LogSection,
     #[serde(default)]
     pub console: console::ConsoleSection,
+    #[serde(default)]
+    pub schema_registry: schema_registry::SchemaRegistrySection,
     #[serde(default)]
     pub properties: BTreeMap<String, toml::Value>,
     /// The cluster that it joined and that gave it its numbers; not a key.

@@ -9,6 +9,7 @@ use thalweg_coordinator::CoordinatorPeer;
 
 use super::join::JoinArguments;
 use super::listeners::{Advertise, Listen};
+use super::schema_registry::RegistryAddress;
 use super::{LogFormat, NodeConfig, Role};
 
 /// Each is a key of the file; what is not given leaves the file's value.
@@ -57,6 +58,9 @@ pub struct Overrides {
     /// Metrics and health
     #[arg(long, env = "THALWEG_HTTP")]
     pub http: Option<SocketAddr>,
+    /// Serve the schema registry at this address [default: off]
+    #[arg(long, env = "THALWEG_SCHEMA_REGISTRY_LISTEN", value_name = "ADDRESS")]
+    pub schema_registry: Option<RegistryAddress>,
     #[command(flatten)]
     pub console: super::console::ConsoleSection,
     /// error, warn, info, debug, trace, or a filter
@@ -100,6 +104,7 @@ impl Overrides {
         put(&mut config.coordinator.listen, self.coordinator_listen);
         put_list(&mut config.coordinator.peers, self.coordinator_peers.iter().map(ToString::to_string).collect());
         put(&mut config.http.listen, self.http);
+        put(&mut config.schema_registry.listen, self.schema_registry);
         config.console = self.console.or(std::mem::take(&mut config.console));
         put(&mut config.log.level, self.log_level);
         put(&mut config.log.format, self.log_format);

@@ -11,14 +11,14 @@ use thalweg_security::tls::client_config;
 
 use crate::common::password_file::password_in;
 use crate::common::{file_argument, values};
-use crate::console::{OutsideRegistry, Settings};
+use crate::console::{LocalSchemas, OutsideRegistry, Settings};
 use crate::node::config::NodeConfig;
 use crate::node::config::console::ConsoleSection;
 use crate::node::identity;
 
 /// # Errors
 /// A property or a setting for an outside schema registry is not valid.
-pub fn settings(config: &NodeConfig, properties: &Properties) -> Result<Settings> {
+pub fn settings(config: &NodeConfig, properties: &Properties, schemas: LocalSchemas) -> Result<Settings> {
     let text = |key| properties.text(key).unwrap_or_default().0;
     let default_ca = if Path::new(text("ssl.keystore.location")) == identity::certificate_path(config) {
         Some(identity::Files::of(config)?.provided.join("ca.pem"))
@@ -33,7 +33,7 @@ pub fn settings(config: &NodeConfig, properties: &Properties) -> Result<Settings
         listener: section.listener,
         ca: section.ca,
         default_ca,
-        schemas: None,
+        schemas: Some(schemas),
         outside_registry: outside_registry(&config.console)?,
     })
 }

@@ -84,6 +84,7 @@ fn configuration(config: &NodeConfig) -> Result<Value> {
             "peers": coordinator.peers,
         })),
         "http": config.http.listen,
+        "schema_registry": config.schema_registry.listen.0,
         "log_level": config.log.level,
         "properties": properties,
     }))

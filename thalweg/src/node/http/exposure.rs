@@ -11,6 +11,7 @@ use thalweg_security::tls::FileStatus;
 use thalweg_world::Clock;
 use tracing::warn;
 
+use super::schemas::Port;
 use super::security::HttpSettings;
 use crate::node::config::{NodeConfig, Role};
 use crate::node::identity;
@@ -19,7 +20,12 @@ use crate::node::identity;
 ///
 /// # Errors
 /// The listeners are invalid.
-pub fn survey(config: &NodeConfig, properties: &Properties, http: Option<&HttpSettings>) -> Result<Exposure> {
+pub fn survey(
+    config: &NodeConfig,
+    properties: &Properties,
+    http: Option<&HttpSettings>,
+    registry: Option<&Port>,
+) -> Result<Exposure> {
     let mut exposure = Exposure::default();
     if let Some(tls) = config.tls.as_ref().map(Arc::clone) {
         let (own, ca) = (identity::certificate_path(config), identity::Files::of(config)?.provided.join("ca.pem"));
@@ -57,6 +63,14 @@ pub fn survey(config: &NodeConfig, properties: &Properties, http: Option<&HttpSe
         let problem =
             "the HTTP port is open WITHOUT AUTHENTICATION: anyone can read metrics, with topic and group names";
         exposure.add_port(config.http.listen, problem, "keep it on a private network, or set http.security=required");
+    }
+    if let Some(registry) = registry.filter(|registry| !registry.needs_login) {
+        let problem = "the schema registry is open WITHOUT AUTHENTICATION: anyone can read, change and delete schemas";
+        exposure.add_port(
+            registry.address,
+            problem,
+            "keep it on a private network, or see `thalweg security init --help`",
+        );
     }
     for port in exposure.report(Clock::real().wall()).open_ports {
         warn!(address = %port.address, "{}; {}", port.problem, port.remedy);

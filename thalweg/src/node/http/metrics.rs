@@ -73,6 +73,11 @@ impl Exposition {
         self
     }
 
+    pub fn with_schemas(mut self, registry: thalweg_schema_registry::Registry) -> Exposition {
+        self.own.register_collector(Box::new(SchemaCollector(registry)));
+        self
+    }
+
     fn write(&self, tiers: Option<&Registry>) -> Result<String, fmt::Error> {
         let mut text = String::new();
         if let Some(broker) = &self.broker {
@@ -129,6 +134,50 @@ impl Collector for ExposureCollector {
         let Some(ms) = report.certificates.iter().filter_map(|one| one.remaining_ms).min() else { return Ok(()) };
         let help = "time until the first of the certificates in use expires";
         gauge(&mut encoder, "thalweg_certificate_remaining", help, Some(&Unit::Seconds), ms as f64 / 1e3)
+    }
+}
+
+/// Shows nothing before the registry's first request.
+struct SchemaCollector(thalweg_schema_registry::Registry);
+
+impl fmt::Debug for SchemaCollector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SchemaCollector")
+    }
+}
+
+impl Collector for SchemaCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
+        let Some(metrics) = self.0.metrics() else { return Ok(()) };
+        gauge(
+            &mut encoder,
+            "thalweg_schema_registry_schemas",
+            "schemas in the registry",
+            None,
+            metrics.schemas as f64,
+        )?;
+        gauge(
+            &mut encoder,
+            "thalweg_schema_registry_subjects",
+            "subjects in the registry",
+            None,
+            metrics.subjects as f64,
+        )?;
+        gauge(
+            &mut encoder,
+            "thalweg_schema_registry",
+            "the size of all schemas",
+            Some(&Unit::Bytes),
+            metrics.schema_bytes as f64,
+        )?;
+        let help = "1 while this node receives the changes of the registry";
+        gauge(&mut encoder, "thalweg_schema_registry_following", help, None, f64::from(metrics.is_following))?;
+        let (name, help) = ("thalweg_schema_registry_responses", "responses of the registry by status");
+        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+        for (status, count) in ["2xx", "4xx", "5xx"].into_iter().zip(metrics.responses) {
+            family.encode_family(&[("status", status)])?.encode_counter::<NoLabelSet, _, u64>(&count, None)?;
+        }
+        Ok(())
     }
 }
 

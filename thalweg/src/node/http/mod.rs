@@ -1,10 +1,11 @@
-//! HTTP for operators: metrics, health and the console.
+//! HTTP: metrics, health and the console for operators, and the schema registry.
 
 pub mod console;
 pub mod diagnostics;
 pub mod exposure;
 pub mod metrics;
 mod readiness;
+pub mod schemas;
 pub mod security;
 
 use std::net::SocketAddr;

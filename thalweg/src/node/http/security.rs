@@ -44,6 +44,7 @@ use crate::node::config::NodeConfig;
 use crate::node::identity;
 
 /// The settings of an HTTP port with TLS.
+#[derive(Clone)]
 pub struct HttpSettings {
     pub files: ServerFiles,
     /// If false, plain text is accepted too and no login is checked.
@@ -98,16 +99,28 @@ impl HttpSettings {
     ) -> Result<HttpSecurity> {
         let gate = HttpGate::new(properties, self.files, services)?;
         gate.report_to(exposure);
-        Ok(HttpSecurity { gate, is_required: self.is_required })
+        Ok(HttpSecurity { gate: Arc::new(gate), is_required: self.is_required })
     }
 }
 
 pub struct HttpSecurity {
-    gate: HttpGate,
+    gate: Arc<HttpGate>,
     is_required: bool,
 }
 
-/// Serves `pages` until `stop`. Requests get the extensions `ConnectInfo<SocketAddr>` and, over TLS, `Scheme::HTTPS`.
+impl HttpSecurity {
+    /// Accepts TLS and plain text, and leaves the logins to the pages.
+    pub fn tls_only(gate: Arc<HttpGate>) -> HttpSecurity {
+        HttpSecurity { gate, is_required: false }
+    }
+}
+
+/// The certificate that the client has proven in the TLS handshake.
+#[derive(Clone)]
+pub struct ClientCertificate(pub Arc<CertificateDer<'static>>);
+
+/// Serves `pages` until `stop`. Requests get the extensions `ConnectInfo<SocketAddr>` and, over TLS, `Scheme::HTTPS` and
+/// any [`ClientCertificate`].
 pub async fn serve(listener: BudgetedListener, pages: Router, security: Option<HttpSecurity>, stop: CancellationToken) {
     let security = security.map(Arc::new);
     if let Some(security) = security.clone() {
@@ -147,7 +160,7 @@ struct Connection {
     security: Option<Arc<HttpSecurity>>,
     peer: SocketAddr,
     is_tls: bool,
-    certificate: Option<CertificateDer<'static>>,
+    certificate: Option<ClientCertificate>,
 }
 
 impl Connection {
@@ -167,17 +180,18 @@ impl Connection {
     }
 
     async fn handshake(&mut self, stream: TcpStream) -> io::Result<impl AsyncRead + AsyncWrite + Unpin + use<>> {
+        stream.set_nodelay(true)?;
         let Some(security) = &self.security else { return Ok(Either::Left(stream)) };
         let mut first = [0];
         stream.peek(&mut first).await?;
         if first != [TLS_HANDSHAKE] {
             return Ok(Either::Left(stream));
         }
-        stream.set_nodelay(true)?;
         let accepted = TlsAcceptor::from(security.gate.tls()).accept(stream).await;
         let stream = accepted.inspect_err(|error| security.gate.login_failed(self.peer, None, &error.to_string()))?;
         self.is_tls = true;
-        self.certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
+        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        self.certificate = certificate.cloned().map(Arc::new).map(ClientCertificate);
         Ok(Either::Right(Box::new(stream)))
     }
 
@@ -189,6 +203,9 @@ impl Connection {
         if self.is_tls {
             request.extensions_mut().insert(Scheme::HTTPS);
         }
+        if let Some(certificate) = &self.certificate {
+            request.extensions_mut().insert(certificate.clone());
+        }
         self.pages.clone().oneshot(request).await
     }
 
@@ -198,18 +215,23 @@ impl Connection {
             security.gate.login_failed(self.peer, None, "plain text on a TLS port");
             return Some((StatusCode::BAD_REQUEST, "this port needs TLS; use https://\n").into_response());
         }
-        let login = match authorization {
-            Some(value) => basic_login(value),
-            None => self.certificate.clone().map(HttpLogin::Certificate),
-        };
+        let login = login(authorization, self.certificate.as_ref());
         Some(match security.gate.admit(path, self.peer, login).await.err()? {
             HttpRefusal::Denied(reason) => (StatusCode::FORBIDDEN, format!("{reason}\n")).into_response(),
             HttpRefusal::Unauthenticated => {
-                let challenge = [(header::WWW_AUTHENTICATE, r#"Basic realm="thalweg", charset="UTF-8""#)];
+                let challenge = [(header::WWW_AUTHENTICATE, CHALLENGE)];
                 (StatusCode::UNAUTHORIZED, challenge, "give a valid user and password, or a client certificate\n")
                     .into_response()
             }
         })
+    }
+}
+
+/// A header overrides the certificate.
+pub fn login(authorization: Option<&HeaderValue>, certificate: Option<&ClientCertificate>) -> Option<HttpLogin> {
+    match authorization {
+        Some(value) => basic_login(value),
+        None => certificate.map(|certificate| HttpLogin::Certificate(certificate.0.as_ref().clone())),
     }
 }
 
@@ -222,7 +244,8 @@ fn basic_login(value: &HeaderValue) -> Option<HttpLogin> {
     Some(HttpLogin::Password { user: user.to_owned(), password: Secret::new(password.to_owned()) })
 }
 
-const KEYSTORE: &str = "http.ssl.keystore.location";
+pub const CHALLENGE: &str = r#"Basic realm="thalweg", charset="UTF-8""#;
+pub const KEYSTORE: &str = "http.ssl.keystore.location";
 const KEY: &str = "http.ssl.key.location";
 const TRUSTSTORE: &str = "http.ssl.truststore.location";
 /// The record type that starts every TLS connection.

@@ -30,6 +30,7 @@ use crate::node::config::{NodeConfig, Role, log_dirs};
 use crate::node::data_dir::coordinator::CoordinatorDir;
 use crate::node::data_dir::{lock_data_dir, reserve};
 use crate::node::http::metrics::Exposition;
+use crate::node::http::schemas::{Port, Schemas};
 use crate::node::http::security::HttpSettings;
 use crate::node::http::{self, exposure};
 use crate::node::joining::{self, follow};
@@ -38,11 +39,15 @@ use crate::node::process::parent::StopWith;
 use crate::node::process::shutdown::{Shutdown, Stage};
 use crate::node::recovery::{rebuild, recall};
 
+/// `thalweg start` prints [`Node::schema_registry`] after this prefix, and `thalweg dev` reads it.
+pub const SCHEMA_REGISTRY_LINE: &str = "schema registry: ";
+
 /// A node that serves.
 pub struct Node {
     broker: Option<Broker>,
     http_address: SocketAddr,
     coordinator_address: Option<SocketAddr>,
+    schema_registry: Option<String>,
 }
 
 impl Node {
@@ -56,6 +61,11 @@ impl Node {
 
     pub fn http_address(&self) -> SocketAddr {
         self.http_address
+    }
+
+    /// The registry's URL, or why an optional one is off. `None` if the node was not asked to serve it.
+    pub fn schema_registry(&self) -> Option<&str> {
+        self.schema_registry.as_deref()
     }
 }
 
@@ -141,7 +151,15 @@ async fn serve(
 ) -> Result<()> {
     let mut parent_gone = std::pin::pin!(stop_with.happened());
     let http_settings = HttpSettings::of(config, &properties)?;
-    let exposure = Arc::new(exposure::survey(config, &properties, http_settings.as_ref())?);
+    let (registry_port, schema_registry) = match Port::bind(config, &properties, http_settings.as_ref()).await {
+        Ok(port) => {
+            let url = port.as_ref().map(Port::url);
+            (port, url)
+        }
+        Err(error) if config.schema_registry.optional => (None, Some(format!("off; {error}"))),
+        Err(error) => return Err(error),
+    };
+    let exposure = Arc::new(exposure::survey(config, &properties, http_settings.as_ref(), registry_port.as_ref())?);
     if let Some(coordinator) = coordinator {
         tokio::select! {
             biased;
@@ -188,6 +206,10 @@ async fn serve(
         tokio::spawn(follow::follow_coordinators(config.data_dir.clone(), config.tls.clone(), heard, learn));
     }
     let stop = CancellationToken::new();
+    let schemas = Schemas::new(config, broker.as_ref().map(Broker::services), coordinator)?;
+    if let Some(port) = registry_port {
+        schemas.serve(port, &properties, &exposure, &stop)?;
+    }
     let exposition = Exposition::new(
         broker.as_ref().map(Broker::metrics),
         broker.as_ref().map(|broker| Arc::clone(broker.services())),
@@ -196,17 +218,19 @@ async fn serve(
     )
     .with_exposure(Arc::clone(&exposure))
     .with_clock_error(clocks.error_seconds())
+    .with_schemas(schemas.registry.clone())
     .with_coordinator(coordinator, config);
     // Ends with the runtime.
     tokio::spawn(memory::give_back_when_quiet());
-    let console = http::console::settings(config, &properties)?;
+    let console = http::console::settings(config, &properties, schemas.for_console())?;
     let console = crate::console::router(console, broker.as_ref(), coordinator, stop.clone())?;
     let services = broker.as_ref().map(|broker| Arc::clone(broker.services()));
     let exposition = Arc::new(exposition);
     http::diagnostics::install(config, &exposition, services.as_deref(), coordinator)?;
     let security = http_settings.map(|settings| settings.load(&properties, services, &exposure)).transpose()?;
     let http_address = http::start(config.http.listen, exposition, console, stop.clone(), security).await?;
-    let node = Node { broker, http_address, coordinator_address: coordinator.map(Coordinator::local_addr) };
+    let node =
+        Node { broker, http_address, coordinator_address: coordinator.map(Coordinator::local_addr), schema_registry };
 
     let mut clocks = std::pin::pin!(clocks.run(
         config,
@@ -244,6 +268,7 @@ async fn serve(
         broker.shutdown().await;
     }
     stop.cancel();
+    schemas.registry.stop();
     outcome
 }
 

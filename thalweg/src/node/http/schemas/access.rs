@@ -1,0 +1,115 @@
+//! Connects the registry's permissions to the broker's authorizer.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Weak};
+
+use thalweg_broker::Services;
+use thalweg_broker::api::{SchemaAccess, SchemaOperation};
+use thalweg_coordinator::registry::features;
+use thalweg_coordinator::shell::state_machine::Shared;
+use thalweg_schema_registry::{Access, Caller, Operation, Unrestricted};
+
+/// The source of a node's knowledge of the cluster.
+#[derive(Clone)]
+pub enum Metadata {
+    Broker(Arc<Services>),
+    /// On a node without a broker.
+    Coordinator(Weak<Shared>),
+}
+
+impl Metadata {
+    pub fn services(&self) -> Option<&Arc<Services>> {
+        if let Metadata::Broker(services) = self { Some(services) } else { None }
+    }
+
+    /// 0 until it is known.
+    pub fn level(&self) -> u32 {
+        match self {
+            Metadata::Broker(services) => services.next_image().level(),
+            Metadata::Coordinator(shared) => {
+                shared.upgrade().map_or(0, |shared| shared.machine().state().feature_level(features::VERSION))
+            }
+        }
+    }
+
+    pub fn cluster_id(&self) -> Option<String> {
+        match self {
+            Metadata::Broker(services) => {
+                Some(services.next_image().cluster_id.to_string()).filter(|id| !id.is_empty())
+            }
+            Metadata::Coordinator(shared) => {
+                shared.upgrade().and_then(|shared| shared.machine().state().cluster_id().map(str::to_owned))
+            }
+        }
+    }
+
+    /// `user` is `None` on a console without a login.
+    ///
+    /// # Errors
+    /// The user may not use the registry at all.
+    pub fn console_user(&self, user: Option<&str>, host: IpAddr) -> Result<Caller, String> {
+        let Some(services) = self.services() else { return self.anonymous() };
+        Ok(Arc::new(ByAcls(SchemaAccess::of_console(Arc::clone(services), user, host)?)))
+    }
+
+    /// The caller on a node whose own settings have no logins or ACLs.
+    ///
+    /// # Errors
+    /// The node has no broker, and the metadata shows that the brokers are secured.
+    pub fn anonymous(&self) -> Result<Caller, String> {
+        match self {
+            Metadata::Coordinator(shared)
+                if shared.upgrade().is_none_or(|shared| shared.machine().state().is_secured()) =>
+            {
+                Err(NEEDS_BROKER.to_owned())
+            }
+            Metadata::Coordinator(_) | Metadata::Broker(_) => Ok(Arc::new(Unrestricted::default())),
+        }
+    }
+}
+
+pub struct ByAcls(pub SchemaAccess);
+
+impl Access for ByAcls {
+    fn principal(&self) -> &str {
+        self.0.principal()
+    }
+
+    fn allows(&self, operation: Operation, subject: Option<&str>) -> bool {
+        of_broker(operation).is_some_and(|operation| self.0.allows(operation, subject))
+    }
+
+    fn deny(&self, operation: Operation, subject: Option<&str>) -> String {
+        of_broker(operation)
+            .map_or_else(|| "no permission covers this request".to_owned(), |operation| self.0.deny(operation, subject))
+    }
+}
+
+/// Has no permission.
+pub struct WithoutLogin;
+
+impl Access for WithoutLogin {
+    fn principal(&self) -> &str {
+        "User:ANONYMOUS"
+    }
+
+    fn allows(&self, _: Operation, _: Option<&str>) -> bool {
+        false
+    }
+
+    fn deny(&self, _: Operation, _: Option<&str>) -> String {
+        "log in first".to_owned()
+    }
+}
+
+fn of_broker(operation: Operation) -> Option<SchemaOperation> {
+    match operation {
+        Operation::Read => Some(SchemaOperation::Read),
+        Operation::Register => Some(SchemaOperation::Register),
+        Operation::Delete => Some(SchemaOperation::Delete),
+        Operation::Configure => Some(SchemaOperation::Configure),
+        _ => None,
+    }
+}
+
+pub const NEEDS_BROKER: &str = "this cluster is secured, and a node without a broker cannot check logins; serve and use the schema registry on a broker";
