@@ -10,3 +10,4 @@ mod moves;
 mod recovery;
 mod removal;
 mod replication;
+mod schemas;

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use thalweg_tests::{Cli, Node, unique};
+use thalweg_tests::{Cli, Node, registry, unique};
 
 fn folder() -> PathBuf {
     // Where the tests run, not where they were built.
@@ -28,7 +28,8 @@ fn read(path: &Path) -> String {
 /// behind; every name in the generated files and in docs/MONITORING.md must be on its page.
 #[test]
 fn every_metric_that_is_named_anywhere_is_on_the_page() {
-    let Some(node) = Node::own(&[]) else { return };
+    let node = Node::start_with_registry(&[]);
+    registry::register(&node.registry_url(), "s", "R");
     let cli = Cli::at(node.addr());
     let topic = unique("t");
     cli.ok_with(&format!("topic produce {topic}"), b"a\nb\nc\n");

@@ -50,6 +50,23 @@ impl Cluster {
         properties: &[&str],
         variables: &[(String, String)],
     ) -> Cluster {
+        Cluster::launch(coordinators, brokers, properties, variables, String::new)
+    }
+
+    /// Every node serves the schema registry; see [`Cluster::registry_url`].
+    pub fn start_with_registries(coordinators: usize, brokers: usize, properties: &[&str]) -> Cluster {
+        let section = || format!("{REGISTRY_SECTION}{}'\n", free_addr());
+        Cluster::launch(coordinators, brokers, properties, &[], section)
+    }
+
+    /// `section` gives a further section for each node's file.
+    fn launch(
+        coordinators: usize,
+        brokers: usize,
+        properties: &[&str],
+        variables: &[(String, String)],
+        section: fn() -> String,
+    ) -> Cluster {
         let dir = tempfile::tempdir().expect("a temporary directory");
         variables::store(dir.path(), variables);
         let properties = format!("[properties]\n{}\n", properties.join("\n"));
@@ -58,7 +75,7 @@ impl Cluster {
         let peers = if coordinators == 1 { String::new() } else { format!("peers = [{}]\n", peers.join(", ")) };
         let coordinator = |(id, rpc): (usize, &String)| {
             let config = format!("roles = ['coordinator']\n[coordinator]\nid = {id}\nlisten = '{rpc}'\n{peers}");
-            Process::begin(dir.path(), &format!("coordinator-{id}"), rpc, &(config + &properties))
+            Process::begin(dir.path(), &format!("coordinator-{id}"), rpc, &(config + &properties + &section()))
         };
         // Several wait for each other.
         let coordinators: Vec<_> = (1..).zip(&rpcs).map(coordinator).collect();
@@ -70,7 +87,8 @@ impl Cluster {
             let id = number + 1;
             let config =
                 format!("roles = ['broker']\n[broker]\nid = {id}\nlisten = ['{addr}']\ncoordinators = [{rpcs}]\n");
-            Process::begin(dir.path(), &format!("broker-{number}"), &addr, &(config + &properties)).until_ready()
+            Process::begin(dir.path(), &format!("broker-{number}"), &addr, &(config + &properties + &section()))
+                .until_ready()
         });
         Cluster { brokers: brokers.collect(), coordinators, dir: Some(dir) }
     }
@@ -90,6 +108,14 @@ impl Cluster {
     pub fn http_get(&self, broker: usize, path: &str) -> String {
         let config = fs::read_to_string(&self.brokers[broker].config).expect("a configuration file");
         http_get(config.rsplit('\'').nth(1).expect("the HTTP address comes last"), path)
+    }
+
+    pub fn registry_url(&self, broker: usize) -> String {
+        self.brokers[broker].registry_url()
+    }
+
+    pub fn registry_url_of_coordinator(&self, position: usize) -> String {
+        self.coordinators[position].registry_url()
     }
 
     /// To any broker that answers.
@@ -207,6 +233,11 @@ impl Cluster {
         relay
     }
 
+    /// SIGKILL.
+    pub fn kill_coordinator(&mut self, position: usize) {
+        self.coordinators[position].kill();
+    }
+
     pub fn restart_coordinator(&mut self, position: usize) {
         self.coordinators[position].restart();
     }
@@ -285,6 +316,12 @@ impl Process {
         Starting { child: spawn(&path), config: path, addr: addr.to_owned() }
     }
 
+    fn registry_url(&self) -> String {
+        let config = fs::read_to_string(&self.config).expect("a configuration file");
+        let (_, rest) = config.split_once(REGISTRY_SECTION).expect("the cluster was started with registries");
+        format!("http://{}", rest.split('\'').next().unwrap_or_default())
+    }
+
     fn kill(&mut self) {
         // Gone already is as good as killed.
         let _ = self.child.kill();
@@ -346,5 +383,6 @@ fn until_ready(mut child: Child, config: &Path) -> Child {
     child
 }
 
+const REGISTRY_SECTION: &str = "[schema_registry]\nlisten = '";
 /// After this a test fails; nothing waits this long when it works, also where a disk takes seconds for each sync.
 const DEADLINE: Duration = Duration::from_secs(180);

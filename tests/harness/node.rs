@@ -47,6 +47,11 @@ impl Node {
         node
     }
 
+    /// As [`Node::start`], with a schema registry at [`Node::registry_url`].
+    pub fn start_with_registry(settings: &[&str]) -> Node {
+        Node::start_with_variables(settings, &[(REGISTRY_VARIABLE.to_owned(), free_addr())])
+    }
+
     /// [`Node::start`], or `None` with a printed line where the tests run against a foreign broker.
     pub fn own(settings: &[&str]) -> Option<Node> {
         if external().is_some() {
@@ -79,6 +84,11 @@ impl Node {
 
     pub fn http_addr(&self) -> &str {
         &self.http
+    }
+
+    pub fn registry_url(&self) -> String {
+        let found = variables::beside(&self.data_dir).into_iter().find(|(name, _)| name == REGISTRY_VARIABLE);
+        format!("http://{}", found.expect("the node was started with a registry").1)
     }
 
     pub fn conn(&self) -> Conn {
@@ -176,6 +186,7 @@ pub fn binary() -> PathBuf {
 fn spawn(data_dir: &Path, addr: &str, http: &str, settings: &[String]) -> Result<Child, String> {
     let log = File::options().create(true).append(true).open(log_file(data_dir)).map_err(|e| e.to_string())?;
     let mut command = Command::new(binary());
+    command.env(REGISTRY_VARIABLE, "off");
     variables::apply(&mut command, &variables::beside(data_dir));
     command.arg("dev").arg("--data-dir").arg(data_dir).args(["--listen", addr, "--http", http]);
     for setting in settings {
@@ -231,5 +242,7 @@ fn tail(text: &str, lines: usize) -> String {
     all[all.len().saturating_sub(lines)..].join("\n")
 }
 
+/// The address of a node's schema registry.
+pub const REGISTRY_VARIABLE: &str = "THALWEG_SCHEMA_REGISTRY_LISTEN";
 /// After this a test fails; nothing waits this long when it works, also where a disk takes seconds for each sync.
 const DEADLINE: Duration = Duration::from_secs(180);

@@ -18,6 +18,8 @@ pub struct Released {
     pub expected: Value,
     pub cli: Cli,
     pub nodes: Vec<Child>,
+    /// Each node gets these besides those of the archive.
+    pub flags: Vec<String>,
     /// The killed followers had not stored the last trim, so its records return if one of them leads first.
     pub has_unstored_trim: bool,
     /// The directories store their addresses. Tests that need the same ones take turns by holding this port.
@@ -48,6 +50,7 @@ impl Released {
             dir,
             expected,
             nodes: Vec::new(),
+            flags: Vec::new(),
             has_unstored_trim: release.level < LEVEL_OF_STORED_TRIMS && archive == "three-nodes-killed",
             _turn: turn,
         }
@@ -60,7 +63,7 @@ impl Released {
             let mut command = Command::new(&program);
             command.arg("start").args(array(flags).iter().map(string)).current_dir(self.dir.path());
             // The commits are as old as the archive.
-            command.arg("--set=offsets.retention.minutes=100000000");
+            command.arg("--set=offsets.retention.minutes=100000000").args(&self.flags);
             self.nodes.push(command.stdout(Stdio::null()).stderr(log).spawn().expect("the binary starts"));
         }
         until(|| {

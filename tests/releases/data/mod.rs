@@ -7,7 +7,8 @@ mod cluster;
 
 use cluster::{Release, Released, string, until};
 use kafka_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest, TransactionalId};
-use thalweg_tests::Conn;
+use thalweg_tests::node::free_addr;
+use thalweg_tests::{Conn, registry};
 
 const FIRST: Release = Release { commit: "a486749", level: 7 };
 const SECOND: Release = Release { commit: "147c77e", level: 11 };
@@ -97,6 +98,18 @@ fn compaction_waits_for_finalize() {
     cluster.until_ok("cluster upgrade finalize");
     cluster.until_ok("topic compact keyed");
     assert_eq!(cli.ok("topic consume keyed -e").out, "2\n");
+}
+
+#[test]
+fn the_schema_registry_is_empty_until_finalize() {
+    let (mut cluster, address) = (Released::unpack(FIRST, "one-node-stopped"), free_addr());
+    cluster.flags.push(format!("--schema-registry={address}"));
+    cluster.start();
+    assert_eq!(registry::until_served(&address, "GET /subjects", ""), (200, serde_json::json!([])));
+    let refusal = registry::call(&address, "POST /subjects/s/versions", "", &registry::record("R")).1;
+    assert!(string(&refusal["message"]).contains("thalweg cluster upgrade finalize"), "{refusal}");
+    cluster.until_ok("cluster upgrade finalize");
+    assert_eq!(registry::register(&address, "s", "R"), 1);
 }
 
 /// Checks the contents at the release's level, and again after new records, `finalize` and a kill of all nodes.

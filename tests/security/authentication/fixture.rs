@@ -65,7 +65,11 @@ impl Files {
 impl Secured {
     /// The user `orders` has [`PASSWORD`].
     pub fn start(settings: &[&str]) -> Secured {
-        let (files, ssl, sasl, sasl_ssl) = (Files::new(), free_addr(), free_addr(), free_addr());
+        Secured::start_with(Files::new(), settings)
+    }
+
+    pub fn start_with(files: Files, settings: &[&str]) -> Secured {
+        let (ssl, sasl, sasl_ssl) = (free_addr(), free_addr(), free_addr());
         let common = [
             format!("ssl.keystore.location={}", files.path("server.pem")),
             format!("ssl.key.location={}", files.path("server.key")),

@@ -12,10 +12,12 @@ use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse
 use serde_json::json;
 use thalweg_client::{SaslMechanism, TokenSource};
 use thalweg_tests::batch::now_ms;
-use thalweg_tests::{Conn, ErrorCode};
+use thalweg_tests::node::{REGISTRY_VARIABLE, free_addr};
+use thalweg_tests::{Conn, ErrorCode, variables};
 
 use crate::authentication::fixture::{Files, PASSWORD, Secured};
 use crate::authentication::sasl::{authenticate, handshake, is_served, log_in};
+use crate::secured::fixture::curl;
 
 /// One RSA key, which tests publish under various ids.
 struct Issuer(Files);
@@ -88,14 +90,19 @@ impl Mock {
 }
 
 fn node(url: &str) -> Secured {
-    Secured::start(&[
+    node_with(Files::new(), url, &[])
+}
+
+fn node_with(files: Files, url: &str, settings: &[&str]) -> Secured {
+    let common: &[&str] = &[
         "sasl.enabled.mechanisms=OAUTHBEARER,SCRAM-SHA-256",
         &format!("sasl.oauthbearer.jwks.endpoint.url={url}"),
         "sasl.oauthbearer.expected.issuer=issuer",
         "listener.name.sasl_plaintext.oauthbearer.sasl.oauthbearer.expected.audience=other,kafka",
         "sasl.oauthbearer.clock.skew.seconds=0",
         "listener.name.external.sasl.enabled.mechanisms=SCRAM-SHA-256",
-    ])
+    ];
+    Secured::start_with(files, &[common, settings].concat())
 }
 
 fn encode(bytes: impl AsRef<[u8]>) -> String {
@@ -108,6 +115,20 @@ fn present(conn: &mut Conn, token: &str) -> SaslAuthenticateResponse {
 
 fn is_admitted(address: &str, token: &str) -> bool {
     present(&mut Conn::open(address), token).error_code == 0
+}
+
+#[test]
+fn the_schema_registry_takes_the_tokens_of_a_listener() {
+    let (issuer, files, address) = (Issuer::new(), Files::new(), free_addr());
+    fs::write(issuer.0.path("jwks.json"), issuer.jwks("a")).unwrap();
+    variables::store(files.cli.home(), &[(REGISTRY_VARIABLE.to_owned(), address.clone())]);
+    let keystore = format!("http.ssl.keystore.location={}", files.path("server.pem"));
+    let key = format!("http.ssl.key.location={}", files.path("server.key"));
+    let secured = node_with(files, &format!("file://{}", issuer.0.path("jwks.json")), &[&keystore, &key]);
+    for (algorithm, seconds, status) in [("RS256", 600, 200), ("RS256", -600, 401), ("none", 600, 401)] {
+        let (ca, token) = (secured.files.path("ca.pem"), issuer.token(algorithm, "a", "app", seconds));
+        assert_eq!(curl(&format!("--cacert {ca} --oauth2-bearer {token} https://{address}/subjects")).0, status);
+    }
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Clusters that `thalweg security init` and `thalweg dev --secure` set up.
 
-mod fixture;
+pub mod fixture;
 mod http;
 mod rolling;
+mod schemas;
 mod setup;
 mod verbs;
