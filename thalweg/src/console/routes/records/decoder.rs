@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use thalweg_schema::{Frame, Schema};
 use thalweg_schema_registry::client::Resolver;
@@ -17,6 +17,7 @@ pub struct Decoder {
     stopped: Option<String>,
     /// A record stayed raw because of `stopped`.
     has_skipped: bool,
+    time_left: Duration,
     /// Of all JSON so far, which can be much larger than the records.
     pub json_bytes: u64,
 }
@@ -28,26 +29,26 @@ pub struct Decoded {
 }
 
 impl Decoder {
-    pub fn new(call: &mut Call) -> Decoder {
-        Decoder {
-            resolver: call.schemas.resolver(&mut call.link).map_err(|error| error.message),
-            usable: HashSet::new(),
-            unusable: HashMap::new(),
-            stopped: None,
-            has_skipped: false,
-            json_bytes: 0,
-        }
+    pub fn of_call(call: &mut Call) -> Decoder {
+        Decoder::new(call.schemas.resolver(&mut call.link).map_err(|error| error.message), TIME_MAX)
+    }
+
+    fn new(resolver: Result<Arc<Resolver>, String>, time_left: Duration) -> Decoder {
+        let (usable, unusable) = Default::default();
+        Decoder { resolver, usable, unusable, stopped: None, has_skipped: false, time_left, json_bytes: 0 }
     }
 
     /// `None` without a schema id. Ids start at 1, so a small big-endian number has none.
     pub async fn decode(&mut self, bytes: Option<&[u8]>) -> Option<Decoded> {
         let Frame { id, payload, .. } = Frame::parse(bytes?).filter(|frame| frame.id > 0)?;
+        let started = Instant::now();
         let json = self.schema(id).await.and_then(|schema| {
             if payload.len() > PAYLOAD_BYTES_MAX {
                 return Err(format!("the console decodes at most {} MiB", PAYLOAD_BYTES_MAX >> 20));
             }
             schema.to_json(payload).map_err(|error| format!("the bytes do not fit schema {id}: {error}"))
         });
+        self.time_left = self.time_left.saturating_sub(started.elapsed());
         self.json_bytes += json.as_ref().map_or(0, |json| json.len() as u64);
         Some(Decoded { id, json })
     }
@@ -70,7 +71,8 @@ impl Decoder {
         let reason = match (&self.resolver, &self.stopped) {
             (Err(reason), _) => reason.clone(),
             (_, Some(reason)) if !self.usable.contains(&id) => reason.clone(),
-            (Ok(resolver), _) => match tokio::time::timeout(LOOKUP_TIMEOUT, resolver.by_id(id)).await {
+            _ if self.time_left.is_zero() => format!("decoding took more than {} s", TIME_MAX.as_secs()),
+            (Ok(resolver), _) => match tokio::time::timeout(self.time_left, resolver.by_id(id)).await {
                 Ok(Ok(schema)) => {
                     self.usable.insert(id);
                     return Ok(schema);
@@ -84,7 +86,7 @@ impl Decoder {
                     return Err(error.to_string());
                 }
                 Ok(Err(error)) => format!("the schema registry cannot be used: {error}"),
-                Err(_) => format!("the schema registry did not respond within {} s", LOOKUP_TIMEOUT.as_secs()),
+                Err(_) => "the schema registry did not respond in time".to_owned(),
             },
         };
         self.usable.remove(&id);
@@ -100,8 +102,31 @@ impl Decoded {
     }
 }
 
-const PAYLOAD_BYTES_MAX: usize = 8 << 20;
+/// The formats allow about 64 times as much JSON.
+const PAYLOAD_BYTES_MAX: usize = 2 << 20;
 /// Other binary data that starts with a zero byte can have another "id" in each record.
 const UNUSABLE_IDS_MAX: usize = 100;
-/// Half of a scan's limit, so that the records still arrive.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// For all requests and decoding of a call. A scan then has time left to return its records.
+const TIME_MAX: Duration = Duration::from_secs(6);
+
+#[cfg(test)]
+mod tests {
+    use thalweg_schema_registry::client::{Client, Options};
+
+    use super::*;
+
+    /// Goal: no timeout for each record. Method: a port that never responds; count the connections to it.
+    #[tokio::test]
+    async fn a_silent_registry_is_waited_for_once() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = Client::new(&format!("http://{}", silent.local_addr().unwrap()), Options::default()).unwrap();
+        let mut decoder = Decoder::new(Ok(Arc::new(Resolver::new(client))), Duration::from_millis(20));
+        for id in 1..20 {
+            let decoded = decoder.decode(Some(&Frame::new(id, b"x").to_bytes())).await.unwrap();
+            assert_eq!(decoded.json.unwrap_err(), "the schema registry did not respond in time");
+        }
+        assert!(decoder.note().is_some());
+        silent.set_nonblocking(true).unwrap();
+        assert!(silent.incoming().map_while(Result::ok).count() <= 1);
+    }
+}
