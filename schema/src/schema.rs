@@ -206,6 +206,12 @@ impl Schema {
         if let Parsed::Protobuf(parsed) = &self.0 { parsed.message_of(payload) } else { Ok(0) }
     }
 
+    /// The full names of the Protobuf messages, as [`Schema::message_of`] numbers them, with the entries of maps.
+    /// Empty in the other formats.
+    pub fn message_names(&self) -> Vec<String> {
+        if let Parsed::Protobuf(parsed) = &self.0 { parsed.message_names() } else { Vec::new() }
+    }
+
     /// The type of [`Schema::to_value`] for payloads of that message. `None` if the schema has no such message.
     pub fn value_type(&self, message: usize) -> Option<Type> {
         match &self.0 {

@@ -1,42 +1,142 @@
-//! PLACEHOLDER: replaced by the format's implementation.
-#![allow(clippy::unimplemented, unused_variables)]
+//! Protobuf schemas, in proto2 and proto3.
+//!
+//! `protox` parses source code and `prost-reflect` resolves names. A file descriptor is printed as source code and
+//! parsed again, so that both forms get the same checks and the same identity.
 
-use crate::{Incompatibility, Result, Source, Type, Value};
+mod builtin;
+mod check;
+mod compatibility;
+mod descriptor;
+mod from_json;
+mod link;
+mod literal;
+mod model;
+mod normalize;
+mod options;
+mod print;
+mod record;
+mod scan;
+mod source;
+#[cfg(test)]
+mod tests;
+mod to_json;
+mod to_value;
+mod wire;
 
-pub(crate) struct ProtobufSchema;
+use std::sync::OnceLock;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use prost::Message;
+
+use self::descriptor::File;
+use self::link::Imports;
+use self::model::Model;
+use self::options::OptionTexts;
+use self::source::Parsed;
+use crate::limits::SCHEMA_BYTES_MAX;
+use crate::{Error, Incompatibility, Result, Source, Type, Value};
+
+pub(crate) struct ProtobufSchema {
+    text: String,
+    /// Has full type names and interpreted options.
+    file: File,
+    options: OptionTexts,
+    model: Model,
+    /// One for each message of the file.
+    types: Vec<OnceLock<Type>>,
+}
 
 impl ProtobufSchema {
     pub(crate) fn parse(text: &str, references: &[Source<'_>]) -> Result<ProtobufSchema> {
-        unimplemented!()
+        let parsed = source::parse(text)?;
+        let imports = Imports::load(&parsed.file, references)?;
+        if !parsed.is_descriptor {
+            return ProtobufSchema::compile(text.to_owned(), parsed, imports);
+        }
+        let given = ProtobufSchema::compile(String::new(), parsed, imports.clone())?;
+        let text = print::source(&given.file, &given.options);
+        let printed = source::parse(&text)
+            .and_then(|parsed| ProtobufSchema::compile(text, parsed, imports))
+            .map_err(|error| invalid(format!("the file descriptor is not valid as source code: {error}")))?;
+        if printed.model != given.model {
+            return Err(invalid("no source code compiles to this file descriptor; send the .proto file"));
+        }
+        Ok(printed)
     }
+
+    fn compile(text: String, parsed: Parsed, imports: Imports) -> Result<ProtobufSchema> {
+        let (mut file, pool, model) = imports.link(parsed)?;
+        let options = options::interpret(&mut file, &pool)?;
+        let types = vec![OnceLock::new(); model.own().len()];
+        Ok(ProtobufSchema { text, file, options, model, types })
+    }
+
     pub(crate) fn text(&self) -> String {
-        unimplemented!()
+        self.text.clone()
     }
+
     pub(crate) fn identity(&self) -> Vec<u8> {
-        unimplemented!()
+        print::source(&self.file, &self.options).into_bytes()
     }
+
     pub(crate) fn normalized_text(&self) -> String {
-        unimplemented!()
+        let text = print::source(&normalize::sorted(self.file.clone()), &self.options);
+        // Full type names can take a text past the limit, and a stored text must parse.
+        if text.len() > SCHEMA_BYTES_MAX { self.text() } else { text }
     }
-    pub(crate) fn incompatibilities(&self, writer: &ProtobufSchema) -> Vec<Incompatibility> {
-        unimplemented!()
-    }
-    pub(crate) fn to_json(&self, payload: &[u8]) -> Result<String> {
-        unimplemented!()
-    }
-    pub(crate) fn to_value<'a>(&'a self, payload: &'a [u8]) -> Result<Value<'a>> {
-        unimplemented!()
-    }
+
     pub(crate) fn serialized(&self) -> String {
-        unimplemented!()
+        let mut file = self.file.clone();
+        file.name = Some("default".to_owned());
+        options::remove_uninterpreted(&mut file);
+        BASE64_STANDARD.encode(file.encode_to_vec())
     }
+
+    pub(crate) fn incompatibilities(&self, writer: &ProtobufSchema) -> Vec<Incompatibility> {
+        compatibility::compare(&self.model, &writer.model)
+    }
+
+    pub(crate) fn to_json(&self, payload: &[u8]) -> Result<String> {
+        let (message, body) = record::split_indexes(&self.model, payload)?;
+        to_json::lenient(&self.model, message, body).map_err(|fault| fault.into_error(&self.model, message))
+    }
+
     pub(crate) fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
-        unimplemented!()
+        let message = record::message_named(&self.model, message)?;
+        let mut payload = record::indexes(&self.model, message);
+        from_json::encode(&self.model, message, json, &mut payload)
+            .map_err(|fault| fault.into_error(&self.model, message))?;
+        Ok(payload)
     }
+
     pub(crate) fn message_of(&self, payload: &[u8]) -> Result<usize> {
-        unimplemented!()
+        Ok(record::split_indexes(&self.model, payload)?.0 - self.model.own().start)
     }
+
+    pub(crate) fn message_names(&self) -> Vec<String> {
+        self.model.messages[self.model.own()].iter().map(|message| message.name.clone()).collect()
+    }
+
     pub(crate) fn value_type(&self, message: usize) -> Option<Type> {
-        unimplemented!()
+        Some(to_value::type_of(&self.model, self.model.own().nth(message)?))
+    }
+
+    pub(crate) fn to_value<'a>(&'a self, payload: &'a [u8]) -> Result<Value<'a>> {
+        let (message, body) = record::split_indexes(&self.model, payload)?;
+        let kind = self.types[message - self.model.own().start].get_or_init(|| to_value::type_of(&self.model, message));
+        to_value::decode(&self.model, message, kind, body).map_err(|fault| fault.into_error(&self.model, message))
+    }
+}
+
+fn invalid(message: impl Into<String>) -> Error {
+    Error::InvalidSchema(message.into())
+}
+
+/// Shortens outside text for an error message.
+fn excerpt(text: &str) -> String {
+    match text.char_indices().nth(300) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text.to_owned(),
     }
 }
