@@ -3,6 +3,7 @@
 //! This crate does no I/O. The caller supplies the text of every reference.
 
 mod avro;
+pub mod columns;
 mod error;
 mod frame;
 mod json;

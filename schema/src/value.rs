@@ -73,6 +73,15 @@ pub enum Type {
 impl Type {
     /// Fields at all levels of one type. Named types can expand exponentially.
     pub const COLUMNS_MAX: usize = 10_000;
+
+    /// Fields at all levels.
+    pub fn field_count(&self) -> usize {
+        match self {
+            Type::List(inner) | Type::Map(inner) => inner.field_count(),
+            Type::Record(fields) => fields.iter().map(|field| 1 + field.kind.field_count()).sum(),
+            _ => 0,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
