@@ -4,6 +4,7 @@ mod basics;
 mod bundle;
 mod destructive;
 mod export;
+mod export_decoded;
 mod input;
 mod library;
 mod library_examples;

@@ -5,13 +5,17 @@
 //! behind it is stored. A crash before 3 leaves nothing that counts, one between 3 and 4 a file that the next export
 //! recognises by its name.
 
+mod decoding;
 mod destination;
 mod files;
+mod parquet_columns;
 mod parquet_rows;
 mod partition;
 mod progress;
 mod range;
+mod reader;
 mod rows;
+mod schemas;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroUsize;
@@ -26,11 +30,12 @@ use thalweg_client::{Client, ClientError, Isolation};
 use thalweg_model::{ErrorCode, Offset, TopicPartition};
 use tokio::task::JoinSet;
 
+use self::decoding::DecodeOptions;
 use self::destination::Destination;
 use self::files::Covered;
 use self::partition::Exporting;
 use self::progress::{Counts, Progress};
-use self::range::{Known, Task, Wanted, task};
+use self::range::{DECODED, Known, Task, Wanted, task};
 use crate::admin::failure::Failure;
 use crate::admin::group::history::{self, GroupHistory};
 use crate::admin::position::{LogOffsets, Position};
@@ -74,6 +79,8 @@ pub struct Export {
     #[arg(long, value_name = "N")]
     parallel: Option<NonZeroUsize>,
     #[command(flatten)]
+    decoding: DecodeOptions,
+    #[command(flatten)]
     connection: Connection,
 }
 
@@ -105,6 +112,7 @@ impl Format {
 
 impl Export {
     pub async fn run(self) -> Result<(), Failure> {
+        self.decoding.check(self.format)?;
         let client = self.connection.open().await?;
         let admin = client.admin();
         let partitions = existing(&admin, &self.topics).await?;
@@ -118,6 +126,7 @@ impl Export {
             .recover(&partitions)
             .map_err(|error| Failure::failed(format!("{}: {error}", destination.name())))?;
         let tasks = self.tasks(&client, &committed, &partitions, &destination).await?;
+        let decoding = self.decoding.open(&self.connection, &client, self.format, &tasks).await?;
         self.begin(&admin, &committed, &tasks, &destination).await?;
         let counts = Arc::new(Counts::default());
         let exporting = Exporting {
@@ -125,6 +134,7 @@ impl Export {
             destination: Arc::new(destination),
             group: self.group.clone(),
             format: self.format,
+            decoding: decoding.map(Arc::new),
             file_bytes_max: self.max_file_bytes,
             counts: Arc::clone(&counts),
         };
@@ -132,6 +142,7 @@ impl Export {
         let result = self.carry_out(&exporting, tasks, &mut progress).await;
         progress.end();
         note(&progress.sum(&counts));
+        counts.exceptions(self.format).for_each(|line| note(&line));
         result?;
         exporting.destination.check_overlaps(&partitions, self.format).await
     }
@@ -218,7 +229,8 @@ impl Export {
         let end = to.resolve(tp, Some(base(self.to, start))).ok_or_else(unknown)?;
         let stored = committed.map(|committed| (committed.offset, committed.metadata.as_str()));
         let target = &format!("--topic={}:{} {}", tp.topic, tp.partition, last_argument(&self.group));
-        let wanted = Wanted { target, from: begin, to: end, topic_id, dir, format: self.format.name() };
+        let format = &format!("{}{}", self.format.name(), if self.decoding.decode { DECODED } else { "" });
+        let wanted = Wanted { target, from: begin, to: end, topic_id, dir, format };
         task(&Known { log_start, log_end, stored, files }, &wanted)
     }
 

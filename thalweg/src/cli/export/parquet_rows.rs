@@ -1,19 +1,26 @@
 //! Records as rows of a Parquet file: topic, partition, offset, timestamp, key, value, headers.
+//!
+//! With `--decode`, the columns of a [`Layout`] replace `value`, and `key` if the keys have a subject.
 
 use std::fs::File;
 use std::io::{self, BufWriter};
 use std::sync::Arc;
 
-use parquet::basic::{Compression, Encoding, ZstdLevel};
+use bytes::Bytes;
+use parquet::basic::{Compression, Encoding, Type as Physical, ZstdLevel};
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int32Type, Int64Type};
 use parquet::errors::ParquetError;
-use parquet::file::properties::{EnabledStatistics, WriterProperties};
-use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
+use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder};
+use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
-use parquet::schema::types::ColumnPath;
+use parquet::schema::types::{ColumnPath, SchemaDescriptor, Type};
 use thalweg_client::Record;
 use thalweg_model::{Timestamp, TopicPartition};
+use thalweg_schema::columns::{Batch, Layout, Outcome};
 
+use super::decoding::Layouts;
+use super::parquet_columns::{GroupWriter, fields, write, write_chunk};
+use super::schemas::Schemas;
 use crate::cli::shared::record_format::{PARQUET_GROUP_ROWS, PARQUET_SCHEMA};
 
 /// A Parquet file under way. Rows are gathered column by column and written a row group at a time.
@@ -22,15 +29,21 @@ pub struct ParquetRows {
     topic: ByteArray,
     partition: i32,
     group: RowGroup,
+    keys: Part,
+    values: Part,
 }
 
-/// The rows that are not written yet.
+/// The keys or values that are not written yet.
+enum Part {
+    Bytes(Column<ByteArray>),
+    Decoded(Batch),
+}
+
+/// The other columns of the rows that are not written yet.
 #[derive(Default)]
 struct RowGroup {
     offsets: Vec<i64>,
     timestamps: Column<i64>,
-    keys: Column<ByteArray>,
-    values: Column<ByteArray>,
     header_keys: Column<ByteArray>,
     header_values: Column<ByteArray>,
     /// 0 where a record's headers begin, 1 for a further header of the same record; of both columns of headers.
@@ -46,12 +59,13 @@ struct Column<T> {
 }
 
 impl ParquetRows {
-    pub fn new(file: File, tp: &TopicPartition) -> io::Result<ParquetRows> {
-        let schema = parse_message_type(PARQUET_SCHEMA).map_err(failed)?;
+    pub fn new(file: File, tp: &TopicPartition, layouts: Option<&Layouts>) -> io::Result<ParquetRows> {
+        let (key, value) = (layouts.and_then(|layouts| layouts.key.as_ref()), layouts.map(|layouts| &layouts.value));
+        let schema = Arc::new(schema(key, value).map_err(failed)?);
         let column = |name: &str| ColumnPath::from(name);
         // Offsets and times differ little from one to the next; values are seldom the same. What readers skip row
         // groups by is in the two: the largest and least value of the others would only cost.
-        let properties = WriterProperties::builder()
+        let mut properties = WriterProperties::builder()
             .set_created_by(concat!("thalweg ", env!("CARGO_PKG_VERSION")).to_owned())
             .set_compression(Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL).map_err(failed)?))
             .set_statistics_enabled(EnabledStatistics::None)
@@ -61,64 +75,136 @@ impl ParquetRows {
             .set_column_encoding(column("offset"), Encoding::DELTA_BINARY_PACKED)
             .set_column_dictionary_enabled(column("timestamp"), false)
             .set_column_encoding(column("timestamp"), Encoding::DELTA_BINARY_PACKED)
-            .set_column_dictionary_enabled(column("value"), false)
-            .build();
+            .set_column_dictionary_enabled(column("value"), false);
+        if layouts.is_some() {
+            properties = for_decoded(properties, &SchemaDescriptor::new(Arc::clone(&schema))).map_err(failed)?;
+        }
         let out = BufWriter::with_capacity(BUFFER_BYTES, file);
         Ok(ParquetRows {
-            writer: SerializedFileWriter::new(out, Arc::new(schema), Arc::new(properties)).map_err(failed)?,
+            writer: SerializedFileWriter::new(out, schema, Arc::new(properties.build())).map_err(failed)?,
             topic: ByteArray::from(tp.topic.as_str()),
             partition: tp.partition.0,
             group: RowGroup::default(),
+            keys: Part::new(key),
+            values: Part::new(value),
         })
     }
 
-    pub fn append(&mut self, record: Record) -> io::Result<()> {
-        self.group.append(record);
-        if self.group.bytes >= GROUP_BYTES || self.group.offsets.len() >= PARQUET_GROUP_ROWS {
-            self.write_group()?;
+    /// `schemas` is given if the file has layouts.
+    pub fn append(&mut self, record: Record, schemas: Option<&Schemas<'_>>) -> io::Result<Outcome> {
+        self.group.append(&record);
+        let outcome = self.keys.append(record.key, schemas).max(self.values.append(record.value, schemas));
+        if self.gathered_bytes() >= GROUP_BYTES || self.group.offsets.len() >= PARQUET_GROUP_ROWS {
+            self.write_group().map_err(failed)?;
         }
-        Ok(())
+        Ok(outcome)
     }
 
-    /// Written, and gathered before it is compressed.
-    pub fn bytes_max(&self) -> u64 {
-        self.writer.bytes_written() as u64 + self.group.bytes
+    /// Gathered rows count with their size before compression.
+    pub fn is_full(&self, bytes_max: u64) -> bool {
+        let groups = self.writer.flushed_row_groups();
+        let chunk_count = groups.len() * groups.first().map_or(0, |group| group.num_columns());
+        self.writer.bytes_written() as u64 + self.gathered_bytes() >= bytes_max || chunk_count >= CHUNKS_MAX
     }
 
     pub fn finish(mut self) -> io::Result<File> {
         if !self.group.offsets.is_empty() {
-            self.write_group()?;
+            self.write_group().map_err(failed)?;
         }
         self.writer.into_inner().map_err(failed)?.into_inner().map_err(io::IntoInnerError::into_error)
     }
 
-    fn write_group(&mut self) -> io::Result<()> {
+    fn gathered_bytes(&self) -> u64 {
+        self.group.bytes + self.keys.decoded_bytes() + self.values.decoded_bytes()
+    }
+
+    fn write_group(&mut self) -> Result<(), ParquetError> {
         let group = std::mem::take(&mut self.group);
         let row_count = group.offsets.len();
-        let mut writer = self.writer.next_row_group().map_err(failed)?;
+        let mut writer = self.writer.next_row_group()?;
         let headers_at = Some(group.header_repetition_levels.as_slice());
         // In the order of the schema.
         write::<ByteArrayType>(&mut writer, &vec![self.topic.clone(); row_count], None, None)?;
         write::<Int32Type>(&mut writer, &vec![self.partition; row_count], None, None)?;
         write::<Int64Type>(&mut writer, &group.offsets, None, None)?;
         group.timestamps.write::<Int64Type>(&mut writer, None)?;
-        group.keys.write::<ByteArrayType>(&mut writer, None)?;
-        group.values.write::<ByteArrayType>(&mut writer, None)?;
+        self.keys.write(&mut writer)?;
+        self.values.write(&mut writer)?;
         group.header_keys.write::<ByteArrayType>(&mut writer, headers_at)?;
         group.header_values.write::<ByteArrayType>(&mut writer, headers_at)?;
-        writer.close().map_err(failed)?;
+        writer.close()?;
         Ok(())
     }
 }
 
+fn schema(key: Option<&Arc<Layout>>, value: Option<&Arc<Layout>>) -> Result<Type, ParquetError> {
+    let plain = parse_message_type(PARQUET_SCHEMA)?;
+    let mut all = Vec::new();
+    for field in plain.get_fields() {
+        match (field.name(), key, value) {
+            ("key", Some(layout), _) | ("value", _, Some(layout)) => all.extend(fields(layout.columns())?),
+            _ => all.push(Arc::clone(field)),
+        }
+    }
+    Type::group_type_builder(plain.name()).with_fields(all).build()
+}
+
+/// Readers skip row groups by integers, decimals and times. Wide numbers seldom repeat, so they get no dictionary.
+fn for_decoded(
+    mut properties: WriterPropertiesBuilder,
+    schema: &SchemaDescriptor,
+) -> Result<WriterPropertiesBuilder, ParquetError> {
+    for column in schema.columns() {
+        let (path, physical) = (column.path(), column.physical_type());
+        if matches!(physical, Physical::INT32 | Physical::INT64) {
+            properties = properties.set_column_statistics_enabled(path.clone(), EnabledStatistics::Chunk);
+        }
+        if !matches!(physical, Physical::INT32 | Physical::BYTE_ARRAY) {
+            properties = properties.set_column_dictionary_enabled(path.clone(), false);
+        }
+    }
+    Ok(properties.set_compression(Compression::ZSTD(ZstdLevel::try_new(DECODED_ZSTD_LEVEL)?)))
+}
+
+impl Part {
+    fn new(layout: Option<&Arc<Layout>>) -> Part {
+        layout.map_or_else(|| Part::Bytes(Column::default()), |layout| Part::Decoded(Batch::new(Arc::clone(layout))))
+    }
+
+    fn append(&mut self, bytes: Option<Bytes>, schemas: Option<&Schemas<'_>>) -> Outcome {
+        match self {
+            Part::Bytes(column) => {
+                column.push(bytes.map(ByteArray::from), 0);
+                Outcome::Decoded
+            }
+            Part::Decoded(batch) => {
+                batch.append(bytes.as_deref(), |id| schemas.expect("a file with layouts has schemas").by_id(id))
+            }
+        }
+    }
+
+    fn decoded_bytes(&self) -> u64 {
+        match self {
+            Part::Bytes(_) => 0,
+            Part::Decoded(batch) => batch.bytes() as u64,
+        }
+    }
+
+    fn write(&mut self, group: &mut GroupWriter<'_>) -> Result<(), ParquetError> {
+        match self {
+            Part::Bytes(column) => std::mem::take(column).write::<ByteArrayType>(group, None),
+            Part::Decoded(batch) => batch.take().into_iter().try_for_each(|chunk| write_chunk(group, chunk)),
+        }
+    }
+}
+
 impl RowGroup {
-    fn append(&mut self, record: Record) {
-        let length = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len) as u64;
+    /// The bytes of a decoded record count too, because its headers keep the fetched buffer in memory.
+    fn append(&mut self, record: &Record) {
+        let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len) as u64;
         self.bytes += ROW_BYTES + length(&record.key) + length(&record.value);
         self.offsets.push(record.offset.0);
         self.timestamps.push(Some(record.timestamp.0).filter(|_| record.timestamp != Timestamp::NONE), 0);
-        self.keys.push(record.key.map(ByteArray::from), 0);
-        self.values.push(record.value.map(ByteArray::from), 0);
         if record.headers.is_empty() {
             self.header_repetition_levels.push(0);
             self.header_keys.definition_levels.push(0);
@@ -143,23 +229,11 @@ impl<T> Column<T> {
 
     fn write<D: DataType<T = T>>(
         &self,
-        group: &mut SerializedRowGroupWriter<'_, BufWriter<File>>,
+        group: &mut GroupWriter<'_>,
         repetition_levels: Option<&[i16]>,
-    ) -> io::Result<()> {
+    ) -> Result<(), ParquetError> {
         write::<D>(group, &self.values, Some(&self.definition_levels), repetition_levels)
     }
-}
-
-/// Writes the next column of a row group.
-fn write<D: DataType>(
-    group: &mut SerializedRowGroupWriter<'_, BufWriter<File>>,
-    values: &[D::T],
-    definition_levels: Option<&[i16]>,
-    repetition_levels: Option<&[i16]>,
-) -> io::Result<()> {
-    let mut column = group.next_column().map_err(failed)?.expect("the schema has as many columns as are written");
-    column.typed::<D>().write_batch(values, definition_levels, repetition_levels).map_err(failed)?;
-    column.close().map_err(failed)
 }
 
 fn failed(error: ParquetError) -> io::Error {
@@ -178,3 +252,7 @@ const GROUP_BYTES: u64 = 32 << 20;
 /// What a row or a header takes at most beside its bytes.
 const ROW_BYTES: u64 = 32;
 const ZSTD_LEVEL: i32 = 3;
+/// Columns of one type compress about as well at the fastest level.
+const DECODED_ZSTD_LEVEL: i32 = 1;
+/// The writer keeps the metadata of every column chunk in memory until the file ends.
+const CHUNKS_MAX: usize = 100_000;

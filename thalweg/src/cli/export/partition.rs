@@ -2,18 +2,21 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
 
-use thalweg_client::{Client, ClientError, Consumer, ConsumerConfig, Isolation, OffsetReset, RecordSet, StartAt};
+use thalweg_client::{Client, Record, RecordSet};
 use thalweg_model::{Offset, TopicPartition};
+use thalweg_schema::columns::Outcome;
 use tokio::task::block_in_place;
 
 use super::Format;
+use super::decoding::{Decoding, Layouts};
 use super::destination::{Destination, Pending};
 use super::files::Covered;
 use super::progress::Counts;
 use super::range::Task;
+use super::reader::Reader;
 use super::rows::Rows;
+use super::schemas::Schemas;
 use crate::admin::failure::Failure;
 use crate::cli::shared::output::print_line;
 
@@ -24,6 +27,7 @@ pub struct Exporting {
     pub destination: Arc<Destination>,
     pub group: String,
     pub format: Format,
+    pub decoding: Option<Arc<Decoding>>,
     pub file_bytes_max: u64,
     pub counts: Arc<Counts>,
 }
@@ -39,6 +43,17 @@ struct Writing<'a> {
     /// Where the range ends, exclusive.
     end: Offset,
     file: Option<(Rows, Pending<'a>)>,
+    layouts: Option<&'a Layouts>,
+    schemas: Option<Schemas<'a>>,
+}
+
+/// Why the writing of a set's records stopped.
+enum Pause {
+    Done,
+    /// The file is full with the record at this offset.
+    FileFull(Offset),
+    /// This record is not written yet.
+    LacksSchema(Record),
 }
 
 impl Exporting {
@@ -47,34 +62,15 @@ impl Exporting {
     /// # Errors
     /// What cannot be read, written or stored; what was finished before stays.
     pub async fn partition(&self, tp: &TopicPartition, task: Task) -> Result<(), Failure> {
-        let mut consumer = Consumer::new(&self.client, config())?;
-        consumer.assign([(tp.clone(), StartAt::Offset(task.at))])?;
+        let mut reader = Reader::new(&self.client, tp, &task)?;
         let (first, end, begun) = (task.at, Offset(task.begun.to), task.begun.to_text());
-        let mut writing = Writing { shared: self, tp, begun, first, end, file: None };
-        let mut heard = Instant::now();
-        let mut next = first;
-        while next < end {
-            let set = match consumer.poll(POLL_TIMEOUT).await {
-                Ok(Some(set)) => set,
-                Ok(None) if heard.elapsed() > SILENCE_MAX => {
-                    return Err(Failure::no_cluster(format!(
-                        "no record arrived for {} s, at offset {next} of {end}; see `thalweg cluster health`",
-                        SILENCE_MAX.as_secs()
-                    )));
-                }
-                Ok(None) => continue,
-                Err(ClientError::OffsetOutOfRange { .. }) => {
-                    return Err(Failure::failed(format!(
-                        "offset {next} is not in the log any more; run it again to see which records were deleted"
-                    )));
-                }
-                Err(error) => return Err(error.into()),
-            };
-            heard = Instant::now();
-            let before = next;
-            next = set.next_offset.min(end);
+        let layouts = self.decoding.as_ref().and_then(|decoding| decoding.layouts.get(&tp.topic));
+        let with_keys = layouts.is_none_or(|layouts| layouts.key.is_some());
+        let schemas = self.decoding.as_ref().map(|decoding| Schemas::new(&decoding.resolver, with_keys));
+        let mut writing = Writing { shared: self, tp, begun, first, end, file: None, layouts, schemas };
+        while let Some((set, offset_count)) = reader.read().await? {
             writing.take_up(set).await?;
-            self.counts.add(&self.counts.offsets, next.since(before).unsigned_abs());
+            self.counts.add(&self.counts.offsets, offset_count);
         }
         writing.end().await
     }
@@ -84,41 +80,55 @@ impl Writing<'_> {
     /// Writes a set's records, and ends files that have enough.
     async fn take_up(&mut self, set: RecordSet) -> Result<(), Failure> {
         let mut records = set.into_iter();
+        let mut held = None;
         loop {
             // Compressing and writing take longer than others should wait for this thread.
-            let full = block_in_place(|| -> Result<Option<Offset>, Failure> {
-                for record in records.by_ref() {
+            let pause = block_in_place(|| -> Result<Pause, Failure> {
+                for record in held.take().map(Ok).into_iter().chain(records.by_ref()) {
                     let record = record?;
                     if record.offset >= self.end {
-                        return Ok(None);
+                        break;
+                    }
+                    if self.schemas.as_ref().is_some_and(|schemas| schemas.lacks(&record)) {
+                        return Ok(Pause::LacksSchema(record));
                     }
                     let last = record.offset;
-                    if self.append(record)? >= self.shared.file_bytes_max {
-                        return Ok(Some(last));
+                    if self.append(record)? {
+                        return Ok(Pause::FileFull(last));
                     }
                 }
-                Ok(None)
+                Ok(Pause::Done)
             })?;
-            match full {
-                Some(last) => self.finish_file(last).await?,
-                None => return Ok(()),
+            match pause {
+                Pause::Done => return Ok(()),
+                Pause::FileFull(last) => self.finish_file(last).await?,
+                Pause::LacksSchema(record) => {
+                    if let Some(schemas) = &mut self.schemas {
+                        schemas.fetch(&record).await?;
+                    }
+                    held = Some(record);
+                }
             }
         }
     }
 
-    /// Gives the file's size.
-    fn append(&mut self, record: thalweg_client::Record) -> Result<u64, Failure> {
+    /// Returns whether the file is full.
+    fn append(&mut self, record: Record) -> Result<bool, Failure> {
         let shared = self.shared;
         let (rows, _) = match &mut self.file {
             Some(file) => file,
             none => {
                 let (file, unfinished) = shared.destination.create(self.tp)?;
-                none.insert((Rows::new(file, self.tp, shared.format)?, unfinished))
+                none.insert((Rows::new(file, self.tp, shared.format, self.layouts)?, unfinished))
             }
         };
-        rows.append(record)?;
+        match rows.append(record, self.schemas.as_ref())? {
+            Outcome::Decoded => {}
+            Outcome::Json => shared.counts.add(&shared.counts.as_json, 1),
+            Outcome::Raw => shared.counts.add(&shared.counts.raw, 1),
+        }
         shared.counts.add(&shared.counts.records, 1);
-        Ok(rows.bytes())
+        Ok(rows.is_full(shared.file_bytes_max))
     }
 
     /// Everything up to the end of the range is in files; a rest without records needs none.
@@ -154,17 +164,3 @@ impl Writing<'_> {
         Ok(())
     }
 }
-
-/// Reads without the group: its offsets are stored by hand, its members are none.
-fn config() -> ConsumerConfig {
-    ConsumerConfig {
-        offset_reset: OffsetReset::None,
-        isolation: Isolation::ReadCommitted,
-        auto_commit: None,
-        partition_bytes_max: 8 << 20,
-        ..ConsumerConfig::default()
-    }
-}
-
-const POLL_TIMEOUT: Duration = Duration::from_millis(500);
-const SILENCE_MAX: Duration = Duration::from_secs(60);

@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use super::Format;
 use crate::cli::shared::output::note;
 use crate::common::format::{bytes, grouped};
 use crate::common::time::span;
@@ -16,6 +17,10 @@ pub struct Counts {
     /// Of them, those read.
     pub offsets: AtomicU64,
     pub records: AtomicU64,
+    /// Of them, those whose key or value is decoded, but not in its typed column.
+    pub as_json: AtomicU64,
+    /// Of them, those whose key or value could not be decoded.
+    pub raw: AtomicU64,
     /// Of finished files.
     pub bytes: AtomicU64,
     pub files: AtomicUsize,
@@ -32,6 +37,20 @@ pub struct Progress {
 impl Counts {
     pub fn add(&self, what: &AtomicU64, count: u64) {
         what.fetch_add(count, Ordering::Relaxed);
+    }
+
+    /// A line for each kind of record that `--decode` left outside the typed columns.
+    pub fn exceptions(&self, format: Format) -> impl Iterator<Item = String> {
+        let value = if format == Format::Json { "payload" } else { "value" };
+        let kinds = [
+            (&self.as_json, "do not fit the typed columns and are in value_json or key_json"),
+            (&self.raw, "could not be decoded and are exported raw"),
+        ];
+        kinds.into_iter().filter_map(move |(count, what)| {
+            let count = count.load(Ordering::Relaxed);
+            (count > 0)
+                .then(|| format!("{} record(s) {what}; {value}_error or key_error has the reason", grouped(count)))
+        })
     }
 }
 

@@ -18,7 +18,7 @@ pub struct Begun {
     pub topic_id: String,
     /// Where the files lie.
     pub dir: String,
-    /// `json` or `parquet`.
+    /// `json` or `parquet`, and then [`DECODED`] for `--decode`.
     pub format: String,
 }
 
@@ -90,6 +90,18 @@ pub fn task(known: &Known, wanted: &Wanted) -> Result<Task, String> {
             begun.dir, wanted.target
         ));
     }
+    let is_other_decoding = |begun: &&Begun| {
+        let (before, now) = (begun.format.as_str(), wanted.format);
+        begun.dir == wanted.dir && before != now && before.trim_end_matches(DECODED) == now.trim_end_matches(DECODED)
+    };
+    // Readers could not combine the files, because their names are alike and their columns are not.
+    if let Some(begun) = begun.as_ref().filter(is_other_decoding).filter(|_| !known.files.is_empty()) {
+        let change = if begun.format.ends_with(DECODED) { "add" } else { "leave out" };
+        return Err(format!(
+            "{} holds files written as {}: {change} --decode, or give another --dir",
+            begun.dir, begun.format
+        ));
+    }
     let stored = known.stored.map(|(offset, _)| offset);
     let is_new = stored.zip(begun.as_ref()).is_none_or(|(offset, begun)| offset.0 >= begun.to);
     let task = match (begun, stored) {
@@ -152,6 +164,9 @@ fn check_log(task: &Task, known: &Known, target: &str) -> Result<(), String> {
     Ok(())
 }
 
+/// Earlier releases compare the whole format, so they refuse to continue a decoded range.
+pub const DECODED: &str = " with --decode";
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -211,6 +226,14 @@ mod tests {
         assert!(plan(Some((10, &otherwise.to_text())), &[]).unwrap_err().contains("/d as parquet"));
         let anew = Begun { topic_id: "old".to_owned(), ..begun(0, 40) };
         assert!(plan(Some((10, &anew.to_text())), &[]).unwrap_err().contains("recreated"));
+    }
+
+    #[test]
+    fn decoded_and_plain_files_are_not_mixed() {
+        let decoded = Begun { format: format!("json{DECODED}"), ..begun(0, 40) }.to_text();
+        assert!(plan(Some((10, &decoded)), &[]).unwrap_err().contains("as json with --decode: finish"));
+        assert!(plan(Some((40, &decoded)), &[covered(0, 39)]).unwrap_err().contains("add --decode"));
+        assert!(plan(Some((40, &decoded)), &[]).is_ok(), "the files were moved away");
     }
 
     #[test]

@@ -5,10 +5,15 @@ use std::io::{self, BufWriter, Write};
 
 use thalweg_client::Record;
 use thalweg_model::TopicPartition;
+use thalweg_schema::columns::Outcome;
+use thalweg_schema_registry::client::Decoded;
 
 use super::Format;
+use super::decoding::Layouts;
 use super::parquet_rows::ParquetRows;
+use super::schemas::Schemas;
 use crate::cli::shared::record_format::{Printed, Printer};
+use crate::common::record_json::print_decoded_json;
 
 /// A file under way, of one partition.
 pub enum Rows {
@@ -27,7 +32,7 @@ pub struct JsonRows {
 impl Rows {
     /// # Errors
     /// The file cannot be written.
-    pub fn new(file: File, tp: &TopicPartition, format: Format) -> io::Result<Rows> {
+    pub fn new(file: File, tp: &TopicPartition, format: Format, layouts: Option<&Layouts>) -> io::Result<Rows> {
         Ok(match format {
             Format::Json => Rows::Json(JsonRows {
                 out: BufWriter::with_capacity(BUFFER_BYTES, file),
@@ -35,24 +40,25 @@ impl Rows {
                 line: Vec::new(),
                 written_bytes: 0,
             }),
-            Format::Parquet => Rows::Parquet(Box::new(ParquetRows::new(file, tp)?)),
+            Format::Parquet => Rows::Parquet(Box::new(ParquetRows::new(file, tp, layouts)?)),
         })
     }
 
+    /// Decodes the record if `schemas` is given. Returns the worse outcome of its key and value.
+    ///
     /// # Errors
     /// The file cannot be written.
-    pub fn append(&mut self, record: Record) -> io::Result<()> {
+    pub fn append(&mut self, record: Record, schemas: Option<&Schemas<'_>>) -> io::Result<Outcome> {
         match self {
-            Rows::Json(rows) => rows.append(&record),
-            Rows::Parquet(rows) => rows.append(record),
+            Rows::Json(rows) => rows.append(&record, schemas),
+            Rows::Parquet(rows) => rows.append(record, schemas),
         }
     }
 
-    /// What the file would have if it ended here; of Parquet at most that.
-    pub fn bytes(&self) -> u64 {
+    pub fn is_full(&self, bytes_max: u64) -> bool {
         match self {
-            Rows::Json(rows) => rows.written_bytes,
-            Rows::Parquet(rows) => rows.bytes_max(),
+            Rows::Json(rows) => rows.written_bytes >= bytes_max,
+            Rows::Parquet(rows) => rows.is_full(bytes_max),
         }
     }
 
@@ -71,7 +77,7 @@ impl Rows {
 }
 
 impl JsonRows {
-    fn append(&mut self, record: &Record) -> io::Result<()> {
+    fn append(&mut self, record: &Record, schemas: Option<&Schemas<'_>>) -> io::Result<Outcome> {
         let printed = Printed {
             topic: self.tp.topic.as_str(),
             partition: self.tp.partition.0,
@@ -82,9 +88,21 @@ impl JsonRows {
             headers: &record.headers,
         };
         self.line.clear();
-        Printer::Json.print(&mut self.line, &printed)?;
+        let mut outcome = Outcome::Decoded;
+        if let Some(schemas) = schemas {
+            let (key, value) = (schemas.to_json(printed.key), schemas.to_json(printed.value));
+            // A key without a schema id is usual.
+            let is_decoded = printed.value.is_none() || matches!(value, Decoded::Json { .. });
+            if !is_decoded || matches!(key, Decoded::Raw { .. }) {
+                outcome = Outcome::Raw;
+            }
+            print_decoded_json(&mut self.line, &printed, &key, &value)?;
+        } else {
+            Printer::Json.print(&mut self.line, &printed)?;
+        }
         self.written_bytes += self.line.len() as u64;
-        self.out.write_all(&self.line)
+        self.out.write_all(&self.line)?;
+        Ok(outcome)
     }
 }
 
