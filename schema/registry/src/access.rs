@@ -1,5 +1,6 @@
 //! The permissions that the routes ask for. The node maps them to ACLs.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,6 +18,11 @@ pub enum Operation {
 pub trait Access: Send + Sync + 'static {
     /// For the audit log, such as `User:alice`.
     fn principal(&self) -> &str;
+
+    /// For the audit log.
+    fn peer(&self) -> Option<SocketAddr> {
+        None
+    }
 
     /// `subject` is `None` for the whole registry. Has no side effects, so it can filter a list.
     fn allows(&self, operation: Operation, subject: Option<&str>) -> bool;

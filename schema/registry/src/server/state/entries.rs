@@ -1,0 +1,96 @@
+//! Conversions to and from the stored form.
+
+use bytes::Bytes;
+use sha2::{Digest as _, Sha256};
+use thalweg_proto::v1::schema_entry::Kind;
+use thalweg_proto::v1::{
+    SchemaEntry, SchemaFormat, SchemaRecord, SchemaReference, SchemaSettingsRecord, SchemaVersionRecord,
+};
+use thalweg_schema::Format;
+
+use super::{Content, Digest, Level, Mode, Settings, Versioned};
+use crate::client::Reference;
+
+impl Content {
+    /// The digest is stored, so this function must never change. The order of the references does not count.
+    pub fn digest_of(format: Format, references: &[Reference], identity: &[u8]) -> Digest {
+        let mut hasher = Sha256::new();
+        let mut add = |bytes: &[u8]| {
+            hasher.update((bytes.len() as u64).to_be_bytes());
+            hasher.update(bytes);
+        };
+        add(format.name().as_bytes());
+        add(identity);
+        let mut references: Vec<&Reference> = references.iter().collect();
+        references.sort_by_key(|&reference| (&reference.name, &reference.subject, reference.version));
+        for reference in references {
+            add(reference.name.as_bytes());
+            add(reference.subject.as_bytes());
+            add(&reference.version.to_be_bytes());
+        }
+        hasher.finalize().into()
+    }
+
+    pub(super) fn from_record(record: &SchemaRecord) -> Content {
+        let reference = |stored: &SchemaReference| Reference::new(&stored.name, &stored.subject, stored.version);
+        Content {
+            format: match record.format() {
+                SchemaFormat::Avro => Format::Avro,
+                SchemaFormat::Protobuf => Format::Protobuf,
+                SchemaFormat::Json => Format::Json,
+            },
+            text: String::from_utf8_lossy(&record.text).into(),
+            references: record.references.iter().map(reference).collect(),
+            digest: record.digest[..].try_into().unwrap_or_default(),
+        }
+    }
+}
+
+impl Settings {
+    pub(super) fn from_record(record: &SchemaSettingsRecord) -> Settings {
+        Settings {
+            level: Level::named(&record.compatibility),
+            mode: Mode::named(&record.mode),
+            normalize: record.normalize,
+        }
+    }
+}
+
+pub(super) fn schema(id: i32, content: &Content) -> SchemaEntry {
+    let format = match content.format {
+        Format::Protobuf => SchemaFormat::Protobuf,
+        Format::Json => SchemaFormat::Json,
+        _ => SchemaFormat::Avro,
+    };
+    let references = content.references.iter().cloned();
+    let record = SchemaRecord {
+        id,
+        format: format.into(),
+        text: Bytes::copy_from_slice(content.text.as_bytes()),
+        references: references
+            .map(|Reference { name, subject, version }| SchemaReference { name, subject, version })
+            .collect(),
+        digest: Bytes::copy_from_slice(&content.digest),
+    };
+    SchemaEntry { kind: Some(Kind::Schema(record)), is_removed: false }
+}
+
+pub(super) fn removed_schema(id: i32) -> SchemaEntry {
+    SchemaEntry { kind: Some(Kind::Schema(SchemaRecord { id, ..Default::default() })), is_removed: true }
+}
+
+pub(super) fn version(subject: &str, Versioned { version, id, is_deleted }: Versioned) -> SchemaEntry {
+    let record = SchemaVersionRecord { subject: subject.to_owned(), version, id, is_soft_deleted: is_deleted };
+    SchemaEntry { kind: Some(Kind::Version(record)), is_removed: false }
+}
+
+/// Removes the entry if nothing is set.
+pub(super) fn settings(subject: &str, settings: Settings) -> SchemaEntry {
+    let record = SchemaSettingsRecord {
+        subject: subject.to_owned(),
+        compatibility: settings.level.map(Level::name).unwrap_or_default().to_owned(),
+        mode: settings.mode.map(Mode::name).unwrap_or_default().to_owned(),
+        normalize: settings.normalize,
+    };
+    SchemaEntry { kind: Some(Kind::Settings(record)), is_removed: settings == Settings::default() }
+}
