@@ -1,6 +1,6 @@
 //! Connects the registry's permissions to the broker's authorizer.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
 
 use thalweg_broker::Services;
@@ -49,7 +49,7 @@ impl Metadata {
     /// The user may not use the registry at all.
     pub fn console_user(&self, user: Option<&str>, host: IpAddr) -> Result<Caller, String> {
         let Some(services) = self.services() else { return self.anonymous() };
-        Ok(Arc::new(ByAcls(SchemaAccess::of_console(Arc::clone(services), user, host)?)))
+        Ok(Arc::new(ByAcls(SchemaAccess::of_console(Arc::clone(services), user, host)?, None)))
     }
 
     /// The caller on a node whose own settings have no logins or ACLs.
@@ -68,11 +68,16 @@ impl Metadata {
     }
 }
 
-pub struct ByAcls(pub SchemaAccess);
+/// With the peer of a request to the listener.
+pub struct ByAcls(pub SchemaAccess, pub Option<SocketAddr>);
 
 impl Access for ByAcls {
     fn principal(&self) -> &str {
         self.0.principal()
+    }
+
+    fn peer(&self) -> Option<SocketAddr> {
+        self.1
     }
 
     fn allows(&self, operation: Operation, subject: Option<&str>) -> bool {

@@ -68,7 +68,7 @@ impl Gate {
             let message = "give a valid user and password, access token or client certificate";
             return Err(Refusal(StatusCode::UNAUTHORIZED, 401, message.to_owned()));
         };
-        Ok(Arc::new(ByAcls(access)))
+        Ok(Arc::new(ByAcls(access, Some(peer))))
     }
 
     /// Serializers use the names of services, so beyond loopback only a browser's host name is checked.
