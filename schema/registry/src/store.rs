@@ -6,7 +6,7 @@ use thalweg_proto::v1::{SchemaChange, SchemaChangeResult, SchemaPosition, Schema
 
 /// Each call makes one attempt of bounded duration.
 pub trait Store: Send + Sync + 'static {
-    /// The first update comes at once, and others at least every 2 s, even if nothing has changed.
+    /// The first update comes at once, even if nothing has changed. The stream fails if its coordinator is silent.
     /// After the stream fails or ends, the caller follows again.
     fn follow(&self, after: SchemaPosition) -> BoxStream<'static, Result<SchemaUpdate, StoreError>>;
 

@@ -67,13 +67,12 @@ impl Replica {
     pub async fn follow(self: Arc<Self>) {
         let mut pause = PAUSE_MIN;
         loop {
-            let started = Instant::now();
             let cause = self.follow_stream().await;
             if self.progress.borrow().failure.is_none() {
                 warn!(cause, "the schema registry cannot follow the coordinators, and tries again");
             }
+            pause = if self.is_following() { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
             self.set_failure(cause);
-            pause = if started.elapsed() > PAUSE_MAX { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
             sleep(pause).await;
         }
     }
@@ -82,13 +81,11 @@ impl Replica {
     async fn follow_stream(&self) -> String {
         let mut stream = self.store.follow(self.read(|catalog| catalog.position));
         let (mut replacement, mut entries) = (None::<Catalog>, Vec::new());
-        let mut patience = PART_TIMEOUT;
         loop {
-            let update = match timeout(patience, stream.next()).await {
-                Ok(Some(Ok(update))) => update,
-                Ok(Some(Err(error))) => return error.to_string(),
-                Ok(None) => return "the coordinator ended the stream of changes".to_owned(),
-                Err(_) => return "the coordinator stopped sending changes".to_owned(),
+            let update = match stream.next().await {
+                Some(Ok(update)) => update,
+                Some(Err(error)) => return error.to_string(),
+                None => return "the coordinator ended the stream of changes".to_owned(),
             };
             if update.is_reset && replacement.is_none() {
                 entries.clear();
@@ -98,7 +95,6 @@ impl Replica {
                 Some(catalog) => update.entries.iter().for_each(|entry| catalog.apply(entry)),
                 None => entries.extend(update.entries),
             }
-            patience = if update.position.is_some() { SILENCE_MAX } else { PART_TIMEOUT };
             let Some(position) = update.position else {
                 tokio::task::yield_now().await;
                 continue;
@@ -208,10 +204,6 @@ impl Replica {
 
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// A coordinator sends an update every 2 s, even without a change.
-const SILENCE_MAX: Duration = Duration::from_secs(7);
-/// For the first update of a stream, and for each further part of an update.
-const PART_TIMEOUT: Duration = Duration::from_secs(30);
 const ELECTION_PATIENCE: Duration = Duration::from_secs(2);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);

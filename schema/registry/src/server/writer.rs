@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thalweg_proto::v1::{SchemaChange, SchemaPosition};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
 use super::error::{self, Error, Result};
@@ -53,7 +53,7 @@ impl Writer {
 }
 
 async fn run(replica: Arc<Replica>, mut receiver: mpsc::Receiver<Job>) {
-    let mut waiting = VecDeque::new();
+    let (mut waiting, mut streak) = (VecDeque::new(), Streak::new());
     loop {
         if waiting.is_empty() {
             let Some(job) = receiver.recv().await else { return };
@@ -68,6 +68,7 @@ async fn run(replica: Arc<Replica>, mut receiver: mpsc::Receiver<Job>) {
         if planned.is_empty() {
             continue;
         }
+        let started = Instant::now();
         let commit = timeout(WRITE_TIMEOUT, commit(&replica, change)).await;
         let is_alone = planned.len() == 1;
         let mut again = VecDeque::new();
@@ -91,6 +92,36 @@ async fn run(replica: Arc<Replica>, mut receiver: mpsc::Receiver<Job>) {
         }
         again.append(&mut waiting);
         waiting = again;
+        if let Some(pause) = streak.pause_after(started, matches!(commit, Ok(Commit::Applied))) {
+            sleep(pause).await;
+        }
+    }
+}
+
+/// A run of applied changes without a break. Each change of another node then queues behind one of them and fails.
+struct Streak {
+    start: Instant,
+    end: Instant,
+}
+
+impl Streak {
+    fn new() -> Streak {
+        Streak { start: Instant::now(), end: Instant::now() }
+    }
+
+    /// Call it when the change that began at `started` has ended. The pause lets another node get a change through.
+    fn pause_after(&mut self, started: Instant, is_applied: bool) -> Option<Duration> {
+        let now = Instant::now();
+        let pause = ((now - started) * 2).max(BREAK_MIN);
+        if !is_applied || started - self.end >= pause {
+            self.start = now;
+        }
+        self.end = now;
+        let is_due = now - self.start >= pause * STREAK_BREAKS;
+        is_due.then(|| {
+            self.start = now + pause;
+            pause
+        })
     }
 }
 
@@ -177,4 +208,7 @@ fn unknown_outcome() -> Error {
 
 const QUEUE_MAX: usize = 4_096;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
+const BREAK_MIN: Duration = Duration::from_millis(25);
+/// The length of a streak, in breaks.
+const STREAK_BREAKS: u32 = 20;
 const RESEND_PAUSE: Duration = Duration::from_millis(50);

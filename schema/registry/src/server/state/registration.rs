@@ -150,3 +150,48 @@ impl Registration {
 fn versions_max(subject: &str) -> usize {
     (2_000_000 / (subject.len() + 100)).min(4_000)
 }
+
+#[cfg(test)]
+mod tests {
+    use thalweg_schema::Format;
+
+    use super::*;
+    use crate::client::Reference;
+    use crate::server::state::Deletion;
+
+    #[test]
+    fn a_subject_at_its_limit_of_versions_can_be_deleted_in_one_change() {
+        for subject in ["s".to_owned(), "s".repeat(1_024)] {
+            let content = Content { format: Format::Avro, text: "".into(), references: [].into(), digest: [0; 32] };
+            let mut catalog = Catalog::default();
+            for id in 1..=versions_max(&subject) as i32 {
+                catalog.apply(&entries::schema(id, &content));
+                catalog.apply(&entries::version(&subject, Versioned { version: id, id, is_deleted: true }));
+            }
+            let registration = Registration {
+                subject: subject.clone(),
+                content: Arc::new(content),
+                plain_digest: [0; 32],
+                wanted: Wanted::default(),
+                referenced: Vec::new(),
+                passed: BTreeSet::new(),
+            };
+            assert!(registration.decide(&catalog, 0).is_err_and(|error| error.message.contains("the limit")));
+            let plan =
+                Deletion { subject: subject.clone(), version: None, is_permanent: true }.decide(&catalog).unwrap();
+            assert!(plan.entries.len() < 10_000 && plan.entries.len() / 2 * (subject.len() + 50) < 2 << 20);
+            plan.entries.iter().for_each(|entry| catalog.apply(entry));
+            assert_eq!(catalog.sizes(), [0; 3]);
+        }
+    }
+
+    #[test]
+    fn the_digest_is_the_same_in_every_release() {
+        let references = [Reference::new("b", "s", 2), Reference::new("a", "t", 1)];
+        let digest = Content::digest_of(Format::Json, &references, b"{}");
+        assert_eq!(
+            digest.map(|byte| format!("{byte:02x}")).concat(),
+            "b3503dca38901625a6fff400e23c07233328ffda5bc9a85eafc20126bd5fd049"
+        );
+    }
+}
