@@ -69,6 +69,7 @@ def started(directory):
             port.bind(("127.0.0.1", 0))
         brokers, http, registry = (f"127.0.0.1:{port.getsockname()[1]}" for port in ports)
         flags = ["--data-dir", directory / "data", "--listen", brokers, "--http", http, "--schema-registry", registry]
+        flags += ["--log-level", "warn"]
         process = stack.enter_context(subprocess.Popen([binary(), "dev", *flags], stdout=subprocess.PIPE, text=True))
         stack.callback(process.terminate)
         if not any("ready" in line for line in process.stdout):
@@ -109,7 +110,7 @@ def check_format(node, scenario):
 
 def query(sql):
     connection = duckdb.connect(config={"autoinstall_known_extensions": False, "autoload_known_extensions": False})
-    return connection.execute(sql).to_arrow_table()
+    return connection.sql(sql).to_arrow_table()
 
 
 def record(name, **fields):
@@ -223,9 +224,11 @@ def check_manual(node):
         exec(blocks["python"], script)
     totals = [tuple(row.values()) for row in query(blocks["sql"]).to_pylist()]
     assert totals == [("DE", 2, Decimal("0.20")), ("FR", 1, Decimal("0.10"))], totals
-    values = script["table"].scan().to_arrow()["value"].to_pylist()
-    found = sorted((value["id"], value["customer"]["city"]) for value in values if value)
-    assert (len(values), found) == (6, [(1, None), (2, None), (2**40, "Ulm")]), values
+    files = query(f"SELECT value FROM read_parquet('{node.directory}/lake/orders/*.parquet', union_by_name = true)")
+    for rows in [files, script["table"].scan().to_arrow()]:
+        values = rows["value"].to_pylist()
+        found = sorted((value["id"], value["customer"]["city"]) for value in values if value)
+        assert (len(values), found) == (6, [(1, None), (2, None), (2**40, "Ulm")]), values
 
 
 if __name__ == "__main__":
