@@ -42,7 +42,7 @@ impl Topic {
 
     /// `name` is that of the group and of the directory.
     fn export(&self, name: &str, words: &str) -> String {
-        format!("export t -G {name} --dir {} {words}", self.cli.home().join(name).display())
+        format!("export t -G {name} --dir {} {words}", self.cli.home().join(name).display()).trim_end().to_owned()
     }
 
     fn decode(&self, name: &str, words: &str) -> String {
