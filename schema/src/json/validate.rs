@@ -12,8 +12,9 @@ use super::number::Number;
 use super::tree::{Kind, Tree, excerpt};
 
 const LOCATION: &str = "https://schema.invalid/graph";
-/// Subschemas and their uses. boon's compile time is quadratic in this number.
+/// Subschemas and their uses. boon's compile time is quadratic in the number that it compiles at once.
 const SIZE_MAX: usize = 30_000;
+const PARTS_AT_ONCE_MAX: usize = 100;
 /// Subschemas that are being evaluated at one time.
 const NESTING_MAX: usize = 1_000;
 /// Deeper evaluations get a thread with a stack of their own.
@@ -41,6 +42,7 @@ impl Validator {
         }
         let nodes = 0..graph.nodes.len();
         let definitions: Map<_, _> = nodes.clone().map(|node| (node.to_string(), write_node(graph, node))).collect();
+        let parts: Vec<_> = nodes.clone().map(|node| parts_of(&definitions[&node.to_string()])).collect();
         let mut compiler = Compiler::new();
         compiler.use_loader(Box::new(SchemeUrlLoader::new()));
         compiler.set_default_draft(Draft::V2020_12);
@@ -51,6 +53,9 @@ impl Validator {
         let mut indexes = Vec::new();
         // Children first, which keeps boon's queue short.
         for node in nodes.rev() {
+            for part in &parts[node] {
+                compiler.compile(&format!("{LOCATION}#/$defs/{node}/{part}"), &mut schemas).map_err(failed)?;
+            }
             indexes.push(compiler.compile(&format!("{LOCATION}#/$defs/{node}"), &mut schemas).map_err(failed)?);
         }
         indexes.reverse();
@@ -79,6 +84,17 @@ impl Validator {
         })?;
         Ok(Verdict { fault, is_exact })
     }
+}
+
+/// The pointers to the members of a node's long lists, to be compiled one at a time.
+fn parts_of(node: &Value) -> Vec<String> {
+    let names = node["properties"].as_object().into_iter().flat_map(Map::keys);
+    let escaped = names.map(|name| name.replace('~', "~0").replace('/', "~1").replace('%', "%25"));
+    let mut parts: Vec<String> = escaped.map(|name| format!("properties/{name}")).collect();
+    for keyword in ["allOf", "anyOf", "oneOf", "prefixItems"] {
+        parts.extend((0..node[keyword].as_array().map_or(0, Vec::len)).map(|index| format!("{keyword}/{index}")));
+    }
+    if parts.len() > PARTS_AT_ONCE_MAX { parts } else { Vec::new() }
 }
 
 /// The fault that lies deepest in the value.

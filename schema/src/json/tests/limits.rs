@@ -88,3 +88,13 @@ fn patterns_that_cannot_be_compiled_are_skipped_but_prove_nothing() {
     let names = json!({"patternProperties": {"^(?!a)": {"type": "null"}}, "additionalProperties": false});
     assert!(parse(&names).encode(r#"{"b":null}"#).is_ok());
 }
+
+#[test]
+fn wide_objects_and_unions_are_validated() {
+    let name = |index| format!("a/b~0 %41#é{index}");
+    let properties: Map<_, _> = (0..200).map(|index| (name(index), json!({"const": index}))).collect();
+    let branches: Value = (0..200).map(|index| json!({"required": [name(index)]})).collect();
+    let schema = parse(&json!({"properties": properties, "oneOf": branches}));
+    let accepts = |record: Value| schema.encode(&record.to_string()).is_ok();
+    assert!(accepts(json!({name(7): 7})) && !accepts(json!({name(7): 8})) && !accepts(json!({})));
+}
