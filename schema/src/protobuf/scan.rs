@@ -1,7 +1,7 @@
 //! Goes through the tokens of a text before the libraries parse it.
 
 use super::check::NAME_BYTES_MAX;
-use super::invalid;
+use super::{excerpt, invalid};
 use crate::Result;
 use crate::limits::{DEPTH_MAX, SCHEMA_BYTES_MAX};
 
@@ -32,6 +32,9 @@ pub(super) fn prepare(text: &str) -> Result<String> {
             && previous.starts_with(|first: char| first.is_ascii_digit());
         costs.add(token).map_err(at_line)?;
         let is_string = token.starts_with(['"', '\'']);
+        if is_string && matches!(previous, "import" | "public" | "weak") && rest.trim_start().starts_with(';') {
+            check_import(&token[1..token.len() - 1]).map_err(at_line)?;
+        }
         in_reserved = (in_reserved || (is_string && previous == "reserved")) && (is_string || token == ",");
         if in_reserved && is_string && matches!(previous, "reserved" | ",") {
             kept.push_str(&format!("{}{RESERVED_PREFIX}{}", &token[..1], &token[1..]));
@@ -42,6 +45,17 @@ pub(super) fn prepare(text: &str) -> Result<String> {
         }
     }
     Ok(kept)
+}
+
+/// `protox` reports such a path as "invalid group name".
+fn check_import(path: &str) -> std::result::Result<(), String> {
+    if path.contains(r"\\") || path.split('/').any(|part| matches!(part, "" | "." | "..")) {
+        return Err(format!(
+            "the import `{}` is not a plain path such as `shop/money.proto`; use one, and add a reference with that name",
+            excerpt(path)
+        ));
+    }
+    Ok(())
 }
 
 fn token_length(text: &str) -> std::result::Result<usize, &'static str> {
