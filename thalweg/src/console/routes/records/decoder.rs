@@ -61,7 +61,7 @@ impl Decoder {
     /// A search leaves out the records that do not match, and their reasons with them.
     pub fn note(&self) -> Option<String> {
         let reason = self.stopped.as_ref().filter(|_| self.has_skipped)?;
-        Some(format!("some records were not decoded, so a search sees their raw bytes: {reason}"))
+        Some(format!("some records were not decoded, so a search by key or text sees their raw bytes: {reason}"))
     }
 
     async fn schema(&mut self, id: i32) -> Result<Arc<Schema>, String> {

@@ -54,8 +54,10 @@ impl Filter {
             [key_text, value_text].into_iter().flatten().any(|field| text.is_match(field))
                 || headers(record).any(|field| text.is_match(&field))
         };
+        // Conditions cannot judge a value that failed to decode, so it is shown.
+        let is_raw = value.as_ref().is_some_and(|value| value.json.is_err());
         let is_match = self.contains.as_ref().is_none_or(|(_, text)| has(text))
-            && self.conditions.as_ref().is_none_or(|(_, all)| all.hold_for(value_text.unwrap_or_default()));
+            && self.conditions.as_ref().is_none_or(|(_, all)| is_raw || all.hold_for(value_text.unwrap_or_default()));
         is_match.then_some(Match { key, value })
     }
 
