@@ -8,9 +8,9 @@ import { bytes, sentence, time } from "../format.js";
 export function preview(part, length = 200) {
   if (!part?.size) return h("em", "muted", part ? "empty" : "null");
   const { schema } = part;
-  if (schema?.json) return [h("span", { className: "chip info", title: `Schema id ${schema.id}` }, `id ${schema.id}`), schema.json.slice(0, length)];
+  if (schema?.json) return [h("span", "chip info", `schema ${schema.id}`), schema.json.slice(0, length)];
   if (isText(part)) return part.text?.slice(0, length);
-  const chip = schema ? h("span", { className: "chip warn", title: rawReason(schema) }, "hex") : h("span", "chip plain", "hex");
+  const chip = schema ? h("span", "chip warn", "not decoded") : h("span", "chip plain", "hex");
   return [chip, hex(bytesOf(part).subarray(0, length))];
 }
 
