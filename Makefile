@@ -110,6 +110,9 @@ compat-full: test-packages quick
 	tests/compat/suites/run
 	tests/compat/oracle/run || [ $$? = 77 ]
 	tests/compat/oracle/run --authorizer || [ $$? = 77 ]
+	tests/compat/schemas/run || [ $$? = 77 ]
+	tests/compat/avro-oracle/run || [ $$? = 77 ]
+	tests/compat/offline-loads
 
 # Needs a JDK of at least 17 and Maven.
 apps: test-packages quick
