@@ -79,7 +79,7 @@ registries! {
     Links: "cluster links", Origin::Source,
         "they are paused; repeat later promotions with `thalweg link promote --force` before you resume them";
     Schemas: "schemas", Origin::Source,
-        "records with newer ones cannot be decoded until you import those; new schema ids skip ahead, so none is used twice";
+        "records with newer ones cannot be decoded until you import those; new schema ids skip ahead by at least a million";
     Topics: "topics and assignments", Origin::Catalog { level: 0 },
         "a topic in no catalog is adopted from its logs, with unlimited retention";
     Configs: "topic and broker configuration", Origin::Catalog { level: 0 },

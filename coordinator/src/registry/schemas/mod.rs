@@ -24,7 +24,7 @@ pub(crate) const CONFLICT: ErrorCode = ErrorCode::InvalidUpdateVersion;
 pub(crate) fn head(state: &State) -> SchemaHead {
     state.schemas.head.unwrap_or_else(|| SchemaHead {
         position: Some(SchemaPosition { revision: state.recovery_index(), nonce: 0 }),
-        last_id: epoch_floor(state),
+        last_id: state.recovery().map_or(0, |recovery| skipped_ids(0, recovery)),
     })
 }
 
@@ -92,20 +92,24 @@ fn effect(table: &SchemaTable, entry: &SchemaEntry) -> Result<Option<SchemaEntry
     Ok((!is_stored).then(|| entry.clone()))
 }
 
-/// The head of recovered registries. The ids also skip as many numbers as the epochs do, which follow the clock, so two restores
-/// of one backup continue at different ids.
 pub(super) fn recovered_head(source: &State, recovery: &RecoveryRecord) -> Option<record::Kind> {
-    let skipped = recovery.epoch_floor.saturating_sub(epoch_floor(source)).saturating_add(ID_MARGIN);
+    let skipped = skipped_ids(source.recovery().map_or(0, |last| last.epoch_floor), recovery);
     let position = Some(SchemaPosition { revision: recovery.index, nonce: 0 });
     let head = SchemaHead { position, last_id: head(source).last_id.saturating_add(skipped) };
     (source.feature_level(features::VERSION) >= LEVEL_OF_SCHEMAS).then(|| ExtendedRecord::SchemaHead(head).into_kind())
 }
 
-fn epoch_floor(state: &State) -> i32 {
-    state.recovery().map_or(0, |recovery| recovery.epoch_floor)
+/// Epochs follow the clock by one a second, but producers register many schemas right after a restore. The scatter puts two
+/// restores of one backup far apart.
+fn skipped_ids(last_epoch_floor: i32, recovery: &RecoveryRecord) -> i32 {
+    let scatter = (i64::from(recovery.epoch_floor) * SCATTER_STEP).rem_euclid(SCATTER_RANGE) as i32;
+    recovery.epoch_floor.saturating_sub(last_epoch_floor).saturating_add(ID_MARGIN + scatter)
 }
 
 /// Twice the schemas that a registry holds.
 const ID_MARGIN: i32 = 1_000_000;
+const SCATTER_RANGE: i64 = 10_000_000;
+/// The golden section of the range, whose consecutive multiples stay furthest apart.
+const SCATTER_STEP: i64 = 6_180_339;
 /// Beyond it the lowest are forgotten. Only an import can name them again.
 const DELETED_IDS_MAX: usize = 1_000_000;

@@ -78,19 +78,22 @@ fn an_id_takes_no_other_text_even_after_its_deletion() {
     assert_eq!((state.schemas.entry_count(), head(&state).last_id), (2, 5));
 }
 
-/// Method: each backup is restored twice, a minute apart. Its cluster has used 50 ids before each restore.
+/// Method: each backup is restored once a second for a minute.
 #[test]
 fn a_recovery_repeats_no_id_and_no_position() {
     let mut used = at_level(12);
     apply(&mut used, vec![schema(100_000_000, 1, "a")]).unwrap();
     let recovered_before = [restored(&used, 0), restored(&at_level(11), 0)];
     for backup in [at_level(11), at_level(12), used].into_iter().chain(recovered_before) {
-        let lives = [backup.clone(), restored(&backup, 2_000), restored(&backup, 2_060)];
-        for pair in lives.windows(2) {
-            assert!(head(&pair[1]).last_id > head(&pair[0]).last_id + 50);
-            assert!(position(&pair[1]).revision > position(&pair[0]).revision + 50);
-            assert!(pair[1].schemas.entries().eq(backup.schemas.entries()));
-        }
+        let lives = Vec::from_iter((2_000..=2_060).map(|seconds| restored(&backup, seconds)));
+        assert!(lives.iter().all(|life| life.schemas.entries().eq(backup.schemas.entries())));
+        let revisions = std::iter::once(&backup).chain(&lives).map(|life| position(life).revision);
+        assert!(revisions.is_sorted_by(|earlier, later| earlier + 50 < *later));
+        let mut ids = Vec::from_iter(lives.iter().map(|life| head(life).last_id));
+        ids.sort_unstable();
+        assert!(ids.is_sorted_by(|lower, higher| lower + 50_000 < *higher), "{ids:?}");
+        // Below the level, no head is stored and the backup has assigned no id.
+        assert!(ids[0] >= backup.schemas.head.map_or(0, |head| head.last_id) + ID_MARGIN);
     }
     assert_eq!(restored(&at_level(11), 0).schemas.records().count(), 0, "an earlier release must read the store");
 }

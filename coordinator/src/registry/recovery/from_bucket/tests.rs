@@ -178,7 +178,9 @@ fn old_logs_are_set_aside() {
 fn the_registries_get_the_heads_the_owner_and_the_url_and_lose_the_coordinators_addresses() {
     let merged = merge(&backup(), vec![footer(ORDERS, "orders", 1)], None).unwrap();
     let extended = Vec::from_iter(records(&merged).into_iter().filter_map(|record| ExtendedRecord::of(&record.kind?)));
-    let [ExtendedRecord::BucketHead(head), ExtendedRecord::Bucket(bucket)] = &extended[..] else {
+    let [ExtendedRecord::SchemaHead(_), ExtendedRecord::BucketHead(head), ExtendedRecord::Bucket(bucket)] =
+        &extended[..]
+    else {
         panic!("{extended:?}")
     };
     assert_eq!((head.end_offset, head.is_unverified, bucket.owner, merged.highest_epoch()), (10, false, 2, 4));

@@ -89,7 +89,7 @@ impl Restore {
             "  - later changes of users, ACLs, quotas, revocations and configuration; topics that were deleted later return",
         );
         note("  - join tokens, cordons, drains and a rebalance plan");
-        note("  - later schemas, so their records cannot be decoded; new schema ids skip ahead, so none is used twice");
+        note("  - later schemas, so their records cannot be decoded; new schema ids skip ahead by at least a million");
         effects::explain(report);
         for topic in &report.displaced_topics {
             note(&format!("An earlier topic {} is not restored; its objects stay in {}.", topic.name, topic.folder));
