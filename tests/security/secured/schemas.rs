@@ -49,7 +49,7 @@ fn a_request_needs_tls_a_current_login_and_the_acl_of_its_topic() {
     assert_eq!(call(bob, "/subjects"), (200, json!(["t-value"])));
     assert_eq!([call(bob, "/schemas/ids/1").0, call(bob, &register("t-key")).0], [200, 403]);
 
-    dev.create_user("alice", "second");
+    cli.ok_with("user set-password alice --password-stdin", b"second");
     until(|| code(alice, "/config") == Some(401));
     assert_eq!(call("-u alice:second", "/config").0, 200);
     cli.ok("user delete alice --yes");
