@@ -181,6 +181,8 @@ impl Connection {
 
     async fn handshake(&mut self, stream: TcpStream) -> io::Result<impl AsyncRead + AsyncWrite + Unpin + use<>> {
         stream.set_nodelay(true)?;
+        // Frees the response of a client that has stopped reading. A kernel without the option still serves.
+        let _ = rustix::net::sockopt::set_tcp_user_timeout(&stream, STALL_MS_MAX);
         let Some(security) = &self.security else { return Ok(Either::Left(stream)) };
         let mut first = [0];
         stream.peek(&mut first).await?;
@@ -251,6 +253,7 @@ const TRUSTSTORE: &str = "http.ssl.truststore.location";
 /// The record type that starts every TLS connection.
 const TLS_HANDSHAKE: u8 = 22;
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
+const STALL_MS_MAX: u32 = 30_000;
 const HEADER_BYTES_MAX: usize = 32 << 10;
 
 #[cfg(test)]
