@@ -64,7 +64,7 @@ impl Port {
         if needs_login && http.is_none() {
             bail!(
                 "on a cluster with logins or ACLs, the schema registry needs TLS; set {KEYSTORE} to a PEM file or run \
-                 `thalweg security init`, and do not set http.security=off"
+                 `thalweg security init`, and do not set http.security=off; or give --schema-registry off"
             );
         }
         let listener = TcpListener::bind(listen).await.map_err(|error| {
