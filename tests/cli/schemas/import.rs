@@ -32,11 +32,11 @@ fn an_import_keeps_ids_follows_the_source_and_refuses_conflicts() {
     assert_eq!([&report["copied"], &report["present"], &report["soft_deleted"]], [1, 4, 2]);
     assert_eq!((versions(&target), mode()), (versions(&source), json!("READWRITE")));
 
-    let id = register(&target, "local", r#""int""#);
-    assert_eq!(register(&source, "remote", r#""long""#), id);
+    assert_eq!(register(&target, "both", r#""int""#), 20_001);
+    register(&source, "both", r#""long""#);
     register(&source, "harmless", r#""bytes""#);
     let before = versions(&target);
     let refused = target.run(&import);
-    assert!(refused.code == 1 && refused.out.contains(&format!("id {id} is another schema")), "{refused:?}");
+    assert!(refused.code == 1 && refused.out.contains("of both has id 20001 here"), "{refused:?}");
     assert_eq!(versions(&target), before);
 }

@@ -20,6 +20,6 @@ fn record(name: &str, fields: &[(&str, &str)]) -> String {
 }
 
 /// Registers an Avro schema, and returns its id. `words` starts with the subject.
-fn register(cli: &Cli, words: &str, schema: &str) -> u8 {
+fn register(cli: &Cli, words: &str, schema: &str) -> i32 {
     cli.ok_with(&format!("schema register {words} - --type avro"), schema.as_bytes()).out.trim().parse().unwrap()
 }

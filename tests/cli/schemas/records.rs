@@ -10,7 +10,7 @@ fn records_are_encoded_decoded_and_never_dropped() {
     let node = Node::start_with_registry(&[]);
     let cli = user_of(&node);
     let key_id = register(&cli, "t-key", r#""string""#);
-    let id = register(&cli, "t-value", &record("Order", &[("total", "long")]));
+    let id = register(&cli, "t-value", &record("Order", &[("total", "long")])) as u8;
     cli.ok("topic create t -p 1");
     let lines = b"\"a\"|{\"total\":1}\r\n\"b\"|{\"total\":9}\n\"c\"|\n\"d\"|{\"total\":\"x\"}\n\"e\"|{\"total\":2}\n";
     let ran = cli.run_with(&format!("topic produce t -K | -Z --key-schema topic --value-schema id:{id}"), lines);

@@ -4,6 +4,7 @@ mod access;
 mod cluster;
 mod http;
 mod ids;
+mod import;
 mod resolver;
 mod rules;
 mod store;

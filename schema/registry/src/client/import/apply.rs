@@ -6,7 +6,7 @@ use axum::http::Method;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 
-use super::{Import, Omission, Plan, REQUESTS_IN_FLIGHT, Scope, VersionKey, call, scope_name, scope_path};
+use super::{Import, Omission, Plan, REQUESTS_IN_FLIGHT, Scope, VersionKey, about, call, scope_name, scope_path};
 use crate::client::{Error, Result};
 
 /// What an import has changed. Another run completes one that failed or was stopped.
@@ -46,6 +46,14 @@ impl Import {
                 break;
             }
         }
+        if outcome.error.is_none() && !keeps_import_mode && scopes.contains(&None) {
+            match self.reserve_ids(plan).await {
+                Err(error @ Error::Refused { status: ..500, .. }) => {
+                    outcome.omissions.push(Omission::detail(format!("the reservation of the source's ids: {error}")));
+                }
+                result => outcome.error = result.err(),
+            }
+        }
         if outcome.error.is_none() {
             let copied = tokio::select! {
                 biased;
@@ -60,6 +68,29 @@ impl Import {
             }
         }
         outcome
+    }
+
+    /// Makes the target assign only ids well above the source's. Otherwise a client could take the id of a schema that is
+    /// not copied yet, was left out or was deleted, and records with that id would decode wrongly.
+    async fn reserve_ids(&self, plan: &Plan) -> Result<()> {
+        let Some(last) = plan.source.schemas.keys().next_back() else { return Ok(()) };
+        // Rounded, so that repeated imports use up one id.
+        let Some(id) = (last / ID_MARGIN + 2).checked_mul(ID_MARGIN) else { return Ok(()) };
+        let body =
+            json!({ "schema": r#"{"type":"fixed","name":"ReservedByImport","size":1}"#, "id": id, "version": id });
+        let path = ["subjects", PLACEHOLDER_SUBJECT, "versions"];
+        match call::<Value>(&self.target, Method::POST, &path, &[], Some(&body)).await {
+            // The target has given this id to another schema, so it assigns higher ones already.
+            Err(Error::Refused { code: NOT_PERMITTED, .. }) => {}
+            result => drop(result?),
+        }
+        for query in [&[][..], &[("permanent", "true")]] {
+            match call::<Value>(&self.target, Method::DELETE, &path[..2], query, None).await {
+                Err(error) if !error.is_not_found() => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     async fn copy(&self, plan: &Plan, outcome: &mut Outcome) -> Result<()> {
@@ -108,11 +139,8 @@ impl Import {
         let cause = match call::<Value>(&self.target, Method::POST, &path, &[], Some(&body)).await {
             Ok(answer) if answer["id"] == id => return Ok(None),
             Ok(answer) => format!("the registry answered with the id {}", answer["id"]),
-            Err(Error::Refused { code: INVALID_SCHEMA | INVALID_SUBJECT, message, .. }) => message,
-            Err(Error::Refused { status, code, message }) => {
-                return Err(Error::Refused { status, code, message: format!("{key} (id {id}): {message}") });
-            }
-            Err(error) => return Err(error),
+            Err(Error::Refused { status: 413 | 422, message, .. }) => message,
+            Err(error) => return Err(about(error, &key.to_string())),
         };
         Ok(Some(Omission::schema(format!("{key} (id {id}): {cause}"))))
     }
@@ -123,5 +151,6 @@ impl Import {
     }
 }
 
-const INVALID_SCHEMA: u32 = 42201;
-const INVALID_SUBJECT: u32 = 42208;
+const ID_MARGIN: i32 = 10_000;
+const PLACEHOLDER_SUBJECT: &str = "_thalweg-import";
+const NOT_PERMITTED: u32 = 42205;

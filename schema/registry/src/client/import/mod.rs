@@ -48,15 +48,19 @@ impl Import {
     /// A registry is unavailable or refuses the login.
     pub async fn plan(&self) -> Result<Plan> {
         // Without retries, so that a wrong address fails at once.
-        for client in [&self.target, &self.source] {
-            client.call::<Vec<String>>(Method::GET, &["subjects"], &[("limit", "1")], None).await?;
+        for (client, role) in [(&self.target, "the target"), (&self.source, "the source")] {
+            let listed = client.call::<Vec<String>>(Method::GET, &["subjects"], &[("limit", "1")], None).await;
+            listed.map_err(|error| about(error, role))?;
         }
         let mut source = snapshot::read(&self.source, &self.progress).await?;
         let mut target = snapshot::read(&self.target, &self.progress).await?;
         let scopes = source.scopes();
-        source.configs = snapshot::settings(&self.source, "config", &scopes).await?;
-        target.configs = snapshot::settings(&self.target, "config", &scopes).await?;
-        target.modes = snapshot::settings(&self.target, "mode", &scopes).await?;
+        source.configs = snapshot::settings(&self.source, "config", &scopes, &mut source.omissions).await?;
+        target.configs = snapshot::settings(&self.target, "config", &scopes, &mut target.omissions).await?;
+        target.modes = snapshot::settings(&self.target, "mode", &scopes, &mut target.omissions).await?;
+        if !target.modes.contains_key(&None) {
+            return Err(Error::Invalid("the target does not tell its mode, which an import must change".to_owned()));
+        }
         let planned = tokio::task::spawn_blocking(move || Plan::new(source, &target)).await;
         planned.map_err(|error| Error::Invalid(error.to_string()))
     }
@@ -92,6 +96,16 @@ fn scope_name(scope: &Scope) -> String {
 
 fn scope_path<'a>(route: &'a str, scope: &'a Scope) -> Vec<&'a str> {
     [route].into_iter().chain(scope.as_deref()).collect()
+}
+
+/// Names the registry or version of a refusal. Other errors name their registry already.
+fn about(error: Error, what: &str) -> Error {
+    match error {
+        Error::Refused { status, code, message } => {
+            Error::Refused { status, code, message: format!("{what}: {message}") }
+        }
+        error => error,
+    }
 }
 
 /// Repeats a request through a failover or a rate limit. Every request of an import is idempotent.

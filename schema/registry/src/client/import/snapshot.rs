@@ -8,7 +8,7 @@ use futures_util::{StreamExt, stream};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Omission, REQUESTS_IN_FLIGHT, Scope, VersionKey, call, scope_path};
+use super::{Omission, REQUESTS_IN_FLIGHT, Scope, VersionKey, call, scope_name, scope_path};
 use crate::client::{Client, Definition, Error, Result, SubjectVersion, deleted};
 
 #[derive(Default)]
@@ -130,7 +130,12 @@ async fn versions(client: &Client, subject: &str) -> Result<BTreeMap<i32, bool>>
 }
 
 /// The answers of `route` for the scopes that have a setting of their own.
-pub(super) async fn settings(client: &Client, route: &str, scopes: &BTreeSet<Scope>) -> Result<BTreeMap<Scope, Value>> {
+pub(super) async fn settings(
+    client: &Client,
+    route: &str,
+    scopes: &BTreeSet<Scope>,
+    omissions: &mut Vec<Omission>,
+) -> Result<BTreeMap<Scope, Value>> {
     let bodies =
         scopes.iter().map(async |scope| (scope, call(client, Method::GET, &scope_path(route, scope), &[], None).await));
     let (mut bodies, mut found) = (stream::iter(bodies).buffered(REQUESTS_IN_FLIGHT), BTreeMap::new());
@@ -139,6 +144,9 @@ pub(super) async fn settings(client: &Client, route: &str, scopes: &BTreeSet<Sco
             Ok(body) => drop(found.insert(scope.clone(), body)),
             // A name that the target refuses is reported when its versions are copied.
             Err(Error::Refused { status: 404 | 422, .. }) => {}
+            Err(error @ Error::Refused { status: 403, .. }) => {
+                omissions.push(Omission::detail(format!("the settings of {}: {error}", scope_name(scope))));
+            }
             Err(error) => return Err(error),
         }
     }
