@@ -23,10 +23,21 @@ struct Condition {
 
 impl Conditions {
     pub fn hold_for(&self, json: &[u8]) -> bool {
+        self.hold(json, false)
+    }
+
+    /// A string that holds a number also compares with numbers, because decoders quote 64-bit integers and decimals.
+    pub fn hold_for_decoded(&self, json: &[u8]) -> bool {
+        self.hold(json, true)
+    }
+
+    fn hold(&self, json: &[u8], has_quoted_numbers: bool) -> bool {
         self.0.iter().all(|condition| {
             let mut parser = serde_json::Deserializer::from_slice(json);
             let field = Select(&condition.path).deserialize(&mut parser);
-            field.is_ok_and(|field| parser.end().is_ok() && condition.holds_for(&field))
+            let Ok(field) = field.and_then(|field| parser.end().map(|()| field)) else { return false };
+            let quoted = field.as_str().filter(|_| has_quoted_numbers && condition.operand.is_number());
+            condition.holds_for(&quoted.and_then(|text| text.parse().ok()).map_or(field, Value::Number))
         })
     }
 
@@ -296,6 +307,14 @@ mod tests {
         ] {
             assert!(!holds(condition, order), "{condition}");
         }
+    }
+
+    #[test]
+    fn quoted_numbers_are_numbers_only_in_decoded_values() {
+        let json = r#"{"id": "9007199254740993", "total": "12.50"}"#;
+        let holds_decoded = |text: &str| text.parse::<Conditions>().unwrap().hold_for_decoded(json.as_bytes());
+        assert!(holds_decoded(r#"id == 9007199254740993 and total > 9 and total == 12.5 and total == "12.50""#));
+        assert!(!holds_decoded("id == 9007199254740992") && !holds("total > 9", json));
     }
 
     #[test]

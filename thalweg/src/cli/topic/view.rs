@@ -110,9 +110,13 @@ impl View {
             }
         };
         let value = shown.value.unwrap_or_default();
-        // The conditions cannot judge a value that failed to decode, so it is shown.
-        let is_raw = matches!(contents.value, Decoded::Raw { .. });
-        if !is_raw && self.conditions.as_ref().is_some_and(|conditions| !conditions.hold_for(value)) {
+        let is_wanted = self.conditions.as_ref().is_none_or(|conditions| match contents.value {
+            Decoded::Json { .. } => conditions.hold_for_decoded(value),
+            // The conditions cannot judge it.
+            Decoded::Raw { .. } => true,
+            _ => conditions.hold_for(value),
+        });
+        if !is_wanted {
             if Frame::parse(value).is_some() && !std::mem::replace(&mut self.has_suggested_decoding, true) {
                 note("warning: some values start with a schema id, and match only with --decode");
             }

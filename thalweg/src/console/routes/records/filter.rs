@@ -56,8 +56,9 @@ impl Filter {
         };
         // Conditions cannot judge a value that failed to decode, so it is shown.
         let is_raw = value.as_ref().is_some_and(|value| value.json.is_err());
+        let hold = if value.is_some() { Conditions::hold_for_decoded } else { Conditions::hold_for };
         let is_match = self.contains.as_ref().is_none_or(|(_, text)| has(text))
-            && self.conditions.as_ref().is_none_or(|(_, all)| is_raw || all.hold_for(value_text.unwrap_or_default()));
+            && self.conditions.as_ref().is_none_or(|(_, all)| is_raw || hold(all, value_text.unwrap_or_default()));
         is_match.then_some(Match { key, value })
     }
 
