@@ -3,6 +3,7 @@
 pub mod fixture;
 mod http;
 mod rolling;
+mod schema_commands;
 mod schemas;
 mod setup;
 mod verbs;

@@ -151,12 +151,16 @@ impl From<RegistryError> for Failure {
         let text = printable(&without_type_names(&format!("{:.REGISTRY_MESSAGE_CHARS_MAX$}", error.to_string())));
         match error {
             _ if error.is_not_found() => Failure::not_found(text),
-            RegistryError::Refused { status: 401, .. } => {
-                Failure::failed(format!("the schema registry needs a valid login: {text}"))
-            }
+            RegistryError::Refused { status: 401, .. } => Failure::failed(format!(
+                "the schema registry needs a valid login: {text}; see \"Choosing a registry\" in docs/CLI.md"
+            )),
             RegistryError::Refused { code: 404 | 405, .. } => {
                 Failure::no_cluster(format!("{text}; check that the URL is that of a schema registry"))
             }
+            RegistryError::Unreachable(_) if text.contains("UnknownIssuer") => Failure::no_cluster(format!(
+                "{text}; name its CA with --schema-registry-ca (or --from-ca for an import's source), or add \
+                 --schema-registry-cluster-login if it is the cluster's own registry"
+            )),
             RegistryError::Unreachable(_) | RegistryError::Refused { status: 502..=504, .. } => {
                 Failure::no_cluster(text)
             }

@@ -78,7 +78,12 @@ impl Config {
         let value = if is_default { setting.default } else { value };
         let body = json!({ setting.name: value.to_ascii_uppercase() });
         let query: &[(&str, &str)] = if self.force { &[("force", "true")] } else { &[] };
-        client.call::<Value>(Method::PUT, &path, query, Some(&body)).await.map(drop)
+        match client.call::<Value>(Method::PUT, &path, query, Some(&body)).await {
+            Err(Error::Refused { status, code, message }) => {
+                Err(Error::Refused { status, code, message: message.replace("force=true", "--force") })
+            }
+            result => result.map(drop),
+        }
     }
 }
 

@@ -13,7 +13,8 @@ use super::connection::{Connection, variable};
 use super::registry_endpoint::Endpoint;
 use super::suggest;
 use crate::admin::failure::Failure;
-use crate::common::text::shell_word;
+use crate::common::text::{printable, shell_word};
+use crate::common::tls_error::without_type_names;
 
 /// Options of every verb that uses a schema registry.
 #[derive(Clone, Debug, Default, Args)]
@@ -91,21 +92,21 @@ impl RegistryOptions {
 
     async fn client_at(&self, url: &str, connection: &Connection, own: &Options) -> Result<Client, Failure> {
         let client = |options| Client::new(url, options).map_err(|error| Failure::usage(error.to_string()));
-        let outside = client(own.clone())?;
+        let outside = || client(own.clone());
         if self.schema_registry_cluster_login {
             let mut options = connection.registry_options()?;
             options.tls = own.tls.clone().or(options.tls);
             return client(options);
         }
-        let Some(host) = tls_host(url).filter(|_| own.tls.is_none()) else { return Ok(outside) };
-        let is_listed = |hosts: &[String]| hosts.iter().any(|known| known.eq_ignore_ascii_case(&host));
+        let Some(host) = tls_host(url).filter(|_| own.tls.is_none()) else { return outside() };
+        let is_listed = |hosts: &[String]| hosts.iter().any(|known| is_same_host(known, &host));
         // An outside registry must work while the cluster or its settings do not.
         let (options, cluster) = match Cluster::with_tls(connection).await {
             Ok(Some((options, cluster))) if is_listed(&cluster.hosts) => (options, cluster),
             Err(failure) if is_listed(&connection.bootstrap_hosts()?) => return Err(failure),
-            _ => return Ok(outside),
+            _ => return outside(),
         };
-        Ok(cluster.own_registry(url, &options, own).await.unwrap_or(outside))
+        cluster.own_registry(url, &options, own).await.or_else(|_| outside())
     }
 
     async fn discover(&self, connection: &Connection, own: &Options) -> Result<Client, Failure> {
@@ -121,10 +122,9 @@ impl RegistryOptions {
         let attempts = urls.iter().map(|url| Box::pin(cluster.own_registry(url, &options, own)));
         match select_ok(attempts).await {
             Ok((client, _)) => Ok(client),
-            Err(error @ Error::Refused { status: 401 | 403, .. }) => Err(error.into()),
             Err(error) => Err(Failure::no_cluster(format!(
-                "the cluster's schema registry was not found: {}; give its URL with --schema-registry",
-                Failure::from(error).message()
+                "the cluster's schema registry was not found on port {PORT}: {:.300}; give its URL with --schema-registry",
+                printable(&without_type_names(&error.to_string()))
             ))),
         }
     }
@@ -165,23 +165,23 @@ impl Cluster {
         Ok(Some((options, Cluster::describe(connection).await?)))
     }
 
-    /// The registry at `url`, if it reports this cluster's id. It is asked without a password first, so that another
-    /// cluster's registry on the same host gets none.
+    /// The registry at `url`, if it reports this cluster's id. It is asked without a password, so that another registry
+    /// on the same host gets none.
     async fn own_registry(&self, url: &str, of_cluster: &Options, own: &Options) -> Result<Client, Error> {
         let mut options = of_cluster.clone();
         options.login = own.login.clone().or(options.login);
         let mut probe = options.clone();
         (probe.login, probe.tokens, probe.timeout) = (None, None, options.timeout.min(PROBE_TIMEOUT));
-        let client = Client::new(url, options)?;
-        let id = match Client::new(url, probe)?.cluster_id().await {
-            Err(Error::Refused { status: 401, .. }) => client.cluster_id().await?,
-            answer => answer?,
-        };
+        let id = Client::new(url, probe)?.cluster_id().await?;
         if id.is_none() || id != self.id {
             return Err(Error::Invalid(format!("the registry at {url} belongs to another cluster")));
         }
-        Ok(client)
+        Client::new(url, options)
     }
+}
+
+fn is_same_host(a: &str, b: &str) -> bool {
+    a.eq_ignore_ascii_case(b) || [a, b].iter().all(|host| ["localhost", "127.0.0.1", "[::1]"].contains(host))
 }
 
 fn tls_host(url: &str) -> Option<String> {
