@@ -203,8 +203,10 @@ async fn an_import_keeps_ids_and_versions_and_overwrites_nothing() {
     b.set("mode/last", "mode", "IMPORT").await;
     b.set("mode", "mode", "READWRITE").await;
     assert_eq!(a.register("u", numbered(2)).await, Ok(51));
-    assert_eq!(a.register("last", at(&["z"], i32::MAX, 1)).await, Ok(i32::MAX.into()));
-    assert_eq!(b.register("u", numbered(3)).await, Err(42205));
+    assert_eq!(a.register("last", at(&["z"], 2_000_000_001, 1)).await, Err(42205));
+    assert_eq!(a.register("last", at(&["z"], 2_000_000_000, 1)).await, Ok(2_000_000_000));
+    assert_eq!(b.register("u", numbered(3)).await, Ok(2_000_000_001));
+    assert_eq!(a.register("last", with(numbered(3), json!({"id": 2_000_000_001}))).await, Ok(2_000_000_001));
 }
 
 #[tokio::test]

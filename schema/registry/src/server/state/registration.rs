@@ -114,6 +114,9 @@ impl Registration {
             Some(id) if catalog.schema(id).is_ok_and(|other| other.digest != self.content.digest) => {
                 Err(Error::not_permitted(format!("The id {id} belongs to another schema, and cannot be overwritten.")))
             }
+            Some(id) if id > IMPORTED_ID_MAX.max(last_id) => Err(Error::not_permitted(format!(
+                "The id {id} would leave too few ids for new schemas. An imported id can be at most {IMPORTED_ID_MAX}."
+            ))),
             Some(id) => Ok(id),
             None => catalog.ids_of(&self.content.digest).next().or(last_id.checked_add(1)).ok_or_else(|| {
                 Error::not_permitted(format!("The registry has used the id {}, and has no greater one.", i32::MAX))
@@ -150,6 +153,9 @@ impl Registration {
 fn versions_max(subject: &str) -> usize {
     (2_000_000 / (subject.len() + 100)).min(4_000)
 }
+
+/// New ids lie above every id that was ever used, so one import could otherwise use them all up.
+const IMPORTED_ID_MAX: i32 = 2_000_000_000;
 
 #[cfg(test)]
 mod tests {
