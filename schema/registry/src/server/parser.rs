@@ -13,10 +13,17 @@ use super::state::{Comparison, Content, Digest, Direction, Key, Sources};
 use crate::client::Definition;
 
 pub(super) struct Parser {
+    small: Pool,
+    /// Has one thread, because a large schema can take hundreds of megabytes. Small ones do not wait for it.
+    large: Pool,
+    /// With their weights.
+    stored: Cache<Key, (Arc<Schema>, usize)>,
+}
+
+struct Pool {
     threads: Arc<Semaphore>,
-    /// For the drafts of requests in progress, in bytes of source.
+    /// For the weights of the drafts of requests in progress.
     memory: Arc<Semaphore>,
-    stored: Cache<Key, Arc<Schema>>,
 }
 
 /// The parsed schema of a request.
@@ -25,21 +32,30 @@ pub(super) struct Draft {
     /// Before normalization.
     pub plain_digest: Digest,
     schema: Schema,
+    weight: usize,
     _memory: OwnedSemaphorePermit,
 }
 
 impl Parser {
     pub fn new() -> Parser {
-        Parser {
-            threads: Arc::new(Semaphore::new(THREADS_MAX)),
-            memory: Arc::new(Semaphore::new(DRAFT_BYTES_MAX)),
-            stored: Cache::new(CACHED_BYTES_MAX),
-        }
+        let pool = |threads| Pool {
+            threads: Arc::new(Semaphore::new(threads)),
+            memory: Arc::new(Semaphore::new(DRAFTS_WEIGHT_MAX)),
+        };
+        Parser { small: pool(SMALL_THREADS), large: pool(1), stored: Cache::new(CACHED_WEIGHT_MAX) }
+    }
+
+    fn pool(&self, weight: usize) -> &Pool {
+        if weight > SMALL_WEIGHT_MAX { &self.large } else { &self.small }
     }
 
     /// The work keeps its thread's permit even if the request is dropped.
-    async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-        let thread = Arc::clone(&self.threads).acquire_owned().await.map_err(|_| Error::busy())?;
+    async fn run<T: Send + 'static>(
+        &self,
+        weight: usize,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let thread = Arc::clone(&self.pool(weight).threads).acquire_owned().await.map_err(|_| Error::busy())?;
         let task = tokio::task::spawn_blocking(move || {
             let _thread = thread;
             work()
@@ -48,9 +64,11 @@ impl Parser {
     }
 
     pub async fn draft(&self, definition: Definition, sources: Sources, normalize: bool) -> Result<Arc<Draft>> {
-        let bytes = weight(&definition.text, &sources).min(DRAFT_BYTES_MAX / 2) as u32;
-        let memory = Arc::clone(&self.memory).acquire_many_owned(bytes).await.map_err(|_| Error::busy())?;
-        self.run(move || {
+        let weight = weight(definition.format, &definition.text, &sources);
+        let share = weight.min(DRAFTS_WEIGHT_MAX / 2) as u32;
+        let memory =
+            Arc::clone(&self.pool(weight).memory).acquire_many_owned(share).await.map_err(|_| Error::busy())?;
+        self.run(weight, move || {
             let Definition { format, text, references } = definition;
             let mut schema = parse(format, &text, &sources)?;
             let plain_digest = Content::digest_of(format, &references, &schema.identity());
@@ -65,34 +83,34 @@ impl Parser {
                 return Err(Error::invalid_schema(cause));
             }
             let content = Arc::new(Content { format, text: text.into(), references: references.into(), digest });
-            Ok(Arc::new(Draft { content, plain_digest, schema, _memory: memory }))
+            Ok(Arc::new(Draft { content, plain_digest, schema, weight, _memory: memory }))
         })
         .await
     }
 
-    async fn stored(&self, replica: &Replica, key: Key) -> Result<Arc<Schema>> {
-        if let Some(schema) = self.stored.get(&key) {
-            return Ok(schema);
+    async fn stored(&self, replica: &Replica, key: Key) -> Result<(Arc<Schema>, usize)> {
+        if let Some(cached) = self.stored.get(&key) {
+            return Ok(cached);
         }
         let (content, sources) = replica.read(|catalog| {
             let content = catalog.schema(key.0).ok().filter(|content| content.digest == key.1);
             let content = content.ok_or_else(|| Error::no_schema(key.0))?;
             Ok::<_, Error>((Arc::clone(content), catalog.sources(&content.references)?))
         })?;
-        let weight = weight(&content.text, &sources);
-        let parsed = self.run(move || parse(content.format, &content.text, &sources)).await;
+        let weight = weight(content.format, &content.text, &sources);
+        let parsed = self.run(weight, move || parse(content.format, &content.text, &sources)).await;
         let schema = Arc::new(parsed.map_err(|error| Error {
             message: format!("The stored schema {} cannot be used. {}", key.0, error.message),
             ..error
         })?);
-        self.stored.insert(key, Arc::clone(&schema), weight);
-        Ok(schema)
+        self.stored.insert(key, (Arc::clone(&schema), weight), weight);
+        Ok((schema, weight))
     }
 
     /// The file descriptor of a stored Protobuf schema, in base64.
     pub async fn serialized(&self, replica: &Replica, key: Key) -> Result<Option<String>> {
-        let schema = self.stored(replica, key).await?;
-        self.run(move || Ok(schema.serialized())).await
+        let (schema, weight) = self.stored(replica, key).await?;
+        self.run(weight, move || Ok(schema.serialized())).await
     }
 
     /// The reasons against the first version that has any. Other requests get a thread between two comparisons.
@@ -100,7 +118,8 @@ impl Parser {
         let mut messages = Vec::new();
         for comparisons in all.chunk_by(|one, other| one.version == other.version) {
             for &Comparison { version, key, direction } in comparisons {
-                let (draft, stored) = (Arc::clone(draft), self.stored(replica, key).await?);
+                let (draft, (stored, weight)) = (Arc::clone(draft), self.stored(replica, key).await?);
+                let weight = weight.max(draft.weight);
                 let compare = move || {
                     let (found, roles) = match direction {
                         Direction::Backward => (
@@ -114,7 +133,7 @@ impl Parser {
                     };
                     Ok(found.iter().map(|reason| format!("{roles}: {reason}")).collect::<Vec<_>>())
                 };
-                messages.extend(self.run(compare).await?);
+                messages.extend(self.run(weight, compare).await?);
             }
             if !messages.is_empty() {
                 break;
@@ -129,24 +148,42 @@ fn parse(format: Format, text: &str, sources: &Sources) -> Result<Schema> {
     Schema::parse(format, text, &sources).map_err(Error::invalid_schema)
 }
 
-fn weight(text: &str, sources: &Sources) -> usize {
-    WEIGHT_MIN + text.len() + sources.iter().map(|(_, content)| content.text.len()).sum::<usize>()
+/// About a tenth of the bytes that the parsed schema takes.
+fn weight(format: Format, text: &str, sources: &Sources) -> usize {
+    let bytes = text.len() + sources.iter().map(|(_, content)| content.text.len()).sum::<usize>();
+    WEIGHT_MIN + if format == Format::Protobuf { 10 * bytes } else { bytes }
 }
 
-const THREADS_MAX: usize = 4;
-/// A parsed schema takes about ten times the bytes of its source.
-const DRAFT_BYTES_MAX: usize = 16 << 20;
-const CACHED_BYTES_MAX: usize = 4 << 20;
+const SMALL_THREADS: usize = 3;
+const SMALL_WEIGHT_MAX: usize = 512 << 10;
+const DRAFTS_WEIGHT_MAX: usize = 8 << 20;
+const CACHED_WEIGHT_MAX: usize = 8 << 20;
 const WEIGHT_MIN: usize = 8 << 10;
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
 
     #[tokio::test]
     async fn a_panic_is_an_error_and_frees_its_thread() {
         let parser = Parser::new();
-        let error = parser.run::<()>(|| panic!("a fault in a parser")).await.unwrap_err();
-        assert_eq!((error.code, parser.threads.available_permits()), (42201, THREADS_MAX));
+        let error = parser.run::<()>(0, || panic!("a fault in a parser")).await.unwrap_err();
+        assert_eq!((error.code, parser.small.threads.available_permits()), (42201, SMALL_THREADS));
+    }
+
+    #[tokio::test]
+    async fn large_schemas_wait_for_one_thread_and_small_ones_pass_them() {
+        let parser = Parser::new();
+        let draft = |padding| {
+            let text = format!("message A {{}}{}", " ".repeat(padding));
+            Box::pin(parser.draft(Definition::new(Format::Protobuf, text, Vec::new()), Vec::new(), false))
+        };
+        let _busy = parser.large.threads.try_acquire().unwrap();
+        let mut large: Vec<_> = (0..20).map(|_| draft(60_000)).collect();
+        assert!(large.iter_mut().all(|waiting| waiting.now_or_never().is_none()));
+        assert_eq!(parser.small.memory.available_permits(), DRAFTS_WEIGHT_MAX);
+        draft(0).await.unwrap();
     }
 }
