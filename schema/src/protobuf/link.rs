@@ -79,13 +79,16 @@ impl Imports {
     fn count(&mut self, declarations: usize) -> Result<()> {
         self.declaration_count += declarations;
         if self.declaration_count > DECLARATIONS_MAX {
-            return Err(invalid(format!("the references have more than {DECLARATIONS_MAX} declarations and imports")));
+            return Err(invalid(format!(
+                "the schema and its references have more than {DECLARATIONS_MAX} declarations and imports"
+            )));
         }
         Ok(())
     }
 
     /// Returns the file with full type names.
-    pub fn link(mut self, parsed: Parsed) -> Result<(File, DescriptorPool, Model)> {
+    pub fn link(mut self, mut parsed: Parsed) -> Result<(File, DescriptorPool, Model)> {
+        parsed.file.visit_options(&mut |_, _, _| self.count(1))?;
         let File { imports, public_imports, weak_imports, .. } = parsed.file.clone();
         let mut options = self.add("", parsed)?.into_iter();
         let root = self.pool.get_file_by_name("").expect("the file was just added");
@@ -179,4 +182,5 @@ fn in_import(path: &str, error: &Error) -> Error {
     invalid(format!("in the reference `{path}`: {error}"))
 }
 
-const DECLARATIONS_MAX: usize = 200_000;
+/// Each takes several kilobytes while it is linked.
+const DECLARATIONS_MAX: usize = 50_000;

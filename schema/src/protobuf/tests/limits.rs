@@ -59,6 +59,14 @@ fn text_that_the_libraries_would_multiply_is_refused() {
 }
 
 #[test]
+fn declarations_are_counted_across_the_schema_and_its_references() {
+    let half =
+        |name: &str| format!("message {name} {{ {} }}", numbered(25_000, |n| format!("{name} f{n}={};", n + 20_000)));
+    let (text, referenced) = (proto3(&format!("import 'b'; {}", half("A"))), proto3(&half("B")));
+    assert_refused(&text, &[Source::new("b", &referenced)], "more than 50000 declarations");
+}
+
+#[test]
 fn long_and_dense_chains_of_imports_load() {
     let load = |count: usize, text: &dyn Fn(usize) -> String| {
         let files: Vec<_> =
