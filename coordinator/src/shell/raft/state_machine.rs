@@ -36,8 +36,8 @@ pub struct Shared {
     pub(crate) transaction_metrics: TransactionMetrics,
     pub(crate) queries: QueryPool,
     pub(crate) disk_reports: super::disk_reports::DiskReports,
-    /// Set by the process that hosts this coordinator.
-    pub(crate) diagnostics: std::sync::OnceLock<Diagnostics>,
+    /// Set by the process that hosts this coordinator. Wrapped because this type was released as unwind safe.
+    pub(crate) diagnostics: std::panic::AssertUnwindSafe<std::sync::OnceLock<Diagnostics>>,
 }
 
 type Diagnostics = Box<dyn Fn() -> futures_util::future::BoxFuture<'static, String> + Send + Sync>;
