@@ -33,9 +33,13 @@ fn registries_older_than_the_bucket_lose_no_uploaded_record() {
     let (bucket, backup) = (cli.home().join("bucket"), cli.home().join("backup"));
     cli.ok(&format!("cluster config set remote.storage.url file://{}", bucket.display()));
     cli.ok(&format!("topic create t -p 1 {TIERED} --config local.retention.ms=1 --config segment.ms=100"));
-    let upload = |record: &str| {
+    let mut end = 0;
+    // An object that is stored but not committed is uploaded again after a restart, together with the next record.
+    let mut upload = |record: &str| {
         cli.ok_with("topic produce t", format!("{record}\n").as_bytes());
-        until(record, || holds(&bucket, record));
+        end += 1;
+        until(record, || cli.json("topic describe t")[0]["partitions"][0]["tier"]["uploaded_end_offset"] == end);
+        assert!(holds(&bucket, record));
     };
     upload("record-one");
     node.stop();
