@@ -135,6 +135,8 @@ pub struct Uploader {
     larger_since: Option<MonoTime>,
     /// The next commit makes an object unnecessary.
     leaves_garbage: bool,
+    /// The log start in the head that the running step was decided on. Its footer has a later one after a trim in between.
+    decided_start: Offset,
     sweeps: SweepSchedule,
 }
 
@@ -176,6 +178,7 @@ impl Uploader {
             return Some(Step::Check);
         }
         self.began = (at.now, if let Step::Append(until) = step { until } else { at.log.last_stable_offset });
+        self.decided_start = Offset(head.log_start_offset);
         self.leaves_garbage = self.footer_stale_since.is_some()
             || head.newest.is_some_and(|newest| newest.data_bytes == 0 || newest.end_offset <= head.log_start_offset);
         Some(step)
@@ -198,7 +201,8 @@ impl Uploader {
         let Some(footer) = footer else { return };
         self.footer = Some((footer.commit, Offset(footer.log_start_offset)));
         (self.footer_stale_since, self.larger_since) = (None, self.larger_since.filter(|_| step != Step::Replace));
-        if self.leaves_garbage || matches!(step, Step::Replace | Step::Erase) {
+        let was_trimmed = Offset(footer.log_start_offset) > self.decided_start;
+        if self.leaves_garbage || was_trimmed || matches!(step, Step::Replace | Step::Erase) {
             self.sweeps.want();
         }
         let (began, goal) = self.began;

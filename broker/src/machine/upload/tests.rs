@@ -243,6 +243,18 @@ fn a_trim_reaches_the_bucket_with_a_footer_and_is_swept_after_the_delay() {
 }
 
 #[test]
+fn a_trim_between_the_decision_and_the_upload_is_swept_after_the_delay() {
+    let mut leader = Leader::new();
+    assert_eq!((leader.sweep(0), leader.sweep(DELAY)), (None, Some(3)));
+    leader.swept(DELAY, (3, 0), Standing::Level);
+    leader.grow(40, 1_000);
+    assert_eq!(leader.next(DELAY), APPEND);
+    leader.head().log_start_offset = 10;
+    leader.commit(APPEND.unwrap());
+    assert_eq!([DELAY, 2 * DELAY].map(|now| leader.sweep(now)), [None, Some(4)]);
+}
+
+#[test]
 fn a_sweep_finds_the_trims_and_uncommitted_objects_of_earlier_leaders() {
     for (footer_start, standing, step) in [
         (10, Standing::Level, None),
