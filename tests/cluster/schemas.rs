@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::sync::mpsc;
 use std::thread;
 
+use rustix::process::Signal;
 use serde_json::json;
 use thalweg_tests::node::free_addr;
 use thalweg_tests::registry::{call, name_of, record, register, until_served};
@@ -118,17 +119,29 @@ fn a_registry_that_cannot_be_served_stops_the_start_unless_it_is_optional() {
     assert!(node.line().contains(" ready"));
 }
 
+/// Method: the one broker restarts with other settings. No ACL is stored.
 #[test]
-fn a_node_without_a_broker_refuses_requests_once_the_brokers_have_logins() {
-    let (cli, grpc, registry) = (Cli::nowhere(), free_addr(), free_addr());
+fn a_node_without_a_broker_is_never_more_open_than_the_brokers() {
+    let (cli, grpc, registry, plaintext) = (Cli::nowhere(), free_addr(), free_addr(), free_addr());
     let start =
         |name: &str| format!("start --data-dir {}/{name} --roles {name} --http {}", cli.home().display(), free_addr());
     let mut coordinator =
         cli.start(&format!("{} --coordinator-listen {grpc} --schema-registry {registry}", start("coordinator")));
     assert_eq!(coordinator.line(), format!("schema registry: http://{registry}"));
-    register(&registry, "s", "R");
-    let listeners = format!("PLAINTEXT://{},SASL_PLAINTEXT://{}", free_addr(), free_addr());
-    let mut broker = cli.start(&format!("{} --coordinators {grpc} --listen {listeners}", start("broker")));
-    assert!(broker.line().contains(" ready"));
-    assert_eq!(call(&registry, "GET /subjects", "", "").0, 403);
+    let (status, refusal) = call(&registry, "GET /subjects", "", "");
+    assert!(status == 503 && refusal.to_string().contains("start a broker"), "{status} {refusal}");
+    for (flags, expected) in [
+        (String::new(), 200),
+        (" --set authorizer.enable=true".to_owned(), 403),
+        (format!(",SASL_PLAINTEXT://{}", free_addr()), 403),
+    ] {
+        let mut broker =
+            cli.start(&format!("{} --coordinators {grpc} --listen PLAINTEXT://{plaintext}{flags}", start("broker")));
+        assert!(broker.line().contains(" ready"));
+        let (status, body) = until_served(&registry, "POST /subjects/s/versions", &record("R"));
+        assert_eq!(status, expected, "{flags}: {body}");
+        assert!(status == 200 || body.to_string().contains("on a broker"), "{body}");
+        broker.signal(Signal::TERM);
+        broker.end();
+    }
 }

@@ -9,6 +9,8 @@ use thalweg_coordinator::registry::features;
 use thalweg_coordinator::shell::state_machine::Shared;
 use thalweg_schema_registry::{Access, Caller, Operation, Unrestricted};
 
+use super::authorizer::LiveBrokers;
+
 /// The source of a node's knowledge of the cluster.
 #[derive(Clone)]
 pub enum Metadata {
@@ -43,6 +45,12 @@ impl Metadata {
         }
     }
 
+    /// `None` on a node with a broker.
+    pub fn remote_brokers(&self) -> Option<LiveBrokers> {
+        let Metadata::Coordinator(shared) = self else { return None };
+        Some(shared.upgrade().map(|shared| LiveBrokers::of(shared.machine().state())).unwrap_or_default())
+    }
+
     /// `user` is `None` on a console without a login.
     ///
     /// # Errors
@@ -52,7 +60,8 @@ impl Metadata {
         Ok(Arc::new(ByAcls(SchemaAccess::of_console(Arc::clone(services), user, host)?, None)))
     }
 
-    /// The caller on a node whose own settings have no logins or ACLs.
+    /// The caller on a node whose own settings have no logins or ACLs. Without a broker, the node must also ask the brokers
+    /// for their authorizer.
     ///
     /// # Errors
     /// The node has no broker, and the metadata shows that the brokers are secured.

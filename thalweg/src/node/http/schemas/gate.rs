@@ -15,7 +15,8 @@ use thalweg_broker::SchemaGate;
 use thalweg_schema_registry::Caller;
 use thalweg_security::Secret;
 
-use super::access::{ByAcls, Metadata, WithoutLogin};
+use super::access::{ByAcls, Metadata, NEEDS_BROKER, WithoutLogin};
+use super::authorizer::AuthorizerCheck;
 use crate::console::guard;
 use crate::node::http::security::{self, CHALLENGE};
 
@@ -27,7 +28,7 @@ pub struct Gate {
 }
 
 pub enum Logins {
-    None(Metadata),
+    None(Metadata, AuthorizerCheck),
     Required(Arc<SchemaGate>),
 }
 
@@ -43,7 +44,7 @@ impl Gate {
         let is_https = request.extensions.get::<Scheme>() == Some(&Scheme::HTTPS);
         self.check_site(&request.headers, is_https).map_err(forbidden)?;
         let gate = match &self.logins {
-            Logins::None(metadata) => return metadata.anonymous().map_err(forbidden),
+            Logins::None(metadata, authorizer) => return admit_without_login(metadata, authorizer).await,
             Logins::Required(gate) => gate,
         };
         if !is_https {
@@ -81,6 +82,24 @@ impl Gate {
                 .to_owned());
         }
         Ok(())
+    }
+}
+
+async fn admit_without_login(metadata: &Metadata, authorizer: &AuthorizerCheck) -> Result<Caller, Refusal> {
+    // Read first, so that a secured broker among them makes `anonymous` fail.
+    let brokers = metadata.remote_brokers();
+    let caller = metadata.anonymous().map_err(forbidden)?;
+    let Some(brokers) = brokers else { return Ok(caller) };
+    match authorizer.is_enabled(brokers).await {
+        Ok(false) => Ok(caller),
+        Ok(true) => Err(forbidden(NEEDS_BROKER.to_owned())),
+        Err(cause) => {
+            let message = format!(
+                "this node has no broker, and must ask one whether the cluster has an authorizer: {cause}; start a broker that \
+                 this node can reach, or use the schema registry on a broker"
+            );
+            Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, 503, message))
+        }
     }
 }
 
@@ -164,7 +183,7 @@ mod tests {
                 headers.insert(name, HeaderValue::from_static(value));
             }
             let admits = |is_loopback| {
-                let logins = Logins::None(Metadata::Coordinator(Weak::new()));
+                let logins = Logins::None(Metadata::Coordinator(Weak::new()), AuthorizerCheck::default());
                 Gate { logins, is_loopback, hosts: vec!["listed".to_owned()] }.check_site(&headers, false).is_ok()
             };
             assert_eq!([true, false].map(admits), expected, "{host} {extra:?}");

@@ -1,6 +1,7 @@
 //! The schema registry of a node: its connection to the coordinators, its listener and its logins (docs/SCHEMAS.md).
 
 mod access;
+mod authorizer;
 mod gate;
 mod store;
 
@@ -22,6 +23,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use self::access::Metadata;
+use self::authorizer::AuthorizerCheck;
 use self::gate::{Gate, Logins};
 use super::security::{self, HttpSecurity, HttpSettings, KEYSTORE};
 use crate::console::LocalSchemas;
@@ -136,7 +138,7 @@ impl Schemas {
             http.report_to(exposure);
         }
         let logins = match (port.needs_login, services, &http) {
-            (false, ..) => Logins::None(self.metadata.clone()),
+            (false, ..) => Logins::None(self.metadata.clone(), AuthorizerCheck::default()),
             (true, Some(services), Some(http)) => {
                 let gate = SchemaGate::new(Arc::clone(services), Arc::clone(http)).map_err(anyhow::Error::msg)?;
                 let gate = Arc::new(gate);

@@ -1,0 +1,70 @@
+//! Finds out, on a node without a broker, whether the brokers have an authorizer. The coordinators do not store that setting.
+
+use std::time::Duration;
+
+use thalweg_broker::Advertised;
+use thalweg_client::{Client, ClientConfig, ErrorCode};
+use thalweg_coordinator::registry::state::State;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+/// A broker's setting changes only with a restart, so an answer holds as long as the same brokers run.
+#[derive(Default)]
+pub struct AuthorizerCheck(Mutex<Option<(LiveBrokers, bool)>>);
+
+#[derive(Default, PartialEq, Eq)]
+pub struct LiveBrokers {
+    cluster_id: Option<String>,
+    /// The epoch and the first address of each.
+    brokers: Vec<(i64, String)>,
+}
+
+impl LiveBrokers {
+    pub fn of(state: &State) -> LiveBrokers {
+        let brokers = state.brokers().filter(|(_, broker)| !broker.fenced).filter_map(|(_, broker)| {
+            let first = broker.endpoints.first()?;
+            let address = Advertised { host: first.host.clone(), port: first.port.try_into().ok()? };
+            Some((broker.epoch, address.to_string()))
+        });
+        LiveBrokers { cluster_id: state.cluster_id().map(str::to_owned), brokers: brokers.collect() }
+    }
+
+    async fn ask(&self) -> Result<bool, String> {
+        if self.brokers.is_empty() {
+            return Err("no broker is running".to_owned());
+        }
+        let addresses: Vec<&str> = self.brokers.iter().map(|(_, address)| address.as_str()).collect();
+        let mut config = ClientConfig::new(&addresses.join(",")).client_id("thalweg-schema-registry");
+        config.connect_timeout = CONNECT_TIMEOUT;
+        let client = Client::connect(config).await.map_err(|error| error.to_string())?;
+        if client.metadata().cluster_id != self.cluster_id {
+            return Err("a broker's advertised address leads to another cluster".to_owned());
+        }
+        let Err(error) = client.admin().acls(&Default::default()).await else { return Ok(true) };
+        match error.code() {
+            Some(ErrorCode::SecurityDisabled) => Ok(false),
+            Some(ErrorCode::ClusterAuthorizationFailed) => Ok(true),
+            _ => Err(error.to_string()),
+        }
+    }
+}
+
+impl AuthorizerCheck {
+    /// # Errors
+    /// No broker has answered.
+    pub async fn is_enabled(&self, live: LiveBrokers) -> Result<bool, String> {
+        let check = async {
+            let mut last = self.0.lock().await;
+            if let Some((_, is_enabled)) = last.as_ref().filter(|(asked, _)| *asked == live) {
+                return Ok(*is_enabled);
+            }
+            let is_enabled = live.ask().await?;
+            *last = Some((live, is_enabled));
+            Ok(is_enabled)
+        };
+        timeout(CHECK_TIMEOUT, check).await.unwrap_or_else(|_| Err("no broker answered in time".to_owned()))
+    }
+}
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
