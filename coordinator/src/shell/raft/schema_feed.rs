@@ -1,6 +1,6 @@
 //! Recent changes of the schema registry, kept only while a node follows them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -24,6 +24,23 @@ struct Recent {
     /// By rising revision. A position identifies a state, so a gap or a new snapshot makes none of them wrong.
     changes: VecDeque<Change>,
     bytes: usize,
+    /// By the id of a follower: it needs no change from before this revision.
+    followers: BTreeMap<u64, u64>,
+    last_follower_id: u64,
+}
+
+impl Recent {
+    fn trim(&mut self) {
+        let needed = self.followers.values().min().copied().unwrap_or(0);
+        while let Some(oldest) = self.changes.front() {
+            let bytes_max = if oldest.before.revision < needed { SENT_BYTES_MAX } else { BYTES_MAX };
+            if self.changes.len() <= CHANGES_MAX && self.bytes <= bytes_max {
+                break;
+            }
+            self.bytes -= oldest.encoded.len();
+            self.changes.pop_front();
+        }
+    }
 }
 
 struct Change {
@@ -41,13 +58,18 @@ pub(super) struct Collector {
 
 /// Every change that is applied while it exists is kept for a while.
 pub(crate) struct Follower {
+    id: u64,
     feed: Arc<SchemaFeed>,
     is_closed: watch::Receiver<bool>,
 }
 
 impl SchemaFeed {
     pub fn follow(self: &Arc<Self>) -> Follower {
-        Follower { feed: Arc::clone(self), is_closed: self.is_closed.subscribe() }
+        let mut recent = self.recent();
+        recent.last_follower_id += 1;
+        let id = recent.last_follower_id;
+        recent.followers.insert(id, 0);
+        Follower { id, feed: Arc::clone(self), is_closed: self.is_closed.subscribe() }
     }
 
     /// `None` without followers. The caller keeps readers from the state until it has published.
@@ -65,10 +87,7 @@ impl SchemaFeed {
             recent.bytes += change.encoded.len();
             recent.changes.push_back(change);
         }
-        while recent.changes.len() > CHANGES_MAX || recent.bytes > BYTES_MAX {
-            let Some(oldest) = recent.changes.pop_front() else { break };
-            recent.bytes -= oldest.encoded.len();
-        }
+        recent.trim();
         self.wake();
     }
 
@@ -113,9 +132,11 @@ impl Follower {
         let _ = self.is_closed.changed().await;
     }
 
-    /// The encoded [`SchemaUpdate`] that follows `position`, if it is kept.
+    /// The encoded [`SchemaUpdate`] that follows `position`, if it is kept. The follower will ask for no earlier one.
     pub fn change_after(&self, position: SchemaPosition) -> Option<Bytes> {
-        let recent = self.feed.recent();
+        let mut recent = self.feed.recent();
+        recent.followers.insert(self.id, position.revision);
+        recent.trim();
         let at = recent.changes.partition_point(|change| change.before.revision < position.revision);
         recent.changes.get(at).filter(|change| change.before == position).map(|change| change.encoded.clone())
     }
@@ -123,8 +144,10 @@ impl Follower {
 
 impl Drop for Follower {
     fn drop(&mut self) {
-        if self.feed.is_closed.receiver_count() == 1 {
-            *self.feed.recent() = Recent::default();
+        let mut recent = self.feed.recent();
+        recent.followers.remove(&self.id);
+        if recent.followers.is_empty() {
+            *recent = Recent::default();
         }
     }
 }
@@ -150,6 +173,8 @@ pub(crate) fn parts(state: &State) -> impl Iterator<Item = SchemaUpdate> + Send 
 
 const CHANGES_MAX: usize = 10_000;
 const BYTES_MAX: usize = 16 << 20;
+/// Changes that all followers have read serve only a node that reconnects.
+const SENT_BYTES_MAX: usize = 1 << 20;
 const PART_BYTES: usize = 256 << 10;
 
 #[cfg(test)]
@@ -174,5 +199,20 @@ mod tests {
         assert_eq!([at(0), at(1), SchemaPosition { nonce: 1, ..at(1) }].map(next), [None, Some(at(2)), None]);
         drop(follower);
         assert!(feed.recent().changes.is_empty());
+    }
+
+    #[test]
+    fn changes_are_freed_once_the_slowest_follower_has_read_them() {
+        let feed = Arc::<SchemaFeed>::default();
+        let followers = [feed.follow(), feed.follow()];
+        let at = |revision| SchemaPosition { revision, nonce: 0 };
+        let encoded = Bytes::from(vec![0; SENT_BYTES_MAX / 2]);
+        let changes = (0..8).map(|revision| Change { before: at(revision), encoded: encoded.clone() }).collect();
+        feed.publish(Collector { position: at(8), entries: Vec::new(), changes });
+        for follower in &followers {
+            assert!((0..8).all(|revision| follower.change_after(at(revision)).is_some()));
+        }
+        assert_eq!(feed.recent().bytes, SENT_BYTES_MAX);
+        assert!(feed.follow().change_after(at(6)).is_some(), "a node that reconnects gets the last changes");
     }
 }
