@@ -2,18 +2,23 @@
 
 use prost::Message;
 use thalweg_proto::extension::ExtendedRecord;
-use thalweg_proto::v1::{SchemaEntry, SchemaHead, SchemaRecord, record, schema_entry};
+use thalweg_proto::v1::schema_entry::Kind;
+use thalweg_proto::v1::{SchemaEntry, SchemaHead, SchemaRecord, SchemaVersionRecord, record};
 
-use crate::registry::persistent::Map;
+use crate::registry::persistent::{Map, shrink, upsert};
 use crate::registry::state::ReplayError;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SchemaTable {
     /// `None` before the first change.
     pub(in crate::registry) head: Option<SchemaHead>,
-    /// Entries stay encoded: they take less memory, and share no buffer with a message.
-    entries: Map<Key, Box<[u8]>>,
-    /// The sum of the lengths in `entries`.
+    /// These entries stay encoded: they take less memory, and share no buffer with a message.
+    schemas: Map<i32, Box<[u8]>>,
+    settings: Map<String, Box<[u8]>>,
+    /// By subject, in ascending order. No list is empty.
+    versions: Map<String, Vec<Version>>,
+    entry_count: usize,
+    /// The sum of the encoded lengths of the entries.
     bytes: usize,
     /// The digest of each permanently deleted schema.
     deleted: Map<i32, Digest>,
@@ -21,69 +26,101 @@ pub(crate) struct SchemaTable {
 
 pub(super) type Digest = [u8; 32];
 
-/// Schemas sort before the versions that name them.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Key {
-    Schema(i32),
-    Version(Box<str>, i32),
-    Settings(Box<str>),
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Version {
+    number: i32,
+    id: i32,
+    is_soft_deleted: bool,
 }
 
-impl Key {
-    fn of(kind: &schema_entry::Kind) -> Key {
-        match kind {
-            schema_entry::Kind::Schema(schema) => Key::Schema(schema.id),
-            schema_entry::Kind::Version(version) => Key::Version(version.subject.as_str().into(), version.version),
-            schema_entry::Kind::Settings(settings) => Key::Settings(settings.subject.as_str().into()),
-        }
+impl Version {
+    fn to_entry(self, subject: &str) -> SchemaEntry {
+        let Version { number, id, is_soft_deleted } = self;
+        let record = SchemaVersionRecord { subject: subject.to_owned(), version: number, id, is_soft_deleted };
+        SchemaEntry { kind: Some(Kind::Version(record)), is_removed: false }
     }
 }
 
 impl SchemaTable {
     pub(in crate::registry) fn replay(&mut self, entry: &SchemaEntry) -> Result<(), ReplayError> {
         let kind = entry.kind.as_ref().ok_or(ReplayError::UnknownKind)?;
-        if let schema_entry::Kind::Schema(schema) = kind {
-            match Digest::try_from(&schema.digest[..]) {
-                Ok(digest) if entry.is_removed => self.deleted.insert_mut(schema.id, digest),
-                Ok(_) | Err(_) => {
-                    self.deleted.remove_mut(&schema.id);
-                }
-            }
+        if let Some(length) = self.stored_length(kind) {
+            self.entry_count -= 1;
+            self.bytes -= length;
         }
-        let key = Key::of(kind);
-        self.bytes -= self.entries.get(&key).map_or(0, |stored| stored.len());
-        if entry.is_removed {
-            self.entries.remove_mut(&key);
-        } else {
-            let encoded = entry.encode_to_vec().into_boxed_slice();
-            self.bytes += encoded.len();
-            self.entries.insert_mut(key, encoded);
+        if !entry.is_removed {
+            self.entry_count += 1;
+            self.bytes += entry.encoded_len();
+        }
+        match kind {
+            Kind::Schema(schema) => {
+                match Digest::try_from(&schema.digest[..]) {
+                    Ok(digest) if entry.is_removed => self.deleted.insert_mut(schema.id, digest),
+                    Ok(_) | Err(_) => {
+                        self.deleted.remove_mut(&schema.id);
+                    }
+                }
+                store(&mut self.schemas, schema.id, entry);
+            }
+            Kind::Version(record) if entry.is_removed => {
+                shrink(&mut self.versions, record.subject.as_str(), |versions| {
+                    versions.retain(|version| version.number != record.version);
+                    versions.is_empty()
+                });
+            }
+            Kind::Version(record) => {
+                let new = Version { number: record.version, id: record.id, is_soft_deleted: record.is_soft_deleted };
+                upsert(&mut self.versions, record.subject.as_str(), |versions| match search(versions, new.number) {
+                    Ok(at) => versions[at] = new,
+                    Err(at) => {
+                        versions.reserve_exact(1);
+                        versions.insert(at, new);
+                    }
+                });
+            }
+            Kind::Settings(settings) => store(&mut self.settings, settings.subject.clone(), entry),
         }
         Ok(())
     }
 
+    /// The encoded length of the stored entry with the same key.
+    fn stored_length(&self, kind: &Kind) -> Option<usize> {
+        match kind {
+            Kind::Schema(schema) => self.schemas.get(&schema.id).map(|encoded| encoded.len()),
+            Kind::Version(record) => {
+                let versions = self.versions.get(&record.subject)?;
+                let at = search(versions, record.version).ok()?;
+                Some(versions[at].to_entry(&record.subject).encoded_len())
+            }
+            Kind::Settings(settings) => self.settings.get(&settings.subject).map(|encoded| encoded.len()),
+        }
+    }
+
     /// Whether an entry with the same key is stored.
-    pub fn contains(&self, kind: &schema_entry::Kind) -> bool {
-        self.entries.contains_key(&Key::of(kind))
+    pub fn contains(&self, kind: &Kind) -> bool {
+        self.stored_length(kind).is_some()
     }
 
     pub fn entry_count(&self) -> usize {
-        self.entries.size()
+        self.entry_count
     }
 
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Without the digests of deleted schemas.
+    /// Schemas come before the versions that name them. Without the digests of deleted schemas.
     pub fn entries(&self) -> impl Iterator<Item = SchemaEntry> + Send {
-        self.entries.values().map(|encoded| decode(encoded))
+        let schemas = self.schemas.values().map(|encoded| decode(encoded));
+        let versions =
+            self.versions.iter().flat_map(|(subject, all)| all.iter().map(move |version| version.to_entry(subject)));
+        schemas.chain(versions).chain(self.settings.values().map(|encoded| decode(encoded)))
     }
 
     /// Of the schema that has this id, or had it.
     pub(super) fn digest(&self, id: i32) -> Option<Digest> {
-        match self.entries.get(&Key::Schema(id)).and_then(|encoded| decode(encoded).kind) {
-            Some(schema_entry::Kind::Schema(schema)) => Digest::try_from(&schema.digest[..]).ok(),
+        match self.schemas.get(&id).and_then(|encoded| decode(encoded).kind) {
+            Some(Kind::Schema(schema)) => Digest::try_from(&schema.digest[..]).ok(),
             Some(_) | None => self.deleted.get(&id).copied(),
         }
     }
@@ -102,7 +139,19 @@ impl SchemaTable {
 
 pub(super) fn removal(id: i32, digest: &[u8]) -> SchemaEntry {
     let schema = SchemaRecord { id, digest: digest.to_vec().into(), ..SchemaRecord::default() };
-    SchemaEntry { kind: Some(schema_entry::Kind::Schema(schema)), is_removed: true }
+    SchemaEntry { kind: Some(Kind::Schema(schema)), is_removed: true }
+}
+
+fn search(versions: &[Version], number: i32) -> Result<usize, usize> {
+    versions.binary_search_by_key(&number, |version| version.number)
+}
+
+fn store<K: Ord + Clone>(map: &mut Map<K, Box<[u8]>>, key: K, entry: &SchemaEntry) {
+    if entry.is_removed {
+        map.remove_mut(&key);
+    } else {
+        map.insert_mut(key, entry.encode_to_vec().into_boxed_slice());
+    }
 }
 
 fn decode(encoded: &[u8]) -> SchemaEntry {

@@ -1,5 +1,6 @@
+use prost::Message;
 use thalweg_model::Timestamp;
-use thalweg_proto::v1::{FeatureRecord, SchemaRecord, SchemaVersionRecord};
+use thalweg_proto::v1::{FeatureRecord, SchemaRecord, SchemaSettingsRecord, SchemaVersionRecord};
 
 use super::*;
 use crate::registry::limits;
@@ -76,6 +77,28 @@ fn an_id_takes_no_other_text_even_after_its_deletion() {
     assert!(apply(&mut state, vec![schema(5, 2, "b")]).unwrap_err().message.contains("belonged"));
     apply(&mut state, vec![schema(5, 1, "a"), schema(2, 2, "b")]).unwrap();
     assert_eq!((state.schemas.entry_count(), head(&state).last_id), (2, 5));
+}
+
+#[test]
+fn the_table_returns_and_counts_the_last_entry_of_each_key() {
+    let entry = |kind| SchemaEntry { kind: Some(kind), is_removed: false };
+    let numbered = |subject: &str, version, is_soft_deleted| {
+        entry(Kind::Version(SchemaVersionRecord { subject: subject.into(), version, id: version + 1, is_soft_deleted }))
+    };
+    let removed = |entry| SchemaEntry { is_removed: true, ..entry };
+    let settings = entry(Kind::Settings(SchemaSettingsRecord { subject: "a".into(), ..Default::default() }));
+    let mut entries = vec![settings.clone(), numbered("gone", 1, false), schema(1, 1, "a")];
+    entries.extend([300, 1, 2, 3].map(|version| numbered("s", version, false)));
+    entries.extend([numbered("s", 3, true), removed(numbered("s", 2, false)), removed(numbered("gone", 1, false))]);
+    let mut state = at_level(12);
+    apply(&mut state, entries).unwrap();
+
+    let kept =
+        [schema(1, 1, "a"), numbered("s", 1, false), numbered("s", 3, true), numbered("s", 300, false), settings];
+    assert_eq!(Vec::from_iter(state.schemas.entries()), kept);
+    assert_eq!(state.schemas.entry_count(), kept.len());
+    assert_eq!(state.schemas.bytes(), kept.iter().map(Message::encoded_len).sum::<usize>());
+    assert_eq!(replayed(state.records()).schemas, state.schemas);
 }
 
 /// Method: each backup is restored once a second for a minute.
