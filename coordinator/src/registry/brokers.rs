@@ -10,7 +10,7 @@ use thalweg_proto::v1::{BrokerRecord, LogDir, Record, RegisterBrokerRequest, Reg
 use super::context::Context;
 use super::election::{Partition, Rules, without};
 use super::state::{State, partition_record, topic_id};
-use super::{Outcome, durability, error, features, min_isr, ok, replicas, tokens};
+use super::{Outcome, durability, error, features, min_isr, ok, refusals, replicas, tokens};
 
 /// What a registration says about the records that the broker held before. From the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -310,7 +310,8 @@ fn validate(
     let id = NodeId(request.broker_id);
     if known > 0 && request.broker_id >= 0 && state.broker(id).is_none() {
         return invalid(&format!(
-            "broker {id} was in this cluster, and is not any more: it was removed; move its data aside and start it as a new node"
+            "{}, and is not any more: it was removed; move its data aside and start it as a new node",
+            refusals::broker_removed(request.broker_id)
         ));
     }
     Ok(())

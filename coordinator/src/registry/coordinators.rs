@@ -9,7 +9,7 @@ use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{CoordinatorRecord, OfferCoordinator, Record};
 
 use super::state::State;
-use super::{Outcome, error};
+use super::{Outcome, error, refusals};
 
 /// Binds an id to the data of the node that asks for it.
 pub fn admit(state: &State, id: u64, identity: &Bytes) -> (Outcome, Vec<Record>) {
@@ -22,8 +22,8 @@ pub fn admit(state: &State, id: u64, identity: &Bytes) -> (Outcome, Vec<Record>)
     }
     match state.coordinator(id) {
         Some(known) if known.removed => refuse(format!(
-            "coordinator {id} was removed, and ids are never used again; \
-             move the node's data directory aside and start it as a new node"
+            "{}, and ids are never used again; move the node's data directory aside and start it as a new node",
+            refusals::coordinator_removed(id)
         )),
         Some(known) if known.identity != *identity => refuse(format!(
             "coordinator {id} belongs to other data: its data directory was lost or replaced. If that data is gone, remove \

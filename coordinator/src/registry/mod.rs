@@ -32,6 +32,8 @@ pub mod producer_ids;
 mod quotas;
 pub mod reassignment;
 pub(crate) mod recovery;
+#[doc(hidden)]
+pub mod refusals;
 mod replicas;
 pub(crate) mod resources;
 pub(crate) mod revocations;

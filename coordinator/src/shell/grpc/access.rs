@@ -17,6 +17,7 @@ use tracing::info;
 use super::audit::Refusals;
 use super::connections::Connection;
 use super::permissions::{self, TOKEN};
+use crate::registry::refusals::{broker_certificate_revoked, coordinator_removed};
 
 /// The peer of a connection to a node that has an identity. A revocation closes the connection, so this stays true.
 pub struct Caller {
@@ -135,12 +136,14 @@ fn require<T>(request: &Request<T>, role: &Role) -> Result<(), Status> {
 fn revoked(role: &Role) -> String {
     match role {
         Role::Broker(id) => format!(
-            "the certificate of broker {id} is revoked. If the broker was removed, move its data directory aside and \
-             join again; otherwise give it a new certificate with `thalweg security issue`"
+            "{}. If the broker was removed, move its data directory aside and \
+             join again; otherwise give it a new certificate with `thalweg security issue`",
+            broker_certificate_revoked(*id)
         ),
         Role::Coordinator(id) => format!(
-            "coordinator {id} was removed and its certificate is revoked; start this node without the coordinator role, \
-             or move its data directory aside and join again"
+            "{} and its certificate is revoked; start this node without the coordinator role, \
+             or move its data directory aside and join again",
+            coordinator_removed(*id)
         ),
         Role::Admin(name) => {
             format!("the certificate of admin {name} is revoked; `thalweg security issue` creates a new one")

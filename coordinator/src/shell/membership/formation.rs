@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use tracing::{info, warn};
 
+use crate::registry::refusals::coordinator_removed;
 use crate::shell::raft::identity::Identity;
 use crate::shell::raft::network::Network;
 use crate::shell::raft::proposer::Raft;
@@ -332,8 +333,9 @@ struct TooOld;
 
 fn removed(id: u64) -> String {
     format!(
-        "coordinator {id} was removed from the cluster, and ids are never used again; to bring this machine back, move its data \
-         directory aside and start it as a new node"
+        "{} from the cluster, and ids are never used again; to bring this machine back, move its data \
+         directory aside and start it as a new node",
+        coordinator_removed(id)
     )
 }
 

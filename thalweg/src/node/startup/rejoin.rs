@@ -14,6 +14,7 @@ use anyhow::{Context, Error, Result};
 use axum::Router;
 use futures_util::future::{BoxFuture, join_all};
 use thalweg_broker::topic_metrics::MetricsDetail;
+use thalweg_coordinator::registry::refusals;
 use thalweg_world::Clock;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -146,16 +147,18 @@ fn refused_part(config: &NodeConfig, reason: &str) -> Option<Refused> {
     // Without other peers, an empty coordinator would found a second cluster.
     let has_others =
         |own: &u64| config.coordinator.parsed_peers().is_ok_and(|all| all.iter().any(|peer| peer.id != *own));
-    if let Some(id) = config.coordinator.id.filter(has_others)
-        && reason.contains(&format!("coordinator {id} was removed"))
-    {
+    recognize(reason, config.coordinator.id.filter(has_others), config.broker.id)
+}
+
+fn recognize(reason: &str, coordinator_id: Option<u64>, broker_id: Option<i32>) -> Option<Refused> {
+    if coordinator_id.is_some_and(|id| reason.contains(&refusals::coordinator_removed(id))) {
         return Some(Refused::Coordinator);
     }
-    let id = config.broker.id?;
-    if reason.contains(&format!("broker {id} was in this cluster")) {
+    let id = broker_id?;
+    if reason.contains(&refusals::broker_removed(id)) {
         return Some(Refused::Broker);
     }
-    reason.contains(&format!("the certificate of broker {id} is revoked")).then_some(Refused::Certificate)
+    reason.contains(&refusals::broker_certificate_revoked(id)).then_some(Refused::Certificate)
 }
 
 fn move_aside(dir: &Path) -> io::Result<()> {
@@ -172,3 +175,22 @@ const REMOVED: &str = "this node was removed or locked out, and waits to be stop
 const ID_STEP: u64 = 1_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Goal: the shared phrases still match the texts that coordinators of release 147c77e send.
+    #[test]
+    fn the_refusals_of_released_coordinators_are_recognized() {
+        for (reason, expected) in [
+            ("coordinator 13 was removed, and ids are never used again", Refused::Coordinator),
+            ("coordinator 13 was removed and its certificate is revoked", Refused::Coordinator),
+            ("broker 12 was in this cluster, and is not any more: it was removed", Refused::Broker),
+            ("the certificate of broker 12 is revoked. If the broker was removed", Refused::Certificate),
+        ] {
+            assert_eq!(recognize(reason, Some(13), Some(12)), Some(expected), "{reason}");
+            assert_eq!(recognize(reason, Some(3), Some(1)), None, "{reason}");
+        }
+    }
+}
