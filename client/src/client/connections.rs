@@ -1,0 +1,171 @@
+//! The connections of a client: one for each node and lane, and the choice of a broker for calls that any can serve.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError};
+use std::time::{Duration, Instant};
+
+use thalweg_model::NodeId;
+use tracing::debug;
+
+use super::{Client, Lane, OwnerId};
+use crate::backoff::Backoff;
+use crate::error::{ClientError, Result};
+use crate::net::{Connection, ConnectionConfig};
+
+pub(super) type Slots = BTreeMap<(Target, Lane), Arc<tokio::sync::Mutex<Slot>>>;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Target {
+    Node(NodeId),
+    Bootstrap(String),
+}
+
+/// One connection, or the wait until it may be tried again.
+#[derive(Debug)]
+pub(super) struct Slot {
+    connection: Option<Connection>,
+    backoff: Backoff,
+    retry_at: Option<Instant>,
+}
+
+impl Client {
+    /// A connection to a node of the snapshot; made if there is none, after the wait that earlier failures demand.
+    pub(crate) async fn connection(&self, node: NodeId, lane: Lane) -> Result<Connection> {
+        let address = self.inner.broker_addresses.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned();
+        let address = address.or_else(|| self.metadata().brokers.get(&node).map(crate::metadata::BrokerInfo::address));
+        match address {
+            Some(address) => self.connect_to(Target::Node(node), lane, &address).await,
+            None => Err(ClientError::Disconnected {
+                address: format!("broker {node}"),
+                cause: "it is not in the cluster's list of live brokers".to_owned(),
+            }),
+        }
+    }
+
+    /// Closes the connections of a producer or consumer that has ended, once nobody waits on them.
+    pub(crate) fn release(&self, owner: OwnerId) {
+        self.slots().retain(|(_, lane), _| lane.owner() != Some(owner));
+    }
+
+    /// Whether the broker at the other end could say what it was asked.
+    pub(super) fn note(&self, connection: &Connection, knows: bool) {
+        let address = (!knows).then(|| connection.address().to_owned());
+        *self.inner.at_a_loss.lock().unwrap_or_else(PoisonError::into_inner) = address;
+    }
+
+    /// An open connection if there is one, else the first that can be made; to a broker at a loss only if no other answers soon.
+    pub(super) async fn any_connection(&self) -> Result<Connection> {
+        let metadata = self.metadata();
+        let mut targets: Vec<(Target, String)> =
+            metadata.brokers.values().map(|broker| (Target::Node(broker.node), broker.address())).collect();
+        // Spread the load of many clients over the brokers; connections that exist come first anyway.
+        if !targets.is_empty() {
+            let shift = rand::random::<u32>() as usize % targets.len();
+            targets.rotate_left(shift);
+        }
+        let bootstrap = self.inner.config.bootstrap.iter();
+        targets.extend(bootstrap.map(|address| (Target::Bootstrap(address.clone()), address.clone())));
+        let at_a_loss = self.inner.at_a_loss.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some(at_a_loss) = at_a_loss {
+            let others = targets.iter().filter(|(_, address)| *address != at_a_loss);
+            for (target, address) in others {
+                let connecting = self.connect_to(target.clone(), Lane::Control, address);
+                if let Ok(Ok(connection)) = tokio::time::timeout(ELSEWHERE_WITHIN, connecting).await {
+                    return Ok(connection);
+                }
+            }
+        }
+        if let Some(connection) = self.preferred_open_connection(&targets) {
+            return Ok(connection);
+        }
+        let mut causes: BTreeMap<String, ClientError> = BTreeMap::new();
+        for (target, address) in targets {
+            match self.connect_to(target, Lane::Control, &address).await {
+                Ok(connection) => return Ok(connection),
+                Err(error) => {
+                    debug!(%address, %error, "broker not reached");
+                    causes.insert(address, error);
+                }
+            }
+        }
+        // A refused login is not retriable, and must not look like an outage.
+        Err(causes.values().find(|error| error.is_refused_login()).cloned().unwrap_or_else(|| unreachable(&causes)))
+    }
+
+    /// To the broker that was asked last, else to the first of `targets` that has one.
+    fn preferred_open_connection(&self, targets: &[(Target, String)]) -> Option<Connection> {
+        let last_asked = self.last_asked().clone();
+        let same = targets.iter().filter(|(_, address)| last_asked.as_ref() == Some(address));
+        same.chain(targets).find_map(|(target, _)| self.open_connection(target))
+    }
+
+    fn open_connection(&self, target: &Target) -> Option<Connection> {
+        let slot = Arc::clone(self.slots().get(&(target.clone(), Lane::Control))?);
+        let slot = slot.try_lock().ok()?;
+        slot.connection.clone().filter(|connection| !connection.is_closed())
+    }
+
+    async fn connect_to(&self, target: Target, lane: Lane, address: &str) -> Result<Connection> {
+        let slot = {
+            let backoff = self.backoff();
+            let new = || Arc::new(tokio::sync::Mutex::new(Slot { connection: None, backoff, retry_at: None }));
+            Arc::clone(self.slots().entry((target, lane)).or_insert_with(new))
+        };
+        let mut slot = slot.lock().await;
+        if let Some(connection) = &slot.connection
+            && !connection.is_closed()
+            && connection.address() == address
+        {
+            return Ok(connection.clone());
+        }
+        slot.connection = None;
+        if let Some(retry_at) = slot.retry_at {
+            tokio::time::sleep_until(retry_at.into()).await;
+        }
+        match Connection::open(address, self.connection_config()).await {
+            Ok(connection) => {
+                slot.backoff.reset();
+                slot.retry_at = None;
+                slot.connection = Some(connection.clone());
+                Ok(connection)
+            }
+            Err(error) => {
+                slot.retry_at = Some(Instant::now() + slot.backoff.next(rand::random()));
+                Err(error)
+            }
+        }
+    }
+
+    pub(crate) fn connection_config(&self) -> ConnectionConfig {
+        let config = &self.inner.config;
+        ConnectionConfig {
+            client_id: config.client_id.clone(),
+            connect_timeout: config.connect_timeout,
+            request_timeout: config.request_timeout,
+            in_flight_max: config.in_flight_max,
+            response_bytes_max: config.response_bytes_max,
+            security: self.inner.security.clone(),
+        }
+    }
+
+    fn slots(&self) -> std::sync::MutexGuard<'_, Slots> {
+        self.inner.slots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One error for all addresses that were tried.
+fn unreachable(causes: &BTreeMap<String, ClientError>) -> ClientError {
+    let addresses = causes.keys().cloned().collect::<Vec<_>>().join(", ");
+    let mut reasons: Vec<String> = causes
+        .values()
+        .map(|error| match error {
+            ClientError::Disconnected { cause, .. } => cause.clone(),
+            other => other.to_string(),
+        })
+        .collect();
+    reasons.dedup();
+    ClientError::Unreachable { addresses, cause: reasons.join("; ") }
+}
+
+/// How long a connection to each other broker may take where one is at a loss.
+const ELSEWHERE_WITHIN: Duration = Duration::from_secs(1);
