@@ -1,16 +1,16 @@
 //! One coordinator node: Raft, the registries, the services.
 
+mod config;
+mod metrics_source;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use openraft::SnapshotPolicy;
 use openraft::async_runtime::WatchReceiver;
 use thalweg_model::TopicId;
 use thalweg_node_tls::NodeTls;
-use thalweg_proto::v1::Levels;
 use thalweg_world::Clock;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -18,18 +18,19 @@ use tokio::task::{JoinError, JoinHandle};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
+use self::config::raft_config;
+pub use self::config::{CoordinatorConfig, Joined};
+pub use self::metrics_source::MetricsSource;
 use super::grpc::connections::Connections;
 use super::grpc::server::serve;
 use super::grpc::services::Services;
 use super::grpc::services::raft::RaftPeers;
 use super::leader::{LeaderRunner, Sessions};
-use super::membership::contact::Contact;
 use super::membership::formation::{CoordinatorPeer, Formation, peer_list};
 use super::membership::members::Members;
 use super::membership::vote_guard::VoteGuard;
 use super::membership::{expiry, lockout, recall, store_monitor};
 use super::raft::callers::Recall;
-use super::raft::feed::FeedLimits;
 use super::raft::identity::Identity;
 use super::raft::log_store::LogStore;
 use super::raft::network::Network;
@@ -38,59 +39,9 @@ use super::raft::queued_store::QueuedStore;
 use super::raft::state_machine::{Shared, StateMachine};
 use super::raft::timers;
 use crate::error::CoordinatorError;
-use crate::metrics::{CoordinatorMetrics, TransactionMetrics};
-use crate::settings::CoordinatorSettings;
+use crate::metrics::CoordinatorMetrics;
 use crate::store::KvStore;
 use crate::timing::RaftTiming;
-
-/// What one coordinator node is.
-#[derive(Clone, Debug)]
-pub struct CoordinatorConfig {
-    /// Among coordinators. Never reused (REPLICATION R5).
-    pub node_id: u64,
-    /// Of its gRPC service. Port 0: any.
-    pub listen: SocketAddr,
-    /// How others reach it, host:port; `None`: as it listens.
-    pub advertised: Option<String>,
-    /// Those who found the cluster together, this node among them; or, of a node that joins, some who are part of it.
-    /// Empty: this node founds a cluster of its own.
-    pub peers: Vec<CoordinatorPeer>,
-    /// It joined a running cluster: it offers itself, and votes when it is wanted. `peers` are some who are part of it.
-    pub joined: Option<Joined>,
-    pub settings: CoordinatorSettings,
-    pub feed: FeedLimits,
-    /// A snapshot is taken after this many Raft entries; the log before it is then given up.
-    pub snapshot_every_entries: u64,
-    /// Entries kept before a snapshot, for nodes that are a little behind.
-    pub log_kept_entries: u64,
-    /// Of the feature thalweg.version: what this node says that it can work at. Less than [`thalweg_proto::LEVELS`] makes it
-    /// behave as an earlier version where the levels of nodes matter.
-    pub levels: Levels,
-}
-
-/// What a node was told when it joined.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Joined {
-    /// 22 characters.
-    pub cluster_id: String,
-}
-
-impl Default for CoordinatorConfig {
-    fn default() -> CoordinatorConfig {
-        CoordinatorConfig {
-            node_id: 1,
-            listen: SocketAddr::from(([127, 0, 0, 1], 9093)),
-            advertised: None,
-            peers: Vec::new(),
-            joined: None,
-            settings: CoordinatorSettings::default(),
-            feed: FeedLimits::default(),
-            snapshot_every_entries: 20_000,
-            log_kept_entries: 1_000,
-            levels: Levels::ours(),
-        }
-    }
-}
 
 /// A running coordinator. Stop it with [`Coordinator::shutdown`]; dropping it stops it without waiting.
 pub struct Coordinator {
@@ -438,65 +389,10 @@ fn report_panic(ended: Result<(), JoinError>) {
     }
 }
 
-/// Reads a coordinator's counters.
-#[derive(Clone)]
-pub struct MetricsSource {
-    raft: Raft,
-    shared: Arc<Shared>,
-    metrics: Arc<CoordinatorMetrics>,
-}
-
-impl MetricsSource {
-    pub fn contact(&self) -> Contact {
-        Contact::read(&self.raft)
-    }
-
-    pub fn transactions(&self) -> &TransactionMetrics {
-        self.shared.transaction_metrics.refresh(self.shared.machine().state().transactions());
-        &self.shared.transaction_metrics
-    }
-
-    /// Counters, brought up to date.
-    pub fn read(&self) -> &CoordinatorMetrics {
-        let raft = self.raft.metrics();
-        let now = raft.borrow_watched();
-        let metrics = &self.metrics;
-        metrics.raft_term.store(now.current_term, Ordering::Relaxed);
-        metrics.last_log_index.store(now.last_log_index.unwrap_or(0), Ordering::Relaxed);
-        metrics.last_applied_index.store(now.last_applied.map_or(0, |id| id.index), Ordering::Relaxed);
-        let machine = self.shared.machine();
-        let state = machine.state();
-        metrics.brokers.store(state.brokers().count() as u64, Ordering::Relaxed);
-        metrics.topics.store(state.topic_count() as u64, Ordering::Relaxed);
-        metrics.partitions.store(state.partition_count() as u64, Ordering::Relaxed);
-        metrics.partitions_offline.store(state.leaderless_count() as u64, Ordering::Relaxed);
-        let fenced = state.brokers().filter(|(_, broker)| broker.fenced).count();
-        metrics.brokers_fenced.store(fenced as u64, Ordering::Relaxed);
-        metrics.groups.store(state.group_count() as u64, Ordering::Relaxed);
-        metrics.feed_subscribers.store(self.shared.feed.subscriber_count() as u64, Ordering::Relaxed);
-        metrics
-    }
-}
-
 impl Drop for Coordinator {
     fn drop(&mut self) {
         self.stop.cancel();
     }
-}
-
-fn raft_config(config: &CoordinatorConfig, timing: RaftTiming) -> Result<openraft::Config, CoordinatorError> {
-    let wanted = openraft::Config {
-        cluster_name: "thalweg".to_owned(),
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_every_entries),
-        max_in_snapshot_log_to_keep: config.log_kept_entries,
-        // The mark of what is committed is not synced, so after a crash a leader may not know what it had answered. A new
-        // election ends in an entry of a new term, and with that commits everything before it.
-        enable_leader_restore: Some(false),
-        // A follower that was put back from an old copy gets its entries again; `VoteGuard` limits its vote meanwhile.
-        allow_log_reversion: Some(true),
-        ..timers::raft_config(timing)
-    };
-    wanted.validate().map_err(|cause| CoordinatorError::Raft(cause.to_string()))
 }
 
 /// Also on a slow disk.

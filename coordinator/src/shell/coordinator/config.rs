@@ -1,0 +1,80 @@
+//! The configuration of a coordinator node, and Raft's part of it.
+
+use std::net::SocketAddr;
+
+use openraft::SnapshotPolicy;
+use thalweg_proto::v1::Levels;
+
+use crate::error::CoordinatorError;
+use crate::settings::CoordinatorSettings;
+use crate::shell::membership::formation::CoordinatorPeer;
+use crate::shell::raft::feed::FeedLimits;
+use crate::shell::raft::timers;
+use crate::timing::RaftTiming;
+
+/// What one coordinator node is.
+#[derive(Clone, Debug)]
+pub struct CoordinatorConfig {
+    /// Among coordinators. Never reused (REPLICATION R5).
+    pub node_id: u64,
+    /// Of its gRPC service. Port 0: any.
+    pub listen: SocketAddr,
+    /// How others reach it, host:port; `None`: as it listens.
+    pub advertised: Option<String>,
+    /// Those who found the cluster together, this node among them; or, of a node that joins, some who are part of it.
+    /// Empty: this node founds a cluster of its own.
+    pub peers: Vec<CoordinatorPeer>,
+    /// It joined a running cluster: it offers itself, and votes when it is wanted. `peers` are some who are part of it.
+    pub joined: Option<Joined>,
+    pub settings: CoordinatorSettings,
+    pub feed: FeedLimits,
+    /// A snapshot is taken after this many Raft entries; the log before it is then given up.
+    pub snapshot_every_entries: u64,
+    /// Entries kept before a snapshot, for nodes that are a little behind.
+    pub log_kept_entries: u64,
+    /// Of the feature thalweg.version: what this node says that it can work at. Less than [`thalweg_proto::LEVELS`] makes it
+    /// behave as an earlier version where the levels of nodes matter.
+    pub levels: Levels,
+}
+
+/// What a node was told when it joined.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Joined {
+    /// 22 characters.
+    pub cluster_id: String,
+}
+
+impl Default for CoordinatorConfig {
+    fn default() -> CoordinatorConfig {
+        CoordinatorConfig {
+            node_id: 1,
+            listen: SocketAddr::from(([127, 0, 0, 1], 9093)),
+            advertised: None,
+            peers: Vec::new(),
+            joined: None,
+            settings: CoordinatorSettings::default(),
+            feed: FeedLimits::default(),
+            snapshot_every_entries: 20_000,
+            log_kept_entries: 1_000,
+            levels: Levels::ours(),
+        }
+    }
+}
+
+pub(super) fn raft_config(
+    config: &CoordinatorConfig,
+    timing: RaftTiming,
+) -> Result<openraft::Config, CoordinatorError> {
+    let wanted = openraft::Config {
+        cluster_name: "thalweg".to_owned(),
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_every_entries),
+        max_in_snapshot_log_to_keep: config.log_kept_entries,
+        // The mark of what is committed is not synced, so after a crash a leader may not know what it had answered. A new
+        // election ends in an entry of a new term, and with that commits everything before it.
+        enable_leader_restore: Some(false),
+        // A follower that was put back from an old copy gets its entries again; `VoteGuard` limits its vote meanwhile.
+        allow_log_reversion: Some(true),
+        ..timers::raft_config(timing)
+    };
+    wanted.validate().map_err(|cause| CoordinatorError::Raft(cause.to_string()))
+}
