@@ -1,30 +1,25 @@
 //! The client against a broker of a few lines, which errs on purpose. Always on: nothing here needs a cluster.
 
+mod consumer;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use thalweg_client::consumer::topic_partition;
-use thalweg_client::{
-    Acks, Client, ClientConfig, ClientError, Consumer, ConsumerConfig, OffsetReset, Producer, ProducerConfig,
-    ProducerRecord, StartAt,
-};
-use thalweg_model::{ErrorCode, LeaderEpoch, Offset, Timestamp, TopicId};
+use thalweg_client::{Acks, Client, ClientConfig, ClientError, Producer, ProducerConfig, ProducerRecord};
+use thalweg_model::{ErrorCode, Offset, TopicId};
 use thalweg_wire::api::ApiKey;
 use thalweg_wire::batch::BatchHeader;
 use thalweg_wire::codec::Message;
-use thalweg_wire::compression::Compression;
 use thalweg_wire::header::{RequestHeader, decode_request_header, encode_response};
 use thalweg_wire::messages::api_versions::ApiVersion;
-use thalweg_wire::messages::fetch::{FetchableTopicResponse, PartitionData};
 use thalweg_wire::messages::metadata::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
 use thalweg_wire::messages::produce::{PartitionProduceResponse, TopicProduceResponse};
 use thalweg_wire::messages::{
-    ApiVersionsResponse, FetchRequest, FetchResponse, InitProducerIdResponse, ListGroupsResponse, MetadataRequest,
-    MetadataResponse, ProduceRequest, ProduceResponse,
+    ApiVersionsResponse, InitProducerIdResponse, ListGroupsResponse, MetadataRequest, MetadataResponse, ProduceRequest,
+    ProduceResponse,
 };
-use thalweg_wire::records::RecordBatchBuilder;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
@@ -438,98 +433,4 @@ async fn a_full_buffer_is_an_error_that_names_the_limit() {
     let error = send().await.unwrap_err();
     assert!(matches!(error, ClientError::BufferFull { limit: 1_000, .. }), "{error}");
     assert!(error.to_string().contains("buffer_bytes=1000"), "{error}");
-}
-
-fn fetched(header: &RequestHeader, body: &Bytes, answer: impl Fn(i64) -> PartitionData) -> Reply {
-    let asked = FetchRequest::decode_body(body, header.api_version).unwrap();
-    let topic = &asked.topics[0];
-    reply(
-        header,
-        &FetchResponse {
-            responses: vec![FetchableTopicResponse {
-                topic: topic.topic.clone(),
-                topic_id: topic.topic_id,
-                partitions: vec![answer(topic.partitions[0].fetch_offset)],
-            }],
-            ..FetchResponse::default()
-        },
-    )
-}
-
-fn batch_at(offset: i64) -> Bytes {
-    let mut builder = RecordBatchBuilder::new(Compression::None).at(Offset(offset), LeaderEpoch(3));
-    builder.append(Timestamp(1), None, Some(offset.to_string().as_bytes()), &[]);
-    builder.build().unwrap()
-}
-
-/// Goal: errors that fresh metadata heals never reach the application. Method: each comes once before the record.
-#[tokio::test]
-async fn a_consumer_rides_over_leader_changes() {
-    let errors = Mutex::new(vec![
-        ErrorCode::UnknownTopicId,
-        ErrorCode::FencedLeaderEpoch,
-        ErrorCode::NotLeaderOrFollower,
-        ErrorCode::OffsetNotAvailable,
-    ]);
-    let fake = Fake::start(move |fake, header, body| match header.api_key {
-        ApiKey::Fetch => {
-            let code = errors.lock().unwrap().pop().unwrap_or(ErrorCode::None);
-            fetched(header, body, |offset| PartitionData {
-                error_code: code as i16,
-                high_watermark: 100,
-                records: (code == ErrorCode::None).then(|| batch_at(offset)),
-                ..PartitionData::default()
-            })
-        }
-        _ => fake.default_reply(header, body),
-    })
-    .await;
-    let client = Client::connect(fake.config()).await.unwrap();
-    let mut consumer = Consumer::new(&client, ConsumerConfig::default()).unwrap();
-    consumer.assign([(topic_partition("t", 0).unwrap(), StartAt::Offset(Offset(7)))]).unwrap();
-    let set = consumer.poll(Duration::from_secs(30)).await.unwrap().unwrap();
-    let offsets: Vec<Offset> = set.map(|record| record.unwrap().offset).collect();
-    assert_eq!(offsets, [Offset(7)]);
-}
-
-#[tokio::test]
-async fn an_offset_outside_the_log_is_an_error_if_the_policy_is_none() {
-    let fake = Fake::start(|fake, header, body| match header.api_key {
-        ApiKey::Fetch => fetched(header, body, |_| PartitionData {
-            error_code: ErrorCode::OffsetOutOfRange as i16,
-            ..PartitionData::default()
-        }),
-        _ => fake.default_reply(header, body),
-    })
-    .await;
-    let client = Client::connect(fake.config()).await.unwrap();
-    let config = ConsumerConfig { offset_reset: OffsetReset::None, ..ConsumerConfig::default() };
-    let mut consumer = Consumer::new(&client, config).unwrap();
-    consumer.assign([(topic_partition("t", 0).unwrap(), StartAt::Offset(Offset(7)))]).unwrap();
-    match consumer.poll(Duration::from_secs(30)).await {
-        Err(ClientError::OffsetOutOfRange { offset, .. }) => assert_eq!(offset, Offset(7)),
-        other => panic!("{other:?}"),
-    }
-}
-
-/// Goal: bits that flipped on the way are not handed to the application as records.
-#[tokio::test]
-async fn a_batch_with_a_wrong_checksum_is_an_error_that_names_its_offset() {
-    let fake = Fake::start(|fake, header, body| match header.api_key {
-        ApiKey::Fetch => fetched(header, body, |offset| {
-            let mut batch = batch_at(offset).to_vec();
-            *batch.last_mut().unwrap() ^= 1;
-            PartitionData { high_watermark: 100, records: Some(batch.into()), ..PartitionData::default() }
-        }),
-        _ => fake.default_reply(header, body),
-    })
-    .await;
-    let client = Client::connect(fake.config()).await.unwrap();
-    let mut consumer = Consumer::new(&client, ConsumerConfig::default()).unwrap();
-    consumer.assign([(topic_partition("t", 0).unwrap(), StartAt::Offset(Offset(7)))]).unwrap();
-    let mut set = consumer.poll(Duration::from_secs(30)).await.unwrap().unwrap();
-    match set.next() {
-        Some(Err(ClientError::CorruptBatch { offset, .. })) => assert_eq!(offset, Offset(7)),
-        other => panic!("{other:?}"),
-    }
 }
