@@ -87,14 +87,26 @@ impl Layout {
             return Ok(Layout { problem: None, task_counts, partition_counts, missing: Vec::new() });
         }
         let detail = format!("internal topics are missing: {}", listed(missing.keys().copied().collect()));
-        let first = missing.into_values().take(CREATIONS_MAX);
         Ok(Layout {
             problem: Some(status(Code::MissingInternalTopics, detail)),
             task_counts: Vec::new(),
             partition_counts,
-            missing: first.map(|(topic, partition_count)| StreamsTopic { partition_count, ..topic.clone() }).collect(),
+            missing: first_batch(missing.into_values()),
         })
     }
+}
+
+/// The first topics that fit into one request, and at least one.
+fn first_batch<'a>(topics: impl Iterator<Item = (&'a StreamsTopic, i32)>) -> Vec<StreamsTopic> {
+    let (mut batch, mut room) = (Vec::new(), BATCH_PARTITIONS_MAX);
+    for (topic, partition_count) in topics.take(BATCH_TOPICS_MAX) {
+        if partition_count > room && !batch.is_empty() {
+            break;
+        }
+        room -= partition_count;
+        batch.push(StreamsTopic { partition_count, ..topic.clone() });
+    }
+    batch
 }
 
 /// The faults that no change of topics can mend.
@@ -191,15 +203,18 @@ fn listed(names: Vec<&str>) -> String {
 const TASKS_MAX: i64 = 100_000;
 const SUBTOPOLOGIES_MAX: usize = 10_000;
 const ID_BYTES_MAX: usize = 40;
-/// For one heartbeat; the next ones get the rest.
-const CREATIONS_MAX: usize = 500;
+/// One heartbeat creates a batch, and the next ones get the rest. A request over the limits of CreateTopics would never succeed.
+const BATCH_TOPICS_MAX: usize = 500;
+const BATCH_PARTITIONS_MAX: i32 = 10_000;
 const NAMES_SHOWN: usize = 10;
 
 #[cfg(test)]
 mod tests {
-    use thalweg_proto::v1::StreamsCopartitionGroup;
+    use thalweg_proto::v1::command::Kind;
+    use thalweg_proto::v1::{CreateTopics, NewTopic, StreamsCopartitionGroup};
 
     use super::*;
+    use crate::registry::limits;
 
     fn names(text: &str) -> Vec<String> {
         text.split_whitespace().map(str::to_owned).collect()
@@ -251,6 +266,20 @@ mod tests {
         let ready = derive(topology, &created);
         assert_ne!(ready.hash(), layout.hash());
         assert_eq!((ready.problem, ready.task_counts), (None, vec![5, 5, 7, 3, 5]));
+    }
+
+    #[test]
+    fn every_batch_of_missing_topics_is_within_the_limits_of_one_request() {
+        for (task_count, store_count, batch_size) in [(1, 501, 500), (300, 500, 33), (10_000, 11, 1), (100_000, 2, 1)] {
+            let store = |number| StreamsTopic { name: format!("log{number}"), ..Default::default() };
+            let changelogs = (0..store_count).map(store).collect();
+            let one = StreamsSubtopology { changelogs, ..subtopology("0", &format!("s{task_count}"), "", "") };
+            let batch = derive(vec![one], &[]).missing;
+            assert_eq!(batch.len(), batch_size);
+            let new = |one: StreamsTopic| NewTopic { name: one.name, partitions: task_count, ..Default::default() };
+            let command = CreateTopics { topics: batch.into_iter().map(new).collect(), partitions_max: 100_000 };
+            assert_eq!(limits::check(&Kind::CreateTopics(command)), Ok(()));
+        }
     }
 
     #[test]
