@@ -10,17 +10,11 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest, DescribeGroupsRequest, OffsetFetchRequest,
 };
-use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 use thalweg_tests::batch::{Batch, Codec};
 use thalweg_tests::calls::{
     append, create_topic, group_id, list_offset, metadata, produce, read_from, text, topic_name,
 };
 use thalweg_tests::{Cli, Node};
-
-fn set_limit(node: &Node, files: u64) {
-    let limit = Rlimit { current: Some(files), maximum: getrlimit(Resource::Nofile).maximum };
-    prlimit(Pid::from_raw(node.pid().cast_signed()), Resource::Nofile, limit).unwrap();
-}
 
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
@@ -41,13 +35,13 @@ fn without_descriptors_a_node_serves_reads_and_then_resumes_writes() {
     let mut conn = node.conn();
     create_topic(&mut conn, "t", 1, &[("segment.ms", "1")]);
     append(&mut conn, "t", Batch::values(&["a"]).encode());
-    set_limit(&node, 3);
+    node.limit_open_files(3);
     let_segment_age();
     assert_eq!(produce(&mut conn, "t", Batch::values(&["refused"]).encode()).error_code, 56);
     assert_eq!(read_from(&mut conn, "t", 0), ["a"]);
     // Accepted only if the coordinator has not heard of the new limit yet; its log is then created later.
     let is_created = create_topic(&mut conn, "late", 1, &[]).error_code == 0;
-    set_limit(&node, 1_000);
+    node.limit_open_files(1_000);
     append(&mut conn, "t", Batch::values(&["b"]).encode());
     assert_eq!(read_from(&mut conn, "t", 0), ["a", "b"]);
     until("the late topic takes records", || {
@@ -61,7 +55,7 @@ fn requests_that_visit_every_segment_stay_within_the_limit() {
     let Some(node) = Node::own(&[]) else { return };
     let mut conn = node.conn();
     create_topic(&mut conn, "t", 1, &[("segment.ms", "1")]);
-    set_limit(&node, 128);
+    node.limit_open_files(128);
     for _ in 0..80 {
         let_segment_age();
         append(&mut conn, "t", Batch::values(&["v"]).encode());
@@ -76,7 +70,7 @@ fn requests_that_visit_every_segment_stay_within_the_limit() {
 fn partitions_that_cannot_be_hosted_are_refused_with_the_limit() {
     let Some(node) = Node::own(&["broker.heartbeat.interval.ms=100"]) else { return };
     let (mut conn, cli) = (node.conn(), Cli::at(node.addr()));
-    set_limit(&node, 256);
+    node.limit_open_files(256);
     let topic =
         CreatableTopic::default().with_name(topic_name("wide")).with_num_partitions(43).with_replication_factor(1);
     let dry_run = CreateTopicsRequest::default().with_topics(vec![topic]).with_validate_only(true);
@@ -91,7 +85,7 @@ fn partitions_that_cannot_be_hosted_are_refused_with_the_limit() {
 #[test]
 fn idle_http_connections_leave_descriptors_for_clients_and_logs() {
     let Some(node) = Node::own(&[]) else { return };
-    set_limit(&node, 128);
+    node.limit_open_files(128);
     let _idle: Vec<_> = (0..120).map(|_| TcpStream::connect(node.http_addr()).unwrap()).collect();
     let mut conn = node.conn();
     assert_eq!(create_topic(&mut conn, "t", 1, &[]).error_code, 0);

@@ -2,11 +2,13 @@
 
 mod member;
 
-use kafka_protocol::messages::{ApiVersionsRequest, DeleteGroupsRequest, ListGroupsRequest};
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::{ApiVersionsRequest, CreateTopicsRequest, DeleteGroupsRequest, ListGroupsRequest};
 use member::{Thread, call, describe, joining};
 use serde_json::json;
-use thalweg_tests::calls::{self, group_id, text};
+use thalweg_tests::calls::{self, group_id, text, topic_name};
 use thalweg_tests::group::stable_group_on;
+use thalweg_tests::link::until;
 use thalweg_tests::{Cli, Node};
 use thalweg_wire::messages::StreamsGroupHeartbeatRequest;
 use thalweg_wire::messages::streams_group_heartbeat::{CopartitionGroup, Endpoint, KeyValue, Subtopology, TaskIds};
@@ -127,6 +129,36 @@ fn a_status_says_why_no_task_runs() {
     }
     let group = &Cli::at(node.addr()).json("group describe missing")[0];
     assert_eq!([&group["state"], &group["problem"]], ["NotReady", "source topics are missing: absent"]);
+}
+
+#[test]
+fn the_member_and_the_description_name_the_limit_that_stops_an_internal_topic_until_it_is_raised() {
+    let node = Node::start(&["group.streams.initial.rebalance.delay.ms=0", "broker.heartbeat.interval.ms=100"]);
+    let (mut conn, cli) = (node.conn(), Cli::at(node.addr()));
+    calls::create_topic(&mut conn, "t", 15, &[]);
+    let probe =
+        CreatableTopic::default().with_name(topic_name("probe")).with_num_partitions(43).with_replication_factor(1);
+    let dry_run = CreateTopicsRequest::default().with_topics(vec![probe]).with_validate_only(true);
+    let mut set_limit = |files, code| {
+        node.limit_open_files(files);
+        until(|| conn.call(7, &dry_run).topics[0].error_code, |found| *found == code);
+    };
+    // This allows 42 replicas, and the three topics have 45.
+    set_limit(256, 37);
+    let mut member = Thread::join(&node, joining("a"));
+    let problem = || cli.json("group describe g")[0]["problem"].clone();
+    let expected = "internal topics are missing: g-repartition (15 partition(s) in all); topic 'g-repartition' cannot be created: \
+                    broker 1 cannot host 15 more replicas: it has 30, and its limit of 256 open files allows 42; use fewer \
+                    partitions, add brokers, or raise the limit (ulimit -n, LimitNOFILE)";
+    let both = || {
+        member.heartbeat();
+        (member.last.status.iter().flatten().any(|status| status.status_detail == expected), problem())
+    };
+    until(both, |(is_in_status, described)| *is_in_status && described == expected);
+
+    set_limit(1_000, 0);
+    until(|| member.heartbeat().split_whitespace().count(), |count| *count == 30);
+    assert_eq!(problem(), json!(null));
 }
 
 #[test]

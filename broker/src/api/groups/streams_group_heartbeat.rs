@@ -1,7 +1,7 @@
 //! StreamsGroupHeartbeat (key 88, versions 0-1): joins, stays in or leaves a streams group (KIP-1071).
 //!
 //! The broker validates the request and adds the group's configuration. It creates the internal topics that the coordinator finds
-//! missing, with the member's permissions.
+//! missing, with the member's permissions. Only the broker learns why that fails, so it tells the member and the coordinator.
 
 use std::time::Duration;
 
@@ -45,6 +45,7 @@ async fn heartbeat(
     check_level(services)?;
     validate(&request).map_err(|message| (ErrorCode::InvalidRequest, message.to_owned()))?;
     let (settings, mut response) = configured(services, &request);
+    let group_id = request.group_id.clone();
     let forwarded = forwarded(cx, request, settings)?;
     let result = services.consumers.streams_heartbeat(forwarded).await;
     let mut result = result.map_err(|code| (code, code.message().to_owned()))?;
@@ -58,7 +59,10 @@ async fn heartbeat(
     if let Some(status) = result.statuses.iter_mut().find(|status| status.code() == Code::MissingInternalTopics) {
         match create_topics(services, cx, result.missing_topics).await {
             Ok(()) => result.is_waiting = true,
-            Err(cause) => status.detail = format!("{}; {cause:.1000}", status.detail),
+            Err(failure) => {
+                status.detail = format!("{}; {}", status.detail, failure.cause);
+                report(services, group_id, failure).await;
+            }
         }
     }
     if result.is_waiting {
@@ -175,6 +179,7 @@ fn forwarded(
         client_id: cx.client_id().to_owned(),
         client_host: cx.client_host(),
         settings: Some(settings),
+        creation_failure: None,
     };
     if heartbeat.encoded_len() > streams_topology::BYTES_MAX {
         return Err(streams_topology::too_large());
@@ -187,21 +192,24 @@ async fn create_topics(
     services: &Services,
     cx: &RequestContext,
     mut topics: Vec<v1::StreamsTopic>,
-) -> Result<(), String> {
+) -> Result<(), v1::StreamsCreationFailure> {
+    let failure = |topic: &v1::StreamsTopic, cause: String| v1::StreamsCreationFailure {
+        topic: topic.name.clone(),
+        cause: format!("{cause:.1000}"),
+    };
     let mut outcome = Ok(());
     if let Some(access) = Access::of(services, cx).map(Access::for_request::<StreamsGroupHeartbeatRequest>) {
         topics.retain(|topic| {
             let is_allowed = access.may_create(&topic.name);
             if !is_allowed && outcome.is_ok() {
-                outcome = Err(format!("the application needs the Create permission on topic '{}'", topic.name));
+                let cause = format!("the application needs the Create permission on topic '{}'", topic.name);
+                outcome = Err(failure(topic, cause));
             }
             is_allowed
         });
         audit::requested(&access, &Vec::from_iter(topics.iter().map(|topic| format!("create {}", topic.name))));
     }
-    if topics.is_empty() {
-        return outcome;
-    }
+    let Some(first) = topics.first() else { return outcome };
     // As in CreateTopics, spaces around a value are ignored.
     let entry =
         |(key, value): (&String, &String)| v1::ConfigEntry { key: key.clone(), value: Some(value.trim().into()) };
@@ -215,16 +223,24 @@ async fn create_topics(
     let creation = admin_calls::create_topics(services, topics.iter().map(new_topic).collect());
     // The member's session must not expire meanwhile. Its next heartbeat shows what is still missing.
     let Ok(created) = tokio::time::timeout(CREATION_WAIT, creation).await else { return outcome };
-    let (created, image) = (created.map_err(|(_, cause)| format!("their creation failed: {cause}"))?, services.image());
+    let created = created.map_err(|(_, cause)| failure(first, format!("their creation failed: {cause}")))?;
+    let image = services.image();
     for (topic, result) in topics.iter().zip(created) {
         let (code, cause) = code_and_message(result.error.as_ref());
         if !code.is_error() {
             topic.configs.iter().for_each(|(key, value)| warn_of_stored(&image, &topic.name, key, value));
         } else if code != ErrorCode::TopicAlreadyExists && outcome.is_ok() {
-            outcome = Err(format!("topic '{}' cannot be created: {}", topic.name, cause.unwrap_or_default()));
+            let cause = format!("topic '{}' cannot be created: {}", topic.name, cause.unwrap_or_default());
+            outcome = Err(failure(topic, cause));
         }
     }
     outcome
+}
+
+/// The coordinator shows the failure in the group's description. The next heartbeat repeats a report that is lost.
+async fn report(services: &Services, group_id: String, failure: v1::StreamsCreationFailure) {
+    let report = v1::StreamsHeartbeat { group_id, creation_failure: Some(failure), ..Default::default() };
+    let _ = tokio::time::timeout(CREATION_WAIT, services.consumers.streams_heartbeat(report)).await;
 }
 
 pub(super) fn task_ids(sets: Vec<v1::StreamsTaskSet>) -> Vec<TaskIds> {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use thalweg_model::MonoTime;
 use thalweg_proto::v1::{
-    DescribedStreamsGroup, DescribedStreamsMember, StreamsEndpointPartitions, StreamsEndpoints, StreamsTaskOffset,
-    StreamsTopology, TopicPartitions,
+    DescribedStreamsGroup, DescribedStreamsMember, StreamsCreationFailure, StreamsEndpointPartitions, StreamsEndpoints,
+    StreamsStatus, StreamsTaskOffset, StreamsTopology, TopicPartitions,
 };
 
 use super::group::Group;
@@ -44,8 +44,24 @@ impl Group {
             assignment_epoch: self.header.assignment_epoch,
             topology: Some(topology),
             members: members.collect(),
-            problem: self.layout.problem.clone(),
+            problem: self.problem(),
         }
+    }
+
+    /// A report may arrive after another broker has created its topic.
+    pub fn note_creation_failure(&mut self, failure: StreamsCreationFailure) {
+        if self.layout.is_next_to_create(&failure.topic) {
+            let cause = format!("{:.1000}", failure.cause);
+            self.creation_failure = Some(StreamsCreationFailure { cause, ..failure });
+        }
+    }
+
+    fn problem(&self) -> Option<StreamsStatus> {
+        let mut problem = self.layout.problem.clone()?;
+        if let Some(failure) = &self.creation_failure {
+            problem.detail = format!("{}; {}", problem.detail, failure.cause);
+        }
+        Some(problem)
     }
 
     /// `None` while the group is over its rate. Every member asks for the partitions of all members after each change, so without

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use prost::Message;
 use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::v1::{
-    ChangeStreamsGroup, KafkaError, StreamsHeader, StreamsMemberChange, StreamsProfile, StreamsSettings,
-    StreamsTopology,
+    ChangeStreamsGroup, KafkaError, StreamsCreationFailure, StreamsHeader, StreamsMemberChange, StreamsProfile,
+    StreamsSettings, StreamsTopology,
 };
 
 use super::layout::Layout;
@@ -30,6 +30,8 @@ pub(super) struct Group {
     pub layout: Layout,
     /// The feed index at which `layout` was last compared with the topics.
     pub checked_feed_index: Option<u64>,
+    /// The last that a broker reported, while its topic is missing. It is not stored, because every heartbeat tries again.
+    pub creation_failure: Option<StreamsCreationFailure>,
     pub members: BTreeMap<String, Box<Member>>,
     /// Member ids by instance id.
     pub instances: BTreeMap<String, String>,

@@ -40,6 +40,10 @@ impl Layout {
         hash.0
     }
 
+    pub fn is_next_to_create(&self, name: &str) -> bool {
+        self.missing.iter().any(|topic| topic.name == name)
+    }
+
     fn derive(topology: &StreamsTopology, existing: impl Fn(&str) -> Option<i32>) -> Layout {
         Layout::try_derive(topology, existing)
             .unwrap_or_else(|problem| Layout { problem: Some(problem), ..Layout::default() })
@@ -61,7 +65,9 @@ impl Layout {
         let task_counts: Vec<i32> = subtopologies.iter().map(|one| most(one).unwrap_or(0)).collect();
         let task_count: i64 = task_counts.iter().map(|count| i64::from(*count)).sum();
         if task_count > TASKS_MAX {
-            return Err(mispartitioned(format!("the topics give {task_count} tasks, and the limit is {TASKS_MAX}")));
+            return Err(mispartitioned(format!(
+                "the topics give {task_count} tasks, and the limit is {TASKS_MAX}; use fewer partitions or split the application"
+            )));
         }
         for (subtopology, task_count) in subtopologies.iter().zip(&task_counts) {
             for changelog in &subtopology.changelogs {
@@ -86,7 +92,9 @@ impl Layout {
         if missing.is_empty() {
             return Ok(Layout { problem: None, task_counts, partition_counts, missing: Vec::new() });
         }
-        let detail = format!("internal topics are missing: {}", listed(missing.keys().copied().collect()));
+        let total: i64 = missing.values().map(|(_, count)| i64::from(*count)).sum();
+        let names = listed(missing.keys().copied().collect());
+        let detail = format!("internal topics are missing: {names} ({total} partition(s) in all)");
         Ok(Layout {
             problem: Some(status(Code::MissingInternalTopics, detail)),
             task_counts: Vec::new(),

@@ -129,6 +129,12 @@ impl Session {
         out: &mut Vec<Effect>,
     ) {
         let id = std::mem::take(&mut request.group_id);
+        if let Some(failure) = request.creation_failure.take() {
+            if let Some(live) = self.streams.live.get_mut(&id) {
+                live.group.note_creation_failure(failure);
+            }
+            return out.push(reply((ticket, StreamsHeartbeatResult::default())));
+        }
         self.streams.refresh(now, machine.state(), &id);
         let checked = limits::check_streams(machine.state(), &id, &request);
         let result = checked.and_then(|()| match self.streams.live.get_mut(&id) {

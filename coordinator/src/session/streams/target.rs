@@ -46,6 +46,7 @@ impl Group {
             return;
         }
         (self.layout, self.checked_feed_index) = (Layout::of(machine.state(), &self.topology), feed_index);
+        self.creation_failure.take_if(|failure| !self.layout.is_next_to_create(&failure.topic));
         if std::mem::replace(&mut self.header.tasks_hash, self.layout.hash()) == self.header.tasks_hash {
             return;
         }

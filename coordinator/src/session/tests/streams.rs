@@ -118,6 +118,28 @@ impl Leader {
 }
 
 #[test]
+fn a_description_has_the_cause_of_a_failed_creation_only_while_that_topic_is_missing() {
+    let mut leader = start();
+    leader.create_u(4);
+    let mut topology = topology();
+    topology.subtopologies[0].changelogs.push(StreamsTopic { name: "other".into(), ..Default::default() });
+    let epoch = leader.stream(StreamsHeartbeat { topology: Some(topology), ..beat("a", 0) }).member_epoch;
+    let report = |leader: &mut Leader| {
+        let creation_failure = Some(StreamsCreationFailure { topic: "log".into(), cause: "no room".into() });
+        leader.stream(StreamsHeartbeat { group_id: GROUP.into(), creation_failure, ..Default::default() });
+    };
+    let problem = |leader: &Leader| leader.streams_group().problem.unwrap().detail;
+    report(&mut leader);
+    assert_eq!(problem(&leader), "internal topics are missing: log, other (6 partition(s) in all); no room");
+    leader.create_internal("log", 4);
+    leader.stream(beat("a", epoch));
+    let without_cause = "internal topics are missing: other (2 partition(s) in all)";
+    assert_eq!(problem(&leader), without_cause);
+    report(&mut leader);
+    assert_eq!(problem(&leader), without_cause, "the report is late");
+}
+
+#[test]
 fn tasks_wait_for_their_topics_and_end_with_them() {
     let mut leader = start();
     let joined = leader.stream(beat("a", 0));
