@@ -68,7 +68,7 @@ fn requests_that_visit_every_segment_stay_within_the_limit() {
 
 #[test]
 fn partitions_that_cannot_be_hosted_are_refused_with_the_limit() {
-    let Some(node) = Node::own(&["broker.heartbeat.interval.ms=100"]) else { return };
+    let Some(node) = Node::own(&["broker.heartbeat.interval.ms=100", "num.partitions=41"]) else { return };
     let (mut conn, cli) = (node.conn(), Cli::at(node.addr()));
     node.limit_open_files(256);
     let topic =
@@ -79,6 +79,8 @@ fn partitions_that_cannot_be_hosted_are_refused_with_the_limit() {
     assert!(message.contains("limit of 256 open files allows 42"), "{message}");
     cli.ok("topic create narrow --partitions 2");
     assert_eq!(create_topic(&mut conn, "wide", 41, &[]).error_code, 37);
+    assert_eq!(metadata(&mut conn, 12, Some(&["on-demand"]), true).topics[0].error_code, 37);
+    until("the log has the cause", || node.log().contains("cannot host 41 more replicas"));
     append(&mut conn, "narrow", Batch::values(&["v"]).encode());
 }
 

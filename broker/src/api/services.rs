@@ -40,6 +40,8 @@ pub struct Services {
     pub(super) quota_buckets: SharedBuckets,
     pub(super) authorizer: Authorizer,
     pub(super) denial_limit: DenialLimit,
+    /// For topics that are refused on demand, which must not displace the denials of the audit log.
+    pub(super) creation_log_limit: DenialLimit,
     pub(crate) feed_lag: SharedFeedLag,
     pub groups: GroupCalls,
     pub(crate) queues: Queues,
@@ -93,6 +95,7 @@ impl Services {
             authorizer: Authorizer::new(&manager.config.properties),
             quota_buckets: SharedBuckets::new(&manager.config.properties),
             denial_limit: DenialLimit::default(),
+            creation_log_limit: DenialLimit::default(),
             feed_lag: SharedFeedLag::new(manager.config.properties.millis("metadata.max.lag.ms")),
             consumers: ConsumerCalls::new(Arc::clone(&manager.coordinators)),
             links: Arc::new(Links::new(Arc::clone(&manager))),

@@ -142,9 +142,17 @@ async fn create(services: &Services, missing: BTreeSet<&str>) -> BTreeMap<String
     match call.await {
         Ok(response) => {
             services.applied(response.index).await;
-            let codes = response.topics.into_iter().map(|topic| (topic.name, kafka_code(topic.error.as_ref())));
+            let code = |topic: &v1::CreatedTopic| kafka_code(topic.error.as_ref());
+            let mut refused = response.topics;
             // Somebody else was faster: as good as created.
-            codes.filter(|(_, code)| code.is_error() && *code != ErrorCode::TopicAlreadyExists).collect()
+            refused.retain(|topic| !matches!(code(topic), ErrorCode::None | ErrorCode::TopicAlreadyExists));
+            // The response has no field for the cause.
+            if let Some(v1::CreatedTopic { name, error: Some(error), .. }) = refused.first()
+                && services.creation_log_limit.admit(services.clock.mono()).is_some()
+            {
+                warn!(error = %error.message, count = refused.len(), first = %name, "topics could not be created on demand");
+            }
+            refused.iter().map(|topic| (topic.name.clone(), code(topic))).collect()
         }
         Err(error) => {
             warn!(%error, count = missing.len(), first = missing.first(), "topics could not be created on demand");

@@ -1,4 +1,4 @@
-//! The rate limit on denials in the audit log.
+//! The rate limit on the logging of denied and refused requests.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
