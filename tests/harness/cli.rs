@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -107,6 +108,20 @@ impl Cli {
         (ran.code != NOBODY_ANSWERS).then(|| parsed(line, &ran))
     }
 
+    /// Repeats the command until its result is wanted.
+    #[track_caller]
+    pub fn run_until(&self, line: &str, is_wanted: impl Fn(&Ran) -> bool) -> Ran {
+        let deadline = Instant::now() + DEADLINE;
+        loop {
+            let ran = self.run(line);
+            if is_wanted(&ran) {
+                return ran;
+            }
+            assert!(Instant::now() < deadline, "{line}: timed out at {ran:?}");
+            thread::sleep(Duration::from_millis(50));
+        }
+    }
+
     pub fn start(&self, line: &str) -> Running {
         self.start_with_env(line, &[])
     }
@@ -190,3 +205,4 @@ fn parsed(line: &str, ran: &Ran) -> Value {
 
 /// The exit code of verbs that reach nobody who could do it.
 const NOBODY_ANSWERS: i32 = 4;
+const DEADLINE: Duration = Duration::from_secs(180);

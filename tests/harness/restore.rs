@@ -7,11 +7,18 @@ use serde_json::Value;
 
 use crate::{Cli, unique};
 
-/// Until the bucket has partition 0 of each topic up to its offset, and a backup that is newer than this call. Returns the
-/// report of `cluster restore --from`.
+/// Until the cluster has committed the upload of partition 0 of each topic up to its offset, and the bucket has a backup that is
+/// newer than this call. Returns the report of `cluster restore --from`.
 pub fn await_restorable(cluster: &Cli, url: &str, ends: &[(&str, i64)]) -> Value {
     let marker = unique("marker");
     cluster.ok(&format!("topic create {marker}"));
+    // A restore also takes objects whose commit is still under way.
+    for (name, end) in ends {
+        cluster.run_until(&format!("topic describe {name} --format json"), |ran| {
+            let described: Value = serde_json::from_str(&ran.out).unwrap_or_default();
+            ran.code == 0 && described[0]["partitions"][0]["tier"]["uploaded_end_offset"].as_i64().unwrap_or(0) == *end
+        });
+    }
     let (cli, deadline) = (cluster.without_brokers(), Instant::now() + Duration::from_secs(180));
     loop {
         // Without --yes the command only reports.

@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
-use thalweg_tests::calls::{append, create_replicated_topic, list_offset, read_from, topic_id};
+use thalweg_tests::calls::{append, create_replicated_topic, list_offset, list_offset_at, read_from, topic_id};
 use thalweg_tests::{Batch, Cli, Cluster, Conn, Record};
 
 /// The tiered topic `t`, with a replica on every broker. Each of its batches holds one record of 1,000 bytes.
@@ -71,6 +71,11 @@ impl Tiered {
         until(&format!("the bucket holds exactly {offsets:?}"), || self.stored().into_iter().eq(offsets.clone()));
     }
 
+    /// ListOffsets reports the last offset that the head has committed (KIP-1005).
+    fn until_committed(&self, end: i64) {
+        until(&format!("the commit up to {end}"), || list_offset_at(&mut self.leader(), 9, "t", 0, -5).1 == end - 1);
+    }
+
     fn assert_readable(&self, offsets: std::ops::Range<i64>) {
         assert_eq!(self.log_start(), offsets.start);
         assert_eq!(read_from(&mut self.leader(), "t", offsets.start), offsets.map(value).collect::<Vec<_>>());
@@ -133,8 +138,7 @@ fn a_trim_survives_the_leader_and_empties_the_bucket_without_further_records() {
 fn an_object_that_was_never_committed_is_outranked_and_deleted() {
     let tiered = Tiered::start(2, &[]);
     tiered.write(0..1);
-    tiered.until_stored(0..1);
-    until("the commit", || list_offset_uploaded(&tiered) == 0);
+    tiered.until_committed(1);
     tiered.elect_next(2);
     // The first leader's PUT for the next commit arrives after the election.
     let newest = tiered.objects().pop().unwrap();
@@ -147,16 +151,11 @@ fn an_object_that_was_never_committed_is_outranked_and_deleted() {
     assert_eq!(tiered.stored(), [0]);
 }
 
-/// The last offset that the head has committed (KIP-1005).
-fn list_offset_uploaded(tiered: &Tiered) -> i64 {
-    thalweg_tests::calls::list_offset_at(&mut tiered.leader(), 9, "t", 0, -5).1
-}
-
 #[test]
 fn paused_uploads_resume_at_the_uploaded_end_and_switching_off_deletes_the_objects() {
     let tiered = Tiered::start(1, &[]);
     tiered.write(0..5);
-    tiered.until_stored(0..5);
+    tiered.until_committed(5);
     tiered.cli.ok("topic alter t --set remote.log.copy.disable=true");
     tiered.write(5..30);
     assert_eq!(tiered.stored(), [0, 1, 2, 3, 4]);
@@ -175,7 +174,7 @@ fn paused_uploads_resume_at_the_uploaded_end_and_switching_off_deletes_the_objec
 fn retention_passes_the_uploaded_end_while_uploads_are_paused() {
     let tiered = Tiered::start(1, &[]);
     tiered.write(0..5);
-    tiered.until_stored(0..5);
+    tiered.until_committed(5);
     tiered.cli.ok("topic alter t --set remote.log.copy.disable=true");
     tiered.write(5..10);
     tiered.cli.ok("topic alter t --set retention.ms=1");
