@@ -1,7 +1,7 @@
 //! Setting a bucket, its metadata backups, and the objects of deleted topics.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -9,17 +9,14 @@ use thalweg_tests::calls::{append, create_replicated_topic, create_topic, delete
 use thalweg_tests::node::free_addr;
 use thalweg_tests::{Batch, Cli, Cluster, Conn, Node};
 
+use super::fixture::objects_below;
+
 fn url(dir: &Path) -> String {
     format!("file://{}", dir.display())
 }
 
-fn files(dir: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
-}
-
 fn has_objects(bucket: &Path, folder: &str) -> bool {
-    !files(&bucket.join(folder)).is_empty()
+    !objects_below(&bucket.join(folder)).is_empty()
 }
 
 fn folder_of(conn: &mut Conn, topic: &str) -> String {
@@ -56,7 +53,7 @@ fn a_url_is_probed_and_can_change_only_to_a_copy_of_the_bucket() {
     fs::create_dir(&copy).unwrap();
     assert!(refusal(&cli, &url(&copy)).contains("copy all objects"));
     fs::create_dir_all(copy.join("owner")).unwrap();
-    for path in files(&bucket.join("owner")) {
+    for path in objects_below(&bucket.join("owner")) {
         fs::copy(&path, copy.join(path.strip_prefix(&bucket).unwrap())).unwrap();
     }
     cli.ok(&format!("cluster config set remote.storage.url={}", url(&copy)));

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -188,6 +189,21 @@ pub fn value(offset: i64) -> String {
 
 fn offsets_in(bytes: &[u8]) -> Vec<i64> {
     String::from_utf8_lossy(bytes).split("record ").skip(1).filter_map(|rest| rest.get(..5)?.parse().ok()).collect()
+}
+
+/// The objects below a folder of a `file://` bucket, in order. A writer's temporary file, `NAME#NUMBER`, is no object, and stays
+/// if its process ends.
+pub fn objects_below(folder: &Path) -> Vec<PathBuf> {
+    let mut objects = Vec::new();
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            objects.extend(objects_below(&entry.path()));
+        } else if !entry.file_name().to_string_lossy().contains('#') {
+            objects.push(entry.path());
+        }
+    }
+    objects.sort();
+    objects
 }
 
 #[track_caller]

@@ -1,7 +1,6 @@
 //! Consumers of records that are only in the bucket.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::DeleteRecordsRequest;
@@ -10,6 +9,8 @@ use tempfile::TempDir;
 use thalweg_tests::batch::{Batch, Record, now_ms, read_values};
 use thalweg_tests::calls::{Fetch, append, create_topic, list_offset, list_offset_at, read_from, topic_name};
 use thalweg_tests::{Conn, Node};
+
+use super::fixture::objects_below;
 
 /// Topics `tiered` and `twin` have the same records. The first 10 of `tiered` are no longer on the disk.
 struct Twins {
@@ -64,11 +65,6 @@ fn delete_records(conn: &mut Conn, topic: &str, offset: i64) {
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }
 
-fn files_below(dir: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    paths.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
-}
-
 #[test]
 fn records_and_timestamps_match_an_untiered_twin_across_trims() {
     let twins = Twins::start();
@@ -107,7 +103,7 @@ fn a_download_wakes_the_waiting_fetch() {
 #[test]
 fn missing_objects_are_error_56_and_leave_the_replica_in_service() {
     let twins = Twins::start();
-    let (mut conn, objects) = (twins.node.conn(), files_below(&twins.bucket.path().join("topics")));
+    let (mut conn, objects) = (twins.node.conn(), objects_below(&twins.bucket.path().join("topics")));
     let contents = Vec::from_iter(objects.iter().map(|path| fs::read(path).unwrap()));
     objects.iter().for_each(|path| fs::remove_file(path).unwrap());
     let fetch = Fetch { max_wait_ms: 600_000, ..Fetch::default() };

@@ -9,6 +9,8 @@ use tempfile::TempDir;
 use thalweg_tests::calls::{append, create_replicated_topic, list_offset, list_offset_at, read_from, topic_id};
 use thalweg_tests::{Batch, Cli, Cluster, Conn, Record};
 
+use super::fixture::objects_below;
+
 /// The tiered topic `t`, with a replica on every broker. Each of its batches holds one record of 1,000 bytes.
 struct Tiered {
     cluster: Cluster,
@@ -54,10 +56,7 @@ impl Tiered {
     }
 
     fn objects(&self) -> Vec<PathBuf> {
-        let mut paths: Vec<_> =
-            fs::read_dir(&self.folder).into_iter().flatten().flatten().map(|one| one.path()).collect();
-        paths.sort();
-        paths
+        objects_below(&self.folder)
     }
 
     /// The offsets of the records in all objects, committed or not.
