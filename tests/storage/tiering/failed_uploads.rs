@@ -30,6 +30,8 @@ fn uploads_without_a_reply_do_not_count_toward_retention_and_leave_no_objects() 
 fn a_trim_that_overtakes_an_upload_is_no_failure() {
     let s3 = S3::start();
     let tiered = Tiered::start(&s3, 1, &[]);
+    // A check of retention may still be reading the first object.
+    tiered.cli.ok("cluster config set remote.delete.delay.ms 3600000");
     tiered.write(0..1);
     tiered.until_uploaded(1);
     s3.set_faults(Faults { holds_puts: Some("topics/"), ..Faults::default() });

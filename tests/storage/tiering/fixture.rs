@@ -89,6 +89,9 @@ impl Tiered {
 
     pub fn until_evicted(&self, end: i64) {
         until(&format!("the leader's disk starts at {end}"), || self.listed_offset(-4) == end);
+        // Another thread renames the files afterwards.
+        let leader = self.cluster.until_led("t");
+        until("the evicted files are gone", || self.segments(leader).iter().all(|(base, _)| *base >= end));
     }
 
     pub fn until_uploaded(&self, end: i64) {
