@@ -122,6 +122,14 @@ impl Cli {
         }
     }
 
+    /// Repeats `partition elect --unclean` until it has elected a replica. The command also succeeds, without an election, while
+    /// a dead leader is not fenced yet.
+    #[track_caller]
+    pub fn elect_unclean(&self, words: &str) -> Ran {
+        let line = format!("partition elect --unclean --yes {words}");
+        self.run_until(&line, |ran| ran.code == 0 && ran.err.contains(" is led by broker "))
+    }
+
     pub fn start(&self, line: &str) -> Running {
         self.start_with_env(line, &[])
     }

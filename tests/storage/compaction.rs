@@ -285,7 +285,7 @@ fn after_an_unclean_election_a_follower_gets_back_the_values_that_it_had_removed
     assert_eq!(consume(&cli), "b=1 a=2");
     cluster.kill(0);
     cluster.restart(1);
-    until("broker 2 is elected", || cli.run("partition elect t:0 --unclean --yes").code == 0);
+    cli.elect_unclean("t:0");
     cluster.restart(0);
     cluster.until_in_sync("t", 2);
     lead(&cluster, &cli, 1);

@@ -227,7 +227,7 @@ fn after_an_unclean_election_returning_replicas_give_up_what_the_leader_lacks() 
     cluster.restart(2);
     let served = fs::File::open(cluster.log_dir(0).join(SEGMENT)).unwrap();
     let len = served.metadata().unwrap().len();
-    assert!(cli.ok("partition elect --unclean t --yes").out.contains("from offset 1 on is lost"));
+    assert!(cli.elect_unclean("t").out.contains("from offset 1 on is lost"));
     cluster.restart(0);
     cluster.restart(1);
     cluster.until_in_sync("t", 3);
@@ -300,9 +300,7 @@ fn with_every_copy_damaged_one_is_salvaged_and_the_others_are_kept() {
     fs::create_dir(&obstacle).unwrap();
     cli.ok("partition elect --unclean t --broker 1 --yes");
     until("health reports it", || cli.run("cluster health").out.contains("could not be rewritten"));
-    until("another can be elected", || {
-        cli.run("partition elect --unclean t --broker 2 --yes").err.contains("led by broker 2")
-    });
+    assert!(cli.elect_unclean("t --broker 2").err.contains("led by broker 2"));
 
     cluster.until_in_sync("t", 3);
     produce(&cli, "e");

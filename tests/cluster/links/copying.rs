@@ -142,7 +142,7 @@ fn an_unclean_election_at_the_source_fails_the_partition_and_its_records_stay() 
     pair.new.ok("link pause old");
     pair.source.kill(leader);
     pair.source.restart(1 - leader);
-    until(|| pair.old.run("partition elect t:0 --unclean --yes"), |ran| ran.code == 0);
+    pair.old.elect_unclean("t:0");
     assert_eq!((pair.write("t", &["other"]), pair.write("t", &["more"])), (1, 2));
     pair.new.ok("link resume old");
     pair.until_status("the source has other records at offset 1");

@@ -121,7 +121,7 @@ fn the_bucket_wins_an_unclean_election() {
     tiered.until_evicted(0, 20);
     tiered.cluster.kill(0);
     tiered.cluster.restart(1);
-    assert!(tiered.cli.ok("partition elect --unclean t:0 --yes").out.contains("does not count the bucket"));
+    assert!(tiered.cli.elect_unclean("t:0").out.contains("does not count the bucket"));
     tiered.produce(20..30);
     tiered.cluster.restart(0);
     tiered.cluster.until_in_sync("t", 2);

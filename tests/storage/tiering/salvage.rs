@@ -29,7 +29,7 @@ fn a_lost_partition_folder_costs_only_the_records_that_were_not_uploaded() {
     }
     cluster.restart(0);
     for topic in topics {
-        until("the election", || cli.run(&format!("partition elect --unclean {topic}:0 --yes")).code == 0);
+        cli.elect_unclean(topic);
         cli.ok(&format!("topic alter {topic} --set remote.log.copy.disable=false"));
         produce(&cli, topic, 20..30);
         until_uploaded(&cli, topic, 30);
@@ -58,7 +58,7 @@ fn a_salvaged_compacted_log_gets_the_records_of_its_backup_and_keeps_its_later_o
     fs::write(&segment, bytes).unwrap();
     fs::write(folder.join("thalweg.damaged"), b"").unwrap();
     cluster.restart(0);
-    until("the election", || cli.run("partition elect --unclean t:0 --yes").code == 0);
+    cli.elect_unclean("t");
     cli.ok("topic alter t --set remote.log.copy.disable=false");
     produce(&cli, "t", 30..40);
     until_uploaded(&cli, "t", 40);
