@@ -39,7 +39,9 @@ fn a_broker_that_is_far_behind_says_so_stops_serving_and_comes_back() {
     conn.expect_closed();
     let health = cli.run("cluster health --timeout 60");
     assert!(health.code == 1 && health.err.contains("serves no client"), "{}", health.err);
-    assert!(lag_seconds(http) >= 3 && log(&config).contains("older than metadata.max.lag.ms"));
+    wait_until("the lag is reported", || {
+        lag_seconds(http) >= 3 && log(&config).contains("older than metadata.max.lag.ms")
+    });
 
     is_frozen.store(false, Ordering::Relaxed);
     assert_eq!(creation.join().unwrap().error_code, 0);

@@ -25,6 +25,7 @@ fn start(brokers: usize, min_isr: usize, properties: &[&str]) -> (Cluster, Cli) 
     cli.ok(&format!("topic create t -p 1 -r {brokers} -c min.insync.replicas={min_isr}"));
     cluster.until_in_sync("t", brokers);
     cli.ok("partition transfer-leader t --to 1");
+    until("the first broker leads", || cluster.until_led("t") == 0);
     (cluster, cli)
 }
 

@@ -143,7 +143,9 @@ fn another_broker_finishes_the_promotion_of_a_killed_supervisor() {
 
     let mut target = pair.target.leader_conn("orders");
     assert_eq!(committed_offset(&mut target, "billing", "orders").0, 2);
-    let offset = append(&mut target, "orders", Batch::values(&["c"]).encode());
+    // The command ends when any broker has seen the promotion.
+    let write = || produce(&mut pair.target.leader_conn("orders"), "orders", Batch::values(&["c"]).encode());
+    let offset = until(write, |response| response.error_code == 0).base_offset;
     assert_eq!(read_from(&mut target, "orders", offset), ["c"]);
     assert_eq!(pair.new.ok("topic consume orders -e").out, "a\nb\nc\n");
 }
