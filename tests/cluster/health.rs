@@ -115,7 +115,7 @@ fn dead_voters_show_in_health_doctor_list_metrics_and_safe_to_restart() {
     assert!(refused.code == 1 && refused.err.contains("quorum"), "{refused:?}");
     trio.running[2] = None;
     remedy_for(&cli, &format!("coordinator 3 at {} does not respond", trio.grpc[2]));
-    assert_eq!(cli.json("coordinator list")["coordinators"][2]["state"], "unreachable");
+    assert_eq!(cli.json_when_answered("coordinator list")["coordinators"][2]["state"], "unreachable");
     until("the metric", || (0..2).any(|n| trio.page(n, "/metrics").contains("\nthalweg_coordinator_voters_silent 1")));
 
     trio.running[1] = None;

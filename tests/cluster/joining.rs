@@ -141,7 +141,7 @@ fn a_cluster_grows_from_one_node_by_tokens_and_outlives_that_node() {
     third.until_ready();
     // Any broker says who coordinates, and whichever coordinator is asked who leads.
     let through = Cli::at(&third.kafka);
-    let tokens = through.json("cluster token list");
+    let tokens = through.json_when_answered("cluster token list");
     let joined: Vec<_> = tokens.as_array().expect("a list").iter().map(|token| &token["joined"]).collect();
     assert_eq!(joined, [1, 1]);
     until("three voters", || voters(&through) == 3);
@@ -161,7 +161,7 @@ fn a_cluster_grows_from_one_node_by_tokens_and_outlives_that_node() {
     third.start("");
     until("the third's return", || in_sync(&cli, "t") == 2);
     numbers.finish();
-    let upgrade = Cli::at(&second.kafka).json("cluster upgrade status");
+    let upgrade = Cli::at(&second.kafka).json_when_answered("cluster upgrade status");
     assert!(upgrade["nodes"].as_array().is_some_and(|nodes| nodes.len() == 6), "{upgrade}");
 }
 

@@ -34,7 +34,7 @@ fn the_leading_founder_is_removed(shape: Shape, refusal: &str) {
     nodes.start(1);
     let last_line = nodes.await_exit(1);
     assert!(["was removed", refusal].iter().any(|text| last_line.contains(text)), "{last_line}");
-    assert_eq!(column(&cli.json("coordinator list")["coordinators"], "id"), json!([2, 3]));
+    assert_eq!(column(&cli.json_when_answered("coordinator list")["coordinators"], "id"), json!([2, 3]));
     assert_eq!(column(&cli.json("broker list"), "replicas"), json!([1, 1, 1]));
     assert_eq!(nodes.read("t -G g"), "b\n");
 }
@@ -92,7 +92,7 @@ fn dead_and_running_nodes_leave_a_static_cluster_together() {
     for id in [2, 4] {
         assert!(nodes.await_exit(id).contains("was removed"), "{}", nodes.log(id));
     }
-    assert_eq!(column(&cli.json("coordinator list")["coordinators"], "id"), json!([1]));
+    assert_eq!(column(&cli.json_when_answered("coordinator list")["coordinators"], "id"), json!([1]));
     assert_eq!(nodes.partition("t")["replicas"], json!([1]));
     assert_eq!(nodes.read("t"), "a\nb\n");
     cli.ok("cluster health");

@@ -105,7 +105,21 @@ impl Cli {
     /// As [`Cli::json`]; `None` if nobody answers who could, as during an election: for those who ask again.
     pub fn json_if_answered(&self, line: &str) -> Option<Value> {
         let ran = self.run(&format!("{line} --format json"));
-        (ran.code != NOBODY_ANSWERS).then(|| parsed(line, &ran))
+        ran.is_answered().then(|| parsed(line, &ran))
+    }
+
+    /// As [`Cli::ok`], repeated while no coordinator leads. A leader that stalls for a second causes an election.
+    #[track_caller]
+    pub fn ok_when_answered(&self, line: &str) -> Ran {
+        let ran = self.run_until(line, Ran::is_answered);
+        assert_eq!(ran.code, 0, "{line}: {ran:?}");
+        ran
+    }
+
+    /// As [`Cli::json`], repeated while no coordinator leads.
+    #[track_caller]
+    pub fn json_when_answered(&self, line: &str) -> Value {
+        parsed(line, &self.ok_when_answered(&format!("{line} --format json")))
     }
 
     /// Repeats the command until its result is wanted.
@@ -156,6 +170,13 @@ impl Cli {
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
+    }
+}
+
+impl Ran {
+    /// False if the command reached nobody who could carry it out, as during an election.
+    pub fn is_answered(&self) -> bool {
+        self.code != NOBODY_ANSWERS
     }
 }
 

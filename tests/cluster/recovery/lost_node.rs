@@ -35,8 +35,8 @@ fn each_rejoins(shape: Shape, lost: &[usize]) {
         nodes.until("a topic on four brokers", |_| cli.run("topic create wide -r 4 --if-not-exists").code == 0);
         cli.ok_with("topic produce wide", b"w\n");
     }
-    for token in nodes.json("cluster token list").as_array().unwrap() {
-        cli.ok(&format!("cluster token revoke {}", token["id"].as_str().unwrap()));
+    for token in cli.json_when_answered("cluster token list").as_array().unwrap() {
+        cli.ok_when_answered(&format!("cluster token revoke {}", token["id"].as_str().unwrap()));
     }
     for &id in lost {
         wipe(&mut nodes, id);

@@ -82,7 +82,7 @@ fn a_restore_keeps_what_is_newer_than_the_backup_and_repeats_no_number() {
     cli.ok("user create alice");
     cli.ok("quota set --user alice --produce 1MiB");
     let acls = cli.json("acl add --principal alice --producer --topic t");
-    cli.ok(&format!("cluster backup {backup}"));
+    cli.ok_when_answered(&format!("cluster backup {backup}"));
     assert_eq!(fs::metadata(&backup).unwrap().permissions().mode() & 0o777, 0o600);
     assert_eq!(cli.run(&format!("cluster backup {backup}")).code, 2, "a file is not replaced without confirmation");
 

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::{env, fs};
 
 use thalweg_tests::cli::Ran;
+use thalweg_tests::link::until;
 use thalweg_tests::node::binary;
 
 use crate::recovery::nodes::Nodes;
@@ -56,9 +57,10 @@ impl Section {
         if ran.err.contains("add --yes") { shell(nodes, &format!("{line} --yes")) } else { ran }
     }
 
+    /// Repeats the command while no coordinator leads.
     #[track_caller]
     pub fn ok(&self, nodes: &Nodes, words: &str) -> Ran {
-        let ran = self.run(nodes, words);
+        let ran = until(|| self.run(nodes, words), Ran::is_answered);
         assert_eq!(ran.code, 0, "{words}: {ran:?}");
         ran
     }

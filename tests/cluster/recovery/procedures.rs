@@ -229,9 +229,8 @@ fn without_brokers(page: &mut Section, nodes: &mut Nodes) {
 }
 
 fn only_catalogs(page: &mut Section, nodes: &mut Nodes) {
-    let level = |nodes: &Nodes| {
-        nodes.json(&format!("cluster upgrade status --coordinators {}", nodes.grpc[&1]))["level"].clone()
-    };
+    let status = format!("cluster upgrade status --coordinators {}", nodes.grpc[&1]);
+    let level = |nodes: &Nodes| nodes.cli().json_when_answered(&status)["level"].clone();
     let before = level(nodes);
     assert!(before.as_u64() > Some(9));
     nodes.cli().ok("group alter workers --set share.auto.offset.reset=earliest");
@@ -250,12 +249,12 @@ fn only_catalogs(page: &mut Section, nodes: &mut Nodes) {
 
     nodes.settings = vec!["allow.everyone.if.no.acl.found=true"];
     recover(nodes);
-    nodes.until("a level without users", |nodes| level(nodes) == 9);
+    nodes.until("a level without users", |nodes| nodes.json(&status)["level"] == 9);
     nodes.settings.clear();
     ALL.into_iter().for_each(|id| nodes.kill(id));
     ALL.into_iter().for_each(|id| nodes.start(id));
     page.until(nodes, "finalize", 0);
-    nodes.until("the former level", |nodes| level(nodes) == before);
+    nodes.until("the former level", |nodes| nodes.json(&status)["level"] == before);
 }
 
 fn restore(page: &mut Section, nodes: &mut Nodes) {
