@@ -30,7 +30,7 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) {
 /// replica, are certainly killed in the middle; compare what a client wrote with what is there and with every replica's bytes.
 #[test]
 fn a_move_ends_by_itself_when_both_leaders_and_the_target_die_in_the_middle() {
-    let properties = ["broker.session.timeout.ms = 3000", "broker.heartbeat.interval.ms = 300"];
+    let properties = ["broker.heartbeat.interval.ms = 300"];
     let mut cluster = Cluster::start_with(3, 4, &properties);
     let cli = Cli::at(&cluster.addrs());
     let topic = unique("t");
@@ -194,7 +194,7 @@ fn shares(cli: &Cli, topics: &str) -> std::collections::BTreeMap<i64, usize> {
 /// paused when the plan begins and then killed, so that both certainly die before its end.
 #[test]
 fn a_cluster_grows_and_shrinks_by_plans_that_end_by_themselves() {
-    let properties = ["broker.session.timeout.ms = 3000", "broker.heartbeat.interval.ms = 300"];
+    let properties = ["broker.heartbeat.interval.ms = 300"];
     let mut cluster = Cluster::start_with(3, 5, &properties);
     let cli = Cli::at(&cluster.addrs());
     cli.ok("broker cordon 4");
@@ -271,7 +271,7 @@ fn a_cluster_grows_and_shrinks_by_plans_that_end_by_themselves() {
 /// causes are on record.
 #[test]
 fn replicas_follow_a_broker_that_stays_down_and_returns() {
-    let properties = ["broker.session.timeout.ms = 3000", "broker.heartbeat.interval.ms = 300"];
+    let properties = ["broker.heartbeat.interval.ms = 300"];
     let mut cluster = Cluster::start_with(1, 3, &properties);
     let cli = Cli::at(&cluster.addrs());
     let topic = unique("t");

@@ -16,7 +16,7 @@ fn topic(cluster: &Cluster) -> String {
 /// order; compare the segments.
 #[test]
 fn an_unmodified_client_loses_and_doubles_nothing_while_brokers_die_and_stop() {
-    let mut cluster = Cluster::start(3, &["broker.session.timeout.ms = 3000", "broker.heartbeat.interval.ms = 300"]);
+    let mut cluster = Cluster::start(3, &["broker.heartbeat.interval.ms = 300"]);
     let topic = topic(&cluster);
     let Some(mut numbers) = Numbers::start(&cluster.addrs(), &topic) else { return };
     numbers.write_some();
