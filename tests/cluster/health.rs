@@ -4,7 +4,6 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use rustix::process::Signal;
 use serde_json::Value;
 use thalweg_tests::cli::Running;
 use thalweg_tests::node::free_addr;
@@ -110,7 +109,7 @@ fn dead_voters_show_in_health_doctor_list_metrics_and_safe_to_restart() {
     until("coordinator 1 leads", || cli.run("coordinator transfer 1").err.contains("coordinator 1 leads"));
     until("a safe restart", || cli.run("broker safe-to-restart 1").code == 0);
 
-    trio.running[2].as_ref().unwrap().signal(Signal::STOP);
+    trio.running[2].as_ref().unwrap().pause();
     let refused = cli.run("broker safe-to-restart 1");
     assert!(refused.code == 1 && refused.err.contains("quorum"), "{refused:?}");
     trio.running[2] = None;

@@ -167,6 +167,8 @@ fn no_node_of_three_expires_anything_by_its_own_clock_or_by_a_shared_one() {
     for n in 0..3 {
         nodes.set_clock(n, "+30d");
         nodes.until_reported(&format!("the clock of broker {} is ", n + 1));
+        // The node tells the coordinators in its next round.
+        nodes.cli.run_until("cluster accept-clocks", |ran| ran.err.contains("correct the wrong clock first"));
         assert_eq!(nodes.cli.run("cluster accept-clocks --yes").code, 1);
         nodes.after_retention(&format!("short-{n}"));
         nodes.set_clock(n, "+0");
