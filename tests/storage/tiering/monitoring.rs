@@ -116,5 +116,5 @@ fn health_names_a_missing_object_until_it_is_back() {
     assert_eq!(tiered.metric(r#"thalweg_tier_partitions_failing{activity="read"}"#), Some(1));
 
     fs::write(&oldest, content).unwrap();
-    until("a good check", || fetch().error_code == 0 && tiered.health().contains("the bucket works"));
+    until("a good check", || fetch().error_code == 0 && tiered.cli.run("cluster health").code == 0);
 }

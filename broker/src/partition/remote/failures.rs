@@ -42,6 +42,11 @@ impl Item {
         Item { folder, end_offset: entry.end_offset, rank: rank(entry.id.unwrap_or_default()), chunk }
     }
 
+    /// A repair lists a lost object with only the offsets that the disk lacks (S14).
+    fn shortens(self, other: Item) -> bool {
+        self.rank == other.rank && self.end_offset < other.end_offset
+    }
+
     fn all_of(folder: PartitionFolder) -> RangeInclusive<Item> {
         let bound = |end_offset| Item { folder, end_offset, rank: Rank::default(), chunk: None };
         bound(i64::MIN)..=bound(i64::MAX)
@@ -78,12 +83,14 @@ impl Failures {
             warn!(tp = %partition.tp(), error = %failure.error, "records cannot be read from the bucket");
         }
         self.0.insert(item, failure);
+        self.clear(Item::all_of(item.folder), |other, _| item.shortens(*other));
         self.report(item.folder, &origin.partition);
     }
 
     /// Also shows that the bucket is available again.
     pub fn succeeded(&mut self, item: Item) {
-        self.clear(Item::all_of(item.folder), |other, failure| *other == item || !failure.is_damage());
+        let is_read = |other: Item| (other.rank, other.chunk) == (item.rank, item.chunk) || item.shortens(other);
+        self.clear(Item::all_of(item.folder), |other, failure| is_read(*other) || !failure.is_damage());
     }
 
     /// The object that replaces a lost one has the same end (S14).
@@ -122,3 +129,31 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const DAMAGE_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// After the last attempt. It exceeds the time that a request to the bucket may take.
 const OUTAGE_KEPT: Duration = Duration::from_secs(300);
+
+#[cfg(test)]
+mod tests {
+    use thalweg_model::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    #[test]
+    fn a_lost_object_that_a_repair_has_shortened_leaves_no_failure_behind() {
+        let folder = PartitionFolder::new(TopicId([1; 16]), PartitionIndex(0));
+        let missing = || BucketError::Missing { key: "lost".to_owned() };
+        let origin = Origin { bucket: Err(missing()), folder, partition: Weak::new() };
+        let [whole, shortened] =
+            [3, 2].map(|end_offset| Item::new(folder, &ObjectEntry { end_offset, ..ObjectEntry::default() }, None));
+        let failed = |items: [Item; 2]| {
+            let mut failures = Failures::default();
+            items.into_iter().for_each(|item| failures.failed(MonoTime(0), &origin, item, missing()));
+            failures
+        };
+        // A trim to the shortened end then ends the failure.
+        assert_eq!(Vec::from_iter(failed([whole, shortened]).0.into_keys()), [shortened]);
+        for put_back in [whole, shortened] {
+            let mut failures = failed([shortened, whole]);
+            failures.succeeded(put_back);
+            assert!(failures.is_empty());
+        }
+    }
+}
