@@ -176,13 +176,16 @@ class Permissions(unittest.TestCase):
         self.addCleanup(node.kill)
         common = ["--coordinator-listen", node.grpc, "--set", "super.users=User:ANONYMOUS;User:admin"]
         node.start(*common, "--listen", node.kafka, "--schema-registry", address).wait()
-        ids = [register(address, f"{name}-value", record_of(*FIELDS, name=name)) for name in ["public", "secret"]]
+        reference = {"name": "secret", "subject": "secret-value", "version": 1}
+        register(address, "secret-value", record_of(*FIELDS, name="secret"))
+        public = register(address, "public-value", record_of(*FIELDS, name="public"), references=[reference])
+        ids = [public, register(address, "secret-value", record_of(FIELDS[0], {**FIELDS[1], "default": ""}, name="secret"))]
         write(node, "public", [framed(one, avro(1, "x")) for one in ids])
-        for user in ["admin", "alice"]:
-            node.cli("user", "create", user, "--password-stdin", stdin="password")
+        node.cli("user", "create", "admin", "--password-stdin", stdin="password")
         common += ["--listen", f"PLAINTEXT://{node.kafka},SASL_PLAINTEXT://{node.secured}", "--set", "authorizer.enable=true"]
         for flags in [[], ["--console-schema-registry", outside.url]]:
             node.stop().start(*common, *flags).wait()
+            node.cli("user", "create", "alice", "--password-stdin", stdin="password")
             node.cli(*"acl add --principal alice --topic public --operation read --operation write".split())
             tokens = (node.api("login", {"user": user, "password": "password"})["data"]["token"] for user in ["admin", "alice"])
             admin, alice = ({"Authorization": f"Bearer {token}"} for token in tokens)
@@ -196,6 +199,24 @@ class Permissions(unittest.TestCase):
             if not flags:
                 for user, expected in [(admin, [True, True]), (alice, [True, False])]:
                     self.assertEqual([bool(value["schema"]["json"]) for value in values(consume(node, "public", user))], expected)
+                for user, may_read in [(admin, True), (alice, False)]:
+                    with self.subTest(may_read=may_read):
+                        found = node.api("schema/subject", headers=user, subject="public-value")["data"]
+                        self.assertEqual(found["references"], [{**reference, "may_read": may_read}])
+                self.check_that_alice_gets_no_link_to_the_secret(node)
+            node.cli("user", "delete", "alice", "--yes")
+            refusal = until(lambda alice=alice: {node.status("schema/subjects", headers=alice)} - {200})
+            self.assertEqual((refusal, node.status("topic/list", headers=alice)), ({401}, 401))
+
+    def check_that_alice_gets_no_link_to_the_secret(self, node):
+        page = shared_browser()
+        page.open(node, "schemas", "public-value")
+        page.type(user="alice", password="password" + Keys.ENTER)
+        page.see("secret-value")
+        with self.subTest("links"):
+            self.assertEqual(page.text("a[href*=secret]"), "")
+        page.press("Log out")
+        page.see("Log in as a Kafka user")
 
 
 class OutsideRegistry(unittest.TestCase):

@@ -64,6 +64,7 @@ pub struct LocalSchemas {
 }
 
 /// The permissions of a user at an address. The user is `None` on a console without a login.
+/// An error for a user means that the user was deleted.
 pub type CallerOf = Arc<dyn Fn(Option<&str>, IpAddr) -> std::result::Result<Caller, String> + Send + Sync>;
 
 struct Console {

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use axum::http::StatusCode;
 use thalweg_schema_registry::client::{Client, Resolver};
 use thalweg_schema_registry::{Caller, Operation};
 
@@ -63,7 +64,8 @@ impl Schemas {
         let local = self.settings.schemas.as_ref();
         let local =
             local.ok_or_else(|| ApiError::unavailable("this node has no schemas; open the console of a broker"))?;
-        let caller = (local.caller)(self.user.as_deref(), self.peer).map_err(ApiError::unavailable)?;
+        let status = if self.user.is_some() { StatusCode::UNAUTHORIZED } else { StatusCode::SERVICE_UNAVAILABLE };
+        let caller = (local.caller)(self.user.as_deref(), self.peer).map_err(|reason| ApiError::new(status, reason))?;
         let client = match &self.settings.outside_registry {
             Some(outside) => outside.client.clone(),
             None => Client::local(&local.registry, Arc::clone(&caller)),

@@ -95,7 +95,7 @@ interface Routes {
   "schema/subjects": { subjects: SubjectSummary[]; matching: number; total: number };
   "schema/subject": {
     topic: string | null; versions: number[]; compatibility: string | null; version: number; id: number; type: string; text: string;
-    references: { name: string; subject: string; version: number }[];
+    references: { name: string; subject: string; version: number; may_read: boolean }[];
   };
   "schema/diff": { hunks: DiffLine[][] };
   "group/list": { group: string; state: string; type: string; members?: number; lag?: Int64 | null; time_lag_ms?: number | null }[];

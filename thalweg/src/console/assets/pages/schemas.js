@@ -75,7 +75,7 @@ function details(subject, version) {
       }),
       new Table({ none: "" }).show(data.references, [
         { name: "Reference", show: (row) => row.name, className: "mono" },
-        { name: "Subject", show: (row) => versionLink(row.subject, row.version) },
+        { name: "Subject", show: (row) => (row.may_read ? versionLink(row.subject, row.version) : [row.subject, " ", muted("no permission")]) },
         { name: "Version", show: (row) => row.version, className: "figure" },
       ]),
       h("div", "padded", h("pre", { tabIndex: 0, ariaLabel: "Schema text" }, data.text)),

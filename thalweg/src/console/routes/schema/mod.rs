@@ -5,7 +5,7 @@ mod text;
 use futures_util::{StreamExt, stream};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use thalweg_schema_registry::client::{self, Client, Version};
+use thalweg_schema_registry::client::{self, Client, Reference, Version};
 
 use self::text::{differences, readable};
 use crate::admin::Notes;
@@ -97,6 +97,11 @@ pub async fn subject(call: &mut Call) -> Result<Reply> {
     {
         topic = None;
     }
+    let (_, may_read) = call.schemas.client_with_filter()?;
+    let references = found.definition.references.iter().map(|reference| {
+        let Reference { name, subject, version, .. } = reference;
+        json!({ "name": name, "subject": subject, "version": version, "may_read": may_read(subject) })
+    });
     let data = json!({
         "subject": subject,
         "topic": topic,
@@ -105,7 +110,7 @@ pub async fn subject(call: &mut Call) -> Result<Reply> {
         "version": found.version,
         "id": found.id,
         "type": found.definition.format,
-        "references": found.definition.references,
+        "references": references.collect::<Vec<_>>(),
         "text": readable(&found.definition)?,
     });
     let mut line = call.schema_command("schema/get", Some(&subject));
