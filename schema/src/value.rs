@@ -25,7 +25,7 @@ pub enum Value<'a> {
     Time(i64),
     /// Units since 1970-01-01T00:00.
     Timestamp {
-        count: i64,
+        count: i128,
         unit: TimeUnit,
         is_utc: bool,
     },
@@ -108,5 +108,15 @@ pub struct Field {
 impl Field {
     pub fn new(name: impl Into<String>, kind: Type) -> Field {
         Field { name: name.into(), kind, aliases: Vec::new(), number: None, default: Value::Null }
+    }
+}
+
+impl TimeUnit {
+    pub(crate) fn nanoseconds(self) -> i128 {
+        match self {
+            TimeUnit::Millis => 1_000_000,
+            TimeUnit::Micros => 1_000,
+            TimeUnit::Nanos => 1,
+        }
     }
 }

@@ -153,11 +153,11 @@ def avro(node, context):
         "opens": None, "local": None, "nanos": None, "either": None, "Code_2": None,
     }
     same = {"number": 2**63 - 1, "weight": float("-inf"), "price": Decimal("9" * 26 + ".9999"), "at": ANCIENT, "items": [],
-            "state": "PAID", "opens": time(23, 59, 59, 999000), "local": datetime(2026, 1, 31, 1, 2, 3, 4), "nanos": 2**60 + 1}
+            "state": "PAID", "opens": time(23, 59, 59, 999000), "local": datetime(2026, 1, 31, 1, 2, 3, 4)}
     labels = {"größe": Decimal("0.001"), "": Decimal("-5")}
-    yield write(second, same | {"code": "x", "labels": labels, "either": b"\xff", "Code": Decimal("-99.9")}), same | {
+    yield write(second, same | {"nanos": -1, "code": "x", "labels": labels, "either": b"\xff", "Code": Decimal("-99.9")}), same | {
         "code": '"x"', "gone": None, "labels": list(labels.items()), "either": {"boolean": None, "bytes": b"\xff"},
-        "Code_2": Decimal("-99.9"),
+        "Code_2": Decimal("-99.9"), "nanos": {"time": datetime(1969, 12, 31, 23, 59, 59, 999999, tzinfo=UTC), "extra_nanos": 999},
     }
 
 
@@ -188,8 +188,12 @@ def protobuf(node, context):
     values = {"number": -(2**63), "serial": 2**64 - 1}
     second = [field("number", 1, "INT64"), field("serial", 6, "UINT64")]
     yield write(second, at={"seconds": 1_769_860_800, "nanos": 123_456_789}, stock={"a": 2**32 - 1}, **values), values | {
-        "gone": None, "items": [], "at": 1_769_860_800_123_456_789, "stock": [("a", 2**32 - 1)],
+        "gone": None, "items": [], "at": {"time": NOON.replace(microsecond=123456), "extra_nanos": 789}, "stock": [("a", 2**32 - 1)],
     }
+    for seconds, nanos, moment in [(-62_135_596_800, 0, datetime.min), (253_402_300_799, 999_999_999, datetime.max)]:
+        yield write(second, at={"seconds": seconds, "nanos": nanos}, **values), values | {
+            "gone": None, "items": [], "at": {"time": moment.replace(tzinfo=UTC), "extra_nanos": nanos % 1_000}, "stock": [],
+        }
 
 
 def json_schema(node, context):

@@ -218,7 +218,9 @@ fn integer(count: i64, temporal: Option<Temporal>) -> Value<'static> {
         // A date and a time in milliseconds are ints, so neither overflows.
         Some(Temporal::Date) => Value::Date(count as i32),
         Some(Temporal::Time(unit)) => Value::Time(count * (unit.nanoseconds() / 1_000)),
-        Some(Temporal::Timestamp { unit, is_utc }) => Value::Timestamp { count, unit: unit.public(), is_utc },
+        Some(Temporal::Timestamp { unit, is_utc }) => {
+            Value::Timestamp { count: count.into(), unit: unit.public(), is_utc }
+        }
     }
 }
 

@@ -43,11 +43,9 @@ impl Values {
         match leaf {
             Leaf::Bool => Values::Bool(Vec::new()),
             Leaf::Int32 | Leaf::Date | Leaf::Decimal { precision: ..=9, .. } => Values::Int32(Vec::new()),
-            Leaf::Int64
-            | Leaf::Time
-            | Leaf::Timestamp { .. }
-            | Leaf::Nanos { .. }
-            | Leaf::Decimal { precision: 10..=18, .. } => Values::Int64(Vec::new()),
+            Leaf::Int64 | Leaf::Time | Leaf::Timestamp { .. } | Leaf::Decimal { precision: 10..=18, .. } => {
+                Values::Int64(Vec::new())
+            }
             Leaf::Decimal { .. } => Values::Int128(Vec::new()),
             Leaf::Float => Values::Float(Vec::new()),
             Leaf::Double => Values::Double(Vec::new()),
@@ -111,10 +109,7 @@ impl Chunk {
             (Values::Int64(values), Leaf::Time, Value::Time(micros @ 0..DAY_MICROS)) => values.push(*micros),
             (_, Leaf::Time, Value::Time(_)) => return Err("a time of day is not within 24 hours"),
             (Values::Int64(values), Leaf::Timestamp { .. }, Value::Timestamp { count, unit, .. }) => {
-                values.push(in_unit(*count, *unit, TimeUnit::Micros)?);
-            }
-            (Values::Int64(values), Leaf::Nanos { .. }, Value::Timestamp { count, unit, .. }) => {
-                values.push(in_unit(*count, *unit, TimeUnit::Nanos)?);
+                values.push(micros(*count, *unit)?);
             }
             (values, Leaf::Decimal { precision, scale }, _) => match (values, unscaled(value, precision, scale)?) {
                 (Values::Int32(values), number) => values.push(narrow(number)?),
@@ -153,14 +148,13 @@ fn narrow<T: TryFrom<i128>>(number: i128) -> Result<T, Misfit> {
     T::try_from(number).map_err(|_| "a number is too large for its column")
 }
 
-fn in_unit(count: i64, from: TimeUnit, to: TimeUnit) -> Result<i64, Misfit> {
-    let factor = match (from, to) {
-        _ if from == to => 1,
-        (TimeUnit::Millis, TimeUnit::Micros) | (TimeUnit::Micros, TimeUnit::Nanos) => 1_000,
-        (TimeUnit::Millis, TimeUnit::Nanos) => 1_000_000,
-        _ => return Err(WRONG_TYPE),
+fn micros(count: i128, unit: TimeUnit) -> Result<i64, Misfit> {
+    let micros = match unit {
+        TimeUnit::Millis => count.saturating_mul(1_000),
+        TimeUnit::Micros => count,
+        TimeUnit::Nanos => return Err(WRONG_TYPE),
     };
-    count.checked_mul(factor).ok_or("a timestamp is outside the range of its column")
+    i64::try_from(micros).map_err(|_| "a timestamp is outside the range of its column")
 }
 
 fn unscaled(value: &Value<'_>, precision: u32, scale: u32) -> Result<i128, Misfit> {

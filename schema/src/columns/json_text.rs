@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::chunk::{Misfit, WRONG_TYPE};
 use super::shred::{ROW_BYTES_MAX, TOO_LARGE};
-use crate::{TimeUnit, Type, Value};
+use crate::{Type, Value};
 
 /// Bytes become base64. Decimals, times and numbers that are not finite become strings.
 pub(super) fn write(out: &mut Vec<u8>, kind: &Type, value: &Value<'_>) -> Result<(), Misfit> {
@@ -30,12 +30,8 @@ pub(super) fn write(out: &mut Vec<u8>, kind: &Type, value: &Value<'_>) -> Result
             _ => Err(OUT_OF_RANGE),
         },
         (Value::Timestamp { count, unit, is_utc }, _) => {
-            let unit_nanos = match unit {
-                TimeUnit::Millis => 1_000_000,
-                TimeUnit::Micros => 1_000,
-                TimeUnit::Nanos => 1,
-            };
-            scalar(out, &format!("{}{}", civil(i128::from(*count) * unit_nanos)?, if *is_utc { "Z" } else { "" }))
+            let nanos = count.saturating_mul(unit.nanoseconds());
+            scalar(out, &format!("{}{}", civil(nanos)?, if *is_utc { "Z" } else { "" }))
         }
         (Value::Json(text), _) => {
             out.extend_from_slice(text.as_bytes());

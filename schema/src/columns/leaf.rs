@@ -1,6 +1,6 @@
 //! The types of leaf columns, and the narrowest one that holds the values of several types exactly.
 
-use crate::{TimeUnit, Type};
+use crate::Type;
 
 /// The types that both DuckDB and version 2 of Iceberg read exactly. Closed, because a writer must handle every variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,10 +22,6 @@ pub enum Leaf {
     Time,
     /// Microseconds.
     Timestamp {
-        is_utc: bool,
-    },
-    /// A timestamp in nanoseconds. Readers get a plain integer, because they would round or refuse a timestamp.
-    Nanos {
         is_utc: bool,
     },
     /// JSON text.
@@ -51,8 +47,7 @@ impl Leaf {
             Type::Decimal { precision, scale } => Leaf::decimal(precision.saturating_sub(scale), scale),
             Type::Date => Leaf::Date,
             Type::Time => Leaf::Time,
-            Type::Timestamp { unit: TimeUnit::Millis | TimeUnit::Micros, is_utc } => Leaf::Timestamp { is_utc },
-            Type::Timestamp { unit: TimeUnit::Nanos, is_utc } => Leaf::Nanos { is_utc },
+            Type::Timestamp { is_utc, .. } => Leaf::Timestamp { is_utc },
             Type::Null | Type::List(_) | Type::Map(_) | Type::Record(_) | Type::Json => Leaf::Json,
         }
     }
@@ -63,12 +58,6 @@ impl Leaf {
             (Leaf::Int32 | Leaf::Int64, Leaf::Int32 | Leaf::Int64) => Leaf::Int64,
             (Leaf::Int32 | Leaf::Float | Leaf::Double, Leaf::Int32 | Leaf::Float | Leaf::Double) => Leaf::Double,
             (Leaf::String | Leaf::Bytes, Leaf::String | Leaf::Bytes) => Leaf::Bytes,
-            (Leaf::Timestamp { is_utc }, Leaf::Nanos { is_utc: other })
-            | (Leaf::Nanos { is_utc }, Leaf::Timestamp { is_utc: other })
-                if is_utc == other =>
-            {
-                Leaf::Nanos { is_utc }
-            }
             _ => match self.digits().zip(other.digits()) {
                 Some((a, b)) => Leaf::decimal(a.0.max(b.0), a.1.max(b.1)),
                 None => Leaf::Json,

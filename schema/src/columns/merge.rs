@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::chunk::Chunk;
 use super::matching::{column_names, histories};
 use super::{Column, Leaf, Shape};
-use crate::{Field, Type, Value};
+use crate::{Field, TimeUnit, Type, Value};
 
 /// How a value of one version fills a part of the merged shape.
 #[derive(Clone, Debug)]
@@ -20,6 +20,8 @@ pub(super) enum Action {
     /// The version has no value here.
     Null,
     Convert,
+    /// The first leaf gets the whole microseconds of a timestamp, and the second the remaining nanoseconds.
+    SplitTimestamp,
     /// The version's type supplies the names of fields.
     WriteJson(Box<Type>),
     List(Box<Plan>),
@@ -120,6 +122,14 @@ impl Merger {
 
     fn leaf(&mut self, types: &[&Type], depth: Depth) -> (Shape, Vec<Action>) {
         let leaf = Leaf::holding(types);
+        let has_nanos = |kind: &&Type| matches!(kind, Type::Timestamp { unit: TimeUnit::Nanos, .. });
+        // PyIceberg refuses Parquet's timestamp in nanoseconds, which also ends in the year 2262.
+        if leaf != Leaf::Json && types.iter().any(has_nanos) {
+            let parts = [("time", leaf), ("extra_nanos", Leaf::Int32)];
+            self.chunks.extend(parts.map(|(_, leaf)| Chunk::new(leaf, depth.definition + 2, depth.is_repeated)));
+            let columns = parts.map(|(name, leaf)| Column { name: name.to_owned(), shape: Shape::Leaf(leaf) });
+            return (Shape::Struct(columns.into()), vec![Action::SplitTimestamp; types.len()]);
+        }
         self.chunks.push(Chunk::new(leaf, depth.definition + 1, depth.is_repeated));
         let action = |kind: &Type| match leaf {
             Leaf::Json => Action::WriteJson(Box::new(kind.clone())),

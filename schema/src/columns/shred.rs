@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::chunk::{Chunk, LEVEL_BYTES, Misfit, WRONG_TYPE};
 use super::json_text;
 use super::merge::{Action, Plan, Source};
-use crate::Value;
+use crate::{TimeUnit, Value};
 
 /// Writes one row. After an error, some chunks hold a part of it.
 pub(super) struct Shredder<'a> {
@@ -32,6 +32,13 @@ impl Shredder<'_> {
         match (&plan.action, value) {
             (_, Value::Null) => self.without_values(plan, at.definition, at.repetition),
             (Action::Convert, _) => self.bytes += self.chunks[plan.chunks.start].push(value, at.repetition)?,
+            (Action::SplitTimestamp, &Value::Timestamp { count, unit, is_utc }) => {
+                let nanos = count.saturating_mul(unit.nanoseconds());
+                let time = Value::Timestamp { count: nanos.div_euclid(1_000), unit: TimeUnit::Micros, is_utc };
+                let extra_nanos = Value::Int(nanos.rem_euclid(1_000) as i64);
+                self.bytes += self.chunks[plan.chunks.start].push(&time, at.repetition)?;
+                self.bytes += self.chunks[plan.chunks.start + 1].push(&extra_nanos, at.repetition)?;
+            }
             (Action::WriteJson(kind), _) => {
                 let mut text = Vec::new();
                 json_text::write(&mut text, kind, value)?;
@@ -60,7 +67,9 @@ impl Shredder<'_> {
                     shredder.shred(inner, value, at)
                 })?;
             }
-            (Action::Null | Action::Struct(_) | Action::List(_) | Action::Map(_), _) => return Err(WRONG_TYPE),
+            (Action::Null | Action::SplitTimestamp | Action::Struct(_) | Action::List(_) | Action::Map(_), _) => {
+                return Err(WRONG_TYPE);
+            }
         }
         Ok(())
     }

@@ -96,7 +96,7 @@ fn types_widen_only_where_every_value_stays_exact() {
     let decimal = |precision, scale| Type::Decimal { precision, scale };
     let time = |unit, is_utc| Type::Timestamp { unit, is_utc };
     let at = |count, unit, is_utc| Value::Timestamp { count, unit, is_utc };
-    let (millis, nanos) = (TimeUnit::Millis, TimeUnit::Nanos);
+    let millis = TimeUnit::Millis;
     let cases = [
         (
             [(Type::Int32, Value::Int(-1)), (Type::Int64, Value::Int(i64::MAX))],
@@ -116,10 +116,6 @@ fn types_widen_only_where_every_value_stays_exact() {
                 (decimal(5, 4), Value::Decimal { unscaled: 1, scale: 4 }),
             ],
             (Leaf::Decimal { precision: 11, scale: 4 }, Values::Int64(vec![-99_999_999_900, 1])),
-        ),
-        (
-            [(time(millis, true), at(-2, millis, true)), (time(nanos, true), at(3, nanos, true))],
-            (Leaf::Nanos { is_utc: true }, Values::Int64(vec![-2_000_000, 3])),
         ),
         (
             [(Type::Null, Value::Null), (time(millis, false), at(2, millis, false))],
@@ -177,8 +173,23 @@ fn levels_tell_null_from_empty_in_lists_and_maps() {
 }
 
 #[test]
+fn a_timestamp_in_nanoseconds_is_split_into_microseconds_and_the_rest() {
+    let layout = layout(&[TimeUnit::Millis, TimeUnit::Nanos].map(|unit| list(Type::Timestamp { unit, is_utc: true })));
+    let parts = [("time", Leaf::Timestamp { is_utc: true }), ("extra_nanos", Leaf::Int32)];
+    let parts = parts.map(|(name, leaf)| Column { name: name.to_owned(), shape: Shape::Leaf(leaf) });
+    assert_eq!(layout.columns[0].shape, Shape::List(Box::new(Shape::Struct(parts.into()))));
+
+    let at = |count, unit| Value::Timestamp { count, unit, is_utc: true };
+    let nanos = vec![at(-1, TimeUnit::Nanos), Value::Null, at(253_402_300_799_999_999_998, TimeUnit::Nanos)];
+    let chunks = shredded(&layout, &[(0, Value::List(vec![at(-2, TimeUnit::Millis)])), (1, Value::List(nanos))]);
+    assert_eq!(chunks[0].values, Values::Int64(vec![-2_000, -1, 253_402_300_799_999_999]));
+    assert_eq!(chunks[1].values, Values::Int32(vec![0, 999, 998]));
+    assert!(chunks[..2].iter().all(|chunk| chunk.definition_levels == [4, 4, 2, 4]));
+}
+
+#[test]
 fn a_value_that_does_not_fit_leaves_no_part_of_its_row() {
-    let millis = Value::Timestamp { count: i64::MAX, unit: TimeUnit::Millis, is_utc: true };
+    let millis = Value::Timestamp { count: i64::MAX.into(), unit: TimeUnit::Millis, is_utc: true };
     let keys = |count: usize| Value::Map((0..=count).map(|i| ((i % count).to_string().into(), Value::Null)).collect());
     for (kind, bad, reason) in [
         (Type::Timestamp { unit: TimeUnit::Millis, is_utc: true }, millis, "range"),

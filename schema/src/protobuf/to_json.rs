@@ -184,11 +184,15 @@ fn not_finite(value: f64) -> &'static str {
     }
 }
 
-pub(super) fn timestamp((seconds, nanos): (i64, i32)) -> Outcome<String> {
+pub(super) fn check_timestamp((seconds, nanos): (i64, i32)) -> Outcome<(i64, i32)> {
     if !(-62_135_596_800..=253_402_300_799).contains(&seconds) || !(0..1_000_000_000).contains(&nanos) {
         return Err(Fault::new("the timestamp is not a time in the years 1 to 9999"));
     }
-    Ok(prost_types::Timestamp { seconds, nanos }.to_string())
+    Ok((seconds, nanos))
+}
+
+pub(super) fn timestamp(parts: (i64, i32)) -> Outcome<String> {
+    check_timestamp(parts).map(|(seconds, nanos)| prost_types::Timestamp { seconds, nanos }.to_string())
 }
 
 pub(super) fn duration((seconds, nanos): (i64, i32)) -> Outcome<String> {

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::model::{self, Kind, Label, Model, Shape};
-use super::record::{Budget, Fault, Outcome};
+use super::record::{Budget, Outcome};
 use super::to_json;
 use super::wire::{Content, Fields, Item};
 use crate::{Field, TimeUnit, Type, Value};
@@ -116,11 +116,8 @@ impl<'a> Decoder<'a> {
                 Value::Record(values)
             }
             Type::Timestamp { unit, is_utc } => {
-                let (seconds, nanos) = fields.seconds_and_nanos(message)?;
-                let count = i64::try_from(i128::from(seconds) * 1_000_000_000 + i128::from(nanos)).ok();
-                let count = count.filter(|_| (0..1_000_000_000).contains(&nanos)).ok_or_else(|| {
-                    Fault::new("a timestamp in nanoseconds must be a valid time in the years 1678 to 2261")
-                })?;
+                let (seconds, nanos) = to_json::check_timestamp(fields.seconds_and_nanos(message)?)?;
+                let count = i128::from(seconds) * 1_000_000_000 + i128::from(nanos);
                 Value::Timestamp { count, unit: *unit, is_utc: *is_utc }
             }
             wrapped => self.item(fields.or_zero(&message.fields[0])?, wrapped)?,

@@ -71,7 +71,7 @@ fn again(schema: &Schema, text: &str) -> crate::Result<String> {
 
 #[test]
 fn logical_types_are_readable_and_exact() {
-    let timestamp = |count, unit, is_utc| Value::Timestamp { count, unit, is_utc };
+    let timestamp = |count: i64, unit, is_utc| Value::Timestamp { count: count.into(), unit, is_utc };
     let decimal = |unscaled, scale| Value::Decimal { unscaled, scale };
     let (cents, uuid) = ("'decimal','precision':4,'scale':2", "00010203-0405-0607-0809-0a0b0c0d0e0f");
     let (power, nanos) = ("-340282366920938463463374607431768211456", "'2262-04-11T23:47:16.854775807Z'");

@@ -125,7 +125,9 @@ fn values_are_exact_and_absent_fields_are_null() {
     let at = Value::Timestamp { count: -1, unit: TimeUnit::Nanos, is_utc: true };
     assert_eq!(values[..4], [at, Value::Null, Value::UInt(u64::MAX), Value::Json(r#"{"a":[null]}"#.into())]);
     assert_eq!(columns(&schema, &payload)[2].kind, Type::UInt64);
-    assert!(schema.to_value(&schema.encode(r#"{"at": "0001-01-01T00:00:00Z"}"#, Some("Known")).unwrap()).is_err());
+    let payload = schema.encode(r#"{"at": "9999-12-31T23:59:59.999999999Z"}"#, Some("Known")).unwrap();
+    let Ok(Value::Record(values)) = schema.to_value(&payload) else { panic!() };
+    assert_eq!(values[0], Value::Timestamp { count: 253_402_300_799_999_999_999, unit: TimeUnit::Nanos, is_utc: true });
 }
 
 #[test]

@@ -55,7 +55,7 @@ fn primitive(name: &str, leaf: Leaf, repetition: Repetition) -> Result<TypePtr> 
         Values::Bytes { .. } => builder(Physical::BYTE_ARRAY),
     };
     let logical = match leaf {
-        Leaf::Bool | Leaf::Int32 | Leaf::Int64 | Leaf::Float | Leaf::Double | Leaf::Bytes | Leaf::Nanos { .. } => None,
+        Leaf::Bool | Leaf::Int32 | Leaf::Int64 | Leaf::Float | Leaf::Double | Leaf::Bytes => None,
         // PyIceberg refuses Parquet's JSON type.
         Leaf::String | Leaf::Json => Some(LogicalType::String),
         Leaf::Decimal { precision, scale } => {
