@@ -4,6 +4,7 @@
 
 mod avro;
 pub mod columns;
+mod decimal;
 mod error;
 mod frame;
 mod json;

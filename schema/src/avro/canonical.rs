@@ -7,10 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use super::decimal::Number;
 use super::json::{self, Json, quoted};
 use super::model::{Model, full_name, split_name};
 use super::parse::primitive;
+use crate::decimal::Decimal;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Numbers {
@@ -116,8 +116,8 @@ impl Printer {
         match json {
             Json::Null => "null".to_owned(),
             Json::Bool(value) => value.to_string(),
-            Json::Number(digits) => match Number::parse(digits) {
-                Some(number) if self.numbers == Numbers::ByValue => number.canonical(),
+            Json::Number(digits) => match Decimal::parse(digits) {
+                Some(number) if self.numbers == Numbers::ByValue => number.into_canonical(),
                 _ => (*digits).to_owned(),
             },
             Json::String(text) => quoted(text),

@@ -1,32 +1,10 @@
 //! Exact conversions between decimal digits and big-endian two's complement.
 
 use super::binary::Fault;
+use crate::decimal::Decimal;
 
-/// `digits` times ten to the power of `exponent`.
-pub(super) struct Number {
-    is_negative: bool,
-    /// Without leading zeros, so empty for zero.
-    digits: String,
-    exponent: i64,
-}
-
-impl Number {
-    /// Takes the syntax of a JSON number, and leading zeros.
-    pub(super) fn parse(text: &str) -> Option<Number> {
-        let unsigned = text.strip_prefix('-').unwrap_or(text);
-        let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
-        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let digits = [whole, fraction].concat();
-        if whole.is_empty() || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
-            return None;
-        }
-        let exponent = exponent.parse::<i64>().ok().filter(|exponent| exponent.unsigned_abs() < 1 << 40)?;
-        let digits = digits.trim_start_matches('0').to_owned();
-        let is_negative = unsigned.len() < text.len() && !digits.is_empty();
-        Some(Number { is_negative, digits, exponent: exponent - fraction.len() as i64 })
-    }
-
-    pub(super) fn from_bytes(bytes: &[u8], scale: i64) -> Result<Number, Fault> {
+impl Decimal {
+    pub(super) fn from_bytes(bytes: &[u8], scale: i64) -> Result<Decimal, Fault> {
         let mut magnitude = without_sign_extension(bytes).to_vec();
         if magnitude.len() > BYTES_MAX {
             return Err(Fault::new(format!("a decimal has more than {DIGITS_MAX} digits")));
@@ -45,7 +23,7 @@ impl Number {
             groups.push(format!("{remainder:016}"));
         }
         groups.reverse();
-        Ok(Number { is_negative, digits: groups.concat().trim_start_matches('0').to_owned(), exponent: -scale })
+        Ok(Decimal { is_negative, digits: groups.concat().trim_start_matches('0').to_owned(), exponent: -scale })
     }
 
     /// The count of digits after the point, as written.
@@ -54,7 +32,7 @@ impl Number {
     }
 
     /// The same number with `scale` digits after the point, and at most `precision` digits in all.
-    pub(super) fn rescaled(&self, precision: u32, scale: i64) -> Result<Number, Fault> {
+    pub(super) fn rescaled(&self, precision: u32, scale: i64) -> Result<Decimal, Fault> {
         let mut digits = self.digits.trim_end_matches('0').to_owned();
         if !digits.is_empty() {
             let zeros = self.exponent + scale + (self.digits.len() - digits.len()) as i64;
@@ -66,7 +44,7 @@ impl Number {
             }
             digits.push_str(&"0".repeat(zeros));
         }
-        Ok(Number { is_negative: self.is_negative, digits, exponent: -scale })
+        Ok(Decimal { is_negative: self.is_negative, digits, exponent: -scale })
     }
 
     /// `None` if the number has a fraction or is out of range.
@@ -74,7 +52,7 @@ impl Number {
         self.rescaled(19, 0).ok()?.to_text().parse().ok()
     }
 
-    /// The digits without the exponent, in the fewest bytes. The cost is quadratic: call [`Number::rescaled`] first.
+    /// The digits without the exponent, in the fewest bytes. The cost is quadratic: call [`Decimal::rescaled`] first.
     pub(super) fn unscaled_bytes(&self) -> Vec<u8> {
         let mut bytes = vec![0; self.digits.len() / 2 + 2];
         for digit in self.digits.bytes() {
@@ -103,12 +81,10 @@ impl Number {
     }
 
     /// Equal for equal numbers.
-    pub(super) fn canonical(&self) -> String {
-        let sign = if self.is_negative { "-" } else { "" };
-        match self.digits.trim_end_matches('0') {
-            "" => "0".to_owned(),
-            digits => format!("{sign}{digits}e{}", self.exponent + (self.digits.len() - digits.len()) as i64),
-        }
+    pub(super) fn into_canonical(self) -> String {
+        let Decimal { is_negative, digits, exponent } = self.trimmed();
+        let sign = if is_negative { "-" } else { "" };
+        if digits.is_empty() { "0".to_owned() } else { format!("{sign}{digits}e{exponent}") }
     }
 }
 

@@ -7,9 +7,10 @@ use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 
 use super::binary::{Fault, Input};
-use super::decimal::{self, Number};
+use super::decimal;
 use super::logical::{self, DURATION_PARTS};
 use super::model::{Content, Id, Model, Node, Temporal, Union};
+use crate::decimal::Decimal;
 use crate::limits::DEPTH_MAX;
 use crate::{Field, Type, Value};
 
@@ -230,7 +231,9 @@ fn content_value<'a>(bytes: &'a [u8], content: Content, kind: &Type) -> Decoded<
         (Content::Decimal { precision, scale }, Type::Decimal { .. }) => {
             Value::Decimal { unscaled: decimal::to_i128(bytes, precision)?, scale }
         }
-        (Content::Decimal { scale, .. }, _) => Value::String(Number::from_bytes(bytes, scale.into())?.to_text().into()),
+        (Content::Decimal { scale, .. }, _) => {
+            Value::String(Decimal::from_bytes(bytes, scale.into())?.to_text().into())
+        }
         (Content::BigDecimal, _) => Value::String(logical::big_decimal(bytes)?.to_text().into()),
         (Content::Uuid, _) => Value::String(logical::print_uuid(bytes).into()),
         (Content::Duration, _) => Value::Record(logical::duration(bytes).map(|part| Value::Int(part.into())).collect()),
@@ -241,7 +244,7 @@ fn content_value<'a>(bytes: &'a [u8], content: Content, kind: &Type) -> Decoded<
 fn put_content(out: &mut Vec<u8>, bytes: &[u8], content: Content) -> Decoded<()> {
     match content {
         Content::Opaque => put(out, BASE64_STANDARD.encode(bytes)),
-        Content::Decimal { scale, .. } => put(out, Number::from_bytes(bytes, scale.into())?.to_text()),
+        Content::Decimal { scale, .. } => put(out, Decimal::from_bytes(bytes, scale.into())?.to_text()),
         Content::BigDecimal => put(out, logical::big_decimal(bytes)?.to_text()),
         Content::Uuid => put(out, logical::print_uuid(bytes)),
         Content::Duration => {

@@ -6,10 +6,11 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
 use super::binary::{Fault, put_bytes, put_count, put_long};
-use super::decimal::{self, DIGITS_MAX, Number};
+use super::decimal::{self, DIGITS_MAX};
 use super::json::{Json, quoted, shortened};
 use super::logical::{self, DURATION_PARTS};
 use super::model::{Content, FieldDefault, Id, Model, Node, Record, RecordField, Temporal, Union, split_name};
+use crate::decimal::Decimal;
 
 type Encoded<T = ()> = Result<T, Fault>;
 
@@ -202,7 +203,7 @@ impl<'a> Encoder<'a> {
 
     fn integer(&self, json: &Json<'_>, temporal: Option<Temporal>) -> Option<i64> {
         match json {
-            Json::Number(digits) => digits.parse().ok().or_else(|| Number::parse(digits)?.to_i64()),
+            Json::Number(digits) => digits.parse().ok().or_else(|| Decimal::parse(digits)?.to_i64()),
             Json::String(text) if !self.is_default => temporal?.parse(text),
             _ => None,
         }
@@ -224,7 +225,7 @@ impl<'a> Encoder<'a> {
         if self.is_default {
             return Ok(json.as_str().and_then(|text| text.chars().map(|letter| u8::try_from(letter).ok()).collect()));
         }
-        let number = || scalar_text(json).and_then(Number::parse);
+        let number = || scalar_text(json).and_then(Decimal::parse);
         Ok(match content {
             Content::Opaque => json.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok()),
             Content::Uuid => json.as_str().and_then(logical::parse_uuid).map(Vec::from),

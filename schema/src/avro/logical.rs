@@ -5,9 +5,10 @@ use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::temporal::Pieces;
 
 use super::binary::{Fault, Input};
-use super::decimal::{DIGITS_MAX, Number};
+use super::decimal::DIGITS_MAX;
 use super::json::Json;
 use super::model::{Content, Temporal, Unit};
+use crate::decimal::Decimal;
 
 pub(super) fn of_int(json: &Json<'_>) -> Option<Temporal> {
     match json.text_of("logicalType")? {
@@ -50,7 +51,7 @@ fn decimal(json: &Json<'_>, size: Option<usize>) -> Option<Content> {
 /// A member that is an int and not negative.
 pub(super) fn count_of(json: &Json<'_>, key: &str) -> Option<u32> {
     let Json::Number(digits) = json.member(key)? else { return None };
-    i32::try_from(Number::parse(digits)?.to_i64()?).ok()?.try_into().ok()
+    i32::try_from(Decimal::parse(digits)?.to_i64()?).ok()?.try_into().ok()
 }
 
 impl Temporal {
@@ -104,9 +105,9 @@ impl Temporal {
 }
 
 /// The unscaled value as Avro bytes, then the scale as an int.
-pub(super) fn big_decimal(bytes: &[u8]) -> Result<Number, Fault> {
+pub(super) fn big_decimal(bytes: &[u8]) -> Result<Decimal, Fault> {
     let mut input = Input(bytes);
-    let number = Number::from_bytes(input.bytes()?, input.int()?.into())?;
+    let number = Decimal::from_bytes(input.bytes()?, input.int()?.into())?;
     if input.0.is_empty() { Ok(number) } else { Err(Fault::new("a big-decimal has bytes after its scale")) }
 }
 

@@ -1,7 +1,9 @@
-//! JSON numbers as exact decimals.
+//! JSON numbers by their value: order, multiples, and one text for each.
 
 use std::cmp::Ordering;
 use std::fmt;
+
+use crate::decimal::Decimal;
 
 /// `digits` times ten to the power of `exponent`. `digits` has no zero at either end, and is empty for zero.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,15 +16,8 @@ pub(super) struct Number {
 impl Number {
     /// `text` is a JSON number. `None` if its exponent has more than 32 bits.
     pub(super) fn parse(text: &str) -> Option<Number> {
-        let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-        let fraction = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len());
-        let all: String = mantissa.chars().filter(char::is_ascii_digit).collect();
-        let zeros = all.len() - all.trim_end_matches('0').len();
-        let exponent = i64::from(exponent.parse::<i32>().ok()?) + zeros as i64 - fraction as i64;
-        Some(match all.trim_matches('0') {
-            "" => Number { is_negative: false, digits: String::new(), exponent: 0 },
-            digits => Number { is_negative: text.starts_with('-'), digits: digits.to_owned(), exponent },
-        })
+        let Decimal { is_negative, digits, exponent } = Decimal::parse(text)?.trimmed();
+        Some(Number { is_negative, digits, exponent })
     }
 
     pub(super) fn is_integer(&self) -> bool {
