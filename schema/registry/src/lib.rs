@@ -4,6 +4,7 @@ mod access;
 pub mod client;
 mod server;
 mod store;
+mod threads;
 
 pub use self::access::{Access, Caller, Operation, Unrestricted};
 pub use self::server::{Metrics, Registry};

@@ -9,6 +9,7 @@ use thalweg_schema::{Frame, Schema, Source};
 use tokio::time::Instant;
 
 use super::{Client, Definition, Error, Reference, Result, Version};
+use crate::threads;
 
 /// Keeps the schemas of one caller. It must not be shared between users with different permissions.
 pub struct Resolver {
@@ -97,7 +98,7 @@ impl Resolver {
         let sources = self.sources(&definition.references).await?;
         let bytes = definition.text.len() + sources.iter().map(|(_, text)| text.len()).sum::<usize>();
         let (format, text) = (definition.format, definition.text.clone());
-        let parsed = tokio::task::spawn_blocking(move || {
+        let parsed = threads::spawn(threads::weight(format, bytes), move || {
             let sources: Vec<Source<'_>> = sources.iter().map(|(name, text)| Source::new(name, text)).collect();
             Schema::parse(format, &text, &sources).map_err(|error| error.to_string())
         });

@@ -11,16 +11,17 @@ use super::error::{Error, Result};
 use super::replica::Replica;
 use super::state::{Comparison, Content, Digest, Direction, Key, Sources};
 use crate::client::Definition;
+use crate::threads::{self, SMALL_THREADS};
 
 pub(super) struct Parser {
     small: Pool,
-    /// Has one thread, because a large schema can take hundreds of megabytes. Small ones do not wait for it.
     large: Pool,
     /// With their weights.
     stored: Cache<Key, (Arc<Schema>, usize)>,
 }
 
 struct Pool {
+    /// Requests wait here and not in the queue of the threads, which would keep the work of a dropped request.
     threads: Arc<Semaphore>,
     /// For the weights of the drafts of requests in progress.
     memory: Arc<Semaphore>,
@@ -46,7 +47,7 @@ impl Parser {
     }
 
     fn pool(&self, weight: usize) -> &Pool {
-        if weight > SMALL_WEIGHT_MAX { &self.large } else { &self.small }
+        if threads::is_large(weight) { &self.large } else { &self.small }
     }
 
     /// The work keeps its thread's permit even if the request is dropped.
@@ -56,7 +57,7 @@ impl Parser {
         work: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let thread = Arc::clone(&self.pool(weight).threads).acquire_owned().await.map_err(|_| Error::busy())?;
-        let task = tokio::task::spawn_blocking(move || {
+        let task = threads::spawn(weight, move || {
             let _thread = thread;
             work()
         });
@@ -148,17 +149,13 @@ fn parse(format: Format, text: &str, sources: &Sources) -> Result<Schema> {
     Schema::parse(format, text, &sources).map_err(Error::invalid_schema)
 }
 
-/// About a tenth of the bytes that the parsed schema takes.
 fn weight(format: Format, text: &str, sources: &Sources) -> usize {
     let bytes = text.len() + sources.iter().map(|(_, content)| content.text.len()).sum::<usize>();
-    WEIGHT_MIN + if format == Format::Protobuf { 10 * bytes } else { bytes }
+    threads::weight(format, bytes)
 }
 
-const SMALL_THREADS: usize = 3;
-const SMALL_WEIGHT_MAX: usize = 512 << 10;
 const DRAFTS_WEIGHT_MAX: usize = 8 << 20;
 const CACHED_WEIGHT_MAX: usize = 8 << 20;
-const WEIGHT_MIN: usize = 8 << 10;
 
 #[cfg(test)]
 mod tests {
