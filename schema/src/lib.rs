@@ -8,6 +8,7 @@ mod decimal;
 mod error;
 mod frame;
 mod json;
+mod json_budget;
 pub mod limits;
 mod protobuf;
 mod schema;

@@ -74,6 +74,7 @@ impl<'a> Tokens<'a> {
                 while !self.closes() {
                     items.push(self.value(depth + 1)?);
                 }
+                items.shrink_to_fit();
                 Json::Array(items)
             }
             Some(b'{') => {
@@ -82,6 +83,7 @@ impl<'a> Tokens<'a> {
                 while !self.closes() {
                     members.push((self.string()?, self.value(depth + 1)?));
                 }
+                members.shrink_to_fit();
                 Json::Object(members)
             }
             Some(b'"') => Json::String(self.string()?),

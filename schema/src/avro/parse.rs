@@ -9,6 +9,7 @@ use super::model::{
     Enum, FieldDefault, Fixed, Id, Lookup, Model, Name, Node, Record, RecordField, Union, full_name, split_name,
 };
 use crate::Source;
+use crate::json_budget::JsonBudget;
 use crate::limits::SOURCE_BYTES_MAX;
 
 type Parsed<T> = Result<T, String>;
@@ -21,6 +22,7 @@ pub(super) fn parse(text: &str, references: &[Source<'_>]) -> Parsed<(String, Mo
         unnamed: HashMap::new(),
         name_bytes: 0,
         default_steps_left: DEFAULT_STEPS_MIN,
+        budget: JsonBudget::new(),
     };
     for source in references {
         let parsed = parser.text(&json::without_comments(source.text));
@@ -41,6 +43,7 @@ struct Parser {
     /// Of all full names so far. Each repeats its namespace, so they can be far longer than the text.
     name_bytes: usize,
     default_steps_left: usize,
+    budget: JsonBudget,
 }
 
 /// The state for one text.
@@ -55,6 +58,7 @@ struct Scope<'j> {
 
 impl Parser {
     fn text(&mut self, text: &str) -> Parsed<Id> {
+        self.budget.spend(text)?;
         let tree = json::parse(text).map_err(|reason| format!("the schema {reason}"))?;
         let mut scope = Scope::default();
         let root = self.node(&tree, "", &mut scope).map_err(|reason| match scope.field.as_str() {

@@ -19,6 +19,7 @@ use self::graph::{Budget, Graph, NodeId};
 use self::shape::Shape;
 use self::tree::{Tree, excerpt};
 use self::validate::{Validator, Verdict};
+use crate::json_budget::JsonBudget;
 use crate::{Error, Incompatibility, Result, Source, Type, Value};
 
 /// For the validation of one record, which gets two more for each of its bytes.
@@ -34,14 +35,17 @@ pub(crate) struct JsonSchema {
 impl JsonSchema {
     pub(crate) fn parse(text: &str, references: &[Source<'_>]) -> Result<JsonSchema> {
         let text = without_byte_order_mark(text);
-        let root = Tree::parse(text).map_err(|reason| Error::InvalidSchema(format!("the schema {reason}")))?;
+        let mut budget = JsonBudget::new();
+        budget.spend(text).map_err(Error::InvalidSchema)?;
+        let invalid = |reason| Error::InvalidSchema(format!("the schema {reason}"));
         // Subschemas are told apart by their addresses, so a reference must not share its text with the root.
-        let own_text = root.compact().into_owned();
+        let own_text = Tree::parse(text).map_err(invalid)?.compact().into_owned();
         let root = Tree::parse(&own_text).map_err(Error::InvalidSchema)?;
         let (mut documents, mut by_text) = (Vec::new(), HashMap::new());
         for source in references {
             let index = *by_text.entry(source.text).or_insert(documents.len());
             if index == documents.len() {
+                budget.spend(source.text).map_err(Error::InvalidSchema)?;
                 let invalid = |reason| Error::InvalidSchema(format!("the reference {} {reason}", excerpt(source.name)));
                 documents.push((Vec::new(), Tree::parse(without_byte_order_mark(source.text)).map_err(invalid)?));
             }

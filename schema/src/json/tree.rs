@@ -153,6 +153,7 @@ impl<'a> Splitter<'a> {
                     items.push(self.value(depth + 1)?);
                 }
                 self.at += 1;
+                items.shrink_to_fit();
                 Kind::Array(items)
             }
             Some(b'{') => {
@@ -162,6 +163,7 @@ impl<'a> Splitter<'a> {
                     members.push((self.string()?, self.value(depth + 1)?));
                 }
                 self.at += 1;
+                members.shrink_to_fit();
                 Kind::Object(members)
             }
             Some(b'"') => Kind::String(self.string()?),

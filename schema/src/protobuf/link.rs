@@ -20,11 +20,13 @@ pub(super) struct Imports {
     /// For each loaded path, the paths that it imports publicly, directly or not.
     exports: BTreeMap<String, BTreeSet<String>>,
     declaration_count: usize,
+    /// Of all full names and import paths.
+    longest_name_bytes: usize,
 }
 
 impl Imports {
     /// Reads only `references` and the built-in files.
-    pub fn load(root: &File, references: &[Source<'_>]) -> Result<Imports> {
+    pub fn load(root: &File, references: &[Source<'_>], words_left: &mut usize) -> Result<Imports> {
         let texts: BTreeMap<&str, &str> = references.iter().map(|source| (source.name, source.text)).collect();
         let mut imports = Imports::default();
         // Each pending file has the number of its imports that were visited.
@@ -44,7 +46,7 @@ impl Imports {
                     return Err(invalid(format!("`{path}` imports itself, directly or through other files")));
                 }
                 Some(path) => {
-                    let parsed = imports.open(&path, texts.get(path.as_str()).copied())?;
+                    let parsed = imports.open(&path, texts.get(path.as_str()).copied(), words_left)?;
                     pending.push((path, parsed, 0));
                 }
                 None => {
@@ -58,7 +60,7 @@ impl Imports {
         }
     }
 
-    fn open(&mut self, path: &str, reference: Option<&str>) -> Result<Parsed> {
+    fn open(&mut self, path: &str, reference: Option<&str>, words_left: &mut usize) -> Result<Parsed> {
         // Some clients register these too. The JSON mapping depends on their exact fields.
         if let Some(file) = builtin::well_known(path) {
             self.facts.well_known_files.insert(path.to_owned());
@@ -70,17 +72,27 @@ impl Imports {
                 "the import `{path}` is not among the references; register it, and add a reference with that name"
             ))
         })?;
-        let mut parsed = source::parse(text).map_err(|error| in_import(path, &error))?;
+        let mut parsed = source::parse(text, words_left).map_err(|error| in_import(path, &error))?;
         // Counted now, because a chain of imports holds all of its files in memory.
-        parsed.file.visit_options(&mut |_, _, _| self.count(1))?;
+        parsed.file.visit_options(&mut |_, name, _| self.count(name))?;
         Ok(parsed)
     }
 
-    fn count(&mut self, declarations: usize) -> Result<()> {
-        self.declaration_count += declarations;
+    fn count(&mut self, name: &str) -> Result<()> {
+        self.declaration_count += 1;
+        self.longest_name_bytes = self.longest_name_bytes.max(name.len());
         if self.declaration_count > DECLARATIONS_MAX {
             return Err(invalid(format!(
                 "the schema and its references have more than {DECLARATIONS_MAX} declarations and imports"
+            )));
+        }
+        // Any field may resolve to the longest name, however short its own text is.
+        if self.declaration_count * self.longest_name_bytes > NAMES_BYTES_MAX {
+            let longest = self.longest_name_bytes;
+            return Err(invalid(format!(
+                "with a full name of {longest} bytes, a schema and its references may have only {} declarations and \
+                 imports; shorten the name",
+                NAMES_BYTES_MAX / longest
             )));
         }
         Ok(())
@@ -88,7 +100,7 @@ impl Imports {
 
     /// Returns the file with full type names.
     pub fn link(mut self, mut parsed: Parsed) -> Result<(File, DescriptorPool, Model)> {
-        parsed.file.visit_options(&mut |_, _, _| self.count(1))?;
+        parsed.file.visit_options(&mut |_, name, _| self.count(name))?;
         let File { imports, public_imports, weak_imports, .. } = parsed.file.clone();
         let mut options = self.add("", parsed)?.into_iter();
         let root = self.pool.get_file_by_name("").expect("the file was just added");
@@ -125,8 +137,10 @@ impl Imports {
             if file.public_imports.binary_search(&index).is_ok() {
                 exports.extend(reached.clone().cloned());
             }
-            visible.extend(reached.clone().cloned());
-            self.count(reached.count())?;
+            for path in reached.cloned().collect::<Vec<_>>() {
+                self.count(&path)?;
+                visible.insert(path);
+            }
         }
         self.exports.insert(path.to_owned(), exports);
         let (name, imports) = (Some(path.to_owned()), visible.into_iter().collect());
@@ -184,3 +198,5 @@ fn in_import(path: &str, error: &Error) -> Error {
 
 /// Each takes several kilobytes while it is linked.
 const DECLARATIONS_MAX: usize = 50_000;
+/// Of the declarations times the longest name. Linking copies each full name several times.
+const NAMES_BYTES_MAX: usize = 8 << 20;

@@ -49,14 +49,16 @@ pub(crate) struct ProtobufSchema {
 
 impl ProtobufSchema {
     pub(crate) fn parse(text: &str, references: &[Source<'_>]) -> Result<ProtobufSchema> {
-        let parsed = source::parse(text)?;
-        let imports = Imports::load(&parsed.file, references)?;
+        let mut words_left = scan::WORDS_MAX;
+        let parsed = source::parse(text, &mut words_left)?;
+        let imports = Imports::load(&parsed.file, references, &mut words_left)?;
         if !parsed.is_descriptor {
             return ProtobufSchema::compile(text.to_owned(), parsed, imports);
         }
         let given = ProtobufSchema::compile(String::new(), parsed, imports.clone())?;
         let text = print::source(&given.file, &given.options);
-        let printed = source::parse(&text)
+        drop((given.file, given.options));
+        let printed = source::parse(&text, &mut words_left)
             .and_then(|parsed| ProtobufSchema::compile(text, parsed, imports))
             .map_err(|error| invalid(format!("the file descriptor is not valid as source code: {error}")))?;
         if printed.model != given.model {

@@ -89,7 +89,8 @@ fn interpret_one(
     for option in written.options {
         match text_format(pool, &message, scope, &option)? {
             Some(text) => {
-                let text = scan::prepare(&text).map_err(|error| error.to_string())?;
+                let mut words_left = scan::WORDS_MAX;
+                let text = scan::prepare(&text, &mut words_left).map_err(|error| error.to_string())?;
                 let parsed = DynamicMessage::parse_text_format(message.clone(), &text);
                 let parsed = parsed.map_err(|error| format!("{}: {error}", written_name(&option)))?;
                 merged.extend(without_written(&parsed.encode_to_vec()));

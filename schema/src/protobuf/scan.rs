@@ -9,7 +9,9 @@ use crate::limits::{DEPTH_MAX, SCHEMA_BYTES_MAX};
 ///
 /// Comments become spaces. Reserved names get [`RESERVED_PREFIX`], because they may start with `_`.
 /// `extensions 5 [` becomes `extensions 5 to 5 [`.
-pub(super) fn prepare(text: &str) -> Result<String> {
+///
+/// Each name, number and string takes one of `words_left`.
+pub(super) fn prepare(text: &str, words_left: &mut usize) -> Result<String> {
     let mut kept = String::with_capacity(text.len());
     let mut costs = Costs::default();
     let mut in_reserved = false;
@@ -32,6 +34,11 @@ pub(super) fn prepare(text: &str) -> Result<String> {
             && previous.starts_with(|first: char| first.is_ascii_digit());
         costs.add(token).map_err(at_line)?;
         let is_string = token.starts_with(['"', '\'']);
+        if is_string || token.starts_with(is_word) {
+            *words_left = words_left.checked_sub(1).ok_or_else(|| {
+                invalid(format!("the schema and its references have more than {WORDS_MAX} names, numbers and strings"))
+            })?;
+        }
         if is_string && matches!(previous, "import" | "public" | "weak") && rest.trim_start().starts_with(';') {
             check_import(&token[1..token.len() - 1]).map_err(at_line)?;
         }
@@ -129,6 +136,8 @@ impl<'a> Costs<'a> {
     }
 }
 
+/// Of a schema with its references. The parser takes up to 600 bytes for each, mostly to record its position.
+pub(super) const WORDS_MAX: usize = 250_000;
 pub(super) const RESERVED_PREFIX: char = 'x';
 pub(super) const EDITIONS: &str =
     "Protobuf editions are not supported; use `syntax = \"proto3\";` or `syntax = \"proto2\";`";

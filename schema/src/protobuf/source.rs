@@ -21,7 +21,8 @@ pub(super) struct Parsed {
     pub locations: Vec<Location>,
 }
 
-pub(super) fn parse(text: &str) -> Result<Parsed> {
+/// `words_left` is shared by a schema and its references; see [`scan::WORDS_MAX`].
+pub(super) fn parse(text: &str, words_left: &mut usize) -> Result<Parsed> {
     if text.len() > SCHEMA_BYTES_MAX {
         return Err(invalid(format!("the schema has {} bytes; the limit is {SCHEMA_BYTES_MAX}", text.len())));
     }
@@ -32,7 +33,7 @@ pub(super) fn parse(text: &str) -> Result<Parsed> {
     let (bytes, locations, is_descriptor) = match base64_bytes(text) {
         Some(bytes) => (bytes, Vec::new(), true),
         None => {
-            let parsed = protox::file::File::from_source("", &scan::prepare(text)?);
+            let parsed = protox::file::File::from_source("", &scan::prepare(text, words_left)?);
             let mut parsed = FileDescriptorProto::from(parsed.map_err(|error| syntax_error(&error))?);
             // With locations, the cost of each option and each error grows with the size of the file.
             let locations = parsed.source_code_info.take().unwrap_or_default().location;

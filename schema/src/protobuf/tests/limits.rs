@@ -67,6 +67,19 @@ fn declarations_are_counted_across_the_schema_and_its_references() {
 }
 
 #[test]
+fn words_are_counted_across_the_schema_and_its_references() {
+    let half = |name: &str| format!("message {name} {{ reserved 'a'{}; }}", "'a'".repeat(125_000));
+    assert_refused(&format!("import 'b'; {}", half("A")), &[Source::new("b", &half("B"))], "more than 250000 names");
+}
+
+#[test]
+fn a_long_name_lowers_the_limit_of_declarations() {
+    let fields = numbered(16_384, |n| format!("A f{n}={};", n + 20_000));
+    let text = proto3(&format!("message {} {{}} message A {{ {fields} }}", "a".repeat(512)));
+    assert_refused(&text, &[], "only 16384 declarations");
+}
+
+#[test]
 fn long_and_dense_chains_of_imports_load() {
     let load = |count: usize, text: &dyn Fn(usize) -> String| {
         let files: Vec<_> =
