@@ -10,6 +10,9 @@ from browser import Keys, shared_browser
 from nodes import Node, commit, start_cluster, until
 
 PASSWORD = "correct horse"
+HOLD_RIGHTS = """
+    const [send, released] = [fetch, new Promise((resolve) => (window.releaseRights = resolve))];
+    window.fetch = (url, request) => (url.includes("cluster/rights") ? released.then(() => send(url, request)) : send(url, request));"""
 
 
 class Login(unittest.TestCase):
@@ -179,7 +182,11 @@ class Login(unittest.TestCase):
         until(lambda: not can_read("second secret"))
         self.assertNotRegex(node.log.read_text() + page.text(), "(first|second) secret")
         page.press("Log out")
+        # The page opens without the rights after two seconds, and leaves the denied address when they arrive.
+        page.run(HOLD_RIGHTS)
         page.type(user="watcher", password=PASSWORD + Keys.ENTER)
+        page.see("Access denied")
+        page.run("releaseRights()")
         page.see("topic list")
         page.press("Log out")
         page.see("Log in as a Kafka user")

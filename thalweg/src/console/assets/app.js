@@ -35,14 +35,11 @@ const brand = () => h("div", "brand", h("img", { src: "assets/icon.svg", alt: ""
 let rights;
 const permitted = () => SECTIONS.filter(({ needs }) => !needs || rights?.[needs] !== false);
 
-/** After a login, the address may still be that of the previous user. */
 async function start(isAfterLogin = false) {
   try {
     const { needs_login, user, version } = (await get("session")).data;
     if (needs_login && user === null) return showLogin();
-    await loadRights();
-    const isDenied = SECTIONS.some((section) => section.path === addressPath()[0] && !permitted().includes(section));
-    if (isAfterLogin && isDenied) history.replaceState(null, "", address(""));
+    await loadRights(isAfterLogin);
     const account = user !== null && [h("strong", "", user), button("Log out", logOut, "quiet")];
     const tools = [button("Switch theme", switchTheme, "quiet"), button("Keyboard shortcuts", showShortcuts, "quiet")];
     const side = h("aside", "", brand(), navigation, h("footer", "", account, tools, muted(`Version ${version}`)));
@@ -53,14 +50,19 @@ async function start(isAfterLogin = false) {
   }
 }
 
-/** Waits only briefly, because the pages must also show a cluster that does not respond. */
-async function loadRights() {
+/**
+ * Waits only briefly, because the pages must also show a cluster that does not respond.
+ * @param {boolean} isAfterLogin the address may then still be that of the previous user
+ */
+async function loadRights(isAfterLogin) {
   rights = undefined;
   const token = localStorage.getItem(TOKEN);
   const load = async () => {
     const reply = await get("cluster/rights").catch(() => undefined);
     if (token !== localStorage.getItem(TOKEN)) return;
     rights = reply?.data;
+    const isDenied = SECTIONS.some((section) => section.path === addressPath()[0] && !permitted().includes(section));
+    if (isAfterLogin && isDenied) history.replaceState(null, "", address(""));
     if (permitted().length < SECTIONS.length) showPage();
   };
   await Promise.race([load(), new Promise((resolve) => setTimeout(resolve, 2_000))]);
