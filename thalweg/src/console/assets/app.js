@@ -95,7 +95,8 @@ async function logOut() {
   // If the node is not reachable, the session expires by itself.
   await post("logout", {}).catch(() => {});
   localStorage.removeItem(TOKEN);
-  showLogin();
+  // A refused poll may have opened the form already, and the user may be typing.
+  if (main.isConnected) showLogin();
 }
 
 const addressPath = () => location.hash.slice(2).split("?")[0].split("/");
