@@ -74,7 +74,11 @@ class Browser:
         until(lambda: not self.text("dialog"), self.text)
 
     def choose(self, name, option):
-        self.press(name, option)
+        """Uses the arrow keys, because a list forgets the letters that were typed after a pause of a second."""
+        self.focus(name)
+        script = "const list = document.activeElement; return [...list.options].findIndex(o => o.value === arguments[0]) - list.selectedIndex"
+        steps = self.run(script, option)
+        self.keys(*[Keys.DOWN if steps > 0 else Keys.UP] * abs(steps))
         until(lambda: self.run("return document.activeElement.value") == option, self.text)
 
     def download(self, name, file):
