@@ -58,7 +58,7 @@ class Pages(unittest.TestCase):
         page.see("thalweg topic add-partitions draft", "--to 6", "cannot be removed")
         page.check("add-partitions")
         page.confirm("Add")
-        self.assertEqual(len(self.node.api("topic/describe", topic="draft")["data"][0]["partitions"]), 6)
+        until(lambda: len(self.node.api("topic/describe", topic="draft")["data"][0]["partitions"]) == 6)
         page.press("Delete topic")
         page.keys("wrong", Keys.ENTER)
         page.see("thalweg topic delete draft")
@@ -332,7 +332,7 @@ class Pages(unittest.TestCase):
         until(lambda: brokers() == {1, 3} and node.api("rebalance/status")["data"]["plan"] is None)
         page.press("Undrain broker 2")
         page.confirm("Undrain")
-        self.assertFalse(node.api("cluster/brokers")["data"]["brokers"][1]["draining"])
+        until(lambda: not node.api("cluster/brokers")["data"]["brokers"][1]["draining"])
 
     def test_8_dead_nodes_are_reported_and_the_rest_stays_readable(self):
         page = self.browser
