@@ -83,10 +83,15 @@ fn a_group_that_is_used_here_and_further_at_the_source_is_reported_as_missing() 
         commit(&mut target, group, "orders", 2, -1, "");
     }
     commit(&mut source, "both", "orders", 3, -1, "");
-    let report = pair.new.json("link promote old");
-    let remarks = report["remarks"].to_string();
-    assert!(report["complete"] == false && !remarks.contains("offsets moved:"), "{report}");
-    assert!(remarks.contains("3 at the source, and 2 here") && remarks.contains("and none here"), "{report}");
+    let promote = || {
+        let report = pair.new.json("link promote old");
+        let remarks = report["remarks"].to_string();
+        assert!(report["complete"] == false && !remarks.contains("offsets moved:"), "{report}");
+        assert!(remarks.contains("3 at the source, and 2 here") && remarks.contains("and none here"), "{report}");
+    };
+    promote();
+    pair.until_status("\"group_count\":0");
+    promote();
 }
 
 #[test]

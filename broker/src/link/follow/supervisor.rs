@@ -215,8 +215,10 @@ impl Supervisor {
         local: &Local,
     ) -> Result<Ends, String> {
         let manager = Arc::clone(&self.links.manager);
-        if self.link.groups.is_empty() || !local.topics.values().any(|topic| topic.is_copied()) {
+        if self.link.groups.is_empty() {
             self.offsets = Offsets::default();
+        } else if !local.topics.values().any(|topic| topic.is_copied()) {
+            self.offsets.finish();
         } else {
             let (groups, listing) = source.groups(selection, &mut self.denials).await;
             self.doubts_metadata |= matches!(listing, Some(Unread::Failed(_)));

@@ -63,6 +63,8 @@ pub(crate) struct Offsets {
     groups: BTreeMap<String, Group>,
     /// Why the last list of groups may be incomplete.
     listing: Option<Unread>,
+    /// The offsets that were missing when the last topic stopped copying.
+    left_behind: Vec<LinkWarning>,
 }
 
 #[derive(Debug, Default)]
@@ -119,6 +121,7 @@ impl Offsets {
         listing: Option<Unread>,
         scope_of: impl Fn(&str) -> Scope,
     ) {
+        self.left_behind.clear();
         self.groups.values_mut().for_each(|group| group.is_listed = false);
         for source in groups {
             let group = self.groups.entry(source.id).or_default();
@@ -130,6 +133,12 @@ impl Offsets {
         let is_recent = |group: &Group| group.listed_at.is_some_and(|listed_at| now.since(listed_at) < SETTLING);
         self.groups.retain(|_, group| matches!(listing, Some(Unread::Failed(_))) || is_recent(group));
         self.listing = listing;
+    }
+
+    /// For a link that copies no topic. The warnings of missing offsets stay, because a promotion reports them afterwards.
+    pub fn finish(&mut self) {
+        let left_behind = self.warnings().into_iter().filter(|warning| warning.kind == "offsets").collect();
+        *self = Offsets { left_behind, ..Offsets::default() };
     }
 
     /// Makes the next [`Offsets::changes`] include every offset. An earlier supervisor may have written late.
@@ -245,7 +254,7 @@ impl Offsets {
     }
 
     pub fn warnings(&self) -> Vec<LinkWarning> {
-        let mut warnings = Vec::new();
+        let mut warnings = self.left_behind.clone();
         if let Some(Unread::Denied(cause) | Unread::Failed(cause)) = &self.listing {
             warnings.push(warning("offsets", "", format!("the source does not list all groups: {cause}")));
         }
@@ -253,7 +262,7 @@ impl Offsets {
             let loss = match (&group.unread, &group.refusal) {
                 (_, Some((difference, _))) if group.is_local => Some(format!(
                     "the group is in use here, so they are not copied, but {difference}. To take the source's offsets, stop \
-                     the group here and run `thalweg group delete`"
+                     the group here and run `thalweg group delete`, but only before the promotion"
                 )),
                 (_, Some((refusal, _))) => Some(format!("this cluster refuses them: {refusal}")),
                 (Some(Unread::Denied(cause)), None) if !group.is_local => {

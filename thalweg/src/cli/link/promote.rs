@@ -132,9 +132,11 @@ impl Promotion<'_> {
             };
             heard_at = Instant::now();
             let mut waiting = self.chosen(&status);
-            // The link forgets the offsets of topics that it no longer copies.
-            if status.supervisor.poll_age_ms.is_some() && waiting.iter().any(|topic| topic.is_copied()) {
-                *offsets = missing_offsets(&status);
+            // A new supervisor knows nothing of the offsets of topics that are no longer copied.
+            let is_current = status.supervisor.poll_age_ms.is_some() && waiting.iter().any(|topic| topic.is_copied());
+            let missing = missing_offsets(&status);
+            if is_current || !missing.is_empty() {
+                *offsets = missing;
             }
             let is_unconfirmed =
                 |topic: &TopicStatus| force && topic.is_copied() && ordered.binary_search(&topic.stored.name).is_err();
