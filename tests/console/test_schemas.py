@@ -190,7 +190,7 @@ class Permissions(unittest.TestCase):
             tokens = (node.api("login", {"user": user, "password": "password"})["data"]["token"] for user in ["admin", "alice"])
             admin, alice = ({"Authorization": f"Bearer {token}"} for token in tokens)
             self.assertEqual([subjects(node, user) for user in [admin, alice]], [outside.subjects, ["public-value"]])
-            self.assertEqual(subjects(node, alice, id=ids[0]), ["public-value"])
+            self.assertEqual(subjects(node, alice, id=1 if flags else public), ["public-value"])
             self.assertEqual(node.api("schema/subject", headers=alice, subject="public-value")["data"]["topic"], "public")
             for route in ["subject?subject=secret-value", "diff?subject=secret-value&from=1", "subjects?topic=secret"]:
                 self.assertEqual([node.status(f"schema/{route}", headers=user) for user in [admin, alice]], [200, 403], route)
