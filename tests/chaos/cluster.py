@@ -1,18 +1,18 @@
 """Three nodes as processes, each with a network address and a disk of its own, and what can be done to them."""
 
 import json
-import os
 import re
 import signal
-import socket
 import subprocess
 import sys
 import time
 import urllib.error
 import urllib.request
 import uuid
+from pathlib import Path
 
-import sandbox
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from harness.nodes import DEADLINE_S, Broken, binary, free_ports, spawn, until  # noqa: E402, F401 - other scripts take Broken from here
 
 NODES = (1, 2, 3)
 KAFKA, RAFT, HTTP = 9092, 9093, 9644
@@ -95,7 +95,7 @@ class Cluster:
 
     def __init__(self, directory, network=None, properties=None, homes=None):
         self.directory, self.network = directory, network
-        self.binary = sandbox.thalweg()
+        self.binary = binary()
         self.properties = {"default.replication.factor": "3", "min.insync.replicas": "2", **(properties or {})}
         self.nodes = {}
         for number in NODES:
@@ -161,8 +161,7 @@ listen = "{node.host}:{node.http}"
             # The kernel of the machine tells all nodes one boot id; each node's machine must have its own.
             shell = f"mount --bind {node.boot_id} /proc/sys/kernel/random/boot_id && exec {' '.join(command)}"
             command = ["ip", "netns", "exec", f"n{number}", "sh", "-c", shell]
-        log = open(self.log_file(number), "a")
-        node.process = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
+        node.process = spawn(command, self.log_file(number))
 
     def is_running(self, number):
         process = self.nodes[number].process
@@ -211,14 +210,9 @@ listen = "{node.host}:{node.http}"
             sys.exit(f"thalweg {' '.join(words)}: {done.stderr.strip() if done else 'no answer'}")
         return None
 
-    def until(self, holds, otherwise, timeout=300):
+    def until(self, holds, otherwise, timeout=DEADLINE_S):
         """What `holds` gives once it is not false."""
-        deadline = time.monotonic() + timeout
-        while not (result := holds()):
-            if time.monotonic() > deadline:
-                raise Broken(f"{otherwise} within {timeout} s")
-            time.sleep(0.1)
-        return result
+        return until(holds, otherwise, timeout, interval_s=0.1)
 
     def partitions(self, topic, number=None):
         """As the cluster describes them, or one node does; empty while nobody answers."""
@@ -286,10 +280,6 @@ def is_well(partitions):
         len(partition["isr"]) == len(NODES) and partition["leader"] in NODES for partition in partitions)
 
 
-class Broken(Exception):
-    """The cluster does not become well."""
-
-
 def run(command):
     words = command.split() if isinstance(command, str) else command
     done = subprocess.run(words, capture_output=True, text=True)
@@ -298,14 +288,4 @@ def run(command):
     return done.stdout
 
 
-def free_ports(count):
-    """The kernel gives them to nobody else until this process ends: sockets keep them that are bound and do not listen."""
-    sockets = [socket.socket() for _ in range(count)]
-    for one in sockets:
-        one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        one.bind(("127.0.0.1", 0))
-    _kept.extend(sockets)
-    return [one.getsockname()[1] for one in sockets]
-
-
-_started, _kept = time.monotonic(), []
+_started = time.monotonic()

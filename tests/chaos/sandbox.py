@@ -9,8 +9,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from harness.nodes import ROOT, TARGET  # noqa: E402
+
 HERE = Path(__file__).resolve().parent
-ROOT = HERE.parent.parent
 NOT_RUN = 77
 OURS = ("thalweg-history", "thalweg-load", "thalweg-txn-load", "thalweg-crashfs")
 
@@ -50,36 +52,12 @@ def is_inside():
     return bool(os.environ.get("CHAOS_SANDBOX"))
 
 
-def thalweg():
-    """Our binary: THALWEG_BIN, else the newest that was built."""
-    return _binary("thalweg", os.environ.get("THALWEG_BIN"), "make release")
-
-
 def build():
-    """Our own programs for these tests, if they are missing or older than their source. Before `enter`: inside there is no
-    way out. Not left to cargo alone: it would build half the world anew for the other features of fewer crates."""
-    if os.environ.get("CHAOS_BIN_DIR"):
-        return
-    sources = [path for folder in ("tests/chaos/src", "tests/chaos/crashfs/src", "client/src") for path in (ROOT / folder).rglob("*.rs")]
-    newest = max(path.stat().st_mtime for path in sources)
-    if all(Path(ours(name)).exists() and Path(ours(name)).stat().st_mtime > newest for name in OURS):
-        return
-    subprocess.run(["cargo", "build", "-p", "thalweg-chaos", "-p", "thalweg-crashfs", "--bins"], cwd=ROOT, check=True)
-    for name in OURS:
-        os.utime(ours(name))
+    """Builds our own programs for these tests. Call it before `enter`: inside, cargo cannot download."""
+    if not os.environ.get("CHAOS_BIN_DIR"):
+        subprocess.run([ROOT / "tests/harness/build", *(f"--bin={name}" for name in OURS)], stdout=subprocess.DEVNULL, check=True)
 
 
 def ours(name):
     """A program that `build` has built, or the one in CHAOS_BIN_DIR."""
-    return str(Path(os.environ.get("CHAOS_BIN_DIR") or target() / "debug") / name)
-
-
-def target():
-    return Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-
-
-def _binary(name, named, way_out):
-    for path in [Path(named)] if named else [target() / "release" / name, target() / "quick" / name, target() / "debug" / name]:
-        if os.access(path, os.X_OK):
-            return str(path)
-    sys.exit(f"no {name} binary: run `{way_out}`, or set THALWEG_BIN")
+    return str(Path(os.environ.get("CHAOS_BIN_DIR") or TARGET / "debug") / name)

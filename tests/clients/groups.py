@@ -7,11 +7,17 @@ import subprocess
 import sys
 import tempfile
 import time
+from pathlib import Path
 
 from confluent_kafka import AcknowledgeType, Consumer, ShareConsumer
-from java.tools import BROKERS, command
 
-BINARY = os.environ["THALWEG_BIN"]
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from harness.nodes import Node, binary, free_address, running  # noqa: E402
+
+# java.tools reads it on import.
+os.environ["BROKERS"] = free_address()
+from java.tools import BROKERS, command  # noqa: E402
+
 VALUES = [f"{number:02}" for number in range(20)]
 
 
@@ -22,7 +28,7 @@ def run(arguments, stdin=""):
 
 
 def thalweg(line, stdin=""):
-    return run([BINARY, *line.split(), "-b", BROKERS], stdin)
+    return run([binary(), *line.split(), "-b", BROKERS], stdin)
 
 
 def tool(line, expected=""):
@@ -142,18 +148,13 @@ def main():
     checks = {check.__name__: check for check in (librdkafka_migration, librdkafka_static_restart, librdkafka_share, java_consumer, java_share)}
     settings = [f"--set=group.{kind}.{bound}heartbeat.interval.ms=500" for kind in ("consumer", "share") for bound in ("min.", "")]
     with tempfile.TemporaryDirectory() as directory:
-        node = subprocess.Popen([BINARY, "dev", "--data-dir", directory, "--listen", BROKERS, "--http", "127.0.0.1:24041", *settings],
-                                stdout=subprocess.PIPE, text=True)
-        try:
-            assert any("ready" in line for line in node.stdout), "the node did not start"
+        flags = ["--data-dir", f"{directory}/data", "--listen", BROKERS, "--http", free_address(), "--schema-registry", free_address()]
+        with running(Node(f"{directory}/node.log", "dev", *flags, *settings)):
             for name in sys.argv[1:] or checks:
                 thalweg(f"topic create {name} -p 4")
                 thalweg(f"topic produce {name} -p 0", "\n".join(VALUES) + "\n")
                 checks[name](name)
                 print(f"{name}: ok", flush=True)
-        finally:
-            node.terminate()
-            node.wait()
 
 
 main()

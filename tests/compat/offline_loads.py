@@ -7,11 +7,9 @@ import json
 import os
 import re
 import shlex
-import socket
 import subprocess
 import sys
 import tempfile
-from contextlib import ExitStack, contextmanager
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from pathlib import Path
@@ -27,13 +25,15 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, te
 from pyarrow.parquet import read_schema
 from pyiceberg.catalog import load_catalog
 
-ROOT = Path(__file__).resolve().parents[2]
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from harness.nodes import ROOT, DevNode, binary, running  # noqa: E402
+
 NOON = datetime(2026, 1, 31, 12, 0, 0, 123000, tzinfo=UTC)
 ANCIENT = datetime(1, 1, 1, 0, 0, 0, 1, tzinfo=UTC)
 
 
 def main():
-    with tempfile.TemporaryDirectory(prefix="thalweg-offline-loads-") as directory, started(Path(directory)) as node:
+    with tempfile.TemporaryDirectory(prefix="thalweg-offline-loads-") as directory, running(node := Node(Path(directory))):
         for scenario in [avro, protobuf, json_schema]:
             check_format(node, scenario)
             print(f"ok {scenario.__name__}", flush=True)
@@ -41,47 +41,23 @@ def main():
         print("ok manual")
 
 
-class Node:
-    def __init__(self, directory, brokers, url):
-        self.directory, self.brokers, self.url = directory, brokers, url
-        self.registry = SchemaRegistryClient({"url": url})
+class Node(DevNode):
+    def __init__(self, directory):
+        super().__init__(directory, "--log-level", "warn")
+        self.directory, self.url = directory, f"http://{self.registry_address}"
+        self.registry = SchemaRegistryClient({"url": self.url})
 
     def run(self, *arguments):
         environment = os.environ | {"THALWEG_SCHEMA_REGISTRY": self.url}
-        ran = subprocess.run([binary(), *arguments, "-b", self.brokers], env=environment, capture_output=True, text=True)
+        ran = subprocess.run([binary(), *arguments, "-b", self.address], env=environment, capture_output=True, text=True)
         assert ran.returncode == 0, ran
         return ran
 
     def produce(self, topic, values):
-        producer = Producer({"bootstrap.servers": self.brokers})
+        producer = Producer({"bootstrap.servers": self.address})
         for value in values:
             producer.produce(topic, value, key=b"key", headers=[("source", b"test")])
         assert producer.flush(30) == 0
-
-
-@contextmanager
-def started(directory):
-    with ExitStack() as stack:
-        # Bound and not listening, they keep the ports for the node.
-        ports = [stack.enter_context(socket.socket()) for _ in range(3)]
-        for port in ports:
-            port.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            port.bind(("127.0.0.1", 0))
-        brokers, http, registry = (f"127.0.0.1:{port.getsockname()[1]}" for port in ports)
-        flags = ["--data-dir", directory / "data", "--listen", brokers, "--http", http, "--schema-registry", registry]
-        flags += ["--log-level", "warn"]
-        process = stack.enter_context(subprocess.Popen([binary(), "dev", *flags], stdout=subprocess.PIPE, text=True))
-        stack.callback(process.terminate)
-        if not any("ready" in line for line in process.stdout):
-            sys.exit("the node ended before it was ready")
-        yield Node(directory, brokers, f"http://{registry}")
-
-
-def binary():
-    target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-    built = (target / profile / "thalweg" for profile in ["release", "quick", "debug"])
-    found = os.environ.get("THALWEG_BIN") or next((path for path in built if path.exists()), None)
-    return found or sys.exit("no thalweg binary: `cargo build -p thalweg`, or set THALWEG_BIN")
 
 
 def check_format(node, scenario):

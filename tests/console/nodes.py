@@ -1,78 +1,40 @@
 """Real nodes on loopback, and requests to their console."""
 
 import http.client
-import itertools
 import json
 import os
-import random
-import socket
 import subprocess
+import sys
 import tempfile
-import time
 from pathlib import Path
 from urllib.parse import urlencode
 
 from confluent_kafka import Consumer, TopicPartition
 
-BINARY = os.environ["THALWEG_BIN"]
-# Below the ephemeral range, so that no outgoing connection takes a port before its node starts.
-PORTS = itertools.count(random.randrange(12_000, 30_000))
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from harness import nodes as harness  # noqa: E402
+from harness.nodes import binary, free_address, free_port, until  # noqa: E402
+
+BINARY = binary()
 
 
-def free_port():
-    for port in PORTS:
-        with socket.socket() as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-                return port
-            except OSError:
-                continue
-
-
-def until(condition, describe=lambda: ""):
-    deadline = time.monotonic() + 60
-    while not (result := condition()):
-        assert time.monotonic() < deadline, f"timed out: {describe()}"
-        time.sleep(0.05)
-    return result
-
-
-class Node:
+class Node(harness.Node):
     def __init__(self):
-        self.kafka, self.secured, self.grpc = (f"127.0.0.1:{free_port()}" for _ in range(3))
+        self.kafka, self.secured, self.grpc = (free_address() for _ in range(3))
         self.port = free_port()
         self.url = f"http://127.0.0.1:{self.port}/"
         self.directory = tempfile.TemporaryDirectory(prefix="thalweg-")
-        self.log = Path(self.directory.name, "log")
+        # `dev --secure` saves a profile.
+        environment = {**os.environ, "XDG_CONFIG_HOME": self.directory.name}
+        super().__init__(Path(self.directory.name, "log"), cwd=self.directory.name, env=environment)
 
     def start(self, *flags, verb="start", host="127.0.0.1"):
-        words = [BINARY, verb, "--data-dir", "data", "--http", f"{host}:{self.port}", *flags]
-        words += ["--stop-with-parent"] if verb == "start" else []
-        words += ["--schema-registry", "off"] if verb == "dev" and "--schema-registry" not in flags else []
-        with self.log.open("w") as log:
-            # `dev --secure` saves a profile.
-            environment = {**os.environ, "XDG_CONFIG_HOME": self.directory.name}
-            self.process = subprocess.Popen(words, cwd=self.directory.name, env=environment, stdin=subprocess.PIPE, stdout=log, stderr=log)
-        return self
-
-    def wait(self):
-        def is_ready():
-            assert self.process.poll() is None, self.log.read_text()
-            return any(line.startswith("thalweg ") and " ready" in line for line in self.log.read_text().splitlines())
-
-        until(is_ready, self.log.read_text)
-        return self
-
-    def stop(self):
-        self.process.terminate()
-        self.process.wait()
-        self.process.stdin.close()
-        return self
+        self.arguments = [verb, "--data-dir", "data", "--http", f"{host}:{self.port}", *flags]
+        self.arguments += ["--schema-registry", "off"] if verb == "dev" and "--schema-registry" not in flags else []
+        return super().start()
 
     def kill(self):
-        self.process.kill()
-        self.process.wait()
-        self.process.stdin.close()
+        super().kill()
         self.directory.cleanup()
 
     def cli(self, *words, stdin=""):
@@ -82,7 +44,7 @@ class Node:
 
     def paste(self, command):
         """Runs a command that the console shows."""
-        return subprocess.check_output(["bash", "-c", f'thalweg() {{ "$THALWEG_BIN" "$@"; }}; {command}'], text=True)
+        return subprocess.check_output(["bash", "-c", f'thalweg() {{ "$0" "$@"; }}; {command}', BINARY], text=True)
 
     def request(self, path, body=None, headers=None, source="127.0.0.1"):
         """Returns the response, with its body as `text`. A body makes it a POST."""

@@ -3,10 +3,12 @@
 import os
 import socket
 import subprocess
-import time
+import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[3]
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from harness.nodes import ROOT, binary, free_address, free_port, spawn, until  # noqa: E402
+
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "thalweg"
 LIBS = CACHE / "clients/java-4.4.0"
 CLIENT_JAR = LIBS / "kafka-clients-4.4.0.jar"
@@ -15,12 +17,6 @@ PROPERTIES = {"group.initial.rebalance.delay.ms": "0", "num.partitions": "2"}
 
 class Unavailable(Exception):
     """A peer cannot be had on this machine."""
-
-
-def free_port():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
 
 
 class Process:
@@ -38,15 +34,12 @@ class Process:
             raise RuntimeError(f"{self.name} ended with {self.process.returncode}:\n{self.log.read_text()[-3000:]}")
 
     def await_port(self):
-        deadline = time.monotonic() + 240
-        while time.monotonic() < deadline:
+        def listens():
             self.ensure_running()
-            try:
-                socket.create_connection(("127.0.0.1", self.port), timeout=1).close()
-                return
-            except OSError:
-                time.sleep(0.05)
-        raise RuntimeError(f"{self.name} does not listen:\n{self.log.read_text()[-3000:]}")
+            with socket.socket() as probe:
+                return probe.connect_ex(("127.0.0.1", self.port)) == 0
+
+        until(listens, lambda: f"{self.name} does not listen:\n{self.log.read_text()[-3000:]}")
 
 
 class Kafka(Process):
@@ -75,8 +68,7 @@ class Kafka(Process):
         config.write_text("".join(f"{key}={value}\n" for key, value in lines.items()))
         identity = self.run("kafka.tools.StorageTool", "random-uuid").split()[-1]
         self.run("kafka.tools.StorageTool", "format", "-t", identity, "-c", str(config))
-        self.process = subprocess.Popen(self.java("-Xmx768m", "kafka.Kafka", str(config)), stdout=self.log.open("w"),
-                                        stderr=subprocess.STDOUT)
+        self.process = spawn(self.java("-Xmx768m", "kafka.Kafka", str(config)), self.log)
         self.await_port()
 
     def java(self, *args):
@@ -93,18 +85,6 @@ class Thalweg(Process):
     def __init__(self, directory):
         self.port, self.log = free_port(), Path(directory) / "thalweg.log"
         sets = [part for key, value in PROPERTIES.items() for part in ("--set", f"{key}={value}")]
-        self.process = subprocess.Popen(
-            [str(binary()), "dev", "--data-dir", f"{directory}/thalweg", "--listen", f"127.0.0.1:{self.port}",
-             "--http", f"127.0.0.1:{free_port()}", *sets],
-            stdout=subprocess.DEVNULL, stderr=self.log.open("w"),
-        )
+        self.process = spawn([binary(), "dev", "--data-dir", f"{directory}/thalweg", "--listen", f"127.0.0.1:{self.port}",
+                              "--http", free_address(), "--schema-registry", free_address(), *sets], self.log)
         self.await_port()
-
-
-def binary():
-    target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-    named = os.environ.get("THALWEG_BIN")
-    for path in [Path(named)] if named else [target / "release/thalweg", target / "quick/thalweg", target / "debug/thalweg"]:
-        if path.exists():
-            return path
-    raise Unavailable("no thalweg binary: `cargo build -p thalweg`, or set THALWEG_BIN")
