@@ -3,9 +3,8 @@
 use std::fs;
 
 use serde_json::Value;
-use thalweg_tests::link::until;
 use thalweg_tests::node::free_addr;
-use thalweg_tests::{Cli, Cluster, Node, S3};
+use thalweg_tests::{Cli, Cluster, Node, S3, until_value};
 
 /// Goal: no secret and no record is in the file. Method: each one contains the same word.
 #[test]
@@ -51,12 +50,12 @@ fn a_bundle_has_no_secrets_and_no_records() {
 #[test]
 fn a_bundle_names_what_is_down_and_has_the_logs_of_the_rest() {
     let mut cluster = Cluster::start(2, &[]);
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     let coordinator = cli.json("coordinator list")["coordinators"][0]["address"].clone();
     let bundle = |flags: &str| serde_json::from_str::<Value>(&cli.ok(&format!("debug bundle -{flags}")).out).unwrap();
     let has_log = |part: &Value| part["node"]["log"][0]["text"].is_string() && part["node"]["metrics"][0].is_string();
     cluster.kill(1);
-    until(|| cli.run("broker list").err, |text| text.contains("2 is down"));
+    until_value("broker 2 is down", || cli.run("broker list").err, |text| text.contains("2 is down"));
     let partial = bundle("");
     assert!(has_log(&partial["brokers"][0]) && has_log(&partial["coordinators"][0]), "{partial}");
     assert_eq!(partial["missing"], serde_json::json!(["broker 2: it is down or fenced; attach its log"]));

@@ -1,7 +1,6 @@
 //! Commands and settings that delete records or move offsets never act on a guess.
 
 use std::fs::File;
-use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -13,7 +12,7 @@ use kafka_protocol::messages::{
 use thalweg_tests::calls::{create_topic, group_id, text, topic_name};
 use thalweg_tests::node::binary;
 use thalweg_tests::relay::Relay;
-use thalweg_tests::{Cli, Cluster, Conn, ErrorCode, Node};
+use thalweg_tests::{Cli, Cluster, Conn, ErrorCode, Node, tethered};
 
 /// A node with ten records in topic `t`.
 fn node_with_records() -> Option<(Node, Cli)> {
@@ -119,7 +118,7 @@ fn consume_commits_nothing_that_it_could_not_write() {
     let Some((node, cli)) = node_with_records() else { return };
     let full = File::options().write(true).open("/dev/full").unwrap();
     let words = ["topic", "consume", "t", "-G", "g", "-e", "-b", node.addr()];
-    assert_eq!(Command::new(binary()).args(words).stdout(full).output().unwrap().status.code(), Some(1));
+    assert_eq!(tethered(binary()).args(words).stdout(full).output().unwrap().status.code(), Some(1));
     assert_eq!(committed(&cli, "g"), 0);
 }
 

@@ -12,7 +12,7 @@ use thalweg_client::{
     OffsetReset, OffsetSpec, Producer, ProducerConfig, ProducerRecord, StartAt,
 };
 use thalweg_model::{ErrorCode, Offset, Timestamp, TopicPartition};
-use thalweg_tests::{Target, target, unique};
+use thalweg_tests::{DEADLINE, Target, target, unique, until_async};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// A client of the broker that these tests share, which stays as long as the first of the pair is held.
@@ -30,7 +30,7 @@ async fn connect(with: impl FnOnce(ClientConfig) -> ClientConfig) -> (Arc<Target
 async fn read(consumer: &mut Consumer, count: usize) -> Vec<(TopicPartition, thalweg_client::Record)> {
     let mut records = Vec::new();
     while records.len() < count {
-        let set = consumer.poll(Duration::from_secs(60)).await.expect("poll works");
+        let set = consumer.poll(DEADLINE).await.expect("poll works");
         let set = set.unwrap_or_else(|| panic!("{} of {count} records came", records.len()));
         let tp = set.tp.clone();
         records.extend(set.map(|record| (tp.clone(), record.expect("the record reads"))));
@@ -41,7 +41,7 @@ async fn read(consumer: &mut Consumer, count: usize) -> Vec<(TopicPartition, tha
 /// Counts values until `expected` different ones came.
 async fn gather(values: &mut UnboundedReceiver<String>, seen: &mut BTreeMap<String, u32>, expected: usize) {
     while seen.len() < expected {
-        let value = tokio::time::timeout(Duration::from_secs(60), values.recv()).await;
+        let value = tokio::time::timeout(DEADLINE, values.recv()).await;
         *seen.entry(value.expect("records go on coming").expect("members read")).or_default() += 1;
     }
 }
@@ -173,22 +173,20 @@ async fn a_group_shares_partitions_and_takes_over_from_a_member_that_leaves() {
         left.push(member.await.unwrap());
     }
     // While both are members: whoever leaves first makes the other give up what it has. They may be sharing just now.
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
-    while left.iter().map(|member| member.assignment().len()).sum::<usize>() != 6 {
-        assert!(tokio::time::Instant::now() < deadline, "not every partition has a reader");
+    until_async("every partition has a reader", async || {
         for member in &mut left {
             assert!(member.poll(Duration::from_millis(20)).await.unwrap().is_none(), "everything has been read");
         }
-    }
+        left.iter().map(|member| member.assignment().len()).sum::<usize>() == 6
+    })
+    .await;
     for member in left {
         member.close().await.unwrap();
     }
     // Everybody left in order and committed, so a newcomer finds nothing.
     let mut consumer = Consumer::new(&client, config).unwrap();
     consumer.subscribe([&topic]).unwrap();
-    while consumer.assignment().len() < 6 {
-        consumer.poll(Duration::from_millis(100)).await.unwrap();
-    }
+    join(&mut consumer, 6).await;
     assert!(consumer.poll(Duration::from_millis(1_000)).await.unwrap().is_none());
     assert!(seen.values().all(|count| *count == 1), "records came twice: {seen:?}");
     consumer.close().await.unwrap();
@@ -218,11 +216,13 @@ fn numbered(range: std::ops::Range<i64>) -> impl Iterator<Item = ProducerRecord>
 
 /// Polls until every one of `count` partitions is assigned.
 async fn join(consumer: &mut Consumer, count: usize) {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
-    while consumer.assignment().len() != count {
-        assert!(tokio::time::Instant::now() < deadline, "assigned: {:?}", consumer.assignment());
-        consumer.poll(Duration::from_millis(50)).await.unwrap();
-    }
+    until_async("the assignment", async || {
+        if consumer.assignment().len() != count {
+            consumer.poll(Duration::from_millis(50)).await.unwrap();
+        }
+        consumer.assignment().len() == count
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -269,10 +269,12 @@ async fn a_static_member_comes_back_without_a_rebalance_and_fences_its_double() 
     config.group_instance_id = Some("i-1".into());
     let mut fixed = Consumer::new(&client, config.clone()).unwrap();
     fixed.subscribe([&topic]).unwrap();
-    while other.assignment().len() != 1 || fixed.assignment().len() != 1 {
+    until_async("one partition each", async || {
         other.poll(Duration::from_millis(20)).await.unwrap();
         fixed.poll(Duration::from_millis(20)).await.unwrap();
-    }
+        other.assignment().len() == 1 && fixed.assignment().len() == 1
+    })
+    .await;
     let assigned = fixed.assignment();
     let before = rebalance_count.load(Ordering::SeqCst);
     fixed.close().await.unwrap();
@@ -310,12 +312,12 @@ async fn cooperative_members_give_up_only_what_moves() {
     join(&mut first, 4).await;
     let mut second = Consumer::new(&client, config).unwrap();
     second.subscribe([&topic]).unwrap();
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
-    while first.assignment().len() != 2 || second.assignment().len() != 2 {
-        assert!(tokio::time::Instant::now() < deadline);
+    until_async("two partitions each", async || {
         first.poll(Duration::from_millis(20)).await.unwrap();
         second.poll(Duration::from_millis(20)).await.unwrap();
-    }
+        first.assignment().len() == 2 && second.assignment().len() == 2
+    })
+    .await;
     assert_eq!(*revoked.lock().unwrap(), 2);
     assert!(first.assignment().is_disjoint(&second.assignment()));
     second.close().await.unwrap();
@@ -339,16 +341,16 @@ async fn sticky_members_get_back_what_they_had() {
         let mut member = Consumer::new(&client, config.clone()).unwrap();
         member.subscribe([&topic]).unwrap();
         members.push(member);
-        let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
         let held = |members: &[Consumer]| -> Vec<Vec<i32>> {
             members.iter().map(|member| member.assignment().iter().map(|tp| tp.partition.0).collect()).collect()
         };
-        while held(&members) != expected {
-            assert!(tokio::time::Instant::now() < deadline, "{:?}, not {expected:?}", held(&members));
+        until_async(&format!("the assignments {expected:?}"), async || {
             for member in &mut members {
                 member.poll(Duration::from_millis(20)).await.unwrap();
             }
-        }
+            held(&members) == expected
+        })
+        .await;
     }
     for member in members {
         member.close().await.unwrap();
@@ -395,7 +397,7 @@ async fn an_offset_below_the_log_start_resets_as_the_policy_says() {
     for (policy, expected) in [(OffsetReset::Earliest, Some(12)), (OffsetReset::None, None)] {
         let mut consumer = Consumer::new(&client, ConsumerConfig::default().offset_reset(policy)).unwrap();
         consumer.assign([(tp.clone(), StartAt::Offset(Offset(3)))]).unwrap();
-        match (consumer.poll(Duration::from_secs(60)).await, expected) {
+        match (consumer.poll(DEADLINE).await, expected) {
             (Ok(Some(mut set)), Some(offset)) => assert_eq!(set.next().unwrap().unwrap().offset, Offset(offset)),
             (Err(ClientError::OffsetOutOfRange { .. }), None) => {}
             (other, _) => panic!("{policy:?}: {other:?}"),

@@ -2,17 +2,17 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::{env, fs};
 
 use rustix::process::{Pid, Signal, kill_process};
-use thalweg_tests::{Cli, target, unique};
+use thalweg_tests::{Cli, target, tethered, unique};
 
 fn start(name: &str, broker: &str, arguments: &[&str]) -> Child {
     let test = env::current_exe().expect("a test has a path");
     let program =
         test.parent().and_then(Path::parent).expect("tests lie in target/<profile>/deps").join("examples").join(name);
-    Command::new(&program)
+    tethered(&program)
         .arg(broker)
         .args(arguments)
         .stdin(Stdio::piped())

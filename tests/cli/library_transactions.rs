@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::process::Command;
 use std::sync::Arc;
 use std::task::{Context, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{
@@ -14,7 +14,7 @@ use thalweg_client::{
     TransactionalProducer,
 };
 use thalweg_tests::node::binary;
-use thalweg_tests::{Cli, Target, target, unique};
+use thalweg_tests::{Cli, DEADLINE, Target, target, unique, until, until_async, until_value};
 
 /// A topic with two partitions. Its name is also the transactional id and the group id.
 struct Fixture {
@@ -79,7 +79,7 @@ impl Fixture {
 
     /// The sorted values that a `read_committed` consumer gets once all markers are written.
     fn committed(&self) -> Vec<String> {
-        until(|| self.cli.json(&format!("txn list {} --open", self.name))[0].is_null().then_some(()));
+        until("no transaction is open", || self.cli.json(&format!("txn list {} --open", self.name))[0].is_null());
         let printed = self.cli.ok(&format!("topic consume {} --committed -e", self.name)).out;
         let mut values: Vec<String> = printed.lines().map(str::to_owned).collect();
         values.sort();
@@ -93,17 +93,6 @@ impl Fixture {
             ..ConsumerConfig::group(&self.name).offset_reset(OffsetReset::Earliest)
         };
         Consumer::new(&self.client, config).unwrap()
-    }
-}
-
-fn until<T>(attempt: impl Fn() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(found) = attempt() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "the condition never held");
-        std::thread::sleep(Duration::from_millis(200));
     }
 }
 
@@ -206,11 +195,11 @@ async fn an_offset_in_an_open_transaction_delays_only_its_own_partition() {
         consumer.assign([0, 1].map(|partition| (fixture.tp(partition), StartAt::Committed))).unwrap();
         producer.begin().unwrap();
         producer.send_offsets(&[(fixture.tp(0), Offset(2))].into(), &consumer.group_metadata().unwrap()).await.unwrap();
-        assert_eq!(consumer.poll(PATIENCE).await.unwrap().unwrap().tp, fixture.tp(1));
+        assert_eq!(consumer.poll(DEADLINE).await.unwrap().unwrap().tp, fixture.tp(1));
         assert_eq!(consumer.position(&fixture.tp(0)), None);
         consumer.pause(&fixture.tp(1)).unwrap();
         producer.commit().await.unwrap();
-        assert_eq!(consumer.poll(PATIENCE).await.unwrap().unwrap().first_offset(), Offset(2));
+        assert_eq!(consumer.poll(DEADLINE).await.unwrap().unwrap().first_offset(), Offset(2));
     }
 }
 
@@ -222,16 +211,14 @@ async fn an_expelled_member_cannot_commit_offsets_in_a_transaction() {
     let mut consumer = fixture.consumer();
     consumer.subscribe([&fixture.name]).unwrap();
     assert!(consumer.group_metadata().is_err());
-    consumer.poll(PATIENCE).await.unwrap().unwrap();
+    consumer.poll(DEADLINE).await.unwrap().unwrap();
     fixture
         .client
         .admin()
         .commit_group_offsets_live(&fixture.name, &[(fixture.tp(0), Offset(0))].into())
         .await
         .unwrap();
-    while consumer.generation_id().is_some() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until_async("the member notices", async || consumer.generation_id().is_none()).await;
     producer.begin().unwrap();
     let result = producer.send_offsets(&consumer.positions(), &consumer.group_metadata().unwrap()).await;
     assert!(matches!(result, Err(TransactionError::Abortable(_))), "{result:?}");
@@ -259,7 +246,7 @@ async fn producers_continue_in_a_recreated_topic() {
             cli.ok(&format!("topic delete {name}"));
             cli.ok(&format!("topic create {name}"));
             producer.send(fixture.record(0, value)).await.unwrap().wait().await.unwrap();
-            until(|| (cli.ok(&format!("topic consume {name} -e")).out.trim() == value).then_some(()));
+            until("the committed value", || cli.ok(&format!("topic consume {name} -e")).out.trim() == value);
         }
     }
 }
@@ -320,7 +307,8 @@ async fn doctor_prints_the_command_that_aborts_a_blocking_transaction() {
     assert!(!cli.ok("txn list").out.contains('\u{1b}'));
     for partition in [0, 1] {
         let place = format!("{name}-{partition} at offset 0");
-        let report = until(|| Some(cli.run("doctor").out).filter(|report| report.contains(&place)));
+        let report =
+            until_value("doctor names the partition", || cli.run("doctor").out, |report| report.contains(&place));
         assert!(!report.contains('\u{1b}'));
         let remedy = report.lines().skip_while(|line| !line.contains(&place)).nth(1).unwrap();
         assert!(remedy.contains(fixture.target.addr()), "{remedy}");
@@ -330,5 +318,3 @@ async fn doctor_prints_the_command_that_aborts_a_blocking_transaction() {
     }
     assert!(fixture.committed().is_empty());
 }
-
-const PATIENCE: Duration = Duration::from_secs(60);

@@ -1,9 +1,9 @@
 //! The verbs against a node: what each does, and what it says to a wrong use.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::json;
-use thalweg_tests::{Cli, Node};
+use thalweg_tests::{Cli, Node, until_some, until_value};
 
 fn node_with(lines: u32) -> Option<(Node, Cli)> {
     let node = Node::own(&[])?;
@@ -60,17 +60,14 @@ fn traffic_is_shown_by_partition_and_by_broker() {
         cli.ok(line).out.lines().skip(1).map(cells).collect()
     };
     let is_quiet = |row: &[String]| row.iter().filter(|cell| *cell == "0 B/s").count() == 2;
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
+    let after_traffic = || {
         cli.ok_with("topic produce t -p 1", "x".repeat(100_000).as_bytes());
         cli.ok("topic consume t -e");
         let listed = rows("partition list t --format wide");
         assert!(is_quiet(&listed[0]), "{listed:?}");
-        if !listed[1].iter().any(|cell| cell == "0 B/s") {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{listed:?}");
-    }
+        listed
+    };
+    until_value("both rates", after_traffic, |listed| !listed[1].iter().any(|cell| cell == "0 B/s"));
     let brokers = rows("broker list --format wide");
     assert!(brokers[0].iter().all(|cell| cell != "0 B/s"), "{brokers:?}");
     assert!(cli.ok("rebalance plan --goals traffic --out /dev/null").err.contains("nothing to move"));
@@ -200,18 +197,6 @@ fn the_cluster_and_its_brokers_describe_themselves() {
     assert_eq!(cli.run("cluster config set -c log.retention.ms=1 --broker 9").code, 3);
 }
 
-/// Asks until there is an answer. The bound is not on how often: a fast machine asks oftener.
-fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        if let Some(answer) = ask() {
-            return answer;
-        }
-        assert!(Instant::now() < deadline, "not within a minute: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 /// Goal: who comes and who goes is told, with the time it took. Method: a member, a second one, and a kill.
 #[test]
 fn explain_tells_who_caused_each_rebalance_and_what_moved() {
@@ -228,7 +213,7 @@ fn explain_tells_who_caused_each_rebalance_and_what_moved() {
         let newest = report["rebalances"][0].clone();
         (newest["members"].as_array().unwrap().len() == 2).then_some(newest)
     };
-    let newest = until("the second member has joined", two_members);
+    let newest = until_some("the second member has joined", two_members);
     let cause = newest["causes"].as_array().unwrap().last().unwrap().clone();
     assert_eq!((&newest["moved_count"], &cause["kind"]), (&json!(2), &json!("joined")), "{newest}");
     assert!(newest["barrier_ms"].as_i64().unwrap() >= 0 && newest["assignment_ms"].as_i64().unwrap() >= 0);
@@ -238,7 +223,7 @@ fn explain_tells_who_caused_each_rebalance_and_what_moved() {
         let newest = cli.json("group explain g -n 1")["rebalances"][0].clone();
         (newest["members"].as_array().unwrap().len() == 1).then_some(newest)
     };
-    let newest = until("the second member has left", left);
+    let newest = until_some("the second member has left", left);
     assert_eq!(newest["causes"][0]["kind"], "left", "{newest}");
     assert_eq!(newest["causes"][0]["reason"], "the consumer is being closed");
     let text = cli.ok("group explain g --format wide").out;

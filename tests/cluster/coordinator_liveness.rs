@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use thalweg_tests::calls::create_topic;
 use thalweg_tests::group::Join;
 use thalweg_tests::node::{binary, free_addr};
-use thalweg_tests::{Conn, ErrorCode, Node};
+use thalweg_tests::{Conn, ErrorCode, Node, tethered, until};
 
 /// A node with full control over its addresses. Killed when dropped.
 struct Process {
@@ -36,7 +36,7 @@ impl Process {
     }
 
     fn start(&mut self, flags: &str) {
-        let mut command = Command::new(binary());
+        let mut command = tethered(binary());
         command.args(["start", "--listen", &self.kafka, "--coordinator-listen", &self.grpc, "--http", &self.http]);
         command.arg("--data-dir").arg(self.dir.path().join("data")).args(flags.split_whitespace());
         let log = File::create(self.dir.path().join("log")).unwrap();
@@ -113,14 +113,6 @@ fn leader(nodes: &[Process]) -> usize {
 /// Waits until every node has applied `index`.
 fn until_applied(nodes: &[Process], index: u64) {
     until("all nodes apply", || nodes.iter().all(|node| node.metric("last_applied_index") >= Some(index)));
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        thread::sleep(Duration::from_millis(50));
-    }
 }
 
 /// The address of a proxy to `target` that adds 150 ms to each round trip.

@@ -2,12 +2,11 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use thalweg_tests::cli::Running;
 use thalweg_tests::node::free_addr;
-use thalweg_tests::{Cli, Cluster, Node};
+use thalweg_tests::{Cli, Cluster, Node, until};
 
 /// Three voters; the node at position `n` has the id `n + 1`.
 struct Trio {
@@ -61,14 +60,6 @@ impl Trio {
 
     fn until_ready(&self, n: usize) {
         until("readiness", || self.page(n, "/health/ready").ends_with("\nready\n"));
-    }
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
-        std::thread::sleep(Duration::from_millis(200));
     }
 }
 

@@ -1,13 +1,12 @@
 //! Machines become nodes of a cluster with a token, and the cluster outlives its first node.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::Value;
 use thalweg_tests::cli::{Ran, Running};
 use thalweg_tests::node::free_addr;
-use thalweg_tests::{Cli, Numbers};
+use thalweg_tests::{Cli, Numbers, until};
 
 /// One node, started as a person would.
 struct Machine {
@@ -64,14 +63,6 @@ impl Machine {
         running.signal(signal);
         // Ended by a signal it has no code to tell.
         if signal == Signal::KILL { None } else { Some(running.end()) }
-    }
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(180);
-    while !holds() {
-        assert!(Instant::now() < deadline, "{what} does not come about");
-        std::thread::sleep(Duration::from_millis(100));
     }
 }
 

@@ -5,12 +5,11 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use kafka_protocol::messages::{ListGroupsRequest, MetadataRequest};
 use thalweg_tests::calls::{create_topic, produce};
-use thalweg_tests::{Batch, Cli, Cluster};
+use thalweg_tests::{Batch, Cli, Cluster, until};
 
 #[test]
 fn a_broker_that_is_far_behind_says_so_stops_serving_and_comes_back() {
@@ -24,12 +23,12 @@ fn a_broker_that_is_far_behind_says_so_stops_serving_and_comes_back() {
     let cli = Cli::at(&cluster.addrs());
     let writes = || produce(&mut cluster.conn(), "t", Batch::values(&["v"]).encode()).error_code == 0;
     assert_eq!(create_topic(&mut cluster.conn(), "t", 1, &[]).error_code, 0);
-    wait_until("the broker serves", writes);
+    until("the broker serves", writes);
 
     let mut creator = cluster.conn();
     let creation = thread::spawn(move || create_topic(&mut creator, FREEZING_TOPIC, 1, &[]));
-    wait_until("the broker is not ready", || get(http, "/health/ready").contains("behind the coordinators"));
-    wait_until("the broker refuses records", || !writes());
+    until("the broker is not ready", || get(http, "/health/ready").contains("behind the coordinators"));
+    until("the broker refuses records", || !writes());
     let mut conn = cluster.conn();
     conn.send(0, &ListGroupsRequest::default());
     conn.expect_closed();
@@ -39,14 +38,12 @@ fn a_broker_that_is_far_behind_says_so_stops_serving_and_comes_back() {
     conn.expect_closed();
     let health = cli.run("cluster health --timeout 60");
     assert!(health.code == 1 && health.err.contains("serves no client"), "{}", health.err);
-    wait_until("the lag is reported", || {
-        lag_seconds(http) >= 3 && log(&config).contains("older than metadata.max.lag.ms")
-    });
+    until("the lag is reported", || lag_seconds(http) >= 3 && log(&config).contains("older than metadata.max.lag.ms"));
 
     is_frozen.store(false, Ordering::Relaxed);
     assert_eq!(creation.join().unwrap().error_code, 0);
-    wait_until("the broker serves again", || writes() && get(http, "/health/ready").contains("200 OK"));
-    wait_until("the lag is gone", || lag_seconds(http) == 0);
+    until("the broker serves again", || writes() && get(http, "/health/ready").contains("200 OK"));
+    until("the lag is gone", || lag_seconds(http) == 0);
 }
 
 fn quoted_after<'a>(text: &'a str, marker: &str) -> &'a str {
@@ -67,14 +64,6 @@ fn get(http: &str, path: &str) -> String {
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n\r\n").unwrap();
     stream.read_to_string(&mut response).unwrap();
     response
-}
-
-fn wait_until(claim: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting until {claim}");
-        thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// Forwards connections to the coordinator, and returns its own address.

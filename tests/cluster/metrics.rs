@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
-use thalweg_tests::{Cli, Node, registry, unique};
+use thalweg_tests::{Cli, Node, registry, unique, until_value};
 
 fn folder() -> PathBuf {
     // Where the tests run, not where they were built.
@@ -38,14 +37,8 @@ fn every_metric_that_is_named_anywhere_is_on_the_page() {
 
     let lag = format!("thalweg_group_lag_records{{group=\"g\",topic=\"{topic}\"}}");
     // Lags are left out while the coordinator does not answer, and disks are looked at a moment after the start.
-    let deadline = Instant::now() + Duration::from_secs(60);
-    let page = loop {
-        let page = node.http_get("/metrics?tier=partition");
-        if (page.contains(&lag) && page.contains("\nthalweg_log_dir_free_bytes{")) || Instant::now() > deadline {
-            break page;
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    };
+    let is_whole = |page: &String| page.contains(&lag) && page.contains("\nthalweg_log_dir_free_bytes{");
+    let page = until_value("the lag and the free bytes", || node.http_get("/metrics?tier=partition"), is_whole);
     let samples = page.lines().filter(|line| !line.starts_with('#'));
     let on_page: BTreeSet<&str> = samples.filter_map(|line| line.split(['{', ' ']).next()).collect();
     let is_there = |name: &str| {

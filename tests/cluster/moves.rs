@@ -1,12 +1,10 @@
 //! Partitions are moved between brokers as processes, while an unmodified client writes and nodes are killed.
 
-use std::time::{Duration, Instant};
-
 use serde_json::{Value, json};
 use thalweg_tests::batch::Batch;
 use thalweg_tests::calls::{create_replicated_topic, produce_at};
 use thalweg_tests::cli::Cli;
-use thalweg_tests::{Cluster, Conn, Numbers, unique};
+use thalweg_tests::{Cluster, Conn, Numbers, unique, until};
 
 /// Partition 0 as `thalweg partition list` shows it.
 fn listed(cli: &Cli, topic: &str) -> Value {
@@ -17,14 +15,6 @@ fn ids(value: &Value) -> Vec<i64> {
     value.as_array().expect("a list").iter().map(|id| id.as_i64().expect("a number")).collect()
 }
 
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(180);
-    while !holds() {
-        assert!(Instant::now() < deadline, "{what} does not come about");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
 /// Goal: a move ends by itself, and nothing is lost, whoever dies in the middle of it. Method: the broker that the partition
 /// goes to is dead when the move begins, so that the coordinator's leader and the partition's leader, which is to lose its
 /// replica, are certainly killed in the middle; compare what a client wrote with what is there and with every replica's bytes.
@@ -32,7 +22,7 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) {
 fn a_move_ends_by_itself_when_both_leaders_and_the_target_die_in_the_middle() {
     let properties = ["broker.heartbeat.interval.ms = 300"];
     let mut cluster = Cluster::start_with(3, 4, &properties);
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     let topic = unique("t");
     let created = create_replicated_topic(&mut cluster.conn(), &topic, 1, 3, &[("min.insync.replicas", "2")]);
     assert_eq!(created.error_code, 0, "{:?}", created.error_message);
@@ -85,7 +75,7 @@ fn a_move_ends_by_itself_when_both_leaders_and_the_target_die_in_the_middle() {
 #[test]
 fn a_refusal_names_the_broker_that_leads_now() {
     let cluster = Cluster::start(2, &[]);
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     cli.ok("topic create t -r 2 -c min.insync.replicas=2");
     cluster.until_in_sync("t", 2);
     let leader = cluster.until_led("t");
@@ -104,7 +94,7 @@ fn a_refusal_names_the_broker_that_leads_now() {
 #[test]
 fn impossible_moves_are_refused_with_the_reason() {
     let cluster = Cluster::start(2, &[]);
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     cli.ok("topic create t -r 2 -c min.insync.replicas=2");
     cluster.until_in_sync("t", 2);
     let before = listed(&cli, "t");
@@ -127,7 +117,7 @@ fn impossible_moves_are_refused_with_the_reason() {
 #[test]
 fn plans_edited_into_nonsense_and_the_last_brokers_end_are_refused_with_the_reason() {
     let cluster = Cluster::start(3, &[]);
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     cli.ok("topic create t -r 2 -c min.insync.replicas=2");
     cluster.until_in_sync("t", 2);
     let before = listed(&cli, "t");
@@ -196,7 +186,7 @@ fn shares(cli: &Cli, topics: &str) -> std::collections::BTreeMap<i64, usize> {
 fn a_cluster_grows_and_shrinks_by_plans_that_end_by_themselves() {
     let properties = ["broker.heartbeat.interval.ms = 300"];
     let mut cluster = Cluster::start_with(3, 5, &properties);
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     cli.ok("broker cordon 4");
     cli.ok("broker cordon 5");
     let (topic, other) = (unique("t"), unique("u"));
@@ -273,7 +263,7 @@ fn a_cluster_grows_and_shrinks_by_plans_that_end_by_themselves() {
 fn replicas_follow_a_broker_that_stays_down_and_returns() {
     let properties = ["broker.heartbeat.interval.ms = 300"];
     let mut cluster = Cluster::start_with(1, 3, &properties);
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     let topic = unique("t");
     assert_eq!(create_replicated_topic(&mut cluster.conn(), &topic, 6, 2, &[]).error_code, 0);
     cli.ok("cluster config set rebalance.auto.delay.ms 1000");
@@ -297,7 +287,7 @@ fn replicas_follow_a_broker_that_stays_down_and_returns() {
 #[test]
 fn the_output_of_kafkas_reassignment_tool_is_applied() {
     let cluster = Cluster::start(3, &[]);
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     cli.ok("topic create t -r 1");
     let before = ids(&listed(&cli, "t")["replicas"]);
     let after: Vec<i64> = (1..=3).rev().filter(|id| *id != before[0]).collect();

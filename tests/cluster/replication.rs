@@ -1,7 +1,7 @@
 //! Brokers as processes, killed and stopped while an unmodified client writes.
 
 use thalweg_tests::calls::create_replicated_topic;
-use thalweg_tests::{Cli, Cluster, Numbers, unique};
+use thalweg_tests::{Cluster, Numbers, unique};
 
 fn topic(cluster: &Cluster) -> String {
     let name = unique("t");
@@ -40,13 +40,14 @@ fn an_unmodified_client_loses_and_doubles_nothing_while_brokers_die_and_stop() {
 
     let leader = cluster.until_led(&topic);
     assert_eq!(cluster.stop(leader), Some(0));
-    // Unlike a Metadata request, a command waits for the broker's metadata.
-    let next = Cli::at(&cluster.addrs()).json(&format!("partition list {topic}"))[0]["leader"].as_u64();
-    assert_ne!(next, Some(leader as u64 + 1), "another leads as soon as the stop is over");
+    cluster.until_applied();
+    assert!(cluster.leader(&topic).is_some_and(|next| next != leader), "another leads as soon as the stop is over");
     numbers.write_some();
     cluster.restart(leader);
     cluster.until_in_sync(&topic, 3);
     numbers.finish();
+    // A follower that stalled has left the ISR, and may lack the last records.
+    cluster.until_in_sync(&topic, 3);
     for broker in 0..3 {
         assert_eq!(cluster.stop(broker), Some(0));
     }

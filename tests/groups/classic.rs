@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
 };
 use thalweg_tests::calls::{group_id, text};
 use thalweg_tests::group::{Join, Member, joined_by, stable_group};
-use thalweg_tests::{Conn, ErrorCode, Node, target, unique};
+use thalweg_tests::{Conn, ErrorCode, Node, target, unique, until};
 
 /// Every version finds this broker for a group; errors carry node -1, an empty host and port -1.
 #[test]
@@ -122,10 +122,13 @@ fn the_protocol_is_the_most_wanted_common_one() {
     // Both are in the barrier only when the broker has read both; a third round trip on b's broker proves nothing, so
     // take the generation in which all three are.
     let mut answer = first.join.call(&mut first.conn);
-    while answer.members.len() < 3 {
-        first.await_rebalance();
-        answer = first.join.call(&mut first.conn);
-    }
+    until("a generation of three", || {
+        if answer.members.len() < 3 {
+            first.await_rebalance();
+            answer = first.join.call(&mut first.conn);
+        }
+        answer.members.len() >= 3
+    });
     assert_eq!((answer.error_code, answer.protocol_name.as_deref()), (0, Some("sticky")));
     let mut metadata: Vec<&[u8]> = answer.members.iter().map(|m| m.metadata.as_ref()).collect();
     metadata.sort_unstable();
@@ -227,9 +230,13 @@ fn a_member_that_never_syncs_is_dropped() {
     let (first, second) = (leader.id().to_owned(), mute.id().to_owned());
     assert_eq!(leader.sync(&[(&first, b"1"), (&second, b"2")]).0, 0);
     // The mute member beats, so only its missing sync can be the reason.
-    while leader.heartbeat() == 0 {
-        mute.heartbeat();
-    }
+    until("a rebalance", || {
+        let has_begun = leader.heartbeat() != 0;
+        if !has_begun {
+            mute.heartbeat();
+        }
+        has_begun
+    });
     let again = leader.rejoin();
     leader.rejoined(again);
     assert_eq!((leader.generation, leader.members), (3, 1));
@@ -442,18 +449,20 @@ fn a_joiner_that_hangs_up_does_not_block_the_group() {
     let id = leader.id().to_owned();
     // The ghost, if it made it into the generation, expires, perhaps before the assignment is stored; then the leader is alone
     // and stable.
-    loop {
+    until("a stable group of one", || {
         let again = leader.rejoin();
         leader.rejoined(again);
         let mut code = leader.sync(&[(&id, b"mine")]).0;
-        while code == 0 && describe(&mut leader.conn, &group) != ("Stable".to_owned(), 1) {
+        until("the other member is gone, or a rebalance", || {
+            if code != 0 || describe(&mut leader.conn, &group) == ("Stable".to_owned(), 1) {
+                return true;
+            }
             code = leader.heartbeat();
-        }
-        if code == 0 {
-            break;
-        }
-        assert_eq!(code, ErrorCode::RebalanceInProgress.code());
-    }
+            false
+        });
+        assert!([0, ErrorCode::RebalanceInProgress.code()].contains(&code), "{code}");
+        code == 0
+    });
 }
 
 /// `(state, member count)` by DescribeGroups v5.

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 };
 use thalweg_tests::calls::{create_topic, delete_topic, group_id, produce_request, text, topic_name};
 use thalweg_tests::group::{Join, Member, joined_by, stable_group};
-use thalweg_tests::{Batch, Conn, ErrorCode, Node, target, unique};
+use thalweg_tests::{Batch, Conn, ErrorCode, Node, target, unique, until};
 
 /// A commit of partition 0 of one topic.
 #[derive(Clone)]
@@ -300,15 +300,15 @@ fn offsets_vanish_with_their_topic() {
     assert_eq!(delete_topic(&mut conn, &gone), 0);
     for group in &groups {
         // Kafka clears them behind the answer.
-        while target.is_kafka() && all_committed(&mut conn, 8, group).len() > 1 {}
+        until("Kafka drops the offsets", || !target.is_kafka() || all_committed(&mut conn, 8, group).len() <= 1);
         assert_eq!(all_committed(&mut conn, 8, group), std::slice::from_ref(&kept));
     }
     assert_eq!(member.heartbeat(), 0);
     assert_eq!(Commit::by(&member, &kept, 7).call(&mut conn), 0);
     assert_eq!(Commit::by(&member, &gone, 7).call(&mut conn), 3);
-    while create_topic(&mut conn, &gone, 1, &[]).error_code != 0 {
-        assert!(target.is_kafka(), "a deleted name is free when the deletion is answered");
-    }
+    target.at_once("a deleted name is free when the deletion is answered", || {
+        create_topic(&mut conn, &gone, 1, &[]).error_code == 0
+    });
     assert_eq!(committed(&mut conn, 8, &groups[0], &gone), NOTHING);
     leave(&mut conn, &member);
 }

@@ -1,8 +1,6 @@
 //! `__consumer_offsets`: its records, its readers across pauses and failovers, and that it is read-only.
 
 use std::collections::BTreeMap;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -10,7 +8,7 @@ use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, DeleteGroupsReques
 use thalweg_tests::batch::read_records;
 use thalweg_tests::calls::{self, Fetch, create_topic, group_id, list_offset, metadata, text, topic_name};
 use thalweg_tests::group::{Join, Member};
-use thalweg_tests::{Batch, Cli, Cluster, Conn, Node, Record};
+use thalweg_tests::{Batch, Cli, Cluster, Conn, Node, Record, until, until_some, until_value};
 
 /// Keeps the last value of each key, as a lag monitor does. Keys and values are decoded to text.
 #[derive(Default)]
@@ -24,8 +22,9 @@ impl Monitor {
     /// Reads up to the end that ListOffsets names.
     fn read(&mut self, conn: &mut Conn) -> Vec<String> {
         metadata(conn, 12, Some(&[NAME]), false);
-        let end = until(|| Some(list_offset(conn, NAME, 0, -1)).filter(|found| found.0 == 0)).1;
-        until(|| {
+        let end =
+            until_value("the end of the offsets topic", || list_offset(conn, NAME, 0, -1), |found| found.0 == 0).1;
+        until_some("the monitor reaches the end", || {
             self.take(Fetch::default().one(conn, NAME, self.offset).records);
             (self.offset >= end).then(|| self.rows())
         })
@@ -121,8 +120,11 @@ fn nothing_is_written_without_readers_and_a_returning_reader_misses_nothing() {
 
     node.restart();
     // Without ListOffsets: the first response that has no error must not end at the old end of the log.
-    let answer =
-        until(|| Some(Fetch::default().one(&mut node.conn(), NAME, monitor.offset)).filter(|one| one.error_code == 0));
+    let answer = until_value(
+        "a fetch without an error",
+        || Fetch::default().one(&mut node.conn(), NAME, monitor.offset),
+        |one| one.error_code == 0,
+    );
     monitor.take(answer.records);
     assert_eq!(monitor.offsets(), ["changed/t/0: 2 epoch 4 note", "same/t/0: 1 epoch 4 note"]);
     assert_eq!(monitor.record_count, 6 + 3, "what did not change is not written again");
@@ -147,7 +149,7 @@ fn a_fetch_session_at_the_end_counts_as_a_reader() {
     (0..2).for_each(|_| drop(fetch(&mut conn)));
     until_writer_stops(&node);
     commit(&mut conn, "g", "t", 0, 1);
-    monitor.take(Some(until(|| fetch(&mut conn).filter(|records| !records.is_empty()))));
+    monitor.take(Some(until_some("records", || fetch(&mut conn).filter(|records| !records.is_empty()))));
     assert_eq!(monitor.offsets(), ["g/t/0: 1 epoch 4 note"]);
 }
 
@@ -215,7 +217,9 @@ fn soon_idle_node() -> Node {
 }
 
 fn until_writer_stops(node: &Node) {
-    until(|| node.log().lines().rfind(|line| line.contains("readers"))?.contains("no longer updated").then_some(()));
+    until_some("the writer stops", || {
+        node.log().lines().rfind(|line| line.contains("readers"))?.contains("no longer updated").then_some(())
+    });
 }
 
 /// Repeats the commit while no coordinator leads.
@@ -227,24 +231,13 @@ fn commit(conn: &mut Conn, group: &str, topic: &str, partition: i32, offset: i64
         .with_committed_metadata(Some(text("note")));
     let topic = OffsetCommitRequestTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
     let request = OffsetCommitRequest::default().with_group_id(group_id(group)).with_topics(vec![topic]);
-    until(|| (conn.call(8, &request).topics[0].partitions[0].error_code == 0).then_some(()));
+    until("the commit", || conn.call(8, &request).topics[0].partitions[0].error_code == 0);
 }
 
 fn delete_group(conn: &mut Conn, group: &str) {
     let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
     // 69: an attempt whose response was lost has deleted it.
-    until(|| matches!(conn.call(2, &request).results[0].error_code, 0 | 69).then_some(()));
-}
-
-fn until<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    loop {
-        if let Some(result) = attempt() {
-            return result;
-        }
-        assert!(Instant::now() < deadline, "the condition did not come to hold");
-        sleep(Duration::from_millis(20));
-    }
+    until("the group's deletion", || matches!(conn.call(2, &request).results[0].error_code, 0 | 69));
 }
 
 /// Also says whether it is the key of an offset.

@@ -6,19 +6,21 @@ use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{
-    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, FetchResponse, GroupId, InitProducerIdRequest,
-    ListOffsetsRequest, MetadataRequest, MetadataResponse, ProduceRequest, ProducerId, TopicName,
+    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, FetchResponse, GroupId,
+    IncrementalAlterConfigsRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
+    ProduceRequest, ProducerId, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 use thalweg_model::ErrorCode;
 use uuid::Uuid;
 
-use crate::{Conn, Target, unique};
+use crate::{Conn, Target, unique, until, until_value};
 
 pub fn text(s: &str) -> StrBytes {
     StrBytes::from_string(s.to_owned())
@@ -44,9 +46,7 @@ impl Target {
         assert_eq!(created.error_code, 0, "{:?}", created.error_message);
         if self.is_kafka() {
             // Kafka names a leader that still answers NOT_LEADER_OR_FOLLOWER for a moment; we must not.
-            while (0..partitions).any(|p| list_offset(conn, &name, p, -1).0 != 0) {
-                std::thread::yield_now();
-            }
+            until("all leaders serve", || (0..partitions).all(|p| list_offset(conn, &name, p, -1).0 == 0));
         }
         name
     }
@@ -74,6 +74,26 @@ pub fn create_replicated_topic(
         .with_configs(configs);
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
     conn.call(7, &request).topics.remove(0)
+}
+
+/// Waits until the broker has applied all metadata that was committed before this call. Returns at once if it does not run.
+///
+/// A broker validates an edit of a list only after it has caught up with the leading coordinator, and reports a timeout if it
+/// could not. Its metric `thalweg_metadata_index` would not do, because that is up to 5 s old.
+pub fn until_current(addr: &str) {
+    const SUBTRACT: i8 = 3;
+    const TOPIC: i8 = 2;
+    let edit = AlterableConfig::default()
+        .with_name(text("cleanup.policy"))
+        .with_config_operation(SUBTRACT)
+        .with_value(Some(text("compact")));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text(&unique("absent")))
+        .with_configs(vec![edit]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]).with_validate_only(true);
+    let ask = || Some(Conn::try_open(addr).ok()?.call(1, &request).responses[0].error_code);
+    until_value(&format!("current metadata at {addr}"), ask, |code| *code != Some(ErrorCode::RequestTimedOut.code()));
 }
 
 /// Deletes by name; gives the error code.
@@ -249,12 +269,9 @@ pub fn init_producer_id(conn: &mut Conn) -> (i64, i16) {
         .with_transaction_timeout_ms(i32::MAX)
         .with_producer_id(ProducerId(-1))
         .with_producer_epoch(-1);
-    loop {
-        let answer = conn.call(4, &request);
-        // Kafka fetches a block of ids at first and asks to come again.
-        if answer.error_code != ErrorCode::CoordinatorLoadInProgress.code() {
-            assert_eq!(answer.error_code, 0);
-            return (answer.producer_id.0, answer.producer_epoch);
-        }
-    }
+    // Kafka fetches a block of ids at first and asks to come again.
+    let is_loaded = |code| code != ErrorCode::CoordinatorLoadInProgress.code();
+    let answer = until_value("a producer id", || conn.call(4, &request), |answer| is_loaded(answer.error_code));
+    assert_eq!(answer.error_code, 0);
+    (answer.producer_id.0, answer.producer_epoch)
 }

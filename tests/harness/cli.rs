@@ -4,20 +4,23 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::cluster::Following;
 use crate::messages::assert_no_debug_output;
 use crate::node::binary;
+use crate::{tethered, until_value};
 
 /// A user with a home of its own and no variables set.
 pub struct Cli {
     home: TempDir,
     brokers: Option<String>,
     variables: Vec<(String, String)>,
+    /// The brokers that a change must reach before its command returns.
+    pub(crate) following: Following,
 }
 
 /// What a command left behind.
@@ -45,7 +48,12 @@ impl Cli {
 
     /// No command is told where the cluster is.
     pub fn nowhere() -> Cli {
-        Cli { home: tempfile::tempdir().expect("a temporary directory"), brokers: None, variables: Vec::new() }
+        Cli {
+            home: tempfile::tempdir().expect("a temporary directory"),
+            brokers: None,
+            variables: Vec::new(),
+            following: Following::default(),
+        }
     }
 
     /// Every command gets these environment variables, such as [`crate::S3::variables`].
@@ -83,6 +91,9 @@ impl Cli {
         let code = output.status.code().unwrap_or_else(|| panic!("{line}: ended by a signal"));
         let err = text(output.stderr);
         assert_no_debug_output(&err);
+        if code == 0 && changes_metadata(line) {
+            self.following.until_current();
+        }
         Ran { code, out: text(output.stdout), err }
     }
 
@@ -125,15 +136,7 @@ impl Cli {
     /// Repeats the command until its result is wanted.
     #[track_caller]
     pub fn run_until(&self, line: &str, is_wanted: impl Fn(&Ran) -> bool) -> Ran {
-        let deadline = Instant::now() + DEADLINE;
-        loop {
-            let ran = self.run(line);
-            if is_wanted(&ran) {
-                return ran;
-            }
-            assert!(Instant::now() < deadline, "{line}: timed out at {ran:?}");
-            thread::sleep(Duration::from_millis(50));
-        }
+        until_value(line, || self.run(line), is_wanted)
     }
 
     /// Repeats `partition elect --unclean` until it has elected a replica. The command also succeeds, without an election, while
@@ -162,7 +165,7 @@ impl Cli {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(binary());
+        let mut command = tethered(binary());
         command.env_clear().env("HOME", self.home.path()).args(line.split(' '));
         command.envs(self.variables.iter().cloned());
         if let Some(brokers) = &self.brokers {
@@ -232,12 +235,33 @@ impl Drop for Running {
     }
 }
 
+/// Other commands may succeed without a leading coordinator, and then no broker could confirm that it is current.
+fn changes_metadata(line: &str) -> bool {
+    line.split(' ').take(3).skip(1).any(|word| CHANGING_VERBS.contains(&word))
+}
+
 /// The JSON that a command has printed, which must have ended well.
 fn parsed(line: &str, ran: &Ran) -> Value {
     assert_eq!(ran.code, 0, "{line}: {ran:?}");
     serde_json::from_str(&ran.out).unwrap_or_else(|error| panic!("{line}: {error} in {}", ran.out))
 }
 
+const CHANGING_VERBS: &[&str] = &[
+    "add",
+    "alter",
+    "create",
+    "delete",
+    "drain",
+    "elect",
+    "move",
+    "pause",
+    "promote",
+    "resume",
+    "retry",
+    "set",
+    "transfer-leader",
+    "undrain",
+    "update",
+];
 /// The exit code of verbs that reach nobody who could do it.
 const NOBODY_ANSWERS: i32 = 4;
-const DEADLINE: Duration = Duration::from_secs(180);

@@ -1,29 +1,35 @@
 //! A cluster of processes of our binary: coordinators and brokers around them, on loopback.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::MetadataResponse;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tempfile::TempDir;
 
-use crate::calls::metadata;
+use crate::calls::{metadata, until_current};
 use crate::cli::Cli;
 use crate::node::{binary, free_addr, http_get};
 use crate::relay::Relay;
-use crate::{Conn, ErrorCode, variables};
+use crate::{Conn, DEADLINE, ErrorCode, tethered, until_some, until_value, variables};
 
 /// Dropped: every process is killed, and the directory removed unless the test failed.
 pub struct Cluster {
     coordinators: Vec<Process>,
     brokers: Vec<Process>,
+    following: Following,
     dir: Option<TempDir>,
 }
+
+/// The addresses of the brokers that follow the coordinators when they run: all but the paused and the relayed ones.
+#[derive(Clone, Default)]
+pub(crate) struct Following(Arc<Mutex<BTreeSet<String>>>);
 
 /// One node.
 struct Process {
@@ -90,7 +96,34 @@ impl Cluster {
             Process::begin(dir.path(), &format!("broker-{number}"), &addr, &(config + &properties + &section()))
                 .until_ready()
         });
-        Cluster { brokers: brokers.collect(), coordinators, dir: Some(dir) }
+        let brokers: Vec<Process> = brokers.collect();
+        let following = Following::default();
+        following.lock().extend(brokers.iter().map(|broker| broker.addr.clone()));
+        let cluster = Cluster { brokers, coordinators, following, dir: Some(dir) };
+        // Each broker knows the others.
+        cluster.until_applied();
+        cluster
+    }
+
+    /// A user of all brokers. A command that changes metadata returns only when every running broker has applied the change.
+    ///
+    /// A test of what a broker does while it is behind takes [`Cli::at`] instead.
+    pub fn cli(&self) -> Cli {
+        let mut cli = Cli::at(&self.addrs());
+        cli.following = self.following.clone();
+        cli
+    }
+
+    /// Waits until every running node has applied what the leading coordinator has committed. Needs a quorum.
+    ///
+    /// Leaves out brokers that are paused or behind a [`Relay`].
+    #[track_caller]
+    pub fn until_applied(&self) {
+        // This also waits for a leader, which then has the highest index.
+        self.following.until_current();
+        let indexes = || Vec::from_iter(self.coordinators.iter().filter_map(Process::applied_index));
+        let index = indexes().into_iter().max().unwrap_or(0);
+        until_value(&format!("all coordinators apply {index}"), indexes, |all| all.iter().all(|one| *one >= index));
     }
 
     /// As clients are given it.
@@ -106,8 +139,7 @@ impl Cluster {
 
     /// The response to a GET on a broker's HTTP port.
     pub fn http_get(&self, broker: usize, path: &str) -> String {
-        let config = fs::read_to_string(&self.brokers[broker].config).expect("a configuration file");
-        http_get(config.rsplit('\'').nth(1).expect("the HTTP address comes last"), path)
+        http_get(&self.brokers[broker].http_addr(), path)
     }
 
     pub fn registry_url(&self, broker: usize) -> String {
@@ -120,7 +152,7 @@ impl Cluster {
 
     /// To any broker that answers.
     pub fn conn(&self) -> Conn {
-        let alive = self.brokers.iter().find(|broker| std::net::TcpStream::connect(&broker.addr).is_ok());
+        let alive = self.brokers.iter().find(|broker| TcpStream::connect(&broker.addr).is_ok());
         Conn::open(&alive.expect("a broker answers").addr)
     }
 
@@ -149,33 +181,22 @@ impl Cluster {
     pub fn until_led(&self, topic: &str) -> usize {
         let agrees = |leader: &usize| {
             let addr = &self.brokers[*leader].addr;
-            std::net::TcpStream::connect(addr).is_ok() && self.leader_by(&mut Conn::open(addr), topic) == Some(*leader)
+            TcpStream::connect(addr).is_ok() && self.leader_by(&mut Conn::open(addr), topic) == Some(*leader)
         };
-        let deadline = Instant::now() + DEADLINE;
-        loop {
-            if let Some(leader) = self.leader(topic).filter(agrees) {
-                return leader;
-            }
-            assert!(Instant::now() < deadline, "nobody leads {topic}");
-            thread::sleep(Duration::from_millis(20));
-        }
+        until_some(&format!("a leader of {topic}"), || self.leader(topic).filter(agrees))
     }
 
-    /// Waits until `count` replicas of partition 0 are in sync and one leads.
+    /// Waits until `count` replicas of partition 0 are in sync and one leads, and every running broker knows it.
+    #[track_caller]
     pub fn until_in_sync(&self, topic: &str, count: usize) {
-        let deadline = Instant::now() + DEADLINE;
-        loop {
-            let answer = self.metadata(topic);
-            let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
-            let in_sync = partition.is_some_and(|partition| {
-                partition.error_code == ErrorCode::None.code() && partition.isr_nodes.len() == count
-            });
-            if in_sync {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{count} replicas do not come in sync: {partition:?}");
-            thread::sleep(Duration::from_millis(20));
-        }
+        self.until_applied();
+        let partition = || self.metadata(topic).topics.first().and_then(|topic| topic.partitions.first()).cloned();
+        until_value(&format!("{count} replicas of {topic} in sync"), partition, |partition| {
+            partition
+                .as_ref()
+                .is_some_and(|one| one.error_code == ErrorCode::None.code() && one.isr_nodes.len() == count)
+        });
+        self.until_applied();
     }
 
     /// SIGKILL.
@@ -185,6 +206,7 @@ impl Cluster {
 
     /// SIGSTOP: it answers nothing, and others notice only in time. Ended by [`Cluster::resume`] or [`Cluster::kill`].
     pub fn pause(&self, broker: usize) {
+        self.following.lock().remove(&self.brokers[broker].addr);
         let pid = Pid::from_raw(self.brokers[broker].child.id() as i32).expect("a process id is not zero");
         kill_process(pid, Signal::STOP).expect("the node is ours to pause");
         // Its other threads run on until the one that takes the signal gets a processor.
@@ -195,6 +217,7 @@ impl Cluster {
     pub fn resume(&self, broker: usize) {
         let pid = Pid::from_raw(self.brokers[broker].child.id() as i32).expect("a process id is not zero");
         kill_process(pid, Signal::CONT).expect("the node is ours to resume");
+        self.following.lock().insert(self.brokers[broker].addr.clone());
     }
 
     /// SIGTERM; the exit code.
@@ -206,16 +229,10 @@ impl Cluster {
     pub fn kill_leading_coordinator(&mut self) -> usize {
         let rpcs: Vec<&str> = self.coordinators.iter().map(|process| process.addr.as_str()).collect();
         let line = format!("coordinator list --coordinators {}", rpcs.join(","));
-        let deadline = Instant::now() + DEADLINE;
-        let leader = loop {
-            let listed = Cli::nowhere().json_if_answered(&line).unwrap_or_default();
-            let mut nodes = listed["coordinators"].as_array().into_iter().flatten();
-            if let Some(leader) = nodes.find(|node| node["leader"] == true) {
-                break leader.clone();
-            }
-            assert!(Instant::now() < deadline, "no coordinator leads");
-            thread::sleep(Duration::from_millis(20));
-        };
+        let leader = until_some("a leading coordinator", || {
+            let listed = Cli::nowhere().json_if_answered(&line)?;
+            listed["coordinators"].as_array()?.iter().find(|node| node["leader"] == true).cloned()
+        });
         let position = rpcs.iter().position(|rpc| leader["address"] == *rpc).expect("it is one of ours");
         self.coordinators[position].kill();
         position
@@ -230,6 +247,7 @@ impl Cluster {
         fs::write(&process.config, config).expect("a configuration file");
         process.stop();
         process.restart();
+        self.following.lock().remove(&process.addr);
         relay
     }
 
@@ -259,6 +277,7 @@ impl Cluster {
     /// After [`Cluster::kill`] or [`Cluster::stop`]: again, over the same directory, until it serves.
     pub fn restart(&mut self, broker: usize) {
         self.brokers[broker].restart();
+        self.following.lock().insert(self.brokers[broker].addr.clone());
     }
 
     /// Kills every node, empties its disk, runs `cluster restore --from` for the first coordinator, and starts all again.
@@ -278,6 +297,17 @@ impl Cluster {
         let dir = self.brokers[broker].config.with_extension("");
         let path = dir.join(format!("logs/{topic}-0/00000000000000000000.log"));
         fs::read(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
+    }
+}
+
+impl Following {
+    pub(crate) fn until_current(&self) {
+        let addrs = self.lock().clone();
+        addrs.iter().for_each(|addr| until_current(addr));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -316,6 +346,20 @@ impl Process {
         Starting { child: spawn(&path), config: path, addr: addr.to_owned() }
     }
 
+    fn http_addr(&self) -> String {
+        let config = fs::read_to_string(&self.config).expect("a configuration file");
+        config.rsplit('\'').nth(1).expect("the HTTP address comes last").to_owned()
+    }
+
+    /// Of a coordinator; `None` if it does not run.
+    fn applied_index(&self) -> Option<u64> {
+        let addr = self.http_addr();
+        TcpStream::connect(&addr).ok()?;
+        let page = http_get(&addr, "/metrics");
+        let value = page.lines().find_map(|line| line.strip_prefix("thalweg_coordinator_last_applied_index "));
+        Some(value.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("no applied index in {page}")))
+    }
+
     fn registry_url(&self) -> String {
         let config = fs::read_to_string(&self.config).expect("a configuration file");
         let (_, rest) = config.split_once(REGISTRY_SECTION).expect("the cluster was started with registries");
@@ -345,7 +389,7 @@ pub fn kcat(args: &[&str]) -> Option<Command> {
         println!("not run: kcat does not start: {error}");
         return None;
     }
-    let mut kcat = Command::new("kcat");
+    let mut kcat = tethered("kcat");
     kcat.args(args).stderr(Stdio::null());
     Some(kcat)
 }
@@ -353,7 +397,7 @@ pub fn kcat(args: &[&str]) -> Option<Command> {
 fn spawn(config: &Path) -> Child {
     let log = config.with_extension("log");
     let log_file = File::options().create(true).append(true).open(&log).expect("a log file");
-    variables::apply(&mut Command::new(binary()), &variables::beside(config))
+    variables::apply(&mut tethered(binary()), &variables::beside(config))
         .args(["start", "--config"])
         .arg(config)
         .stdin(Stdio::null())
@@ -384,5 +428,3 @@ fn until_ready(mut child: Child, config: &Path) -> Child {
 }
 
 const REGISTRY_SECTION: &str = "[schema_registry]\nlisten = '";
-/// After this a test fails; nothing waits this long when it works, also where a disk takes seconds for each sync.
-const DEADLINE: Duration = Duration::from_secs(180);

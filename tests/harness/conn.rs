@@ -1,15 +1,14 @@
 //! A connection that frames requests as Kafka does, and lets a test break every rule of it.
 
-use std::io::{ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
-use crate::Target;
+use crate::{DEADLINE, Target};
 
 /// One TCP connection to a broker. Every method panics when the broker does not do what the call needs.
 pub struct Conn {
@@ -22,10 +21,14 @@ pub struct Conn {
 
 impl Conn {
     pub fn open(addr: &str) -> Conn {
-        let stream = TcpStream::connect(addr).unwrap_or_else(|e| panic!("no connection to {addr}: {e}"));
+        Conn::try_open(addr).unwrap_or_else(|e| panic!("no connection to {addr}: {e}"))
+    }
+
+    pub fn try_open(addr: &str) -> io::Result<Conn> {
+        let stream = TcpStream::connect(addr)?;
         stream.set_nodelay(true).expect("a TCP socket takes nodelay");
         stream.set_read_timeout(Some(DEADLINE)).expect("a socket takes a timeout");
-        Conn { stream, next_correlation_id: 1, _target: None, client_id: Some("thalweg-tests".to_owned()) }
+        Ok(Conn { stream, next_correlation_id: 1, _target: None, client_id: Some("thalweg-tests".to_owned()) })
     }
 
     /// Sends `request` and reads its answer.
@@ -133,6 +136,3 @@ pub fn decode_whole<T: Decodable>(mut body: Bytes, version: i16, key: i16) -> T 
     assert_eq!(body.remaining(), 0, "answer to key {key} v{version} has bytes after its last field");
     value
 }
-
-/// Longer than any wait a test asks for; reached only by a broker that hangs.
-const DEADLINE: Duration = Duration::from_secs(120);

@@ -1,7 +1,5 @@
 //! Members of a classic group, step by step.
 
-use std::time::{Duration, Instant};
-
 use bytes::Bytes;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
@@ -9,7 +7,7 @@ use kafka_protocol::messages::{HeartbeatRequest, JoinGroupRequest, JoinGroupResp
 use thalweg_model::ErrorCode;
 
 use crate::calls::{group_id, text};
-use crate::{Conn, target};
+use crate::{Conn, target, until};
 
 /// How a member joins. Times in milliseconds.
 #[derive(Clone)]
@@ -159,10 +157,7 @@ impl Member {
 
     /// Beats until the group rebalances, as a client does between polls.
     pub fn await_rebalance(&mut self) {
-        let deadline = Instant::now() + DEADLINE;
-        while self.heartbeat() == 0 {
-            assert!(Instant::now() < deadline, "the group does not rebalance");
-        }
+        until("a rebalance", || self.heartbeat() != 0);
         assert_eq!(self.heartbeat(), ErrorCode::RebalanceInProgress.code());
     }
 }
@@ -199,6 +194,3 @@ pub fn joined_by(leader: &mut Member, join: Join) -> Member {
     assert_eq!((answer.error_code, answer.assignment), (0, Bytes::from_static(b"2")));
     follower
 }
-
-/// After this a test fails; no timer of a member is as long.
-const DEADLINE: Duration = Duration::from_secs(120);

@@ -1,8 +1,6 @@
 //! Two clusters, of which the second copies from the first through a link named `old`.
 
-use std::fmt::Debug;
 use std::thread;
-use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
@@ -10,11 +8,14 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
 use serde_json::Value;
 
 use crate::calls::{Fetch, append, group_id, list_offset, text, topic_name};
-use crate::{Batch, Cli, Cluster, Conn, Node};
+use crate::{Batch, Cli, Cluster, Conn, Node, until_some, until_value};
 
 /// A [`Node`] or a [`Cluster`].
 pub trait Site {
     fn bootstrap(&self) -> String;
+
+    /// A change by this user has reached every broker when its command returns.
+    fn user(&self) -> Cli;
 
     /// A connection to the leader of partition 0, once there is one.
     fn leader_conn(&self, topic: &str) -> Conn;
@@ -25,9 +26,13 @@ impl Site for Node {
         self.addr().to_owned()
     }
 
+    fn user(&self) -> Cli {
+        Cli::at(self.addr())
+    }
+
     fn leader_conn(&self, topic: &str) -> Conn {
         let mut conn = self.conn();
-        until(|| list_offset(&mut conn, topic, 0, -1).0, |code| *code == 0);
+        until_value("the leader serves", || list_offset(&mut conn, topic, 0, -1).0, |code| *code == 0);
         conn
     }
 }
@@ -37,9 +42,17 @@ impl Site for Cluster {
         self.addrs()
     }
 
+    fn user(&self) -> Cli {
+        self.cli()
+    }
+
     fn leader_conn(&self, topic: &str) -> Conn {
-        let leader = self.until_led(topic);
-        Conn::open(self.addrs().split(',').nth(leader).expect("the leader is one of the brokers"))
+        let addrs = self.addrs();
+        until_some("the leader serves", || {
+            let mut conn =
+                Conn::open(addrs.split(',').nth(self.until_led(topic)).expect("the leader is one of the brokers"));
+            (list_offset(&mut conn, topic, 0, -1).0 == 0).then_some(conn)
+        })
     }
 }
 
@@ -70,7 +83,7 @@ impl Pair {
 
 impl<S: Site, T: Site> Pair<S, T> {
     pub fn of(source: S, target: T) -> Pair<S, T> {
-        Pair { old: Cli::at(&source.bootstrap()), new: Cli::at(&target.bootstrap()), source, target }
+        Pair { old: source.user(), new: target.user(), source, target }
     }
 
     /// The command that creates the link. `flags` are such as `--topics orders.*`.
@@ -90,7 +103,7 @@ impl<S: Site, T: Site> Pair<S, T> {
     /// Waits until the JSON of `link status` contains `text`.
     #[track_caller]
     pub fn until_status(&self, text: &str) -> Value {
-        until(|| self.status(), |status| status.to_string().contains(text))
+        until_value(text, || self.status(), |status| status.to_string().contains(text))
     }
 
     /// Appends one batch to partition 0 at the source, and returns its base offset.
@@ -102,7 +115,8 @@ impl<S: Site, T: Site> Pair<S, T> {
     #[track_caller]
     pub fn until_copied(&self, topic: &str) -> i64 {
         let end = |site: &dyn Site| list_offset(&mut site.leader_conn(topic), topic, 0, -1).1;
-        until(|| (end(&self.source), end(&self.target)), |(source, target)| *source >= 0 && source == target).0
+        let ends = || (end(&self.source), end(&self.target));
+        until_value("equal ends", ends, |(source, target)| *source >= 0 && source == target).0
     }
 
     /// Waits for the copy, and compares the bytes of partition 0 from the offset `from`.
@@ -145,28 +159,14 @@ pub fn commit(conn: &mut Conn, group: &str, topic: &str, offset: i64, leader_epo
         .with_group_id(group_id(group))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
-    until(|| conn.call(8, &request).topics[0].partitions[0].error_code, |code| *code == 0);
+    until_value("the commit", || conn.call(8, &request).topics[0].partitions[0].error_code, |code| *code == 0);
 }
 
 /// A group's offset, leader epoch and metadata for partition 0. The offset is -1 if there is none.
 pub fn committed_offset(conn: &mut Conn, group: &str, topic: &str) -> (i64, i32, String) {
     let topic = OffsetFetchRequestTopic::default().with_name(topic_name(topic)).with_partition_indexes(vec![0]);
     let request = OffsetFetchRequest::default().with_group_id(group_id(group)).with_topics(Some(vec![topic]));
-    let response = until(|| conn.call(7, &request), |response| response.error_code == 0);
+    let response = until_value("the committed offset", || conn.call(7, &request), |response| response.error_code == 0);
     let found = &response.topics[0].partitions[0];
     (found.committed_offset, found.committed_leader_epoch, found.metadata.as_deref().unwrap_or_default().to_owned())
-}
-
-/// Asks until the result is wanted, and returns it.
-#[track_caller]
-pub fn until<V: Debug>(mut ask: impl FnMut() -> V, is_wanted: impl Fn(&V) -> bool) -> V {
-    let deadline = Instant::now() + Duration::from_secs(90);
-    loop {
-        let value = ask();
-        if is_wanted(&value) {
-            return value;
-        }
-        assert!(Instant::now() < deadline, "timed out at {value:#?}");
-        thread::sleep(Duration::from_millis(50));
-    }
 }

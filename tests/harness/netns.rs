@@ -3,6 +3,8 @@
 use std::process::{Command, Stdio, id};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use crate::tethered;
+
 /// Machines, each in networks of its own. Dropped: all of it is gone, and the processes in it have lost their network.
 pub struct Lab {
     prefix: String,
@@ -47,7 +49,7 @@ impl Lab {
 
     /// A command that runs on a machine.
     pub fn on(&self, machine: &str, program: impl AsRef<std::ffi::OsStr>) -> Command {
-        let mut command = Command::new("ip");
+        let mut command = tethered("ip");
         command.args(["netns", "exec", &self.name(machine)]).arg(program);
         command
     }

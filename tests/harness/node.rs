@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use crate::messages::assert_no_debug_output;
 use crate::target::external;
-use crate::{Conn, variables};
+use crate::{Conn, DEADLINE, tethered, variables};
 
 /// A running node. Dropped: killed, and its directory removed unless the test failed.
 pub struct Node {
@@ -169,29 +169,21 @@ impl Drop for Node {
     }
 }
 
-/// The node's binary: `THALWEG_BIN`, or the one that cargo built beside this test.
+/// The node's binary: `THALWEG_BIN`, or the `debug` build in the target directory of this test.
 pub fn binary() -> PathBuf {
     if let Some(named) = env::var_os("THALWEG_BIN") {
         return PathBuf::from(named);
     }
     let test = env::current_exe().expect("a test has a path");
-    let profile = test.parent().and_then(Path::parent).expect("tests lie in target/<profile>/deps");
-    let target = profile.parent().expect("a profile lies in the target directory");
-    [
-        profile.join("thalweg"),
-        target.join("release/thalweg"),
-        target.join("quick/thalweg"),
-        target.join("debug/thalweg"),
-    ]
-    .into_iter()
-    .find(|path| path.exists())
-    .unwrap_or_else(|| panic!("no binary in {}: run `cargo build -p thalweg` or set THALWEG_BIN", target.display()))
+    let path = test.ancestors().nth(3).expect("tests lie in target/<profile>/deps").join("debug/thalweg");
+    assert!(path.exists(), "{} is missing: run `cargo build --workspace` or set THALWEG_BIN", path.display());
+    path
 }
 
 /// Runs `thalweg dev` over `data_dir` and gives the process once it said `ready`, or what it said instead.
 fn spawn(data_dir: &Path, addr: &str, http: &str, settings: &[String]) -> Result<Child, String> {
     let log = File::options().create(true).append(true).open(log_file(data_dir)).map_err(|e| e.to_string())?;
-    let mut command = Command::new(binary());
+    let mut command = tethered(binary());
     command.env(REGISTRY_VARIABLE, "off");
     variables::apply(&mut command, &variables::beside(data_dir));
     command.arg("dev").arg("--data-dir").arg(data_dir).args(["--listen", addr, "--http", http]);
@@ -250,5 +242,3 @@ fn tail(text: &str, lines: usize) -> String {
 
 /// The address of a node's schema registry.
 pub const REGISTRY_VARIABLE: &str = "THALWEG_SCHEMA_REGISTRY_LISTEN";
-/// After this a test fails; nothing waits this long when it works, also where a disk takes seconds for each sync.
-const DEADLINE: Duration = Duration::from_secs(180);

@@ -2,9 +2,10 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+
+use crate::{DEADLINE, until_value};
 
 /// The status and the JSON body. `line` is a method and a path. Each of `headers` ends with CRLF; without any, `Host` is sent.
 pub fn call(url: &str, line: &str, headers: &str, body: &str) -> (u16, Value) {
@@ -24,15 +25,7 @@ pub fn call(url: &str, line: &str, headers: &str, body: &str) -> (u16, Value) {
 
 /// As [`call`], repeated while the status is 5xx.
 pub fn until_served(url: &str, line: &str, body: &str) -> (u16, Value) {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        let response = call(url, line, "", body);
-        if response.0 < 500 {
-            return response;
-        }
-        assert!(Instant::now() < deadline, "{line}: {response:?}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    until_value(line, || call(url, line, "", body), |response| response.0 < 500)
 }
 
 /// The body that registers an empty Avro record with this name. It has no spaces.
@@ -51,5 +44,3 @@ pub fn name_of(url: &str, id: i64) -> Option<String> {
     let (_, body) = until_served(url, &format!("GET /schemas/ids/{id}"), "");
     serde_json::from_str::<Value>(body["schema"].as_str()?).ok()?["name"].as_str().map(str::to_owned)
 }
-
-const DEADLINE: Duration = Duration::from_secs(180);

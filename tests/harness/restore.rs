@@ -1,10 +1,8 @@
 //! Waits until a restore from a bucket would bring back what a test has written.
 
-use std::thread;
-use std::time::{Duration, Instant};
-
 use serde_json::Value;
 
+use crate::cli::Ran;
 use crate::{Cli, unique};
 
 /// Until the cluster has committed the upload of partition 0 of each topic up to its offset, and the bucket has a backup that is
@@ -19,18 +17,15 @@ pub fn await_restorable(cluster: &Cli, url: &str, ends: &[(&str, i64)]) -> Value
             ran.code == 0 && described[0]["partitions"][0]["tier"]["uploaded_end_offset"].as_i64().unwrap_or(0) == *end
         });
     }
-    let (cli, deadline) = (cluster.without_brokers(), Instant::now() + Duration::from_secs(180));
-    loop {
-        // Without --yes the command only reports.
-        let ran = cli.run(&format!("cluster restore --from {url} --data-dir {} --format json", cli.home().display()));
-        let report: Value = serde_json::from_str(&ran.out).unwrap_or_default();
+    let cli = cluster.without_brokers();
+    // Without --yes the command only reports.
+    let line = format!("cluster restore --from {url} --data-dir {} --format json", cli.home().display());
+    let report = |ran: &Ran| serde_json::from_str::<Value>(&ran.out).unwrap_or_default();
+    report(&cli.run_until(&line, |ran| {
+        let report = report(ran);
         let has_ends = ends.iter().all(|(name, end)| topic(&report, name)["partitions"][0]["end_offset"] == *end);
-        if has_ends && topic(&report, &marker)["newer_than_backup"] == false {
-            return report;
-        }
-        assert!(Instant::now() < deadline, "the bucket stays behind {ends:?}: {ran:?}");
-        thread::sleep(Duration::from_millis(200));
-    }
+        has_ends && topic(&report, &marker)["newer_than_backup"] == false
+    }))
 }
 
 /// From the report of `cluster restore --from`; null if it has no such topic.

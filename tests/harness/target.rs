@@ -3,9 +3,9 @@
 use std::env;
 use std::sync::{Arc, Mutex, Weak};
 
-use crate::{Conn, Node};
+use crate::{Conn, Node, until};
 
-/// The broker that tests of one binary share.
+/// The broker that the tests of one process share.
 pub enum Target {
     Ours(Box<Node>),
     /// Somebody else's broker at this address: Apache Kafka as the oracle.
@@ -28,6 +28,12 @@ impl Target {
 
     pub fn is_kafka(&self) -> bool {
         matches!(self, Target::External(_))
+    }
+
+    /// `holds` at once on our node; Kafka gets time.
+    #[track_caller]
+    pub fn at_once(&self, what: &str, mut holds: impl FnMut() -> bool) {
+        if self.is_kafka() { until(what, holds) } else { assert!(holds(), "{what}") }
     }
 
     /// The expected value where we differ from Kafka on purpose. The reason belongs beside the call.

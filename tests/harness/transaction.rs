@@ -1,7 +1,6 @@
 //! A transactional producer and a `read_committed` consumer that send single requests.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::txn_offset_commit_request::{
@@ -15,7 +14,7 @@ use kafka_protocol::messages::{
 
 use crate::batch::read_batches;
 use crate::calls::{Fetch, group_id, produce_request, text, topic_name};
-use crate::{Batch, Conn, unique};
+use crate::{Batch, Conn, unique, until_value};
 
 /// Writes to partition 0 of each topic. Methods return Kafka's error code.
 #[derive(Clone, Debug)]
@@ -142,7 +141,11 @@ pub fn read_committed() -> Fetch {
 /// Waits until the last stable offset is `end`, and returns the values that a consumer gets from offset `from`.
 #[track_caller]
 pub fn committed(conn: &mut Conn, topic: &str, from: i64, end: i64) -> Vec<String> {
-    let data = until(|| Some(read_committed().one(conn, topic, from)).filter(|data| data.last_stable_offset >= end));
+    let data = until_value(
+        "the last stable offset",
+        || read_committed().one(conn, topic, from),
+        |data| data.last_stable_offset >= end,
+    );
     assert_eq!((data.error_code, data.last_stable_offset), (0, end));
     let mut listed = data.aborted_transactions.unwrap_or_default();
     let (mut aborting, mut values) = (BTreeSet::new(), Vec::new());
@@ -160,21 +163,9 @@ pub fn committed(conn: &mut Conn, topic: &str, from: i64, end: i64) -> Vec<Strin
     values
 }
 
-#[track_caller]
-pub fn until<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        if let Some(result) = attempt() {
-            return result;
-        }
-        assert!(Instant::now() < deadline, "timed out");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
 /// Repeats a request on the codes that clients retry.
-fn retry(mut request: impl FnMut() -> i16) -> i16 {
-    until(|| Some(request()).filter(|code| ![6, 14, 15, 16, 19, 51].contains(code)))
+fn retry(request: impl FnMut() -> i16) -> i16 {
+    until_value("a code that clients do not retry", request, |code| ![6, 14, 15, 16, 19, 51].contains(code))
 }
 
 const TRANSACTIONAL: i16 = 0x10;

@@ -1,13 +1,12 @@
 //! A node that may open no more files goes on with what it has.
 
 use std::fs;
-use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use thalweg_tests::batch::Batch;
 use thalweg_tests::calls::{Fetch, append, create_topic, produce_request};
 use thalweg_tests::conn::Conn;
-use thalweg_tests::{Cli, Node};
+use thalweg_tests::{Cli, Node, until_some, until_value};
 
 /// `None`: the node hangs up at once.
 fn served(node: &Node) -> Option<Conn> {
@@ -61,10 +60,7 @@ fn too_many_partitions_and_connections_leave_the_others_working() {
         assert!(open.len() < FILES as usize, "all were let in");
     }
     drop(open);
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while served(&node).is_none() {
-        assert!(Instant::now() < deadline, "the files of connections that are gone are not free");
-    }
+    until_some("the files of closed connections are free", || served(&node));
     assert!(node.is_alive());
     assert_eq!(cli.ok("topic consume before -e").out, "a\nb\n");
 }
@@ -80,11 +76,11 @@ fn segments_that_nobody_uses_give_their_files_back() {
     let limit = 2 * open_count(&node) + 60;
     set_limit(&node, limit);
     let await_room = || {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while open_count(&node) > limit * 3 / 4 {
-            assert!(Instant::now() < deadline, "{} of {limit} files stay open", open_count(&node));
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        until_value(
+            &format!("a quarter of {limit} files is free"),
+            || open_count(&node),
+            |count| *count <= limit * 3 / 4,
+        );
     };
     let batch = Batch::values(&[&"x".repeat(900_000)]).encode();
     // A log and two indexes each.

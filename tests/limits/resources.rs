@@ -1,7 +1,7 @@
 //! A node outlasts a lack of file descriptors, and no client can take what the others need.
 
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -14,15 +14,7 @@ use thalweg_tests::batch::{Batch, Codec};
 use thalweg_tests::calls::{
     append, create_topic, group_id, list_offset, metadata, produce, read_from, text, topic_name,
 };
-use thalweg_tests::{Cli, Node};
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
+use thalweg_tests::{Cli, Node, until};
 
 /// Long enough for `segment.ms=1` to expire.
 fn let_segment_age() {

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, Request};
 use thalweg_tests::calls::{Fetch, append, create_topic, metadata, produce_request, read_from, text, topic_name};
-use thalweg_tests::{Batch, Conn, ErrorCode, target, unique};
+use thalweg_tests::{Batch, Conn, ErrorCode, target, unique, until};
 use uuid::Uuid;
 
 const API_VERSIONS: i16 = 18;
@@ -450,7 +450,9 @@ fn metadata_creates_topics_implicitly_in_old_versions_and_never_bad_names() {
         let first = metadata(&mut conn, version, Some(&[&name]), true).topics[0].error_code;
         if target.is_kafka() {
             // It answers LEADER_NOT_AVAILABLE at first; we create fully before we answer.
-            while metadata(&mut conn, version, Some(&[&name]), true).topics[0].error_code != 0 {}
+            until("the topic is created on demand", || {
+                metadata(&mut conn, version, Some(&[&name]), true).topics[0].error_code == 0
+            });
         } else {
             assert_eq!(first, 0, "v{version}");
         }
@@ -471,7 +473,7 @@ fn metadata_creates_topics_implicitly_in_old_versions_and_never_bad_names() {
 
 fn append_when_ready(target: &thalweg_tests::Target, conn: &mut Conn, topic: &str) {
     if target.is_kafka() {
-        while thalweg_tests::calls::list_offset(conn, topic, 0, -1).0 != 0 {}
+        until("the leader serves", || thalweg_tests::calls::list_offset(conn, topic, 0, -1).0 == 0);
     }
     assert_eq!(append(conn, topic, Batch::values(&["x"]).encode()), 0);
 }

@@ -510,9 +510,9 @@ fn a_recreated_topic_is_not_read_under_its_old_id() {
     let opened = conn.call(13, &Fetch { session_epoch: 0, ..by_id.clone() }.request("", old, &[(0, 0)]));
     assert_eq!(values(&opened), ["old"]);
     assert_eq!(delete_topic(&mut conn, &topic), 0);
-    while create_topic(&mut conn, &topic, 1, &[]).error_code == code(ErrorCode::TopicAlreadyExists) {
-        assert!(target.is_kafka(), "a deleted name is free when the deletion is answered");
-    }
+    target.at_once("a deleted name is free when the deletion is answered", || {
+        create_topic(&mut conn, &topic, 1, &[]).error_code != code(ErrorCode::TopicAlreadyExists)
+    });
     let new = topic_id(&mut conn, &topic);
     assert_ne!(new, old);
     let gone = [code(ErrorCode::UnknownTopicId), code(ErrorCode::InconsistentTopicId)];

@@ -1,18 +1,16 @@
 //! Clients are told addresses that they reach: by listener, by the network that they came in on, by where they come from.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tempfile::TempDir;
-use thalweg_tests::Cli;
 use thalweg_tests::cluster::kcat;
 use thalweg_tests::netns::Lab;
 use thalweg_tests::node::{binary, free_addr};
+use thalweg_tests::{Cli, tethered, until_value};
 
 /// A node that runs. Dropped: killed.
 struct Running(Child);
@@ -43,19 +41,6 @@ impl Drop for Running {
     }
 }
 
-/// What is told, once it is as wanted: a broker hears of another one a moment after that one is ready.
-fn until<T: Debug>(mut ask: impl FnMut() -> T, is_wanted: impl Fn(&T) -> bool) -> T {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let told = ask();
-        if is_wanted(&told) {
-            return told;
-        }
-        assert!(Instant::now() < deadline, "{told:?}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
 fn brokers(mut metadata: Command) -> BTreeSet<String> {
     let output = metadata.stderr(Stdio::null()).output().expect("kcat runs");
     let value: Value = serde_json::from_slice(&output.stdout).expect("kcat writes JSON");
@@ -79,19 +64,27 @@ fn each_listener_tells_the_addresses_of_its_own_of_every_broker() {
         format!("--listen internal://{inner},host://{outer} --advertised host://{told} --http {http}")
     };
     let first = format!("{} --coordinator-listen {rpc} --broker-id 1", flags(&in1, &out1, &h1));
-    let _one = Running::start(Command::new(binary()), &dir.path().join("1"), &first);
+    let _one = Running::start(tethered(binary()), &dir.path().join("1"), &first);
     let second = format!("{} --roles broker --coordinators {rpc} --broker-id 2", flags(&in2, &out2, &h2));
-    let _two = Running::start(Command::new(binary()), &dir.path().join("2"), &second);
+    let _two = Running::start(tethered(binary()), &dir.path().join("2"), &second);
 
     if kcat(&["-V"]).is_none() {
         return;
     }
     for (through, told) in [(&in2, [in1.clone(), in2.clone()]), (&named(&out1), [named(&out1), named(&out2)])] {
         let told = BTreeSet::from(told);
-        until(|| brokers(kcat(&["-L", "-J", "-b", through]).expect("there is a kcat")), |found| *found == told);
+        until_value(
+            "the listener's addresses",
+            || brokers(kcat(&["-L", "-J", "-b", through]).expect("there is a kcat")),
+            |found| *found == told,
+        );
     }
     // An address counts as dead after 2 s, which a busy machine may take.
-    let ran = until(|| Cli::at(&out2).run("doctor listeners --format json"), |ran| ran.code == 0);
+    let ran = until_value(
+        "doctor finds no fault",
+        || Cli::at(&out2).run("doctor listeners --format json"),
+        |ran| ran.code == 0,
+    );
     let report: Value = serde_json::from_str(&ran.out).expect("JSON");
     assert_eq!(report["you"]["listener"], "host");
     let endpoints = report["endpoints"].as_array().expect("endpoints");
@@ -101,9 +94,13 @@ fn each_listener_tells_the_addresses_of_its_own_of_every_broker() {
     let third = format!(
         "--listen internal://{in3} --advertised internal://{in1} --http {h3} --roles broker --coordinators {rpc} --broker-id 3"
     );
-    let _three = Running::start(Command::new(binary()), &dir.path().join("3"), &third);
+    let _three = Running::start(tethered(binary()), &dir.path().join("3"), &third);
     for (through, part) in [(&in1, "broker 1 answers there"), (&out1, "broker 3 has no listener host")] {
-        until(|| Cli::at(through).run("doctor listeners"), |ran| ran.code == 1 && ran.err.contains(part));
+        until_value(
+            "doctor finds the fault",
+            || Cli::at(through).run("doctor listeners"),
+            |ran| ran.code == 1 && ran.err.contains(part),
+        );
     }
 }
 
@@ -133,7 +130,7 @@ fn a_client_hears_of_every_broker_in_its_own_network() {
         command.args(["-L", "-J", "-b", broker]);
         brokers(command)
     };
-    until(|| list("c2", "10.231.2.1:9092").len(), |count| *count == 2);
+    until_value("both brokers", || list("c2", "10.231.2.1:9092").len(), |count| *count == 2);
     assert_eq!(list("c1", "10.231.1.2:9092"), set(&["10.231.1.1:9092", "10.231.1.2:9092"]));
     assert_eq!(list("c2", "10.231.2.1:9092"), set(&["10.231.2.1:9092", "10.231.2.2:9092"]));
     assert_eq!(list("c3", "10.231.2.1:9092"), set(&["10.231.2.1:9092", "ruled.example:1"]), "told by the other broker");

@@ -17,8 +17,8 @@ use thalweg_tests::calls::{
     Fetch, append, create_replicated_topic, create_topic, init_producer_id, list_offset, metadata, produce,
     produce_request, read_from, text, topic_id, topic_name,
 };
-use thalweg_tests::transaction::{Producer, until};
-use thalweg_tests::{Batch, Cli, Cluster, Conn, Node, Record, target};
+use thalweg_tests::transaction::Producer;
+use thalweg_tests::{Batch, Cli, Cluster, Conn, Node, Record, target, until, until_some};
 
 /// Values that Kafka accepts, at the ends of their ranges or for features that are missing here.
 const ACCEPTED: [(&str, &str); 15] = [
@@ -104,7 +104,7 @@ fn without_a_bucket_a_tiered_topic_keeps_its_records_on_disk_and_warns() {
     for topic in ["t", "t", "t", "expiring"] {
         append(&mut conn, topic, Batch::values(&["x"]).encode());
     }
-    until(|| (list_offset(&mut conn, "expiring", 0, -2).1 == 1).then_some(()));
+    until("the record expires", || list_offset(&mut conn, "expiring", 0, -2).1 == 1);
     assert_eq!(read_from(&mut conn, "t", 0).len(), 3);
     node.stop();
     assert_eq!(node.log().matches("the cluster has no bucket").count(), 3, "{}", node.log());
@@ -227,11 +227,15 @@ fn followers_describe_the_producers_of_their_logs() {
     let mut conns: Vec<Conn> = cluster.addrs().split(',').map(Conn::open).collect();
     let (id, epoch) = init_producer_id(&mut conns[0]);
     let batch = Batch::values(&["x"]).producer(id, epoch, 0).encode();
-    until(|| conns.iter_mut().any(|conn| produce(conn, "t", batch.clone()).error_code == 0).then_some(()));
+    until("a leader takes the batch", || {
+        conns.iter_mut().any(|conn| produce(conn, "t", batch.clone()).error_code == 0)
+    });
     let topic = TopicRequest::default().with_name(topic_name("t")).with_partition_indexes(vec![0]);
     let request = DescribeProducersRequest::default().with_topics(vec![topic]);
     for conn in &mut conns {
-        let first = until(|| conn.call(0, &request).topics[0].partitions[0].active_producers.first().cloned());
+        let first = until_some("the producer is described", || {
+            conn.call(0, &request).topics[0].partitions[0].active_producers.first().cloned()
+        });
         assert_eq!(first.producer_id.0, id);
     }
 }

@@ -24,7 +24,7 @@ use kafka_protocol::messages::{
 use thalweg_tests::calls::{
     append, create_topic, delete_topic, init_producer_id, list_offset, metadata, produce, text, topic_id, topic_name,
 };
-use thalweg_tests::{Batch, Conn, ErrorCode, Node, target, unique};
+use thalweg_tests::{Batch, Conn, ErrorCode, Node, target, unique, until};
 use uuid::Uuid;
 
 const TOPIC: i8 = 2;
@@ -59,7 +59,7 @@ fn every_wrong_topic_has_its_own_error() {
     for version in 4..=7 {
         let defaults = format!("{name}-{version}");
         assert_eq!(create(&mut conn, version, topic_of(&defaults, -1, -1), false).error_code, 0, "v{version}");
-        while target.is_kafka() && list_offset(&mut conn, &defaults, 0, -1).0 != 0 {}
+        until("Kafka's leader serves", || !target.is_kafka() || list_offset(&mut conn, &defaults, 0, -1).0 == 0);
         assert_eq!(metadata(&mut conn, 12, Some(&[&defaults]), false).topics[0].partitions.len(), 1);
     }
     assert_eq!(create(&mut conn, 2, topic_of(&name, 2, 1), false).error_code, 0);
@@ -192,11 +192,11 @@ fn a_recreated_topic_is_a_new_one() {
     append(&mut conn, &topic, Batch::values(&["old"]).encode());
     let old = topic_id(&mut conn, &topic);
     assert_eq!(delete_topic(&mut conn, &topic), 0);
-    while create_topic(&mut conn, &topic, 1, &[]).error_code != 0 {
-        assert!(target.is_kafka(), "a deleted name is free when the deletion is answered");
-    }
+    target.at_once("a deleted name is free when the deletion is answered", || {
+        create_topic(&mut conn, &topic, 1, &[]).error_code == 0
+    });
     assert_ne!(topic_id(&mut conn, &topic), old);
-    while target.is_kafka() && list_offset(&mut conn, &topic, 0, -1).0 != 0 {}
+    until("Kafka's leader serves", || !target.is_kafka() || list_offset(&mut conn, &topic, 0, -1).0 == 0);
     assert_eq!(list_offset(&mut conn, &topic, 0, -1).1, 0);
     assert_eq!(append(&mut conn, &topic, Batch::values(&["new"]).encode()), 0);
 }
@@ -224,7 +224,7 @@ fn create_partitions_only_adds() {
     assert_eq!(widen(&mut conn, &topic, 4, true), 0);
     assert_eq!(metadata(&mut conn, 12, Some(&[&topic]), false).topics[0].partitions.len(), 2, "only validated");
     assert_eq!(widen(&mut conn, &topic, 4, false), 0);
-    while target.is_kafka() && list_offset(&mut conn, &topic, 3, -1).0 != 0 {}
+    until("Kafka's leader serves", || !target.is_kafka() || list_offset(&mut conn, &topic, 3, -1).0 == 0);
     let ends: Vec<(i16, i64)> = (0..4).map(|p| list_offset(&mut conn, &topic, p, -1)).map(|r| (r.0, r.1)).collect();
     assert_eq!(ends, [(0, 1), (0, 0), (0, 0), (0, 0)]);
 }
@@ -392,9 +392,9 @@ fn an_unset_key_is_a_default_again() {
     assert_eq!(config(&mut conn, &topic, "retention.ms"), Some(("604800000".into(), 5)));
     assert_eq!(incremental(&mut conn, &topic, &[("retention.ms", 0, Some("888"))]), 0);
     assert_eq!(delete_topic(&mut conn, &topic), 0);
-    while create_topic(&mut conn, &topic, 1, &[]).error_code != 0 {
-        assert!(target.is_kafka(), "a deleted name is free when the deletion is answered");
-    }
+    target.at_once("a deleted name is free when the deletion is answered", || {
+        create_topic(&mut conn, &topic, 1, &[]).error_code == 0
+    });
     assert_eq!(config(&mut conn, &topic, "retention.ms"), Some(("604800000".into(), 5)));
 }
 
@@ -404,9 +404,9 @@ fn an_auto_created_topic_has_the_normal_defaults() {
     let target = target();
     let mut conn = target.conn();
     let name = unique("auto");
-    while metadata(&mut conn, 9, Some(&[&name]), true).topics[0].error_code != 0 {
-        assert!(target.is_kafka());
-    }
+    target.at_once("the topic is created on demand", || {
+        metadata(&mut conn, 9, Some(&[&name]), true).topics[0].error_code == 0
+    });
     assert_eq!(config(&mut conn, &name, "retention.ms"), Some(("604800000".into(), 5)));
     assert_eq!(config(&mut conn, &name, "retention.bytes"), Some(("-1".into(), 5)));
     assert_eq!(config(&mut conn, &name, "cleanup.policy"), Some(("delete".into(), 5)));

@@ -4,13 +4,12 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::thread::sleep;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use thalweg_tests::calls::list_offset;
 use thalweg_tests::cli::Running;
 use thalweg_tests::node::free_addr;
-use thalweg_tests::{Cli, Conn};
+use thalweg_tests::{Cli, Conn, until};
 
 /// Voters that are also brokers; the node at position `n` has the id `n + 1`.
 struct Nodes {
@@ -100,14 +99,6 @@ impl Nodes {
         let first = |id| self.path(&format!("{id}/logs/{name}-0/00000000000000000000.log"));
         let has_group = self.cli.json("group list").to_string().contains(&format!("\"{name}\""));
         ((1..=self.kafka.len()).any(|id| !first(id).exists()), !has_group)
-    }
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
-        sleep(Duration::from_millis(200));
     }
 }
 

@@ -4,12 +4,11 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use thalweg_client::{Client, ClientConfig, ProducerConfig, ProducerRecord, TransactionConfig, TransactionalProducer};
 use thalweg_tests::calls::{append, init_producer_id};
-use thalweg_tests::{Batch, Cli, Cluster, Node, Record};
+use thalweg_tests::{Batch, Cli, Cluster, Node, Record, until};
 
 const COMPACTED: &str = "-p 1 -c cleanup.policy=compact -c delete.retention.ms=0";
 const FIRST_SEGMENT: &str = "t-0/00000000000000000000.log";
@@ -18,7 +17,7 @@ const THROTTLE: &str = "log.cleaner.io.max.bytes.per.second";
 /// Topic `t` on the first `replicas` of three brokers, led by the first. Only `topic compact` cleans it.
 fn cluster(replicas: usize) -> (Cluster, Cli) {
     let cluster = Cluster::start(3, &["broker.heartbeat.interval.ms = 200", "log.cleaner.backoff.ms = 3600000"]);
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     cli.ok(&format!("topic create t -r {replicas} {COMPACTED} -c min.insync.replicas=1"));
     cli.ok(&format!("partition move t:0 --to {}", ["1", "2", "3"][..replicas].join(",")));
     cluster.until_in_sync("t", replicas);
@@ -59,14 +58,6 @@ fn metric(node: &Node, name: &str) -> u64 {
     let page = node.http_get("/metrics?tier=topic");
     let line = page.lines().find(|line| line.starts_with(name));
     line.and_then(|line| line.rsplit(' ').next()?.parse().ok()).unwrap_or(0)
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 fn compact_until(cli: &Cli, expected: &str) {

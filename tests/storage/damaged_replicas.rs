@@ -3,10 +3,9 @@
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use thalweg_tests::cluster::kcat;
-use thalweg_tests::{Cli, Cluster};
+use thalweg_tests::{Cli, Cluster, until};
 
 const SEGMENT: &str = "t-0/00000000000000000000.log";
 /// No checkpoint tells a killed broker how far its log went.
@@ -21,7 +20,7 @@ const NO_CHECKPOINTS: [&str; 4] = [
 /// Topic `t` on all brokers, led by the first.
 fn start(brokers: usize, min_isr: usize, properties: &[&str]) -> (Cluster, Cli) {
     let cluster = Cluster::start(brokers, &[&["broker.heartbeat.interval.ms = 200"], properties].concat());
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     cli.ok(&format!("topic create t -p 1 -r {brokers} -c min.insync.replicas={min_isr}"));
     cluster.until_in_sync("t", brokers);
     cli.ok("partition transfer-leader t --to 1");
@@ -43,14 +42,6 @@ fn letters(lines: &str) -> String {
 
 fn consume(cli: &Cli) -> String {
     letters(&cli.ok("topic consume t -e").out)
-}
-
-fn until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while !holds() {
-        assert!(Instant::now() < deadline, "never: {what}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
 }
 
 fn until_equal(cluster: &Cluster, brokers: usize, good: &[u8]) {

@@ -6,14 +6,12 @@ use std::env;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use thalweg_tests::batch::{Batch, Record};
 use thalweg_tests::calls::{append, create_topic, delete_topic, produce, read_from, topic_name};
-use thalweg_tests::{Cli, Node};
+use thalweg_tests::{Cli, Node, tethered, until};
 
 /// A data directory on a tmpfs. `None` in the outer process, which runs the test again in a user and mount namespace.
 fn small_disk(mebibytes: u32) -> Option<PathBuf> {
@@ -25,7 +23,7 @@ fn small_disk(mebibytes: u32) -> Option<PathBuf> {
     fs::create_dir(&dir).unwrap();
     let mounted = || {
         let script = format!("mount -t tmpfs -o size={mebibytes}m none \"${MOUNT_POINT}\" && exec \"$@\"");
-        let mut command = Command::new("unshare");
+        let mut command = tethered("unshare");
         command.args(["-rm", "sh", "-c", &script, "sh"]).env(MOUNT_POINT, &dir);
         command
     };
@@ -44,14 +42,6 @@ fn fill(dir: &Path) {
     let mut file = File::options().create(true).append(true).open(dir.join(FILLER)).unwrap();
     let chunk = vec![1; 1 << 20];
     while file.write_all(&chunk).is_ok() {}
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 /// The file system is too small for RocksDB's preallocation and for the reserved space, so both stores meet `ENOSPC`.

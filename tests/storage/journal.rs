@@ -1,10 +1,10 @@
 //! The journal on a real node.
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use thalweg_tests::calls::{append, create_topic, read_from};
-use thalweg_tests::{Batch, Node};
+use thalweg_tests::{Batch, DEADLINE, Node};
 
 fn has_journaled(node: &Node) -> bool {
     !node.http_get("/metrics").contains("thalweg_journal_bytes_total 0\n")
@@ -18,7 +18,7 @@ fn a_restart_restores_records_that_only_the_journal_had() {
     let logs = node.data_dir().join("logs");
     let segment = fs::File::options().write(true).open(logs.join("t-0/00000000000000000000.log")).unwrap();
     let (mut sent, mut synced_len) = (Vec::new(), 0);
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + DEADLINE;
     while !has_journaled(&node) {
         assert!(Instant::now() < deadline, "the journal is not used");
         synced_len = segment.metadata().unwrap().len();

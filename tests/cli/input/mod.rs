@@ -9,13 +9,13 @@ mod values;
 
 use std::process::{Command, Stdio};
 
-use thalweg_tests::Cli;
 use thalweg_tests::cli::Ran;
 use thalweg_tests::node::binary;
+use thalweg_tests::{Cli, tethered};
 
 /// A bash script in the user's home directory, with `thalweg` as the binary under test.
 fn bash(cli: &Cli, script: &str) -> Command {
-    let mut command = Command::new("bash");
+    let mut command = tethered("bash");
     command.arg("-c").arg(format!("thalweg() {{ exec \"$0\" \"$@\"; }}; {script}"));
     command.arg(binary().canonicalize().unwrap()).current_dir(cli.home()).stdin(Stdio::null());
     command.env_clear().env("HOME", cli.home());

@@ -4,9 +4,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
-use thalweg_tests::link::{Pair, until};
+use thalweg_tests::link::Pair;
 use thalweg_tests::node::free_addr;
-use thalweg_tests::{Cli, Node};
+use thalweg_tests::{Cli, Node, until_value};
 
 fn login_files(dir: &Path) -> Vec<PathBuf> {
     let paths = std::fs::read_dir(dir.join("logs")).unwrap().map(|entry| entry.unwrap().path());
@@ -83,10 +83,10 @@ fn a_login_is_tried_first_kept_private_and_removed_with_its_link() {
     assert!(health.code == 1 && format!("{health:?}").contains("lacks the login"), "{health:?}");
     assert!(target.http_get("/metrics").contains("thalweg_link_sources_failing 1"));
     new.ok(&format!("link update old --command-config {}", config(PASSWORD)));
-    let status = until(|| new.json("link status old"), |status| status["state"] == "copying");
+    let status = until_value("the link copies", || new.json("link status old"), |status| status["state"] == "copying");
     assert!(!status.to_string().contains(PASSWORD) && !target.log().contains(PASSWORD));
     new.ok("link delete old");
-    until(|| login_files(target.data_dir()), Vec::is_empty);
+    until_value("the login files are gone", || login_files(target.data_dir()), Vec::is_empty);
 }
 
 const PASSWORD: &str = "the-password-of-the-link";

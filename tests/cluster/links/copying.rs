@@ -4,9 +4,9 @@ use std::fs;
 
 use thalweg_tests::batch::{Codec, Record, read_batches};
 use thalweg_tests::calls::{Fetch, append, list_offset, produce};
-use thalweg_tests::link::{Pair, Site, batch_bytes, until};
+use thalweg_tests::link::{Pair, Site, batch_bytes};
 use thalweg_tests::transaction::{Producer, committed, read_committed};
-use thalweg_tests::{Batch, Cluster, Conn};
+use thalweg_tests::{Batch, Cluster, Conn, until_value};
 
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 
@@ -31,7 +31,7 @@ fn batches_and_transactions_are_copied_unchanged_and_their_producers_end_with_th
         assert_eq!(producer.send(&mut source, 9, "t", 0, value), 0);
     }
     assert_eq!((producers[0].end(&mut source, 3, false), producers[1].end(&mut source, 3, true)), (0, 0));
-    until(|| start_and_end(&mut source, "t").1, |end| *end == 11);
+    until_value("both markers", || start_and_end(&mut source, "t").1, |end| *end == 11);
     pair.link("--topics t");
     pair.assert_same_log("t", 0);
 
@@ -61,7 +61,7 @@ fn batches_and_transactions_are_copied_unchanged_and_their_producers_end_with_th
 
 #[test]
 fn a_copy_starts_where_its_source_does_and_fails_alone_when_it_is_overtaken() {
-    let pair = Pair::start();
+    let mut pair = Pair::start();
     let topics = ["expired", "overtaken", "app-x-repartition"];
     for topic in topics {
         pair.old.ok(&format!("topic create {topic} -c retention.ms=-1"));
@@ -70,7 +70,7 @@ fn a_copy_starts_where_its_source_does_and_fails_alone_when_it_is_overtaken() {
     pair.old.ok("topic trim expired --to 1000");
     pair.link("--topics .*");
     let mut target = pair.target.leader_conn("expired");
-    until(|| start_and_end(&mut target, "expired"), |ends| *ends == (1000, 1000));
+    until_value("an empty copy", || start_and_end(&mut target, "expired"), |ends| *ends == (1000, 1000));
     topics.iter().for_each(|topic| assert_eq!(pair.until_copied(topic), 1000));
 
     pair.new.ok("link pause old");
@@ -80,6 +80,10 @@ fn a_copy_starts_where_its_source_does_and_fails_alone_when_it_is_overtaken() {
         pair.old.ok(&format!("topic trim {topic} --to 1005"));
     }
     pair.write("expired", &["b"]);
+    // Else: 1. a waiting fetch gets the lost records; 2. the copier stalls for the whole pause; 3. it appends them.
+    pair.target.kill();
+    pair.target.restart();
+    let mut target = pair.target.leader_conn("expired");
     pair.new.ok("link resume old");
     pair.until_status("the source deleted offsets 1000 to 1004 before they were copied");
     pair.assert_same_log("expired", 1000);
@@ -89,30 +93,33 @@ fn a_copy_starts_where_its_source_does_and_fails_alone_when_it_is_overtaken() {
 
     pair.new.ok("link update old --follow-trims");
     pair.new.ok("link retry old");
-    until(|| start_and_end(&mut target, "overtaken"), |ends| *ends == (1005, 1006));
+    until_value("the copy follows the trim", || start_and_end(&mut target, "overtaken"), |ends| *ends == (1005, 1006));
     pair.assert_same_log("overtaken", 1005);
 }
 
 #[test]
 fn gaps_are_copied_unless_tombstones_may_be_among_them() {
-    let pair = Pair::start();
-    let write = |topic: &str, records: &str| {
+    let mut pair = Pair::start();
+    let write = |pair: &Pair, topic: &str, records: &str| {
         for (key, value) in records.split(' ').filter_map(|record| record.split_once('=')) {
-            append(&mut pair.source.conn(), topic, Batch::of(vec![Record::keyed(key, value)]).encode());
+            append(&mut pair.source.leader_conn(topic), topic, Batch::of(vec![Record::keyed(key, value)]).encode());
         }
-        until(|| pair.old.run(&format!("topic compact {topic}")).code, |code| *code == 0);
+        until_value("the compaction", || pair.old.run(&format!("topic compact {topic}")).code, |code| *code == 0);
     };
     for (topic, retention_ms) in [("patient", 86_400_000), ("hasty", 0)] {
         pair.old.ok(&format!("topic create {topic} -c cleanup.policy=compact -c delete.retention.ms={retention_ms}"));
     }
-    write("patient", "a=1 b=1 a=2 a=3");
-    write("hasty", "a=1");
+    write(&pair, "patient", "a=1 b=1 a=2 a=3");
+    write(&pair, "hasty", "a=1");
     pair.link("--topics .*");
     pair.assert_same_log("patient", 0);
     pair.until_copied("hasty");
     pair.new.ok("link pause old");
+    // Ends the waiting fetch, which would get the next record before its compaction.
+    pair.source.stop();
+    pair.source.restart();
     for topic in ["patient", "hasty"] {
-        write(topic, "c=1 c=2 a=4");
+        write(&pair, topic, "c=1 c=2 a=4");
     }
     pair.new.ok("link resume old");
     pair.until_status("longer than delete.retention.ms=0");
@@ -172,7 +179,7 @@ fn leaders_that_die_on_both_sides_leave_an_exact_copy_on_every_replica() {
     assert_eq!(pair.until_copied("t"), 121);
     pair.assert_same_log("t", 1);
     pair.target.until_in_sync("t", 2);
-    until(|| pair.new.run("partition verify t").code, |code| *code == 0);
+    until_value("equal replicas", || pair.new.run("partition verify t").code, |code| *code == 0);
     assert!(
         fs::read_dir(pair.target.log_dir(dead)).unwrap().all(|entry| !entry
             .unwrap()

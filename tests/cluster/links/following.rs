@@ -2,10 +2,10 @@
 
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use thalweg_tests::Cli;
 use thalweg_tests::calls::topic_name;
-use thalweg_tests::link::{Pair, commit, committed_offset, until};
+use thalweg_tests::link::{Pair, commit, committed_offset};
 use thalweg_tests::transaction::Producer;
+use thalweg_tests::{Cli, until_value};
 
 const AUTHORIZER: [&str; 2] = ["authorizer.enable=true", "allow.everyone.if.no.acl.found=true"];
 
@@ -13,7 +13,9 @@ const AUTHORIZER: [&str; 2] = ["authorizer.enable=true", "allow.everyone.if.no.a
 #[track_caller]
 fn until_shown(cli: &Cli, line: &str, present: &[&str], absent: &[&str]) {
     let output = || cli.run(line).out.split_whitespace().collect::<Vec<_>>().join(" ");
-    until(output, |out| present.iter().all(|text| out.contains(text)) && !absent.iter().any(|text| out.contains(text)));
+    until_value(&format!("{line} shows {present:?} without {absent:?}"), output, |out| {
+        present.iter().all(|text| out.contains(text)) && !absent.iter().any(|text| out.contains(text))
+    });
 }
 
 fn partition_count(cli: &Cli, topic: &str) -> usize {
@@ -35,7 +37,7 @@ fn topics_partitions_and_effective_configurations_follow() {
     pair.old.ok("topic alter orders --set max.message.bytes=3000000 --unset segment.ms");
     pair.old.ok("topic create orders-eu -c cleanup.policy=compact");
     until_shown(&pair.new, "topic describe orders -a", &["max.message.bytes 3000000", "lag.ms 4242"], &["777000"]);
-    until(|| partition_count(&pair.new, "orders"), |count| *count == 3);
+    until_value("the added partition", || partition_count(&pair.new, "orders"), |count| *count == 3);
     until_shown(&pair.new, "topic describe orders-eu -a", &["cleanup.policy compact"], &[]);
     assert_eq!(partition_count(&pair.new, "other"), 0);
 }
@@ -49,7 +51,11 @@ fn a_source_that_does_not_change_costs_no_command() {
     pair.write("orders", &["a", "b"]);
     commit(&mut pair.source.conn(), "billing", "orders", 1, -1, "");
     pair.link("--topics orders");
-    until(|| committed_offset(&mut pair.target.conn(), "billing", "orders").0, |offset| *offset == 1);
+    until_value(
+        "the group's offset",
+        || committed_offset(&mut pair.target.conn(), "billing", "orders").0,
+        |offset| *offset == 1,
+    );
     let metric = |node: &thalweg_tests::Node, prefix: &str| -> f64 {
         let metrics = node.http_get("/metrics");
         let values = metrics.lines().filter(|line| line.starts_with(prefix)).filter_map(|line| line.rsplit(' ').next());
@@ -58,10 +64,10 @@ fn a_source_that_does_not_change_costs_no_command() {
     let polls = || metric(&pair.source, "thalweg_requests_total{api=\"DescribeClientQuotas\"");
     let entries_of_two_polls = || {
         let (before, first) = (metric(&pair.target, "thalweg_coordinator_last_applied_index"), polls());
-        until(polls, |count| *count >= first + 2.0);
+        until_value("two polls", polls, |count| *count >= first + 2.0);
         metric(&pair.target, "thalweg_coordinator_last_applied_index") - before
     };
-    until(entries_of_two_polls, |count| *count == 0.0);
+    until_value("polls that write nothing", entries_of_two_polls, |count| *count == 0.0);
 }
 
 #[test]
@@ -74,8 +80,9 @@ fn offsets_follow_without_their_epochs_until_the_group_is_used_here() {
         commit(&mut source, group, "orders", offset, 10, "note");
     }
     pair.link("--topics orders --groups billing|moved|ahead");
-    let mut until_offset =
-        |group, offset| until(|| committed_offset(&mut target, group, "orders"), |found| found.0 == offset);
+    let mut until_offset = |group, offset| {
+        until_value("the group's offset", || committed_offset(&mut target, group, "orders"), |found| found.0 == offset)
+    };
     assert_eq!(until_offset("billing", 2), (2, -1, "note".to_owned()));
     until_offset("ahead", 4);
     until_offset("moved", 1);
@@ -119,7 +126,7 @@ fn a_share_group_continues_at_its_start_offset() {
     runtime.block_on(source.set_share_offsets("workers", &[(tp.clone(), thalweg_model::Offset(2))].into())).unwrap();
     pair.link("--topics jobs");
     let start = || runtime.block_on(target.share_offsets("workers")).ok()?.get(&tp).map(|found| found.start_offset.0);
-    until(start, |offset| *offset == Some(2));
+    until_value("the copied start", start, |offset| *offset == Some(2));
     pair.until_status("only its start offsets are copied");
 }
 
@@ -188,9 +195,13 @@ fn the_dry_run_lists_what_will_not_carry_over_and_the_rest_is_copied() {
     pair.link("--topics orders.*");
     pair.assert_same_log("orders-hidden", 0);
     until_shown(&pair.new, "topic describe orders-hidden -a", &["retention.ms -1"], &[]);
-    until(|| committed_offset(&mut pair.target.conn(), "billing", "orders").0, |offset| *offset == 0);
+    until_value(
+        "the group's offset",
+        || committed_offset(&mut pair.target.conn(), "billing", "orders").0,
+        |offset| *offset == 0,
+    );
     pair.new.ok("topic delete orders-taken");
-    until(|| partition_count(&pair.new, "orders-taken"), |count| *count == 1);
+    until_value("the copied topic", || partition_count(&pair.new, "orders-taken"), |count| *count == 1);
 }
 
 #[test]

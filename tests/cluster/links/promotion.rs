@@ -1,9 +1,9 @@
 //! What a promotion waits for, and what the link reports after it.
 
 use thalweg_tests::calls::{append, produce, read_from};
-use thalweg_tests::link::{Pair, Site, commit, committed_offset, until};
+use thalweg_tests::link::{Pair, Site, commit, committed_offset};
 use thalweg_tests::transaction::{Producer, committed};
-use thalweg_tests::{Batch, Cluster, Node};
+use thalweg_tests::{Batch, Cluster, Node, until_value};
 
 #[test]
 fn topics_are_promoted_together_once_their_transaction_has_ended() {
@@ -50,7 +50,11 @@ fn without_its_source_a_promotion_needs_force_and_keeps_offsets_within_the_copy(
     pair.write("orders", &["a", "b"]);
     commit(&mut pair.source.conn(), "billing", "orders", 9, -1, "");
     pair.link("--topics orders");
-    until(|| committed_offset(&mut pair.target.conn(), "billing", "orders").0, |offset| *offset == 2);
+    until_value(
+        "the group's offset",
+        || committed_offset(&mut pair.target.conn(), "billing", "orders").0,
+        |offset| *offset == 2,
+    );
     pair.source.kill();
 
     let waiting = pair.new.start("link promote old");
@@ -79,7 +83,7 @@ fn a_group_that_is_used_here_and_further_at_the_source_is_reported_as_missing() 
     let plan = pair.new.ok(&pair.create_line("--topics orders")).out;
     assert!(plan.contains("offsets taken:") && !plan.contains("offsets both:"), "{plan}");
     for group in ["both", "moved"] {
-        until(|| committed_offset(&mut target, group, "orders").0, |offset| *offset == 1);
+        until_value("the group's offset", || committed_offset(&mut target, group, "orders").0, |offset| *offset == 1);
         commit(&mut target, group, "orders", 2, -1, "");
     }
     commit(&mut source, "both", "orders", 3, -1, "");
@@ -144,13 +148,14 @@ fn another_broker_finishes_the_promotion_of_a_killed_supervisor() {
     pair.write("orders", &["b"]);
     commit(&mut source, "billing", "orders", 2, -1, "");
     assert_eq!(producer.end(&mut source, 3, false), 0);
-    until(|| pair.new.run("link promote old"), |ran| ran.code == 0);
+    until_value("the promotion", || pair.new.run("link promote old"), |ran| ran.code == 0);
 
     let mut target = pair.target.leader_conn("orders");
     assert_eq!(committed_offset(&mut target, "billing", "orders").0, 2);
     // The command ends when any broker has seen the promotion.
     let write = || produce(&mut pair.target.leader_conn("orders"), "orders", Batch::values(&["c"]).encode());
-    let offset = until(write, |response| response.error_code == 0).base_offset;
+    let offset =
+        until_value("the promoted topic takes a write", write, |response| response.error_code == 0).base_offset;
     assert_eq!(read_from(&mut target, "orders", offset), ["c"]);
     assert_eq!(pair.new.ok("topic consume orders -e").out, "a\nb\nc\n");
 }

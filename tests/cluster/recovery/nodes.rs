@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::rc::Rc;
 use std::thread;
-use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -14,7 +13,7 @@ use tempfile::TempDir;
 use thalweg_tests::calls::init_producer_id;
 use thalweg_tests::group::stable_group_on;
 use thalweg_tests::node::{binary, free_addr};
-use thalweg_tests::{Cli, Conn};
+use thalweg_tests::{Cli, Conn, tethered, until, until_some};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
@@ -137,7 +136,7 @@ impl Nodes {
 
     /// The node's usual command, which is the same for every start.
     pub fn command(&self, id: usize) -> Command {
-        let mut command = Command::new(binary());
+        let mut command = tethered(binary());
         command.args(["start", "--config"]).arg(self.config(id)).arg("--data-dir").arg(self.data(id));
         if self.shape != Shape::Static && id > 1 {
             command.args(["--join", &self.grpc[&1], "--token-file"]).arg(self.path("token"));
@@ -160,11 +159,7 @@ impl Nodes {
 
     /// Returns the last line of the node's log.
     pub fn await_exit(&mut self, id: usize) -> String {
-        let deadline = Instant::now() + Duration::from_secs(180);
-        while self.running.get_mut(&id).unwrap().try_wait().unwrap().is_none() {
-            assert!(Instant::now() < deadline, "node {id} does not exit");
-            thread::sleep(Duration::from_millis(50));
-        }
+        until_some(&format!("the exit of node {id}"), || self.running.get_mut(&id).unwrap().try_wait().unwrap());
         self.running.remove(&id);
         self.log(id).lines().last().unwrap_or_default().to_owned()
     }
@@ -212,15 +207,17 @@ impl Nodes {
     }
 
     /// Fails if a node exits meanwhile.
+    #[track_caller]
     pub fn until(&mut self, what: &str, is_done: impl Fn(&Nodes) -> bool) {
-        let deadline = Instant::now() + Duration::from_secs(180);
-        while !is_done(self) {
+        until(what, || {
+            if is_done(self) {
+                return true;
+            }
             for (id, child) in &mut self.running {
                 assert_eq!(child.try_wait().unwrap(), None, "node {id} exited during the wait for {what}");
             }
-            assert!(Instant::now() < deadline, "timed out waiting for {what}");
-            thread::sleep(Duration::from_millis(200));
-        }
+            false
+        });
     }
 
     /// Partition 0; null while the topic cannot be described.

@@ -2,12 +2,12 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::{env, fs};
 
 use thalweg_tests::cli::Ran;
-use thalweg_tests::link::until;
 use thalweg_tests::node::binary;
+use thalweg_tests::{tethered, until_value};
 
 use crate::recovery::nodes::Nodes;
 
@@ -60,7 +60,7 @@ impl Section {
     /// Repeats the command while no coordinator leads.
     #[track_caller]
     pub fn ok(&self, nodes: &Nodes, words: &str) -> Ran {
-        let ran = until(|| self.run(nodes, words), Ran::is_answered);
+        let ran = until_value(words, || self.run(nodes, words), Ran::is_answered);
         assert_eq!(ran.code, 0, "{words}: {ran:?}");
         ran
     }
@@ -94,7 +94,7 @@ impl Section {
 }
 
 fn shell(nodes: &Nodes, line: &str) -> Ran {
-    let mut shell = Command::new("/bin/sh");
+    let mut shell = tethered("/bin/sh");
     shell.args(["-c", &format!("thalweg() {{ \"$PROGRAM\" \"$@\"; }}; {line}")]).current_dir(nodes.dir.path());
     shell.env_clear().env("PROGRAM", fs::canonicalize(binary()).unwrap()).env("HOME", nodes.cli().home());
     let output = shell.stdin(Stdio::null()).output().unwrap();

@@ -1,11 +1,13 @@
 //! Groups that the coordinator assigns.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use thalweg_client::consumer::{Rebalance, RebalanceListener};
 use thalweg_client::{Client, Consumer, ConsumerConfig, ErrorCode, GroupProtocol, OffsetReset};
+use thalweg_tests::{DEADLINE, until_async};
 
-use crate::clients::{Fixture, PATIENCE, STEP, eventually};
+use crate::clients::Fixture;
 
 fn config() -> ConsumerConfig {
     ConsumerConfig::group("g").offset_reset(OffsetReset::Earliest)
@@ -19,12 +21,12 @@ fn member(client: &Client, config: ConsumerConfig) -> Consumer {
 }
 
 async fn holds(consumer: &mut Consumer, count: usize) -> bool {
-    consumer.poll(STEP).await.unwrap();
+    consumer.poll(Duration::from_millis(20)).await.unwrap();
     consumer.assignment().len() == count
 }
 
 async fn next_offset(consumer: &mut Consumer) -> i64 {
-    consumer.poll(PATIENCE).await.unwrap().unwrap().first_offset().0
+    consumer.poll(DEADLINE).await.unwrap().unwrap().first_offset().0
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -35,16 +37,16 @@ async fn a_join_revokes_only_what_moves_and_a_static_restart_nothing() {
     let seen = Arc::clone(&events);
     let listener = RebalanceListener(Arc::new(move |event| seen.lock().unwrap().push(event.clone())));
     let mut first = member(&client, ConsumerConfig { on_rebalance: Some(listener), ..config() });
-    eventually("one member", async || holds(&mut first, 4).await).await;
+    until_async("one member", async || holds(&mut first, 4).await).await;
     let all = first.assignment();
     let fixed = ConsumerConfig { group_instance_id: Some("i".to_owned()), ..config() };
     for _ in 0..2 {
         let mut second = member(&client, fixed.clone());
-        eventually("two members", async || holds(&mut first, 2).await & holds(&mut second, 2).await).await;
+        until_async("two members", async || holds(&mut first, 2).await & holds(&mut second, 2).await).await;
         let expected =
             [Rebalance::Assigned(all.clone()), Rebalance::Revoked(second.assignment()), Rebalance::Assigned([].into())];
         assert_eq!(*events.lock().unwrap(), expected);
-        let duplicate = member(&client, fixed.clone()).poll(PATIENCE).await.unwrap_err();
+        let duplicate = member(&client, fixed.clone()).poll(DEADLINE).await.unwrap_err();
         assert_eq!(duplicate.code(), Some(ErrorCode::UnreleasedInstanceId));
         second.close().await.unwrap();
     }
@@ -65,14 +67,14 @@ async fn a_live_seek_is_not_overwritten_by_the_members_old_position() {
     fixture.assert_refused("group seek g --to 1", 1, "--live");
     fixture.cli.ok("group seek g --to 1 --live");
     consumer.commit().await.unwrap_err();
-    eventually("the member notices", async || consumer.generation_id().is_none()).await;
+    until_async("the member notices", async || consumer.generation_id().is_none()).await;
     assert_eq!(next_offset(&mut consumer).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pattern_follows_new_and_recreated_topics() {
     let fixture = Fixture::start(1);
-    let mut consumer = member(&fixture.client().await, ConsumerConfig { auto_commit: Some(PATIENCE), ..config() });
+    let mut consumer = member(&fixture.client().await, ConsumerConfig { auto_commit: Some(DEADLINE), ..config() });
     consumer.subscribe_pattern(r"new[\w-.]+").await.unwrap();
     for _ in 0..2 {
         fixture.cli.ok("topic create new-1 -p 1");

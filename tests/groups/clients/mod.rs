@@ -4,8 +4,6 @@ mod consumer;
 mod offsets;
 mod share;
 
-use std::time::{Duration, Instant};
-
 use serde_json::Value;
 use thalweg_client::{Client, ClientConfig};
 use thalweg_tests::{Cli, Node};
@@ -59,14 +57,3 @@ impl Fixture {
         assert!(ran.code == code && ran.err.contains(text), "{line}: exit code {}: {}", ran.code, ran.err);
     }
 }
-
-async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let started = Instant::now();
-    while !holds().await {
-        assert!(started.elapsed() < PATIENCE, "timed out: {what}");
-        tokio::time::sleep(STEP).await;
-    }
-}
-
-const STEP: Duration = Duration::from_millis(20);
-const PATIENCE: Duration = Duration::from_secs(60);

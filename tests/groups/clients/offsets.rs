@@ -2,12 +2,13 @@
 
 use thalweg_client::{ErrorCode, ProducerConfig, ProducerRecord, TransactionConfig, TransactionalProducer};
 use thalweg_model::TopicId;
+use thalweg_tests::until_async;
 use thalweg_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use thalweg_wire::messages::offset_fetch::OffsetFetchRequestGroup;
 use thalweg_wire::messages::{ApiVersionsRequest, OffsetCommitRequest, OffsetFetchRequest};
 use thalweg_wire::{Message, Request};
 
-use crate::clients::{Fixture, eventually};
+use crate::clients::Fixture;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lag_leaves_out_deleted_records_and_a_final_marker() {
@@ -23,7 +24,7 @@ async fn lag_leaves_out_deleted_records_and_a_final_marker() {
     producer.begin().unwrap();
     producer.send(ProducerRecord::new("t").value("e")).await.unwrap().wait().await.unwrap();
     producer.commit().await.unwrap();
-    eventually("the marker", async || fixture.describe()["partitions"][0]["log_end_offset"] == 6).await;
+    until_async("the marker", async || fixture.describe()["partitions"][0]["log_end_offset"] == 6).await;
     fixture.cli.ok("group seek g --to 5");
     fixture.assert_lag(0);
 }

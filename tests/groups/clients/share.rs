@@ -1,9 +1,9 @@
 //! Share groups.
 
 use thalweg_client::{Acknowledge, ErrorCode, ShareConfig, ShareConsumer, ShareRecord};
-use thalweg_tests::{Cli, Cluster};
+use thalweg_tests::{Cluster, DEADLINE, until_async};
 
-use crate::clients::{Fixture, PATIENCE, eventually};
+use crate::clients::Fixture;
 
 async fn worker(fixture: &Fixture) -> ShareConsumer {
     fixture.cli.ok("group alter g --set share.auto.offset.reset=earliest");
@@ -13,7 +13,7 @@ async fn worker(fixture: &Fixture) -> ShareConsumer {
 async fn take(worker: &mut ShareConsumer, offsets: &[i64]) -> Vec<ShareRecord> {
     let mut records = Vec::new();
     while records.len() < offsets.len() {
-        let polled = worker.poll(PATIENCE).await.unwrap();
+        let polled = worker.poll(DEADLINE).await.unwrap();
         assert!(!polled.is_empty(), "expected {offsets:?}, got {records:?}");
         records.extend(polled);
     }
@@ -34,7 +34,7 @@ async fn describe_counts_each_kind_of_acknowledgement() {
         worker.acknowledge(record, outcome);
     }
     worker.commit().await.unwrap();
-    eventually("a dead letter", async || fixture.describe()["dead_lettered"] == 1).await;
+    until_async("a dead letter", async || fixture.describe()["dead_lettered"] == 1).await;
     let described = fixture.describe();
     assert_eq!([&described["waiting"], &described["in_flight"]], [1, 2]);
     assert!(fixture.cli.ok("group describe g").out.contains("DEAD-PENDING"));
@@ -73,7 +73,7 @@ async fn after_a_crash_only_unconfirmed_records_are_delivered_again() {
 #[test]
 fn consume_with_a_count_acquires_only_what_it_prints() {
     let cluster = Cluster::start(3, &[]);
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     cli.ok("topic create t -p 3 -r 1");
     cli.ok("group alter g --set share.delivery.count.limit=2 --set share.auto.offset.reset=earliest");
     for partition in 0..3 {

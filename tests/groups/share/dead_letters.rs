@@ -2,9 +2,9 @@
 
 use thalweg_tests::batch::read_records;
 use thalweg_tests::calls::{self, Fetch, append, create_replicated_topic, create_topic};
-use thalweg_tests::{Batch, Cli, Cluster, Conn, Record};
+use thalweg_tests::{Batch, Cli, Cluster, Conn, Record, until_some};
 
-use crate::share::member::{ACCEPT, Member, REJECT, RELEASE, counts, reports, until};
+use crate::share::member::{ACCEPT, Member, REJECT, RELEASE, counts, reports};
 use crate::share::{configure, delete_records, start};
 
 pub const COPY_TO_DLQ: [&str; 2] =
@@ -18,7 +18,7 @@ pub fn leader(cluster: &Cluster, topic: &str) -> Conn {
 
 /// Waits for `count` dead letters. Returns each one's value and header values.
 fn letters(conn: &mut Conn, count: u64) -> Vec<String> {
-    until(|| counts(conn).filter(|counts| counts[3] == count));
+    until_some("the dead letters", || counts(conn).filter(|counts| counts[3] == count));
     let describe = |record: Record| {
         let values = [record.value].into_iter().chain(record.headers.into_iter().map(|(_, value)| value));
         Vec::from_iter(values.map(|value| String::from_utf8(value.unwrap_or_default().into()).unwrap())).join("|")
@@ -51,7 +51,7 @@ fn letters_wait_for_their_topic_and_say_why_a_copy_is_missing() {
     let mut member = Member::join(node.conn());
     member.fetch();
     assert_eq!(member.ack(2, &[REJECT; 3]), 0);
-    until(|| reports(conn)[0]["error"].as_str()?.find(ENABLE.0));
+    until_some("the reported error", || reports(conn)[0]["error"].as_str()?.find(ENABLE.0));
     delete_records(conn, 3);
     Cli::at(node.addr()).ok(&format!("topic alter dlq.t --set {}=true", ENABLE.0));
     let expected = [
@@ -80,8 +80,8 @@ fn outcomes_survive_the_death_of_the_leader_and_the_coordinator() {
     let old = cluster.until_led("t");
     cluster.kill_leading_coordinator();
     cluster.kill(old);
-    let new = until(|| cluster.leader("t").filter(|new| *new != old));
-    until(|| {
+    let new = until_some("another leader", || cluster.leader("t").filter(|new| *new != old));
+    until_some("another broker leads the dead letters", || {
         calls::delete_topic(&mut cluster.conn(), "dlq.t");
         (create_topic(&mut cluster.conn(), "dlq.t", 1, &[]).error_code == 0 && cluster.until_led("dlq.t") != new)
             .then_some(())

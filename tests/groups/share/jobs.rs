@@ -3,18 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
 use thalweg_client::{Acknowledge, Client, ClientConfig, ShareConfig, ShareConsumer};
 use thalweg_tests::batch::now_ms;
 use thalweg_tests::calls::{create_replicated_topic, produce_request, read_from};
-use thalweg_tests::{Batch, Cluster, Conn, Record};
+use thalweg_tests::{Batch, Cluster, Conn, Record, tethered, until_some};
 
 use crate::share::configure;
 use crate::share::dead_letters::{COPY_TO_DLQ, ENABLE, QUICK_FAILOVER, leader};
-use crate::share::member::{counts, until};
+use crate::share::member::counts;
 
 #[test]
 #[ignore = "takes a minute or two; run it with `make test-jobs`"]
@@ -43,7 +43,7 @@ fn no_job_is_lost_or_repeated_after_its_confirmation() {
     while round_count < ROUND_COUNT_MAX {
         // The faults are spread over the backlog.
         let due = (job_count * (ROUND_COUNT_MAX - round_count) / (ROUND_COUNT_MAX + 1)) as u64;
-        let counts = until(|| {
+        let counts = until_some("the next fault is due", || {
             assert!(workers.iter_mut().all(|worker| worker.0.try_wait().unwrap().is_none()), "a worker has failed");
             std::thread::sleep(Duration::from_millis(300));
             counts(&mut cluster.conn()).filter(|counts| counts[0] + counts[1] <= due)
@@ -64,7 +64,7 @@ fn no_job_is_lost_or_repeated_after_its_confirmation() {
         }
         round_count += 1;
     }
-    let counts = until(|| counts(&mut cluster.conn()).filter(|counts| counts[..3] == [0; 3]));
+    let counts = until_some("an empty backlog", || counts(&mut cluster.conn()).filter(|counts| counts[..3] == [0; 3]));
     drop(workers);
     println!(
         "{job_count} jobs in {:.0?}; killed {} workers and {round_count} nodes",
@@ -86,7 +86,7 @@ fn produce(cluster: &Cluster, job_count: usize) {
     });
     for round in Vec::from_iter(batches).chunks(PARTITION_COUNT as usize) {
         let mut left: Vec<_> = (0..).zip(round.iter().cloned()).collect();
-        until(|| {
+        until_some("the dead letters", || {
             for conn in &mut conns {
                 let response = conn.call(12, &produce_request(-1, "t", &left));
                 for result in response.responses.iter().flat_map(|topic| &topic.partition_responses) {
@@ -181,7 +181,7 @@ struct Worker(Child);
 
 impl Worker {
     fn start(addrs: &str, log: &Path) -> Worker {
-        let mut command = Command::new(env::current_exe().unwrap());
+        let mut command = tethered(env::current_exe().unwrap());
         command.args(["share::jobs::", "--ignored", "--nocapture"]).env("WORKER_BROKERS", addrs).env("WORKER_LOG", log);
         Worker(command.stdout(Stdio::null()).spawn().unwrap())
     }

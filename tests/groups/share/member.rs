@@ -1,7 +1,5 @@
 //! A member of share group `g` that sends raw requests for partition 0 of topic `t`.
 
-use std::time::{Duration, Instant};
-
 use kafka_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
@@ -10,7 +8,7 @@ use kafka_protocol::messages::*;
 use serde_json::Value;
 use thalweg_tests::batch::read_records;
 use thalweg_tests::calls::{group_id, text, topic_id, topic_name};
-use thalweg_tests::{Conn, unique};
+use thalweg_tests::{Conn, unique, until, until_some};
 use uuid::Uuid;
 
 pub struct Member {
@@ -25,7 +23,7 @@ impl Member {
     pub fn join(mut conn: Conn) -> Member {
         let topic_id = topic_id(&mut conn, "t");
         let mut member = Member { conn, id: unique("m"), session_epoch: 0, partition: 0, topic_id };
-        until(|| (member.heartbeat("g", 0).error_code == 0).then_some(()));
+        until("the member joins", || member.heartbeat("g", 0).error_code == 0);
         member
     }
 
@@ -48,7 +46,7 @@ impl Member {
 
     /// Waits for records. Returns each acquired offset with its delivery count.
     pub fn fetch(&mut self) -> Vec<(i64, i16)> {
-        let data = until(|| {
+        let data = until_some("records", || {
             let response = self.fetch_once(1);
             assert_eq!(response.error_code, 0);
             response.responses[0].partitions.iter().find(|data| !data.acquired_records.is_empty()).cloned()
@@ -95,18 +93,6 @@ pub fn counts(conn: &mut Conn) -> Option<[u64; 5]> {
     let reports = Some(reports(conn)).filter(|reports| !reports.is_empty())?;
     let sum = |name| reports.iter().map(|report| report[format!("{name}_count")].as_u64()).sum::<Option<u64>>();
     Some([sum("waiting")?, sum("in_flight")?, sum("dead_letter_pending")?, sum("dead_lettered")?, sum("discarded")?])
-}
-
-#[track_caller]
-pub fn until<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        if let Some(value) = attempt() {
-            return value;
-        }
-        assert!(Instant::now() < deadline, "the condition did not hold within 60 s");
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }
 
 pub const ACCEPT: i8 = 1;

@@ -10,10 +10,10 @@ use std::time::Instant;
 
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::*;
-use member::{ACCEPT, Member, REJECT, RELEASE, counts, reports, until};
+use member::{ACCEPT, Member, REJECT, RELEASE, counts, reports};
 use thalweg_tests::batch::now_ms;
 use thalweg_tests::calls::{self, append, create_topic, group_id, text, topic_name};
-use thalweg_tests::{Batch, Cli, Conn, Node, Record};
+use thalweg_tests::{Batch, Cli, Conn, Node, Record, until, until_some, until_value};
 
 /// A node with topic `t`, which has three records. Group `g` starts at the first.
 fn start(node_settings: &[&str], group_settings: &[&str]) -> Node {
@@ -51,7 +51,7 @@ fn acknowledgements_and_delivery_counts_survive_a_crash() {
     assert_eq!(counts(&mut node.conn()), Some([1, 1, 0, 0, 0]));
     // A page has no lags if the coordinator takes more than 3 s.
     let lag = "thalweg_group_lag_records{group=\"g\",topic=\"t\"}";
-    let page = until(|| Some(node.http_get("/metrics?tier=topic")).filter(|page| page.contains(lag)));
+    let page = until_value("the lag metric", || node.http_get("/metrics?tier=topic"), |page| page.contains(lag));
     assert!(page.contains(&format!("{lag} 2")), "{page}");
     node.kill();
     node.restart();
@@ -112,7 +112,7 @@ fn read_committed_skips_aborted_records_and_markers_and_waits_for_open_transacti
         let batch = Batch { attributes: 0x10, ..Batch::values(&["v"]).producer(producer.producer_id.0, epoch, 0) };
         let request =
             calls::produce_request(-1, "t", &[(0, Some(batch.encode()))]).with_transactional_id(Some(name.clone()));
-        until(|| (conn.call(12, &request).responses[0].partition_responses[0].error_code == 0).then_some(()));
+        until("the write", || conn.call(12, &request).responses[0].partition_responses[0].error_code == 0);
         if let Some(commit) = commit {
             let end =
                 EndTxnRequest::default().with_transactional_id(name.clone()).with_producer_id(producer.producer_id);
@@ -155,7 +155,7 @@ fn latest_skips_old_records_but_none_of_an_added_partition() {
     let node = start(&[], &["share.auto.offset.reset=latest"]);
     let (conn, mut member) = (&mut node.conn(), Member::join(node.conn()));
     member.fetch_once(1);
-    until(|| counts(conn));
+    until_some("the counts", || counts(conn));
     append(conn, "t", Batch::values(&["new"]).encode());
     let started = Instant::now();
     assert_eq!(member.fetch_once(1_000).responses[0].partitions[0].acquired_records[0].first_offset, 3);
@@ -175,7 +175,7 @@ fn a_reset_and_a_deletion_need_an_empty_group_and_reach_the_leader() {
     };
     let node = start(&[], &["share.auto.offset.reset=by_duration:PT1H"]);
     // Until a new node trusts its clock, any record may be recent.
-    until(|| node.data_dir().join("thalweg.clock").exists().then_some(()));
+    until("the clock file", || node.data_dir().join("thalweg.clock").exists());
     let conn = &mut node.conn();
     append(conn, "t", Batch::of(vec![Record::of("recent").at(now_ms() - 60_000)]).encode());
     let partitions = vec![AlterShareGroupOffsetsRequestPartition::default().with_start_offset(2)];
@@ -222,7 +222,7 @@ fn recover_and_restore_skip_no_job_and_keep_consumer_offsets() {
     let mut member = Member::join(node.conn());
     cli.ok(&format!("cluster backup {backup}"));
     member.fetch_once(1);
-    until(|| counts(&mut node.conn()));
+    until_some("the counts", || counts(&mut node.conn()));
     append(&mut node.conn(), "t", Batch::values(&["d", "e"]).encode());
     assert_eq!(member.fetch(), [(3, 1), (4, 1)]);
     assert_eq!(member.ack(3, &[RELEASE, ACCEPT]), 0);

@@ -1,15 +1,15 @@
 //! What `doctor` and the metrics show of a queue in trouble.
 
 use thalweg_tests::calls::{append, create_topic};
-use thalweg_tests::{Batch, Cli, Node};
+use thalweg_tests::{Batch, Cli, Node, until_some};
 
 use crate::share::dead_letters::{COPY_TO_DLQ, ENABLE};
-use crate::share::member::{ACCEPT, Member, REJECT, reports, until};
+use crate::share::member::{ACCEPT, Member, REJECT, reports};
 use crate::share::{delete_records, start};
 
 /// Waits until `doctor` has a line about queues with this mark and text. Returns the exit code.
 fn until_doctor_says(node: &Node, mark: &str, text: &str) -> i32 {
-    until(|| {
+    until_some(text, || {
         let ran = Cli::at(node.addr()).run("doctor");
         let says = |line: &str| line.starts_with(mark) && line.contains("queues") && line.contains(text);
         ran.out.lines().any(says).then_some(ran.code)
@@ -18,7 +18,9 @@ fn until_doctor_says(node: &Node, mark: &str, text: &str) -> i32 {
 
 fn metric(node: &Node, name: &str) -> i64 {
     let name = format!("thalweg_share_group_{name}{{group=\"g\",topic=\"t\"}} ");
-    until(|| node.http_get("/metrics?tier=topic").lines().find_map(|line| line.strip_prefix(&name)?.parse().ok()))
+    until_some(&name, || {
+        node.http_get("/metrics?tier=topic").lines().find_map(|line| line.strip_prefix(&name)?.parse().ok())
+    })
 }
 
 #[test]
@@ -59,6 +61,8 @@ fn records_that_are_deleted_unprocessed_are_reported_without_a_worker_and_after_
     assert_eq!((member.fetch(), member.ack(5, &[ACCEPT])), (vec![(5, 1)], 0));
     node.kill();
     node.restart();
-    until(|| (reports(&mut node.conn()).first()?["deleted_count"] == 2).then_some(()));
+    until_some("the deleted records are reported", || {
+        (reports(&mut node.conn()).first()?["deleted_count"] == 2).then_some(())
+    });
     assert!(metric(&node, "deleted_timestamp_seconds") > 0);
 }

@@ -2,21 +2,22 @@
 
 use serde_json::Value;
 use thalweg_tests::calls::{append, create_topic};
-use thalweg_tests::{Batch, Cli, Node, Record};
+use thalweg_tests::{Batch, Cli, Node, Record, until, until_some};
 
 use crate::share::dead_letters::{COPY_TO_DLQ, ENABLE};
-use crate::share::member::{Member, REJECT, counts, until};
+use crate::share::member::{Member, REJECT, counts};
 use crate::share::{delete_records, start};
 
 /// Rejects `count` records from `first` on, and waits for their letters.
 fn reject(node: &Node, member: &mut Member, first: i64, count: usize) {
     let mut fetched = 0;
-    while fetched < count {
+    until("all records", || {
         fetched += member.fetch().len();
-    }
+        fetched >= count
+    });
     let before = counts(&mut node.conn()).map_or(0, |counts| counts[3]);
     assert_eq!(member.ack(first, &vec![REJECT; count]), 0);
-    until(|| counts(&mut node.conn()).filter(|counts| counts[3] == before + count as u64));
+    until_some("the dead letters", || counts(&mut node.conn()).filter(|counts| counts[3] == before + count as u64));
 }
 
 /// The exit code, and each outcome with its number of letters.

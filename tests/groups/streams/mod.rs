@@ -8,8 +8,7 @@ use member::{Thread, call, describe, joining};
 use serde_json::json;
 use thalweg_tests::calls::{self, group_id, text, topic_name};
 use thalweg_tests::group::stable_group_on;
-use thalweg_tests::link::until;
-use thalweg_tests::{Cli, Node};
+use thalweg_tests::{Cli, Node, until_value};
 use thalweg_wire::messages::StreamsGroupHeartbeatRequest;
 use thalweg_wire::messages::streams_group_heartbeat::{CopartitionGroup, Endpoint, KeyValue, Subtopology, TaskIds};
 
@@ -141,7 +140,7 @@ fn the_member_and_the_description_name_the_limit_that_stops_an_internal_topic_un
     let dry_run = CreateTopicsRequest::default().with_topics(vec![probe]).with_validate_only(true);
     let mut set_limit = |files, code| {
         node.limit_open_files(files);
-        until(|| conn.call(7, &dry_run).topics[0].error_code, |found| *found == code);
+        until_value("the dry run's error code", || conn.call(7, &dry_run).topics[0].error_code, |found| *found == code);
     };
     // This allows 42 replicas, and the three topics have 45.
     set_limit(256, 37);
@@ -154,10 +153,10 @@ fn the_member_and_the_description_name_the_limit_that_stops_an_internal_topic_un
         member.heartbeat();
         (member.last.status.iter().flatten().any(|status| status.status_detail == expected), problem())
     };
-    until(both, |(is_in_status, described)| *is_in_status && described == expected);
+    until_value("the reason is shown", both, |(is_in_status, described)| *is_in_status && described == expected);
 
     set_limit(1_000, 0);
-    until(|| member.heartbeat().split_whitespace().count(), |count| *count == 30);
+    until_value("all tasks", || member.heartbeat().split_whitespace().count(), |count| *count == 30);
     assert_eq!(problem(), json!(null));
 }
 

@@ -15,6 +15,7 @@ use std::{env, thread};
 use bytes::Bytes;
 
 use self::http::Request;
+use crate::DEADLINE;
 
 /// Dropped: stops serving. The keys in its methods are relative to the prefix in [`S3::url`].
 pub struct S3 {
@@ -283,4 +284,3 @@ pub const SECRET_KEY: &str = "mock-secret-key";
 const BUCKET: &str = "logs";
 const PREFIX: &str = "cluster/";
 const REGION: &str = "mock-1";
-const DEADLINE: Duration = Duration::from_secs(180);

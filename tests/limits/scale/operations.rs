@@ -2,7 +2,7 @@
 //!
 //! Waiting must cost the nodes nothing that grows with the size, so it reads their directories or asks about one partition.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, thread};
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
@@ -12,7 +12,8 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, ListGroupsRequest, OffsetCommitRequest,
 };
 use thalweg_tests::calls::{create_replicated_topic, delete_topic, group_id, list_offset, metadata, topic_name};
-use thalweg_tests::{Cli, Cluster, Conn};
+use thalweg_tests::wait::until_within;
+use thalweg_tests::{Cli, Cluster, Conn, DEADLINE};
 
 use crate::scale::Growth::{Constant, Linear, OpensLogs};
 use crate::scale::Measured;
@@ -40,13 +41,13 @@ pub fn run(size: i32) -> Vec<Measured> {
     let until_served = |broker: &dyn Fn(i32) -> usize| {
         let mut conns: Vec<Conn> = addrs[..2].iter().map(|addr| Conn::open(addr)).collect();
         for partition in 0..size {
-            until("a leader serves", || list_offset(&mut conns[broker(partition)], TOPIC, partition, -1).0 == 0);
+            until_done("a leader serves", || list_offset(&mut conns[broker(partition)], TOPIC, partition, -1).0 == 0);
         }
     };
 
     step("create", OpensLogs, &|cluster| {
         create(&mut cluster.conn(), size);
-        until("the logs exist", || (0..3).map(|broker| log_count(cluster, broker)).sum::<i32>() == 2 * size);
+        until_done("the logs exist", || (0..3).map(|broker| log_count(cluster, broker)).sum::<i32>() == 2 * size);
         settle(cluster);
     });
     step("create one", Constant, &|cluster| {
@@ -82,18 +83,18 @@ pub fn run(size: i32) -> Vec<Measured> {
     });
     step("drain", OpensLogs, &|cluster| {
         cli.ok("broker drain 3");
-        until("the last broker is empty", || log_count(cluster, 2) == 0);
+        until_done("the last broker is empty", || log_count(cluster, 2) == 0);
         cli.ok("broker undrain 3");
         settle(cluster);
     });
     step("move", OpensLogs, &|cluster| {
         move_to_last_two(&mut cluster.conn(), size);
-        until("the first broker is empty", || log_count(cluster, 0) == 0);
+        until_done("the first broker is empty", || log_count(cluster, 0) == 0);
         settle(cluster);
     });
     step("delete", Linear, &|cluster| {
         assert_eq!(delete_topic(&mut cluster.conn(), TOPIC), 0);
-        until("the logs are gone", || (0..3).all(|broker| log_count(cluster, broker) == 0));
+        until_done("the logs are gone", || (0..3).all(|broker| log_count(cluster, broker) == 0));
         settle(cluster);
     });
     results
@@ -121,7 +122,9 @@ fn commit(conn: &mut Conn, group: usize, partition_count: i32) {
         .with_name(topic_name(TOPIC))
         .with_partitions((0..partition_count).map(offset).collect());
     let request = OffsetCommitRequest::default().with_group_id(group_id(&format!("g{group}"))).with_topics(vec![topic]);
-    until("the commit succeeds", || conn.call(8, &request).topics[0].partitions.iter().all(|one| one.error_code == 0));
+    until_done("the commit succeeds", || {
+        conn.call(8, &request).topics[0].partitions.iter().all(|one| one.error_code == 0)
+    });
 }
 
 fn move_to_last_two(conn: &mut Conn, size: i32) {
@@ -142,12 +145,10 @@ fn log_count(cluster: &Cluster, broker: usize) -> i32 {
     names.filter(|name| name.starts_with(TOPIC) && !name.ends_with("-delete")).count() as i32
 }
 
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(600);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        thread::sleep(Duration::from_millis(50));
-    }
+/// An operation on all partitions takes minutes.
+#[track_caller]
+fn until_done(what: &str, holds: impl FnMut() -> bool) {
+    until_within(2 * DEADLINE, what, holds, |holds| *holds);
 }
 
 const TOPIC: &str = "wide";

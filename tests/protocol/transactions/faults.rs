@@ -3,10 +3,10 @@
 use std::fs;
 
 use thalweg_tests::calls::{create_replicated_topic, create_topic};
-use thalweg_tests::{Batch, Cli, Cluster, Conn, Node};
+use thalweg_tests::transaction::{Producer, committed, read_committed};
+use thalweg_tests::{Batch, Cluster, Conn, Node, until_some, until_value};
 
 use crate::transactions::NOTHING;
-use thalweg_tests::transaction::{Producer, committed, read_committed, until};
 
 const QUICK_FAILOVER: [&str; 2] = ["broker.session.timeout.ms = 3000", "broker.heartbeat.interval.ms = 300"];
 
@@ -24,7 +24,9 @@ fn a_restart_keeps_open_and_aborted_transactions_without_their_index() {
     assert_eq!(producer.send(conn, 12, "t", 0, "open"), 0);
     // The high watermark then does not move after the restart.
     let logs = node.data_dir().join("logs");
-    until(|| fs::read_to_string(logs.join("replication-offset-checkpoint")).ok().filter(|text| text.contains("t 0 3")));
+    until_some("the checkpoint", || {
+        fs::read_to_string(logs.join("replication-offset-checkpoint")).ok().filter(|text| text.contains("t 0 3"))
+    });
     node.kill();
     node.restart();
     assert_eq!(committed(&mut node.conn(), "t", 0, 2), NOTHING);
@@ -49,8 +51,11 @@ fn only_a_transaction_that_the_coordinator_does_not_know_is_ended_by_the_leader(
     node.restart();
     let conn = &mut node.conn();
     assert_eq!(committed(conn, "t", 0, 2), NOTHING);
-    let page =
-        until(|| Some(node.http_get("/metrics")).filter(|page| page.contains("hanging_transactions_ended_total 1")));
+    let page = until_value(
+        "the hanging transaction ends",
+        || node.http_get("/metrics"),
+        |page| page.contains("hanging_transactions_ended_total 1"),
+    );
     assert!(!page.contains("thalweg_oldest_open_transaction_seconds 0"));
     assert_eq!(producer.end(conn, 5, true), 0);
     assert_eq!(committed(conn, "live", 0, 2), ["a"]);
@@ -71,7 +76,8 @@ fn a_commit_survives_the_death_of_the_leader_and_the_coordinator() {
     cluster.kill(leader);
     cluster.kill_leading_coordinator();
 
-    let conn = &mut broker(&cluster, until(|| cluster.leader("t").filter(|next| *next != leader)));
+    let conn =
+        &mut broker(&cluster, until_some("another leader", || cluster.leader("t").filter(|next| *next != leader)));
     assert_eq!(committed(conn, "t", 0, 3), ["a"]);
     assert_eq!((open.send(conn, 12, "t", 1, "c"), open.end(conn, 5, true)), (0, 0));
     assert_eq!(committed(conn, "t", 0, 7), ["a", "b", "c"]);
@@ -80,7 +86,7 @@ fn a_commit_survives_the_death_of_the_leader_and_the_coordinator() {
 #[test]
 fn markers_follow_a_move_and_an_unavailable_partition_delays_no_other() {
     let mut cluster = Cluster::start(2, &QUICK_FAILOVER);
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     create_replicated_topic(&mut cluster.conn(), "both", 1, 2, &[("min.insync.replicas", "2")]);
     create_topic(&mut cluster.conn(), "moved", 1, &[]);
     cluster.until_in_sync("both", 2);

@@ -11,8 +11,8 @@ use kafka_protocol::messages::{
     FindCoordinatorRequest, ListOffsetsRequest, ListTransactionsRequest, OffsetFetchRequest, ProduceRequest,
 };
 use thalweg_tests::calls::{Fetch, append, delete_topic, group_id, produce, text, topic_name};
-use thalweg_tests::transaction::{Producer, committed, read_committed, until};
-use thalweg_tests::{Batch, Conn, target, unique};
+use thalweg_tests::transaction::{Producer, committed, read_committed};
+use thalweg_tests::{Batch, Conn, target, unique, until_value};
 use uuid::Uuid;
 
 const NOTHING: [&str; 0] = [];
@@ -22,7 +22,7 @@ fn setup() -> (Conn, String, Producer) {
     let mut conn = target.conn();
     for key_type in [0, 1] {
         let find = FindCoordinatorRequest::default().with_key(text("any")).with_key_type(key_type);
-        assert_eq!(until(|| Some(conn.call(2, &find).error_code).filter(|code| *code != 15)), 0);
+        assert_eq!(until_value("a coordinator", || conn.call(2, &find).error_code, |code| *code != 15), 0);
     }
     let (topic, producer) = (target.topic(&mut conn), Producer::new(&mut conn));
     (conn, topic, producer)
@@ -204,7 +204,7 @@ fn offsets_take_effect_with_the_commit() {
         let partition = conn.call(7, &request.with_require_stable(is_stable)).topics.remove(0).partitions.remove(0);
         (partition.error_code, partition.committed_offset)
     };
-    let stable = |conn: &mut Conn| until(|| Some(fetch(conn, true)).filter(|(code, _)| *code != 88));
+    let stable = |conn: &mut Conn| until_value("stable offsets", || fetch(conn, true), |(code, _)| *code != 88);
     assert_eq!([3, 4].map(|version| producer.stage_offset(conn, version, &group, topic, 4)), [48, 120]);
     assert_eq!(producer.add_group(conn, 0, &group), 0);
     assert_eq!([topic, "missing"].map(|topic| producer.stage_offset(conn, 0, &group, topic, 5)), [0, 3]);

@@ -4,9 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use thalweg_tests::calls::{create_topic, produce};
-use thalweg_tests::{Batch, Cli, Cluster, Conn, Node};
-
-use thalweg_tests::transaction::{Producer, committed, until};
+use thalweg_tests::transaction::{Producer, committed};
+use thalweg_tests::{Batch, Cli, Cluster, Conn, Node, until, until_value};
 
 const SEGMENT: &str = "logs/t-0/00000000000000000000.log";
 
@@ -16,19 +15,23 @@ fn broker(cluster: &Cluster, id: usize) -> Conn {
 
 fn move_to(cluster: &Cluster, cli: &Cli, id: usize) {
     cli.ok(&format!("partition move t:0 --to {id}"));
-    until(|| (cluster.leader("t") == Some(id - 1)).then_some(()));
+    until("the new leader", || cluster.leader("t") == Some(id - 1));
     cluster.until_in_sync("t", 1);
 }
 
 /// The error code of a write, once the new leader serves.
 fn send(producer: &Producer, conn: &mut Conn, version: i16, sequence: i32, value: &str) -> i16 {
-    until(|| Some(producer.send(conn, version, "t", sequence, value)).filter(|code| ![3, 6].contains(code)))
+    until_value(
+        "the leader serves",
+        || producer.send(conn, version, "t", sequence, value),
+        |code| ![3, 6].contains(code),
+    )
 }
 
 #[test]
 fn a_copy_of_a_trimmed_log_refuses_no_sequence_that_it_cannot_know() {
     let cluster = Cluster::start(2, &[]);
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     cli.ok("topic create t -p 1 -r 1 -c min.insync.replicas=1");
     move_to(&cluster, &cli, 1);
     let conn = &mut broker(&cluster, 1);
@@ -80,8 +83,8 @@ fn an_imported_log_with_later_leader_epochs_is_refused_until_it_is_elected() {
     node.restart();
     let cli = Cli::at(node.addr());
     assert_ne!(produce(&mut node.conn(), "t", Batch::values(&["refused"]).encode()).error_code, 0);
-    until(|| cli.run("cluster health").out.contains("comes from another cluster").then_some(()));
-    until(|| (cli.run("partition elect --unclean t:0 --yes").code == 0).then_some(()));
+    until("health names the foreign log", || cli.run("cluster health").out.contains("comes from another cluster"));
+    until("the election", || cli.run("partition elect --unclean t:0 --yes").code == 0);
     cli.ok_with("topic produce t", b"new\n");
     node.kill();
     node.restart();

@@ -1,9 +1,9 @@
 //! Compares a running cluster with the `expected.json` of its archive.
 
 use serde_json::{Value, json};
-use thalweg_tests::Cli;
+use thalweg_tests::{Cli, until_value};
 
-use crate::data::cluster::{Released, array, object, string, until};
+use crate::data::cluster::{Released, array, object, string};
 
 impl Released {
     pub fn check(&self) {
@@ -53,10 +53,11 @@ impl Released {
     /// Waits, because the coordinator must first abort the transaction that the release left open.
     fn check_outputs(&self, leader: usize) {
         for (line, expected) in self.named("outputs") {
-            until(|| {
-                let got = self.until_ok(line);
-                if got == *expected { Ok(()) } else { Err(format!("{line} on node {leader}: {got:?}, not {expected}")) }
-            });
+            until_value(
+                &format!("{line} on node {leader} prints {expected}"),
+                || self.until_ok(line),
+                |got| *got == *expected,
+            );
         }
     }
 
@@ -65,10 +66,7 @@ impl Released {
             .listed("queues")
             .map(|queue| (format!("group describe {}", string(&queue["group"])), json!([queue["counts"]])));
         for (line, expected) in self.named("reports").map(|(line, part)| (line.clone(), part.clone())).chain(queues) {
-            until(|| {
-                let got = self.json(&line);
-                if contains(&got, &expected) { Ok(()) } else { Err(format!("{line}: {got} lacks {expected}")) }
-            });
+            until_value(&format!("{line} contains {expected}"), || self.json(&line), |got| contains(got, &expected));
         }
     }
 

@@ -4,13 +4,13 @@ use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 use std::{env, thread};
 
 use serde_json::{Map, Value};
 use tempfile::TempDir;
-use thalweg_tests::Cli;
 use thalweg_tests::node::binary;
+use thalweg_tests::wait::until_within;
+use thalweg_tests::{Cli, DEADLINE, tethered, until_value};
 
 /// Nodes of the binary under test over one unpacked archive.
 pub struct Released {
@@ -44,7 +44,9 @@ impl Released {
         let expected: Value = serde_json::from_slice(&text).expect("it is JSON");
         let broker = string(&expected["broker"]);
         let (host, _) = broker.split_once(':').expect("an address has a port");
-        let turn = until(|| TcpListener::bind((host, TURN_PORT)).map_err(|error| error.to_string()));
+        // All other tests of these addresses may come first.
+        let take_turn = || TcpListener::bind((host, TURN_PORT));
+        let turn = until_within(6 * DEADLINE, "this test's turn", take_turn, Result::is_ok).expect("it is bound");
         Released {
             cli: Cli::at(broker),
             dir,
@@ -60,19 +62,19 @@ impl Released {
         let program = binary().canonicalize().expect("the binary exists");
         for flags in array(&self.expected["nodes"]) {
             let log = File::options().create(true).append(true).open(self.dir.path().join("log")).expect("a log file");
-            let mut command = Command::new(&program);
+            let mut command = tethered(&program);
             command.arg("start").args(array(flags).iter().map(string)).current_dir(self.dir.path());
             // The commits are as old as the archive.
             command.arg("--set=offsets.retention.minutes=100000000").args(&self.flags);
             self.nodes.push(command.stdout(Stdio::null()).stderr(log).spawn().expect("the binary starts"));
         }
-        until(|| {
+        let unhealthy = || {
             for node in &mut self.nodes {
                 assert_eq!(node.try_wait().expect("it was started here"), None, "a node exited");
             }
-            let ran = self.cli.run("partition list --unhealthy --format json");
-            if ran.out.trim() == "[]" { Ok(()) } else { Err(format!("{ran:?}")) }
-        });
+            self.cli.run("partition list --unhealthy --format json")
+        };
+        until_value("healthy partitions", unhealthy, |ran| ran.out.trim() == "[]");
     }
 
     pub fn kill(&mut self) {
@@ -98,10 +100,7 @@ impl Released {
     }
 
     pub fn until_ok(&self, line: &str) -> String {
-        until(|| {
-            let ran = self.cli.run(line);
-            if ran.code == 0 { Ok(ran.out) } else { Err(format!("{line}: {ran:?}")) }
-        })
+        self.cli.run_until(line, |ran| ran.code == 0).out
     }
 
     pub fn json(&self, line: &str) -> Value {
@@ -119,17 +118,6 @@ impl Drop for Released {
     }
 }
 
-pub fn until<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        match attempt() {
-            Ok(value) => return value,
-            Err(why) => assert!(Instant::now() < deadline, "{why}"),
-        }
-        thread::sleep(Duration::from_millis(200));
-    }
-}
-
 pub fn string(value: &Value) -> &str {
     value.as_str().expect("a string")
 }
@@ -144,4 +132,3 @@ pub fn object(value: &Value) -> &Map<String, Value> {
 
 const LEVEL_OF_STORED_TRIMS: u64 = 9;
 const TURN_PORT: u16 = 17491;
-const DEADLINE: Duration = Duration::from_secs(300);

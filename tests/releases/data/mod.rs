@@ -5,10 +5,10 @@
 mod checks;
 mod cluster;
 
-use cluster::{Release, Released, string, until};
+use cluster::{Release, Released, string};
 use kafka_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest, TransactionalId};
 use thalweg_tests::node::free_addr;
-use thalweg_tests::{Conn, registry};
+use thalweg_tests::{Conn, registry, until_value};
 
 const FIRST: Release = Release { commit: "a486749", level: 7 };
 const SECOND: Release = Release { commit: "147c77e", level: 11 };
@@ -65,7 +65,7 @@ fn transactions_are_refused_with_the_remedy_until_finalize() {
         assert!(response.error_message.is_some_and(|message| message.contains("thalweg cluster upgrade finalize")));
     }
     cluster.until_ok("cluster upgrade finalize");
-    until(|| conn.call(3, &request).error_message.map_or(Ok(()), |message| Err(message.to_string())));
+    until_value("a response without an error", || conn.call(3, &request).error_message, Option::is_none);
 }
 
 #[test]
@@ -77,11 +77,8 @@ fn new_producers_get_no_id_of_an_imported_log_below_level_12() {
         let mut conn = Conn::open(string(&cluster.expected["broker"]));
         let request =
             InitProducerIdRequest::default().with_transactional_id(transactional_id).with_transaction_timeout_ms(1000);
-        until(|| {
-            let response = conn.call(4, &request);
-            assert!(response.error_code != 0 || response.producer_id.0 >= 1 << 30, "{response:?}");
-            if response.error_code == 0 { Ok(()) } else { Err(format!("{response:?}")) }
-        });
+        let response = until_value("a producer id", || conn.call(4, &request), |response| response.error_code == 0);
+        assert!(response.producer_id.0 >= 1 << 30, "{response:?}");
     }
 }
 

@@ -3,13 +3,12 @@
 use std::fs::{self, File};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
 use thalweg_model::acl::{Operation, ResourceType};
 use thalweg_tests::calls::text;
 use thalweg_tests::node::{binary, free_addr};
-use thalweg_tests::{Cli, Conn};
+use thalweg_tests::{Cli, Conn, tethered, until};
 
 pub struct Server {
     child: Child,
@@ -23,7 +22,7 @@ impl Server {
     pub fn start(settings: &[&str]) -> Server {
         let (internal, external) = (free_addr(), free_addr());
         let cli = Cli::at(&internal);
-        let mut command = Command::new(binary());
+        let mut command = tethered(binary());
         command.args(["dev", "--log-level", "warn,audit=info", "--http", &free_addr()]);
         command.args(["--listen", &format!("PLAINTEXT://{internal},SASL_PLAINTEXT://{external}")]);
         for setting in
@@ -54,10 +53,10 @@ impl Server {
     }
 
     fn await_listener(&mut self) {
-        while TcpStream::connect(&self.external).is_err() {
+        until("the listener", || {
             assert!(self.child.try_wait().unwrap().is_none(), "{}", self.log());
-            std::thread::sleep(Duration::from_millis(10));
-        }
+            TcpStream::connect(&self.external).is_ok()
+        });
     }
 
     pub fn log(&self) -> String {

@@ -1,9 +1,8 @@
 //! The kinds of client certificates, and what monitoring says about a listener's files.
 
 use std::fs;
-use std::time::{Duration, Instant};
 
-use thalweg_tests::Cli;
+use thalweg_tests::{Cli, until};
 
 use crate::authentication::fixture::{Files, Secured};
 
@@ -54,15 +53,6 @@ fn log_in(secured: &Secured, name: &str, flags: &str) -> String {
 fn metric(secured: &Secured, name: &str) -> Option<f64> {
     let page = secured.node.http_get("/metrics");
     page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
-}
-
-#[track_caller]
-fn until(what: &str, mut is_done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !is_done() {
-        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }
 
 #[test]

@@ -1,9 +1,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 
-use thalweg_tests::Node;
 use thalweg_tests::node::binary;
+use thalweg_tests::{Node, tethered};
 
 use crate::authentication::fixture::{Files, PASSWORD, Secured};
 
@@ -64,7 +63,7 @@ fn a_profile_keeps_its_password_private_and_for_its_own_brokers() {
     let secured = Secured::start(&[]);
     let cli = &secured.files.cli;
     let succeeds = |line: &str, variables: &[(&str, &str)]| {
-        let mut command = Command::new(binary());
+        let mut command = tethered(binary());
         command.env_clear().env("HOME", cli.home()).env("THALWEG_SASL_PASSWORD", PASSWORD).current_dir(cli.home());
         command.envs(variables.iter().copied()).args(line.split(' ')).output().unwrap().status.success()
     };

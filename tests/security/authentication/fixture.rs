@@ -1,11 +1,11 @@
 //! A node with a listener of each protocol, a CA and a user.
 
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, thread};
 
 use thalweg_tests::node::free_addr;
-use thalweg_tests::{Cli, Node};
+use thalweg_tests::{Cli, Node, until_value};
 
 /// Certificates in the home folder of a command line: `ca`, `server`, and whatever a test issues.
 pub struct Files {
@@ -98,11 +98,7 @@ impl Secured {
 
     #[track_caller]
     pub fn until_logged(&self, text: &str) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while !self.node.log().contains(text) {
-            assert!(Instant::now() < deadline, "not logged: {text}");
-            thread::sleep(Duration::from_millis(20));
-        }
+        until_value(text, || self.node.log(), |log| log.contains(text));
     }
 }
 

@@ -13,7 +13,7 @@ use serde_json::json;
 use thalweg_client::{SaslMechanism, TokenSource};
 use thalweg_tests::batch::now_ms;
 use thalweg_tests::node::{REGISTRY_VARIABLE, free_addr};
-use thalweg_tests::{Conn, ErrorCode, variables};
+use thalweg_tests::{Conn, ErrorCode, until, variables};
 
 use crate::authentication::fixture::{Files, PASSWORD, Secured};
 use crate::authentication::sasl::{authenticate, handshake, is_served, log_in};
@@ -204,10 +204,7 @@ fn unknown_keys_share_a_reload_and_known_ones_outlast_an_outage() {
         for _ in 0..30 {
             scope.spawn(|| assert!(!is_admitted(address, &unknown)));
         }
-        while mock.request_count() == count {
-            assert!(began.elapsed() < Duration::from_secs(120), "no reload");
-            thread::sleep(Duration::from_millis(20));
-        }
+        until("a reload", || mock.request_count() != count);
         assert!(is_admitted(address, &known));
         *stalled = None;
     });

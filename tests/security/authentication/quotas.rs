@@ -66,7 +66,7 @@ fn records_without_acknowledgements_are_slowed_and_kept_after_the_client_closes(
 fn a_consumer_gets_one_batch_and_a_pause_while_followers_copy_everything() {
     // Long windows, so that the broker forgets nothing during the test.
     let cluster = Cluster::start(2, &["quota.window.size.seconds = 1000"]);
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     cli.ok("quota set --default-user --fetch 1");
     cli.ok("topic create t -r 2 -c min.insync.replicas=2");
     cluster.until_in_sync("t", 2);

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use thalweg_security::authority::Authority;
 use thalweg_security::subject::{Subject, now};
-use thalweg_tests::Cli;
 use thalweg_tests::node::free_addr;
+use thalweg_tests::{Cli, until};
 use tonic::Code;
 
-use crate::identity::fixture::{Site, WITH_CA, broker, until};
+use crate::identity::fixture::{Site, WITH_CA, broker};
 use crate::identity::grpc::Caller;
 
 #[test]

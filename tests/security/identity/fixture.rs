@@ -2,9 +2,9 @@
 
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::Child;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -12,9 +12,9 @@ use thalweg_node_tls::NodeTls;
 use thalweg_security::authority::{Authority, write_private};
 use thalweg_security::certified::Certified;
 use thalweg_security::subject::Subject;
-use thalweg_tests::Cli;
 use thalweg_tests::cli::Ran;
 use thalweg_tests::node::{binary, free_addr};
+use thalweg_tests::{Cli, tethered, until};
 
 /// `ca/` has the CA with its key. Nodes run in this directory.
 pub struct Site {
@@ -116,7 +116,7 @@ impl Node {
 
     pub fn spawn_line(&mut self, line: &str) {
         let file = |extension| File::create(self.data.with_extension(extension)).unwrap();
-        let mut command = Command::new(binary());
+        let mut command = tethered(binary());
         command.env_clear().current_dir(self.data.parent().unwrap()).args(line.split_whitespace());
         self.child = Some(command.stdout(file("out")).stderr(file("log")).spawn().unwrap());
     }
@@ -188,14 +188,4 @@ pub fn coordinator(id: u64) -> Subject {
     Subject::node(None, Some(id))
 }
 
-#[track_caller]
-pub fn until(what: &str, mut is_done: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !is_done() {
-        assert!(started.elapsed() < DEADLINE, "timed out waiting for: {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
 pub const WITH_CA: &str = "--set node.tls.dir=ca";
-pub const DEADLINE: Duration = Duration::from_secs(90);

@@ -4,12 +4,13 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::{Buf, BufMut, Bytes};
 use thalweg_node_tls::NodeTls;
+use thalweg_tests::DEADLINE;
 use tokio::runtime::Runtime;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status, Streaming};
 
-use crate::identity::fixture::{DEADLINE, Node};
+use crate::identity::fixture::Node;
 
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
 

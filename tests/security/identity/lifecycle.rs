@@ -5,10 +5,10 @@ use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
 
 use thalweg_security::subject::now;
-use thalweg_tests::Cli;
+use thalweg_tests::{Cli, until};
 use tonic::Code;
 
-use crate::identity::fixture::{Site, WITH_CA, broker, coordinator, until};
+use crate::identity::fixture::{Site, WITH_CA, broker, coordinator};
 use crate::identity::grpc::Caller;
 
 #[test]

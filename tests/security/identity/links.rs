@@ -1,8 +1,7 @@
 //! Brokers with certificates pass the logins of links to each other.
 
-use thalweg_tests::link::until;
 use thalweg_tests::node::free_addr;
-use thalweg_tests::{Cli, Node};
+use thalweg_tests::{Cli, Node, until_value};
 
 use crate::identity::fixture::{Site, WITH_CA};
 
@@ -22,7 +21,11 @@ fn a_broker_that_joins_later_gets_the_login_of_a_link() {
     let second = site.start("2", &format!("--roles broker {acls} {}", site.join_flags(&first)));
     // Each broker then leads a partition.
     old.ok("topic create orders -p 2");
-    until(|| new.json("link status old"), |status| status["topic_count"] == 1 && status["lag_records"] == 0);
+    until_value(
+        "the topic is copied",
+        || new.json("link status old"),
+        |status| status["topic_count"] == 1 && status["lag_records"] == 0,
+    );
     second.until_logged("passed on the login");
     assert!(!first.log().contains(PASSWORD) && !second.log().contains(PASSWORD));
 }

@@ -10,10 +10,10 @@ use thalweg_proto::v1;
 use thalweg_security::authority::NewKey;
 use thalweg_security::certified::fingerprint;
 use thalweg_security::subject::Subject;
-use thalweg_tests::Cli;
+use thalweg_tests::{Cli, DEADLINE, until};
 use tonic::Code;
 
-use crate::identity::fixture::{DEADLINE, Node, Site, WITH_CA, broker, coordinator, until};
+use crate::identity::fixture::{Node, Site, WITH_CA, broker, coordinator};
 use crate::identity::grpc::Caller;
 
 /// Goal: the table holds for every method. Method: the methods come from the contracts and the rights from the docs.

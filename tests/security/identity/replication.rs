@@ -14,10 +14,10 @@ use thalweg_client::{Acknowledge, Client, ClientConfig, ShareConfig, ShareConsum
 use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1;
 use thalweg_security::subject::Subject;
-use thalweg_tests::{Cli, ErrorCode};
+use thalweg_tests::{Cli, DEADLINE, ErrorCode, until};
 use tonic::Code;
 
-use crate::identity::fixture::{DEADLINE, Node, Site, WITH_CA, broker, coordinator, until};
+use crate::identity::fixture::{Node, Site, WITH_CA, broker, coordinator};
 use crate::identity::grpc::{self, Caller};
 
 #[test]

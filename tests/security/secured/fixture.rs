@@ -4,7 +4,6 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use thalweg_tests::Cli;
@@ -67,15 +66,6 @@ pub fn curl(words: &str) -> (u16, String) {
     let output = Command::new("curl").args(options).args(words.split_whitespace()).output().unwrap();
     let mut body = String::from_utf8(output.stdout).unwrap();
     (body.split_off(body.len() - 3).parse().unwrap(), body)
-}
-
-#[track_caller]
-pub fn until(mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while !holds() {
-        assert!(Instant::now() < deadline, "the condition did not come true");
-        std::thread::sleep(Duration::from_millis(100));
-    }
 }
 
 /// Every regular file below `dir`, with its mode and contents.

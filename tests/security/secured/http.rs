@@ -3,9 +3,9 @@
 use std::fs;
 
 use thalweg_tests::node::free_addr;
-use thalweg_tests::{Cli, Node};
+use thalweg_tests::{Cli, Node, until};
 
-use crate::secured::fixture::{Dev, curl, ready, until};
+use crate::secured::fixture::{Dev, curl, ready};
 
 /// Goal: each HTTP row of the permission table is enforced. Method: request its path as a stranger, as a user without
 /// rights and with the least rights, by password and by certificate.
@@ -102,11 +102,11 @@ fn doctor_warns_until_a_certificate_near_its_expiry_is_replaced() {
     };
     assert!(serves() && warns());
     issue("second", 60);
-    until(serves);
+    until("the new certificate is served", serves);
     assert!(!warns());
 
     fs::copy(format!("{dir}/first/admin.key"), format!("{dir}/node.key")).unwrap();
-    until(|| node.log().contains("does not match"));
+    until("the mismatch is logged", || node.log().contains("does not match"));
     assert!(serves());
     node.stop();
     assert!(

@@ -4,17 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
 
 use thalweg_client::{
     Client, ClientConfig, Consumer, ConsumerConfig, NewTopic, OffsetReset, Producer, ProducerConfig, ProducerRecord,
     SaslMechanism, ScramMechanism, Security,
 };
-use thalweg_tests::Cli;
 use thalweg_tests::cli::Running;
 use thalweg_tests::node::free_addr;
+use thalweg_tests::{Cli, DEADLINE, until};
 
-use crate::secured::fixture::{curl, ready, stop, until};
+use crate::secured::fixture::{curl, ready, stop};
 
 /// Follows "Securing a running cluster" in docs/SECURITY.md.
 #[test]
@@ -45,7 +44,7 @@ fn replacing_the_ca_and_every_certificate_causes_no_client_error() {
     let rotate = |step| cli.run(&format!("security rotate-ca {step} --dir {dir}")).code;
     let until_status = |status, ca, client| {
         for Ports { http, .. } in &cluster.ports {
-            until(|| {
+            until("metrics for the certificate", || {
                 curl(&format!("--cacert {dir}/{ca}/ca.pem --cert {dir}/{client}/metrics.pem https://{http}/metrics")).0
                     == status
             });
@@ -103,7 +102,7 @@ impl Cluster {
         let (at, node) = self.nodes.remove(0);
         println!("{}", stop(node));
         self.nodes.push((at, ready(self.spawn(at, flags))));
-        until(|| curl(&format!("http://{}/health/ready", self.ports[at].http)).0 == 200);
+        until("the node is ready", || curl(&format!("http://{}/health/ready", self.ports[at].http)).0 == 200);
         load.await_progress();
     }
 
@@ -122,7 +121,7 @@ impl Cluster {
         let password = self.admin("user create app");
         // The other brokers learn of both a moment later, and in this order.
         for Ports { http, .. } in &self.ports {
-            until(|| {
+            until("metrics for the password", || {
                 curl(&format!("--cacert {}/ca.pem -u app:{} https://{http}/metrics", self.dir(), password.trim())).0
                     != 401
             });
@@ -179,7 +178,7 @@ impl Load {
 
     fn await_progress(&self) {
         let wanted = self.round_count.load(SeqCst) + 2;
-        until(|| self.round_count.load(SeqCst) >= wanted || self.thread.is_finished());
+        until("the client's progress", || self.round_count.load(SeqCst) >= wanted || self.thread.is_finished());
         assert!(!self.thread.is_finished(), "a client failed");
     }
 
@@ -200,7 +199,7 @@ async fn round(producer: &Producer, consumer: &mut Consumer, topic: &str, number
         delivery.wait().await.unwrap();
     }
     while !unread.is_empty() {
-        for record in consumer.poll(Duration::from_secs(120)).await.unwrap().expect("no record is lost") {
+        for record in consumer.poll(DEADLINE).await.unwrap().expect("no record is lost") {
             let value = record.unwrap().value.unwrap();
             unread
                 .swap_remove(unread.iter().position(|sent| sent.as_bytes() == &value[..]).expect("no record repeats"));

@@ -1,11 +1,11 @@
 //! The schema registry of a secured node.
 
 use serde_json::{Value, json};
-use thalweg_tests::Cli;
 use thalweg_tests::node::free_addr;
 use thalweg_tests::registry::record;
+use thalweg_tests::{Cli, until};
 
-use crate::secured::fixture::{Dev, curl, until};
+use crate::secured::fixture::{Dev, curl};
 
 #[test]
 fn a_request_needs_tls_a_current_login_and_the_acl_of_its_topic() {
@@ -50,10 +50,10 @@ fn a_request_needs_tls_a_current_login_and_the_acl_of_its_topic() {
     assert_eq!([call(bob, "/schemas/ids/1").0, call(bob, &register("t-key")).0], [200, 403]);
 
     cli.ok_with("user set-password alice --password-stdin", b"second");
-    until(|| code(alice, "/config") == Some(401));
+    until("the old password is refused", || code(alice, "/config") == Some(401));
     assert_eq!(call("-u alice:second", "/config").0, 200);
     cli.ok("user delete alice --yes");
-    until(|| code("-u alice:second", "/config") == Some(401));
+    until("the deleted user is refused", || code("-u alice:second", "/config") == Some(401));
     let (_, log) = dev.stop();
     let is_audited =
         |line: &str| ["denied", "User:CN=bob", "schema-registry", "t-key"].iter().all(|part| line.contains(part));

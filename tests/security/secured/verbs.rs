@@ -1,9 +1,9 @@
 //! The command line against a cluster from `security init` and a join token.
 
-use thalweg_tests::Cli;
 use thalweg_tests::node::free_addr;
+use thalweg_tests::{Cli, until};
 
-use crate::secured::fixture::{ready, stop, until};
+use crate::secured::fixture::{ready, stop};
 
 /// Goal: the profile is enough for every verb that talks to a cluster. A verb that needs a fault must get the cluster's refusal.
 #[test]
@@ -22,14 +22,14 @@ fn every_verb_works_with_the_generated_profile() {
         let ports = format!("--listen SASL_SSL://{kafka} --coordinator-listen {}", free_addr());
         start(name, &format!("--config {dir}/join.toml {ports} --join {grpc} --token-file {dir}/token"))
     });
-    until(|| cli.run("broker safe-to-restart 1").code == 0 && cli.run("cluster health").code == 0);
+    until("a healthy cluster", || cli.run("broker safe-to-restart 1").code == 0 && cli.run("cluster health").code == 0);
     // The profile of a joined machine, which has no CA key.
     let other = Cli::nowhere();
     for name in ["ca.pem", "admin.pem", "admin.key", "admin.password"] {
         std::fs::copy(cli.home().join(name), other.home().join(name)).unwrap();
     }
     other.ok(&format!("profile create secure -b {} --admin-dir {}", joined[0], other.home().display()));
-    until(|| other.run("user list").code == 0 && other.run("cluster token list").code == 0);
+    until("the other user is served", || other.run("user list").code == 0 && other.run("cluster token list").code == 0);
     let mut failures = Vec::new();
     for line in VERBS.lines().flat_map(|line| line.split("; ")) {
         let (line, refusal) = line.split_once(" => ").map_or((line, None), |(line, text)| (line, Some(text)));
@@ -40,8 +40,8 @@ fn every_verb_works_with_the_generated_profile() {
     }
     assert!(failures.is_empty(), "{failures:#?}");
     stop(third);
-    until(|| cli.run("broker remove 3").code == 0);
-    until(|| cli.run("coordinator remove 3").code == 0);
+    until("the broker's removal", || cli.run("broker remove 3").code == 0);
+    until("the coordinator's removal", || cli.run("coordinator remove 3").code == 0);
     // The harness checks the audit lines of each node that is stopped.
     stop(first);
 }

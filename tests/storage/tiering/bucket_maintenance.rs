@@ -2,12 +2,10 @@
 
 use std::fs;
 use std::path::Path;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
 use thalweg_tests::calls::{append, create_replicated_topic, create_topic, delete_topic, read_from, topic_id};
 use thalweg_tests::node::free_addr;
-use thalweg_tests::{Batch, Cli, Cluster, Conn, Node};
+use thalweg_tests::{Batch, Cli, Cluster, Conn, Node, until};
 
 use super::fixture::objects_below;
 
@@ -21,14 +19,6 @@ fn has_objects(bucket: &Path, folder: &str) -> bool {
 
 fn folder_of(conn: &mut Conn, topic: &str) -> String {
     format!("topics/{}", topic_id(conn, topic).simple())
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < Duration::from_secs(120), "{what}");
-        sleep(Duration::from_millis(20));
-    }
 }
 
 fn refusal(cli: &Cli, url: &str) -> String {
@@ -119,7 +109,7 @@ fn a_topic_deleted_while_its_replicas_are_down_leaves_no_objects_and_its_name_ca
             "'remote.delete.delay.ms' = 200",
         ],
     );
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     cli.ok("broker cordon 2");
     assert_eq!(create_replicated_topic(&mut cluster.conn(), "t", 1, 1, &[]).error_code, 0);
     cli.ok("broker uncordon 2");

@@ -8,10 +8,10 @@ use thalweg_tests::batch::{now_ms, read_values};
 use thalweg_tests::calls::{Fetch, append, create_topic, delete_topic, list_offset, read_from};
 use thalweg_tests::cluster::kcat;
 use thalweg_tests::s3::Faults;
-use thalweg_tests::{Batch, ErrorCode, Record, S3};
+use thalweg_tests::{Batch, ErrorCode, Record, S3, until, until_value};
 use uuid::Uuid;
 
-use super::fixture::{EVICTING, Tiered, until, value};
+use super::fixture::{EVICTING, Tiered, value};
 
 /// It waits longer than the connection's timeout, so only a wake-up ends it in time.
 fn patient() -> Fetch {
@@ -132,8 +132,8 @@ fn a_time_lookup_that_a_trim_overtakes_agrees_with_an_untiered_twin() {
     hold_gets(&s3, &tiered.key_with(&s3, 0));
     let lookup = thread::spawn(move || {
         // Clients repeat a lookup that has waited too long.
-        let mut attempts = (0..6).map(|_| list_offset(&mut conn, "t", 0, time - 10));
-        attempts.find(|(error, ..)| *error != ErrorCode::KafkaStorageError.code())
+        let ask = || list_offset(&mut conn, "t", 0, time - 10);
+        until_value("the lookup", ask, |(error, ..)| *error != ErrorCode::KafkaStorageError.code())
     });
     s3.until(|counts| counts.held_gets > 0);
     for topic in ["t", "twin"] {
@@ -142,7 +142,7 @@ fn a_time_lookup_that_a_trim_overtakes_agrees_with_an_untiered_twin() {
     tiered.until_bucket_holds(&s3, 2..3);
     s3.heal();
     let expected = list_offset(&mut tiered.leader(), "twin", 0, time - 10);
-    assert_eq!((lookup.join().unwrap(), expected.1), (Some(expected), 2));
+    assert_eq!((lookup.join().unwrap(), expected.1), (expected, 2));
     tiered.until_healthy();
 }
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use thalweg_tests::S3;
 use thalweg_tests::calls::Fetch;
 use thalweg_tests::s3::Faults;
+use thalweg_tests::{S3, until};
 
-use super::fixture::{EVICTING, Tiered, until};
+use super::fixture::{EVICTING, Tiered};
 
 /// Each failed attempt stores its objects, so the bucket soon holds more than `retention.bytes`.
 #[test]

@@ -3,12 +3,11 @@
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
-use thalweg_tests::calls::{append, list_offset, list_offset_at, read_from, topic_id};
+use thalweg_tests::calls::{append, list_offset_at, read_from, topic_id};
+use thalweg_tests::link::Site;
 use thalweg_tests::restore::await_restorable;
-use thalweg_tests::{Batch, Cli, Cluster, Conn, S3};
+use thalweg_tests::{Batch, Cli, Cluster, Conn, S3, until, until_value};
 
 /// Has the topic `t`, with one partition.
 pub struct Tiered {
@@ -44,7 +43,7 @@ impl Tiered {
             "'remote.object.bytes' = 4096",
         ];
         let cluster = Cluster::start_with_variables(1, brokers, &properties, &variables);
-        let cli = Cli::at(&cluster.addrs()).with_variables(variables);
+        let cli = cluster.cli().with_variables(variables);
         cli.ok(&format!("cluster config set remote.storage.url {url}"));
         let usual = ["remote.storage.enable=true", "remote.upload.interval.ms=100", "min.insync.replicas=1"];
         cli.ok(&format!("topic create t -p 1 -r {replicas} -c {}", [&usual, configs].concat().join(" -c ")));
@@ -67,10 +66,7 @@ impl Tiered {
     }
 
     pub fn leader(&self) -> Conn {
-        let addrs = self.cluster.addrs();
-        let open = || Conn::open(addrs.split(',').nth(self.cluster.until_led("t")).unwrap());
-        until("the leader serves", || list_offset(&mut open(), "t", 0, -1).0 == 0);
-        open()
+        self.cluster.leader_conn("t")
     }
 
     /// One batch for each offset, with its [`value`].
@@ -155,15 +151,11 @@ impl Tiered {
 
     /// Waits until one line of `cluster health` has all the words.
     pub fn until_health_says(&self, words: &[&str]) {
-        let began = Instant::now();
-        loop {
-            let ran = self.cli.run("cluster health");
-            if ran.out.lines().chain(ran.err.lines()).any(|line| words.iter().all(|word| line.contains(word))) {
-                return;
-            }
-            assert!(began.elapsed() < DEADLINE, "health does not say {words:?}: {ran:?}");
-            sleep(Duration::from_millis(100));
-        }
+        until_value(
+            &format!("health says {words:?}"),
+            || self.cli.run("cluster health"),
+            |ran| ran.out.lines().chain(ran.err.lines()).any(|line| words.iter().all(|word| line.contains(word))),
+        );
     }
 
     /// Only the summary of a bucket without problems has these words.
@@ -208,14 +200,3 @@ pub fn objects_below(folder: &Path) -> Vec<PathBuf> {
     objects.sort();
     objects
 }
-
-#[track_caller]
-pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < DEADLINE, "timed out waiting for: {what}");
-        sleep(Duration::from_millis(50));
-    }
-}
-
-const DEADLINE: Duration = Duration::from_secs(120);

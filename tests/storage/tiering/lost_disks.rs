@@ -3,9 +3,9 @@
 use thalweg_bucket::Bucket;
 use thalweg_tests::calls::append;
 use thalweg_tests::s3::{self, Faults};
-use thalweg_tests::{Batch, S3};
+use thalweg_tests::{Batch, S3, until};
 
-use super::fixture::{EVICTING, Tiered, until};
+use super::fixture::{EVICTING, Tiered};
 
 /// A segment holds three records at first, and five once the second replica exists.
 #[test]

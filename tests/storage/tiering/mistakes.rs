@@ -2,12 +2,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 use thalweg_tests::restore::await_restorable;
-use thalweg_tests::{Cli, Node};
+use thalweg_tests::{Cli, Node, until_value};
 
 /// A node that tiers all topics, and whose bucket has the records a and b of the topic `t`.
 struct Site {
@@ -66,15 +64,7 @@ fn refused(cli: &Cli, line: &str, reason: &str) {
 }
 
 fn await_health(cli: &Cli, words: &str) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let ran = cli.run("cluster health");
-        if ran.out.contains(words) || ran.err.contains(words) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "health does not say '{words}': {ran:?}");
-        sleep(Duration::from_millis(100));
-    }
+    until_value(words, || cli.run("cluster health"), |ran| ran.out.contains(words) || ran.err.contains(words));
 }
 
 #[test]

@@ -2,12 +2,11 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tempfile::TempDir;
 use thalweg_tests::calls::{Fetch, append, create_topic};
-use thalweg_tests::{Batch, Cli, Node};
+use thalweg_tests::{Batch, Cli, Node, until};
 
 /// A node with the topic `t`, whose segments hold one record each and leave the disk once they are uploaded.
 struct Tiered {
@@ -56,14 +55,6 @@ impl Tiered {
 
     fn health(&self) -> String {
         self.cli.run("cluster health").out
-    }
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(50));
     }
 }
 

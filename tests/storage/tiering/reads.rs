@@ -1,14 +1,13 @@
 //! Consumers of records that are only in the bucket.
 
 use std::fs;
-use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use tempfile::TempDir;
 use thalweg_tests::batch::{Batch, Record, now_ms, read_values};
 use thalweg_tests::calls::{Fetch, append, create_topic, list_offset, list_offset_at, read_from, topic_name};
-use thalweg_tests::{Conn, Node};
+use thalweg_tests::{Conn, Node, until};
 
 use super::fixture::objects_below;
 
@@ -48,14 +47,6 @@ fn special(conn: &mut Conn, timestamp: i64) -> i64 {
     let (error, offset, ..) = list_offset_at(conn, 9, "tiered", 0, timestamp);
     assert_eq!(error, 0);
     offset
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 fn delete_records(conn: &mut Conn, topic: &str, offset: i64) {

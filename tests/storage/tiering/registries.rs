@@ -1,10 +1,9 @@
 //! The coordinators' part: refused settings, and registries that are older than the bucket.
 
+use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant};
-use std::{fs, thread};
 
-use thalweg_tests::{Cli, Node};
+use thalweg_tests::{Cli, Node, until};
 
 const QUICK: &[&str] =
     &["log.retention.check.interval.ms=100", "remote.delete.delay.ms=200", "remote.backup.interval.ms=200"];
@@ -76,12 +75,4 @@ fn holds(path: &Path, text: &str) -> bool {
 
 fn copy(from: &Path, to: &Path) {
     assert!(std::process::Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
-}
-
-fn until(what: &str, is_done: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !is_done() {
-        assert!(Instant::now() < deadline, "still waiting for {what}");
-        thread::sleep(Duration::from_millis(50));
-    }
 }

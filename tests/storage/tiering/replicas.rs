@@ -2,10 +2,9 @@
 
 use std::fs;
 use std::ops::Range;
-use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
-use thalweg_tests::{Cli, Cluster};
+use thalweg_tests::{Cli, Cluster, until, until_value};
 
 /// Topic `t` on two brokers, led by the first.
 struct Tiered {
@@ -18,7 +17,7 @@ impl Tiered {
     fn start(configs: &str) -> Tiered {
         let properties = ["broker.heartbeat.interval.ms = 200", "log.retention.check.interval.ms = 100"];
         let (cluster, bucket) = (Cluster::start(2, &properties), tempfile::tempdir().unwrap());
-        let cli = Cli::at(&cluster.addrs());
+        let cli = cluster.cli();
         cli.ok(&format!("cluster config set remote.storage.url file://{}", bucket.path().display()));
         cli.ok(&format!(
             "topic create t -p 1 -r 2 -c min.insync.replicas=1 -c remote.storage.enable=true \
@@ -43,11 +42,11 @@ impl Tiered {
     }
 
     fn until_evicted(&self, broker: usize, offset: i64) {
-        let deadline = Instant::now() + Duration::from_secs(120);
-        while self.first_segment(broker) != Some(offset) {
-            assert!(Instant::now() < deadline, "broker {broker} has a segment at {:?}", self.first_segment(broker));
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        until_value(
+            &format!("broker {broker} starts at {offset}"),
+            || self.first_segment(broker),
+            |first| *first == Some(offset),
+        );
     }
 }
 
@@ -84,11 +83,9 @@ fn local_retention_never_overtakes_uploads() {
     // This topic's eviction shows that both brokers have checked `t` again.
     tiered.cli.ok("topic create later -p 1 -r 2 -c remote.storage.enable=true -c remote.upload.interval.ms=100 -c local.retention.bytes=0");
     tiered.cli.ok_with("topic produce later", b"0\n");
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while (0..2).any(|broker| tiered.cluster.log_dir(broker).join("later-0/00000000000000000000.log").exists()) {
-        assert!(Instant::now() < deadline, "the other topic is never evicted");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    until("the other topic is evicted", || {
+        !(0..2).any(|broker| tiered.cluster.log_dir(broker).join("later-0/00000000000000000000.log").exists())
+    });
     assert_eq!([0, 1].map(|broker| tiered.first_segment(broker)), [Some(10); 2]);
     tiered.check_records(0..20);
 }

@@ -2,14 +2,11 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tempfile::TempDir;
 use thalweg_tests::restore::{await_restorable, topic};
-use thalweg_tests::{Cli, Node};
-
-use super::fixture::until;
+use thalweg_tests::{Cli, Node, until};
 
 /// A node whose bucket has the records a and b of the topic `t`.
 struct Original {
@@ -115,11 +112,7 @@ fn a_restore_fences_a_cluster_that_still_runs_and_can_itself_be_restored() {
     let Some(old) = Original::start() else { return };
     let (_, mut node, cli) = old.restore("second", "--yes");
     old.cli.ok_with("topic produce t", b"fenced\nfenced\n");
-    let deadline = Instant::now() + Duration::from_secs(180);
-    while !old.cli.run("cluster health").out.contains("taken over") {
-        assert!(Instant::now() < deadline, "the old cluster does not notice the restore");
-        std::thread::sleep(Duration::from_millis(200));
-    }
+    old.cli.run_until("cluster health", |ran| ran.out.contains("taken over"));
     cli.ok_with("topic produce t", b"c\n");
     await_restorable(&cli, &old.url, &[("t", 3)]);
     node.kill();

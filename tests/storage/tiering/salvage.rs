@@ -2,15 +2,14 @@
 
 use std::fs;
 use std::ops::Range;
-use std::time::{Duration, Instant};
 
-use thalweg_tests::{Cli, Cluster};
+use thalweg_tests::{Cli, Cluster, until};
 
 #[test]
 fn a_lost_partition_folder_costs_only_the_records_that_were_not_uploaded() {
     let properties = ["broker.heartbeat.interval.ms = 200", "log.retention.check.interval.ms = 100"];
     let (mut cluster, bucket) = (Cluster::start(1, &properties), tempfile::tempdir().unwrap());
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     cli.ok(&format!("cluster config set remote.storage.url file://{}", bucket.path().display()));
     let topics = ["delete", "compact"];
     for topic in topics {
@@ -43,7 +42,7 @@ fn a_lost_partition_folder_costs_only_the_records_that_were_not_uploaded() {
 fn a_salvaged_compacted_log_gets_the_records_of_its_backup_and_keeps_its_later_ones() {
     let properties = ["broker.heartbeat.interval.ms = 200", "log.retention.check.interval.ms = 100"];
     let (mut cluster, bucket) = (Cluster::start(1, &properties), tempfile::tempdir().unwrap());
-    let cli = Cli::at(&cluster.addrs());
+    let cli = cluster.cli();
     cli.ok(&format!("cluster config set remote.storage.url file://{}", bucket.path().display()));
     cli.ok("topic create t -p 1 -r 1 -c cleanup.policy=compact -c remote.storage.enable=true -c remote.upload.interval.ms=100");
     (0..2).for_each(|number| produce(&cli, "t", 10 * number..10 * number + 10));
@@ -75,12 +74,4 @@ fn until_uploaded(cli: &Cli, topic: &str, end: i64) {
     let uploaded_end =
         || cli.json(&format!("topic describe {topic}"))[0]["partitions"][0]["tier"]["uploaded_end_offset"].clone();
     until("the upload", || uploaded_end() == end);
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < Duration::from_secs(120), "timed out waiting for: {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }

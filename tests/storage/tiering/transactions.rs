@@ -1,10 +1,10 @@
 //! Transactions whose records and markers lie in different objects.
 
 use thalweg_client::{Client, ClientConfig, ProducerConfig, ProducerRecord, TransactionConfig, TransactionalProducer};
-use thalweg_tests::S3;
 use thalweg_tests::calls::Fetch;
+use thalweg_tests::{S3, until};
 
-use super::fixture::{EVICTING, Tiered, until};
+use super::fixture::{EVICTING, Tiered};
 
 async fn begin(tiered: &Tiered, id: &str) -> TransactionalProducer {
     let client = Client::connect(ClientConfig::new(&tiered.cluster.addrs())).await.unwrap();

@@ -2,12 +2,10 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 use thalweg_tests::calls::{append, create_replicated_topic, list_offset, list_offset_at, read_from, topic_id};
-use thalweg_tests::{Batch, Cli, Cluster, Conn, Record};
+use thalweg_tests::{Batch, Cli, Cluster, Conn, Record, until};
 
 use super::fixture::objects_below;
 
@@ -28,7 +26,7 @@ impl Tiered {
             "'remote.object.bytes' = 4096",
         ];
         let (cluster, bucket) = (Cluster::start(brokers, &properties), tempfile::tempdir().unwrap());
-        let (cli, mut conn) = (Cli::at(&cluster.addrs()), cluster.conn());
+        let (cli, mut conn) = (cluster.cli(), cluster.conn());
         cli.ok(&format!("cluster config set remote.storage.url=file://{}", bucket.path().display()));
         let configs = [&[("remote.storage.enable", "true"), ("remote.upload.interval.ms", "100")], configs].concat();
         assert_eq!(create_replicated_topic(&mut conn, "t", 1, brokers as i16, &configs).error_code, 0);
@@ -89,14 +87,6 @@ impl Tiered {
 
 fn value(offset: i64) -> String {
     format!("record {offset:05}{}", ".".repeat(988))
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < Duration::from_secs(120), "timed out waiting for: {what}");
-        sleep(Duration::from_millis(20));
-    }
 }
 
 #[test]

@@ -1,9 +1,7 @@
 //! URLs, keys and stores that are refused when the bucket is set.
 
 use thalweg_tests::s3::{Faults, SECRET_KEY};
-use thalweg_tests::{Cli, Node, S3};
-
-use super::fixture::until;
+use thalweg_tests::{Cli, Node, S3, until};
 
 const HIDDEN: &str = "HIDDEN";
 
