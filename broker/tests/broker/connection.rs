@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::support::{Client, Cluster, batch, fetch, outcome, produce};
+use crate::support::{Client, Cluster, batch, fetch, outcome, produce, until};
 use thalweg_model::ErrorCode;
 use thalweg_wire::messages::{
     ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, MetadataResponse, ProduceResponse,
@@ -86,9 +86,7 @@ async fn a_reset_connection_is_noticed_while_its_fetch_waits() {
     client.stream.set_zero_linger().unwrap();
     drop(client);
     let connections = broker.metrics();
-    while connections.connections.get() > 0 {
-        tokio::task::yield_now().await;
-    }
+    until("the connection to end", || connections.connections.get() == 0).await;
 }
 
 /// Goal: what is no Kafka request ends the connection and nothing else. Method: one bad start each, then a good client.

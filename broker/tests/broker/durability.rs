@@ -2,9 +2,8 @@
 
 use std::io::ErrorKind;
 use std::sync::Arc;
-use std::time::Duration;
 
-use crate::support::{Client, Cluster, batch, fetch, produce};
+use crate::support::{Client, Cluster, batch, fetch, produce, within};
 use thalweg_model::{ErrorCode, Timestamp};
 use thalweg_wire::messages::CreateTopicsRequest;
 use thalweg_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
@@ -63,12 +62,15 @@ async fn below_the_reserve_produces_are_refused_and_reads_go_on_until_space_retu
     client.topic("t").await;
     disk.set_free_bytes(1 << 20);
     // The first batches may still go into what was granted before.
-    let refused = loop {
-        match client.produce(&produce("t", -1, batch(&[&"x".repeat(1 << 19)]))).await {
-            (ErrorCode::None, _) => {}
-            refused => break refused,
+    let refused = within("a refusal", async {
+        loop {
+            match client.produce(&produce("t", -1, batch(&[&"x".repeat(1 << 19)]))).await {
+                (ErrorCode::None, _) => {}
+                refused => break refused,
+            }
         }
-    };
+    })
+    .await;
     assert_eq!(refused, (ErrorCode::KafkaStorageError, -1));
     assert_eq!(client.fetch(&fetch("t", 0, 0)).await.0, ErrorCode::None);
     disk.set_free_bytes(1 << 40);
@@ -102,7 +104,7 @@ async fn a_flush_that_falls_due_after_its_disk_failed_holds_up_nobody() {
         }
         broker.shutdown().await;
     };
-    tokio::time::timeout(Duration::from_secs(60), asked).await.expect("the worker answers");
+    within("the worker to answer", asked).await;
 }
 
 /// Goal: after a failed sync nothing is acknowledged from that directory, and the broker lives (REPLICATION G2).

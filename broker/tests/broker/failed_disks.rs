@@ -17,7 +17,7 @@ use thalweg_world::Clock;
 use thalweg_world::disk::{DirEntry, Disk, DiskFile, DiskLock, Fault, OpenMode, Operation, SimDisk};
 
 use crate::replication::Three;
-use crate::support::{Client, Cluster, batch, fetch, produce};
+use crate::support::{Client, Cluster, batch, fetch, produce, within};
 
 /// Goal: a restart in the same boot does not turn a disk that failed into one that is believed (REPLICATION B2, B3). Method:
 /// everybody dies one by one, so that the last two may be elected; the sync of one of them fails in a life that never reached
@@ -135,7 +135,7 @@ async fn a_damaged_log_does_not_outlive_its_topic() {
             }
         }
     };
-    assert_eq!(tokio::time::timeout(std::time::Duration::from_secs(60), produced).await, Ok(0));
+    assert_eq!(within("the new log", produced).await, 0);
     let names = disk.list(Path::new("/data")).unwrap();
     assert!(!names.iter().any(|entry| entry.name.ends_with("-stray")), "{names:?}");
 }

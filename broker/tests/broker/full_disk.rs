@@ -4,6 +4,7 @@ use thalweg_model::ErrorCode;
 use thalweg_wire::messages::ElectLeadersRequest;
 
 use crate::replication::Three;
+use crate::support::until;
 
 /// Goal: producers continue on the brokers that have room, without waiting for the lag limit, and the full one returns by itself.
 #[tokio::test(flavor = "multi_thread")]
@@ -14,7 +15,7 @@ async fn a_leader_with_a_full_disk_hands_over_and_rejoins_once_there_is_room() {
     let full = three.leader("t").unwrap();
 
     three.disks[&full].set_free_bytes(0);
-    three.until("another leader", || three.leader("t").is_some_and(|leader| leader != full)).await;
+    until("another leader", || three.leader("t").is_some_and(|leader| leader != full)).await;
     let prefer = ElectLeadersRequest { topic_partitions: None, ..Default::default() };
     let elected = three.client_of_leader("t").await.call(2, &prefer).await;
     let code = elected.replica_election_results[0].partition_result[0].error_code;

@@ -22,7 +22,7 @@ use thalweg_wire::messages::{
 use thalweg_world::disk::{DirEntry, Disk, DiskFile, DiskLock, OpenMode, SimDisk};
 
 use crate::replication::Three;
-use crate::support::{Client, Cluster};
+use crate::support::{Client, Cluster, until};
 
 /// Goal: a leader whose disk hangs hands over, and comes back when the disk does. Method: hold the flushes of whichever leads; a
 /// record is acknowledged all the same, by its successor.
@@ -79,11 +79,11 @@ async fn a_broker_says_that_it_has_synced_a_topic_that_became_flushed_when_it_ha
         changed > 0 && machine.state().broker(*id).unwrap().synced_index >= changed
     };
     let others = || three.brokers.keys().filter(|id| **id != follower);
-    three.until("the word of those that have synced", || others().all(has_synced)).await;
+    until("the word of those that have synced", || others().all(has_synced)).await;
     // Whether it has heard of the change by now or not.
     assert!(!has_synced(&follower));
     gates[&follower].close(false);
-    three.until("the word of the last", || has_synced(&follower)).await;
+    until("the word of the last", || has_synced(&follower)).await;
 }
 
 /// Other brokers serve the topic by then, and this one confirms the creation after 10 s at the latest.
@@ -101,9 +101,7 @@ async fn a_topic_exists_while_its_logs_are_being_created() {
     gate.close(true);
     let topics = vec![CreatableTopic { name: name(), num_partitions: 1, replication_factor: 1, ..Default::default() }];
     creator.send(7, &CreateTopicsRequest { topics, timeout_ms: 30_000, ..Default::default() }).await;
-    while broker.services().next_image().topic("t").is_none() {
-        tokio::task::yield_now().await;
-    }
+    until("the topic", || broker.services().next_image().topic("t").is_some()).await;
 
     let topics = Some(vec![MetadataRequestTopic { name: Some(name()), ..Default::default() }]);
     let metadata = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };

@@ -11,7 +11,7 @@ use thalweg_world::disk::{Disk, OpenMode, SimDisk, Survival};
 
 use crate::hanging_disk::{Gate, Hanging};
 use crate::replication::Three;
-use crate::support::{Client, Cluster, batch, produce};
+use crate::support::{Client, Cluster, batch, produce, until};
 
 async fn empty() -> Three {
     Three { cluster: Cluster::start().await, brokers: Default::default(), disks: Default::default() }
@@ -76,20 +76,20 @@ async fn a_broker_leads_while_its_logs_wait_to_be_created_and_deleted() {
         create(&three.brokers[&first], name, 1, &[slow.0]).await;
     }
     let services = Arc::clone(three.brokers[&slow].services());
-    three.until("the new topics", || services.next_image().topic("brief").is_some()).await;
+    until("the new topics", || services.next_image().topic("brief").is_some()).await;
     delete(&three.brokers[&first], &["brief"]).await;
     create(&three.brokers[&first], "brief", 1, &[slow.0]).await;
     three.brokers.remove(&first).unwrap().shutdown().await;
-    three.until("the failover", || three.leader("t") == Some(slow)).await;
+    until("the failover", || three.leader("t") == Some(slow)).await;
     let leader = || services.image().partition("t", PartitionIndex(0)).unwrap().leader;
-    three.until("the leader in the metadata", || leader() == Some(slow)).await;
+    until("the leader in the metadata", || leader() == Some(slow)).await;
     let mut client = Client::connect(&three.brokers[&slow]).await;
     assert_eq!(client.produce(&produce("t", 1, batch(&["a"]))).await, (ErrorCode::None, 0));
     assert!(services.image().topic("new").is_none() && folders(&disk, "old").len() == 3);
 
     folder_gate.close(false);
     for name in ["old", "new", "brief"] {
-        three.until(name, || services.image().topic(name).is_some()).await;
+        until(name, || services.image().topic(name).is_some()).await;
         assert_eq!(local_id(&three.brokers[&slow], name), Some(services.image().topic(name).unwrap().id));
         assert_eq!((three.produce(name, "a").await, folders(&disk, name)), (0, vec!["live"]));
     }
@@ -104,11 +104,11 @@ async fn deleting_a_wide_topic_writes_the_checkpoints_once() {
     let rarely = [("replica.high.watermark.checkpoint.interval.ms", "600000")];
     let id = three.add_behind(Arc::new(disk.clone()), disk.clone(), &rarely).await;
     create(&three.brokers[&id], "wide", COUNT, &[id.0]).await;
-    three.until("the logs", || three.brokers[&id].services().image().topic("wide").is_some()).await;
+    until("the logs", || three.brokers[&id].services().image().topic("wide").is_some()).await;
     three.brokers[&id].services().dirs().unwrap().write_checkpoints();
     let before = disk.operation_count();
     delete(&three.brokers[&id], &["wide"]).await;
-    three.until("the deletion", || folders(&disk, "wide").is_empty()).await;
+    until("the deletion", || folders(&disk, "wide").is_empty()).await;
     // A rename for each partition. Rewriting the checkpoints for each takes ten more operations.
     let count = disk.operation_count() - before;
     assert!(count < 6 * COUNT as u64, "{count} disk operations");
@@ -142,7 +142,7 @@ async fn a_broker_that_was_away_frees_the_logs_of_deleted_topics_and_keeps_the_o
     let broker = three.cluster.broker(Arc::new(disk.clone()), &[]).await;
     assert_eq!(local_id(&broker, "again"), Some(broker.services().image().topic("again").unwrap().id));
     let applied = broker.services().applied_index();
-    three.until("the deletions", || stored_index(&disk) >= applied).await;
+    until("the deletions", || stored_index(&disk) >= applied).await;
     broker.shutdown().await;
     assert_eq!(names.map(|name| folders(&disk, name)), [vec![], vec!["live"], vec![], vec!["stray"]]);
 
@@ -187,7 +187,7 @@ async fn a_deletion_that_a_full_disk_refuses_is_finished_at_the_next_start() {
     three.produce("gone", "a").await;
     *folder_gate.refusals.lock().unwrap() = Some(0);
     delete(&three.brokers[&full], &["gone"]).await;
-    three.until("two retries", || *folder_gate.refusals.lock().unwrap() >= Some(3)).await;
+    until("two retries", || *folder_gate.refusals.lock().unwrap() >= Some(3)).await;
     three.brokers.remove(&full).unwrap().shutdown().await;
     assert_eq!(folders(&disk, "gone"), ["live"]);
 

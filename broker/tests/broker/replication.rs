@@ -19,7 +19,7 @@ use thalweg_wire::messages::{CreateTopicsRequest, FetchRequest, FetchResponse, P
 use thalweg_world::Clock;
 use thalweg_world::disk::{Disk, SimDisk, Survival};
 
-use crate::support::{Client, Cluster, batch, fetch, produce};
+use crate::support::{Client, Cluster, batch, fetch, produce, until, within};
 
 /// Brokers by id, each in a rack of its own, with a disk that outlives it.
 pub struct Three {
@@ -80,7 +80,7 @@ impl Three {
         let mut client = Client::connect(self.brokers.values().next().unwrap()).await;
         let response = client.call(7, &request).await;
         assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
-        self.until("a leader", || self.leader(name).is_some()).await;
+        until("a leader", || self.leader(name).is_some()).await;
     }
 
     /// Who leads by its own account, with a lease.
@@ -94,25 +94,30 @@ impl Three {
     }
 
     pub async fn client_of_leader(&self, topic: &str) -> Client {
-        loop {
-            self.until("a leader", || self.leader(topic).is_some()).await;
-            // It may have stepped down since.
-            if let Some(leader) = self.leader(topic) {
-                return Client::connect(&self.brokers[&leader]).await;
-            }
-        }
+        let mut leader = None;
+        until("a leader", || {
+            leader = self.leader(topic);
+            leader.is_some()
+        })
+        .await;
+        Client::connect(&self.brokers[&leader.unwrap()]).await
     }
 
     /// Produces with acks=all; follows the leader as long as it moves.
     pub async fn produce(&self, topic: &str, value: &str) -> i64 {
-        loop {
-            let mut client = self.client_of_leader(topic).await;
-            match client.produce(&produce(topic, -1, batch(&[value]))).await {
-                (ErrorCode::None, offset) => return offset,
-                (ErrorCode::NotLeaderOrFollower | ErrorCode::NotEnoughReplicas, _) => tokio::task::yield_now().await,
-                (error, _) => panic!("{error}"),
+        within("an acknowledgement", async {
+            loop {
+                let mut client = self.client_of_leader(topic).await;
+                match client.produce(&produce(topic, -1, batch(&[value]))).await {
+                    (ErrorCode::None, offset) => return offset,
+                    (ErrorCode::NotLeaderOrFollower | ErrorCode::NotEnoughReplicas, _) => {
+                        tokio::task::yield_now().await
+                    }
+                    (error, _) => panic!("{error}"),
+                }
             }
-        }
+        })
+        .await
     }
 
     pub fn replica(&self, id: NodeId, topic: &str) -> Arc<Partition> {
@@ -131,18 +136,7 @@ impl Three {
 
     pub async fn until_in_sync(&self, topic: &str, count: usize) {
         let holds = || self.leader(topic).is_some_and(|leader| self.isr_at(leader, topic).len() == count);
-        self.until("in-sync replicas", holds).await;
-    }
-
-    pub async fn until(&self, what: &str, holds: impl Fn() -> bool) {
-        let waited = async {
-            while !holds() {
-                tokio::time::sleep(Duration::from_millis(2)).await;
-            }
-        };
-        if tokio::time::timeout(Duration::from_secs(60), waited).await.is_err() {
-            panic!("waited in vain for {what}");
-        }
+        until("in-sync replicas", holds).await;
     }
 
     pub async fn kill(&mut self, id: NodeId) {
@@ -163,7 +157,7 @@ impl Three {
             let marks: Vec<Offset> = all().map(|replica| replica.high_watermark()).collect();
             ends.iter().chain(&marks).all(|offset| *offset == ends[0])
         };
-        self.until("equal ends and watermarks", is_same).await;
+        until("equal ends and watermarks", is_same).await;
         let logs: Vec<Vec<u8>> = all().map(|replica| bytes_of(&replica)).collect();
         assert!(logs.windows(2).all(|pair| pair[0] == pair[1]), "the logs differ");
         logs.into_iter().next().unwrap()
@@ -291,7 +285,7 @@ async fn a_log_that_parted_is_cut_by_epoch_and_becomes_the_same() {
         client.send(9, &produce("t", 1, batch(&["only here"]))).await;
     }
     let replica = three.replica(old, "t");
-    three.until("the leader's own records", || replica.view().log_end_offset() == Offset(4)).await;
+    until("the leader's own records", || replica.view().log_end_offset() == Offset(4)).await;
     assert_eq!(replica.high_watermark(), Offset(1));
     drop((client, replica));
     three.kill(old).await;
@@ -549,13 +543,13 @@ async fn a_consumer_reads_in_its_own_rack_what_is_committed() {
     three.kill(third).await;
     at_leader.send(9, &produce("t", 1, batch(&["b"]))).await;
     let copy = three.replica(follower, "t");
-    three.until("the copy", || copy.view().log_end_offset() == Offset(2)).await;
+    until("the copy", || copy.view().log_end_offset() == Offset(2)).await;
     let read = fetch_in_rack(&mut at_follower, "", 1, -1).await;
     if read.high_watermark == 1 {
         assert!(read.records.unwrap_or_default().is_empty());
     }
     three.until_in_sync("t", 2).await;
-    three.until("the watermark", || copy.high_watermark() == Offset(2)).await;
+    until("the watermark", || copy.high_watermark() == Offset(2)).await;
     assert!(!fetch_in_rack(&mut at_follower, "", 1, -1).await.records.unwrap().is_empty());
 }
 
