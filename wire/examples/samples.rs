@@ -13,7 +13,7 @@ use thalweg_wire::compression::Compression;
 use thalweg_wire::messages::{MessageInfo, all};
 use thalweg_wire::records::{BuildError, RecordBatchBuilder};
 
-#[path = "../tests/messages/support.rs"]
+#[path = "../tests/wire/support.rs"]
 mod support;
 
 fn main() -> io::Result<()> {

@@ -1,0 +1,17 @@
+//! The coordinator from the outside: its machine, its services, and several nodes as one.
+
+mod cluster;
+mod corpus;
+#[path = "../../../fuzz/src/group_targets.rs"]
+mod group_targets;
+mod limits;
+mod machine;
+mod planner;
+mod raft_suite;
+mod reassignment;
+mod replay;
+mod services;
+mod support;
+#[path = "../../../fuzz/src/text_targets.rs"]
+mod text_targets;
+mod tokens;

@@ -1,0 +1,6 @@
+//! Certificates, tokens and names as they arrive from outside.
+
+mod certificates;
+mod corpus;
+#[path = "../../../fuzz/src/security_targets.rs"]
+mod security_targets;

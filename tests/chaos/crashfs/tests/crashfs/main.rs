@@ -1,0 +1,4 @@
+//! What survives a power cut of the mounted disk.
+
+mod mounted;
+mod store;

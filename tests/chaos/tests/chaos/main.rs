@@ -1,0 +1,4 @@
+//! The checkers of histories find what is planted.
+
+mod planted;
+mod planted_transactions;
