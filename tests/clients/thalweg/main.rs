@@ -1,4 +1,8 @@
-//! Our own client behind the runner's commands.
+//! Our own client behind the runner's commands. A binary of `thalweg-chaos`, so that it shares the workspace's build.
+#![allow(clippy::print_stderr)]
+
+#[path = "../rust/src/lib.rs"]
+mod runner;
 
 use std::collections::BTreeMap;
 use std::env;
@@ -10,8 +14,9 @@ use thalweg_client::{
     Client, ClientConfig, Compression, Consumer, ConsumerConfig, Header, Identity, Isolation, NewTopic, OffsetReset,
     OffsetSpec, Producer, ProducerConfig, ProducerRecord, RecordSet, SaslMechanism, ScramMechanism, Security, StartAt,
 };
-use thalweg_compat_clients::{Command, Failure, Line, Start, brokers, command, show, show_described, terminated, text};
 use thalweg_model::{Offset, Timestamp};
+
+use crate::runner::{Command, Failure, Line, Start, brokers, command, show, show_described, terminated, text};
 
 #[tokio::main]
 async fn main() {
