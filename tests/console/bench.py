@@ -56,7 +56,7 @@ def memory(node):
 
 
 def print_size():
-    assets = sum(file.stat().st_size for file in Path("../../thalweg/src/console/assets").rglob("*.*") if file.suffix != ".ts")
+    assets = sum(file.stat().st_size for file in Path("../../thalweg/console/src/assets").rglob("*.*") if file.suffix != ".ts")
     symbols = subprocess.run(["nm", "-S", "-C", BINARY], capture_output=True, text=True).stdout
     own = dict(re.findall(r"^(\w{16}) (\w{16}) .*thalweg\w*::[\w:]*(?:console|embedded|history|sampler)::", symbols, re.M))
     code = f"{sum(int(size, 16) for size in own.values()) / 1e6:.2f} MB" if own else "not measured in a stripped binary"

@@ -77,10 +77,9 @@ const OTHERS: &str = "*";
 
 /// A folder, the path of its module, and its layers from the top. A layer also lists the names that re-export it.
 const LAYERS: &[(&str, &str, &[&str])] = &[
-    ("thalweg/src/", "crate::", &["cli", "node", "console", "admin", "common"]),
-    ("thalweg/src/cli/", "crate::cli::", &["parser", OTHERS, "shared"]),
+    ("thalweg/cli/src/", "crate::", &["parser", OTHERS, "shared"]),
     (
-        "thalweg/src/node/",
+        "thalweg/node/src/",
         "crate::node::",
         &["startup", "http", "joining", "identity", "recovery", "clock_watch", "data_dir", "process", "config"],
     ),
@@ -182,26 +181,26 @@ mod tests {
     #[test]
     fn nested_lists_and_relative_paths_are_resolved() {
         for (text, expected) in [
-            ("use crate::{common::{text, time}, cli::{shared::output}};", 1),
-            ("use crate::{common::{cli, node as other}, admin::*,};", 0),
-            ("use super::{super::{super::{console::*}}};", 1),
+            ("use crate::{machine::{isr, lease}, api::{data::fetch}};", 1),
+            ("use crate::{machine::{api, node as other}, cluster::*,};", 0),
+            ("use super::{super::{super::{tier::*}}};", 1),
             ("use self::super::super::super::node;", 1),
-            ("use super::super::{cli, node};", 0),
+            ("use super::super::{api, node};", 0),
         ] {
-            assert_eq!(count("thalweg/src/admin/group/lag.rs", text), expected, "{text}");
+            assert_eq!(count("broker/src/partition/scrub/walk.rs", text), expected, "{text}");
         }
     }
 
     #[test]
     fn nouns_of_the_command_line_may_not_use_each_other() {
         for (text, expected) in [
-            ("use crate::{cli::{shared::output, group::list}};", 1),
+            ("use crate::{shared::output, group::list};", 1),
             ("super::super::group::list::run();", 1),
-            ("use crate::cli::topic::lines; use super::start; use crate::cli::shared::output;", 0),
+            ("use crate::topic::lines; use super::start; use crate::shared::output;", 0),
         ] {
-            assert_eq!(count("thalweg/src/cli/topic/list.rs", text), expected, "{text}");
+            assert_eq!(count("thalweg/cli/src/topic/list.rs", text), expected, "{text}");
         }
-        assert_eq!(count("thalweg/src/cli/shared/output.rs", "use crate::cli::topic;"), 1);
+        assert_eq!(count("thalweg/cli/src/shared/output.rs", "use crate::topic;"), 1);
     }
 
     #[test]

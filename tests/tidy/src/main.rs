@@ -13,9 +13,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 
 fn main() -> Result<ExitCode> {
-    // Of this run: a build cache may come from another clone, whose folder is not the one to look at.
-    let here = std::env::var("CARGO_MANIFEST_DIR").context("run it with cargo: cargo run -p thalweg-tidy")?;
-    let root = Path::new(&here).join("../..");
+    let root = PathBuf::from(std::env::args_os().nth(1).context("usage: thalweg-tidy REPOSITORY")?);
     let mut breaches = Vec::new();
     check_arrows(&root, &mut breaches)?;
     let mut files = Vec::new();
@@ -55,26 +53,16 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("client", &["model", "security", "wire", "world"]),
     ("schema", &[]),
     ("schema/registry", &["proto", "schema", "security"]),
-    (
-        "thalweg",
-        &[
-            "model",
-            "world",
-            "wire",
-            "proto",
-            "security",
-            "node-tls",
-            "storage",
-            "bucket",
-            "coordinator",
-            "coordinator-rocks",
-            "broker",
-            "client",
-            "schema",
-            "schema-registry",
-        ],
-    ),
+    ("thalweg/common", &[LIBRARIES]),
+    ("thalweg/admin", &[LIBRARIES, "common"]),
+    ("thalweg/console", &[LIBRARIES, "common", "admin"]),
+    ("thalweg/node", &[LIBRARIES, "common", "admin", "console"]),
+    ("thalweg/cli", &[LIBRARIES, "common", "admin", "console", "node"]),
+    ("thalweg", &["cli"]),
 ];
+
+/// Stands for every crate outside `thalweg/`.
+const LIBRARIES: &str = "*";
 
 /// Folders of pure code: input is a value, time is an argument, output is effects.
 const PURE: &[&str] = &[
@@ -103,9 +91,9 @@ const BANNED_IN_PURE: &[(&str, &str)] = &[
 ];
 
 /// Folders that return values and leave arguments and output to the command line.
-const WITHOUT_TERMINAL: &[&str] = &["thalweg/src/admin/", "thalweg/src/common/", "thalweg/src/console/"];
+const WITHOUT_TERMINAL: &[&str] = &["thalweg/admin/src/", "thalweg/common/src/", "thalweg/console/src/"];
 /// The node reads files named `-` too, so their one reader lies below the command line.
-const STANDARD_STREAMS: &str = "thalweg/src/common/file_argument.rs";
+const STANDARD_STREAMS: &str = "thalweg/common/src/file_argument.rs";
 const TERMINAL_WORDS: &[&str] = &["clap::", "print!", "println!", "stdin", "stdout", "stderr"];
 
 /// What only one place may name.
@@ -133,7 +121,8 @@ fn check_arrows(root: &Path, breaches: &mut Vec<String>) -> Result<()> {
             }
             let Some(rest) = line.strip_prefix("thalweg-") else { continue };
             let used = rest.split(['.', ' ', '=']).next().unwrap_or_default();
-            if !allowed.contains(&used) {
+            let is_library = !root.join("thalweg").join(used).is_dir();
+            if !(allowed.contains(&used) || (is_library && allowed.contains(&LIBRARIES))) {
                 breaches.push(format!("{krate}/Cargo.toml:{}: {krate} may not depend on {used}", number + 1));
             }
         }
@@ -165,7 +154,7 @@ fn check_file(name: &str, text: &str, breaches: &mut Vec<String>) {
         }
         if name != STANDARD_STREAMS && WITHOUT_TERMINAL.iter().any(|folder| name.starts_with(folder)) {
             for word in TERMINAL_WORDS.iter().filter(|word| line.contains(*word)) {
-                breaches.push(format!("{name}:{}: {word} belongs to thalweg/src/cli", number + 1));
+                breaches.push(format!("{name}:{}: {word} belongs to thalweg/cli", number + 1));
             }
         }
         for (word, home) in CONFINED {
@@ -220,8 +209,8 @@ mod tests {
     #[test]
     fn only_the_command_line_parses_arguments_and_prints() {
         let text = "use clap::Args;\nfn f() { eprintln!(); std::io::stdout(); }\n";
-        assert_eq!(breaches("thalweg/src/admin/txn.rs", text).len(), 3);
-        assert_eq!(breaches("thalweg/src/cli/txn/list.rs", text), [""; 0]);
+        assert_eq!(breaches("thalweg/admin/src/txn.rs", text).len(), 3);
+        assert_eq!(breaches("thalweg/cli/src/txn/list.rs", text), [""; 0]);
     }
 
     #[test]
@@ -239,8 +228,14 @@ mod tests {
         }
         let manifest = "[dependencies]\nthalweg-storage.workspace = true\n[dev-dependencies]\nthalweg-client = \"1\"\n";
         fs::write(root.path().join("wire/Cargo.toml"), manifest).unwrap();
+        let manifest = "[dependencies]\nthalweg-broker.workspace = true\nthalweg-console.workspace = true\n";
+        fs::write(root.path().join("thalweg/admin/Cargo.toml"), manifest).unwrap();
         let mut found = Vec::new();
         check_arrows(root.path(), &mut found).unwrap();
-        assert_eq!(found, ["wire/Cargo.toml:2: wire may not depend on storage"]);
+        let expected = [
+            "thalweg/admin/Cargo.toml:3: thalweg/admin may not depend on console",
+            "wire/Cargo.toml:2: wire may not depend on storage",
+        ];
+        assert_eq!(found, expected);
     }
 }

@@ -1,0 +1,169 @@
+//! Selects, checks and deletes ACLs, and shows them in reports.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use thalweg_client::admin::Admin;
+use thalweg_common::format;
+use thalweg_common::text::shell_word;
+use thalweg_model::acl::{Acl, AclFilter, Hosts, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use thalweg_proto::SECURITY_CHANGES_MAX;
+
+use crate::commands::Commands;
+use crate::failure::Failure;
+
+/// The ACLs to add, list or delete. The fields are the flags of `thalweg acl`.
+pub struct Selection {
+    pub principal: Option<String>,
+    pub resources: Vec<(ResourceType, String)>,
+    pub prefixed: bool,
+    pub operation: Vec<Operation>,
+    pub producer: bool,
+    pub consumer: bool,
+    pub host: Option<String>,
+    pub deny: bool,
+}
+
+impl Selection {
+    fn operations(&self, resource_type: ResourceType) -> Vec<Operation> {
+        use Operation::{Create, Describe, Read, Write};
+        let (producer, consumer): (&[Operation], &[Operation]) = match resource_type {
+            ResourceType::Topic => (&[Write, Describe, Create], &[Read, Describe]),
+            ResourceType::Group => (&[], &[Read]),
+            ResourceType::TransactionalId => (&[Write, Describe], &[]),
+            ResourceType::Cluster | ResourceType::DelegationToken | ResourceType::User => (&[], &[]),
+        };
+        let presets = producer.iter().filter(|_| self.producer).chain(consumer.iter().filter(|_| self.consumer));
+        presets.chain(&self.operation).copied().collect()
+    }
+
+    fn pattern(&self) -> PatternType {
+        if self.prefixed { PatternType::Prefixed } else { PatternType::Literal }
+    }
+
+    fn permission(&self) -> Permission {
+        if self.deny { Permission::Deny } else { Permission::Allow }
+    }
+
+    pub fn new_acls(&self) -> Result<Vec<Acl>, String> {
+        let principal = self.principal.as_ref().ok_or("name a --principal, such as User:alice")?;
+        let host = self.host.as_deref().unwrap_or(WILDCARD);
+        host.parse::<Hosts>()?;
+        let mut acls = BTreeSet::new();
+        for (resource_type, name) in self.resources.iter().map(|(kind, name)| (*kind, name.as_str())) {
+            if name.ends_with('*') && (self.prefixed || name != WILDCARD) {
+                return Err(format!(
+                    "{} would not act as a pattern; use '*' alone, or --prefixed without a *",
+                    shell_word(name)
+                ));
+            }
+            let operations = self.operations(resource_type);
+            if operations.is_empty() {
+                return Err(format!(
+                    "no operation is given for {resource_type} {}; use --operation or a preset",
+                    shell_word(name)
+                ));
+            }
+            for operation in operations {
+                check_operation(resource_type, operation)?;
+                let acl = Acl::allow(principal, operation, resource_type, name);
+                let acl = Acl { pattern: self.pattern(), host: host.to_owned(), permission: self.permission(), ..acl };
+                acl.check()?;
+                acls.insert(acl);
+            }
+        }
+        if acls.is_empty() { Err(NO_RESOURCE.to_owned()) } else { Ok(acls.into_iter().collect()) }
+    }
+
+    /// The stored ACLs that match. `has_name` compares an ACL with a selected name.
+    pub async fn find(&self, admin: &Admin, has_name: impl Fn(&Acl, &str) -> bool) -> Result<Vec<Acl>, Failure> {
+        let permission = self.deny.then_some(Permission::Deny);
+        let filter =
+            AclFilter { principal: self.principal.clone(), host: self.host.clone(), permission, ..Default::default() };
+        let mut acls = admin.acls(&filter).await?;
+        let resources = &self.resources;
+        if !resources.is_empty() {
+            acls.retain(|acl| resources.iter().any(|(kind, name)| *kind == acl.resource_type && has_name(acl, name)));
+        }
+        if self.producer || self.consumer || !self.operation.is_empty() {
+            acls.retain(|acl| self.operations(acl.resource_type).contains(&acl.operation));
+        }
+        acls.retain(|acl| !self.prefixed || acl.pattern == PatternType::Prefixed);
+        Ok(acls)
+    }
+
+    /// The stored ACLs that a deletion removes: those with exactly these names.
+    pub async fn find_to_delete(&self, admin: &Admin, commands: &Commands) -> Result<Vec<Acl>, Failure> {
+        let mut acls = self.find(admin, |acl, name| acl.name == name && acl.pattern == self.pattern()).await?;
+        // Deleting a Deny grants access, so it must be asked for.
+        acls.retain(|acl| acl.permission == self.permission());
+        if acls.is_empty() {
+            let list = commands.line("acl list");
+            return Err(Failure::not_found(format!("no {} ACL matches; see {list}", self.permission())));
+        }
+        Ok(acls)
+    }
+
+    /// # Errors
+    /// A deletion would remove the ACLs of every principal and resource.
+    pub fn check_limited(&self) -> Result<(), Failure> {
+        if self.principal.is_none() && self.resources.is_empty() {
+            return Err(Failure::usage("name a --principal or a resource"));
+        }
+        Ok(())
+    }
+}
+
+/// Returns how many of them still existed.
+pub async fn delete(admin: &Admin, acls: &[Acl]) -> Result<usize, Failure> {
+    let filters: Vec<AclFilter> = acls.iter().cloned().map(AclFilter::from).collect();
+    let mut count = 0;
+    for chunk in filters.chunks(SECURITY_CHANGES_MAX) {
+        count += admin.delete_acls(chunk).await?.len();
+    }
+    Ok(count)
+}
+
+pub fn principal(text: &str) -> Result<String, String> {
+    match text.split_once(':') {
+        None if !text.is_empty() => Ok(format!("User:{text}")),
+        Some(("User", name)) if !name.is_empty() => Ok(text.to_owned()),
+        _ => Err("expected User:NAME".to_owned()),
+    }
+}
+
+/// Refuses an operation that no request needs on this type of resource.
+pub fn check_operation(resource_type: ResourceType, operation: Operation) -> Result<(), String> {
+    use Operation::{
+        All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
+        Write,
+    };
+    let known: &[Operation] = match resource_type {
+        ResourceType::Topic => &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, All],
+        ResourceType::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs, All],
+        ResourceType::TransactionalId => &[Write, Describe, All],
+        ResourceType::Cluster => {
+            &[Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, ClusterAction, IdempotentWrite, All]
+        }
+        ResourceType::DelegationToken | ResourceType::User => &[],
+    };
+    if known.contains(&operation) {
+        Ok(())
+    } else {
+        Err(format!("{operation} does not apply to a {resource_type}; use one of {}", format::list(known)))
+    }
+}
+
+/// The fields of an ACL as text, in the order of [`KEYS`].
+pub fn fields(acl: &Acl) -> [String; 7] {
+    let fields: [&dyn ToString; 7] =
+        [&acl.principal, &acl.permission, &acl.operation, &acl.resource_type, &acl.name, &acl.pattern, &acl.host];
+    fields.map(ToString::to_string)
+}
+
+pub fn to_json(acl: &Acl) -> Value {
+    KEYS.into_iter().zip(fields(acl)).collect()
+}
+
+pub const NO_RESOURCE: &str = "name one resource with --topic, --group, --transactional-id or --cluster";
+const KEYS: [&str; 7] = ["principal", "permission", "operation", "resource_type", "name", "pattern", "host"];

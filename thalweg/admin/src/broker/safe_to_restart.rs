@@ -1,0 +1,185 @@
+//! Checks whether a broker can stop without an outage.
+
+use std::collections::BTreeMap;
+
+use thalweg_client::admin::Admin;
+use thalweg_client::{Metadata, PartitionInfo};
+use thalweg_model::NodeId;
+use thalweg_wire::health::{BrokerHealth, MemberHealth, MemberState, QuorumReport};
+
+use crate::failure::{Failure, is_denial};
+use crate::health::brokers::replacement;
+use crate::health::quorum::survey_quorum;
+
+/// How to treat a voter of a healthy quorum of one or two, which no restart can keep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SmallQuorum {
+    Refuse,
+    Allow,
+}
+
+/// The reasons why a broker must not stop now; empty if it may.
+///
+/// # Errors
+/// No broker answers, or the request is denied.
+pub async fn reasons(admin: &Admin, id: NodeId, small: SmallQuorum) -> Result<Vec<String>, Failure> {
+    // The survey would report a denial as a lost quorum.
+    if let Err(error) = admin.explain_any_broker().await
+        && error.code().is_some_and(is_denial)
+    {
+        return Err(error.into());
+    }
+    let of_quorum = match survey_quorum(admin, &admin.cluster().await?).await {
+        // Without a quorum, the metadata does not show which replicas are in sync.
+        Some(report) if report.leader.is_none() => return Ok(Vec::from_iter(quorum_reason(&report, None, small))),
+        // A broker that hangs is a likely one to be restarted.
+        Some(report) => quorum_reason(&report, admin.broker_health(id).await.ok().flatten().as_ref(), small),
+        None => None,
+    };
+    // Read again: the survey can take seconds.
+    let cluster = admin.cluster().await?;
+    let names = cluster.topics.keys().map(String::as_str);
+    let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await?;
+    let min_isrs = min_isrs.iter().map(|(topic, least)| (topic.clone(), usize::try_from(*least).unwrap_or(1)));
+    Ok(of_quorum.into_iter().chain(partition_reasons(&cluster, &min_isrs.collect(), id)).collect())
+}
+
+/// `broker` is `None` if it does not say whether it runs a coordinator; then it may run any healthy voter.
+fn quorum_reason(report: &QuorumReport, broker: Option<&BrokerHealth>, small: SmallQuorum) -> Option<String> {
+    if report.leader.is_none() {
+        return Some("the coordinators have no quorum, so it could neither hand over nor register again".to_owned());
+    }
+    let healthy: Vec<&MemberHealth> = report.voters().filter(|voter| voter.state == MemberState::Ok).collect();
+    let (count, majority) = (report.voters().count(), report.majority());
+    if healthy.len() == count && (small == SmallQuorum::Allow || broker.is_none()) {
+        return None;
+    }
+    let stops_one = broker.is_none_or(|broker| healthy.iter().any(|voter| Some(voter.id) == broker.coordinator_id));
+    let left = healthy.len().saturating_sub(usize::from(stops_one));
+    let condition = if broker.is_some() { "without it" } else { "if it runs a coordinator," };
+    (left < majority).then(|| {
+        format!("{condition} {left} of {count} coordinator(s) would be in sync, and a quorum needs {majority}")
+    })
+}
+
+fn partition_reasons(cluster: &Metadata, min_isrs: &BTreeMap<String, usize>, id: NodeId) -> Vec<String> {
+    let mut only_copy = Vec::new();
+    let mut too_few = Vec::new();
+    let mut unread = Vec::new();
+    for topic in cluster.topics.values() {
+        let least = min_isrs.get(&topic.name).copied();
+        for partition in topic.partitions.iter().filter(|partition| partition.isr.contains(&id)) {
+            let name = || format!("{}-{}", topic.name, partition.index);
+            let rest = others(cluster, partition, id);
+            if rest == 0 {
+                only_copy.push(name());
+            } else if least.is_none() {
+                unread.push(name());
+            } else if least.is_some_and(|least| rest < least.min(partition.replicas.len())) {
+                too_few.push(name());
+            }
+        }
+    }
+    let said = |names: &[String], what: &str| {
+        let shown = names.iter().take(SHOWN_MAX).cloned().collect::<Vec<_>>().join(", ");
+        let more = names.len().saturating_sub(SHOWN_MAX);
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        (!names.is_empty()).then(|| format!("{what} {shown}{more}"))
+    };
+    let missing = "without it these partitions fall below min.insync.replicas and refuse acks=all:";
+    let unknown = said(&unread, "min.insync.replicas could not be read for");
+    [said(&only_copy, "it has the only copy in sync of"), said(&too_few, missing), unknown]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// In-sync replicas on other brokers that live.
+fn others(cluster: &Metadata, partition: &PartitionInfo, id: NodeId) -> usize {
+    let lives = |node: &&NodeId| {
+        **node != id
+            && cluster.brokers.contains_key(node)
+            && !partition.offline.contains(node)
+            && replacement(cluster, **node).is_none()
+    };
+    partition.isr.iter().filter(lives).count()
+}
+
+const SHOWN_MAX: usize = 5;
+
+#[cfg(test)]
+mod tests {
+    use thalweg_client::{BrokerInfo, TopicInfo};
+    use thalweg_model::{LeaderEpoch, TopicId};
+
+    use super::*;
+
+    fn cluster(brokers: &[i32], replicas: &[i32], isr: &[i32]) -> Metadata {
+        let nodes = |ids: &[i32]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
+        let partition = PartitionInfo {
+            index: 0,
+            leader: isr.first().copied().map(NodeId),
+            leader_epoch: LeaderEpoch(0),
+            replicas: nodes(replicas),
+            isr: nodes(isr),
+            offline: Vec::new(),
+        };
+        let topic = TopicInfo {
+            name: "t".to_owned(),
+            id: TopicId::ZERO,
+            is_internal: false,
+            error: None,
+            partitions: vec![partition],
+        };
+        let broker = |id: &i32| {
+            (NodeId(*id), BrokerInfo { node: NodeId(*id), host: format!("h{}", id % 10), port: 1, rack: None })
+        };
+        Metadata {
+            cluster_id: None,
+            controller: None,
+            brokers: brokers.iter().map(broker).collect(),
+            topics: [("t".to_owned(), topic)].into(),
+        }
+    }
+
+    #[test]
+    fn a_broker_is_spared_only_if_enough_others_are_in_sync_and_live() {
+        let judged = |brokers: &[i32], replicas: &[i32], isr: &[i32], least| {
+            partition_reasons(&cluster(brokers, replicas, isr), &[("t".to_owned(), least)].into(), NodeId(1))
+        };
+        assert_eq!(judged(&[1, 2, 3], &[1, 2, 3], &[1, 2, 3], 2), [""; 0]);
+        assert_eq!(judged(&[1, 2, 3], &[1, 2, 3], &[2, 3], 2), [""; 0], "it is not in sync, so nobody counts on it");
+        assert!(judged(&[1, 2, 3], &[1, 2, 3], &[1, 2], 2)[0].contains("refuse acks=all"));
+        assert!(judged(&[1, 3], &[1, 2, 3], &[1, 2, 3], 2)[0].contains("t-0"), "broker 2 is down");
+        assert!(judged(&[1, 2, 3, 12], &[1, 2, 3], &[1, 2, 3], 2)[0].contains("t-0"), "broker 12 has the address of 2");
+        assert!(judged(&[1, 2, 3], &[1], &[1], 1)[0].contains("the only copy in sync of t-0"));
+        assert_eq!(judged(&[1, 2, 3], &[2], &[2], 1), [""; 0], "it has nothing to do with it");
+        let unread = partition_reasons(&cluster(&[1, 2, 3], &[1, 2, 3], &[1, 2, 3]), &BTreeMap::new(), NodeId(1));
+        assert_eq!(unread, ["min.insync.replicas could not be read for t-0"]);
+    }
+
+    #[test]
+    fn a_broker_is_spared_only_if_a_majority_of_healthy_voters_is_left() {
+        use MemberState::{Ok, Stuck, Unreachable};
+        let is_safe = |states: &[MemberState], runs: Option<Option<u64>>, small| {
+            let voter = |(id, state): (u64, &MemberState)| MemberHealth {
+                id,
+                is_voter: true,
+                state: *state,
+                ..Default::default()
+            };
+            let report =
+                QuorumReport { leader: Some(1), members: (1..).zip(states).map(voter).collect(), ..Default::default() };
+            let broker = runs.map(|coordinator_id| BrokerHealth { coordinator_id, ..Default::default() });
+            quorum_reason(&report, broker.as_ref(), small).is_none()
+        };
+        let refuse = SmallQuorum::Refuse;
+        assert!(is_safe(&[Ok, Ok, Ok], Some(Some(1)), refuse));
+        assert!(!is_safe(&[Ok, Ok, Stuck], Some(Some(1)), SmallQuorum::Allow));
+        assert!(is_safe(&[Ok, Ok, Stuck], Some(Some(3)), refuse), "the stuck voter itself");
+        assert!(is_safe(&[Ok, Ok, Unreachable], Some(None), refuse), "it runs no coordinator");
+        assert!(!is_safe(&[Ok, Ok, Unreachable], None, refuse), "it may run one");
+        assert!(is_safe(&[Ok, Ok, Ok, Ok, Unreachable], Some(Some(1)), refuse));
+        assert!(!is_safe(&[Ok], Some(Some(1)), refuse) && is_safe(&[Ok], Some(Some(1)), SmallQuorum::Allow));
+    }
+}

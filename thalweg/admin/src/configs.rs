@@ -1,0 +1,72 @@
+//! Settings of topics, groups and brokers.
+
+use serde_json::{Value, json};
+use thalweg_client::admin::{Admin, ConfigChange, ConfigEntry, ConfigResource};
+use thalweg_common::text::without_secret;
+use thalweg_common::values;
+use thalweg_model::topic_config;
+
+/// Splits `key=value` and converts a duration or a size to the key's unit.
+pub fn setting(text: &str) -> Result<(String, String), String> {
+    let (key, value) = values::split_setting(text)?;
+    // Kafka's --add-config needs brackets around a list.
+    let value = value.strip_prefix('[').and_then(|list| list.strip_suffix(']')).unwrap_or(value);
+    // Kafka's --add-config takes `a=1,b=2`. Here a comma belongs to the value.
+    let remedy = if value.contains('=') { "; repeat the flag for each setting" } else { "" };
+    let converted = values::config_value(key, value).map_err(|cause| without_secret(cause, value) + remedy)?;
+    Ok((key.to_owned(), converted))
+}
+
+pub fn config_value(entry: &ConfigEntry) -> Value {
+    json!({
+        "name": entry.name,
+        "value": entry.value,
+        "source": entry.source.name(),
+        "read_only": entry.is_read_only,
+    })
+}
+
+/// A warning if the cluster accepts this value without effect.
+pub fn ignored_warning(key: &str, value: &str) -> Option<String> {
+    topic_config::why_ignored(key, value).map(|reason| format!("warning: {key}={value} has no effect: {reason}"))
+}
+
+/// [`ignored_warning`] for each value that the changes add.
+pub fn ignored_warnings(changes: &[ConfigChange]) -> impl Iterator<Item = String> {
+    changes.iter().filter_map(|change| match change {
+        ConfigChange::Set(key, value) | ConfigChange::Append(key, value) => ignored_warning(key, value),
+        ConfigChange::Delete(_) | ConfigChange::Subtract(..) => None,
+    })
+}
+
+/// The value of a deletion is empty.
+pub fn key_and_value(change: &ConfigChange) -> (&str, &str) {
+    match change {
+        ConfigChange::Set(key, value) | ConfigChange::Append(key, value) | ConfigChange::Subtract(key, value) => {
+            (key, value)
+        }
+        ConfigChange::Delete(key) => (key, ""),
+    }
+}
+
+/// Why a topic's key of tiered storage has no effect, if the broker says so in the key's description.
+pub fn why_untiered(entry: &ConfigEntry) -> Option<&'static str> {
+    let reason = topic_config::why_untiered(&entry.name, entry.value.as_deref()?)?;
+    entry.documentation.as_deref()?.ends_with(reason).then_some(reason)
+}
+
+/// One warning for all keys of a topic that wait for a bucket.
+pub fn untiered_warning(entries: &[ConfigEntry]) -> Option<String> {
+    let reason = entries.iter().find_map(why_untiered)?;
+    let keys: Vec<&str> =
+        entries.iter().filter(|one| why_untiered(one).is_some()).map(|one| one.name.as_str()).collect();
+    Some(format!("warning: {} {} no effect: {reason}", keys.join(", "), if keys.len() == 1 { "has" } else { "have" }))
+}
+
+/// [`untiered_warning`] after a change of these keys. The change has succeeded, so an error here is not reported.
+pub async fn untiered_warning_of(admin: &Admin, topic: &str, keys: &[&str]) -> Option<String> {
+    if !keys.iter().any(|key| topic_config::is_tier_key(key)) {
+        return None;
+    }
+    untiered_warning(&admin.describe_configs(&ConfigResource::Topic(topic.to_owned())).await.ok()?)
+}

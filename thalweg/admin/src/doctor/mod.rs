@@ -1,0 +1,116 @@
+//! Checks for common faults, each with a remedy.
+
+mod clients;
+pub mod findings;
+pub mod listeners;
+mod queues;
+mod security;
+mod transactions;
+
+use std::time::Instant;
+
+use thalweg_client::admin::Admin;
+use thalweg_client::{BrokerInfo, ClientError, Metadata};
+use thalweg_common::time;
+
+use self::findings::Finding;
+use crate::commands::Commands;
+use crate::configs::why_untiered;
+use crate::failure::Failure;
+use crate::health::{self, Check, Examination, NO_QUORUM};
+
+/// Every finding. The cluster's health comes first, because its faults explain those of brokers and topics.
+pub async fn diagnose(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Result<Vec<Finding>, Failure> {
+    diagnose_after(&health::examine(admin, commands).await?, admin, cluster, commands).await
+}
+
+/// [`diagnose`] for a caller that has examined the health already.
+pub async fn diagnose_after(
+    health: &Examination,
+    admin: &Admin,
+    cluster: &Metadata,
+    commands: &Commands,
+) -> Result<Vec<Finding>, Failure> {
+    let mut found = of_health(health);
+    for broker in cluster.brokers.values() {
+        found.extend(examine_broker(admin, broker, commands).await?);
+    }
+    if health.has_lost_quorum() {
+        let skipped = |about| Finding::unchecked(about, NO_QUORUM);
+        found.extend(["topics", "transactions", "queues"].map(skipped));
+        return Ok(found);
+    }
+    match examine_topics(admin, cluster, commands).await {
+        Ok(of_topics) => found.extend(of_topics),
+        Err(failure) => found.push(Finding::unchecked("topics", failure.message())),
+    }
+    found.extend(transactions::examine(admin, cluster, commands).await);
+    found.extend(queues::examine(admin, commands).await);
+    Ok(found)
+}
+
+async fn examine_topics(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Result<Vec<Finding>, Failure> {
+    let names = cluster.topics.keys().map(String::as_str);
+    let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await?;
+    let mut found = findings::of_topics(cluster, &min_isrs, commands);
+    found.extend(examine_tiering(admin, cluster, commands).await?);
+    Ok(found)
+}
+
+/// Topics that ask for tiered storage in a cluster without a bucket.
+async fn examine_tiering(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Result<Option<Finding>, Failure> {
+    let entries =
+        admin.describe_topics_config(cluster.topics.keys().map(String::as_str), "remote.storage.enable").await?;
+    let names: Vec<&str> =
+        entries.iter().filter(|(_, entry)| why_untiered(entry).is_some()).map(|(name, _)| name.as_str()).collect();
+    Ok((!names.is_empty()).then(|| {
+        let shown = names[..names.len().min(10)].join(", ");
+        let problem = format!("{} topic(s) enable tiered storage, and the cluster has no bucket: {shown}", names.len());
+        let command = commands.line("cluster config set remote.storage.url URL");
+        Finding::warning(
+            "topics",
+            problem,
+            format!("the disks must hold their whole retention; name a bucket with {command}"),
+        )
+    }))
+}
+
+/// What a broker says of itself, and whether it can be reached where clients are told to.
+async fn examine_broker(admin: &Admin, broker: &BrokerInfo, commands: &Commands) -> Result<Vec<Finding>, Failure> {
+    let about = format!("broker {}", broker.node);
+    let sent_at = time::now();
+    let asked = Instant::now();
+    match admin.explain_broker(broker.node).await {
+        Ok(report) => {
+            let round_trip_ms = i64::try_from(asked.elapsed().as_millis()).unwrap_or(i64::MAX);
+            let mut found = findings::of_node(&about, &broker.address(), &report, sent_at, round_trip_ms, commands);
+            found.extend(security::examine(admin, broker.node, &about).await);
+            Ok(found)
+        }
+        Err(ClientError::UnsupportedApi { .. }) => Ok(vec![Finding::good(
+            &about,
+            format!("answers at {}; it is not Thalweg, so disks, limits and clients are not checked", broker.address()),
+        )]),
+        Err(
+            error @ (ClientError::Disconnected { .. } | ClientError::TimedOut { .. } | ClientError::Unreachable { .. }),
+        ) => Ok(vec![Finding::bad(
+            &about,
+            format!("the advertised address {} is not reachable from here: {error}", broker.address()),
+            format!("start it if it is down; otherwise run {}", commands.line("doctor listeners")),
+        )]),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// A check that could not run is bad unless a failed one explains it, so that the exit code is that of `cluster health`.
+fn of_health(health: &Examination) -> Vec<Finding> {
+    let has_failures = health.checks.iter().any(Check::has_failed);
+    let of_check = |check: &Check| match check.fault.clone() {
+        None => Finding::good("cluster", check.summary()),
+        Some(fault) if check.is_unknown && has_failures => Finding::warning("cluster", fault.problem, fault.remedy),
+        Some(fault) => Finding::bad("cluster", fault.problem, fault.remedy),
+    };
+    let warnings =
+        health.warnings.iter().map(|fault| Finding::warning("cluster", fault.problem.clone(), &fault.remedy));
+    health.checks.iter().map(of_check).chain(warnings).collect()
+}

@@ -1,0 +1,193 @@
+//! The error of an operation: a message, and the exit code that classifies it.
+
+use std::io;
+
+use thalweg_client::ClientError;
+use thalweg_common::text::{last_argument, printable};
+use thalweg_common::tls_error::without_type_names;
+use thalweg_model::ErrorCode;
+use thalweg_schema_registry::client::Error as RegistryError;
+
+use crate::commands::Commands;
+
+/// A message for people and an exit code for scripts.
+#[derive(Debug)]
+pub struct Failure {
+    code: u8,
+    error_code: Option<ErrorCode>,
+    /// Empty for an end that needs no words.
+    message: String,
+}
+
+impl Failure {
+    pub fn failed(message: impl Into<String>) -> Failure {
+        Failure { code: 1, error_code: None, message: message.into() }
+    }
+
+    /// Whoever typed the command is at fault.
+    pub fn usage(message: impl Into<String>) -> Failure {
+        Failure { code: 2, error_code: None, message: message.into() }
+    }
+
+    pub fn not_found(message: impl Into<String>) -> Failure {
+        Failure { code: 3, error_code: None, message: message.into() }
+    }
+
+    /// Nobody answers who could do it.
+    pub fn no_cluster(message: impl Into<String>) -> Failure {
+        Failure { code: 4, error_code: None, message: message.into() }
+    }
+
+    /// Nobody answers at `addresses`. `tried` says for how long, and who named them.
+    pub fn unreachable(addresses: &str, cause: &str, tried: &str) -> Failure {
+        let remedy = if cause.contains("nothing listens") {
+            "start a node with `thalweg dev`, or name another with -b"
+        } else if cause.contains("lookup") {
+            "check the name's spelling, or use an IP address"
+        } else if cause.contains("got no answer") {
+            "check that the machine is up and that no firewall blocks this port"
+        } else if cause.contains("CaUsedAsEndEntity") {
+            "the broker presents a CA's certificate; give it one with basicConstraints=CA:FALSE"
+        } else if cause.contains("not valid for name") {
+            "use one of these names, or restart that node with --set node.tls.hosts=NAME if the cluster issues its certificate"
+        } else if cause.contains("invalid peer certificate") {
+            "name the brokers' CA with --tls-ca, and use a host name that their certificate lists"
+        } else if cause.contains("fatal alert") {
+            "give a client certificate that the broker trusts with --tls-cert and --tls-key; its log has the cause"
+        } else if cause.contains("TLS handshake") {
+            "check that this listener uses TLS"
+        } else {
+            "check that it is a Kafka listener, not one for HTTP or gRPC; a TLS listener needs --tls or --tls-ca, \
+             or a profile: see `thalweg profile create --help`"
+        };
+        let cause = without_type_names(cause);
+        Failure {
+            code: 4,
+            error_code: None,
+            message: format!("no broker answers at {addresses} ({tried}): {cause}; {remedy}"),
+        }
+    }
+
+    /// The user stopped it before its end; the code is the shell's for SIGINT.
+    pub fn interrupted(message: impl Into<String>) -> Failure {
+        Failure { code: 130, error_code: None, message: message.into() }
+    }
+
+    /// Says where it happened.
+    #[must_use]
+    pub fn at(self, place: &str) -> Failure {
+        Failure { message: format!("{place}: {}", self.message), ..self }
+    }
+
+    #[must_use]
+    pub fn with_error_code(self, code: ErrorCode) -> Failure {
+        Failure { error_code: Some(code), ..self }
+    }
+
+    pub fn code(&self) -> u8 {
+        self.code
+    }
+
+    /// The broker's error, if that is the cause.
+    pub fn error_code(&self) -> Option<ErrorCode> {
+        self.error_code
+    }
+
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Failure {
+        let failure = match &error {
+            ClientError::Unreachable { addresses, cause } => Failure::unreachable(addresses, cause, "tried once"),
+            ClientError::UnknownTopic { topic } => Failure::not_found(format!(
+                "topic {topic} does not exist; create it with `thalweg topic create {}`, or see `thalweg topic list`",
+                last_argument(topic)
+            )),
+            ClientError::UnsupportedApi { api: "Inspect", address, .. } => {
+                Failure::failed(format!("the broker at {address} is not Thalweg, or is too old for this command"))
+            }
+            ClientError::UnknownPartition { .. } => Failure::not_found(error.to_string()),
+            ClientError::Broker { code: ErrorCode::GroupIdNotFound, subject, .. } => {
+                Failure::not_found(format!("{subject} does not exist; see `thalweg group list`"))
+            }
+            ClientError::Broker { code: ErrorCode::InvalidTopicException, detail: None, .. } => {
+                Failure::usage(format!("{error}; use 1 to 249 of a-z, A-Z, 0-9, '.', '_' and '-'"))
+            }
+            ClientError::Broker { code: ErrorCode::InvalidTopicException, .. } => Failure::usage(error.to_string()),
+            // The standard texts of these codes, such as "the request is malformed", would hide the broker's reason.
+            ClientError::Broker {
+                code:
+                    code @ (ErrorCode::InvalidRequest
+                    | ErrorCode::InvalidConfig
+                    | ErrorCode::InvalidRecord
+                    | ErrorCode::InvalidPartitions
+                    | ErrorCode::InvalidReplicationFactor
+                    | ErrorCode::InvalidReplicaAssignment
+                    | ErrorCode::PolicyViolation
+                    | ErrorCode::UnsupportedVersion),
+                subject,
+                detail: Some(detail),
+            } => {
+                // A command at the end of the reason needs backticks before the code is appended.
+                let failure = Failure::failed(format!("{} ({})", Commands::default().complete(detail), code.name()));
+                if detail.starts_with(&format!("{subject} ")) { failure } else { failure.at(subject) }
+            }
+            ClientError::TimedOut { what, address, after } => Failure::failed(format!(
+                "{what} to {address} got no answer within {} ms; raise --timeout, or check `thalweg cluster health`",
+                after.as_millis()
+            )),
+            _ => Failure::failed(error.to_string()),
+        };
+        Failure { error_code: error.code(), message: printable(&failure.message), ..failure }
+    }
+}
+
+impl From<RegistryError> for Failure {
+    fn from(error: RegistryError) -> Failure {
+        // Any server can answer at a registry's URL.
+        let text = printable(&without_type_names(&format!("{:.REGISTRY_MESSAGE_CHARS_MAX$}", error.to_string())));
+        match error {
+            _ if error.is_not_found() => Failure::not_found(text),
+            RegistryError::Refused { status: 401, .. } => Failure::failed(format!(
+                "the schema registry needs a valid login: {text}; see \"Choosing a registry\" in docs/CLI.md"
+            )),
+            RegistryError::Refused { code: 404 | 405, .. } => {
+                Failure::no_cluster(format!("{text}; check that the URL is that of a schema registry"))
+            }
+            RegistryError::Unreachable(_) if text.contains("UnknownIssuer") => Failure::no_cluster(format!(
+                "{text}; name its CA with --schema-registry-ca (or --from-ca for an import's source), or add \
+                 --schema-registry-cluster-login if it is the cluster's own registry"
+            )),
+            RegistryError::Unreachable(_) | RegistryError::Refused { status: 502..=504, .. } => {
+                Failure::no_cluster(text)
+            }
+            _ => Failure::failed(text),
+        }
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Failure {
+        match error.kind() {
+            // The reader of our output has seen enough.
+            io::ErrorKind::BrokenPipe => Failure { code: 0, error_code: None, message: String::new() },
+            _ => Failure::failed(error.to_string()),
+        }
+    }
+}
+
+impl From<serde_json::Error> for Failure {
+    fn from(error: serde_json::Error) -> Failure {
+        Failure::from(io::Error::from(error))
+    }
+}
+
+/// Whether the broker refused the login or denied the operation.
+pub fn is_denial(code: ErrorCode) -> bool {
+    code == ErrorCode::SaslAuthenticationFailed || code.name().ends_with("AUTHORIZATION_FAILED")
+}
+
+const REGISTRY_MESSAGE_CHARS_MAX: usize = 20_000;

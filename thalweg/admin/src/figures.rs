@@ -1,0 +1,162 @@
+//! Combines the figures of all brokers. The notes name each broker that does not respond.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde::Serialize;
+use serde_json::{Value, json};
+use thalweg_client::admin::Admin;
+use thalweg_client::admin::placement::PlacedBroker;
+use thalweg_client::{BrokerInfo, Metadata, Result};
+use thalweg_model::NodeId;
+use thalweg_wire::history::{GroupLag, ThroughputSample};
+
+use crate::Notes;
+use crate::broker::describe::log_dir_value;
+use crate::broker::state::state;
+use crate::failure::{Failure, is_denial};
+
+/// The brokers of the cluster, including those that are down.
+pub async fn brokers(admin: &Admin, cluster: &Metadata, notes: &mut Notes) -> Result<Value> {
+    let placement = admin.placement().await?;
+    let dirs = from_each(cluster, notes, |node| admin.log_dirs(node)).await?;
+    let partitions = || placement.topics.iter().flat_map(|topic| &topic.partitions);
+    let mut counts: BTreeMap<i32, ReplicaCounts> = BTreeMap::new();
+    for partition in partitions() {
+        for id in &partition.replicas {
+            let count = counts.entry(*id).or_default();
+            count.replicas += 1;
+            count.leaders += usize::from(partition.leader == Some(*id));
+            count.out_of_sync += usize::from(!partition.isr.contains(id));
+        }
+    }
+    let broker = |broker: &PlacedBroker| {
+        let (id, node) = (broker.id, NodeId(broker.id));
+        let count = counts.get(&id).copied().unwrap_or_default();
+        json!({
+            "broker": id,
+            "address": cluster.brokers.get(&node).map(BrokerInfo::address),
+            "rack": broker.rack,
+            "up": !broker.is_fenced && dirs.contains_key(&node),
+            "cordoned": broker.is_cordoned,
+            "draining": broker.is_draining,
+            "state": state(&placement, broker),
+            "leaders": count.leaders,
+            "replicas": count.replicas,
+            "out_of_sync": count.out_of_sync,
+            "log_dirs": dirs.get(&node).into_iter().flatten().map(log_dir_value).collect::<Value>(),
+        })
+    };
+    Ok(json!({
+        "cluster_id": placement.cluster_id,
+        "topics": placement.topics.len(),
+        "partitions": partitions().count(),
+        "brokers": placement.brokers.iter().map(broker).collect::<Value>(),
+    }))
+}
+
+#[derive(Clone, Copy, Default)]
+struct ReplicaCounts {
+    leaders: usize,
+    replicas: usize,
+    out_of_sync: usize,
+}
+
+/// The bytes and records per second of the whole cluster, oldest first.
+pub async fn throughput(admin: &Admin, cluster: &Metadata, notes: &mut Notes) -> Result<Vec<ThroughputSample>> {
+    let histories = from_each(cluster, notes, |node| admin.throughput_history(node)).await?;
+    // A sample that only some brokers have taken yet would show as a drop.
+    let newest_ms = histories.values().filter_map(|samples| Some(samples.last()?.time_ms)).min();
+    let mut sums: BTreeMap<i64, ThroughputSample> = BTreeMap::new();
+    for sample in histories.values().flatten().filter(|sample| Some(sample.time_ms) <= newest_ms) {
+        let sum = sums.entry(sample.time_ms).or_default();
+        sum.time_ms = sample.time_ms;
+        sum.bytes_in += sample.bytes_in;
+        sum.bytes_out += sample.bytes_out;
+        sum.records_in += sample.records_in;
+    }
+    Ok(sums.into_values().collect())
+}
+
+#[derive(Default, Serialize)]
+pub struct Usage {
+    size_bytes: u64,
+    bytes_in: u64,
+    bytes_out: u64,
+}
+
+pub async fn topic_usage(admin: &Admin, cluster: &Metadata, notes: &mut Notes) -> Result<BTreeMap<String, Usage>> {
+    let request = |node| async move { Ok((admin.log_dirs(node).await?, admin.traffic(node).await?)) };
+    let mut topics: BTreeMap<String, Usage> = BTreeMap::new();
+    for (dirs, traffic) in from_each(cluster, notes, request).await?.into_values() {
+        for (tp, size_bytes) in dirs.iter().flat_map(|dir| &dir.partitions) {
+            topics.entry(tp.topic.to_string()).or_default().size_bytes += size_bytes;
+        }
+        for partition in traffic.partitions {
+            let usage = topics.entry(partition.topic).or_default();
+            usage.bytes_in += partition.bytes_in;
+            usage.bytes_out += partition.bytes_out;
+        }
+    }
+    Ok(topics)
+}
+
+pub async fn group_lags(admin: &Admin, cluster: &Metadata, notes: &mut Notes) -> Result<BTreeMap<String, GroupLag>> {
+    let reports = from_each(cluster, notes, |node| admin.group_lags(node)).await?;
+    if admin.topics().await?.values().flat_map(|topic| &topic.partitions).any(|partition| partition.leader.is_none()) {
+        notes.push("some partitions have no leader and are not counted in the lag".to_owned());
+    }
+    let mut groups: BTreeMap<String, GroupLag> = BTreeMap::new();
+    for (group, lag) in reports.into_values().flatten() {
+        groups.entry(group).or_default().merge(lag);
+    }
+    Ok(groups)
+}
+
+#[derive(Serialize)]
+pub struct LagSample {
+    time_ms: i64,
+    #[serde(flatten)]
+    lag: GroupLag,
+}
+
+pub async fn lag_history(admin: &Admin, cluster: &Metadata, group: &str, notes: &mut Notes) -> Result<Vec<LagSample>> {
+    let histories = from_each(cluster, notes, |node| admin.lag_history(node, group)).await?;
+    // A time that one broker lacks is left out: the sum would be too low.
+    let sample = |time_ms: &i64| {
+        let mut lag = GroupLag::default();
+        for history in histories.values() {
+            lag.merge(*history.get(time_ms)?);
+        }
+        Some(LagSample { time_ms: *time_ms, lag })
+    };
+    Ok(histories.values().take(1).flat_map(BTreeMap::keys).filter_map(sample).collect())
+}
+
+/// # Errors
+/// A broker denies the request.
+async fn from_each<T, F: Future<Output = Result<T>>>(
+    cluster: &Metadata,
+    notes: &mut Notes,
+    request: impl Fn(NodeId) -> F,
+) -> Result<BTreeMap<NodeId, T>> {
+    let requests = cluster.brokers.keys().map(|node| tokio::time::timeout(BROKER_TIMEOUT, request(*node)));
+    let mut reports = BTreeMap::new();
+    for (node, response) in cluster.brokers.keys().zip(join_all(requests).await) {
+        let cause = match response {
+            Ok(Ok(report)) => {
+                reports.insert(*node, report);
+                continue;
+            }
+            Ok(Err(error)) if error.is_retriable() => error.to_string(),
+            Ok(Err(error)) if error.code().is_some_and(is_denial) => return Err(error),
+            Ok(Err(error)) => Failure::from(error).message().to_owned(),
+            Err(_) => "it does not respond".to_owned(),
+        };
+        notes.push(format!("the figures of broker {node} are missing: {cause}"));
+    }
+    Ok(reports)
+}
+
+const BROKER_TIMEOUT: Duration = Duration::from_secs(5);

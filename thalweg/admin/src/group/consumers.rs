@@ -1,0 +1,96 @@
+//! The groups that read a topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use serde_json::{Value, json};
+use thalweg_client::admin::{GroupKind, GroupListing, GroupMember};
+use thalweg_client::{Client, ErrorCode};
+use tokio::time::{Instant, timeout_at};
+
+use super::lag::Leaderless;
+use super::listing_json;
+use super::progress::Progress;
+use crate::Notes;
+use crate::failure::Failure;
+
+/// A group with an offset in the topic, or with a member that subscribes to it. The figures cover only that topic.
+pub struct TopicConsumer {
+    pub group: GroupListing,
+    pub member_count: usize,
+    /// `None` without an offset.
+    pub lag: Option<i64>,
+    pub time_lag_ms: Option<i64>,
+}
+
+impl TopicConsumer {
+    pub fn to_json(&self) -> Value {
+        let mut value = listing_json(&self.group);
+        value["members"] = json!(self.member_count);
+        value["lag"] = json!(self.lag);
+        value["time_lag_ms"] = json!(self.time_lag_ms);
+        value
+    }
+}
+
+/// Sorted by id. Kafka's protocol has no index by topic, so this asks about each group, for at most `time_max`.
+pub async fn of_topic(
+    client: &Client,
+    topic: &str,
+    time_max: Duration,
+    notes: &mut Notes,
+) -> Result<Vec<TopicConsumer>, Failure> {
+    let deadline = Instant::now() + time_max;
+    client.admin().topic(topic).await?;
+    let groups = client.admin().groups().await?;
+    let (mut left_count, mut found, mut all_notes) = (groups.len(), BTreeMap::new(), BTreeSet::new());
+    let examinations = futures_util::stream::iter(groups).map(|group| examine(client, topic, group));
+    let mut results = examinations.buffer_unordered(GROUPS_AT_ONCE);
+    while let Ok(Some(result)) = timeout_at(deadline, results.next()).await {
+        left_count -= 1;
+        match result {
+            Ok(None) => {}
+            Ok(Some((consumer, notes))) => {
+                all_notes.extend(notes);
+                found.insert(consumer.group.group_id.clone(), consumer);
+            }
+            Err(failure) if failure.error_code() == Some(ErrorCode::GroupIdNotFound) => {}
+            // Describe on the cluster lists groups that the user may not describe.
+            Err(failure) if failure.error_code() == Some(ErrorCode::GroupAuthorizationFailed) => {
+                all_notes.insert("groups that you may not describe are left out".to_owned());
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    notes.extend(all_notes);
+    if left_count > 0 {
+        notes.push(format!("{left_count} group(s) were not examined within {} s", time_max.as_secs()));
+    }
+    Ok(found.into_values().collect())
+}
+
+async fn examine(client: &Client, topic: &str, group: GroupListing) -> Result<Option<(TopicConsumer, Notes)>, Failure> {
+    let (admin, mut notes) = (client.admin(), Notes::new());
+    let kind = if group.kind == GroupKind::Share.name() { GroupKind::Share } else { GroupKind::Consumer };
+    let mut progress = Progress::stored(&admin, &group.group_id, kind).await?;
+    progress.retain_topic(topic);
+    let members = match group.state.as_str() {
+        "Empty" => Vec::new(),
+        _ => admin.describe_group(&group.group_id).await?.members,
+    };
+    let reads_topic = |member: &&GroupMember| {
+        member.subscription.iter().flatten().any(|name| name == topic)
+            || member.assignment.iter().flatten().any(|(name, _)| name == topic)
+    };
+    let member_count = members.iter().filter(reads_topic).count();
+    if member_count == 0 && progress.committed.is_empty() {
+        return Ok(None);
+    }
+    progress.read_logs(client, BTreeSet::new(), Leaderless::Skip(&mut notes)).await?;
+    let lag = progress.lags.values().filter_map(|lag| lag.records).reduce(i64::saturating_add);
+    let time_lag_ms = progress.lags.values().filter_map(|lag| lag.ms).max();
+    Ok(Some((TopicConsumer { group, member_count, lag, time_lag_ms }, notes)))
+}
+
+const GROUPS_AT_ONCE: usize = 8;

@@ -1,0 +1,220 @@
+//! How far a group is behind: in records, in time, and how long until it has caught up.
+//!
+//! Time lag: how long ago the first record that the group has not read was written, by that record's timestamp and this
+//! machine's clock. It is 0 where everything is read.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use thalweg_client::admin::Admin;
+use thalweg_client::{Client, ClientError, Consumer, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, StartAt};
+use thalweg_common::time;
+use thalweg_model::{ErrorCode, Offset, Timestamp, TopicPartition};
+
+use crate::Notes;
+use crate::failure::Failure;
+
+/// What is known of one partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Lag {
+    /// `None`: the group has stored no offset, or the partition is gone.
+    pub records: Option<i64>,
+    /// `None`: as above, or the record could not be read.
+    pub ms: Option<i64>,
+    /// Exclusive; `None` if the partition is gone.
+    pub end: Option<Offset>,
+    /// Written within the last [`RATE_WINDOW_MS`].
+    pub recent_count: i64,
+}
+
+/// How to measure while some partitions have no leader.
+pub enum Leaderless<'a> {
+    /// Waits for leaders or fails, so that a script never gets a total that is too low.
+    Wait,
+    /// Leaves them out with a note, so that the console can show a group during an outage.
+    Skip(&'a mut Notes),
+}
+
+/// The lag of each partition of `partitions`, of which `committed` has stored offsets.
+///
+/// # Errors
+/// A cluster that does not answer; topics that are gone are no error.
+pub async fn measure(
+    client: &Client,
+    partitions: &BTreeSet<TopicPartition>,
+    committed: &BTreeMap<TopicPartition, Offset>,
+    leaderless: Leaderless<'_>,
+) -> Result<BTreeMap<TopicPartition, Lag>, Failure> {
+    let now = time::now();
+    let mut present = existing(&client.admin(), partitions).await?;
+    if let Leaderless::Skip(notes) = leaderless {
+        let (metadata, count) = (client.metadata(), present.len());
+        present.retain(|tp| {
+            metadata.topic(tp.topic.as_str()).and_then(|topic| topic.partition(tp.partition.0)?.leader).is_some()
+        });
+        if present.len() < count {
+            notes.push(format!("{} partition(s) have no leader and are not counted in the lag", count - present.len()));
+        }
+    }
+    let ask = |spec| present.iter().map(|tp| (tp.clone(), spec)).collect::<BTreeMap<_, _>>();
+    let starts = client.list_offsets(&ask(OffsetSpec::Earliest), Isolation::ReadUncommitted).await?;
+    let ends = client.list_offsets(&ask(OffsetSpec::Latest), Isolation::ReadUncommitted).await?;
+    let since = ask(OffsetSpec::AtTime(Timestamp(now.0 - RATE_WINDOW_MS)));
+    let recent = client.list_offsets(&since, Isolation::ReadUncommitted).await?;
+    let mut lags = BTreeMap::new();
+    let mut unread = BTreeMap::new();
+    for tp in partitions {
+        let mut lag = Lag { end: ends.get(tp).map(|listed| listed.offset), ..Lag::default() };
+        if let (Some(start), Some(end), Some(offset)) = (starts.get(tp), lag.end, committed.get(tp)) {
+            let records = offset.lag_in(start.offset..end);
+            lag.records = Some(records);
+            if records == 0 {
+                lag.ms = Some(0);
+            } else {
+                unread.insert(tp.clone(), start.offset.max(*offset));
+            }
+        }
+        if let (Some(end), Some(first)) = (lag.end, recent.get(tp).filter(|first| first.offset >= Offset::ZERO)) {
+            lag.recent_count = end.since(first.offset).max(0);
+        }
+        lags.insert(tp.clone(), lag);
+    }
+    for (tp, written) in record_times(client, unread).await? {
+        if let Some(lag) = lags.get_mut(&tp) {
+            lag.ms = Some(written.map_or(0, |written| now.ms_since(written).max(0)));
+            if written.is_none() {
+                lag.records = Some(0);
+            }
+        }
+    }
+    Ok(lags)
+}
+
+/// When the first record at or behind each offset was written; partitions where none came in time are left out.
+/// `None`: only transaction markers or batches emptied by compaction are left to read.
+async fn record_times(
+    client: &Client,
+    mut wanted: BTreeMap<TopicPartition, Offset>,
+) -> Result<BTreeMap<TopicPartition, Option<Timestamp>>, Failure> {
+    let config = ConsumerConfig {
+        // One batch a partition is all that is needed.
+        partition_bytes_max: 1,
+        // The oldest unread record may have been deleted: the one after it counts.
+        offset_reset: OffsetReset::Earliest,
+        fetch_wait: Duration::ZERO,
+        auto_commit: None,
+        ..ConsumerConfig::default()
+    };
+    let mut consumer = Consumer::new(client, config)?;
+    let mut found = BTreeMap::new();
+    let deadline = Instant::now() + READ_WAIT;
+    while !wanted.is_empty() && Instant::now() < deadline {
+        consumer.assign(wanted.iter().map(|(tp, offset)| (tp.clone(), StartAt::Offset(*offset))))?;
+        let polled = match consumer.poll(deadline.saturating_duration_since(Instant::now())).await {
+            // The lag in records needs only Describe on the topic.
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => return Ok(BTreeMap::new()),
+            polled => polled?,
+        };
+        let Some(mut set) = polled else { break };
+        let tp = set.tp.clone();
+        let record = set.next().transpose()?;
+        if record.is_some() || set.next_offset >= set.high_watermark {
+            wanted.remove(&tp);
+            found.insert(tp, record.map(|record| record.timestamp));
+        } else {
+            wanted.insert(tp, set.next_offset);
+        }
+    }
+    Ok(found)
+}
+
+/// Those whose topic is there and has so many partitions.
+async fn existing(admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> Result<BTreeSet<TopicPartition>, Failure> {
+    let mut counts: BTreeMap<&str, i32> = BTreeMap::new();
+    for tp in partitions {
+        let topic = tp.topic.as_str();
+        if counts.contains_key(topic) {
+            continue;
+        }
+        let count = match admin.topic(topic).await {
+            Ok(info) => info.partition_count(),
+            Err(ClientError::UnknownTopic { .. }) => 0,
+            Err(ClientError::Broker { code: ErrorCode::TopicAuthorizationFailed, .. }) => 0,
+            Err(error) => return Err(error.into()),
+        };
+        counts.insert(topic, count);
+    }
+    let is_there = |tp: &&TopicPartition| counts.get(tp.topic.as_str()).is_some_and(|count| tp.partition.0 < *count);
+    Ok(partitions.iter().filter(is_there).cloned().collect())
+}
+
+/// How long until everything is read, in ms: `lag` records, read at one rate while others come at another, both in
+/// records per second. `None` if it never ends so.
+pub fn drain_ms(lag: i64, read_rate: f64, write_rate: f64) -> Option<i64> {
+    if lag == 0 {
+        return Some(0);
+    }
+    let gain = read_rate - write_rate;
+    (gain > 0.0).then(|| (lag as f64 / gain * 1_000.0) as i64)
+}
+
+/// The commits of a group within the last [`RATE_WINDOW_MS`].
+#[derive(Clone, Copy, Debug)]
+pub struct Commits {
+    pub records_per_s: f64,
+    /// Of the newest commit.
+    pub age_ms: i64,
+}
+
+/// Whether a running group is behind only by what it has read since its last commit. Such a lag never reaches 0 while
+/// records arrive, and the two rates are equal.
+pub fn is_keeping_up<'a>(lags: impl IntoIterator<Item = &'a Lag>, commits: Option<Commits>) -> bool {
+    let allowed_ms = KEEPING_UP_MS + commits.map_or(0, |commits| commits.age_ms.min(COMMIT_INTERVAL_MS_MAX));
+    let (mut oldest_ms, mut undated_count) = (0, 0);
+    for lag in lags {
+        match lag.ms {
+            Some(ms @ 1..) => oldest_ms = ms.max(oldest_ms),
+            // The record cannot be read, or its timestamp lies in the future.
+            _ => undated_count += lag.records.unwrap_or(0),
+        }
+    }
+    let records_per_s = commits.map_or(0.0, |commits| commits.records_per_s);
+    oldest_ms <= allowed_ms && undated_count as f64 <= records_per_s * allowed_ms as f64 / 1_000.0
+}
+
+/// Twice the default `auto.commit.interval.ms`.
+const KEEPING_UP_MS: i64 = 10_000;
+/// The default `commit.interval.ms` of Kafka Streams.
+const COMMIT_INTERVAL_MS_MAX: i64 = 30_000;
+/// Over this the rate of writing is taken.
+pub const RATE_WINDOW_MS: i64 = 60_000;
+/// Reading one batch of each partition takes this at most.
+const READ_WAIT: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_reads_no_faster_than_others_write_never_catches_up() {
+        assert_eq!(drain_ms(0, 0.0, 5.0), Some(0));
+        assert_eq!(drain_ms(100, 30.0, 10.0), Some(5_000));
+        assert_eq!(drain_ms(100, 10.0, 10.0), None);
+    }
+
+    #[test]
+    fn a_group_keeps_up_while_its_lag_is_as_young_as_its_last_commit() {
+        let keeps_up = |records, ms, age_ms: Option<i64>| {
+            let commits = age_ms.map(|age_ms| Commits { records_per_s: 100.0, age_ms });
+            is_keeping_up(&[Lag::default(), Lag { records: Some(records), ms, ..Lag::default() }], commits)
+        };
+        assert!(keeps_up(200, Some(2_000), Some(1_000)) && keeps_up(200, Some(2_000), None));
+        assert!(keeps_up(2_900, Some(29_000), Some(28_000)), "commits every 30 s");
+        assert!(!keeps_up(2_900, Some(29_000), Some(1_000)), "commits, but is behind");
+        assert!(!keeps_up(5_500, Some(55_000), Some(55_000)), "has stopped committing");
+        for undated in [None, Some(0)] {
+            assert!(keeps_up(200, undated, Some(1_000)));
+            assert!(!keeps_up(1_000_000, undated, Some(1_000)) && !keeps_up(200, undated, None));
+        }
+    }
+}

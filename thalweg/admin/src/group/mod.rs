@@ -1,0 +1,47 @@
+//! Classic, consumer, share and streams groups.
+
+pub mod consumers;
+pub mod describe;
+pub mod explain;
+pub mod history;
+pub mod intent;
+pub mod lag;
+pub mod problems;
+pub mod progress;
+pub mod queues;
+pub mod seek;
+
+use serde_json::{Value, json};
+use thalweg_client::admin::{Admin, GroupListing};
+use thalweg_client::{ClientError, ErrorCode};
+use thalweg_common::text::{last_argument, shell_word};
+
+use crate::Notes;
+use crate::failure::Failure;
+
+pub fn listing_json(group: &GroupListing) -> Value {
+    json!({
+        "group": group.group_id,
+        "state": group.state,
+        "type": group.kind,
+        "protocol_type": group.protocol_type,
+        "coordinator": group.coordinator.0,
+    })
+}
+
+pub async fn delete(admin: &Admin, group: &str, may_be_missing: bool) -> Result<Notes, Failure> {
+    let name = shell_word(group);
+    let note = match admin.delete_group(group).await {
+        Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) if may_be_missing => {
+            format!("group {name} does not exist")
+        }
+        Err(ClientError::Broker { code: ErrorCode::NonEmptyGroup, .. }) => {
+            return Err(Failure::failed(format!(
+                "group {name} has members; stop them first, `thalweg group describe {}` shows them",
+                last_argument(group)
+            )));
+        }
+        result => result.map(|()| format!("deleted group {name}"))?,
+    };
+    Ok(vec![note])
+}

@@ -1,0 +1,163 @@
+//! Finds share groups that cannot finish their records.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use serde::Serialize;
+use thalweg_client::ErrorCode;
+use thalweg_client::admin::{Admin, GroupKind, GroupListing, QueueReport};
+use thalweg_common::format::grouped;
+use thalweg_common::text::{last_argument, printable, shell_word};
+use thalweg_common::time;
+use tokio::time::timeout;
+
+use crate::commands::Commands;
+
+#[derive(Debug, Serialize)]
+pub struct QueueProblem {
+    /// Empty if the groups cannot be listed.
+    pub group: String,
+    /// A partition delivers no new records. Any other problem is a warning.
+    pub is_stopped: bool,
+    pub problem: String,
+    pub remedy: String,
+}
+
+/// Examines the share groups that the user may describe, or only the one named.
+pub async fn queue_problems(admin: &Admin, only: Option<&str>, commands: &Commands) -> Vec<QueueProblem> {
+    let unknown = |group: &str, problem: String| QueueProblem {
+        group: group.to_owned(),
+        is_stopped: false,
+        problem: printable(&problem),
+        remedy: format!("run {}", commands.line("cluster health")),
+    };
+    let mut groups = match in_time(admin.groups()).await {
+        Ok(groups) => groups,
+        Err(cause) => return vec![unknown("", format!("share groups cannot be listed: {cause}"))],
+    };
+    groups.retain(|group| group.kind == GroupKind::Share.name() && only.is_none_or(|id| id == group.group_id));
+    let examine = |group: GroupListing| async move {
+        let reports = in_time(admin.share_queues(&group.group_id)).await;
+        (group, reports)
+    };
+    let (mut examined, mut problems) = (stream::iter(groups).map(examine).buffered(CALLS_MAX), Vec::new());
+    while let Some((group, reports)) = examined.next().await {
+        match reports {
+            Ok(reports) => problems.extend(of_group(&group, &reports, commands)),
+            // Each further group would wait as long.
+            Err(cause) => {
+                let id = &group.group_id;
+                problems.push(unknown(id, format!("share groups from {} on cannot be read: {cause}", shell_word(id))));
+                break;
+            }
+        }
+    }
+    problems
+}
+
+/// Apache Kafka, and a group that was deleted meanwhile or is hidden, give an empty list.
+async fn in_time<T>(call: impl Future<Output = thalweg_client::Result<Vec<T>>>) -> Result<Vec<T>, String> {
+    match timeout(CALL_TIMEOUT, call).await.map_err(|_| format!("no response within {} s", CALL_TIMEOUT.as_secs()))? {
+        Err(thalweg_client::ClientError::UnsupportedApi { .. }) => Ok(Vec::new()),
+        Err(error)
+            if matches!(error.code(), Some(ErrorCode::GroupIdNotFound | ErrorCode::GroupAuthorizationFailed)) =>
+        {
+            Ok(Vec::new())
+        }
+        result => result.map_err(|error| error.to_string()),
+    }
+}
+
+fn of_group(group: &GroupListing, reports: &[QueueReport], commands: &Commands) -> Vec<QueueProblem> {
+    let (id, mut problems) = (&group.group_id, Vec::new());
+    let mut add = |is_stopped, problem: String, remedy| {
+        let problem = format!("share group {} {problem}", shell_word(id));
+        problems.push(QueueProblem { group: id.clone(), is_stopped, problem, remedy });
+    };
+    let command = |words: &str| commands.line(&format!("group {words} {}", last_argument(id)));
+    let select = |is_affected: fn(&QueueReport) -> bool| Vec::from_iter(reports.iter().filter(|one| is_affected(one)));
+
+    // Without a waiting count, the error is that the leader did not respond.
+    let failing = select(|one| one.dead_letter_pending_count > 0 && one.waiting_count.is_some() && one.error.is_some());
+    let stopped = select(|one| one.is_stopped);
+    if let Some(cause) = stopped.iter().chain(&failing).find_map(|one| one.error.as_deref()) {
+        let count = grouped(failing.iter().map(|one| one.dead_letter_pending_count).sum());
+        let effect = match stopped.is_empty() {
+            true => format!("will stop in {}", places(&failing)),
+            false => format!("has stopped in {}", places(&stopped)),
+        };
+        let discard = command("alter --unset errors.deadletterqueue.topic.name");
+        add(
+            !stopped.is_empty(),
+            format!("{effect} with {count} dead letter(s) pending: {}", printable(cause)),
+            format!("fix the dead-letter topic, or discard the pending letters with {discard}"),
+        );
+    }
+
+    let deleted = select(|one| one.deleted_age_ms.is_some_and(|age_ms| age_ms < DELETION_SHOWN_MS));
+    if let Some(age_ms) = deleted.iter().filter_map(|one| one.deleted_age_ms).min() {
+        let count = grouped(deleted.iter().map(|one| one.deleted_count).sum());
+        let (places, age) = (places(&deleted), time::span(age_ms));
+        add(
+            false,
+            format!("lost {count} record(s) of {places} unprocessed to retention or a trim, last noticed {age} ago"),
+            format!("raise the topic's retention.ms and retention.bytes, or add workers; see {}", command("describe")),
+        );
+    }
+
+    let waiting = select(|one| one.waiting_count.is_some_and(|count| count > 0));
+    if group.state == "Empty" && !waiting.is_empty() {
+        let count = grouped(waiting.iter().filter_map(|one| one.waiting_count).sum());
+        add(
+            false,
+            format!("has no worker, and {count} record(s) wait in {}", places(&waiting)),
+            format!("start a worker, or remove an unused group with {}", command("delete")),
+        );
+    }
+    problems
+}
+
+fn places(reports: &[&QueueReport]) -> String {
+    let shown = reports.iter().take(PLACES_MAX).map(|one| format!("{}-{}", printable(&one.topic), one.partition));
+    let more = (reports.len() > PLACES_MAX).then(|| format!("and {} more", reports.len() - PLACES_MAX));
+    Vec::from_iter(shown.chain(more)).join(", ")
+}
+
+const CALLS_MAX: usize = 8;
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const DELETION_SHOWN_MS: i64 = 24 * 3_600_000;
+const PLACES_MAX: usize = 3;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+    use thalweg_model::NodeId;
+
+    use super::*;
+
+    fn problems(state: &str, report: Value) -> Vec<(bool, String)> {
+        let (group_id, protocol_type, state, kind) = ("g".into(), String::new(), state.into(), String::new());
+        let group = GroupListing { group_id, protocol_type, state, kind, coordinator: NodeId(1) };
+        let found = of_group(&group, &[serde_json::from_value(report).unwrap()], &Commands::default());
+        found.into_iter().map(|one| (one.is_stopped, one.problem)).collect()
+    }
+
+    #[test]
+    fn a_backlog_letters_in_transit_and_an_old_deletion_are_no_problem() {
+        for report in [
+            json!({"waiting_count": 9, "dead_letter_pending_count": 5}),
+            json!({"dead_letter_pending_count": 5, "error": "the partition has no leader"}),
+            json!({"deleted_count": 5, "deleted_age_ms": DELETION_SHOWN_MS}),
+        ] {
+            assert_eq!(problems("Stable", report), []);
+        }
+        assert_eq!(problems("Empty", json!({"waiting_count": 0})), []);
+    }
+
+    #[test]
+    fn failing_dead_letters_warn_before_the_partition_stops() {
+        let report = json!({"topic": "t", "waiting_count": 0, "dead_letter_pending_count": 5, "error": "x\n"});
+        let expected = r"share group g will stop in t-0 with 5 dead letter(s) pending: x\n";
+        assert_eq!(problems("Stable", report), [(false, expected.to_owned())]);
+    }
+}

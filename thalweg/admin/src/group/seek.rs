@@ -1,0 +1,171 @@
+//! Moves a group's committed offsets, also while it has members.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use thalweg_client::admin::{Admin, GroupDescription, GroupKind};
+use thalweg_client::consumer::CommittedOffset;
+use thalweg_client::{Client, ClientError, Isolation};
+use thalweg_common::text::{last_argument, printable, shell_word};
+use thalweg_common::time;
+use thalweg_model::{ErrorCode, Offset, TopicPartition};
+
+use super::history::GroupHistory;
+use super::intent::Intent;
+use super::progress::Progress;
+use crate::Notes;
+use crate::commands::Commands;
+use crate::failure::Failure;
+use crate::position::{LogOffsets, Position};
+use crate::selection::{Selection, existing};
+
+pub struct Seek {
+    pub group: String,
+    pub to: Position,
+    /// Empty for every partition with a committed offset.
+    pub topics: Vec<Selection>,
+    pub dry_run: bool,
+    /// Fences the members instead of refusing a group that has some.
+    pub live: bool,
+    /// A new group is a share group.
+    pub share: bool,
+}
+
+pub type Moves = BTreeMap<TopicPartition, Move>;
+
+/// One partition's move.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Move {
+    pub from: Option<Offset>,
+    pub to: Offset,
+}
+
+impl Seek {
+    pub async fn run(&self, client: &Client, commands: &Commands, notes: &mut Notes) -> Result<Moves, Failure> {
+        let admin = client.admin();
+        let group = match admin.group_details(&self.group).await {
+            Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, .. }) if !self.topics.is_empty() => None,
+            result => Some(result?),
+        };
+        let kind = match &group {
+            Some(group) => group.kind,
+            None => self.kind_of_new_group(&admin, notes).await?,
+        };
+        let type_name = group.as_ref().map_or(kind.name(), |group| group.type_name());
+        let can_fence = kind != GroupKind::Share && group.as_ref().is_none_or(|group| group.streams.is_none());
+        if self.share && kind != GroupKind::Share {
+            let delete = commands.line(&format!("group delete {}", last_argument(&self.group)));
+            return Err(Failure::failed(format!(
+                "group {} is a {} group; leave out --share, use another id, or remove it with {delete}",
+                shell_word(&self.group),
+                type_name
+            )));
+        }
+        let group = group.map(|group| group.description);
+        let member_count = group.as_ref().map_or(0, |group| group.members.len());
+        if !can_fence && member_count > 0 && !self.dry_run {
+            return Err(Failure::failed(format!(
+                "{type_name} group {} has {member_count} member(s); stop them first (--live does not apply to {type_name} groups)",
+                shell_word(&self.group)
+            )));
+        }
+        if let Some(group) = group.as_ref().filter(|_| member_count > 0 && !self.live && !self.dry_run) {
+            return Err(refuse(group));
+        }
+        let committed = match group {
+            Some(_) => Progress::stored(&admin, &self.group, kind).await?.committed,
+            None => BTreeMap::new(),
+        };
+        let moves = self.plan(client, &admin, &committed, notes).await?;
+        if !self.dry_run {
+            let offsets = moves.iter().map(|(tp, step)| (tp.clone(), step.to)).collect();
+            if kind == GroupKind::Share {
+                admin.set_share_offsets(&self.group, &offsets).await?;
+            } else if member_count > 0 {
+                let fenced = admin.commit_group_offsets_live(&self.group, &offsets).await?;
+                notes.push(format!("fenced {fenced} member(s); they rejoin and resume from the new offsets"));
+            } else {
+                let had_members = group.is_some_and(|group| !group.protocol_type.is_empty());
+                let history = GroupHistory { had_members, offsets: &committed };
+                let offsets = moves.iter().map(|(tp, step)| (tp, step.to, history.metadata_after_seek(tp)));
+                admin.commit_group_offsets_with(&self.group, offsets).await?;
+            }
+        }
+        Ok(moves)
+    }
+
+    async fn kind_of_new_group(&self, admin: &Admin, notes: &mut Notes) -> Result<GroupKind, Failure> {
+        let name = shell_word(&self.group);
+        let intent = if self.share { Intent::default() } else { Intent::read(admin, &self.group).await? };
+        if let Intent { share_key: Some(share), consumer_key: Some(consumer) } = &intent {
+            return Err(Failure::failed(format!(
+                "group {name} is new and has both {share} and {consumer}; add --share, or unset the share group keys"
+            )));
+        }
+        if self.share || intent.share_key.is_some() {
+            notes.push(format!("group {name} is new: a share group"));
+            return Ok(GroupKind::Share);
+        }
+        notes.push(format!("group {name} is new: a group for consumers (a queue needs --share)"));
+        Ok(GroupKind::Classic)
+    }
+
+    async fn plan(
+        &self,
+        client: &Client,
+        admin: &Admin,
+        committed: &BTreeMap<TopicPartition, CommittedOffset>,
+        notes: &mut Notes,
+    ) -> Result<Moves, Failure> {
+        let partitions: BTreeSet<TopicPartition> = match self.topics.as_slice() {
+            [] => committed.keys().cloned().collect(),
+            topics => existing(admin, topics).await?,
+        };
+        if partitions.is_empty() {
+            let message =
+                format!("group {} has no stored offsets; select a topic with --topic", shell_word(&self.group));
+            return Err(Failure::not_found(message));
+        }
+        let logs = LogOffsets::ask(client, &partitions, self.to, Isolation::ReadUncommitted).await?;
+        let mut moves = BTreeMap::new();
+        for tp in partitions {
+            let from = committed.get(&tp).map(|committed| committed.offset);
+            match logs.beyond_end(&tp, from, time::now()) {
+                Some(beyond) if beyond.time_meant.is_some() => return Err(beyond.refusal("--to")),
+                Some(beyond) => notes.push(format!("warning: {}; using the end", beyond.problem)),
+                None => {}
+            }
+            let to = logs
+                .resolve(&tp, from)
+                .ok_or_else(|| Failure::failed(format!("{tp} has no stored offset to count from; use --to OFFSET")))?;
+            moves.insert(tp, Move { from, to });
+        }
+        Ok(moves)
+    }
+}
+
+fn refuse(group: &GroupDescription) -> Failure {
+    let clients: BTreeSet<&str> = group.members.iter().map(|member| member.client_id.as_str()).collect();
+    let clients: Vec<&str> = clients.into_iter().take(5).collect();
+    Failure::failed(format!(
+        "group {} has {} member(s) ({}) that would overwrite the new offsets; stop them, or use --live",
+        shell_word(&group.group_id),
+        group.members.len(),
+        printable(&clients.join(", "))
+    ))
+}
+
+pub fn to_json(moves: &Moves) -> Value {
+    let entry = |(tp, step): (&TopicPartition, &Move)| {
+        json!({
+            "topic": tp.topic.as_str(),
+            "partition": tp.partition.0,
+            "from": step.from.map(|from| from.0),
+            "to": step.to.0,
+            "delta": step.from.map(|from| step.to.since(from)),
+        })
+    };
+    moves.iter().map(entry).collect()
+}
+
+pub const DRY_RUN_NOTE: &str = "nothing was changed: --dry-run";

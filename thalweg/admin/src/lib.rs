@@ -1,0 +1,26 @@
+//! Operations on a cluster for the command line and the console: typed input, typed reports, no printing.
+#![doc(hidden)]
+
+pub mod acl;
+pub mod broker;
+pub mod bundle;
+pub mod commands;
+pub mod configs;
+pub mod doctor;
+pub mod failure;
+pub mod figures;
+pub mod group;
+pub mod health;
+pub mod link;
+pub mod position;
+pub mod quota;
+pub mod rebalance;
+pub mod restore;
+pub mod selection;
+pub mod topic;
+pub mod traffic;
+pub mod txn;
+pub mod user;
+
+/// Messages for people that accompany a result. An operation that fails keeps those that it has added.
+pub type Notes = Vec<String>;

@@ -1,0 +1,57 @@
+//! Cluster links: orders, and the status that the brokers' reports add up to.
+
+pub mod losses;
+pub mod problems;
+pub mod status;
+#[cfg(test)]
+mod tests;
+
+use futures_util::future::join_all;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use thalweg_client::{Client, ClientError};
+use thalweg_common::text::printable;
+use thalweg_model::{ErrorCode, NodeId};
+use thalweg_wire::link::{LinkLogin, LinkOrder, LinkSummary};
+
+use crate::failure::{Failure, is_denial};
+
+pub async fn order<T: DeserializeOwned>(client: &Client, order: &LinkOrder) -> Result<T, Failure> {
+    client.admin().order_link(None, order).await.map_err(refusal)
+}
+
+/// Gives every live broker the login that the link was just created or updated with.
+pub async fn distribute_login(client: &Client, link: &LinkSummary, login: Option<LinkLogin>) -> Result<(), Failure> {
+    let Some(login) = login.filter(|_| link.has_login) else { return Ok(()) };
+    let order = LinkOrder::StoreLogin { link_id: link.id.clone(), login_version: link.login_version, login };
+    let (admin, brokers) = (client.admin(), client.fetch_brokers().await?.brokers);
+    let store = async |id: NodeId| {
+        let error = admin.order_link::<IgnoredAny>(Some(id), &order).await.err()?;
+        Some(format!("broker {id}: {}", refusal(error).message()))
+    };
+    let errors: Vec<String> = join_all(brokers.keys().map(|id| store(*id))).await.into_iter().flatten().collect();
+    if errors.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::failed(format!(
+        "link {0} is stored, but some brokers lack its login ({1}); run `thalweg link update {0} --command-config FILE`",
+        link.name,
+        errors.join("; ")
+    )))
+}
+
+/// The standard texts of the error codes would hide the broker's reason.
+fn refusal(error: ClientError) -> Failure {
+    match &error {
+        ClientError::Broker { code, detail: Some(detail), .. } if !is_denial(*code) => match code {
+            ErrorCode::ResourceNotFound | ErrorCode::UnknownTopicOrPartition => Failure::not_found(printable(detail)),
+            // Earlier releases name the kind of request that they do not know.
+            ErrorCode::InvalidRequest if detail.contains(&format!("kind {}", thalweg_wire::link::KIND_LINK_ORDER)) => {
+                Failure::failed(
+                    "this broker is too old for links: upgrade every node, then run `thalweg cluster upgrade finalize`",
+                )
+            }
+            _ => Failure::failed(printable(detail)),
+        },
+        _ => error.into(),
+    }
+}

@@ -1,0 +1,93 @@
+//! What is wrong with a link, for `link status` and the health checks.
+
+use thalweg_common::time::span;
+
+use super::status::LinkStatus;
+use crate::commands::Commands;
+use crate::health::Fault;
+
+pub struct Problem {
+    pub fault: Fault,
+    /// Records are not copied, or were left behind. The cluster is not healthy then.
+    pub is_serious: bool,
+}
+
+pub fn problems(status: &LinkStatus, commands: &Commands) -> Vec<Problem> {
+    let name = &status.link.name;
+    let line = |verb: &str, rest: &str| commands.line(&format!("link {verb} {name}{rest}"));
+    let mut found = Vec::new();
+    let mut add = |is_serious, problem: String, remedy: String| {
+        found.push(Problem {
+            fault: Fault { problem: commands.complete(&format!("link {name} {problem}")), remedy },
+            is_serious,
+        });
+    };
+    let is_running = !status.link.is_paused && !status.is_finished();
+    if status.link.is_paused && !status.is_finished() {
+        add(false, "is paused, and the source's retention goes on".to_owned(), format!("run {}", line("resume", "")));
+    }
+    if let Some(error) = status.login_errors.first().or(status.supervisor.source_error.as_ref()) {
+        let remedy = if status.is_finished() {
+            format!("all topics are promoted; if the source was shut down, run {}", line("delete", ""))
+        } else {
+            format!(
+                "the link tries again by itself; if the source is gone for good, run {}",
+                line("promote", " --force")
+            )
+        };
+        add(is_running, format!("cannot read its source: {error}"), remedy);
+    } else if is_running {
+        let partitions =
+            || status.copied().filter(|topic| !topic.has_failed()).flat_map(|topic| topic.partitions.values());
+        let mut failing = partitions().filter_map(|partition| Some((partition, partition.error.as_ref()?)));
+        let behind = partitions().filter_map(|partition| partition.lag_ms).max().filter(|ms| *ms >= BEHIND_MS);
+        if let Some((first, error)) = failing.next() {
+            let (count, topic, index) = (failing.count() + 1, &first.topic, first.partition);
+            let remedy = "the leaders try again by themselves; they must reach every broker of the source".to_owned();
+            let is_stuck = partitions().any(|one| one.error.is_some() && one.lag_ms.is_none_or(|ms| ms >= BEHIND_MS));
+            add(is_stuck, format!("cannot fetch {count} partition(s), such as {topic}-{index}: {error}"), remedy);
+        } else if let Some(ms) = behind {
+            let remedy =
+                "a first copy takes time; if the lag grows, check the network and the source's quotas".to_owned();
+            add(false, format!("has been behind its source for {}", span(ms)), remedy);
+        }
+    }
+    // `_schemas` is also named if the patterns leave it out on purpose.
+    let is_copied = |name: &String| status.topics.binary_search_by(|topic| topic.stored.name.cmp(name)).is_ok();
+    let mut left_out = status.supervisor.warnings.iter().filter(|warning| {
+        warning.kind == "topic" && !["", "_schemas"].contains(&warning.subject.as_str()) && !is_copied(&warning.subject)
+    });
+    if let Some(first) = left_out.next().filter(|_| is_running) {
+        let problem = format!("does not copy {} matching topic(s), such as {}", left_out.count() + 1, first.subject);
+        add(false, problem, format!("{} gives the causes", line("status", "")));
+    }
+    let mut failed = status.topics.iter().filter_map(|topic| Some((&topic.stored.name, topic.failure()?)));
+    if let Some((topic, failure)) = failed.next() {
+        let remedy = format!(
+            "delete the topic here to copy it afresh, keep what it has with {}, or remove the cause and run {}",
+            line("promote", " --topics TOPIC --force"),
+            line("retry", "")
+        );
+        add(true, format!("has stopped copying {} topic(s), such as {topic}: {failure}", failed.count() + 1), remedy);
+    }
+    let was_forced = |name: &str| status.topics.iter().any(|topic| topic.stored.is_forced && topic.stored.name == name);
+    let late = &status.supervisor.late_writes;
+    if let Some(first) = late.iter().find(|write| !was_forced(&write.topic)).or(late.first()) {
+        let problem = format!(
+            "has left records of {} promoted partition(s) at the source, such as offsets {} to {} of {}-{}",
+            late.len(),
+            first.from_offset,
+            first.to_offset.saturating_sub(1),
+            first.topic,
+            first.partition
+        );
+        let remedy = format!(
+            "stop the producers that still write there, and produce these records here again if you need them; {} ends this report",
+            line("delete", "")
+        );
+        add(!was_forced(&first.topic), problem, remedy);
+    }
+    found
+}
+
+const BEHIND_MS: i64 = 60_000;

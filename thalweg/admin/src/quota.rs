@@ -1,0 +1,84 @@
+//! Client quotas. Arrays of three limits are in the order of [`QuotaKey::ALL`].
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use thalweg_client::admin::Admin;
+use thalweg_client::admin::quota::{EntityName, QuotaEntity, QuotaKey};
+
+use crate::Notes;
+use crate::commands::Commands;
+use crate::failure::Failure;
+
+pub type Limits = BTreeMap<QuotaKey, f64>;
+
+/// In the order of precedence.
+pub async fn list(admin: &Admin) -> Result<Vec<(QuotaEntity, Limits)>, Failure> {
+    Ok(admin.quotas().await?.into_iter().rev().collect())
+}
+
+pub fn to_json((entity, limits): &(QuotaEntity, Limits)) -> Value {
+    let limits = limits.iter().map(|(key, value)| match key {
+        QuotaKey::RequestPercentage => (key.name(), json!(value)),
+        QuotaKey::ProducerByteRate | QuotaKey::ConsumerByteRate => (key.name(), json!(*value as u64)),
+    });
+    limits.chain([("entity", entity.parts().collect::<Value>())]).collect()
+}
+
+/// One part of an entity, from its two flags.
+pub fn entity_name(name: Option<String>, is_default: bool) -> Option<EntityName> {
+    name.map(EntityName::Named).or(is_default.then_some(EntityName::Default))
+}
+
+/// Refuses names for which a new quota would match no client. Such quotas can still be deleted.
+pub fn check_new(entity: &QuotaEntity) -> Result<(), Failure> {
+    if entity.user.as_ref().and_then(EntityName::name).is_some_and(|user| user.starts_with("User:")) {
+        return Err(Failure::usage("--user takes the name without User:"));
+    }
+    if entity.parts().any(|(_, name)| matches!(name, Some("*" | DEFAULT))) {
+        return Err(Failure::usage("quotas have no wildcards; use --default-user or --default-client-id"));
+    }
+    Ok(())
+}
+
+/// A limit that is `None` stays as it is.
+pub async fn set(admin: &Admin, entity: &QuotaEntity, limits: [Option<f64>; 3]) -> Result<Notes, Failure> {
+    let changes: Vec<_> = QuotaKey::ALL.into_iter().zip(limits).filter(|(_, value)| value.is_some()).collect();
+    admin.alter_quota(entity, &changes).await?;
+    Ok(vec![format!("set the quota of {entity}")])
+}
+
+/// Deletes the named limits, or all if none is named.
+pub async fn delete(
+    admin: &Admin,
+    entity: &QuotaEntity,
+    is_named: [bool; 3],
+    commands: &Commands,
+) -> Result<Notes, Failure> {
+    let mut limits = admin.quotas().await?.remove(entity).unwrap_or_default();
+    let flags = QuotaKey::ALL.into_iter().zip(is_named);
+    let named: Vec<QuotaKey> = flags.filter_map(|(key, is_named)| is_named.then_some(key)).collect();
+    limits.retain(|key, _| named.is_empty() || named.contains(key));
+    if limits.is_empty() {
+        let list = commands.line("quota list");
+        return Err(Failure::not_found(format!("there is no such quota for {entity}; see {list}")));
+    }
+    admin.alter_quota(entity, &limits.keys().map(|key| (*key, None)).collect::<Vec<_>>()).await?;
+    Ok(limits.iter().map(|(key, value)| format!("deleted {}={value} of {entity}", key.name())).collect())
+}
+
+pub fn byte_rate(text: &str) -> Result<f64, &'static str> {
+    let bytes =
+        thalweg_common::values::bytes::<u64>(text.strip_suffix("/s").unwrap_or(text)).ok().map(|bytes| bytes as f64);
+    bytes
+        .filter(|bytes| QuotaKey::ProducerByteRate.check(*bytes).is_ok())
+        .ok_or("expected a size above 0, such as 10MiB")
+}
+
+pub fn percentage(text: &str) -> Result<f64, &'static str> {
+    let percent = text.strip_suffix('%').unwrap_or(text).trim().parse().ok();
+    percent.filter(|percent| QuotaKey::RequestPercentage.check(*percent).is_ok()).ok_or("expected a number above 0")
+}
+
+/// Stands for the default entity in tables.
+pub const DEFAULT: &str = "<default>";

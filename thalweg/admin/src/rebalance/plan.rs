@@ -1,0 +1,229 @@
+//! Computes a plan with its cost and risk, and starts it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use thalweg_client::admin::Admin;
+use thalweg_client::admin::placement::{Order, PlanStep};
+use thalweg_coordinator::planner::{self, Goals};
+
+use super::situation::Situation;
+use crate::Notes;
+use crate::failure::Failure;
+
+/// What apply takes. A key that is not known is an error: whoever wrote it meant something.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct PlanFile {
+    version: u32,
+    cluster_id: String,
+    pub steps: Vec<PlanStep>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    Racks,
+    Replicas,
+    Bytes,
+    Traffic,
+    Leaders,
+}
+
+impl Goal {
+    pub const ALL: [Goal; 5] = [Goal::Racks, Goal::Replicas, Goal::Bytes, Goal::Traffic, Goal::Leaders];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Goal::Racks => "racks",
+            Goal::Replicas => "replicas",
+            Goal::Bytes => "bytes",
+            Goal::Traffic => "traffic",
+            Goal::Leaders => "leaders",
+        }
+    }
+}
+
+/// Moves, and what cannot move, in words.
+pub struct Moves {
+    pub steps: Vec<PlanStep>,
+    pub stuck: Vec<String>,
+}
+
+pub fn goals(wanted: &[Goal]) -> Goals {
+    Goals {
+        racks: wanted.contains(&Goal::Racks),
+        replicas: wanted.contains(&Goal::Replicas),
+        bytes: wanted.contains(&Goal::Bytes),
+        traffic: wanted.contains(&Goal::Traffic),
+        leaders: wanted.contains(&Goal::Leaders),
+    }
+}
+
+/// The moves that bring the cluster nearest to the goals; replicas leave brokers that drain in any case.
+pub fn plan_moves(situation: &Situation, goals: Goals, grow_to: usize) -> Moves {
+    let (names, picture) = situation.picture(grow_to);
+    let plan = planner::plan(&picture, goals);
+    let ids: BTreeMap<&str, &str> =
+        situation.report.topics.iter().map(|topic| (topic.name.as_str(), topic.id.as_str())).collect();
+    let numbers = |nodes: &[thalweg_model::NodeId]| nodes.iter().map(|id| id.0).collect::<Vec<_>>();
+    let steps = plan.moves.iter().filter_map(|one| {
+        let (topic, partition) = *names.get(one.partition)?;
+        Some(PlanStep {
+            topic: topic.to_owned(),
+            topic_id: ids.get(topic).copied().unwrap_or_default().to_owned(),
+            partition,
+            bytes: situation.size(topic, partition) * one.newcomers().count() as u64,
+            from: numbers(&one.from),
+            to: numbers(&one.to),
+            reason: one.reason.text().to_owned(),
+            progress: None,
+        })
+    });
+    let stuck = plan.stuck.iter().filter_map(|stuck| {
+        let (topic, partition) = *names.get(stuck.partition)?;
+        Some(match stuck.broker {
+            Some(broker) => format!(
+                "{topic}-{partition} cannot leave broker {broker}: every other broker holds a replica of it already, is dead, \
+                 cordoned or draining"
+            ),
+            None => format!("{topic}-{partition} cannot get another replica: there is no broker that could take it"),
+        })
+    });
+    Moves { steps: steps.collect(), stuck: stuck.collect() }
+}
+
+/// A plan with its cost and risk, as if broker `drain` were draining. Changes nothing.
+pub async fn preview(admin: &Admin, wanted: &[Goal], drain: Option<i32>, notes: &mut Notes) -> Result<Value, Failure> {
+    let mut situation = Situation::fetch(admin, wanted.contains(&Goal::Traffic), notes).await?;
+    if let Some(id) = drain {
+        let broker = situation.report.brokers.iter_mut().find(|broker| broker.id == id);
+        broker.ok_or_else(|| Failure::not_found(format!("there is no broker {id}")))?.is_draining = true;
+    }
+    let Moves { steps, stuck } = plan_moves(&situation, goals(wanted), 0);
+    let share =
+        |[replicas, leaders, bytes]: [u64; 3]| json!({"replicas": replicas, "leaders": leaders, "bytes": bytes});
+    let brokers = shares(&situation, &steps).into_iter();
+    let brokers =
+        brokers.map(|(id, [before, after])| json!({"broker": id, "before": share(before), "after": share(after)}));
+    Ok(json!({
+        "brokers": brokers.collect::<Value>(),
+        "seconds": seconds(&steps, situation.report.move_rate),
+        "risk": risk(&situation, &steps),
+        "stuck": stuck,
+        "plan": PlanFile::new(&situation, steps),
+    }))
+}
+
+/// The time that the broker takes that is given most.
+pub fn seconds(steps: &[PlanStep], rate: u64) -> u64 {
+    let mut given: BTreeMap<i32, u64> = BTreeMap::new();
+    for step in steps {
+        let count = step.newcomers().count().max(1) as u64;
+        step.newcomers().for_each(|id| *given.entry(id).or_default() += step.bytes / count);
+    }
+    given.into_values().max().unwrap_or(0).div_ceil(rate.max(1))
+}
+
+/// Moves never take in-sync replicas away before others are there. What lacks some already is a risk all the same.
+pub fn risk(situation: &Situation, steps: &[PlanStep]) -> String {
+    let named: BTreeSet<(&str, i32)> = steps.iter().map(|step| (step.topic.as_str(), step.partition)).collect();
+    let mut tight = Vec::new();
+    for topic in &situation.report.topics {
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            let needed = usize::try_from(topic.min_isr).unwrap_or(1).min(partition.replicas.len());
+            if named.contains(&(&topic.name, index)) && partition.isr.len() <= needed {
+                tight.push(format!("{}-{index}", topic.name));
+            }
+        }
+    }
+    if tight.is_empty() {
+        return "min-ISR risk: none; every partition has an in-sync replica to spare throughout".to_owned();
+    }
+    let count = tight.len();
+    tight.truncate(5);
+    let more = if count > tight.len() { ", ..." } else { "" };
+    format!(
+        "min-ISR risk: {count} partitions have no in-sync replica to spare, now as during the move; if one of their brokers dies, \
+         acks=all waits: {}{more}",
+        tight.join(", ")
+    )
+}
+
+/// Replicas, preferred leaders and bytes of each broker, before and after.
+pub fn shares(situation: &Situation, steps: &[PlanStep]) -> BTreeMap<i32, [[u64; 3]; 2]> {
+    let moved: BTreeMap<(&str, i32), &PlanStep> =
+        steps.iter().map(|step| ((step.topic.as_str(), step.partition), step)).collect();
+    let mut shares: BTreeMap<i32, [[u64; 3]; 2]> =
+        situation.report.brokers.iter().map(|b| (b.id, [[0; 3]; 2])).collect();
+    for topic in &situation.report.topics {
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            let size = situation.size(&topic.name, index);
+            let after = moved.get(&(topic.name.as_str(), index)).map_or(&partition.replicas, |step| &step.to);
+            for (when, replicas) in [&partition.replicas, after].into_iter().enumerate() {
+                for (place, id) in replicas.iter().enumerate() {
+                    let share = &mut shares.entry(*id).or_default()[when];
+                    share[0] += 1;
+                    share[1] += u64::from(place == 0);
+                    share[2] += size;
+                }
+            }
+        }
+    }
+    shares
+}
+
+impl PlanFile {
+    pub fn new(situation: &Situation, steps: Vec<PlanStep>) -> PlanFile {
+        PlanFile { version: VERSION, cluster_id: situation.report.cluster_id.clone(), steps }
+    }
+
+    /// Starts the moves, if there are any.
+    pub async fn start(&self, admin: &Admin) -> Result<(), Failure> {
+        self.check(&admin.placement().await?.cluster_id)?;
+        if !self.steps.is_empty() {
+            admin.order(&Order::Start { steps: self.steps.clone() }).await?;
+        }
+        Ok(())
+    }
+
+    /// # Errors
+    /// It is for another cluster, or of another version.
+    fn check(&self, cluster_id: &str) -> Result<(), Failure> {
+        if self.version != VERSION {
+            let message = format!(
+                "the plan has version {}, but only {VERSION} is supported; run `thalweg rebalance plan` again",
+                self.version
+            );
+            return Err(Failure::usage(message));
+        }
+        if self.cluster_id != cluster_id {
+            let message = format!(
+                "the plan is for cluster {}, this is {cluster_id}; select that cluster with -b",
+                self.cluster_id
+            );
+            return Err(Failure::usage(message));
+        }
+        Ok(())
+    }
+}
+
+pub const DEFAULT_GOALS: [Goal; 4] = [Goal::Racks, Goal::Replicas, Goal::Bytes, Goal::Leaders];
+const VERSION: u32 = 1;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_takes_the_time_of_all_that_comes_to_it() {
+        let step = |from: &[i32], to: &[i32], bytes| PlanStep {
+            from: from.into(),
+            to: to.into(),
+            bytes,
+            ..PlanStep::default()
+        };
+        let steps = [step(&[1], &[2], 100), step(&[1], &[2, 3], 100), step(&[1, 2], &[2, 1], 0)];
+        assert_eq!(seconds(&steps, 10), 15, "150 bytes come to broker 2");
+    }
+}

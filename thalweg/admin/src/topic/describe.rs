@@ -1,0 +1,96 @@
+//! A topic's partitions, offsets and configuration.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use serde_json::{Value, json};
+use thalweg_client::admin::{Admin, ConfigEntry, ConfigResource};
+use thalweg_client::{Isolation, PartitionInfo, TopicInfo};
+use thalweg_model::{ErrorCode, Offset};
+use thalweg_wire::link::{LinkedState, TopicLink};
+
+use super::tiers::Tiers;
+use crate::Notes;
+use crate::configs::config_value;
+use crate::failure::Failure;
+
+pub struct TopicDetails {
+    pub topic: TopicInfo,
+    pub configs: Vec<ConfigEntry>,
+    /// By partition; missing where no leader answers.
+    pub ends: BTreeMap<i32, Range<Offset>>,
+    pub tiers: Tiers,
+    /// `None` also once the topic is promoted.
+    pub link: Option<TopicLink>,
+}
+
+impl TopicDetails {
+    pub async fn fetch(admin: &Admin, name: &str, notes: &mut Notes) -> Result<TopicDetails, Failure> {
+        let topic = admin.topic(name).await?;
+        let configs = match admin.describe_configs(&ConfigResource::Topic(name.to_owned())).await {
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+                notes.push(format!("the configuration is not shown: it needs DescribeConfigs on topic {name}"));
+                Vec::new()
+            }
+            configs => configs?,
+        };
+        let tiers = Tiers::fetch(admin, &topic, notes).await;
+        // Partitions without a serving leader are shown as such; the others' ends are asked for.
+        let mut led = topic.clone();
+        led.partitions.retain(|partition| partition.leader.is_some() && !tiers.is_opening(partition.index));
+        let ends = admin.topic_ends(&led, Isolation::ReadUncommitted).await?;
+        let ends = ends.into_iter().map(|(tp, range)| (tp.partition.0, range)).collect();
+        let link = match led.partitions.iter().find_map(|partition| partition.leader) {
+            Some(leader) => admin.topic_link(leader, name).await,
+            None => Ok(None),
+        };
+        let link = link.unwrap_or_else(|error| {
+            notes.push(format!("it is unknown whether a link copies the topic: {error}"));
+            None
+        });
+        let link = link.filter(|link| link.state != LinkedState::Promoted);
+        Ok(TopicDetails { topic, configs, ends, tiers, link })
+    }
+
+    pub fn config(&self, name: &str) -> Option<&str> {
+        self.configs.iter().find(|entry| entry.name == name)?.value.as_deref()
+    }
+
+    /// What an acknowledgement means; `None` from brokers that do not say.
+    pub fn durability(&self) -> Option<(&str, &'static str)> {
+        let level = self.config("durability")?;
+        let meaning = match level {
+            "flushed" => "acknowledged means on the disks of the in-sync replicas",
+            "replicated" => "acknowledged means in the memory of the in-sync replicas",
+            _ => "a level that this version does not know",
+        };
+        Some((level, meaning))
+    }
+
+    pub fn to_json(&self) -> Value {
+        let partition = |partition: &PartitionInfo| {
+            let ends = self.ends.get(&partition.index);
+            let ids = |nodes: &[thalweg_model::NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
+            let entry = json!({
+                "partition": partition.index,
+                "leader": partition.leader.map(|node| node.0),
+                "leader_epoch": partition.leader_epoch.0,
+                "replicas": ids(&partition.replicas),
+                "isr": ids(&partition.isr),
+                "offline_replicas": ids(&partition.offline),
+                "log_start_offset": ends.map(|range| range.start.0),
+                "log_end_offset": ends.map(|range| range.end.0),
+            });
+            self.tiers.annotate(partition.index, entry)
+        };
+        json!({
+            "topic": self.topic.name,
+            "id": self.topic.id.to_string(),
+            "internal": self.topic.is_internal,
+            "link": self.link,
+            "durability": self.durability().map(|(level, _)| level),
+            "partitions": self.topic.partitions.iter().map(partition).collect::<Vec<_>>(),
+            "configs": self.configs.iter().map(config_value).collect::<Vec<_>>(),
+        })
+    }
+}

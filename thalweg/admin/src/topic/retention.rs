@@ -1,0 +1,64 @@
+//! Why retention and compaction keep a topic's segments.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use thalweg_client::TopicInfo;
+use thalweg_client::admin::Admin;
+use thalweg_client::admin::report::TopicReport;
+use thalweg_model::{ErrorCode, NodeId};
+use thalweg_wire::compaction::ReplicaCompaction;
+
+use super::tiers::Tiers;
+use crate::Notes;
+use crate::failure::Failure;
+
+pub struct Retention {
+    pub report: TopicReport,
+    pub replicas: Vec<ReplicaCompaction>,
+    pub tiers: Tiers,
+}
+
+impl Retention {
+    pub async fn fetch(admin: &Admin, topic: &str, notes: &mut Notes) -> Result<Retention, Failure> {
+        let report = admin.explain_topic(topic).await?;
+        let info = admin.topic(topic).await?;
+        let replicas = compaction(admin, &info, notes).await?;
+        Ok(Retention { report, replicas, tiers: Tiers::fetch(admin, &info, notes).await })
+    }
+
+    /// A note if the brokers have left segments out of the report.
+    pub fn left_out(&self) -> Option<String> {
+        let count = self.report.left_out_count;
+        (count > 0).then(|| format!("{count} more segment(s) are not shown"))
+    }
+
+    pub fn to_json(&self) -> Value {
+        let entries = self.report.partitions.iter().map(|partition| {
+            let mut entry = json!(partition);
+            let own = self.replicas.iter().filter(|replica| replica.partition == partition.partition);
+            entry["compaction"] = own.map(|replica| json!(replica)).collect();
+            self.tiers.annotate(partition.partition, entry)
+        });
+        entries.collect()
+    }
+}
+
+/// The compacted replicas on the brokers that respond.
+async fn compaction(admin: &Admin, info: &TopicInfo, notes: &mut Notes) -> Result<Vec<ReplicaCompaction>, Failure> {
+    let (live, topic) = (admin.cluster().await?.brokers, info.name.as_str());
+    let nodes: BTreeSet<NodeId> = info.partitions.iter().flat_map(|partition| &partition.replicas).copied().collect();
+    let calls = nodes.iter().filter(|node| live.contains_key(node)).map(|node| admin.compaction_status(*node, topic));
+    let mut replicas = Vec::new();
+    for response in join_all(calls).await {
+        match response {
+            Ok(found) => replicas.extend(found),
+            // An earlier release, which has no cleaner.
+            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {}
+            Err(error) => notes.push(format!("a broker's cleaner is not shown: {error}")),
+        }
+    }
+    replicas.sort_by_key(|replica| (replica.partition, replica.broker));
+    Ok(replicas)
+}

@@ -1,0 +1,116 @@
+//! Transactions, and the partitions that they keep open.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use thalweg_client::admin::{Admin, OpenTransaction, TransactionDescription, TransactionListing};
+use thalweg_client::consumer::topic_partition;
+use thalweg_client::{ClientError, Metadata};
+use thalweg_common::text::{last_argument, shell_word};
+use thalweg_common::time;
+use thalweg_model::{ErrorCode, NodeId, Timestamp, TopicPartition};
+
+use crate::commands::Commands;
+use crate::failure::Failure;
+
+pub struct TransactionDetails {
+    pub transaction: TransactionDescription,
+    /// Absent for a partition that has no record of the transaction yet, or no leader.
+    pub first_offsets: BTreeMap<TopicPartition, i64>,
+}
+
+impl TransactionDetails {
+    pub async fn fetch(
+        admin: &Admin,
+        cluster: &Metadata,
+        id: &str,
+        commands: &Commands,
+    ) -> Result<TransactionDetails, Failure> {
+        let transaction = find(admin, id, commands).await?;
+        let open = open_in(admin, cluster, |tp| transaction.partitions.contains(tp)).await;
+        let own = open.into_iter().filter(|open| open.producer_id == transaction.producer_id);
+        let first_offsets = own.map(|open| (open.tp, open.first_offset.0)).collect();
+        Ok(TransactionDetails { transaction, first_offsets })
+    }
+
+    pub fn to_json(&self) -> Value {
+        let transaction = &self.transaction;
+        let partition = |tp: &TopicPartition| json!({ "topic": tp.topic.as_str(), "partition": tp.partition.0, "first_offset": self.first_offsets.get(tp) });
+        json!({
+            "transactional_id": transaction.transactional_id,
+            "state": transaction.state,
+            "producer_id": transaction.producer_id.0,
+            "producer_epoch": transaction.producer_epoch.0,
+            "coordinator": transaction.coordinator.0,
+            "timeout_ms": timeout_ms(transaction),
+            "start_time_ms": transaction.start_time.map(|start| start.0),
+            "open_ms": open_ms(transaction, time::now()),
+            "partitions": transaction.partitions.iter().map(partition).collect::<Value>(),
+        })
+    }
+}
+
+pub async fn find(admin: &Admin, id: &str, commands: &Commands) -> Result<TransactionDescription, Failure> {
+    match admin.describe_transaction(id).await {
+        Err(ClientError::Broker { code: ErrorCode::TransactionalIdNotFound, .. }) => Err(Failure::not_found(format!(
+            "transactional id {} does not exist; see {}",
+            shell_word(id),
+            commands.line("txn list")
+        ))),
+        result => Ok(result?),
+    }
+}
+
+/// The open transactions in the wanted partitions whose leaders respond.
+pub async fn open_in(
+    admin: &Admin,
+    cluster: &Metadata,
+    is_wanted: impl Fn(&TopicPartition) -> bool,
+) -> Vec<OpenTransaction> {
+    ask_leaders(admin, cluster, is_wanted).await.0
+}
+
+/// As [`open_in`], and counts the partitions whose leaders have answered.
+pub async fn ask_leaders(
+    admin: &Admin,
+    cluster: &Metadata,
+    is_wanted: impl Fn(&TopicPartition) -> bool,
+) -> (Vec<OpenTransaction>, usize) {
+    let mut by_leader: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
+    for topic in cluster.topics.values() {
+        for partition in &topic.partitions {
+            if let (Some(leader), Ok(tp)) = (partition.leader, topic_partition(&topic.name, partition.index))
+                && is_wanted(&tp)
+            {
+                by_leader.entry(leader).or_default().push(tp);
+            }
+        }
+    }
+    let responses = join_all(by_leader.iter().map(|(leader, led)| admin.open_transactions(*leader, led))).await;
+    let answered = by_leader.values().zip(&responses).filter(|(_, response)| response.is_ok());
+    let count = answered.map(|(led, _)| led.len()).sum();
+    (responses.into_iter().filter_map(Result::ok).flatten().collect(), count)
+}
+
+/// Whether a transaction in this state still blocks `read_committed` consumers.
+pub fn is_open(state: &str) -> bool {
+    state == "Ongoing" || state.starts_with("Prepare")
+}
+
+/// `None` unless the transaction is open.
+pub fn open_ms(transaction: &TransactionDescription, now: Timestamp) -> Option<i64> {
+    transaction.start_time.filter(|_| is_open(&transaction.state)).map(|start| now.0.saturating_sub(start.0).max(0))
+}
+
+pub fn timeout_ms(transaction: &TransactionDescription) -> i64 {
+    i64::try_from(transaction.timeout.as_millis()).unwrap_or(i64::MAX)
+}
+
+pub fn abort_command(id: &str, commands: &Commands) -> String {
+    commands.line(&format!("txn abort {}", last_argument(id)))
+}
+
+pub fn listing_json(listing: &TransactionListing) -> Value {
+    json!({ "transactional_id": listing.transactional_id, "state": listing.state, "producer_id": listing.producer_id.0 })
+}

@@ -1,0 +1,83 @@
+//! Users that log in with a password.
+
+use serde_json::{Value, json};
+use thalweg_client::admin::{Admin, User};
+use thalweg_common::text::{last_argument, shell_word};
+
+use crate::Notes;
+use crate::commands::Commands;
+use crate::failure::Failure;
+
+/// # Errors
+/// No new user may have this name.
+pub fn check_name(name: &str) -> Result<(), Failure> {
+    if name.starts_with("User:") || ["*", "ANONYMOUS"].contains(&name) {
+        let name = shell_word(name);
+        return Err(Failure::usage(format!("{name} has a meaning in ACLs; use a plain name such as alice")));
+    }
+    Ok(())
+}
+
+pub fn check_password(password: &str) -> Result<(), Failure> {
+    if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) || password.contains(char::is_control) {
+        return Err(Failure::usage(format!(
+            "a password is one line of UTF-8 text with 1 to {PASSWORD_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(())
+}
+
+/// Setting a password creates a missing user and overwrites an existing one, so callers check this first.
+pub async fn check_absent(admin: &Admin, name: &str, commands: &Commands) -> Result<(), Failure> {
+    if !exists(admin, name).await? {
+        return Ok(());
+    }
+    let command = commands.line(&format!("user set-password {}", last_argument(name)));
+    Err(Failure::failed(format!("user {} exists; to change the password, run {command}", shell_word(name))))
+}
+
+pub async fn check_present(admin: &Admin, name: &str, commands: &Commands) -> Result<(), Failure> {
+    if exists(admin, name).await? { Ok(()) } else { Err(not_found(name, commands)) }
+}
+
+async fn exists(admin: &Admin, name: &str) -> Result<bool, Failure> {
+    Ok(admin.users().await?.iter().any(|user| user.name == name))
+}
+
+/// The note after a password was set.
+pub fn password_note(name: &str, is_new: bool) -> String {
+    format!("{} user {}", if is_new { "created" } else { "changed the password of" }, shell_word(name))
+}
+
+/// What to know before confirming [`delete`].
+pub fn deletion_warnings(name: &str) -> Notes {
+    vec![
+        format!("User {} will no longer be able to log in.", shell_word(name)),
+        "If it is the last administrator, see `thalweg security reset-password --help`.".to_owned(),
+    ]
+}
+
+pub async fn delete(admin: &Admin, name: &str, commands: &Commands) -> Result<Notes, Failure> {
+    if !admin.delete_user(name).await? {
+        return Err(not_found(name, commands));
+    }
+    let revoke = commands.line(&format!("acl delete --principal {}", shell_word(&format!("User:{name}"))));
+    Ok(vec![
+        format!("deleted user {}", shell_word(name)),
+        format!("Its open connections and ACLs remain; to remove the ACLs, run {revoke}"),
+    ])
+}
+
+fn not_found(name: &str, commands: &Commands) -> Failure {
+    Failure::not_found(format!("user {} does not exist; see {}", shell_word(name), commands.line("user list")))
+}
+
+pub fn to_json(user: &User) -> Value {
+    let credentials = user.credentials.iter();
+    let credentials = credentials.map(|(kind, count)| json!({ "mechanism": kind.name(), "iterations": count }));
+    json!({ "name": user.name, "credentials": credentials.collect::<Vec<_>>() })
+}
+
+pub const PASSWORD_BYTES_MAX: usize = 1_024;
+/// Rounds of password hashing.
+pub const DEFAULT_ITERATIONS: u16 = 4_096;

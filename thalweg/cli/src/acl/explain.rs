@@ -1,0 +1,60 @@
+//! `thalweg acl explain`.
+
+use std::net::IpAddr;
+
+use clap::Args;
+use serde_json::json;
+use thalweg_admin::acl::{NO_RESOURCE, check_operation, principal};
+use thalweg_admin::failure::Failure;
+use thalweg_client::admin::AccessRequest;
+use thalweg_model::acl::Operation;
+
+use super::options::Resources;
+use crate::shared::connection::Connection;
+use crate::shared::output::{self, Output};
+
+#[derive(Debug, Args)]
+pub struct Explain {
+    /// Such as User:alice or alice
+    #[arg(long, value_parser = principal)]
+    principal: String,
+    #[command(flatten)]
+    resources: Resources,
+    /// Such as read, write or describe
+    #[arg(long)]
+    operation: Operation,
+    /// The client's IP address; by default this machine's, as the broker sees it
+    #[arg(long)]
+    host: Option<IpAddr>,
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl Explain {
+    pub async fn run(self) -> Result<(), Failure> {
+        let Explain { principal, operation, host, .. } = self;
+        let [(resource_type, name)] = self.resources.all()[..] else { return Err(Failure::usage(NO_RESOURCE)) };
+        if operation == Operation::All {
+            return Err(Failure::usage("no request needs All; name one operation, such as read"));
+        }
+        check_operation(resource_type, operation).map_err(Failure::usage)?;
+        let question = format!("{operation} on {resource_type} \"{name}\" for {principal}");
+        let request = AccessRequest {
+            principal,
+            host,
+            operation: operation.code(),
+            resource_type: resource_type.code(),
+            name: name.to_owned(),
+        };
+        let report = self.connection.open().await?.admin().explain_access(&request).await?;
+        if self.output.format.is_data() {
+            output::print_value(self.output.format, &json!(report))?;
+        } else {
+            let verdict = if report.allowed { "allowed" } else { "denied" };
+            output::print_line(&format!("{verdict}: {question} from {}\nreason: {}", report.host, report.reason))?;
+        }
+        if report.allowed { Ok(()) } else { Err(Failure::failed("the operation is denied")) }
+    }
+}

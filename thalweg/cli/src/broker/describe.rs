@@ -1,0 +1,78 @@
+//! `thalweg broker describe`.
+
+use clap::Args;
+use thalweg_admin::broker::describe::BrokerDetails;
+use thalweg_admin::broker::live_broker;
+use thalweg_admin::configs::config_value;
+use thalweg_admin::failure::Failure;
+use thalweg_client::admin::{ConfigEntry, ConfigResource};
+use thalweg_common::format::bytes;
+use thalweg_model::NodeId;
+
+use crate::shared::configs::print_configs;
+use crate::shared::connection::Connection;
+use crate::shared::output::{Output, Table, print_line, print_value};
+
+#[derive(Debug, Args)]
+pub struct Describe {
+    #[arg(required = true, value_name = "BROKER")]
+    ids: Vec<i32>,
+    /// Show every setting, not only those that differ from the default (as --format wide does)
+    #[arg(short = 'a', long)]
+    all_configs: bool,
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl Describe {
+    pub async fn run(self) -> Result<(), Failure> {
+        let client = self.connection.open().await?;
+        let admin = client.admin();
+        let cluster = admin.cluster().await?;
+        let mut values = Vec::new();
+        for (i, id) in self.ids.iter().enumerate() {
+            let node = live_broker(&client, NodeId(*id))?;
+            let Some(broker) = cluster.brokers.get(&node) else { continue };
+            let found = BrokerDetails::fetch(&admin, &cluster, broker).await?;
+            let configs = admin.describe_configs(&ConfigResource::Broker(node)).await?;
+            if self.output.format.is_data() {
+                let mut value = found.to_json();
+                value["configs"] = configs.iter().map(config_value).collect();
+                values.push(value);
+                continue;
+            }
+            if i > 0 {
+                print_line("")?;
+            }
+            print(&found, &configs, self.all_configs || self.output.format.is_wide())?;
+        }
+        if self.output.format.is_data() { print_value(self.output.format, &values.into()) } else { Ok(()) }
+    }
+}
+
+fn print(details: &BrokerDetails, configs: &[ConfigEntry], all_configs: bool) -> Result<(), Failure> {
+    let mut summary = Table::new(&["BROKER", &details.broker.node.to_string()]);
+    summary.row(vec!["address".into(), details.broker.address()]);
+    summary.row(vec!["rack".into(), details.broker.rack.clone().unwrap_or_else(|| "-".to_owned())]);
+    summary.row(vec!["leads".into(), format!("{} partition(s)", details.leader_count)]);
+    summary.row(vec!["replicas".into(), details.replica_count.to_string()]);
+    summary.row(vec!["out of sync".into(), details.out_of_sync_count.to_string()]);
+    summary.print()?;
+    print_line("")?;
+    let mut table = Table::new(&["LOG-DIR", "PARTITIONS", "SIZE", "FREE", "OF", "STATE"]);
+    for dir in &details.dirs {
+        table.row(vec![
+            dir.path.clone(),
+            dir.partitions.len().to_string(),
+            bytes(dir.size_bytes()),
+            dir.usable_bytes.map_or("-".to_owned(), bytes),
+            dir.total_bytes.map_or("-".to_owned(), bytes),
+            dir.error.as_ref().map_or("online".to_owned(), ToString::to_string),
+        ]);
+    }
+    table.print()?;
+    print_line("")?;
+    print_configs(configs, all_configs)
+}

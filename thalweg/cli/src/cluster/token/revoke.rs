@@ -1,0 +1,29 @@
+//! `thalweg cluster token revoke`.
+
+use clap::Args;
+use thalweg_admin::failure::Failure;
+use thalweg_proto::v1::RevokeTokenRequest;
+use thalweg_proto::v1::nodes_client::NodesClient;
+
+use crate::shared::connection::coordinators::{Connect, check_error, with_timeout};
+use crate::shared::output::note;
+
+#[derive(Debug, Args)]
+pub struct Revoke {
+    /// The token id, as `thalweg cluster token list` shows it
+    id: String,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+impl Revoke {
+    pub async fn run(self) -> Result<(), Failure> {
+        let revoke = |channel| {
+            let request = RevokeTokenRequest { id: self.id.clone() };
+            async move { NodesClient::new(channel).revoke_token(with_timeout(request)).await }
+        };
+        check_error(self.connect.find().await?.call(revoke).await?.error)?;
+        note(&format!("token {} is revoked", self.id));
+        Ok(())
+    }
+}

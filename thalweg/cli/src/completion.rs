@@ -1,0 +1,23 @@
+//! `thalweg completion`: what a shell needs to complete the words of a command line.
+
+use std::io::Write;
+
+use clap::Args;
+use clap_complete::Shell;
+use thalweg_admin::failure::Failure;
+
+#[derive(Debug, Args)]
+#[command(after_help = "For bash: `source <(thalweg completion bash)`; for zsh and fish see their folders for\n\
+                        completions.")]
+pub struct Completion {
+    #[arg(value_enum)]
+    shell: Shell,
+}
+
+impl Completion {
+    pub fn run(self, mut command: clap::Command) -> Result<(), Failure> {
+        let mut script = Vec::new();
+        clap_complete::generate(self.shell, &mut command, "thalweg", &mut script);
+        Ok(std::io::stdout().lock().write_all(&script)?)
+    }
+}

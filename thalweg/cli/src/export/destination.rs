@@ -1,0 +1,143 @@
+//! Where an export's files go: a local directory or a bucket.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use thalweg_admin::failure::Failure;
+use thalweg_bucket::Bucket;
+use thalweg_model::TopicPartition;
+use tokio::sync::Mutex;
+use tokio::task::block_in_place;
+
+use super::Format;
+use super::files::{Covered, Folder, Unfinished, covered_by, finished_name};
+
+pub enum Destination {
+    Folder(Folder),
+    Bucket(Uploads),
+}
+
+pub struct Uploads {
+    bucket: Bucket,
+    url: String,
+    /// The keys that existed when the export began.
+    earlier: BTreeSet<String>,
+    /// Held during an upload, which has its whole file in memory.
+    uploading: Mutex<()>,
+}
+
+/// A file that is being written. Dropped: removed.
+pub enum Pending<'a> {
+    InFolder(&'a Folder, Unfinished),
+    /// A temporary file without a name.
+    ForBucket(&'a Uploads, File),
+}
+
+impl Destination {
+    /// `dir` is a path or a bucket's URL.
+    pub async fn open(dir: &Path, file_bytes_max: u64) -> Result<Destination, Failure> {
+        let Some(url) = dir.to_str().filter(|dir| dir.contains("://")) else {
+            let folder = Folder::open(dir).map_err(|error| Failure::failed(format!("{}: {error}", dir.display())))?;
+            return Ok(Destination::Folder(folder));
+        };
+        if file_bytes_max > UPLOAD_BYTES_MAX {
+            return Err(Failure::usage("--max-file-bytes is at most 2GiB for a bucket"));
+        }
+        let bucket = Bucket::open_new(url).map_err(|error| Failure::usage(error.to_string()))?;
+        let earlier = keys(&bucket).await?;
+        Ok(Destination::Bucket(Uploads { bucket, url: url.to_owned(), earlier, uploading: Mutex::new(()) }))
+    }
+
+    /// The name that is stored with the group. A URL's parameters may change between runs.
+    pub fn name(&self) -> String {
+        match self {
+            Destination::Folder(folder) => folder.path().to_string_lossy().into_owned(),
+            Destination::Bucket(uploads) => {
+                uploads.url.split('?').next().unwrap_or_default().trim_end_matches('/').to_owned()
+            }
+        }
+    }
+
+    /// The path or URL of a finished file.
+    pub fn name_of(&self, tp: &TopicPartition, covered: Covered, format: Format) -> String {
+        match self {
+            Destination::Folder(folder) => folder.path_of(tp, covered, format).display().to_string(),
+            Destination::Bucket(_) => format!("{}/{}", self.name(), finished_name(tp, covered, format)),
+        }
+    }
+
+    /// The files that earlier exports finished, in any order.
+    pub fn finished(&self, tp: &TopicPartition, format: Format) -> io::Result<Vec<Covered>> {
+        match self {
+            Destination::Folder(folder) => folder.finished(tp, format),
+            Destination::Bucket(uploads) => {
+                Ok(uploads.earlier.iter().filter_map(|key| covered_by(key, tp, format)).collect())
+            }
+        }
+    }
+
+    /// Removes what killed exports left half written, and makes the names of their finished files durable.
+    pub fn recover(&self, partitions: &BTreeSet<TopicPartition>) -> io::Result<()> {
+        let Destination::Folder(folder) = self else { return Ok(()) };
+        partitions.iter().try_for_each(|tp| folder.remove_unfinished(tp))?;
+        folder.sync()
+    }
+
+    pub fn create(&self, tp: &TopicPartition) -> io::Result<(File, Pending<'_>)> {
+        match self {
+            Destination::Folder(folder) => {
+                folder.create(tp).map(|(file, unfinished)| (file, Pending::InFolder(folder, unfinished)))
+            }
+            Destination::Bucket(uploads) => {
+                let file = tempfile::tempfile()?;
+                Ok((file.try_clone()?, Pending::ForBucket(uploads, file)))
+            }
+        }
+    }
+
+    /// A bucket has no lock, so a second export or the late upload of a killed one can repeat records.
+    pub async fn check_overlaps(&self, partitions: &BTreeSet<TopicPartition>, format: Format) -> Result<(), Failure> {
+        let Destination::Bucket(uploads) = self else { return Ok(()) };
+        let keys = keys(&uploads.bucket).await?;
+        for tp in partitions {
+            let files: Vec<_> = keys.iter().filter_map(|key| Some((key, covered_by(key, tp, format)?))).collect();
+            for ((a, before), (b, after)) in files.iter().zip(files.iter().skip(1)) {
+                if after.first <= before.last && !(uploads.earlier.contains(*a) && uploads.earlier.contains(*b)) {
+                    return Err(Failure::failed(format!(
+                        "{a} and {b} in {} overlap, because another export wrote there; remove that export's files",
+                        self.name()
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Pending<'_> {
+    /// Gives the complete file its name. It is durable on success.
+    pub async fn finish(self, tp: &TopicPartition, covered: Covered, format: Format) -> Result<(), Failure> {
+        match self {
+            Pending::InFolder(folder, unfinished) => {
+                Ok(block_in_place(|| folder.finish(unfinished, &folder.path_of(tp, covered, format)))?)
+            }
+            Pending::ForBucket(uploads, file) => {
+                let _uploading = uploads.uploading.lock().await;
+                let mut content = vec![0; file.metadata()?.len() as usize];
+                block_in_place(|| file.read_exact_at(&mut content, 0))?;
+                let stored = uploads.bucket.put(&finished_name(tp, covered, format), vec![content.into()]).await;
+                stored.map_err(|error| Failure::failed(format!("{error}; repeat the command to resume")))
+            }
+        }
+    }
+}
+
+async fn keys(bucket: &Bucket) -> Result<BTreeSet<String>, Failure> {
+    let listed = bucket.list("", None).await.map_err(|error| Failure::failed(error.to_string()))?;
+    Ok(listed.into_iter().map(|object| object.key).collect())
+}
+
+const UPLOAD_BYTES_MAX: u64 = 2 << 30;

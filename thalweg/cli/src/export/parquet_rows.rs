@@ -1,0 +1,258 @@
+//! Records as rows of a Parquet file: topic, partition, offset, timestamp, key, value, headers.
+//!
+//! With `--decode`, the columns of a [`Layout`] replace `value`, and `key` if the keys have a subject.
+
+use std::fs::File;
+use std::io::{self, BufWriter};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parquet::basic::{Compression, Encoding, Type as Physical, ZstdLevel};
+use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int32Type, Int64Type};
+use parquet::errors::ParquetError;
+use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder};
+use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::parser::parse_message_type;
+use parquet::schema::types::{ColumnPath, SchemaDescriptor, Type};
+use thalweg_client::Record;
+use thalweg_model::{Timestamp, TopicPartition};
+use thalweg_schema::columns::{Batch, Layout, Outcome};
+
+use super::decoding::Layouts;
+use super::parquet_columns::{GroupWriter, fields, write, write_chunk};
+use super::schemas::Schemas;
+use crate::shared::record_format::{PARQUET_GROUP_ROWS, PARQUET_SCHEMA};
+
+/// A Parquet file under way. Rows are gathered column by column and written a row group at a time.
+pub struct ParquetRows {
+    writer: SerializedFileWriter<BufWriter<File>>,
+    topic: ByteArray,
+    partition: i32,
+    group: RowGroup,
+    keys: Part,
+    values: Part,
+}
+
+/// The keys or values that are not written yet.
+enum Part {
+    Bytes(Column<ByteArray>),
+    Decoded(Batch),
+}
+
+/// The other columns of the rows that are not written yet.
+#[derive(Default)]
+struct RowGroup {
+    offsets: Vec<i64>,
+    timestamps: Column<i64>,
+    header_keys: Column<ByteArray>,
+    header_values: Column<ByteArray>,
+    /// 0 where a record's headers begin, 1 for a further header of the same record; of both columns of headers.
+    header_repetition_levels: Vec<i16>,
+    bytes: u64,
+}
+
+/// The values that are there, and for each place how much of its path is: Parquet's definition levels.
+#[derive(Default)]
+struct Column<T> {
+    values: Vec<T>,
+    definition_levels: Vec<i16>,
+}
+
+impl ParquetRows {
+    pub fn new(file: File, tp: &TopicPartition, layouts: Option<&Layouts>) -> io::Result<ParquetRows> {
+        let (key, value) = (layouts.and_then(|layouts| layouts.key.as_ref()), layouts.map(|layouts| &layouts.value));
+        let schema = Arc::new(schema(key, value).map_err(failed)?);
+        let column = |name: &str| ColumnPath::from(name);
+        // Offsets and times differ little from one to the next; values are seldom the same. What readers skip row
+        // groups by is in the two: the largest and least value of the others would only cost.
+        let mut properties = WriterProperties::builder()
+            .set_created_by(concat!("thalweg ", env!("CARGO_PKG_VERSION")).to_owned())
+            .set_compression(Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL).map_err(failed)?))
+            .set_statistics_enabled(EnabledStatistics::None)
+            .set_column_statistics_enabled(column("offset"), EnabledStatistics::Chunk)
+            .set_column_statistics_enabled(column("timestamp"), EnabledStatistics::Chunk)
+            .set_column_dictionary_enabled(column("offset"), false)
+            .set_column_encoding(column("offset"), Encoding::DELTA_BINARY_PACKED)
+            .set_column_dictionary_enabled(column("timestamp"), false)
+            .set_column_encoding(column("timestamp"), Encoding::DELTA_BINARY_PACKED)
+            .set_column_dictionary_enabled(column("value"), false);
+        if layouts.is_some() {
+            properties = for_decoded(properties, &SchemaDescriptor::new(Arc::clone(&schema))).map_err(failed)?;
+        }
+        let out = BufWriter::with_capacity(BUFFER_BYTES, file);
+        Ok(ParquetRows {
+            writer: SerializedFileWriter::new(out, schema, Arc::new(properties.build())).map_err(failed)?,
+            topic: ByteArray::from(tp.topic.as_str()),
+            partition: tp.partition.0,
+            group: RowGroup::default(),
+            keys: Part::new(key),
+            values: Part::new(value),
+        })
+    }
+
+    /// `schemas` is given if the file has layouts.
+    pub fn append(&mut self, record: Record, schemas: Option<&Schemas<'_>>) -> io::Result<Outcome> {
+        self.group.append(&record);
+        let outcome = self.keys.append(record.key, schemas).max(self.values.append(record.value, schemas));
+        if self.gathered_bytes() >= GROUP_BYTES || self.group.offsets.len() >= PARQUET_GROUP_ROWS {
+            self.write_group().map_err(failed)?;
+        }
+        Ok(outcome)
+    }
+
+    /// Gathered rows count with their size before compression.
+    pub fn is_full(&self, bytes_max: u64) -> bool {
+        let groups = self.writer.flushed_row_groups();
+        let chunk_count = groups.len() * groups.first().map_or(0, |group| group.num_columns());
+        self.writer.bytes_written() as u64 + self.gathered_bytes() >= bytes_max || chunk_count >= CHUNKS_MAX
+    }
+
+    pub fn finish(mut self) -> io::Result<File> {
+        if !self.group.offsets.is_empty() {
+            self.write_group().map_err(failed)?;
+        }
+        self.writer.into_inner().map_err(failed)?.into_inner().map_err(io::IntoInnerError::into_error)
+    }
+
+    fn gathered_bytes(&self) -> u64 {
+        self.group.bytes + self.keys.decoded_bytes() + self.values.decoded_bytes()
+    }
+
+    fn write_group(&mut self) -> Result<(), ParquetError> {
+        let group = std::mem::take(&mut self.group);
+        let row_count = group.offsets.len();
+        let mut writer = self.writer.next_row_group()?;
+        let headers_at = Some(group.header_repetition_levels.as_slice());
+        // In the order of the schema.
+        write::<ByteArrayType>(&mut writer, &vec![self.topic.clone(); row_count], None, None)?;
+        write::<Int32Type>(&mut writer, &vec![self.partition; row_count], None, None)?;
+        write::<Int64Type>(&mut writer, &group.offsets, None, None)?;
+        group.timestamps.write::<Int64Type>(&mut writer, None)?;
+        self.keys.write(&mut writer)?;
+        self.values.write(&mut writer)?;
+        group.header_keys.write::<ByteArrayType>(&mut writer, headers_at)?;
+        group.header_values.write::<ByteArrayType>(&mut writer, headers_at)?;
+        writer.close()?;
+        Ok(())
+    }
+}
+
+fn schema(key: Option<&Arc<Layout>>, value: Option<&Arc<Layout>>) -> Result<Type, ParquetError> {
+    let plain = parse_message_type(PARQUET_SCHEMA)?;
+    let mut all = Vec::new();
+    for field in plain.get_fields() {
+        match (field.name(), key, value) {
+            ("key", Some(layout), _) | ("value", _, Some(layout)) => all.extend(fields(layout.columns())?),
+            _ => all.push(Arc::clone(field)),
+        }
+    }
+    Type::group_type_builder(plain.name()).with_fields(all).build()
+}
+
+/// Readers skip row groups by integers, decimals and times. Wide numbers seldom repeat, so they get no dictionary.
+fn for_decoded(
+    mut properties: WriterPropertiesBuilder,
+    schema: &SchemaDescriptor,
+) -> Result<WriterPropertiesBuilder, ParquetError> {
+    for column in schema.columns() {
+        let (path, physical) = (column.path(), column.physical_type());
+        if matches!(physical, Physical::INT32 | Physical::INT64) {
+            properties = properties.set_column_statistics_enabled(path.clone(), EnabledStatistics::Chunk);
+        }
+        if !matches!(physical, Physical::INT32 | Physical::BYTE_ARRAY) {
+            properties = properties.set_column_dictionary_enabled(path.clone(), false);
+        }
+    }
+    Ok(properties.set_compression(Compression::ZSTD(ZstdLevel::try_new(DECODED_ZSTD_LEVEL)?)))
+}
+
+impl Part {
+    fn new(layout: Option<&Arc<Layout>>) -> Part {
+        layout.map_or_else(|| Part::Bytes(Column::default()), |layout| Part::Decoded(Batch::new(Arc::clone(layout))))
+    }
+
+    fn append(&mut self, bytes: Option<Bytes>, schemas: Option<&Schemas<'_>>) -> Outcome {
+        match self {
+            Part::Bytes(column) => {
+                column.push(bytes.map(ByteArray::from), 0);
+                Outcome::Decoded
+            }
+            Part::Decoded(batch) => {
+                batch.append(bytes.as_deref(), |id| schemas.expect("a file with layouts has schemas").by_id(id))
+            }
+        }
+    }
+
+    fn decoded_bytes(&self) -> u64 {
+        match self {
+            Part::Bytes(_) => 0,
+            Part::Decoded(batch) => batch.bytes() as u64,
+        }
+    }
+
+    fn write(&mut self, group: &mut GroupWriter<'_>) -> Result<(), ParquetError> {
+        match self {
+            Part::Bytes(column) => std::mem::take(column).write::<ByteArrayType>(group, None),
+            Part::Decoded(batch) => batch.take().into_iter().try_for_each(|chunk| write_chunk(group, chunk)),
+        }
+    }
+}
+
+impl RowGroup {
+    /// The bytes of a decoded record count too, because its headers keep the fetched buffer in memory.
+    fn append(&mut self, record: &Record) {
+        let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len) as u64;
+        self.bytes += ROW_BYTES + length(&record.key) + length(&record.value);
+        self.offsets.push(record.offset.0);
+        self.timestamps.push(Some(record.timestamp.0).filter(|_| record.timestamp != Timestamp::NONE), 0);
+        if record.headers.is_empty() {
+            self.header_repetition_levels.push(0);
+            self.header_keys.definition_levels.push(0);
+            self.header_values.definition_levels.push(0);
+        }
+        for (i, header) in record.headers.iter().enumerate() {
+            self.bytes += ROW_BYTES + header.key.len() as u64 + length(&header.value);
+            self.header_repetition_levels.push(i16::from(i > 0));
+            // A name is text: bytes that are no UTF-8 are replaced, as everywhere.
+            self.header_keys.push(Some(ByteArray::from(header.key_text().as_ref())), 0);
+            self.header_values.push(header.value.map(ByteArray::from), 1);
+        }
+    }
+}
+
+impl<T> Column<T> {
+    /// A place whose path is there down to `depth`, and further if there is a value.
+    fn push(&mut self, value: Option<T>, depth: i16) {
+        self.definition_levels.push(depth + i16::from(value.is_some()));
+        self.values.extend(value);
+    }
+
+    fn write<D: DataType<T = T>>(
+        &self,
+        group: &mut GroupWriter<'_>,
+        repetition_levels: Option<&[i16]>,
+    ) -> Result<(), ParquetError> {
+        write::<D>(group, &self.values, Some(&self.definition_levels), repetition_levels)
+    }
+}
+
+fn failed(error: ParquetError) -> io::Error {
+    match error {
+        ParquetError::External(cause) => match cause.downcast::<io::Error>() {
+            Ok(error) => *error,
+            Err(cause) => io::Error::other(cause),
+        },
+        other => io::Error::other(other),
+    }
+}
+
+const BUFFER_BYTES: usize = 1 << 20;
+/// Of a row group, before it is compressed.
+const GROUP_BYTES: u64 = 32 << 20;
+/// What a row or a header takes at most beside its bytes.
+const ROW_BYTES: u64 = 32;
+const ZSTD_LEVEL: i32 = 3;
+/// Columns of one type compress about as well at the fastest level.
+const DECODED_ZSTD_LEVEL: i32 = 1;
+/// The writer keeps the metadata of every column chunk in memory until the file ends.
+const CHUNKS_MAX: usize = 100_000;

@@ -1,0 +1,166 @@
+//! One partition's range into one file after the other.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use thalweg_admin::failure::Failure;
+use thalweg_client::{Client, Record, RecordSet};
+use thalweg_model::{Offset, TopicPartition};
+use thalweg_schema::columns::Outcome;
+use tokio::task::block_in_place;
+
+use super::Format;
+use super::decoding::{Decoding, Layouts};
+use super::destination::{Destination, Pending};
+use super::files::Covered;
+use super::progress::Counts;
+use super::range::Task;
+use super::reader::Reader;
+use super::rows::Rows;
+use super::schemas::Schemas;
+use crate::shared::output::print_line;
+
+/// What all partitions of an export share.
+#[derive(Clone)]
+pub struct Exporting {
+    pub client: Client,
+    pub destination: Arc<Destination>,
+    pub group: String,
+    pub format: Format,
+    pub decoding: Option<Arc<Decoding>>,
+    pub file_bytes_max: u64,
+    pub counts: Arc<Counts>,
+}
+
+/// A partition under way.
+struct Writing<'a> {
+    shared: &'a Exporting,
+    tp: &'a TopicPartition,
+    /// Stored beside each offset.
+    begun: String,
+    /// Where the file under way begins, and what the group has stored.
+    first: Offset,
+    /// Where the range ends, exclusive.
+    end: Offset,
+    file: Option<(Rows, Pending<'a>)>,
+    layouts: Option<&'a Layouts>,
+    schemas: Option<Schemas<'a>>,
+}
+
+/// Why the writing of a set's records stopped.
+enum Pause {
+    Done,
+    /// The file is full with the record at this offset.
+    FileFull(Offset),
+    /// This record is not written yet.
+    LacksSchema(Record),
+}
+
+impl Exporting {
+    /// To the end of the range.
+    ///
+    /// # Errors
+    /// What cannot be read, written or stored; what was finished before stays.
+    pub async fn partition(&self, tp: &TopicPartition, task: Task) -> Result<(), Failure> {
+        let mut reader = Reader::new(&self.client, tp, &task)?;
+        let (first, end, begun) = (task.at, Offset(task.begun.to), task.begun.to_text());
+        let layouts = self.decoding.as_ref().and_then(|decoding| decoding.layouts.get(&tp.topic));
+        let with_keys = layouts.is_none_or(|layouts| layouts.key.is_some());
+        let schemas = self.decoding.as_ref().map(|decoding| Schemas::new(&decoding.resolver, with_keys));
+        let mut writing = Writing { shared: self, tp, begun, first, end, file: None, layouts, schemas };
+        while let Some((set, offset_count)) = reader.read().await? {
+            writing.take_up(set).await?;
+            self.counts.add(&self.counts.offsets, offset_count);
+        }
+        writing.end().await
+    }
+}
+
+impl Writing<'_> {
+    /// Writes a set's records, and ends files that have enough.
+    async fn take_up(&mut self, set: RecordSet) -> Result<(), Failure> {
+        let mut records = set.into_iter();
+        let mut held = None;
+        loop {
+            // Compressing and writing take longer than others should wait for this thread.
+            let pause = block_in_place(|| -> Result<Pause, Failure> {
+                for record in held.take().map(Ok).into_iter().chain(records.by_ref()) {
+                    let record = record?;
+                    if record.offset >= self.end {
+                        break;
+                    }
+                    if self.schemas.as_ref().is_some_and(|schemas| schemas.lacks(&record)) {
+                        return Ok(Pause::LacksSchema(record));
+                    }
+                    let last = record.offset;
+                    if self.append(record)? {
+                        return Ok(Pause::FileFull(last));
+                    }
+                }
+                Ok(Pause::Done)
+            })?;
+            match pause {
+                Pause::Done => return Ok(()),
+                Pause::FileFull(last) => self.finish_file(last).await?,
+                Pause::LacksSchema(record) => {
+                    if let Some(schemas) = &mut self.schemas {
+                        schemas.fetch(&record).await?;
+                    }
+                    held = Some(record);
+                }
+            }
+        }
+    }
+
+    /// Returns whether the file is full.
+    fn append(&mut self, record: Record) -> Result<bool, Failure> {
+        let shared = self.shared;
+        let (rows, _) = match &mut self.file {
+            Some(file) => file,
+            none => {
+                let (file, unfinished) = shared.destination.create(self.tp)?;
+                none.insert((Rows::new(file, self.tp, shared.format, self.layouts)?, unfinished))
+            }
+        };
+        match rows.append(record, self.schemas.as_ref())? {
+            Outcome::Decoded => {}
+            Outcome::Json => shared.counts.add(&shared.counts.as_json, 1),
+            Outcome::Raw => shared.counts.add(&shared.counts.raw, 1),
+        }
+        shared.counts.add(&shared.counts.records, 1);
+        Ok(rows.is_full(shared.file_bytes_max))
+    }
+
+    /// Everything up to the end of the range is in files; a rest without records needs none.
+    async fn end(&mut self) -> Result<(), Failure> {
+        let last = self.end.plus(-1);
+        if self.file.is_some() {
+            return self.finish_file(last).await;
+        }
+        if self.first < self.end {
+            self.store(self.end).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes the file under way whole, and stores that it is.
+    async fn finish_file(&mut self, last: Offset) -> Result<(), Failure> {
+        let Some((rows, unfinished)) = self.file.take() else { return Ok(()) };
+        let (shared, covered) = (self.shared, Covered { first: self.first, last });
+        let bytes = block_in_place(|| rows.finish())?;
+        unfinished.finish(self.tp, covered, shared.format).await?;
+        shared.counts.add(&shared.counts.bytes, bytes);
+        shared.counts.files.fetch_add(1, Ordering::Relaxed);
+        self.store(last.plus(1)).await?;
+        // Whoever read our output may be gone; the files are wanted all the same.
+        let _ = print_line(&shared.destination.name_of(self.tp, covered, shared.format));
+        Ok(())
+    }
+
+    async fn store(&mut self, next: Offset) -> Result<(), Failure> {
+        let offset = [(self.tp, next, self.begun.as_str())];
+        self.shared.client.admin().commit_group_offsets_with(&self.shared.group, offset).await?;
+        self.first = next;
+        Ok(())
+    }
+}

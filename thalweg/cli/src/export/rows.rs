@@ -1,0 +1,109 @@
+//! Records into a file, as lines of JSON or as Parquet.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+
+use thalweg_client::Record;
+use thalweg_common::record_json::print_decoded_json;
+use thalweg_model::TopicPartition;
+use thalweg_schema::columns::Outcome;
+use thalweg_schema_registry::client::Decoded;
+
+use super::Format;
+use super::decoding::Layouts;
+use super::parquet_rows::ParquetRows;
+use super::schemas::Schemas;
+use crate::shared::record_format::{Printed, Printer};
+
+/// A file under way, of one partition.
+pub enum Rows {
+    Json(JsonRows),
+    Parquet(Box<ParquetRows>),
+}
+
+/// One object a line, as `thalweg topic consume --json` prints them.
+pub struct JsonRows {
+    out: BufWriter<File>,
+    tp: TopicPartition,
+    line: Vec<u8>,
+    written_bytes: u64,
+}
+
+impl Rows {
+    /// # Errors
+    /// The file cannot be written.
+    pub fn new(file: File, tp: &TopicPartition, format: Format, layouts: Option<&Layouts>) -> io::Result<Rows> {
+        Ok(match format {
+            Format::Json => Rows::Json(JsonRows {
+                out: BufWriter::with_capacity(BUFFER_BYTES, file),
+                tp: tp.clone(),
+                line: Vec::new(),
+                written_bytes: 0,
+            }),
+            Format::Parquet => Rows::Parquet(Box::new(ParquetRows::new(file, tp, layouts)?)),
+        })
+    }
+
+    /// Decodes the record if `schemas` is given. Returns the worse outcome of its key and value.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn append(&mut self, record: Record, schemas: Option<&Schemas<'_>>) -> io::Result<Outcome> {
+        match self {
+            Rows::Json(rows) => rows.append(&record, schemas),
+            Rows::Parquet(rows) => rows.append(record, schemas),
+        }
+    }
+
+    pub fn is_full(&self, bytes_max: u64) -> bool {
+        match self {
+            Rows::Json(rows) => rows.written_bytes >= bytes_max,
+            Rows::Parquet(rows) => rows.is_full(bytes_max),
+        }
+    }
+
+    /// Ends the file; when this returns all of it is on the disk. Gives its size.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn finish(self) -> io::Result<u64> {
+        let file = match self {
+            Rows::Json(rows) => rows.out.into_inner().map_err(io::IntoInnerError::into_error)?,
+            Rows::Parquet(rows) => rows.finish()?,
+        };
+        file.sync_all()?;
+        Ok(file.metadata()?.len())
+    }
+}
+
+impl JsonRows {
+    fn append(&mut self, record: &Record, schemas: Option<&Schemas<'_>>) -> io::Result<Outcome> {
+        let printed = Printed {
+            topic: self.tp.topic.as_str(),
+            partition: self.tp.partition.0,
+            offset: record.offset.0,
+            timestamp: record.timestamp.0,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &record.headers,
+        };
+        self.line.clear();
+        let mut outcome = Outcome::Decoded;
+        if let Some(schemas) = schemas {
+            let (key, value) = (schemas.to_json(printed.key), schemas.to_json(printed.value));
+            // A key without a schema id is usual.
+            let is_decoded = printed.value.is_none() || matches!(value, Decoded::Json { .. });
+            if !is_decoded || matches!(key, Decoded::Raw { .. }) {
+                outcome = Outcome::Raw;
+            }
+            print_decoded_json(&mut self.line, &printed, &key, &value)?;
+        } else {
+            Printer::Json.print(&mut self.line, &printed)?;
+        }
+        self.written_bytes += self.line.len() as u64;
+        self.out.write_all(&self.line)?;
+        Ok(outcome)
+    }
+}
+
+const BUFFER_BYTES: usize = 1 << 20;

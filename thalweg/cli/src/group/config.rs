@@ -1,0 +1,34 @@
+//! `thalweg group config`.
+
+use clap::Args;
+use thalweg_admin::configs::config_value;
+use thalweg_admin::failure::Failure;
+use thalweg_client::admin::ConfigResource;
+
+use crate::shared::configs::print_configs;
+use crate::shared::connection::Connection;
+use crate::shared::output::{Output, print_value};
+
+#[derive(Debug, Args)]
+pub struct Config {
+    /// The group id
+    group: String,
+    /// Also show the keys that have their default value
+    #[arg(short = 'a', long)]
+    all: bool,
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl Config {
+    pub async fn run(self) -> Result<(), Failure> {
+        let configs =
+            self.connection.open().await?.admin().describe_configs(&ConfigResource::Group(self.group)).await?;
+        if self.output.format.is_data() {
+            return print_value(self.output.format, &configs.iter().map(config_value).collect());
+        }
+        print_configs(&configs, self.all || self.output.format.is_wide())
+    }
+}

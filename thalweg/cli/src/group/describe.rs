@@ -1,0 +1,207 @@
+//! `thalweg group describe`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::Args;
+use thalweg_admin::failure::Failure;
+use thalweg_admin::group::describe::GroupStatus;
+use thalweg_admin::group::lag::{Lag, Leaderless};
+use thalweg_admin::group::queues::{COUNTS, Queues};
+use thalweg_client::admin::GroupKind;
+use thalweg_common::format::{grouped, list};
+use thalweg_common::time;
+use thalweg_model::TopicPartition;
+
+use crate::shared::connection::Connection;
+use crate::shared::output::{Output, Table, note, print_line, print_value};
+
+#[derive(Debug, Args)]
+#[command(after_help = "LAG counts unread records. TIME-LAG is the age of the first unread record.")]
+pub struct Describe {
+    #[arg(required = true, value_name = "GROUP")]
+    groups: Vec<String>,
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl Describe {
+    pub async fn run(self) -> Result<(), Failure> {
+        let client = self.connection.open().await?;
+        let mut values = Vec::new();
+        for (i, group_id) in self.groups.iter().enumerate() {
+            let described = GroupStatus::fetch(&client, group_id, Leaderless::Wait).await?;
+            if self.output.format.is_data() {
+                values.push(described.to_json());
+                continue;
+            }
+            if i > 0 {
+                print_line("")?;
+            }
+            print(&described, self.output.format.is_wide())?;
+        }
+        if self.output.format.is_data() { print_value(self.output.format, &values.into()) } else { Ok(()) }
+    }
+}
+
+fn drain_text(status: &GroupStatus) -> String {
+    match (status.drain_ms(), status.read_rate()) {
+        (Some(0), _) => "now".to_owned(),
+        (_, Some(rate)) if status.is_keeping_up() => {
+            format!("keeping up, consuming {rate:.0}/s, producing {:.0}/s", status.write_rate())
+        }
+        (Some(ms), Some(rate)) => {
+            format!("in about {}, consuming {rate:.0}/s, producing {:.0}/s", time::span(ms), status.write_rate())
+        }
+        (_, Some(rate)) => format!("never, consuming {rate:.0}/s, producing {:.0}/s", status.write_rate()),
+        (_, None) if status.is_keeping_up() => "keeping up".to_owned(),
+        (_, None) => "- (no recent commits)".to_owned(),
+    }
+}
+
+fn print(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
+    let group = &status.group;
+    let mut summary = Table::new(&["GROUP", &group.group_id]);
+    summary.row(vec!["type".into(), status.type_name.into()]);
+    summary.row(vec!["state".into(), group.state.clone()]);
+    if let Some(problem) = status.streams.as_ref().and_then(|streams| streams.problem.clone()) {
+        summary.row(vec!["problem".into(), problem]);
+    }
+    summary.row(vec!["assignor".into(), list(Some(&group.protocol).filter(|name| !name.is_empty()))]);
+    summary.row(vec!["coordinator".into(), format!("broker {}", group.coordinator)]);
+    summary.row(vec!["members".into(), group.members.len().to_string()]);
+    summary.row(vec!["total lag".into(), format!("{} record(s)", grouped(status.total_lag().unsigned_abs()))]);
+    summary.row(vec!["time lag".into(), status.time_lag_ms().map_or("-".to_owned(), time::span)]);
+    if status.kind != GroupKind::Share {
+        summary.row(vec!["drained".into(), drain_text(status)]);
+    } else if !status.queues.is_empty() {
+        add_totals(&mut summary, &status.queues);
+    }
+    summary.print()?;
+    if !status.queues.is_empty() {
+        print_line("")?;
+        print_queues(&status.queues, &status.lags)?;
+    } else if !status.lags.is_empty() {
+        print_line("")?;
+        print_partitions(status, is_wide)?;
+    }
+    if !group.members.is_empty() {
+        print_line("")?;
+        if status.streams.is_some() { print_threads(status, is_wide) } else { print_members(status, is_wide) }?;
+    }
+    Ok(())
+}
+
+fn print_partitions(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
+    let mut headings = vec!["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "TIME-LAG", "CLIENT", "HOST"];
+    let clients: BTreeSet<_> = status.group.members.iter().map(|one| (&one.client_id, &one.client_host)).collect();
+    let shows_member = is_wide || clients.len() < status.group.members.len();
+    headings.extend(shows_member.then_some("MEMBER"));
+    headings.extend(is_wide.then_some("METADATA"));
+    let mut table = Table::new(&headings);
+    for (tp, lag) in &status.lags {
+        let text = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
+        let reader = status.readers.get(tp).and_then(|i| status.group.members.get(*i));
+        let committed = status.committed.get(tp);
+        let mut row = vec![
+            tp.topic.to_string(),
+            tp.partition.to_string(),
+            text(committed.map(|committed| committed.offset.to_string())),
+            text(lag.end.map(|end| end.to_string())),
+            text(lag.records.map(|records| records.to_string())),
+            text(lag.ms.map(time::span)),
+            text(reader.map(|member| member.client_id.clone())),
+            text(reader.map(|member| member.client_host.clone())),
+        ];
+        if shows_member {
+            row.push(text(reader.map(|member| member.member_id.clone())));
+        }
+        if is_wide {
+            row.push(text(committed.map(|c| c.metadata.clone()).filter(|metadata| !metadata.is_empty())));
+        }
+        table.row(row);
+    }
+    table.print()
+}
+
+fn print_members(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
+    let mut headings = vec!["MEMBER", "CLIENT", "HOST", "PARTITIONS"];
+    if status.kind == GroupKind::Consumer {
+        headings.extend(["TARGET", "EPOCH", "PROTOCOL"]);
+    }
+    if is_wide {
+        headings.extend(["INSTANCE", "ASSIGNMENT", "SUBSCRIPTION"]);
+    }
+    let mut table = Table::new(&headings);
+    for member in &status.group.members {
+        let count: usize = member.assignment.iter().flatten().map(|(_, partitions)| partitions.len()).sum();
+        let mut row =
+            vec![member.member_id.clone(), member.client_id.clone(), member.client_host.clone(), count.to_string()];
+        let details = status.details.get(&member.member_id);
+        if let Some(details) = details {
+            let target_count: usize = details.target_assignment.values().map(Vec::len).sum();
+            row.extend([
+                target_count.to_string(),
+                details.member_epoch.to_string(),
+                status.protocol(member).to_owned(),
+            ]);
+        }
+        if is_wide {
+            let assigned = member.assignment.iter().flatten();
+            let assigned = assigned.map(|(topic, partitions)| format!("{topic}:{}", list(partitions)));
+            row.push(list(&member.group_instance_id));
+            row.push(assigned.collect::<Vec<_>>().join(" "));
+            let pattern = details.and_then(|details| details.pattern.as_ref());
+            row.push(list(member.subscription.iter().flatten().chain(pattern)));
+        }
+        table.row(row);
+    }
+    table.print()
+}
+
+/// The members of a streams group.
+fn print_threads(status: &GroupStatus, is_wide: bool) -> Result<(), Failure> {
+    let mut headings = vec!["MEMBER", "CLIENT", "HOST", "EPOCH", "ACTIVE", "STANDBY"];
+    if is_wide {
+        headings.extend(["INSTANCE", "PROCESS", "ENDPOINT"]);
+    }
+    let mut table = Table::new(&headings);
+    for member in &status.group.members {
+        let Some(thread) = status.stream_thread(member) else { continue };
+        let mut row = vec![member.member_id.clone(), member.client_id.clone(), member.client_host.clone()];
+        row.push(list(status.details.get(&member.member_id).map(|details| details.member_epoch)));
+        row.extend([list(&thread.active_tasks), list(&thread.standby_tasks)]);
+        if is_wide {
+            row.extend([list(&member.group_instance_id), thread.process_id.clone(), list(&thread.endpoint)]);
+        }
+        table.row(row);
+    }
+    table.print()
+}
+
+fn add_totals(summary: &mut Table, queues: &Queues) {
+    for count in &COUNTS {
+        summary.row(vec![count.label.to_owned(), grouped(count.total(queues))]);
+    }
+}
+
+fn print_queues(queues: &Queues, lags: &BTreeMap<TopicPartition, Lag>) -> Result<(), Failure> {
+    let mut headings = vec!["TOPIC", "PARTITION", "START", "END", "TIME-LAG"];
+    headings.extend(COUNTS.iter().map(|count| count.heading));
+    let mut table = Table::new(&headings);
+    for (tp, queue) in queues {
+        let lag = lags.get(tp).copied().unwrap_or_default();
+        let mut row = vec![tp.topic.to_string(), tp.partition.to_string(), list(queue.start_offset), list(lag.end)];
+        row.push(list(lag.ms.map(time::span)));
+        row.extend(COUNTS.iter().map(|count| list((count.of)(queue))));
+        table.row(row);
+    }
+    table.print()?;
+    for (tp, queue) in queues {
+        if let Some(error) = &queue.error {
+            note(&format!("warning: {tp}{}: {error}", if queue.is_stopped { " has stopped" } else { "" }));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,75 @@
+//! `thalweg group list`.
+
+use std::time::Duration;
+
+use clap::Args;
+use thalweg_admin::Notes;
+use thalweg_admin::failure::Failure;
+use thalweg_admin::group::consumers::{self, TopicConsumer};
+use thalweg_admin::group::listing_json;
+use thalweg_common::time;
+
+use crate::shared::connection::Connection;
+use crate::shared::output::{Format, Output, Table, note, print_value};
+
+#[derive(Debug, Args)]
+pub struct List {
+    /// Only ids that contain this
+    filter: Option<String>,
+    /// Only groups that read this topic, with their members and lag in it
+    #[arg(short, long)]
+    topic: Option<String>,
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl List {
+    pub async fn run(self) -> Result<(), Failure> {
+        if let Some(topic) = &self.topic {
+            return self.list_consumers(topic).await;
+        }
+        let mut groups = self.connection.open().await?.admin().groups().await?;
+        if let Some(filter) = &self.filter {
+            groups.retain(|group| group.group_id.contains(filter.as_str()));
+        }
+        match self.output.format {
+            Format::Json | Format::Yaml => print_value(self.output.format, &groups.iter().map(listing_json).collect()),
+            Format::Table => {
+                let mut table = Table::new(&["GROUP", "STATE"]);
+                for group in groups {
+                    table.row(vec![group.group_id, group.state]);
+                }
+                table.print()
+            }
+            Format::Wide => {
+                let mut table = Table::new(&["GROUP", "STATE", "TYPE", "PROTOCOL-TYPE", "COORDINATOR"]);
+                for group in groups {
+                    let coordinator = group.coordinator.to_string();
+                    table.row(vec![group.group_id, group.state, group.kind, group.protocol_type, coordinator]);
+                }
+                table.print()
+            }
+        }
+    }
+
+    async fn list_consumers(&self, topic: &str) -> Result<(), Failure> {
+        let (client, mut notes) = (self.connection.open().await?, Notes::new());
+        let mut found = consumers::of_topic(&client, topic, SEARCH_TIME_MAX, &mut notes).await?;
+        found.retain(|one| one.group.group_id.contains(self.filter.as_deref().unwrap_or_default()));
+        notes.iter().for_each(|line| note(line));
+        if self.output.format.is_data() {
+            return print_value(self.output.format, &found.iter().map(TopicConsumer::to_json).collect());
+        }
+        let mut table = Table::new(&["GROUP", "STATE", "TYPE", "MEMBERS", "LAG", "TIME-LAG"]);
+        for TopicConsumer { group, member_count, lag, time_lag_ms } in found {
+            let lags = [lag.map(|lag| lag.to_string()), time_lag_ms.map(time::span)];
+            let cells = [group.group_id, group.state, group.kind, member_count.to_string()];
+            table.row(cells.into_iter().chain(lags.map(|cell| cell.unwrap_or_else(|| "-".to_owned()))).collect());
+        }
+        table.print()
+    }
+}
+
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(3_600);

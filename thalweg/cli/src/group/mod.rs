@@ -1,0 +1,53 @@
+//! `thalweg group`: classic, consumer and share groups.
+
+mod alter;
+mod config;
+mod delete;
+mod describe;
+mod explain;
+mod list;
+mod offset_delete;
+mod rebalance;
+mod seek;
+
+use clap::Subcommand;
+use thalweg_admin::failure::Failure;
+
+use self::seek::Seek;
+
+#[derive(Debug, Subcommand)]
+pub enum GroupCommand {
+    /// List groups
+    #[command(alias = "ls")]
+    List(list::List),
+    /// Show a group's members, stored offsets, and lag in records and seconds
+    Describe(describe::Describe),
+    /// Show a group's recent rebalances with their causes, durations and moved partitions
+    Explain(explain::Explain),
+    /// Reset a group's committed offsets
+    Seek(Seek),
+    /// Move partitions between a group's members to even out their load
+    Rebalance(rebalance::Rebalance),
+    /// Show a group's configuration
+    Config(config::Config),
+    /// Change a group's configuration
+    Alter(alter::Alter),
+    /// Delete groups without members, with their offsets
+    Delete(delete::Delete),
+    /// Delete a group's stored offsets of some topics or partitions
+    OffsetDelete(offset_delete::OffsetDelete),
+}
+
+pub async fn run(command: GroupCommand) -> Result<(), Failure> {
+    match command {
+        GroupCommand::List(verb) => verb.run().await,
+        GroupCommand::Describe(verb) => verb.run().await,
+        GroupCommand::Explain(verb) => verb.run().await,
+        GroupCommand::Seek(verb) => verb.run().await,
+        GroupCommand::Rebalance(verb) => verb.run().await,
+        GroupCommand::Config(verb) => verb.run().await,
+        GroupCommand::Alter(verb) => verb.run().await,
+        GroupCommand::Delete(verb) => verb.run().await,
+        GroupCommand::OffsetDelete(verb) => verb.run().await,
+    }
+}

@@ -1,0 +1,69 @@
+//! `thalweg group seek`.
+
+use clap::Args;
+use thalweg_admin::failure::Failure;
+use thalweg_admin::group::seek;
+use thalweg_admin::position::Position;
+use thalweg_admin::selection::Selection;
+
+use crate::shared::connection::Connection;
+use crate::shared::output::{Output, Table, note, print_value, with_notes};
+
+#[derive(Debug, Args)]
+#[command(after_help = "Without --topic, resets every partition with a committed offset. A position outside the log\n\
+                        is clamped. An offset beyond the end that looks like a date or a Unix time is refused.")]
+pub struct Seek {
+    group: String,
+    /// earliest, latest, an offset, +10 or -10 from the committed offset, a time (2026-01-31T12:00 in UTC, or
+    /// @1767225600000) or an age (90s, 1h30m, 7d)
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
+    to: Position,
+    /// A topic, or topic:partition,partition; may be repeated
+    #[arg(long = "topic", short = 't', value_name = "TOPIC")]
+    topics: Vec<Selection>,
+    /// Show what would change, and change nothing
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+    /// Reset a group that has members; they are fenced and rejoin at the new offsets
+    #[arg(long)]
+    live: bool,
+    /// A new group is a share group [default: if only share group keys are configured for it]
+    #[arg(long, conflicts_with = "live")]
+    share: bool,
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl Seek {
+    pub async fn run(self) -> Result<(), Failure> {
+        let Seek { group, to, topics, dry_run, live, share, connection, output } = self;
+        let request = seek::Seek { group, to, topics, dry_run, live, share };
+        let client = connection.open().await?;
+        let moves = with_notes(async |notes| request.run(&client, &connection.commands(), notes).await).await?;
+        if output.format.is_data() {
+            print_value(output.format, &seek::to_json(&moves))?;
+        } else {
+            print(&moves)?;
+        }
+        if dry_run {
+            note(seek::DRY_RUN_NOTE);
+        }
+        Ok(())
+    }
+}
+
+fn print(moves: &seek::Moves) -> Result<(), Failure> {
+    let mut table = Table::new(&["TOPIC", "PARTITION", "FROM", "TO", "DELTA"]);
+    for (tp, step) in moves {
+        table.row(vec![
+            tp.topic.to_string(),
+            tp.partition.to_string(),
+            step.from.map_or("-".to_owned(), |from| from.to_string()),
+            step.to.to_string(),
+            step.from.map_or("-".to_owned(), |from| format!("{:+}", step.to.since(from))),
+        ]);
+    }
+    table.print()
+}

@@ -1,0 +1,120 @@
+//! `thalweg link create`.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use serde_json::json;
+use thalweg_admin::Notes;
+use thalweg_admin::failure::Failure;
+use thalweg_admin::link::status::LinkStatus;
+use thalweg_admin::link::{distribute_login, order};
+use thalweg_client::Client;
+use thalweg_wire::link::{CreatedLink, LinkOrder, LinkPlan, LinkSettings, LinkWarning};
+
+use super::settings::{Settings, local_config};
+use super::status::print_warnings;
+use crate::shared::connection::Connection;
+use crate::shared::output::{Output, Table, note, print_line, print_value};
+
+#[derive(Debug, Args)]
+#[command(mut_arg("command_config", local_config), mut_arg("topics", |arg| arg.required(true)))]
+pub struct Create {
+    name: String,
+    #[command(flatten)]
+    settings: Settings,
+    /// Only show what would be copied, and what would not carry over
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl Create {
+    pub async fn run(mut self) -> Result<(), Failure> {
+        self.settings.default_to_file();
+        let (changes, login) = (self.settings.changes()?, self.settings.login()?);
+        let settings = LinkSettings {
+            bootstrap: changes
+                .bootstrap
+                .ok_or_else(|| Failure::usage("name the source's brokers with --from HOST:PORT"))?,
+            topics: changes.topics.unwrap_or_default(),
+            excluded_topics: changes.excluded_topics.unwrap_or_default(),
+            groups: changes.groups.unwrap_or_else(|| vec![".*".to_owned()]),
+            copies_acls: changes.copies_acls.unwrap_or(true),
+            copies_quotas: changes.copies_quotas.unwrap_or(true),
+            follows_trims: changes.follows_trims.unwrap_or(false),
+        };
+        let (client, name) = (self.connection.open().await?, &self.name);
+        let creation =
+            LinkOrder::Create { name: name.clone(), settings, login: login.clone(), is_dry_run: self.dry_run };
+        // Before the link adds its own. The login may not be allowed to list them.
+        let local_groups = client.admin().groups().await.unwrap_or_default();
+        let CreatedLink { link, mut plan } = order(&client, &creation).await?;
+        let taken = local_groups.into_iter().filter(|group| plan.groups.binary_search(&group.group_id).is_ok());
+        plan.warnings.extend(taken.map(|group| LinkWarning {
+            kind: "offsets".to_owned(),
+            subject: group.group_id,
+            text: "they are not copied if the group of this name here has been used; delete it to copy them".to_owned(),
+        }));
+        if !self.dry_run {
+            distribute_login(&client, &link, login).await?;
+            wait_for_topics(&client, name, &plan).await;
+        }
+        if self.output.format.is_data() {
+            let mut value = json!(plan);
+            (value["link"], value["dry_run"]) = (json!(name), json!(self.dry_run));
+            (value["source_cluster_id"], value["settings"]) = (json!(link.source_cluster_id), json!(link.settings));
+            print_value(self.output.format, &value)?;
+        } else {
+            print_plan(&plan)?;
+        }
+        if plan.topics.is_empty() {
+            note(
+                "no topic can be copied yet; a pattern must match the whole name, and the login must be allowed to describe it",
+            );
+        }
+        if self.dry_run {
+            note("this was a dry run; nothing was changed");
+        } else {
+            note(&format!(
+                "created link {name} from cluster {}; follow it with `thalweg link status {name}`",
+                link.source_cluster_id
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// So that the next command finds them. `link status` explains a topic that stays missing.
+async fn wait_for_topics(client: &Client, name: &str, plan: &LinkPlan) {
+    let deadline = Instant::now() + TOPICS_WAIT;
+    while Instant::now() < deadline
+        && let Ok(status) = LinkStatus::fetch(client, name, &mut Notes::new()).await
+    {
+        let linked = status.topics.iter().map(|topic| &topic.stored.name);
+        let refused = status.supervisor.warnings.iter().filter(|warning| warning.kind == "topic");
+        let settled: BTreeSet<&String> = linked.chain(refused.map(|warning| &warning.subject)).collect();
+        if plan.topics.iter().all(|topic| settled.contains(&topic.name)) {
+            return;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn print_plan(plan: &LinkPlan) -> Result<(), Failure> {
+    let mut table = Table::new(&["TOPIC", "PARTITIONS", "RECORDS"]);
+    for topic in &plan.topics {
+        let records = topic.record_count.map_or("-".to_owned(), |count| count.to_string());
+        table.row(vec![topic.name.clone(), topic.partition_count.to_string(), records]);
+    }
+    table.print()?;
+    let (groups, acls, quotas) = (plan.groups.len(), plan.acl_count, plan.quota_count);
+    print_line(&format!("\nAlso copied: the offsets of {groups} group(s), {acls} ACL(s) and {quotas} quota(s)."))?;
+    print_warnings(&plan.warnings)
+}
+
+const TOPICS_WAIT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,0 +1,218 @@
+//! `thalweg partition elect --unclean`: shows what each live replica holds, and elects one at the cost of what it lacks.
+
+use clap::Args;
+use serde_json::{Value, json};
+use thalweg_admin::configs::why_untiered;
+use thalweg_admin::failure::Failure;
+use thalweg_admin::selection::{Selection, existing};
+use thalweg_client::admin::{Admin, ConfigResource};
+use thalweg_common::format::list;
+use thalweg_model::{ErrorCode, NodeId, TopicPartition};
+use thalweg_wire::replicas::ReplicaExtent;
+
+use super::{POLL_INTERVAL, offset_range};
+use crate::shared::confirm::Confirm;
+use crate::shared::connection::Connection;
+use crate::shared::output::{Output, Table, note, print_line, print_value};
+
+#[derive(Debug, Args)]
+pub struct Elect {
+    /// `topic` or `topic:0,3`; by default every partition without a leader
+    #[arg(value_name = "TOPIC[:PARTITIONS]")]
+    selections: Vec<Selection>,
+    /// Accept that acknowledged records may be lost; for an election without loss, use transfer-leader
+    #[arg(long, required = true)]
+    unclean: bool,
+    /// The replica to elect; by default the one that holds the most
+    #[arg(long, value_name = "ID")]
+    broker: Option<i32>,
+    /// Show what would be lost, and change nothing
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+    #[command(flatten)]
+    confirm: Confirm,
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    output: Output,
+}
+
+struct Election {
+    tp: TopicPartition,
+    candidates: Vec<(NodeId, ReplicaExtent)>,
+    /// Replicas on a broker or a disk that is down.
+    down: Vec<NodeId>,
+    chosen: (NodeId, ReplicaExtent),
+    is_tiered: bool,
+}
+
+impl Elect {
+    pub async fn run(self) -> Result<(), Failure> {
+        let admin = self.connection.open().await?.admin();
+        let (elections, impossible) = self.plan(&admin).await?;
+        if self.output.format.is_data() {
+            print_value(self.output.format, &elections.iter().map(Election::to_json).collect())?;
+        } else {
+            elections.iter().try_for_each(Election::print)?;
+        }
+        if elections.is_empty() && impossible.is_empty() {
+            note("every selected partition has a leader; nothing was changed");
+        } else if self.dry_run {
+            note("nothing was changed: --dry-run");
+        } else if !elections.is_empty() {
+            self.confirm.ask()?;
+            for Election { tp, chosen: (node, extent), .. } in &elections {
+                admin.elect_unclean(*node, tp).await.map_err(|error| Failure::from(error).at(&tp.to_string()))?;
+                let salvage =
+                    if extent.damage.is_some() { "; it serves once it has rewritten the damaged files" } else { "" };
+                note(&format!("{tp} is led by broker {node}{salvage}"));
+            }
+        }
+        if impossible.is_empty() {
+            return Ok(());
+        }
+        let place = self.broker.map_or(String::new(), |id| format!(" on broker {id}"));
+        let message = format!(
+            "no replica of {} is available{place}; `thalweg partition list --unhealthy` shows which brokers hold one",
+            list(impossible)
+        );
+        if !self.dry_run {
+            return Err(Failure::failed(message));
+        }
+        note(&message);
+        Ok(())
+    }
+
+    /// Also returns the partitions that have no candidate.
+    async fn plan(&self, admin: &Admin) -> Result<(Vec<Election>, Vec<TopicPartition>), Failure> {
+        let selected = if self.selections.is_empty() { None } else { Some(existing(admin, &self.selections).await?) };
+        let cluster = admin.cluster().await?;
+        let (mut elections, mut impossible) = (Vec::new(), Vec::new());
+        for (tp, partition) in super::partitions(&cluster)? {
+            if partition.leader.is_some() || selected.as_ref().is_some_and(|selected| !selected.contains(&tp)) {
+                continue;
+            }
+            let (mut candidates, mut down) = (Vec::new(), Vec::new());
+            for node in &partition.replicas {
+                match if cluster.brokers.contains_key(node) { survey(admin, *node, &tp).await? } else { None } {
+                    Some(extent) => candidates.push((*node, extent)),
+                    None => down.push(*node),
+                }
+            }
+            let chosen = match self.broker {
+                Some(id) => candidates.iter().find(|(node, _)| node.0 == id),
+                None => best(&candidates),
+            };
+            match chosen.cloned() {
+                Some(chosen) => {
+                    let is_tiered = is_tiered(admin, &tp).await;
+                    elections.push(Election { tp, candidates, down, chosen, is_tiered });
+                }
+                None => impossible.push(tp),
+            }
+        }
+        Ok((elections, impossible))
+    }
+}
+
+/// It only changes the wording, so an error must not stop an election.
+async fn is_tiered(admin: &Admin, tp: &TopicPartition) -> bool {
+    let configs = admin.describe_configs(&ConfigResource::Topic(tp.topic.to_string())).await.unwrap_or_default();
+    let switch = configs.iter().find(|entry| entry.name == "remote.storage.enable");
+    switch.is_some_and(|entry| entry.value.as_deref() == Some("true") && why_untiered(entry).is_none())
+}
+
+/// `None`: the broker cannot read the replica at all.
+async fn survey(admin: &Admin, node: NodeId, tp: &TopicPartition) -> Result<Option<ReplicaExtent>, Failure> {
+    let mut is_announced = false;
+    loop {
+        match admin.replica_extent(node, tp, true).await {
+            Ok(extent) if extent.is_pending => {}
+            Ok(extent) => return Ok(Some(extent)),
+            Err(
+                error @ thalweg_client::ClientError::Broker {
+                    code: ErrorCode::ReplicaNotAvailable | ErrorCode::KafkaStorageError,
+                    ..
+                },
+            ) => {
+                note(&error.to_string());
+                return Ok(None);
+            }
+            Err(error) => return Err(error.into()),
+        }
+        if !std::mem::replace(&mut is_announced, true) {
+            note(&format!("reading the damaged replica of {tp} on broker {node}"));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The intact replica with the newest records, unless a damaged one still has more records.
+fn best(candidates: &[(NodeId, ReplicaExtent)]) -> Option<&(NodeId, ReplicaExtent)> {
+    let (damaged, intact): (Vec<_>, Vec<_>) = candidates.iter().partition(|(_, extent)| extent.damage.is_some());
+    let newest = intact.into_iter().max_by_key(|(_, extent)| (extent.last_epoch, extent.log_end_offset));
+    let readable =
+        |extent: &ReplicaExtent| extent.log_end_offset - extent.lost.iter().map(|(from, to)| to - from).sum::<i64>();
+    damaged.into_iter().chain(newest).max_by_key(|(_, extent)| readable(extent))
+}
+
+impl Election {
+    /// The chosen replica's unreadable offsets, and those that another live replica has or had beyond its end.
+    fn lost(&self) -> Vec<(i64, i64)> {
+        let chosen = &self.chosen.1;
+        let furthest = self.candidates.iter().map(|(_, extent)| extent.log_end_offset).max().unwrap_or(0);
+        let beyond = (furthest > chosen.log_end_offset).then_some((chosen.log_end_offset, furthest));
+        chosen.lost.iter().copied().chain(beyond).collect()
+    }
+
+    fn to_json(&self) -> Value {
+        json!({
+            "topic": self.tp.topic.as_str(),
+            "partition": self.tp.partition.0,
+            "leader": self.chosen.0.0,
+            "log_end_offset": self.chosen.1.log_end_offset,
+            "lost": self.lost().iter().map(|(from, to)| json!({"from": from, "to": to})).collect::<Vec<_>>(),
+            "down": self.down.iter().map(|node| node.0).collect::<Vec<_>>(),
+        })
+    }
+
+    fn print(&self) -> Result<(), Failure> {
+        let ranges = |ranges: &[(i64, i64)]| list(ranges.iter().map(|(from, to)| offset_range(*from, *to)));
+        print_line(&format!("{}: elect broker {}", self.tp, self.chosen.0))?;
+        let mut table = Table::new(&["BROKER", "OFFSETS", "UNREADABLE", "STATE"]);
+        for (node, extent) in &self.candidates {
+            let state = extent.damage.clone().unwrap_or_else(|| "out of sync".to_owned());
+            table.row(vec![
+                node.to_string(),
+                offset_range(extent.log_start_offset, extent.log_end_offset),
+                ranges(&extent.lost),
+                state,
+            ]);
+        }
+        for node in &self.down {
+            table.row(vec![node.to_string(), "?".to_owned(), "?".to_owned(), "down".to_owned()]);
+        }
+        table.print()?;
+        let lost = self.lost();
+        if !lost.is_empty() {
+            print_line(&format!("Lost: offsets {}.", ranges(&lost)))?;
+        }
+        print_line(&format!(
+            "Any record that was acknowledged from offset {} on is lost.",
+            self.chosen.1.log_end_offset
+        ))?;
+        print_line(
+            "New records take those offsets: move groups that have committed beyond them back; see `thalweg group seek --help`.",
+        )?;
+        if self.is_tiered {
+            print_line(
+                "The topic is tiered, and this does not count the bucket: uploaded offsets are never reused. Move no group \
+                 back further than the end that `thalweg topic describe` shows after the election.",
+            )?;
+        }
+        if !self.down.is_empty() {
+            print_line("A replica that is down may be complete: if its broker can be started, do that instead.")?;
+        }
+        print_line("")
+    }
+}

@@ -1,0 +1,45 @@
+//! `thalweg partition rebuild`: replaces one replica by a copy of the leader's log.
+
+use clap::Args;
+use thalweg_admin::failure::Failure;
+use thalweg_admin::selection::{Selection, existing};
+use thalweg_model::NodeId;
+
+use crate::shared::confirm::Confirm;
+use crate::shared::connection::Connection;
+use crate::shared::output::{note, print_line};
+
+#[derive(Debug, Args)]
+pub struct Rebuild {
+    /// `topic` or `topic:0,3`
+    #[arg(required = true, value_name = "TOPIC[:PARTITIONS]")]
+    selections: Vec<Selection>,
+    /// The broker whose replica is replaced
+    #[arg(long, value_name = "ID")]
+    broker: i32,
+    #[command(flatten)]
+    confirm: Confirm,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Rebuild {
+    pub async fn run(self) -> Result<(), Failure> {
+        let (admin, node) = (self.connection.open().await?.admin(), NodeId(self.broker));
+        let selected = existing(&admin, &self.selections).await?;
+        for tp in &selected {
+            let extent = admin.replica_extent(node, tp, false).await?;
+            let offsets = super::offset_range(extent.log_start_offset, extent.log_end_offset);
+            print_line(&format!(
+                "{tp} on broker {node} (offsets {offsets}) is replaced by a copy of the leader's log."
+            ))?;
+        }
+        print_line("Records that only this broker has leave the topic. Its files are kept as stray data.")?;
+        self.confirm.ask()?;
+        for tp in &selected {
+            admin.rebuild_replica(node, tp).await?;
+            note(&format!("broker {node} is copying {tp}"));
+        }
+        Ok(())
+    }
+}

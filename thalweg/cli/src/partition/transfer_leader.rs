@@ -1,0 +1,60 @@
+//! `thalweg partition transfer-leader`.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use thalweg_admin::failure::Failure;
+use thalweg_admin::selection::{Selection, existing};
+use thalweg_client::PartitionInfo;
+use thalweg_common::format::list;
+use thalweg_model::{NodeId, TopicPartition};
+
+use super::partitions;
+use crate::shared::connection::Connection;
+use crate::shared::output::note;
+
+#[derive(Debug, Args)]
+pub struct TransferLeader {
+    /// `topic` or `topic:0,3`
+    #[arg(required = true, value_name = "TOPIC[:PARTITIONS]")]
+    selections: Vec<Selection>,
+    /// The new leader, which also becomes the preferred leader [default: the preferred leader]
+    #[arg(long, value_name = "BROKER")]
+    to: Option<i32>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl TransferLeader {
+    pub async fn run(self) -> Result<(), Failure> {
+        let admin = self.connection.open().await?.admin();
+        let selected: Vec<TopicPartition> = existing(&admin, &self.selections).await?.into_iter().collect();
+        if let Some(to) = self.to.map(NodeId) {
+            let cluster = admin.cluster().await?;
+            let known: BTreeMap<TopicPartition, &PartitionInfo> = partitions(&cluster)?.into_iter().collect();
+            let mut wanted = BTreeMap::new();
+            for tp in &selected {
+                let Some(partition) = known.get(tp) else { continue };
+                if !partition.isr.contains(&to) {
+                    return Err(Failure::failed(format!(
+                        "broker {to} is not in sync with {tp} ({}); only an in-sync replica can lead without loss",
+                        list(&partition.isr)
+                    )));
+                }
+                let others = partition.replicas.iter().copied().filter(|id| *id != to);
+                wanted.insert(tp.clone(), Some(std::iter::once(to).chain(others).collect()));
+            }
+            for (_, result) in admin.reassign(&wanted).await? {
+                result?;
+            }
+        }
+        admin.elect_preferred(&selected).await?;
+        for tp in &selected {
+            let topic = admin.topic(tp.topic.as_str()).await?;
+            let partition = topic.partitions.iter().find(|partition| partition.index == tp.partition.0);
+            let leader = partition.and_then(|partition| partition.leader);
+            note(&format!("{tp} is led by {}", leader.map_or("nobody".to_owned(), |node| format!("broker {node}"))));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,70 @@
+//! `thalweg rebalance apply`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use thalweg_admin::failure::Failure;
+use thalweg_admin::rebalance::plan::PlanFile;
+use thalweg_admin::rebalance::reassignment::Reassignment;
+use thalweg_admin::rebalance::situation::Situation;
+use thalweg_common::file_argument::input_name;
+use thalweg_common::text_file;
+
+use crate::shared::connection::Connection;
+use crate::shared::output::{note, with_notes};
+use crate::shared::watch_plan::watch;
+
+#[derive(Debug, Args)]
+pub struct Apply {
+    /// A file from `thalweg rebalance plan`, or the JSON of kafka-reassign-partitions; - for standard input
+    #[arg(value_name = "FILE", default_value = "thalweg-plan.json")]
+    file: PathBuf,
+    /// Return as soon as the moves have started
+    #[arg(long)]
+    no_wait: bool,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+enum Input {
+    Plan(PlanFile),
+    Kafka(Reassignment),
+}
+
+impl Apply {
+    pub async fn run(self) -> Result<(), Failure> {
+        let name = input_name(&self.file);
+        let text = text_file::read_at_most(&self.file, PLAN_BYTES_MAX).map_err(|error| {
+            let create = self.connection.commands().line("rebalance plan");
+            Failure::usage(format!("{name}: {error}; create a plan with {create}"))
+        })?;
+        let invalid = |cause: String| Failure::usage(format!("{name} is not a valid plan: {cause}"));
+        let input = match serde_json::from_str(&text) {
+            Ok(plan) => Input::Plan(plan),
+            Err(error) => {
+                let found = with_notes(async |notes| Reassignment::find(&text, notes)).await.map_err(invalid)?;
+                Input::Kafka(found.ok_or_else(|| invalid(error.to_string()))?)
+            }
+        };
+        let admin = self.connection.open().await?.admin();
+        let file = match input {
+            Input::Plan(plan) => plan,
+            Input::Kafka(reassignment) => {
+                let situation = with_notes(async |notes| Situation::fetch(&admin, false, notes).await).await?;
+                let steps =
+                    reassignment.steps(&situation.report, |topic, partition| situation.size(topic, partition))?;
+                PlanFile::new(&situation, steps)
+            }
+        };
+        file.start(&admin).await?;
+        let steps = file.steps;
+        if steps.is_empty() {
+            note("the plan moves nothing");
+            return Ok(());
+        }
+        note(&format!("started {} move(s); they continue if this command is interrupted", steps.len()));
+        if self.no_wait { Ok(()) } else { watch(&admin, &steps).await }
+    }
+}
+
+const PLAN_BYTES_MAX: u64 = 128 << 20;

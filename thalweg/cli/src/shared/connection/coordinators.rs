@@ -1,0 +1,231 @@
+//! Finds the coordinators and sends gRPC requests to their leader.
+
+use std::collections::VecDeque;
+use std::error::Error;
+use std::future::Future;
+use std::iter::successors;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use thalweg_admin::failure::{Failure, is_denial};
+use thalweg_client::ClientError;
+use thalweg_common::redact::messages::password_in_address;
+use thalweg_common::text::shell_word;
+use thalweg_node::identity;
+use thalweg_node_tls::NodeTls;
+use thalweg_proto::v1::KafkaError;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Response, Status};
+
+use super::Connection;
+use crate::shared::suggest;
+
+/// Options of every verb that talks to the coordinators.
+#[derive(Debug, Args)]
+pub struct Connect {
+    /// Coordinator addresses, comma-separated host:port [default: discovered through a broker]
+    #[arg(long, env = "THALWEG_COORDINATORS", value_delimiter = ',', value_name = "ADDRESSES")]
+    pub coordinators: Vec<String>,
+    /// For a cluster with node identity: a directory with ca.pem, and with ca.key or admin.pem and admin.key [default:
+    /// --tls-ca and --tls-cert, if that is an admin's certificate]
+    #[arg(long, env = "THALWEG_IDENTITY_DIR", value_name = "DIR")]
+    identity_dir: Option<PathBuf>,
+    #[command(flatten)]
+    pub connection: Connection,
+}
+
+/// The addresses to try, in order, and their source.
+#[derive(Debug)]
+pub struct Coordinators {
+    addresses: Vec<String>,
+    source: Source,
+    tls: Option<Arc<NodeTls>>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Source {
+    Named,
+    /// The brokers, asked at these addresses.
+    Brokers(String),
+    /// No broker answers where one is unless somebody says otherwise: this is what was tried.
+    Default(String),
+}
+
+impl Connect {
+    /// Those that are named, or else those that a broker names; the one that leads first.
+    ///
+    /// # Errors
+    /// No broker answers, or it knows of no coordinators.
+    pub async fn find(&self) -> Result<Coordinators, Failure> {
+        if password_in_address(&self.coordinators.join(",")).is_some() {
+            return Err(Failure::usage("--coordinators takes HOST:PORT, without a user or a password"));
+        }
+        suggest::install(self.connection.commands().with_grpc_flags(self.flags()));
+        let tls = self.admin_tls()?;
+        if !self.coordinators.is_empty() {
+            return Ok(Coordinators { addresses: self.coordinators.clone(), source: Source::Named, tls });
+        }
+        let client = match self.connection.open().await {
+            Ok(client) => client,
+            // A node that is no broker serves here.
+            Err(failure) if self.connection.is_default() => {
+                let source = Source::Default(failure.message().to_owned());
+                return Ok(Coordinators { addresses: vec![DEFAULT.to_owned()], source, tls });
+            }
+            Err(failure) => return Err(failure),
+        };
+        let metadata = client.metadata();
+        let brokers: Vec<String> =
+            metadata.brokers.values().map(|broker| format!("{}:{}", broker.host, broker.port)).collect();
+        let brokers = brokers.join(",");
+        let cause = match client.admin().quorum().await {
+            Ok(members) if members.is_empty() => "it reports no addresses".to_owned(),
+            Ok(members) => {
+                let addresses = members.into_iter().map(|member| member.address).collect();
+                return Ok(Coordinators { addresses, source: Source::Brokers(brokers), tls });
+            }
+            Err(ClientError::UnsupportedApi { .. }) => "its version is too old".to_owned(),
+            Err(error) if error.code().is_some_and(is_denial) => {
+                return Err(Failure::from(error).at("cannot discover the coordinators without --coordinators"));
+            }
+            Err(error) => error.to_string(),
+        };
+        Err(Failure::no_cluster(format!(
+            "a broker of {brokers} answers, but does not name the coordinators: {cause}; wait for an election, or name them with \
+             --coordinators HOST:PORT"
+        )))
+    }
+
+    fn flags(&self) -> String {
+        let dir = self.identity_dir.as_ref().map(|dir| dir.display().to_string()).unwrap_or_default();
+        let values = [("coordinators", self.coordinators.join(",")), ("identity-dir", dir)].into_iter();
+        let given = values.filter(|(_, value)| !value.is_empty());
+        given.map(|(name, value)| format!(" --{name} {}", shell_word(&value))).collect()
+    }
+
+    pub fn admin_tls(&self) -> Result<Option<Arc<NodeTls>>, Failure> {
+        let tls = match &self.identity_dir {
+            Some(dir) => identity::admin_tls(dir).map(Some),
+            None => self.connection.certificate()?.map_or(Ok(None), |(ca, files)| identity::tls_if_admin(&ca, &files)),
+        };
+        tls.map_err(|cause| Failure::usage(format!("{cause:#}")))
+    }
+}
+
+impl Coordinators {
+    pub fn tls(&self) -> Option<&Arc<NodeTls>> {
+        self.tls.as_ref()
+    }
+
+    pub fn addresses(&self) -> &[String] {
+        &self.addresses
+    }
+
+    /// The coordinator at `address`, with the same identity.
+    pub fn only(&self, address: &str) -> Coordinators {
+        Coordinators { addresses: vec![address.to_owned()], source: Source::Named, tls: self.tls.clone() }
+    }
+
+    /// Asks `address` first, if it is one of these.
+    #[must_use]
+    pub fn preferring(mut self, address: Option<&str>) -> Coordinators {
+        self.addresses.sort_by_key(|known| Some(known.as_str()) != address);
+        self
+    }
+
+    /// Asks the coordinators in turn, and whom they name as their leader, until one has an answer.
+    ///
+    /// # Errors
+    /// Nobody who leads answers; says whom it tried, what each said, and what to check. The leader is of a version that does not
+    /// know the call.
+    pub async fn call<T, Fut>(&self, call: impl Fn(Channel) -> Fut) -> Result<T, Failure>
+    where
+        Fut: Future<Output = Result<Response<T>, Status>>,
+    {
+        let mut left: VecDeque<String> = self.addresses.iter().cloned().collect();
+        let (mut asked, mut answers, mut older) = (Vec::new(), Vec::new(), None);
+        while let Some(address) = left.pop_front() {
+            if asked.contains(&address) {
+                continue;
+            }
+            asked.push(address.clone());
+            let endpoint = Endpoint::from_shared(format!("http://{address}"))
+                .map_err(|_| Failure::usage(format!("'{address}' is not host:port")))?;
+            let channel = thalweg_node_tls::channel(endpoint.connect_timeout(CONNECT_TIMEOUT), self.tls());
+            let status = match call(channel).await {
+                Ok(answer) => return Ok(answer.into_inner()),
+                // It may not lead: only whoever knows the call says who does.
+                Err(status) if status.code() == Code::Unimplemented => {
+                    older = Some(address);
+                    continue;
+                }
+                Err(status) if matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied) => {
+                    return Err(Failure::failed(format!(
+                        "the coordinator at {address} denies the request: {}. Use a profile with an admin's certificate, or \
+                         --identity-dir DIR",
+                        status.message()
+                    )));
+                }
+                Err(status) => status,
+            };
+            let leader = status.metadata().get("thalweg-leader").and_then(|leader| leader.to_str().ok());
+            if let Some((_, leader)) = leader.and_then(|leader| leader.split_once('@')) {
+                left.push_front(leader.to_owned());
+            }
+            answers.push(format!("{address}: {}", root_cause(&status)));
+        }
+        if let Some(older) = older {
+            let message = format!(
+                "the coordinator at {older} runs an earlier version without this request; upgrade it, or change the \
+                 leader with `thalweg coordinator transfer`"
+            );
+            return Err(Failure::failed(message));
+        }
+        Err(Failure::no_cluster(self.nobody(&answers.join("; "))))
+    }
+
+    fn nobody(&self, answers: &str) -> String {
+        match &self.source {
+            Source::Named => format!(
+                "no coordinator leader responds ({answers}); name others with --coordinators, omit it to discover \
+                 them through a broker (-b), or wait for an election"
+            ),
+            Source::Brokers(brokers) => format!(
+                "no coordinator leader responds ({answers}); these are the addresses that the brokers at {brokers} name: \
+                 check that they can be reached from this machine, name others with --coordinators, or wait for an election"
+            ),
+            Source::Default(brokers) => format!(
+                "{brokers}; no coordinator leader responds either ({answers}): name a broker with -b, or coordinators with \
+                 --coordinators"
+            ),
+        }
+    }
+}
+
+/// The innermost error, such as the operating system's.
+fn root_cause(status: &Status) -> String {
+    let innermost = successors(status.source(), |cause: &&(dyn Error + 'static)| (*cause).source()).last();
+    innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
+}
+
+/// # Errors
+/// The response carries an error.
+pub fn check_error(error: Option<KafkaError>) -> Result<(), Failure> {
+    match error {
+        Some(error) if error.code != 0 => Err(Failure::failed(error.message)),
+        Some(_) | None => Ok(()),
+    }
+}
+
+pub fn with_timeout<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.set_timeout(CALL_TIMEOUT);
+    request
+}
+
+const DEFAULT: &str = "127.0.0.1:9093";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A node that is to be added may have much to catch up with.
+const CALL_TIMEOUT: Duration = Duration::from_secs(45);

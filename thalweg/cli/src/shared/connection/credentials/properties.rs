@@ -1,0 +1,228 @@
+//! A `client.properties` file of Kafka's tools, or its librdkafka equivalent.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+
+use thalweg_admin::failure::Failure;
+use thalweg_client::SaslMechanism;
+use thalweg_common::{text_file, values};
+use thalweg_security::Secret;
+
+use super::Credentials;
+use crate::shared::output::note;
+
+#[derive(Clone, Default)]
+pub struct ClientProperties {
+    pub path: PathBuf,
+    pub brokers: Option<String>,
+    pub credentials: Credentials,
+    /// `security.protocol` in upper case; empty if unset.
+    pub protocol: String,
+    /// The settings for a schema registry.
+    pub registry: BTreeMap<String, String>,
+    /// The settings that the command has not taken yet.
+    rest: BTreeMap<String, String>,
+}
+
+impl ClientProperties {
+    pub fn read(path: &str) -> Result<ClientProperties, String> {
+        let path = values::path(path.into())?;
+        let pairs = text_file::read_properties(&path).map_err(|error| error.to_string())?;
+        Ok(ClientProperties { path, ..ClientProperties::parse(pairs)? })
+    }
+
+    /// Removes and parses a setting that the command applies.
+    pub fn take<T>(&mut self, key: &str, parse: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, Failure> {
+        let value = self.rest.remove(key).map(|value| parse(&value)).transpose();
+        value.map_err(|cause| Failure::usage(format!("{}: {key}: {cause}", self.path.display())))
+    }
+
+    pub fn note_unused(&self) {
+        if !self.rest.is_empty() {
+            let keys: Vec<&str> = self.rest.keys().map(String::as_str).collect();
+            note(&format!("{}: not used by this command: {}", self.path.display(), keys.join(", ")));
+        }
+    }
+
+    fn parse(rest: BTreeMap<String, String>) -> Result<ClientProperties, String> {
+        let mut file = ClientProperties { rest, ..ClientProperties::default() };
+        if let Some((key, _)) = file.rest.iter().find(|(_, value)| value.contains("${"))
+            && file.rest.contains_key("config.providers")
+        {
+            return Err(format!("{key} uses config.providers, which is not supported; write the value itself"));
+        }
+        (file.registry, file.rest) =
+            std::mem::take(&mut file.rest).into_iter().partition(|(key, _)| is_for_registry(key));
+        file.brokers = file.any(&["bootstrap.servers", "metadata.broker.list"]);
+        let protocol = file.any(&["security.protocol"]).unwrap_or_default().to_ascii_uppercase();
+        if !["", "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(&protocol.as_str()) {
+            return Err(format!("security.protocol is {protocol}; use PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"));
+        }
+        if protocol.ends_with("SSL") {
+            file.read_tls()?;
+        }
+        if protocol.starts_with("SASL") {
+            file.read_sasl()?;
+        }
+        Ok(ClientProperties { protocol, ..file })
+    }
+
+    fn read_tls(&mut self) -> Result<(), String> {
+        for store in ["ssl.truststore", "ssl.keystore"] {
+            let kind = self.any(&[&format!("{store}.type")]);
+            let Some(path) = self.rest.get(&format!("{store}.location")) else { continue };
+            let is_binary = [".jks", ".p12", ".pfx"].iter().any(|ending| path.ends_with(ending));
+            if kind.map_or(is_binary, |kind| !kind.eq_ignore_ascii_case("PEM")) {
+                return Err(format!("{store}.location must be a PEM file; docs/MIGRATING.md shows how to convert it"));
+            }
+        }
+        self.refuse(
+            &INLINE_PEM,
+            "save the PEM text in a file and set ssl.truststore.location or ssl.keystore.location",
+        )?;
+        self.refuse(&["ssl.crl.location", "ssl.cipher.suites", "ssl.engine.factory.class"], "remove it")?;
+        if self.rest.get("ssl.enabled.protocols").is_some_and(|versions| !versions.contains("TLSv1.2")) {
+            self.refuse(&["ssl.enabled.protocols"], "TLS 1.2 and 1.3 are always enabled")?;
+        }
+        self.credentials.tls = true;
+        self.credentials.tls_ca = self.path_of(&["ssl.truststore.location", "ssl.ca.location"])?;
+        self.credentials.tls_cert = self.path_of(&["ssl.keystore.location", "ssl.certificate.location"])?;
+        self.credentials.tls_key = self.path_of(&["ssl.key.location"])?;
+        Ok(())
+    }
+
+    fn read_sasl(&mut self) -> Result<(), String> {
+        let mut options = match self.any(&["sasl.jaas.config"]) {
+            Some(text) => {
+                jaas_options(&text).ok_or("sasl.jaas.config must have the form MODULE required name=\"value\" ...;")?
+            }
+            None => BTreeMap::new(),
+        };
+        self.credentials.sasl_mechanism = self.any(&["sasl.mechanism", "sasl.mechanisms"]);
+        let mechanism = self.credentials.sasl_mechanism.as_deref().map(str::parse::<SaslMechanism>).transpose()?;
+        let mut take = |option: &str, keys: &[&str]| self.any(keys).or(options.remove(option));
+        let (user, password);
+        if mechanism == Some(SaslMechanism::OAuthBearer) {
+            user = take("clientId", &["sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id"]);
+            password = take(
+                "clientSecret",
+                &["sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.client.secret"],
+            );
+            self.credentials.oauth_scope = take("scope", &["sasl.oauthbearer.scope"]);
+            let url = self.any(&["sasl.oauthbearer.token.endpoint.url"]);
+            match url.as_deref().and_then(|url| url.strip_prefix("file:")) {
+                Some(path) => self.credentials.oauth_token_file = Some(path.trim_start_matches("//").into()),
+                None => self.credentials.oauth_token_url = url,
+            }
+        } else {
+            (user, password) = (take("username", &["sasl.username"]), take("password", &["sasl.password"]));
+        }
+        (self.credentials.sasl_user, self.credentials.sasl_password) = (user, password.map(Secret::new));
+        self.rest.extend(options.into_iter().map(|(name, value)| (format!("the JAAS option {name}"), value)));
+        Ok(())
+    }
+
+    fn any(&mut self, keys: &[&str]) -> Option<String> {
+        keys.iter().find_map(|key| self.rest.remove(*key).filter(|value| !value.is_empty()))
+    }
+
+    fn path_of(&mut self, keys: &[&str]) -> Result<Option<PathBuf>, String> {
+        self.any(keys).map(|path| values::path(path.into())).transpose()
+    }
+
+    fn refuse(&self, keys: &[&str], remedy: &str) -> Result<(), String> {
+        let found = keys.iter().find(|key| self.rest.get(**key).is_some_and(|value| !value.is_empty()));
+        found.map_or(Ok(()), |key| Err(format!("{key} is not supported; {remedy}")))
+    }
+}
+
+/// Omits the values, which may be passwords.
+impl fmt::Debug for ClientProperties {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientProperties").field("path", &self.path).finish_non_exhaustive()
+    }
+}
+
+fn is_for_registry(key: &str) -> bool {
+    let is_tls_file = key.starts_with("schema.registry.ssl.") && key.ends_with(".location");
+    let is_login = key.strip_prefix("schema.registry.").unwrap_or(key).starts_with("basic.auth.");
+    key == "schema.registry.url" || is_tls_file || is_login
+}
+
+/// The options of `MODULE required name="value" name = 'value';`.
+fn jaas_options(text: &str) -> Option<BTreeMap<String, String>> {
+    let mut words = shlex::split(text.trim_end_matches(';'))?.into_iter().skip(2);
+    let mut options = BTreeMap::new();
+    while let Some(mut option) = words.next() {
+        while option.split_once('=').is_none_or(|(_, value)| value.is_empty())
+            && let Some(word) = words.next()
+        {
+            option += &word;
+        }
+        let (name, value) = option.split_once('=')?;
+        options.insert(name.to_owned(), value.to_owned());
+    }
+    Some(options)
+}
+
+const INLINE_PEM: [&str; 6] = [
+    "ssl.truststore.certificates",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.key",
+    "ssl.ca.pem",
+    "ssl.certificate.pem",
+    "ssl.key.pem",
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(lines: &str) -> Result<ClientProperties, String> {
+        let pairs =
+            ["security.protocol=sasl_ssl"].into_iter().chain(lines.lines()).filter_map(|line| line.split_once('='));
+        ClientProperties::parse(pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
+    }
+
+    #[test]
+    fn an_oauth_login_gets_its_token_source() {
+        let flags = |rest: &str| {
+            let lines = format!("sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url={rest}");
+            parse(&lines).unwrap().credentials.flags()
+        };
+        assert!(flags("file:///token").ends_with(" --oauth-token-file /token"));
+        assert_eq!(
+            flags("https://a/t\nsasl.jaas.config=a.Module required clientId=app clientSecret=x scope=s;"),
+            " --tls --sasl-user app --sasl-mechanism OAUTHBEARER --oauth-token-url https://a/t --oauth-scope s"
+        );
+    }
+
+    #[test]
+    fn java_and_librdkafka_spellings_give_the_same_credentials() {
+        for lines in [
+            "ssl.truststore.location=/ca\nsasl.jaas.config=a.Module required username=\"al\" password=\"p \\\"#=;\";",
+            "ssl.truststore.location=/ca\nsasl.jaas.config=a.Module required username = al password= 'p \"#=;' ;",
+            "ssl.ca.location=/ca\nsasl.username=al\nsasl.password=p \"#=;",
+        ] {
+            let file = parse(lines).unwrap();
+            assert_eq!(file.credentials.flags(), " --tls --tls-ca /ca --sasl-user al");
+            assert_eq!(file.credentials.sasl_password.unwrap().expose(), "p \"#=;");
+            assert!(file.rest.is_empty());
+        }
+    }
+
+    #[test]
+    fn unsupported_security_is_refused_without_showing_secrets() {
+        for line in [
+            "ssl.truststore.location=a.jks",
+            "ssl.keystore.key=secret",
+            "ssl.enabled.protocols=TLSv1.3",
+            "sasl.mechanism=GSSAPI",
+            "sasl.jaas.config=a.Module required password=\"secret;",
+            "security.protocol=TLS",
+        ] {
+            assert!(!parse(line).unwrap_err().contains("secret"), "{line}");
+        }
+    }
+}

@@ -1,0 +1,305 @@
+//! Chooses the cluster from flags, variables and profiles, and connects to it.
+
+pub mod coordinators;
+pub mod credentials;
+pub mod profiles;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use thalweg_admin::commands::Commands;
+use thalweg_admin::failure::Failure;
+use thalweg_client::{Client, ClientConfig, ClientError, Identity, Security};
+use thalweg_common::text::shell_word;
+use thalweg_common::values;
+use thalweg_schema_registry::client::Options;
+
+use self::credentials::Credentials;
+use self::credentials::properties::ClientProperties;
+use self::profiles::Profiles;
+use super::suggest;
+
+/// Options of every verb that talks to a cluster.
+#[derive(Clone, Debug, Args)]
+pub struct Connection {
+    /// Bootstrap brokers, comma-separated [PROTOCOL://]host:port [default: THALWEG_BROKERS, the current profile, or
+    /// 127.0.0.1:9092]
+    #[arg(short = 'b', long, visible_alias = "bootstrap-server", aliases = ["bootstrap-servers", "broker-list"], value_name = "ADDRESSES", conflicts_with = "profile")]
+    brokers: Option<String>,
+    /// Use this profile instead of THALWEG_BROKERS; see `thalweg profile list`
+    #[arg(long, value_name = "NAME")]
+    profile: Option<String>,
+    /// Request timeout, in seconds or as 500ms, 2m [default: the profile's, or 30s]
+    #[arg(long, value_name = "DURATION", value_parser = values::timeout)]
+    timeout: Option<Duration>,
+    /// A client.properties file with bootstrap.servers, TLS and SASL settings; flags override it
+    #[arg(short = 'F', long, value_name = "FILE", value_parser = |path: &str| ClientProperties::read(path).map(Box::new))]
+    #[arg(aliases = ["consumer.config", "producer.config"], conflicts_with = "profile")]
+    command_config: Option<Box<ClientProperties>>,
+    #[command(flatten)]
+    credentials: Credentials,
+}
+
+/// Where to connect, and who said so.
+#[derive(Debug, PartialEq, Eq)]
+struct Target {
+    brokers: String,
+    timeout: Duration,
+    source: Source,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Source {
+    Flag,
+    Environment,
+    Profile(String),
+    Default,
+}
+
+impl Connection {
+    /// # Errors
+    /// Nobody answers; says which address was tried, for how long, and what to check.
+    pub async fn open(&self) -> Result<Client, Failure> {
+        self.note_unused();
+        self.connect().await
+    }
+
+    /// Lists the settings of --command-config that neither the verb nor the connection takes.
+    pub fn note_unused(&self) {
+        let mut file = self.command_config.clone().unwrap_or_default();
+        for key in ["request.timeout.ms", "client.id"] {
+            let _ = file.take(key, |_| Ok(()));
+        }
+        file.note_unused();
+    }
+
+    /// As [`Connection::open`], without the note about unused settings.
+    pub async fn connect(&self) -> Result<Client, Failure> {
+        let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
+        suggest::install(self.commands());
+        let (addresses, _) = split_listener_names(&target.brokers)?;
+        let mut file = self.command_config.clone().unwrap_or_default();
+        let timeout = self.request_timeout()?;
+        let mut config = ClientConfig::new(&addresses).request_timeout(timeout);
+        config.client_id = file.take("client.id", |id| Ok(id.to_owned()))?.unwrap_or(config.client_id);
+        config.connect_timeout = config.connect_timeout.min(timeout);
+        let started = Instant::now();
+        match Client::connect_secure(config, self.security(&target)?).await {
+            Err(ClientError::Unreachable { addresses, cause }) => {
+                let tried = started.elapsed().as_secs_f64();
+                Err(Failure::unreachable(
+                    &addresses,
+                    &cause,
+                    &format!("tried for {tried:.1} s{}", target.source.said()),
+                ))
+            }
+            // A SASL listener responds to ApiVersions and closes at the next request.
+            Err(error @ ClientError::Disconnected { .. }) => {
+                Err(Failure::failed(format!("{error}; if this listener needs a login, give --sasl-user")))
+            }
+            result => Ok(result?),
+        }
+    }
+
+    pub fn request_timeout(&self) -> Result<Duration, Failure> {
+        let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
+        let mut file = self.command_config.clone().unwrap_or_default();
+        let of_file = file.take("request.timeout.ms", |ms| values::timeout(&format!("{ms}ms")))?;
+        Ok(self.timeout.or(of_file).unwrap_or(target.timeout))
+    }
+
+    /// The hosts of the bootstrap addresses, each once, as a URL writes them.
+    pub fn bootstrap_hosts(&self) -> Result<Vec<String>, Failure> {
+        let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
+        let (addresses, _) = split_listener_names(&target.brokers)?;
+        let hosts = addresses.split(',').map(|address| match address.rsplit_once(':') {
+            Some((host, port)) if !port.ends_with(']') => host.to_owned(),
+            _ => address.to_owned(),
+        });
+        Ok(hosts.collect::<BTreeSet<_>>().into_iter().collect())
+    }
+
+    /// The cluster's CA, certificate and login, for its own schema registry.
+    pub fn registry_options(&self) -> Result<Options, Failure> {
+        let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
+        let mut options = self.merged_credentials(&target)?.for_registry()?;
+        options.timeout = self.request_timeout()?;
+        Ok(options)
+    }
+
+    /// The file of --command-config.
+    pub fn properties(&self) -> Option<&ClientProperties> {
+        self.command_config.as_deref()
+    }
+
+    /// The files of the CA and the client certificate, if both are given.
+    pub fn certificate(&self) -> Result<Option<(PathBuf, Identity)>, Failure> {
+        let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
+        Ok(self.merged_credentials(&target)?.certificate())
+    }
+
+    /// The caller, for messages.
+    pub fn principal(&self) -> Result<String, Failure> {
+        let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read)?;
+        Ok(self.merged_credentials(&target)?.principal())
+    }
+
+    fn security(&self, target: &Target) -> Result<Security, Failure> {
+        self.merged_credentials(target)?.load()
+    }
+
+    /// In the order of [`Connection::target`]. A profile's credentials go only to that profile's brokers.
+    fn merged_credentials(&self, target: &Target) -> Result<Credentials, Failure> {
+        let mut credentials = self.credentials.clone();
+        if let Some(file) = &self.command_config {
+            credentials = credentials.or(file.credentials.clone());
+        } else if self.profile.is_none() {
+            credentials = credentials.or(Credentials::from_environment()?);
+        }
+        if let Source::Profile(name) = &target.source {
+            let stored = Profiles::read()?.find(Some(name))?.and_then(|(_, profile)| profile.security.clone());
+            credentials = credentials.or(stored.unwrap_or_default().with_expanded_paths()?);
+        }
+        let (_, mut protocols) = split_listener_names(&target.brokers)?;
+        protocols.extend(self.command_config.as_ref().map(|file| file.protocol.clone()));
+        credentials.for_protocols(&protocols)?.or_password_from_environment()?.with_standard_input()
+    }
+
+    /// Takes a setting from the file of --command-config. [`Connection::open`] lists those that are left.
+    pub fn take_property<T>(
+        &mut self,
+        key: &str,
+        parse: impl Fn(&str) -> Result<T, String>,
+    ) -> Result<Option<T>, Failure> {
+        self.command_config.as_mut().map_or(Ok(None), |file| file.take(key, parse))
+    }
+
+    /// Takes --timeout for a verb that gives it another meaning. Requests then have the default timeout.
+    pub fn take_timeout(&mut self) -> Option<Duration> {
+        self.timeout.take()
+    }
+
+    /// Writes commands that reach the same cluster as this one.
+    pub fn commands(&self) -> Commands {
+        let flag = |name: &str, value: &String| format!(" {name} {}", shell_word(value));
+        let brokers = self.brokers.as_ref().map(|brokers| flag("-b", brokers));
+        let target = brokers.or_else(|| self.profile.as_ref().map(|name| flag("--profile", name)));
+        let file = self.command_config.as_ref().map(|file| flag("--command-config", &file.path.display().to_string()));
+        Commands::new(target.into_iter().chain(file).collect::<String>() + &self.credentials.flags())
+    }
+
+    /// Whether nobody says which brokers to ask.
+    pub fn is_default(&self) -> bool {
+        let target = self.target(variable("THALWEG_BROKERS"), variable("THALWEG_PROFILE"), Profiles::read);
+        target.is_ok_and(|target| target.source == Source::Default)
+    }
+
+    /// In order of precedence: -b, --command-config or --profile, the two variables, the profile in use, the default.
+    fn target(
+        &self,
+        environment_brokers: Option<String>,
+        environment_profile: Option<String>,
+        profiles: impl FnOnce() -> Result<Profiles, Failure>,
+    ) -> Result<Target, Failure> {
+        let of_brokers = |brokers: String, source| Target { brokers, timeout: self.timeout.unwrap_or(TIMEOUT), source };
+        if let Some(brokers) = self.brokers.as_ref().or_else(|| self.command_config.as_ref()?.brokers.as_ref()) {
+            return Ok(of_brokers(brokers.clone(), Source::Flag));
+        }
+        if let (None, Some(brokers)) = (&self.profile, environment_brokers) {
+            return Ok(of_brokers(brokers, Source::Environment));
+        }
+        let named = self.profile.clone().or(environment_profile);
+        let profiles = profiles()?;
+        match profiles.find(named.as_deref())? {
+            Some((name, profile)) => Ok(Target {
+                brokers: profile.brokers.clone(),
+                timeout: self.timeout.or(profile.timeout.map(Duration::from_secs)).unwrap_or(TIMEOUT),
+                source: Source::Profile(name.to_owned()),
+            }),
+            None => Ok(of_brokers(BROKERS.to_owned(), Source::Default)),
+        }
+    }
+}
+
+/// Removes listener names, as in `PLAINTEXT://host:9092`. Returns the addresses, and the names in upper case.
+pub fn split_listener_names(brokers: &str) -> Result<(String, Vec<String>), Failure> {
+    // A password must not reach a name server, a profile or a link.
+    if brokers.contains('@') {
+        return Err(Failure::usage(
+            "a broker's address is HOST:PORT, without an @; log in with --sasl-user and --sasl-password-file, or with a \
+             file for --command-config",
+        ));
+    }
+    let (mut addresses, mut names) = (Vec::new(), Vec::new());
+    for item in brokers.split([',', ' ']).filter(|item| !item.is_empty()) {
+        let (name, address) = item.split_once("://").unwrap_or(("", item));
+        let name = name.to_ascii_uppercase();
+        if matches!(name.as_str(), "HTTP" | "HTTPS") {
+            return Err(Failure::usage(format!("{item} is an HTTP address; give a Kafka listener as HOST:PORT")));
+        }
+        let host =
+            if address.strip_prefix(':').is_some_and(|port| port.parse::<u16>().is_ok()) { "127.0.0.1" } else { "" };
+        addresses.push(format!("{host}{}", address.trim_end_matches('/')));
+        names.push(name);
+    }
+    Ok((addresses.join(","), names))
+}
+
+impl Source {
+    fn said(&self) -> String {
+        match self {
+            Source::Flag => String::new(),
+            Source::Environment => ", from THALWEG_BROKERS".to_owned(),
+            Source::Profile(name) => format!(", from profile {name}"),
+            Source::Default => ", the default".to_owned(),
+        }
+    }
+}
+
+/// A variable that is set to nothing counts as not set.
+pub fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+const BROKERS: &str = "127.0.0.1:9092";
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn target(flag: Option<&str>, profile: Option<&str>, variables: [Option<&str>; 2]) -> Result<Target, Failure> {
+        let text =
+            "current = 'home'\n[profiles.home]\nbrokers = 'h:1'\ntimeout = 5\n[profiles.work]\nbrokers = 'w:1'\n";
+        let connection = Connection {
+            brokers: flag.map(str::to_owned),
+            profile: profile.map(str::to_owned),
+            timeout: None,
+            command_config: None,
+            credentials: Credentials::default(),
+        };
+        let [brokers, named] = variables.map(|value| value.map(str::to_owned));
+        connection.target(brokers, named, || Profiles::parse(text))
+    }
+
+    #[test]
+    fn a_flag_is_heard_before_the_environment_and_that_before_the_profile_in_use() {
+        let brokers = |flag, profile, variables| target(flag, profile, variables).unwrap().brokers;
+        assert_eq!(brokers(Some("f:1"), None, [Some("e:1"), Some("work")]), "f:1");
+        assert_eq!(brokers(None, Some("work"), [Some("e:1"), None]), "w:1");
+        assert_eq!(brokers(None, None, [Some("e:1"), Some("work")]), "e:1");
+        assert_eq!(brokers(None, None, [None, Some("work")]), "w:1");
+        let used = target(None, None, [None, None]).unwrap();
+        assert_eq!(
+            used,
+            Target { brokers: "h:1".into(), timeout: Duration::from_secs(5), source: Source::Profile("home".into()) }
+        );
+    }
+
+    #[test]
+    fn a_profile_that_does_not_exist_is_not_replaced_by_another() {
+        assert_eq!(target(None, Some("wrok"), [None, None]).unwrap_err().code(), 3);
+    }
+}

@@ -1,0 +1,168 @@
+//! Tables for people, JSON and YAML for programs.
+
+use std::io::{self, Write};
+
+use clap::{Args, ValueEnum};
+use serde_json::Value;
+use thalweg_admin::Notes;
+use thalweg_admin::failure::Failure;
+use thalweg_common::redact::messages::presentable;
+use thalweg_common::text::{printable, printable_lines};
+
+use super::suggest;
+
+/// Options of every verb that shows a list.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Output {
+    /// Output format
+    #[arg(long, value_enum, ignore_case = true, default_value_t = Format::Table)]
+    pub format: Format,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    /// A table
+    #[value(alias = "text")]
+    Table,
+    /// More columns
+    Wide,
+    /// JSON on one line
+    Json,
+    /// YAML
+    Yaml,
+}
+
+impl Format {
+    /// Whether the output is a value rather than a table.
+    pub fn is_data(self) -> bool {
+        matches!(self, Format::Json | Format::Yaml)
+    }
+
+    /// Whether all columns are wanted.
+    pub fn is_wide(self) -> bool {
+        self == Format::Wide
+    }
+}
+
+/// Rows of text in aligned columns.
+#[derive(Debug)]
+pub struct Table {
+    rows: Vec<Vec<String>>,
+}
+
+impl Table {
+    pub fn new(headings: &[&str]) -> Table {
+        Table { rows: vec![headings.iter().map(|heading| printable(heading)).collect()] }
+    }
+
+    pub fn row(&mut self, cells: Vec<String>) {
+        self.rows.push(cells.iter().map(|cell| printable(cell)).collect());
+    }
+
+    /// The rows of text, each ending in a newline; two spaces between columns, none at the end of a line.
+    pub fn render(&self) -> String {
+        let column_count = self.rows.iter().map(Vec::len).max().unwrap_or(0);
+        let width = |column: usize| {
+            self.rows.iter().filter_map(|row| row.get(column)).map(|cell| columns(cell)).max().unwrap_or(0)
+        };
+        let widths: Vec<usize> = (0..column_count).map(width).collect();
+        let mut text = String::new();
+        for row in &self.rows {
+            let line: Vec<String> = row
+                .iter()
+                .zip(&widths)
+                .map(|(cell, width)| cell.clone() + &" ".repeat(width - columns(cell)))
+                .collect();
+            text.push_str(line.join("  ").trim_end());
+            text.push('\n');
+        }
+        text
+    }
+
+    pub fn print(&self) -> Result<(), Failure> {
+        Ok(io::stdout().lock().write_all(self.render().as_bytes())?)
+    }
+}
+
+/// The width on a terminal.
+fn columns(text: &str) -> usize {
+    ratatui::text::Span::raw(text).width()
+}
+
+/// A value: JSON on one line, or YAML.
+pub fn print_value(format: Format, value: &Value) -> Result<(), Failure> {
+    let mut out = io::stdout().lock();
+    if format == Format::Yaml {
+        return Ok(out.write_all(yaml(value)?.as_bytes())?);
+    }
+    serde_json::to_writer(&mut out, value)?;
+    Ok(out.write_all(b"\n")?)
+}
+
+pub fn yaml(value: &Value) -> Result<String, Failure> {
+    let options = serde_saphyr::ser_options! { compact_list_indent: false, prefer_block_scalars: false };
+    serde_saphyr::to_string_with_options(value, options).map_err(|error| Failure::failed(error.to_string()))
+}
+
+/// A line of data.
+pub fn print_line(line: &str) -> Result<(), Failure> {
+    Ok(writeln!(io::stdout().lock(), "{}", printable_lines(line))?)
+}
+
+/// A line for people, on stderr, without the secrets that it may quote.
+pub fn note(line: &str) {
+    // Without a stderr there is nobody to tell.
+    let _ = writeln!(io::stderr(), "{}", printable_lines(&presentable(&suggest::complete(line))));
+}
+
+/// Runs an operation and prints its notes, whether or not it succeeds.
+pub async fn with_notes<T>(operation: impl AsyncFnOnce(&mut Notes) -> T) -> T {
+    let mut notes = Notes::new();
+    let result = operation(&mut notes).await;
+    notes.iter().for_each(|line| note(line));
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cells_are_escaped_and_measured_in_terminal_columns() {
+        let mut table = Table::new(&["a\nb", "N"]);
+        table.row(vec!["日本".into(), "\x1b".into()]);
+        assert_eq!(table.render(), "a\\nb  N\n日本  \\u{1b}\n");
+    }
+
+    #[test]
+    fn yaml_quotes_text_that_a_parser_would_take_for_another_type() {
+        for text in [
+            "no",
+            "On",
+            "~",
+            "null",
+            "007",
+            "1_000",
+            "1:30",
+            "0x1f",
+            "1e3",
+            "2026-01-31",
+            "<<",
+            "=",
+            "a: b",
+            "\x7f",
+            "",
+        ] {
+            let printed = yaml(&serde_json::json!([text])).unwrap();
+            assert!(printed[2..].starts_with(['"', '\'']) && !printed.contains('\x7f'), "{printed}");
+        }
+    }
+
+    #[test]
+    fn columns_are_aligned_and_lines_end_without_spaces() {
+        let mut table = Table::new(&["NAME", "N"]);
+        table.row(vec!["a-long-name".into(), "1".into()]);
+        table.row(vec!["b".into(), String::new()]);
+        assert_eq!(table.render(), "NAME         N\na-long-name  1\nb\n");
+    }
+}

@@ -1,0 +1,131 @@
+//! Shows the progress of a rebalance plan.
+
+use std::io::{self, IsTerminal, Write};
+use std::time::{Duration, Instant};
+
+use thalweg_admin::failure::Failure;
+use thalweg_admin::rebalance::progress::{PlanProgress, progress_of};
+use thalweg_client::admin::Admin;
+use thalweg_client::admin::placement::PlanStep;
+use thalweg_common::format::bytes;
+
+use super::output::note;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LineOptions {
+    pub bytes_per_second: Option<u64>,
+    pub with_bar: bool,
+}
+
+/// One line for people.
+pub fn line(progress: &PlanProgress, show: LineOptions) -> String {
+    let total = progress.done + progress.moving + progress.waiting + progress.left_out;
+    let by_count = || (progress.done + progress.left_out) as u64 * 100 / total.max(1) as u64;
+    let share = progress.copied.saturating_mul(100).checked_div(progress.bytes).unwrap_or_else(by_count);
+    let bar = if show.with_bar {
+        let filled = usize::try_from(share).unwrap_or(0).min(100) * BAR_WIDTH / 100;
+        format!("[{}{}] ", "#".repeat(filled), ".".repeat(BAR_WIDTH - filled))
+    } else {
+        String::new()
+    };
+    let rate = show.bytes_per_second.filter(|rate| *rate > 0).map_or(String::new(), |rate| {
+        let left = progress.bytes.saturating_sub(progress.copied) / rate;
+        format!(", {}/s, {} left", bytes(rate), duration(left))
+    });
+    format!(
+        "{bar}{share} %: {} of {total} moves done, {} in progress, {} of {} copied{rate}",
+        progress.done,
+        progress.moving,
+        bytes(progress.copied),
+        bytes(progress.bytes)
+    )
+}
+
+/// Prints the progress until the plan ends.
+///
+/// # Errors
+/// Moves were left out, or no broker answers for long.
+pub async fn watch(admin: &Admin, steps: &[PlanStep]) -> Result<(), Failure> {
+    let is_terminal = io::stderr().is_terminal();
+    let started = Instant::now();
+    let (mut looks_without, mut was_seen, mut silent_since) = (0, false, None::<Instant>);
+    let (mut last, mut rate, mut told) = (None::<(Instant, u64)>, None::<u64>, 0);
+    loop {
+        let report = match admin.placement().await {
+            Ok(report) => report,
+            Err(error) => {
+                // A broker may be restarting; the plan goes on meanwhile.
+                if silent_since.get_or_insert_with(Instant::now).elapsed() > SILENCE_MAX {
+                    return Err(error.into());
+                }
+                tokio::time::sleep(LOOK_INTERVAL).await;
+                continue;
+            }
+        };
+        silent_since = None;
+        let progress = progress_of(admin, &report, steps).await;
+        was_seen |= report.plan.is_some();
+        // Another broker may not have heard of the plan yet.
+        looks_without = if report.plan.is_some() { 0 } else { looks_without + 1 };
+        let has_ended = looks_without > 0 && (was_seen || looks_without > 3);
+        let now = Instant::now();
+        if let Some((then, copied)) = last {
+            let speed = (progress.copied.saturating_sub(copied) as f64 / (now - then).as_secs_f64()) as u64;
+            rate = Some(rate.map_or(speed, |rate| (rate * 3 + speed) / 4));
+        }
+        last = Some((now, progress.copied));
+        let show = LineOptions { bytes_per_second: rate, with_bar: is_terminal };
+        if is_terminal {
+            // Without a stderr there is nobody to show it to.
+            let _ = write!(io::stderr(), "\r\x1b[K{}", line(&progress, show));
+        } else if has_ended || now.duration_since(started).as_secs() / TOLD_EVERY_S >= told {
+            told = now.duration_since(started).as_secs() / TOLD_EVERY_S + 1;
+            note(&line(&progress, show));
+        }
+        if has_ended {
+            if is_terminal {
+                note("");
+            }
+            return ended(&progress);
+        }
+        // Each look reads the placement of the whole cluster.
+        let partition_count: usize = report.topics.iter().map(|topic| topic.partitions.len()).sum();
+        tokio::time::sleep(Duration::from_millis(partition_count as u64).clamp(LOOK_INTERVAL, LOOK_INTERVAL_MAX)).await;
+    }
+}
+
+fn ended(progress: &PlanProgress) -> Result<(), Failure> {
+    let left = progress.left_out + progress.waiting + progress.moving;
+    if left == 0 {
+        return Ok(());
+    }
+    Err(Failure::failed(format!(
+        "the plan has ended with {left} moves not made: the partitions were moved or deleted, or the plan was cancelled; \
+         `thalweg rebalance plan` shows what is left to do"
+    )))
+}
+
+/// `40 s`, `12 min`, `3 h 5 min`.
+pub fn duration(seconds: u64) -> String {
+    match seconds {
+        0..=90 => format!("{seconds} s"),
+        91..=5_400 => format!("{} min", seconds.div_ceil(60)),
+        _ => format!("{} h {} min", seconds / 3_600, seconds % 3_600 / 60),
+    }
+}
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(10);
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+const TOLD_EVERY_S: u64 = 10;
+const BAR_WIDTH: usize = 24;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_told_in_two_figures() {
+        assert_eq!([0, 90, 91, 5_400, 11_100].map(duration), ["0 s", "90 s", "2 min", "90 min", "3 h 5 min"]);
+    }
+}

@@ -1,0 +1,33 @@
+//! `thalweg topic add-partitions`.
+
+use clap::Args;
+use thalweg_admin::failure::Failure;
+use thalweg_admin::topic::change;
+
+use crate::shared::connection::Connection;
+use crate::shared::output::note;
+
+#[derive(Debug, Args)]
+#[command(after_help = "A key may then map to another partition, which breaks its ordering with earlier records.\n\
+                        Partitions cannot be removed.")]
+#[group(id = "count", required = true, args = ["by", "to"])]
+pub struct AddPartitions {
+    topic: String,
+    /// Number of partitions to add
+    #[arg(short = 'n', long, visible_alias = "num", value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    by: Option<i32>,
+    /// The new total number of partitions
+    #[arg(long, visible_alias = "partitions", value_name = "N", value_parser = clap::value_parser!(i32).range(1..), conflicts_with = "by")]
+    to: Option<i32>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl AddPartitions {
+    pub async fn run(self) -> Result<(), Failure> {
+        let admin = self.connection.open().await?.admin();
+        let count = |before: i32| self.to.unwrap_or(before.saturating_add(self.by.unwrap_or(0)));
+        change::add_partitions(&admin, &self.topic, count, false).await?.iter().for_each(|line| note(line));
+        Ok(())
+    }
+}

@@ -1,0 +1,377 @@
+//! `thalweg topic consume`: records to stdout.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufWriter, Write};
+use std::time::Duration;
+
+use clap::builder::PossibleValuesParser;
+use clap::{Args, ValueEnum};
+use thalweg_admin::failure::Failure;
+use thalweg_admin::group::intent::refuse_share_id;
+use thalweg_client::admin::GroupKind;
+use thalweg_client::consumer::Assignor;
+use thalweg_client::{
+    Client, ClientError, Consumer, ConsumerConfig, GroupProtocol, Isolation, OffsetReset, RecordSet, StartAt, TopicInfo,
+};
+use thalweg_common::format::grouped;
+use thalweg_common::text::shell_word;
+use thalweg_model::{ErrorCode, Offset, TopicPartition};
+
+use super::consume_share::Worker;
+use super::start::StartPoint;
+use super::view::{View, ViewOptions};
+use crate::shared::connection::Connection;
+use crate::shared::output::note;
+use crate::shared::record_format::Printer;
+use crate::shared::registry::RegistryOptions;
+use crate::shared::stop::Stop;
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Without -G, reads every partition from the beginning and commits nothing. With -G, joins the\n\
+                        group, resumes from its offsets and commits the records that it has printed."
+)]
+pub struct Consume {
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// The start: beginning, end, an offset, -10 (before the end), a time (2026-01-31T12:00 in UTC, or @1767225600000)
+    /// or an age (2h). With -G, beginning or end for partitions without a committed offset [default: beginning]
+    #[arg(short, long, value_name = "START", allow_hyphen_values = true)]
+    offset: Option<StartPoint>,
+    /// The same as -o beginning
+    #[arg(long, conflicts_with = "offset")]
+    from_beginning: bool,
+    /// Only this partition; may be repeated
+    #[arg(short, long = "partition", alias = "partitions", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "group")]
+    partitions: Vec<i32>,
+    /// Stop at the current end of each partition
+    #[arg(short, long)]
+    exit: bool,
+    /// Stop after this many records
+    #[arg(short = 'c', visible_short_alias = 'n', long, visible_aliases = ["num", "max-messages"], value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+    /// %s value, %k key, %h headers, %t topic, %p partition, %o offset, %T timestamp, %S %K lengths, %R length as 4
+    /// bytes, \n \t \xFF; or json [default: '%s\n']
+    #[arg(short, long, value_name = "FORMAT")]
+    format: Option<String>,
+    /// Print the key and this delimiter before the value
+    #[arg(short = 'K', long, value_name = "DELIMITER", conflicts_with_all = ["format", "json"])]
+    key_delimiter: Option<String>,
+    /// One JSON object a line, as --format json
+    #[arg(short = 'J', long, conflicts_with = "format")]
+    json: bool,
+    /// Read as a member of this group
+    #[arg(short = 'G', visible_short_alias = 'g', long)]
+    group: Option<String>,
+    /// Assignors in order of preference; may be repeated [default: range, cooperative-sticky]. With --protocol
+    /// consumer: one of uniform, range and load
+    #[arg(long = "assignor", value_name = "NAME", value_parser = assignors(), requires = "group")]
+    assignors: Vec<String>,
+    /// The group protocol [default: classic]
+    #[arg(long, visible_alias = "group-protocol", requires = "group")]
+    protocol: Option<Protocol>,
+    /// Read the topics as a queue: -G names a share group, and each record is accepted after it is printed
+    #[arg(long, requires = "group", conflicts_with_all = ["protocol", "assignors", "partitions"])]
+    share: bool,
+    /// Only records of committed transactions
+    #[arg(long, alias = "read-committed")]
+    committed: bool,
+    /// Print the number of records at the end
+    #[arg(short, long)]
+    verbose: bool,
+    #[command(flatten)]
+    view: ViewOptions,
+    #[command(flatten)]
+    pub(super) connection: Connection,
+    #[command(flatten)]
+    registry: RegistryOptions,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Protocol {
+    /// One of the members assigns the partitions
+    Classic,
+    /// The coordinator assigns them (KIP-848)
+    Consumer,
+}
+
+/// The names of both protocols.
+fn assignors() -> PossibleValuesParser {
+    PossibleValuesParser::new(Assignor::ALL.map(Assignor::name).into_iter().chain(["uniform", "load"]))
+}
+
+impl Consume {
+    pub async fn run(mut self) -> Result<(), Failure> {
+        self.take_properties()?;
+        let printer = self.printer()?;
+        let (protocol, config) = (self.group_protocol()?, self.config()?);
+        let view = View::open(printer, &self.view, &self.registry, &self.connection).await?;
+        let client = self.connection.open().await?;
+        let mut topics = Vec::new();
+        for topic in &self.topics {
+            topics.push(client.topic(topic, false).await?);
+        }
+        if let Some(group) = self.group.as_deref().filter(|_| self.share) {
+            let (count_max, exits_when_drained) = (self.count.unwrap_or(u64::MAX), self.exit);
+            let mut worker = Worker { client: &client, group, topics: &topics, view, count_max, exits_when_drained };
+            let start = self.offset.or(self.from_beginning.then_some(StartPoint::Beginning));
+            worker.configure(start, self.committed, &self.connection.commands()).await?;
+            return worker.run().await.map(|count| self.note_count(count));
+        }
+        if let Some(group) = self.group.as_deref().filter(|_| self.protocol.is_none()) {
+            refuse_share_id(&client.admin(), group, "add --share, or choose a --protocol").await?;
+        }
+        let ends = self.log_ends(&client, &topics).await?;
+        let mut consumer = Consumer::with_protocol(&client, config, protocol)?;
+        if self.group.is_some() {
+            consumer.subscribe(&self.topics)?;
+        } else {
+            let start = self.offset.unwrap_or(StartPoint::Beginning);
+            if start == StartPoint::Stored {
+                return Err(Failure::usage("-o stored needs a group: -G GROUP"));
+            }
+            start.check(&ends)?;
+            consumer.assign(ends.iter().map(|(tp, log)| (tp.clone(), start.resolve(log.start, log.end))))?;
+        }
+        let mut reading = Reading {
+            out: BufWriter::with_capacity(OUT_BYTES, io::stdout().lock()),
+            view,
+            ends: self.exit.then(|| ends.into_iter().map(|(tp, log)| (tp, log.end)).collect()),
+            left_count: self.count,
+            printed_count: 0,
+        };
+        let result = reading.run(&mut consumer).await;
+        // In a group what is printed is stored now.
+        let closed = consumer.close().await;
+        self.note_count(reading.printed_count);
+        if let (Err(failure), Some(group)) = (&result, &self.group)
+            && failure.error_code() == Some(ErrorCode::InconsistentGroupProtocol)
+            && client.admin().group_details(group).await.is_ok_and(|details| details.kind == GroupKind::Share)
+        {
+            return Err(Failure::failed(format!("group {} is a share group; add --share", shell_word(group))));
+        }
+        result?;
+        Ok(closed?)
+    }
+
+    /// Flags override the file of --command-config.
+    fn take_properties(&mut self) -> Result<(), Failure> {
+        if self.group.is_none() && self.partitions.is_empty() {
+            self.group = self.connection.take_property("group.id", |id| Ok(id.to_owned()))?;
+        }
+        if self.group.is_some() && !self.share && self.protocol.is_none() {
+            self.protocol = self
+                .connection
+                .take_property("group.protocol", |name| <Protocol as clap::ValueEnum>::from_str(name, true))?;
+        }
+        if self.offset.is_none() && !self.from_beginning {
+            self.offset = self.connection.take_property("auto.offset.reset", str::parse)?;
+        }
+        let is_committed = |level: &str| match level {
+            "read_committed" => Ok(true),
+            "read_uncommitted" => Ok(false),
+            _ => Err("expected read_committed or read_uncommitted".to_owned()),
+        };
+        self.committed |= self.connection.take_property("isolation.level", is_committed)?.unwrap_or(false);
+        if self.group.is_some() {
+            let refusal = "this command always commits in a group; remove this setting, or read without a group";
+            let check = |text: &str| if text.eq_ignore_ascii_case("true") { Ok(()) } else { Err(refusal.to_owned()) };
+            self.connection.take_property("enable.auto.commit", check)?;
+        }
+        Ok(())
+    }
+
+    fn note_count(&self, printed_count: u64) {
+        if self.verbose {
+            note(&format!("{} record(s)", grouped(printed_count)));
+        }
+    }
+
+    fn group_protocol(&self) -> Result<GroupProtocol, Failure> {
+        match (self.protocol.unwrap_or(Protocol::Classic), self.assignors.as_slice()) {
+            (Protocol::Classic, _) => Ok(GroupProtocol::Classic),
+            (Protocol::Consumer, [] | [_]) => {
+                Ok(GroupProtocol::Consumer { assignor: self.assignors.first().cloned(), rack: None })
+            }
+            (Protocol::Consumer, _) => Err(Failure::usage("--protocol consumer takes one --assignor")),
+        }
+    }
+
+    fn classic_assignors(&self) -> Result<Vec<Assignor>, Failure> {
+        if self.assignors.is_empty() || self.protocol == Some(Protocol::Consumer) {
+            return Ok(ConsumerConfig::default().assignors);
+        }
+        let unknown = |name| Failure::usage(format!("--assignor {name} needs --protocol consumer"));
+        self.assignors.iter().map(|name| Assignor::from_name(name).ok_or_else(|| unknown(name))).collect()
+    }
+
+    fn printer(&self) -> Result<Printer, Failure> {
+        let format = match (&self.format, &self.key_delimiter) {
+            (Some(format), _) => format.clone(),
+            (None, _) if self.json => "json".to_owned(),
+            (None, Some(delimiter)) => format!("%k{}%s\\n", delimiter.replace('%', "%%")),
+            (None, None) => "%s\\n".to_owned(),
+        };
+        Printer::new(&format).map_err(Failure::usage)
+    }
+
+    fn config(&self) -> Result<ConsumerConfig, Failure> {
+        let offset_reset = match (self.offset, &self.group) {
+            (None | Some(StartPoint::Beginning | StartPoint::Stored), _) | (Some(_), None) => OffsetReset::Earliest,
+            (Some(StartPoint::End), Some(_)) => OffsetReset::Latest,
+            (Some(_), Some(_)) => {
+                return Err(Failure::usage(
+                    "with -G the group's offsets apply, and -o can only be beginning or end; see `thalweg group seek --help`",
+                ));
+            }
+        };
+        Ok(ConsumerConfig {
+            group_id: self.group.clone(),
+            offset_reset,
+            isolation: self.isolation(),
+            assignors: self.classic_assignors()?,
+            ..ConsumerConfig::default()
+        })
+    }
+
+    fn isolation(&self) -> Isolation {
+        if self.committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
+    }
+
+    /// First offset and end of each partition that is wanted.
+    async fn log_ends(
+        &self,
+        client: &Client,
+        topics: &[TopicInfo],
+    ) -> Result<BTreeMap<TopicPartition, std::ops::Range<Offset>>, Failure> {
+        let mut ends = BTreeMap::new();
+        for topic in topics {
+            let mut wanted = topic.clone();
+            if !self.partitions.is_empty() {
+                for partition in &self.partitions {
+                    if topic.partition(*partition).is_none() {
+                        let (name, last) = (&topic.name, topic.partition_count() - 1);
+                        return Err(Failure::not_found(format!(
+                            "topic {name} has partitions 0 to {last}, not {partition}"
+                        )));
+                    }
+                }
+                wanted.partitions.retain(|partition| self.partitions.contains(&partition.index));
+            }
+            ends.extend(client.admin().topic_ends(&wanted, self.isolation()).await?);
+        }
+        Ok(ends)
+    }
+}
+
+/// A consumption under way.
+struct Reading<W: Write> {
+    out: W,
+    view: View,
+    /// Where to stop, with `--exit`.
+    ends: Option<BTreeMap<TopicPartition, Offset>>,
+    left_count: Option<u64>,
+    printed_count: u64,
+}
+
+/// What ends before the end of a set.
+enum Halt {
+    Partition,
+    Command(Result<(), Failure>),
+}
+
+impl<W: Write> Reading<W> {
+    /// Until the end, the count, a signal or an error.
+    async fn run(&mut self, consumer: &mut Consumer) -> Result<(), Failure> {
+        let mut stop = Stop::listen()?;
+        let mut timeout = Duration::ZERO;
+        loop {
+            let polled = tokio::select! {
+                biased;
+                () = stop.asked() => return Ok(()),
+                polled = consumer.poll(timeout) => polled,
+            };
+            let polled = match polled {
+                // The group is of another kind. The usual text for this code says that it does not exist.
+                Err(ClientError::Broker { code: ErrorCode::GroupIdNotFound, subject, detail }) => {
+                    let reason = detail.unwrap_or_else(|| "it is another kind of group".to_owned());
+                    return Err(Failure::failed(format!(
+                        "cannot join {subject}: {reason}; a share group needs --share"
+                    )));
+                }
+                polled => polled?,
+            };
+            timeout = POLL_TIMEOUT;
+            if let Some(set) = polled {
+                let tp = set.tp.clone();
+                let first = set.first_offset();
+                // Flush before the next poll or the close, which commit the set in a group.
+                match self.print(set, &mut stop).await.and_then(|next| Ok(self.out.flush().map(|()| next)?)) {
+                    Ok(None) => {}
+                    Ok(Some((next, halt))) => {
+                        // Stopped in the middle: the rest of the set is not printed and must not be stored.
+                        let _ = consumer.seek(&tp, StartAt::Offset(next));
+                        if let Halt::Command(result) = halt {
+                            return result;
+                        }
+                        let _ = consumer.pause(&tp);
+                    }
+                    Err(failure) => {
+                        let _ = consumer.seek(&tp, StartAt::Offset(first));
+                        return Err(failure);
+                    }
+                }
+            }
+            if self.is_at_end(consumer) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Prints a set. `Some` has the offset of the first record that was not handled.
+    async fn print(&mut self, set: RecordSet, stop: &mut Stop) -> Result<Option<(Offset, Halt)>, Failure> {
+        let tp = set.tp.clone();
+        let end = self.ends.as_ref().and_then(|ends| ends.get(&tp).copied());
+        for record in set {
+            let record = record?;
+            if end.is_some_and(|end| record.offset >= end) {
+                return Ok(Some((record.offset, Halt::Partition)));
+            }
+            let decoded = tokio::select! {
+                biased;
+                decoded = self.view.decode(&tp, &record) => decoded,
+                () = stop.asked() => return Ok(Some((record.offset, Halt::Command(Ok(()))))),
+            };
+            let contents = match decoded {
+                Ok(contents) => contents,
+                Err(failure) => return Ok(Some((record.offset, Halt::Command(Err(failure))))),
+            };
+            if !self.view.print(&mut self.out, &tp, &record, &contents)? {
+                continue;
+            }
+            self.printed_count += 1;
+            if let Some(left) = &mut self.left_count {
+                *left -= 1;
+                if *left == 0 {
+                    return Ok(Some((record.offset.plus(1), Halt::Command(Ok(())))));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether each partition that is read has come to where it ended when we began.
+    fn is_at_end(&self, consumer: &Consumer) -> bool {
+        let Some(ends) = &self.ends else { return false };
+        let assigned = consumer.assignment();
+        let is_done = |tp: &TopicPartition| {
+            let end = ends.get(tp).copied().unwrap_or(Offset::ZERO);
+            consumer.position(tp).is_some_and(|position| position >= end)
+        };
+        // A group member may have nothing for a while: others are still reading.
+        !assigned.is_empty() && assigned.iter().all(is_done)
+    }
+}
+
+const OUT_BYTES: usize = 256 << 10;
+const POLL_TIMEOUT: Duration = Duration::from_millis(500);

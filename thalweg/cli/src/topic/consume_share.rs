@@ -1,0 +1,165 @@
+//! `thalweg topic consume --share`: prints records as a worker of a share group.
+
+use std::io::{self, BufWriter, Write};
+use std::time::Duration;
+
+use thalweg_admin::commands::Commands;
+use thalweg_admin::failure::Failure;
+use thalweg_admin::group::progress::Progress;
+use thalweg_client::admin::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource, GroupKind};
+use thalweg_client::{Acknowledge, Client, ShareConfig, ShareConsumer, ShareRecord, TopicInfo};
+use thalweg_common::text::{last_argument, shell_word};
+use thalweg_model::ErrorCode;
+
+use super::start::StartPoint;
+use super::view::{Contents, View};
+use crate::shared::output::note;
+use crate::shared::stop::Stop;
+
+pub(super) struct Worker<'a> {
+    pub(super) client: &'a Client,
+    pub(super) group: &'a str,
+    pub(super) topics: &'a [TopicInfo],
+    pub(super) view: View,
+    pub(super) count_max: u64,
+    pub(super) exits_when_drained: bool,
+}
+
+impl Worker<'_> {
+    /// Applies `--offset` and `--committed`. Both are settings of the whole group, so only a new group is changed.
+    pub(super) async fn configure(
+        &self,
+        start: Option<StartPoint>,
+        is_committed: bool,
+        commands: &Commands,
+    ) -> Result<(), Failure> {
+        let (admin, group) = (self.client.admin(), self.group);
+        let name = shell_word(group);
+        let is_new = match admin.group_details(group).await {
+            Ok(details) if details.kind == GroupKind::Share => false,
+            Ok(details) => {
+                let message =
+                    format!("group {name} is a {} group; leave out --share, or use another id", details.type_name());
+                return Err(Failure::failed(message));
+            }
+            // The hidden topic belongs to another member, so the group exists.
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => false,
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => true,
+            Err(error) => return Err(error.into()),
+        };
+        let reset = start.filter(|start| *start != StartPoint::Stored);
+        let reset = reset.map(|start| (RESET, if start == StartPoint::End { "latest" } else { "earliest" }));
+        for (key, value) in reset.into_iter().chain(is_committed.then_some((ISOLATION, "read_committed"))) {
+            if self.setting(key, value, is_new).await?.as_deref() != Some(value) {
+                let alter = commands.line(&format!("group alter --set {key}={value} {}", last_argument(group)));
+                return Err(Failure::failed(format!(
+                    "group {name} has another {key}; to change it for all members, run {alter}"
+                )));
+            }
+        }
+        if is_new
+            && start.is_none()
+            && let Err(failure) = self.setting(RESET, "earliest", is_new).await
+        {
+            note(&format!("warning: the group starts at its {RESET}, by default at the end: {}", failure.message()));
+            let seek = commands.line(&format!("group seek --to earliest {}", last_argument(group)));
+            note(&format!("to read older records, stop the workers and run {seek}"));
+        }
+        Ok(())
+    }
+
+    /// The group's value of `key`. A new group without a value of its own gets `wanted`.
+    async fn setting(&self, key: &str, wanted: &str, is_new: bool) -> Result<Option<String>, Failure> {
+        let (admin, resource) = (self.client.admin(), ConfigResource::Group(self.group.to_owned()));
+        let entry = admin.describe_configs(&resource).await?.into_iter().find(|entry| entry.name == key);
+        let stays = |entry: &ConfigEntry| {
+            !is_new || entry.source == ConfigSource::Group || entry.value.as_deref() == Some(wanted)
+        };
+        if let Some(entry) = entry.filter(stays) {
+            return Ok(entry.value);
+        }
+        admin.alter_configs(&resource, &[ConfigChange::Set(key.to_owned(), wanted.to_owned())], false).await?;
+        note(&format!("group {} is new: set {key}={wanted}", shell_word(self.group)));
+        Ok(Some(wanted.to_owned()))
+    }
+
+    /// Returns how many records were printed.
+    pub(super) async fn run(&mut self) -> Result<u64, Failure> {
+        let mut config = ShareConfig::new(self.group, self.topics.iter().map(|topic| &topic.name));
+        // A record that is acquired and not printed loses one of its delivery attempts.
+        config.acquires_whole_batches = self.count_max == u64::MAX;
+        let mut consumer = ShareConsumer::new(self.client, config)?;
+        let printed = self.work(&mut consumer).await;
+        let closed = consumer.close().await;
+        printed.and_then(|count| Ok(closed.map(|()| count)?))
+    }
+
+    async fn work(&mut self, consumer: &mut ShareConsumer) -> Result<u64, Failure> {
+        let mut stop = Stop::listen()?;
+        let mut printed_count = 0;
+        while printed_count < self.count_max {
+            let left_count = self.count_max - printed_count;
+            consumer.set_record_count_max(left_count.min(FETCH_RECORDS_MAX) as i32);
+            let mut records = tokio::select! {
+                biased;
+                () = stop.asked() => break,
+                polled = consumer.poll(POLL_TIMEOUT) => polled?,
+            };
+            if records.is_empty()
+                && self.exits_when_drained
+                && consumer.lock_duration().is_some()
+                && self.is_drained().await?
+            {
+                break;
+            }
+            records.truncate(usize::try_from(left_count).unwrap_or(usize::MAX));
+            let mut contents = Vec::new();
+            let decode = async {
+                for ShareRecord { tp, record, .. } in &records {
+                    contents.push(self.view.decode(tp, record).await?);
+                }
+                Ok::<(), Failure>(())
+            };
+            let decoded = tokio::select! {
+                biased;
+                decoded = decode => decoded,
+                () = stop.asked() => break,
+            };
+            // Closing the consumer releases the records that were not decoded.
+            records.truncate(contents.len());
+            self.print(&records, &contents)?;
+            printed_count += records.len() as u64;
+            for record in &records {
+                consumer.acknowledge(record, Acknowledge::Accept);
+            }
+            if let Err(error) = consumer.commit().await {
+                note(&format!("warning: printed records may be delivered again: {error}"));
+            }
+            decoded?;
+        }
+        Ok(printed_count)
+    }
+
+    /// Prints the records that have contents.
+    fn print(&mut self, records: &[ShareRecord], contents: &[Contents]) -> io::Result<()> {
+        let mut out = BufWriter::new(io::stdout().lock());
+        for (ShareRecord { tp, record, .. }, contents) in records.iter().zip(contents) {
+            self.view.print(&mut out, tp, record, contents)?;
+        }
+        out.flush()
+    }
+
+    /// Whether no record of the topics is waiting or in flight.
+    async fn is_drained(&self) -> Result<bool, Failure> {
+        let lags = Progress::stored(&self.client.admin(), self.group, GroupKind::Share).await?.lags;
+        Ok(self.topics.iter().all(|topic| {
+            let drained = lags.iter().filter(|(tp, lag)| tp.topic.as_str() == topic.name && lag.records == Some(0));
+            drained.count() >= topic.partitions.len()
+        }))
+    }
+}
+
+const RESET: &str = "share.auto.offset.reset";
+const ISOLATION: &str = "share.isolation.level";
+const FETCH_RECORDS_MAX: u64 = 500;
+const POLL_TIMEOUT: Duration = Duration::from_millis(200);

@@ -1,0 +1,82 @@
+//! `thalweg topic`: the verbs on topics.
+
+mod add_partitions;
+mod alter;
+mod compact;
+mod consume;
+mod consume_share;
+mod create;
+mod delete;
+mod denial;
+mod describe;
+mod input;
+mod list;
+mod produce;
+mod replay;
+mod start;
+mod tiers;
+mod trim;
+mod view;
+mod why_kept;
+
+use clap::Subcommand;
+use thalweg_admin::failure::Failure;
+use thalweg_model::acl::Operation;
+
+use self::denial::explained;
+
+#[derive(Debug, Subcommand)]
+pub enum TopicCommand {
+    /// Create topics
+    Create(create::Create),
+    /// List topics
+    #[command(alias = "ls")]
+    List(list::List),
+    /// Show a topic's partitions, durability and configuration
+    Describe(describe::Describe),
+    /// Change a topic's configuration
+    #[command(alias = "alter-config")]
+    Alter(alter::Alter),
+    /// Add partitions to a topic
+    AddPartitions(add_partitions::AddPartitions),
+    /// Delete a topic's oldest records
+    #[command(alias = "trim-prefix")]
+    Trim(trim::Trim),
+    /// Compact a topic now
+    Compact(compact::Compact),
+    /// Show why retention keeps each segment
+    WhyKept(why_kept::WhyKept),
+    /// Delete topics with their records
+    Delete(delete::Delete),
+    /// Write records: one per line of stdin, or those of an export
+    Produce(produce::Produce),
+    /// Read records to stdout
+    Consume(consume::Consume),
+    /// Send dead letters back to their source topics
+    Replay(replay::Replay),
+}
+
+pub async fn run(command: TopicCommand) -> Result<(), Failure> {
+    match command {
+        TopicCommand::Create(verb) => verb.run().await,
+        TopicCommand::List(verb) => verb.run().await,
+        TopicCommand::Describe(verb) => verb.run().await,
+        TopicCommand::Alter(verb) => verb.run().await,
+        TopicCommand::AddPartitions(verb) => verb.run().await,
+        TopicCommand::Trim(verb) => verb.run().await,
+        TopicCommand::Compact(verb) => verb.run().await,
+        TopicCommand::WhyKept(verb) => verb.run().await,
+        TopicCommand::Delete(verb) => verb.run().await,
+        TopicCommand::Replay(verb) => verb.run().await,
+        TopicCommand::Produce(verb) => explained(verb.connection.clone(), Operation::Write, verb.run()).await,
+        TopicCommand::Consume(verb) => explained(verb.connection.clone(), Operation::Read, verb.run()).await,
+    }
+}
+
+/// Splits `key=value`. The error does not quote `text`, which may hold a token.
+fn key_value(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
+        _ => Err("expected KEY=VALUE".to_owned()),
+    }
+}

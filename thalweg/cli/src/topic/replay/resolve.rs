@@ -1,0 +1,105 @@
+//! Decides what becomes of each letter, and finds the records of letters without a copy.
+
+use std::collections::{BTreeMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+use std::ops::Range;
+
+use thalweg_admin::failure::Failure;
+use thalweg_client::{Client, ClientError, Isolation, Offset, ProducerRecord, Record, TopicPartition};
+
+use super::letter::{self, Origin};
+use super::reader::Reader;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Outcome {
+    Replayed,
+    /// A broker wrote the letter twice, or two groups wrote one for the same record.
+    Duplicate,
+    ReplayLimit,
+    RecordDeleted,
+    TopicDeleted,
+    NotALetter,
+}
+
+impl Outcome {
+    /// The name in JSON, and the text in a table.
+    pub fn words(self) -> (&'static str, &'static str) {
+        match self {
+            Outcome::Replayed => ("replayed", "replayed"),
+            Outcome::Duplicate => ("duplicate", "skipped: repeats an earlier letter"),
+            Outcome::ReplayLimit => ("replay_limit", "left: has reached --max-replays"),
+            Outcome::RecordDeleted => ("record_deleted", "left: has no copy, and the record was deleted"),
+            Outcome::TopicDeleted => ("topic_deleted", "left: the source topic does not exist"),
+            Outcome::NotALetter => ("not_a_letter", "left: names no other topic in __dlq.errors headers"),
+        }
+    }
+
+    pub fn is_left(self) -> bool {
+        !matches!(self, Outcome::Replayed | Outcome::Duplicate)
+    }
+}
+
+pub struct Resolver<'a> {
+    client: &'a Client,
+    letters_topic: &'a str,
+    replays_max: u32,
+    originals: Reader,
+    /// The offsets in each partition of a source topic; `None` if it does not exist.
+    logs: BTreeMap<String, Option<BTreeMap<TopicPartition, Range<Offset>>>>,
+    /// The origins of replayed letters, with a hash of the content in case the topic was created again.
+    seen: HashSet<(TopicPartition, Offset, u64)>,
+    hasher: RandomState,
+}
+
+impl<'a> Resolver<'a> {
+    pub fn new(client: &'a Client, letters_topic: &'a str, replays_max: u32) -> Result<Resolver<'a>, Failure> {
+        let originals = Reader::new(client, Isolation::ReadUncommitted)?;
+        let (logs, seen, hasher) = Default::default();
+        Ok(Resolver { client, letters_topic, replays_max, originals, logs, seen, hasher })
+    }
+
+    /// The record to produce for `letter`, or the reason that there is none.
+    pub async fn resolve(
+        &mut self,
+        letter: Record,
+        origin: Option<Origin>,
+    ) -> Result<Result<ProducerRecord, Outcome>, Failure> {
+        let Some(Origin { tp, offset }) = origin.filter(|origin| origin.tp.topic.as_str() != self.letters_topic) else {
+            return Ok(Err(Outcome::NotALetter));
+        };
+        let topic = tp.topic.as_str();
+        if !self.logs.contains_key(topic) {
+            let logs = match self.client.topic(topic, false).await {
+                Err(ClientError::UnknownTopic { .. }) => None,
+                info => Some(self.client.admin().topic_ends(&info?, Isolation::ReadUncommitted).await?),
+            };
+            self.logs.insert(topic.to_owned(), logs);
+        }
+        let Some(Some(logs)) = self.logs.get(topic) else { return Ok(Err(Outcome::TopicDeleted)) };
+        let log = logs.get(&tp).cloned();
+        let record = if letter::has_copy(&letter) {
+            Some(letter)
+        } else if log.as_ref().is_some_and(|log| log.contains(&offset)) {
+            let found = self.originals.first_in(&tp, offset, offset.plus(1)).await?;
+            // A much newer record belongs to a later topic of the same name.
+            found.filter(|record| record.timestamp.ms_since(letter.timestamp) <= AHEAD_MS_MAX)
+        } else {
+            None
+        };
+        let Some(record) = record else { return Ok(Err(Outcome::RecordDeleted)) };
+        if letter::replay_count(&record) >= self.replays_max {
+            return Ok(Err(Outcome::ReplayLimit));
+        }
+        if self.seen.len() >= SEEN_MAX {
+            self.seen.clear();
+        }
+        if !self.seen.insert((tp.clone(), offset, self.hasher.hash_one((&record.key, &record.value)))) {
+            return Ok(Err(Outcome::Duplicate));
+        }
+        Ok(Ok(letter::replayed(&record, topic, log.map(|_| tp.partition.0))))
+    }
+}
+
+/// The default of `message.timestamp.after.max.ms`.
+const AHEAD_MS_MAX: i64 = 3_600_000;
+const SEEN_MAX: usize = 200_000;

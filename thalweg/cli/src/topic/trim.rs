@@ -1,0 +1,91 @@
+//! `thalweg topic trim`.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use serde_json::json;
+use thalweg_admin::failure::Failure;
+use thalweg_admin::position::{LogOffsets, Position};
+use thalweg_admin::selection::{Selection, existing};
+use thalweg_client::Isolation;
+use thalweg_common::time;
+use thalweg_model::{Offset, TopicPartition};
+
+use crate::shared::connection::Connection;
+use crate::shared::output::{Output, Table, note, print_value};
+
+#[derive(Debug, Args)]
+#[command(after_help = "Permanently deletes every record before a position. Disk space is freed in whole segments.\n\
+                        If the position is beyond the end of any selected partition, nothing is deleted.")]
+pub struct Trim {
+    /// Topics, or topic:partition,partition
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<Selection>,
+    /// The first record to keep: latest (none), an offset, +10 (delete the first ten), a time (2026-01-31T12:00 in UTC,
+    /// or @1767225600000) or an age (90s, 7d)
+    #[arg(
+        short = 'o',
+        long,
+        visible_alias = "before",
+        alias = "offset",
+        value_name = "POSITION",
+        allow_hyphen_values = true
+    )]
+    to: Position,
+    /// Show the result and delete nothing
+    #[arg(short = 'n', long)]
+    dry_run: bool,
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl Trim {
+    pub async fn run(self) -> Result<(), Failure> {
+        let client = self.connection.open().await?;
+        let admin = client.admin();
+        let partitions = existing(&admin, &self.topics).await?;
+        let logs = LogOffsets::ask(&client, &partitions, self.to, Isolation::ReadUncommitted).await?;
+        let mut cuts = BTreeMap::new();
+        for tp in partitions {
+            let start = logs.start(&tp);
+            if let Some(beyond) = logs.beyond_end(&tp, start, time::now()) {
+                return Err(beyond.refusal("--to"));
+            }
+            if let (Some(start), Some(to)) = (start, logs.resolve(&tp, start)) {
+                cuts.insert(tp, (start, to));
+            }
+        }
+        if !self.dry_run {
+            let before = cuts.iter().filter(|(_, (start, to))| to > start).map(|(tp, (_, to))| (tp.clone(), *to));
+            admin.delete_records(&before.collect()).await?;
+        }
+        self.show(&cuts)?;
+        if self.dry_run {
+            note("nothing was deleted: --dry-run");
+        }
+        Ok(())
+    }
+
+    fn show(&self, cuts: &BTreeMap<TopicPartition, (Offset, Offset)>) -> Result<(), Failure> {
+        if self.output.format.is_data() {
+            let entry = |(tp, (start, to)): (&TopicPartition, &(Offset, Offset))| {
+                json!({
+                    "topic": tp.topic.as_str(),
+                    "partition": tp.partition.0,
+                    "from": start.0,
+                    "to": to.0,
+                    "deleted": to.since(*start),
+                })
+            };
+            return print_value(self.output.format, &cuts.iter().map(entry).collect());
+        }
+        let mut table = Table::new(&["TOPIC", "PARTITION", "START", "NEW-START", "DELETED"]);
+        for (tp, (start, to)) in cuts {
+            let numbers = [tp.partition.to_string(), start.to_string(), to.to_string(), to.since(*start).to_string()];
+            table.row([tp.topic.to_string()].into_iter().chain(numbers).collect());
+        }
+        table.print()
+    }
+}

@@ -1,0 +1,142 @@
+//! Decodes, filters and prints the records of `topic consume`.
+
+use std::io::{self, Write};
+
+use clap::{Args, ValueEnum};
+use thalweg_admin::failure::Failure;
+use thalweg_client::Record;
+use thalweg_common::conditions::Conditions;
+use thalweg_common::record_json::print_decoded_json;
+use thalweg_common::text::printable;
+use thalweg_model::TopicPartition;
+use thalweg_schema::Frame;
+use thalweg_schema_registry::client::{Decoded, Error, Resolver};
+
+use crate::shared::connection::Connection;
+use crate::shared::output::note;
+use crate::shared::record_format::{Printed, Printer};
+use crate::shared::registry::RegistryOptions;
+
+#[derive(Debug, Args)]
+pub struct ViewOptions {
+    /// Show keys and values that start with a schema id as JSON; --decode=value leaves the keys alone
+    #[arg(long, alias = "use-schema-registry", value_name = "PARTS", num_args = 0.., require_equals = true)]
+    #[arg(value_delimiter = ',', default_missing_values = ["key", "value"])]
+    decode: Vec<Part>,
+    /// Print only the records whose JSON value matches, such as 'customer.id == 42 and total > 100'
+    #[arg(long = "where", value_name = "CONDITIONS", conflicts_with = "share")]
+    conditions: Option<Conditions>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    Key,
+    Value,
+}
+
+pub struct View {
+    printer: Printer,
+    resolver: Option<Resolver>,
+    parts: Vec<Part>,
+    conditions: Option<Conditions>,
+    has_suggested_decoding: bool,
+}
+
+/// The key and the value of a record, as far as they were decoded.
+pub struct Contents {
+    key: Decoded,
+    value: Decoded,
+}
+
+impl View {
+    pub async fn open(
+        printer: Printer,
+        options: &ViewOptions,
+        registry: &RegistryOptions,
+        connection: &Connection,
+    ) -> Result<View, Failure> {
+        let mut resolver = None;
+        if !options.decode.is_empty() {
+            let client = registry.open(connection).await?;
+            // Before a share group counts a delivery attempt. Not every registry has this route.
+            if let Err(error @ (Error::Unreachable(_) | Error::Refused { status: 401, .. })) = client.cluster_id().await
+            {
+                return Err(error.into());
+            }
+            resolver = Some(Resolver::new(client));
+        } else if registry.is_given() {
+            return Err(Failure::usage("the --schema-registry flags need --decode"));
+        }
+        let (parts, conditions) = (options.decode.clone(), options.conditions.clone());
+        Ok(View { printer, resolver, parts, conditions, has_suggested_decoding: false })
+    }
+
+    /// # Errors
+    /// The registry is unavailable. The record must not be committed.
+    pub async fn decode(&self, tp: &TopicPartition, record: &Record) -> Result<Contents, Failure> {
+        let mut contents = Contents { key: Decoded::Unframed, value: Decoded::Unframed };
+        let Some(resolver) = &self.resolver else { return Ok(contents) };
+        let parts = [(Part::Key, &record.key, &mut contents.key), (Part::Value, &record.value, &mut contents.value)];
+        for (part, bytes, decoded) in parts {
+            if let Some(bytes) = bytes.as_deref().filter(|_| self.parts.contains(&part)) {
+                let at_record = |error| Failure::from(error).at(&format!("cannot decode {}", place(tp, record)));
+                *decoded = resolver.decode(bytes).await.map_err(at_record)?;
+            }
+        }
+        Ok(contents)
+    }
+
+    /// Returns whether the record was printed.
+    pub fn print(
+        &mut self,
+        out: &mut impl Write,
+        tp: &TopicPartition,
+        record: &Record,
+        contents: &Contents,
+    ) -> io::Result<bool> {
+        let raw = Printed {
+            topic: tp.topic.as_str(),
+            partition: tp.partition.0,
+            offset: record.offset.0,
+            timestamp: record.timestamp.0,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &record.headers,
+        };
+        let shown = Printed { key: json_or(&contents.key, raw.key), value: json_or(&contents.value, raw.value), ..raw };
+        let warn = |consequence: &str, decoded: &Decoded| {
+            if let Decoded::Raw { reason, .. } = decoded {
+                note(&format!("warning: {}: {consequence}: {}", place(tp, record), printable(reason)));
+            }
+        };
+        let value = shown.value.unwrap_or_default();
+        let is_wanted = self.conditions.as_ref().is_none_or(|conditions| match contents.value {
+            Decoded::Json { .. } => conditions.hold_for_decoded(value),
+            // The conditions cannot judge it.
+            Decoded::Raw { .. } => true,
+            _ => conditions.hold_for(value),
+        });
+        if !is_wanted {
+            if Frame::parse(value).is_some() && !std::mem::replace(&mut self.has_suggested_decoding, true) {
+                note("warning: some values start with a schema id, and match only with --decode");
+            }
+            return Ok(false);
+        }
+        if let Printer::Json = self.printer {
+            return print_decoded_json(out, &raw, &contents.key, &contents.value).map(|()| true);
+        }
+        if self.printer.shows_key() {
+            warn("the key is shown raw", &contents.key);
+        }
+        warn("the value is shown raw", &contents.value);
+        self.printer.print(out, &shown).map(|()| true)
+    }
+}
+
+fn json_or<'a>(decoded: &'a Decoded, raw: Option<&'a [u8]>) -> Option<&'a [u8]> {
+    if let Decoded::Json { json, .. } = decoded { Some(json.as_bytes()) } else { raw }
+}
+
+fn place(tp: &TopicPartition, record: &Record) -> String {
+    format!("offset {} of {}:{}", record.offset.0, tp.topic.as_str(), tp.partition.0)
+}

@@ -1,0 +1,32 @@
+//! `thalweg user list`.
+
+use clap::Args;
+use thalweg_admin::failure::Failure;
+use thalweg_admin::user;
+use thalweg_common::format;
+use thalweg_common::text::shell_word;
+
+use crate::shared::connection::Connection;
+use crate::shared::output::{self, Output, Table};
+
+#[derive(Debug, Args)]
+pub struct List {
+    #[command(flatten)]
+    connection: Connection,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl List {
+    pub async fn run(self) -> Result<(), Failure> {
+        let users = self.connection.open().await?.admin().users().await?;
+        if self.output.format.is_data() {
+            return output::print_value(self.output.format, &users.iter().map(user::to_json).collect());
+        }
+        let mut table = Table::new(&["USER", "MECHANISMS"]);
+        for user in users {
+            table.row(vec![shell_word(&user.name), format::list(user.credentials.iter().map(|(kind, _)| kind.name()))]);
+        }
+        table.print()
+    }
+}

@@ -1,0 +1,14 @@
+//! Text, values and small files, for every other part.
+#![doc(hidden)]
+
+pub mod conditions;
+pub mod file_argument;
+pub mod format;
+pub mod password_file;
+pub mod record_json;
+pub mod redact;
+pub mod text;
+pub mod text_file;
+pub mod time;
+pub mod tls_error;
+pub mod values;

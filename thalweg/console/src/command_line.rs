@@ -1,0 +1,76 @@
+//! The command that does the same as a call. It is shown to the user and never run.
+
+use std::fmt::Display;
+
+use serde_json::Value;
+use thalweg_admin::Notes;
+use thalweg_admin::commands::Commands;
+use thalweg_common::text::shell_word;
+
+use super::call::Reply;
+
+/// A command line in which no value can be mistaken for a flag.
+pub struct CommandLine {
+    verb: &'static str,
+    operand: Option<String>,
+    /// The operand looks like a flag, so it follows `--`.
+    is_operand_last: bool,
+    /// Quoted for a shell, each word after a space.
+    options: String,
+}
+
+impl CommandLine {
+    /// `verb` is a route's path, such as `topic/list`. In `connection`, the value of a switch is empty.
+    pub fn new(verb: &'static str, operand: Option<&str>, connection: &[(&str, String)]) -> CommandLine {
+        let mut line = CommandLine {
+            verb,
+            operand: operand.map(shell_word),
+            options: String::new(),
+            is_operand_last: operand.is_some_and(|text| text.starts_with('-')),
+        };
+        for (flag, value) in connection {
+            if value.is_empty() { line.switch(flag, true) } else { line.option(flag, Some(value)) }
+        }
+        line
+    }
+
+    /// Formats other commands with the options of this one.
+    pub fn into_commands(self) -> Commands {
+        Commands::new(self.options)
+    }
+
+    /// Repeats the flag for each value.
+    pub fn option(&mut self, flag: &str, values: impl IntoIterator<Item = impl Display>) {
+        for value in values.into_iter().map(|value| value.to_string()) {
+            self.options += &match value.starts_with('-') {
+                true => format!(" {}", shell_word(&format!("{flag}={value}"))),
+                false => format!(" {flag} {}", shell_word(&value)),
+            };
+        }
+    }
+
+    pub fn switch(&mut self, flag: &str, is_set: bool) {
+        if is_set {
+            self.options += &format!(" {flag}");
+        }
+    }
+
+    /// Quoted for a shell.
+    pub fn text(&self) -> String {
+        let (verb, options) = (self.verb.replace('/', " "), &self.options);
+        match &self.operand {
+            Some(operand) if self.is_operand_last => format!("thalweg {verb}{options} -- {operand}"),
+            Some(operand) => format!("thalweg {verb} {operand}{options}"),
+            None => format!("thalweg {verb}{options}"),
+        }
+    }
+
+    pub fn reply(&self, data: Value, notes: Notes) -> Reply {
+        Reply { data, command: Some(self.text()), notes }
+    }
+
+    /// The reply to a dry run that only checks the parameters.
+    pub fn reply_empty(&self) -> Reply {
+        self.reply(Value::Null, Notes::new())
+    }
+}

@@ -1,0 +1,273 @@
+//! The web console and its JSON API (docs/CONSOLE.md).
+//!
+//! The console is a Kafka client of its own node. It uses the credentials of the person who logged in, so the brokers
+//! authorize and audit every request.
+#![doc(hidden)]
+
+mod assets;
+mod call;
+mod command_line;
+mod error;
+pub mod guard;
+mod routes;
+mod schemas;
+mod sessions;
+mod upstream;
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::uri::Scheme;
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{any, get};
+use axum::{Json, Router};
+use serde_json::json;
+use thalweg_broker::Broker;
+use thalweg_coordinator::Coordinator;
+use thalweg_schema_registry::{Caller, Registry};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use self::call::{Call, Input};
+use self::error::{ApiError, Result};
+pub use self::schemas::OutsideRegistry;
+use self::schemas::Schemas;
+use self::sessions::{Link, Sessions};
+use self::upstream::Upstream;
+
+pub struct Settings {
+    /// `None`: on if the HTTP address is loopback, or with both HTTPS and a login.
+    pub is_enabled: Option<bool>,
+    pub http_address: SocketAddr,
+    /// Host names that browsers may use, besides localhost and IP addresses.
+    pub hosts: Vec<String>,
+    /// The name of the Kafka listener to connect to.
+    pub listener: Option<String>,
+    /// The CA of that listener's certificates.
+    pub ca: Option<PathBuf>,
+    /// The CA to trust without `ca`; without either, the system's.
+    pub default_ca: Option<PathBuf>,
+    pub schemas: Option<LocalSchemas>,
+    /// Takes the place of the registry in `schemas`, whose permissions still apply.
+    pub outside_registry: Option<OutsideRegistry>,
+}
+
+/// The node's own schema registry.
+pub struct LocalSchemas {
+    pub registry: Registry,
+    pub caller: CallerOf,
+}
+
+/// The permissions of a user at an address. The user is `None` on a console without a login.
+/// An error for a user means that the user was deleted.
+pub type CallerOf = Arc<dyn Fn(Option<&str>, IpAddr) -> std::result::Result<Caller, String> + Send + Sync>;
+
+struct Console {
+    settings: Arc<Settings>,
+    is_loopback: bool,
+    upstream: Upstream,
+    sessions: Mutex<Sessions>,
+    calls: Arc<Semaphore>,
+    /// Apart from `calls`, so that failing logins do not delay users who are logged in.
+    logins: Arc<Semaphore>,
+    stop: CancellationToken,
+}
+
+/// # Errors
+/// The `[console]` section is not valid.
+pub fn router(
+    settings: Settings,
+    broker: Option<&Broker>,
+    coordinator: Option<&Coordinator>,
+    stop: CancellationToken,
+) -> anyhow::Result<Router> {
+    let is_name = |host: &str| host.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
+    if let Some(host) = settings.hosts.iter().find(|host| !is_name(host)) {
+        anyhow::bail!("console.hosts has '{host}'; give a host name without a scheme, port or wildcard");
+    }
+    let upstream = match (broker, coordinator) {
+        (Some(broker), _) => Upstream::of_broker(&settings, broker)?,
+        (None, Some(coordinator)) => Upstream::of_coordinator(coordinator),
+        (None, None) => return Ok(Router::new()),
+    };
+    if broker.is_none() && (settings.listener.is_some() || settings.ca.is_some()) {
+        warn!(target: LOG_TARGET, "console.listener and console.ca have no effect on a node without the broker role");
+    }
+    let is_loopback = settings.http_address.ip().is_loopback();
+    if settings.is_enabled == Some(true) && !is_loopback && !upstream.needs_login() {
+        warn!(target: LOG_TARGET, address = %settings.http_address, "the console has no login: anyone who reaches it can read and delete records");
+    }
+    let console = Arc::new(Console {
+        settings: Arc::new(settings),
+        is_loopback,
+        upstream,
+        sessions: Mutex::default(),
+        calls: Arc::new(Semaphore::new(CALLS_MAX)),
+        logins: Arc::new(Semaphore::new(LOGINS_MAX)),
+        stop,
+    });
+    tokio::spawn(Arc::clone(&console).expire_sessions());
+    let pages = Router::new().route("/", get(handle)).route("/assets/{*path}", get(handle));
+    Ok(pages.route("/api/v1/{*route}", any(handle)).with_state(console))
+}
+
+async fn handle(
+    State(console): State<Arc<Console>>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    request: Request,
+) -> Response {
+    let mut response = console.respond(peer, request).await.into_response();
+    guard::add_response_headers(response.headers_mut());
+    response
+}
+
+impl Console {
+    async fn respond(self: Arc<Self>, peer: SocketAddr, request: Request) -> Result<Response> {
+        let (headers, needs_login) = (request.headers(), self.upstream.needs_login());
+        let is_https = request.extensions().get::<Scheme>() == Some(&Scheme::HTTPS);
+        let is_local = self.is_loopback && !guard::is_proxied(headers);
+        if !self.settings.is_enabled.unwrap_or(is_local || (is_https && needs_login)) {
+            let message = "the console is off; read docs/CONSOLE.md, then start the node with --console on";
+            return Err(ApiError::new(StatusCode::NOT_FOUND, message));
+        }
+        let host = guard::check_host(headers, &self.settings.hosts, is_https)?;
+        let Some(path) = request.uri().path().strip_prefix("/api/v1/") else {
+            return assets::serve(request.uri().path());
+        };
+        guard::check_origin(headers, is_https)?;
+        let token = guard::bearer_token(headers).filter(|_| needs_login).unwrap_or_default().to_owned();
+        let login = self.sessions().find(&token, Instant::now());
+        match (request.method(), path) {
+            (&Method::GET, "session") => {
+                self.upstream.addresses()?;
+                let (user, version) = (login.map(|login| login.user), env!("CARGO_PKG_VERSION"));
+                let session = json!({ "needs_login": needs_login, "user": user, "version": version });
+                return Ok(Json(json!({ "data": session })).into_response());
+            }
+            (&Method::POST, "login") if needs_login => return self.log_in(peer, request).await,
+            (&Method::POST, "logout") => {
+                self.sessions().end(&token);
+                return Ok(Json(json!({ "data": null })).into_response());
+            }
+            _ if needs_login && login.is_none() => {
+                return Err(ApiError::new(StatusCode::UNAUTHORIZED, "log in first: POST /api/v1/login"));
+            }
+            _ => {}
+        }
+        let route = routes::find(request.method(), path)?;
+        let has_plan = path == "rebalance/apply";
+        let permit = acquire(&self.calls).await?;
+        let input = Input::read(request, BODY_BYTES_MAX).await?;
+        let call = async move |console: &Console| {
+            console.upstream.check_peer(login.as_ref(), peer.ip())?;
+            let flags = console.upstream.flags(login.as_ref(), &host)?;
+            let idle = console.sessions().take_link(&token);
+            let result = async {
+                let link = match idle {
+                    Some(link) => link,
+                    None => Link::new(console.upstream.connect(login.as_ref()).await?),
+                };
+                if has_plan {
+                    // Only a user with rights on the cluster may make the node parse a large document.
+                    link.client.admin().explain_any_broker().await?;
+                }
+                let parameters = input.parse(if has_plan { PLAN_ITEMS_MAX } else { ITEMS_MAX })?;
+                let user = login.as_ref().map(|login| login.user.clone());
+                let schemas = Schemas { settings: Arc::clone(&console.settings), user, peer: peer.ip() };
+                let mut call = Call { link, parameters, flags, schemas };
+                let reply = route.run(&mut call).await;
+                console.sessions().return_link(token.clone(), call.link);
+                Ok(Json(reply?).into_response())
+            };
+            result.await.inspect_err(|error: &ApiError| {
+                if error.status == StatusCode::UNAUTHORIZED {
+                    console.sessions().end(&token);
+                }
+            })
+        };
+        self.on_own_thread(permit, call).await
+    }
+
+    async fn log_in(self: Arc<Self>, peer: SocketAddr, request: Request) -> Result<Response> {
+        let attempt = self.sessions().begin_login(peer.ip()).ok_or_else(|| {
+            ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too many logins from this address are in progress")
+        })?;
+        let mut parameters = Input::read(request, LOGIN_BYTES_MAX).await?.parse(ITEMS_MAX)?;
+        let (user, password) = (parameters.required("user")?, parameters.required("password")?);
+        parameters.finish()?;
+        let permit = acquire(&self.logins).await?;
+        let log_in = async move |console: &Console| {
+            let _attempt = attempt;
+            let principal = format!("User:{user:.64}");
+            let (login, client) = console.upstream.log_in(&user, &password).await.inspect_err(|error| {
+                if error.status == StatusCode::UNAUTHORIZED {
+                    warn!(target: "audit", event = "console_login_failed", principal, %peer);
+                }
+            })?;
+            console.upstream.check_peer(Some(&login), peer.ip())?;
+            info!(target: "audit", event = "console_login", principal, %peer);
+            let token = console.sessions().start(login, Instant::now());
+            console.sessions().return_link(token.clone(), Link::new(client));
+            Ok(Json(json!({ "data": { "token": token } })).into_response())
+        };
+        self.on_own_thread(permit, log_in).await
+    }
+
+    /// Planning, decompression and large JSON documents must not block the broker's network threads.
+    async fn on_own_thread(
+        self: Arc<Self>,
+        permit: OwnedSemaphorePermit,
+        work: impl AsyncFnOnce(&Console) -> Result<Response> + Send + 'static,
+    ) -> Result<Response> {
+        let thread = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            tokio::runtime::Handle::current().block_on(async {
+                tokio::select! {
+                    biased;
+                    () = self.stop.cancelled() => Err(ApiError::unavailable("this node is shutting down")),
+                    response = Box::pin(work(&self)) => response,
+                    () = tokio::time::sleep(CALL_TIMEOUT) => Err(ApiError::new(
+                        StatusCode::GATEWAY_TIMEOUT,
+                        "the cluster did not respond within 30 s; a change may still take effect",
+                    )),
+                }
+            })
+        });
+        thread.await.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?
+    }
+
+    async fn expire_sessions(self: Arc<Self>) {
+        while timeout(EXPIRY_INTERVAL, self.stop.cancelled()).await.is_err() {
+            self.sessions().expire(Instant::now());
+        }
+    }
+
+    fn sessions(&self) -> MutexGuard<'_, Sessions> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn acquire(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit> {
+    match timeout(QUEUE_TIMEOUT, Arc::clone(permits).acquire_owned()).await {
+        Ok(Ok(permit)) => Ok(permit),
+        Ok(Err(_)) | Err(_) => Err(ApiError::new(StatusCode::TOO_MANY_REQUESTS, "the console is busy; try again")),
+    }
+}
+
+/// `log.level` filters name it.
+const LOG_TARGET: &str = "thalweg::console";
+const CALLS_MAX: usize = 16;
+const LOGINS_MAX: usize = 2;
+const BODY_BYTES_MAX: usize = 4 << 20;
+const ITEMS_MAX: usize = 1_000;
+const PLAN_ITEMS_MAX: usize = 300_000;
+const LOGIN_BYTES_MAX: usize = 8 << 10;
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,0 +1,104 @@
+//! The routes `group/*`.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use thalweg_admin::failure::Failure;
+use thalweg_admin::group::consumers::{self, TopicConsumer};
+use thalweg_admin::group::describe::GroupStatus;
+use thalweg_admin::group::explain::{DEFAULT_COUNT, rebalances};
+use thalweg_admin::group::lag::Leaderless;
+use thalweg_admin::group::seek::{self, Seek};
+use thalweg_admin::group::{self, listing_json, problems};
+use thalweg_admin::position::Position;
+use thalweg_admin::selection::Selection;
+use thalweg_admin::{Notes, figures};
+
+use super::{flags, live_brokers};
+use crate::call::{Call, Reply};
+use crate::error::Result;
+
+pub async fn list(call: &mut Call) -> Result<Reply> {
+    let (topic, mut notes) = (call.parameters.text("topic")?, Notes::new());
+    call.parameters.finish()?;
+    let mut line = call.command("group/list", None);
+    line.option("--topic", &topic);
+    let data = match &topic {
+        None => call.admin().groups().await.map_err(Failure::from)?.iter().map(listing_json).collect(),
+        Some(topic) => {
+            let found = consumers::of_topic(&call.link.client, topic, SEARCH_TIME_MAX, &mut notes).await?;
+            found.iter().map(TopicConsumer::to_json).collect()
+        }
+    };
+    Ok(line.reply(data, notes))
+}
+
+pub async fn lags(call: &mut Call) -> Result<Reply> {
+    let (cluster, mut notes) = (live_brokers(call).await?, Notes::new());
+    let data = json!(figures::group_lags(&call.admin(), &cluster, &mut notes).await?);
+    Ok(Reply { data, command: None, notes })
+}
+
+pub async fn lag_history(call: &mut Call) -> Result<Reply> {
+    let group = call.parameters.required("group")?;
+    let (cluster, mut notes) = (live_brokers(call).await?, Notes::new());
+    let data = json!(figures::lag_history(&call.admin(), &cluster, &group, &mut notes).await?);
+    Ok(Reply { data, command: None, notes })
+}
+
+pub async fn queue_problems(call: &mut Call) -> Result<Reply> {
+    let only = call.parameters.text("group")?;
+    call.parameters.finish()?;
+    let problems = problems::queue_problems(&call.admin(), only.as_deref(), &call.commands()).await;
+    Ok(Reply { data: json!(problems), ..Reply::default() })
+}
+
+pub async fn describe(call: &mut Call) -> Result<Reply> {
+    let (group, mut notes) = (call.parameters.required("group")?, Notes::new());
+    call.parameters.finish()?;
+    let status = GroupStatus::fetch(&call.link.client, &group, Leaderless::Skip(&mut notes)).await?;
+    Ok(call.command("group/describe", Some(&group)).reply(json!([status.to_json()]), notes))
+}
+
+pub async fn explain(call: &mut Call) -> Result<Reply> {
+    let (group, given) = (call.parameters.required("group")?, call.parameters.list("count")?);
+    call.parameters.finish()?;
+    let count = flags::optional("--count <N>", &given, str::parse::<usize>)?.unwrap_or(DEFAULT_COUNT);
+    let mut line = call.command("group/explain", Some(&group));
+    line.option("--count", given);
+    Ok(line.reply(json!(rebalances(&call.admin(), &group, count).await?.report), Notes::new()))
+}
+
+pub async fn seek(call: &mut Call) -> Result<Reply> {
+    let parameters = &mut call.parameters;
+    let (group, position, selections) =
+        (parameters.required("group")?, parameters.list("to")?, parameters.list("topic")?);
+    let (live, share) = (parameters.switch("live")?, parameters.switch("share")?);
+    let dry_run = parameters.finish_with_dry_run()?;
+    let to = flags::optional("--to <POSITION>", &position, str::parse::<Position>)?;
+    let topics = flags::values("--topic <TOPIC>", &selections, str::parse::<Selection>)?;
+    if live && share {
+        return Err(flags::conflict("--live", "--share"));
+    }
+    let to = to.ok_or_else(|| flags::missing("--to <POSITION>"))?;
+    let (mut line, mut notes) = (call.command("group/seek", Some(&group)), Notes::new());
+    line.option("--to", position);
+    line.option("--topic", selections);
+    line.switch("--live", live);
+    line.switch("--share", share);
+    let request = Seek { group, to, topics, dry_run, live, share };
+    let moves = request.run(&call.link.client, &call.commands(), &mut notes).await?;
+    notes.extend(dry_run.then(|| seek::DRY_RUN_NOTE.to_owned()));
+    Ok(line.reply(seek::to_json(&moves), notes))
+}
+
+pub async fn delete(call: &mut Call) -> Result<Reply> {
+    let name = call.parameters.required("group")?;
+    let line = call.command("group/delete", Some(&name));
+    if call.parameters.finish_with_dry_run()? {
+        return Ok(line.reply_empty());
+    }
+    Ok(line.reply(Value::Null, group::delete(&call.admin(), &name, false).await?))
+}
+
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(20);

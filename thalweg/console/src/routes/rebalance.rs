@@ -1,0 +1,55 @@
+//! The routes `rebalance/*`.
+
+use serde_json::Value;
+use thalweg_admin::failure::Failure;
+use thalweg_admin::rebalance::plan::{DEFAULT_GOALS, Goal, PlanFile, preview};
+use thalweg_admin::rebalance::progress::status_json;
+use thalweg_admin::{Notes, rebalance};
+
+use crate::call::{Call, Reply};
+use crate::error::{ApiError, Result};
+
+pub async fn plan(call: &mut Call) -> Result<Reply> {
+    let (names, drain) = (call.parameters.text("goals")?, call.parameters.parsed::<i32>("drain")?);
+    call.parameters.finish()?;
+    let (mut line, default) = match drain {
+        Some(_) if names.is_some() => return Err(ApiError::invalid("give either goals or drain")),
+        Some(broker) => (call.command("broker/drain", Some(&broker.to_string())), Vec::new()),
+        None => (call.command("rebalance/plan", None), DEFAULT_GOALS.to_vec()),
+    };
+    line.option("--goals", &names);
+    let goals = names.as_ref().map_or(Ok(default), |names| names.split(',').map(goal).collect())?;
+    let mut notes = Notes::new();
+    Ok(line.reply(preview(&call.admin(), &goals, drain, &mut notes).await?, notes))
+}
+
+pub async fn apply(call: &mut Call) -> Result<Reply> {
+    let plan: PlanFile = serde_json::from_value(call.parameters.value("plan"))
+        .map_err(|error| ApiError::invalid(format!("plan: {error}")))?;
+    if !call.parameters.finish_with_dry_run()? {
+        plan.start(&call.admin()).await?;
+    }
+    let mut line = call.command("rebalance/apply", None);
+    line.switch("--no-wait", true);
+    Ok(line.reply_empty())
+}
+
+pub async fn status(call: &mut Call) -> Result<Reply> {
+    call.parameters.finish()?;
+    let admin = call.admin();
+    let report = admin.placement().await.map_err(Failure::from)?;
+    Ok(call.command("rebalance/status", None).reply(status_json(&admin, &report).await, Notes::new()))
+}
+
+pub async fn cancel(call: &mut Call) -> Result<Reply> {
+    let mut notes = Notes::new();
+    if !call.parameters.finish_with_dry_run()? {
+        rebalance::cancel(&call.admin(), &mut notes).await?;
+    }
+    Ok(call.command("rebalance/cancel", None).reply(Value::Null, notes))
+}
+
+fn goal(name: &str) -> Result<Goal> {
+    let found = Goal::ALL.into_iter().find(|goal| goal.name().eq_ignore_ascii_case(name));
+    found.ok_or_else(|| ApiError::invalid(format!("unknown goal '{name}'")))
+}

@@ -1,0 +1,215 @@
+//! Fills a page by reading windows of offsets, within a budget of time and bytes.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use thalweg_client::consumer::topic_partition;
+use thalweg_client::{Consumer, Offset, Record, RecordSet, StartAt};
+use thalweg_common::text::{as_base64, as_text};
+
+use super::decoder::{Decoded, Decoder};
+use super::filter::{Filter, Match, cost_bytes};
+use super::page::{Direction, Found, Page};
+use crate::error::{ApiError, Result};
+
+pub struct Scan<'a> {
+    pub topic: &'a str,
+    pub direction: Direction,
+    pub limit: usize,
+    pub filter: &'a Filter,
+    pub decoder: &'a mut Decoder,
+    pub includes_aborted: bool,
+    /// The last stable offset of each partition. Brokers report the outcome of a transaction only below it.
+    pub stable_ends: BTreeMap<i32, i64>,
+}
+
+#[derive(Default)]
+pub struct Scanned {
+    pub record_count: u64,
+    pub bytes: u64,
+    /// The budget ended the scan.
+    pub is_partial: bool,
+}
+
+struct Window {
+    /// Entirely on one side of the last stable offset.
+    offsets: Range<i64>,
+    is_stable: bool,
+    matches: VecDeque<Found<Value>>,
+    bytes: u64,
+}
+
+impl Scan<'_> {
+    /// The first consumer reads the stable offsets with `read_committed`, and the second the others.
+    pub async fn fill(&mut self, consumers: &mut [Consumer; 2], page: &mut Page<Value>) -> Result<Scanned> {
+        let (started, mut scanned) = (Instant::now(), Scanned::default());
+        let unread = page.unread.iter().filter(|(_, range)| !range.is_empty());
+        let first_count = (self.limit / unread.clone().count().max(1) + 1) as i64;
+        let mut queue: VecDeque<(i32, i64)> = unread.map(|(partition, _)| (*partition, first_count)).collect();
+        let mut has_progress = false;
+        while !queue.is_empty() && started.elapsed() < TIME_BUDGET && scanned.bytes < BYTES_BUDGET {
+            let round = queue.drain(..queue.len().min(PARTITIONS_AT_ONCE));
+            let round = round.map(|(partition, count)| (partition, self.window(page, partition, count)));
+            let (stable, unstable): (BTreeMap<_, _>, _) = round.partition(|(_, window)| window.is_stable);
+            let (mut open, mut done) = ([stable, unstable], Vec::new());
+            for (consumer, windows) in consumers.iter_mut().zip(&mut open) {
+                done.extend(self.read(consumer, windows, started + TIME_MAX, &mut scanned).await?);
+            }
+            for (partition, window) in done {
+                has_progress = true;
+                page.add(partition, &window.offsets, window.matches.into());
+                let growth = (WINDOW_BYTES / window.bytes.max(1)).clamp(1, 4) as i64;
+                if !page.unread[&partition].is_empty() {
+                    queue.push_back((partition, (window.offsets.end - window.offsets.start).saturating_mul(growth)));
+                }
+            }
+            let full: BTreeSet<i32> = page.trim().into_iter().collect();
+            queue.retain(|(partition, _)| !full.contains(partition));
+            scanned.is_partial = open.iter().any(|windows| !windows.is_empty()) || !queue.is_empty();
+        }
+        if scanned.is_partial && !has_progress {
+            return Err(too_slow());
+        }
+        Ok(scanned)
+    }
+
+    fn window(&self, page: &Page<Value>, partition: i32, count: i64) -> Window {
+        let (mut offsets, stable_end) =
+            (page.window(partition, count), self.stable_ends.get(&partition).copied().unwrap_or(0));
+        if offsets.start < stable_end && stable_end < offsets.end {
+            match self.direction {
+                Direction::Forward => offsets.end = stable_end,
+                Direction::Backward => offsets.start = stable_end,
+            }
+        }
+        Window { is_stable: offsets.end <= stable_end, offsets, matches: VecDeque::new(), bytes: 0 }
+    }
+
+    /// Takes the windows that it has read to their end out of `open`.
+    async fn read(
+        &mut self,
+        consumer: &mut Consumer,
+        open: &mut BTreeMap<i32, Window>,
+        deadline: Instant,
+        scanned: &mut Scanned,
+    ) -> Result<Vec<(i32, Window)>> {
+        let start = |(partition, window): (&i32, &Window)| {
+            Ok((topic_partition(self.topic, *partition)?, StartAt::Offset(Offset(window.offsets.start))))
+        };
+        consumer.assign(open.iter().map(start).collect::<Result<Vec<_>>>()?)?;
+        let mut done = Vec::new();
+        'polls: while !open.is_empty() && Instant::now() < deadline {
+            let Some(mut set) = consumer.poll(deadline - Instant::now()).await? else { break };
+            let (tp, next_offset) = (set.tp.clone(), set.next_offset.0);
+            let Some(window) = open.get_mut(&tp.partition.0) else { continue };
+            if self.includes_aborted {
+                set.include_aborted();
+            }
+            while let Some(record) = set.next() {
+                let record = record?;
+                if record.offset.0 >= window.offsets.end {
+                    break;
+                }
+                // A small response can decompress to gigabytes.
+                if Instant::now() >= deadline {
+                    break 'polls;
+                }
+                let json_bytes_before = self.decoder.json_bytes;
+                self.collect(window, &set, &record).await;
+                let bytes = cost_bytes(&record) + self.decoder.json_bytes - json_bytes_before;
+                window.bytes += bytes;
+                scanned.bytes += bytes;
+                scanned.record_count += 1;
+            }
+            if next_offset >= window.offsets.end {
+                consumer.pause(&tp)?;
+                done.extend(open.remove_entry(&tp.partition.0));
+            }
+        }
+        consumer.assign([])?;
+        Ok(done)
+    }
+
+    /// `record` is the one that `set` has returned last.
+    async fn collect(&mut self, window: &mut Window, set: &RecordSet, record: &Record) {
+        let is_full = window.matches.len() > self.limit;
+        if !window.offsets.contains(&record.offset.0) || (is_full && self.direction == Direction::Forward) {
+            return;
+        }
+        let Some(found) = self.filter.select(record, self.decoder).await else { return };
+        if is_full {
+            window.matches.pop_front();
+        }
+        let bytes_max = if self.limit == 1 { FIELD_BYTES_MAX } else { PREVIEW_BYTES };
+        let mut value = record_value(set.tp.partition.0, record, &found, bytes_max);
+        value["transaction"] = json!(set.transactional_producer().map(|producer| {
+            let state = match (window.is_stable, set.is_aborted()) {
+                (false, _) => PENDING,
+                (true, true) => "aborted",
+                (true, false) => "committed",
+            };
+            json!({ "producer_id": producer.0, "state": state })
+        }));
+        window.matches.push_back(Found { offset: record.offset.0, time_ms: record.timestamp.0, record: value });
+    }
+}
+
+pub fn too_slow() -> ApiError {
+    ApiError::unavailable("the leaders sent too few records in time; check the cluster's health")
+}
+
+/// The key, the value, their JSON and all headers together are each cut to `bytes_max`.
+fn record_value(partition: i32, record: &Record, found: &Match, bytes_max: usize) -> Value {
+    let header_count = record.headers.iter().count();
+    let shown_count = header_count.min(bytes_max / 256).min(HEADERS_MAX);
+    let mut is_truncated = shown_count < header_count;
+    let mut field = |bytes: Option<&[u8]>, bytes_max: usize| {
+        let Some(bytes) = bytes else { return Value::Null };
+        let mut shown = &bytes[..bytes.len().min(bytes_max)];
+        if shown.len() < bytes.len() {
+            is_truncated = true;
+            // A cut inside a character must not turn text into binary data.
+            if let Some(error) = std::str::from_utf8(shown).err().filter(|error| error.error_len().is_none()) {
+                shown = &shown[..error.valid_up_to()];
+            }
+        }
+        json!({ "size": bytes.len(), "text": as_text(Some(shown)), "base64": as_base64(Some(shown)) })
+    };
+    let each = bytes_max / (2 * shown_count).max(1);
+    let headers: Value = (record.headers.iter().take(shown_count))
+        .map(|header| json!({ "key": field(Some(&header.key), each), "value": field(header.value.as_deref(), each) }))
+        .collect();
+    let (mut key, mut value) = (field(record.key.as_deref(), bytes_max), field(record.value.as_deref(), bytes_max));
+    for (part, decoded) in [(&mut key, &found.key), (&mut value, &found.value)] {
+        let Some(Decoded { id, json }) = decoded else { continue };
+        let (Ok(text) | Err(text)) = json;
+        let end = (0..=text.len().min(bytes_max)).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
+        is_truncated |= end < text.len();
+        let (json, error) = if json.is_ok() { (Some(&text[..end]), None) } else { (None, Some(&text[..end])) };
+        part["schema"] = json!({ "id": id, "json": json, "error": error });
+    }
+    json!({
+        "partition": partition,
+        "offset": record.offset.0,
+        "time_ms": record.timestamp.0,
+        "key": key,
+        "value": value,
+        "headers": headers,
+        "truncated": is_truncated,
+    })
+}
+
+/// The state of a transaction at or above the last stable offset, unless it is known to be open.
+pub const PENDING: &str = "pending";
+const PARTITIONS_AT_ONCE: usize = 16;
+/// No further window is started after either budget is spent.
+pub const TIME_BUDGET: Duration = Duration::from_secs(3);
+pub const BYTES_BUDGET: u64 = 64 << 20;
+/// Unfinished windows are dropped at this time.
+pub const TIME_MAX: Duration = Duration::from_secs(10);
+const WINDOW_BYTES: u64 = 2 << 20;
+const PREVIEW_BYTES: usize = 2 << 10;
+const FIELD_BYTES_MAX: usize = 1 << 20;
+const HEADERS_MAX: usize = 256;

@@ -1,0 +1,105 @@
+//! The routes `topic/*`, except those for records.
+
+use serde_json::{Value, json};
+use thalweg_admin::configs::{ignored_warning, ignored_warnings, setting, untiered_warning_of};
+use thalweg_admin::topic::describe::TopicDetails;
+use thalweg_admin::topic::retention::Retention;
+use thalweg_admin::topic::{change, list};
+use thalweg_admin::{Notes, figures};
+use thalweg_client::NewTopic;
+
+use super::{flags, live_brokers};
+use crate::call::{Call, Reply};
+use crate::error::Result;
+
+pub async fn list(call: &mut Call) -> Result<Reply> {
+    let with_internal = call.parameters.switch("internal")?;
+    call.parameters.finish()?;
+    let mut line = call.command("topic/list", None);
+    line.switch("--internal", with_internal);
+    Ok(line.reply(json!(list::list(&call.admin(), with_internal).await?), Notes::new()))
+}
+
+pub async fn usage(call: &mut Call) -> Result<Reply> {
+    let (cluster, mut notes) = (live_brokers(call).await?, Notes::new());
+    let data = json!(figures::topic_usage(&call.admin(), &cluster, &mut notes).await?);
+    Ok(Reply { data, command: None, notes })
+}
+
+pub async fn describe(call: &mut Call) -> Result<Reply> {
+    let (topic, mut notes) = (call.parameters.required("topic")?, Notes::new());
+    call.parameters.finish()?;
+    let details = TopicDetails::fetch(&call.admin(), &topic, &mut notes).await?;
+    Ok(call.command("topic/describe", Some(&topic)).reply(json!([details.to_json()]), notes))
+}
+
+pub async fn why_kept(call: &mut Call) -> Result<Reply> {
+    let (topic, mut notes) = (call.parameters.required("topic")?, Notes::new());
+    call.parameters.finish()?;
+    let retention = Retention::fetch(&call.admin(), &topic, &mut notes).await?;
+    notes.extend(retention.left_out());
+    Ok(call.command("topic/why-kept", Some(&topic)).reply(retention.to_json(), notes))
+}
+
+pub async fn create(call: &mut Call) -> Result<Reply> {
+    let parameters = &mut call.parameters;
+    let (name, partitions) = (parameters.required("topic")?, parameters.list("partitions")?);
+    let (replicas, configs) = (parameters.list("replicas")?, parameters.list("config")?);
+    let is_dry_run = parameters.finish_with_dry_run()?;
+    let partition_count =
+        flags::optional("--partitions <PARTITIONS>", &partitions, |text| flags::number(text, 1..=i32::MAX))?;
+    let replication_factor =
+        flags::optional("--replicas <REPLICAS>", &replicas, |text| flags::number(text, 1..=i16::MAX))?;
+    let settings = flags::values("--config <KEY=VALUE>", &configs, setting)?;
+    let mut line = call.command("topic/create", Some(&name));
+    line.option("--partitions", partitions);
+    line.option("--replicas", replicas);
+    line.option("--config", configs);
+    if is_dry_run {
+        return Ok(line.reply_empty());
+    }
+    let mut notes: Notes = settings.iter().filter_map(|(key, value)| ignored_warning(key, value)).collect();
+    let topic = NewTopic {
+        partition_count,
+        replication_factor,
+        configs: settings.into_iter().collect(),
+        ..NewTopic::new(&name)
+    };
+    let created = change::create(&call.admin(), &topic).await?;
+    let keys: Vec<&str> = topic.configs.keys().map(String::as_str).collect();
+    notes.extend(untiered_warning_of(&call.admin(), &name, &keys).await);
+    Ok(line.reply(json!([created]), notes))
+}
+
+pub async fn alter(call: &mut Call) -> Result<Reply> {
+    let parameters = &mut call.parameters;
+    let (topic, set, unset) = (parameters.required("topic")?, parameters.list("set")?, parameters.list("unset")?);
+    let is_dry_run = parameters.finish_with_dry_run()?;
+    let changes = flags::changes(&set, &unset)?;
+    let (mut line, mut notes) = (call.command("topic/alter", Some(&topic)), Notes::new());
+    line.option("--set", set);
+    line.option("--unset", unset);
+    if !is_dry_run {
+        change::alter(&call.admin(), &topic, &changes, false, &mut notes).await?;
+        notes.extend(ignored_warnings(&changes));
+    }
+    Ok(line.reply(Value::Null, notes))
+}
+
+pub async fn add_partitions(call: &mut Call) -> Result<Reply> {
+    let (topic, given) = (call.parameters.required("topic")?, call.parameters.list("to")?);
+    let is_dry_run = call.parameters.finish_with_dry_run()?;
+    let count = flags::optional("--to <N>", &given, |text| flags::number(text, 1..=i32::MAX))?;
+    let count = count.ok_or_else(|| flags::missing("--to <N>"))?;
+    let mut line = call.command("topic/add-partitions", Some(&topic));
+    line.option("--to", given);
+    Ok(line.reply(Value::Null, change::add_partitions(&call.admin(), &topic, |_| count, is_dry_run).await?))
+}
+
+pub async fn delete(call: &mut Call) -> Result<Reply> {
+    let (topic, mut notes) = (call.parameters.required("topic")?, Notes::new());
+    if !call.parameters.finish_with_dry_run()? {
+        change::delete(&call.admin(), &topic, false, &mut notes).await?;
+    }
+    Ok(call.command("topic/delete", Some(&topic)).reply(Value::Null, notes))
+}

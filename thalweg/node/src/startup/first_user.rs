@@ -1,0 +1,59 @@
+//! Creates the user `admin` from `security.bootstrap.password.file`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use thalweg_broker::Broker;
+use thalweg_common::password_file::{outer_spaces_warning, password_in};
+use thalweg_proto::LEVEL_OF_SECURITY;
+use thalweg_security::Secret;
+use tracing::warn;
+
+use crate::node::process::stdio;
+
+/// Does nothing once the cluster has had a user, so a restart undoes neither a new password nor a deletion. Below the feature level
+/// of users it returns at once, and creates the user when the level is raised.
+///
+/// # Errors
+/// The file is needed and cannot be read.
+pub async fn create(broker: Option<&Broker>) -> Result<()> {
+    let Some(services) = broker.map(Broker::services) else { return Ok(()) };
+    let (path, _) = services.config.properties.text(PROPERTY).unwrap_or_default();
+    if path.is_empty() || services.has_had_users() {
+        return Ok(());
+    }
+    let password = password_in(path.as_ref()).map_err(|error| anyhow!("{PROPERTY}: {error}"))?;
+    outer_spaces_warning(&password).into_iter().for_each(stdio::pass_on);
+    let password = Secret::new(password);
+    let is_supported = services.image().level() >= LEVEL_OF_SECURITY;
+    let services = Arc::clone(services);
+    let creation = async move {
+        while !services.has_had_users() {
+            if services.image().level() >= LEVEL_OF_SECURITY {
+                match services.create_first_user(ADMIN, &password).await {
+                    Ok(()) => break,
+                    Err((_, cause)) => warn!(cause, "the user {ADMIN} cannot be created yet; retrying"),
+                }
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    };
+    if is_supported {
+        creation.await;
+    } else {
+        warn!(
+            "the user {ADMIN} is created at feature level {LEVEL_OF_SECURITY}; run `thalweg cluster upgrade finalize \
+             --coordinators HOST:PORT`, which needs no login"
+        );
+        // Ends with the runtime.
+        tokio::spawn(creation);
+    }
+    Ok(())
+}
+
+const PROPERTY: &str = "security.bootstrap.password.file";
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The first user, and the name in the first administrator certificate.
+pub const ADMIN: &str = "admin";
