@@ -1,0 +1,34 @@
+//! Links the RocksDB that `deploy/rocksdb/build` compiles once for each machine, unless the user names another one.
+
+use std::env;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+fn main() {
+    println!("cargo::rerun-if-env-changed=ROCKSDB_LIB_DIR");
+    println!("cargo::rerun-if-env-changed=ROCKSDB_COMPILE");
+    let is_compiled_by_crate =
+        env::var("ROCKSDB_COMPILE").is_ok_and(|value| value == "1" || value.eq_ignore_ascii_case("true"));
+    if is_compiled_by_crate || env::var("ROCKSDB_LIB_DIR").as_deref() != Ok(PLACEHOLDER) {
+        return;
+    }
+    if env::var("TARGET") != env::var("HOST") {
+        println!("cargo::error=deploy/rocksdb/build does not cross-compile; set ROCKSDB_COMPILE=1");
+        return;
+    }
+    let built = Command::new(Path::new(SCRIPTS).join("build"))
+        .args((env::var("PROFILE").as_deref() == Ok("debug")).then_some("--dev"))
+        .stderr(Stdio::inherit())
+        .output()
+        .expect("the checkout has deploy/rocksdb/build");
+    assert!(built.status.success(), "RocksDB did not compile");
+    let folder = String::from_utf8(built.stdout).expect("the cache's path is UTF-8");
+    let folder = folder.trim_end();
+    println!("cargo::rerun-if-changed={SCRIPTS}");
+    println!("cargo::rerun-if-changed={folder}/librocksdb.a");
+    println!("cargo::rustc-link-search=native={folder}");
+}
+
+/// The value in `.cargo/config.toml`.
+const PLACEHOLDER: &str = "/nonexistent/see-deploy-rocksdb";
+const SCRIPTS: &str = "../../deploy/rocksdb";
