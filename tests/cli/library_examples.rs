@@ -18,7 +18,7 @@ fn start(name: &str, broker: &str, arguments: &[&str]) -> Child {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .unwrap_or_else(|error| panic!("{}: {error}; `cargo build -p thalweg-client --examples`", program.display()))
+        .unwrap_or_else(|error| panic!("{}: {error}; `make test-programs` builds it", program.display()))
 }
 
 /// Runs an example against `broker` with `input` as its stdin, and gives what it printed.
