@@ -1,20 +1,19 @@
-# make run      build and start a node; data in ./thalweg-data
-# make test     unit, end-to-end and client tests; needs no root
-# make install  a release build into PREFIX (/usr/local)                     make dist          a tarball and a .deb in target/dist
-# make chaos    faults on a real cluster; most need root (docs/CHAOS.md)     make chaos-full    also the long runs
-# make compat   unmodified Kafka clients against a node (docs/COMPAT.md)     make compat-full   also other projects' suites
-# make verify   formatting, lints, architecture rules; changes nothing       make fix           apply automatic fixes
-# make apps     Kafka Streams, Connect and MirrorMaker under faults and a restore; APPS=streams runs one (docs/TESTING.md)
-# make sim      SIM_SEEDS (10000) simulated clusters (docs/SIMULATION.md)
-# make fuzz     each fuzz target for FUZZ_SECONDS (60)
-# make bench    measure beside Kafka and others, into docs/BENCHMARKS.md     make bench-full    every experiment
-# make semver   compare the crates' public API with the last release        make deny          check licences, sources and banned crates
-# make scale    each operation at SCALE_PARTITIONS (300) and at ten times that; fails if its work grows too fast
-# make count    compare instruction counts of the hottest functions with the recorded ones
+# make run        build and start a node; data in ./thalweg-data
+# make test       unit, end-to-end and client tests; needs no root
+# make test ONLY='cluster joining::'   the tests of one program whose names contain a text
+# make verify     formatting, lints and architecture rules; changes nothing
+# make fix        apply automatic fixes
+# make install    a release build into PREFIX (/usr/local)
+# make dist       a tarball and a .deb in target/dist
+# make compat     unmodified Kafka clients against a node
+# make chaos      faults on a real cluster; most need root
+# make sim        SIM_SEEDS (10000) simulated clusters
+# make bench      measure beside Kafka and others, into docs/BENCHMARKS.md
+# docs/TESTING.md lists the other targets.
 SHELL := /bin/bash
 .DELETE_ON_ERROR:
-.PHONY: help packages test-packages all-packages rocksdb build quick release run install dist test-install test-upgrade test-alerts accidents
-.PHONY: test test-fast test-jobs test-kafka chaos chaos-full compat compat-full apps lint verify fix docs sim fuzz bench bench-full count
+.PHONY: help packages test-packages all-packages rocksdb build release run install dist test-install test-upgrade test-alerts accidents
+.PHONY: test test-slow test-jobs test-kafka chaos chaos-full compat compat-full apps lint verify fix docs sim fuzz bench bench-full count
 
 PREFIX ?= /usr/local
 FUZZ_SECONDS ?= 60
@@ -29,19 +28,17 @@ ROLLING_ROUNDS ?= 2
 MOVES_MEGABYTES ?= 200
 # Property tests try the same cases in every run; another seed tries others.
 export PROPTEST_RNG_SEED ?= 1
-# End-to-end tests mostly wait for their nodes.
-export RUST_TEST_THREADS ?= $(shell echo $$(($$(nproc) + 2)))
 # A workspace of its own.
 PEER_LOAD := benches/peers/load/Cargo.toml
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/thalweg
 TARGET := $(or $(CARGO_TARGET_DIR),target)
-# Asked anew for each recipe: on a fresh machine the compiler, which the folder is named by, comes with `packages`.
-export ROCKSDB_LIB_DIR = $(shell deploy/rocksdb/build --where)
-export ROCKSDB_STATIC := 1
-# THALWEG_BIN names a binary to use. Without it, tests use the `quick` build, and benchmarks and packages the `release` build.
-RELEASE_BIN := $(or $(THALWEG_BIN),$(abspath $(TARGET)/release/thalweg))
-RELEASE_BUILD := $(if $(THALWEG_BIN),,release)
-export THALWEG_BIN ?= $(abspath $(TARGET)/quick/thalweg)
+# THALWEG_BIN names a binary to use. Without it, tests use the development build, and the other targets build their own.
+GIVEN_BIN := $(THALWEG_BIN)
+RELEASE_BIN := $(or $(GIVEN_BIN),$(abspath $(TARGET)/release/thalweg))
+RELEASE_BUILD := $(if $(GIVEN_BIN),,release)
+export THALWEG_BIN ?= $(abspath $(TARGET)/debug/thalweg)
+# Starts on RocksDB at once, with the CPU time that Cargo leaves. Cargo waits for it, and reports its errors.
+rocksdb_beside = $(if $(ROCKSDB_LIB_DIR)$(ROCKSDB_COMPILE),,nice -n 19 deploy/rocksdb/build $(1) >/dev/null &)
 
 help:
 	@sed -n '1,/^SHELL/s/^# //p' Makefile
@@ -58,37 +55,49 @@ all-packages:
 rocksdb: packages
 	@deploy/rocksdb/build >/dev/null
 
-build: rocksdb
-	cargo build --workspace --all-targets
+# With a test selected, dependencies get the features that they have in `cargo test --workspace`, so the tests reuse this build.
+build: packages
+	@$(call rocksdb_beside,--dev)
+	cargo build --workspace --bin thalweg --test binary
 
-quick: rocksdb
-	cargo build --profile quick -p thalweg
-
-release: rocksdb
+release: packages
+	@$(call rocksdb_beside)
 	cargo build --release -p thalweg
 
-run: quick
-	$(TARGET)/quick/thalweg dev
+run: build
+	$(TARGET)/debug/thalweg dev
 
 install: $(RELEASE_BUILD)
 	deploy/install "$(RELEASE_BIN)" "$(PREFIX)"
 
-dist: $(RELEASE_BUILD)
-	deploy/dist "$(RELEASE_BIN)" "$(TARGET)/dist"
+dist: packages
+	$(if $(GIVEN_BIN),,cargo build --profile lto -p thalweg)
+	deploy/dist "$(or $(GIVEN_BIN),$(TARGET)/lto/thalweg)" "$(TARGET)/dist"
 
-test-install: quick
+.PHONY: time-first-record
+time-first-record: packages
+	benches/first-record
+
+test-install: build
 	tests/releases/packages "$(THALWEG_BIN)"
 
-# What a developer runs while working. The tests of whole nodes run the binary that was built last.
-test-fast: packages
-	cargo build -p thalweg
-	THALWEG_BIN=$(abspath $(TARGET)/debug/thalweg) cargo test
+# Programs that tests start.
+.PHONY: test-programs
+test-programs: test-packages build
+	cargo build --workspace --test binary --bin thalweg-compat-client \
+	    $(patsubst client/examples/%.rs,--example %,$(wildcard client/examples/*.rs))
 
-test: test-packages quick
-	cargo test --workspace
-	tests/clients/run --light -j3
-	tests/compat/real-work --lines $(REAL_WORK_LINES)
-	tests/cli/export-under-kills --records $(EXPORT_RECORDS) || [ $$? = 77 ]
+test: test-programs
+ifdef ONLY
+	tests/run $(ONLY)
+else
+	tests/run --script 'tests/clients/run --light -j2' --script 'tests/compat/real-work --lines $(REAL_WORK_LINES)' \
+	    --script 'tests/cli/export-under-kills --records $(EXPORT_RECORDS)'
+	cargo test --workspace --doc
+endif
+
+test-slow: test-programs
+	tests/run --slow
 
 # Apache Kafka's own classes read our segments, indexes and messages. Needs a JDK of at least 17 and Maven.
 test-kafka:
@@ -96,11 +105,11 @@ test-kafka:
 	wire/tests/kafka/check
 
 # Clients whose package manager is missing are reported as not run.
-compat: test-packages quick
+compat: test-packages build
 	tests/clients/run --light -j3
 
 # Also the clients that are built from source, the test suites of other projects, and Apache Kafka beside us (77: no JDK).
-compat-full: test-packages quick
+compat-full: test-packages build
 	tests/clients/run -j2
 	tests/clients/run -j3 --secure=scram
 	tests/clients/run -j3 --secure=certificate
@@ -115,7 +124,7 @@ compat-full: test-packages quick
 	tests/compat/offline-loads
 
 # Needs a JDK of at least 17 and Maven.
-apps: test-packages quick
+apps: test-packages build
 	tests/compat/apps/run $(APPS)
 
 lint: test-packages
@@ -123,18 +132,19 @@ lint: test-packages
 	tests/tidy/citations
 	tests/releases/chart || [ $$? = 77 ]
 
-verify: rocksdb lint
+verify: lint
 	cargo fmt --all --check
 	cargo fmt --manifest-path $(PEER_LOAD) --check
 	cargo clippy --workspace --all-targets -- -D warnings
 	cargo clippy --locked --manifest-path $(PEER_LOAD) --all-targets -- -D warnings
-	cargo run -q -p thalweg-tidy
+	tests/harness/build --bin thalweg-tidy >/dev/null
+	$(TARGET)/debug/thalweg-tidy .
 
 # Regenerates the property table of docs/CONFIGURATION.md.
 docs: packages
-	THALWEG_UPDATE_DOCS=1 cargo test -p thalweg-broker --lib api::documented
+	THALWEG_UPDATE_DOCS=1 tests/run thalweg-broker api::documented
 
-fix: rocksdb
+fix: packages
 	cargo fmt --all
 	cargo fmt --manifest-path $(PEER_LOAD)
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
@@ -143,12 +153,12 @@ fix: rocksdb
 .PHONY: chaos-faults chaos-operations
 chaos: chaos-faults chaos-operations
 
-chaos-faults: all-packages quick
+chaos-faults: all-packages build
 	tests/chaos/run --records $(CHAOS_RECORDS)
 	tests/chaos/run --replicated --records 50000 --only syncs --only fill --only 'kill the leader' --only 'kill all' \
 	    --only 'cut the leader from all nodes'
 
-chaos-operations: all-packages quick
+chaos-operations: all-packages build
 	tests/chaos/power-cut --cuts $(POWER_CUTS)
 	tests/chaos/transactions --cuts 2 --gap 1 --transactions 200
 	tests/chaos/accidents --count $(ACCIDENTS) --seed $(ACCIDENT_SEED) || [ $$? = 77 ]
@@ -159,36 +169,36 @@ chaos-full: chaos test-jobs
 	tests/chaos/moves --megabytes $(MOVES_MEGABYTES)
 	tests/chaos/moves --megabytes $(MOVES_MEGABYTES) --kill
 
-accidents: all-packages quick
+accidents: all-packages build
 	tests/chaos/accidents --count 200 --seed $(ACCIDENT_SEED)
 
 # Passes JOBS (1000000) jobs through a share group of 20 workers while workers and nodes are killed.
-test-jobs: quick
-	cargo test -p thalweg-tests --test groups share::jobs:: -- --ignored --nocapture
+test-jobs: build
+	cargo test --workspace --test groups share::jobs:: -- --ignored --nocapture
 
 # `make test` runs each procedure of docs/RECOVERY.md on one kind of cluster; this runs it on all three.
 .PHONY: test-recovery
-test-recovery: quick
-	cargo test -p thalweg-tests --test cluster recovery::procedures:: -- --include-ignored
+test-recovery: build
+	cargo test --workspace --test cluster recovery::procedures:: -- --include-ignored
 
 # `make test` runs a smaller form that compares only bytes written and threads.
 .PHONY: scale
-scale: quick
-	cargo test -p thalweg-tests --test limits scale:: -- --ignored --nocapture
+scale: build
+	cargo test --workspace --test limits scale:: -- --ignored --nocapture
 
 # Installs the server into the user's cache, once. BUCKET_SERVER=azurite runs Azure's emulator instead.
 .PHONY: test-bucket
 BUCKET_SERVER ?= minio
-test-bucket: quick
+test-bucket: build
 	tests/storage/with-bucket $(BUCKET_SERVER) cargo test --workspace --test storage a_real_server -- --ignored || [ $$? = 77 ]
 
 # Builds the earlier releases from the git history, once.
-test-upgrade: test-packages quick
+test-upgrade: test-packages build
 	tests/releases/upgrade
 
 # Both build their tool into the user's cache, once.
 .PHONY: semver deny
-semver: rocksdb
+semver: packages
 	tests/releases/semver
 
 deny: packages
@@ -197,7 +207,7 @@ deny: packages
 
 # These need Chromium and chromedriver.
 .PHONY: test-console bench-console
-test-console: quick
+test-console: build
 	tests/console/run
 
 bench-console: $(RELEASE_BUILD)
@@ -205,15 +215,20 @@ bench-console: $(RELEASE_BUILD)
 
 # Needs root and micromamba. Installs Docker and Kubernetes into the user's cache, once. SCENARIOS=compose runs only those.
 .PHONY: test-containers
-test-containers: test-packages quick
+test-containers: test-packages build
 	tests/containers/run $(SCENARIOS) || [ $$? = 77 ]
 
 # Needs promtool, which comes with Prometheus.
 test-alerts:
 	promtool test rules deploy/monitoring/alerts-test.yaml
 
-sim: packages
-	cargo run --profile sim -p thalweg-sim -- --seeds $(SIM_SEEDS)
+# One build for both, with one set of features.
+.PHONY: sim-build
+sim-build: packages
+	cargo build --profile sim -p thalweg-sim -p thalweg-benches --bin thalweg-sim --bin thalweg-hot
+
+sim: sim-build
+	$(TARGET)/sim/thalweg-sim --seeds $(SIM_SEEDS)
 
 fuzz:
 	fuzz/run $(FUZZ_SECONDS)
@@ -223,6 +238,5 @@ bench bench-full: release
 	cargo build --release -p thalweg-benches --bin thalweg-bench
 	$(TARGET)/release/thalweg-bench --binary $(RELEASE_BIN) --peers benches/peers --write docs/BENCHMARKS.md $(if $(filter bench-full,$@),--all)
 
-count: all-packages rocksdb
-	cargo build --release -p thalweg-benches --bin thalweg-hot
+count: all-packages sim-build
 	benches/instructions
