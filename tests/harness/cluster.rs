@@ -357,7 +357,11 @@ impl Process {
         TcpStream::connect(&addr).ok()?;
         let page = http_get(&addr, "/metrics");
         let value = page.lines().find_map(|line| line.strip_prefix("thalweg_coordinator_last_applied_index "));
-        Some(value.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("no applied index in {page}")))
+        Some(
+            value
+                .and_then(|value| value.trim_end_matches(".0").parse().ok())
+                .unwrap_or_else(|| panic!("no applied index in {page}")),
+        )
     }
 
     fn registry_url(&self) -> String {
