@@ -148,7 +148,7 @@ def main():
     checks = {check.__name__: check for check in (librdkafka_migration, librdkafka_static_restart, librdkafka_share, java_consumer, java_share)}
     settings = [f"--set=group.{kind}.{bound}heartbeat.interval.ms=500" for kind in ("consumer", "share") for bound in ("min.", "")]
     with tempfile.TemporaryDirectory() as directory:
-        flags = ["--data-dir", f"{directory}/data", "--listen", BROKERS, "--http", free_address(), "--schema-registry", free_address()]
+        flags = ["--data-dir", f"{directory}/data", "--listen", BROKERS, "--http", free_address(), "--schema-registry", "off"]
         with running(Node(f"{directory}/node.log", "dev", *flags, *settings)):
             for name in sys.argv[1:] or checks:
                 thalweg(f"topic create {name} -p 4")

@@ -26,7 +26,7 @@ from pyarrow.parquet import read_schema
 from pyiceberg.catalog import load_catalog
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
-from harness.nodes import ROOT, DevNode, binary, running  # noqa: E402
+from harness.nodes import ROOT, DevNode, binary, free_address, running  # noqa: E402
 
 NOON = datetime(2026, 1, 31, 12, 0, 0, 123000, tzinfo=UTC)
 ANCIENT = datetime(1, 1, 1, 0, 0, 0, 1, tzinfo=UTC)
@@ -43,7 +43,7 @@ def main():
 
 class Node(DevNode):
     def __init__(self, directory):
-        super().__init__(directory, "--log-level", "warn")
+        super().__init__(directory, "--log-level", "warn", registry=free_address())
         self.directory, self.url = directory, f"http://{self.registry_address}"
         self.registry = SchemaRegistryClient({"url": self.url})
 

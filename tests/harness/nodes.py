@@ -64,13 +64,13 @@ class Node:
 
 
 class DevNode(Node):
-    """`thalweg dev` on free ports, with `data` and `node.log` in `directory`."""
+    """`thalweg dev` on free ports, with `data` and `node.log` in `directory`. `registry` is the schema registry's address."""
 
-    def __init__(self, directory, *flags):
+    def __init__(self, directory, *flags, registry="off"):
         self.data = Path(directory, "data")
-        self.address, self.http, self.registry_address = (free_address() for _ in range(3))
+        self.address, self.http, self.registry_address = free_address(), free_address(), registry
         super().__init__(Path(directory, "node.log"), "dev", "--data-dir", self.data, "--listen", self.address,
-                         "--http", self.http, "--schema-registry", self.registry_address, *flags)
+                         "--http", self.http, "--schema-registry", registry, *flags)
 
 
 @contextlib.contextmanager

@@ -86,5 +86,5 @@ class Thalweg(Process):
         self.port, self.log = free_port(), Path(directory) / "thalweg.log"
         sets = [part for key, value in PROPERTIES.items() for part in ("--set", f"{key}={value}")]
         self.process = spawn([binary(), "dev", "--data-dir", f"{directory}/thalweg", "--listen", f"127.0.0.1:{self.port}",
-                              "--http", free_address(), "--schema-registry", free_address(), *sets], self.log)
+                              "--http", free_address(), "--schema-registry", "off", *sets], self.log)
         self.await_port()

@@ -18,5 +18,7 @@ binary = nodes.binary
 @contextlib.contextmanager
 def running():
     """Yields an environment with the node's BROKERS and SR_URL."""
-    with tempfile.TemporaryDirectory(prefix="thalweg-schemas-") as directory, nodes.running(node := nodes.DevNode(directory)):
-        yield {**os.environ, "BROKERS": node.address, "SR_URL": f"http://{node.registry_address}"}
+    with tempfile.TemporaryDirectory(prefix="thalweg-schemas-") as directory:
+        node = nodes.DevNode(directory, registry=nodes.free_address())
+        with nodes.running(node):
+            yield {**os.environ, "BROKERS": node.address, "SR_URL": f"http://{node.registry_address}"}
