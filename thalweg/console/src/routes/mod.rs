@@ -115,7 +115,7 @@ mod tests {
 
     /// The names that the handler of `path` reads, from its source.
     fn parameters_of(path: &str) -> Vec<String> {
-        let read = |file: &str| std::fs::read_to_string(format!("src/console/routes/{file}")).unwrap();
+        let read = |file: &str| std::fs::read_to_string(format!("src/routes/{file}")).unwrap();
         let find = |pattern: &str, text: &str| -> Vec<String> {
             regex::Regex::new(pattern).unwrap().captures_iter(text).map(|found| found[1].to_owned()).collect()
         };
