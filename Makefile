@@ -91,8 +91,8 @@ test: test-programs
 ifdef ONLY
 	tests/run $(ONLY)
 else
-	tests/run --script 'tests/clients/run --light -j2' --script 'tests/compat/real-work --lines $(REAL_WORK_LINES)' \
-	    --script 'tests/cli/export-under-kills --records $(EXPORT_RECORDS)'
+	CHAOS_BIN_DIR=$(abspath $(TARGET)/debug) tests/run --script 'tests/clients/run thalweg kcat confluent-kafka' \
+	    --script 'tests/compat/real-work --lines $(REAL_WORK_LINES)' --script 'tests/cli/export-under-kills --records $(EXPORT_RECORDS)'
 	cargo test --workspace --doc
 endif
 
@@ -176,7 +176,7 @@ accidents: all-packages build
 test-jobs: build
 	cargo test --workspace --test groups share::jobs:: -- --ignored --nocapture
 
-# `make test` runs each procedure of docs/RECOVERY.md on one kind of cluster; this runs it on all three.
+# `make test test-slow` runs each procedure of docs/RECOVERY.md on one kind of cluster; this runs it on all three.
 .PHONY: test-recovery
 test-recovery: build
 	cargo test --workspace --test cluster recovery::procedures:: -- --include-ignored
