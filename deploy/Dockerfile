@@ -9,7 +9,7 @@ ARG FROM=build
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
-# The cache holds RocksDB, the longest part by far.
+# The caches keep the RocksDB library and the downloaded crates.
 RUN --mount=type=cache,target=/root/.cache/thalweg --mount=type=cache,target=/usr/local/cargo/registry \
     make release && deploy/rootfs target/release/thalweg /rootfs
 
