@@ -55,7 +55,7 @@ all-packages:
 rocksdb: packages
 	@deploy/rocksdb/build >/dev/null
 
-# With a test selected, dependencies get the features that they have in `cargo test --workspace`, so the tests reuse this build.
+# With `--test binary`, dependencies get the features and profiles that they have in `cargo test --workspace`, so all builds share them.
 build: packages
 	@$(call rocksdb_beside,--dev)
 	cargo build --workspace --bin thalweg --test binary
@@ -174,23 +174,23 @@ accidents: all-packages build
 
 # Passes JOBS (1000000) jobs through a share group of 20 workers while workers and nodes are killed.
 test-jobs: build
-	cargo test --workspace --test groups share::jobs:: -- --ignored --nocapture
+	cargo test --workspace --test binary --test groups share::jobs:: -- --ignored --nocapture
 
 # `make test test-slow` runs each procedure of docs/RECOVERY.md on one kind of cluster; this runs it on all three.
 .PHONY: test-recovery
 test-recovery: build
-	cargo test --workspace --test cluster recovery::procedures:: -- --include-ignored
+	cargo test --workspace --test binary --test cluster recovery::procedures:: -- --include-ignored
 
 # `make test` runs a smaller form that compares only bytes written and threads.
 .PHONY: scale
 scale: build
-	cargo test --workspace --test limits scale:: -- --ignored --nocapture
+	cargo test --workspace --test binary --test limits scale:: -- --ignored --nocapture
 
 # Installs the server into the user's cache, once. BUCKET_SERVER=azurite runs Azure's emulator instead.
 .PHONY: test-bucket
 BUCKET_SERVER ?= minio
 test-bucket: build
-	tests/storage/with-bucket $(BUCKET_SERVER) cargo test --workspace --test storage a_real_server -- --ignored || [ $$? = 77 ]
+	tests/storage/with-bucket $(BUCKET_SERVER) cargo test --workspace --test binary --test storage a_real_server -- --ignored || [ $$? = 77 ]
 
 # Builds the earlier releases from the git history, once.
 test-upgrade: test-packages build
