@@ -263,9 +263,15 @@ impl Members {
     /// Hands the lead to `to`, or to whoever has caught up furthest; returns the new leader.
     ///
     /// # Errors
-    /// There is no such voter, or it did not take over in time; then this node may lead on.
+    /// The voters are changing, there is no such voter, or it did not take over in time; then this node may lead on.
     pub async fn transfer_leader(&self, to: Option<u64>) -> Result<u64, MembersError> {
         let me = self.me.node_id;
+        // A transfer would interrupt the change, and the old voters stay necessary until it is finished. A leader that stops
+        // names no successor and cannot wait.
+        if to.is_some() && self.unfinished().is_some() {
+            let message = "a change of the coordinators is under way; ask again".to_owned();
+            return Err(refused(ErrorCode::RequestTimedOut, message));
+        }
         let Some(to) = to.or_else(|| self.successor()) else {
             return Err(refused(ErrorCode::VoterNotFound, "no other voter answers".to_owned()));
         };
