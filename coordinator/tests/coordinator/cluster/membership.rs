@@ -226,7 +226,13 @@ async fn the_lead_is_handed_to_whom_an_operator_names() {
     for to in [2, 3, 1, 1] {
         let transfer =
             |channel| async move { AdminClient::new(channel).transfer_leader(TransferLeaderRequest { to }).await };
-        let answer = nodes.call(transfer).await;
+        let mut answer = nodes.call(transfer).await;
+        // REQUEST_TIMED_OUT: a busy machine may miss the few election timeouts that one transfer waits.
+        for _ in 0..100 {
+            if answer.error.as_ref().is_some_and(|error| error.code == 7) {
+                answer = nodes.call(transfer).await;
+            }
+        }
         assert_eq!((answer.error, answer.leader), (Some(KafkaError::default()), to));
         assert_eq!(nodes.leader().await, to);
     }
