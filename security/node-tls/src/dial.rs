@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::iter::successors;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
@@ -16,7 +17,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Status};
-use tower::{ServiceExt, service_fn};
+use tower::{BoxError, ServiceExt, service_fn};
 
 use crate::verifier::ServerVerifier;
 use crate::{Limited, Mode, NodeTls, with_role};
@@ -28,7 +29,10 @@ pub fn channel(endpoint: Endpoint, tls: Option<&Arc<NodeTls>>) -> Channel {
 
 /// As [`channel`]. With `id`, the server must prove that it is that coordinator.
 pub fn channel_to(endpoint: Endpoint, tls: Option<&Arc<NodeTls>>, id: Option<u64>) -> Channel {
-    let Some(tls) = tls.cloned() else { return endpoint.connect_lazy() };
+    let Some(tls) = tls.cloned() else {
+        let timeout = endpoint.get_connect_timeout();
+        return endpoint.connect_with_connector_lazy(service_fn(move |uri| dial(uri, timeout)));
+    };
     endpoint.connect_with_connector_lazy(service_fn(move |uri| connect(uri, Arc::clone(&tls), id)))
 }
 
@@ -83,13 +87,42 @@ async fn handshake(uri: Uri, config: Arc<ClientConfig>) -> io::Result<TlsStream<
     })
 }
 
-/// Connects as tonic does, which tries IPv4 and IPv6 side by side.
 async fn tcp(uri: Uri) -> io::Result<TcpStream> {
+    dial(uri, None).await.map(TokioIo::into_inner).map_err(io::Error::other)
+}
+
+/// Connects as tonic does, which tries IPv4 and IPv6 side by side and divides `timeout` among a name's addresses.
+async fn dial(uri: Uri, timeout: Option<Duration>) -> Result<TokioIo<TcpStream>, BoxError> {
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
-    connector.oneshot(uri).await.map(TokioIo::into_inner).map_err(io::Error::other)
+    connector.set_connect_timeout(timeout);
+    let stream = connector.oneshot(uri).await?;
+    // Closing discards unsent requests. Otherwise the kernel delivers them when a cut heals, long after their callers gave up.
+    stream.inner().set_zero_linger()?;
+    Ok(stream)
 }
 
 fn certificate(stream: &TlsStream<TcpStream>) -> Option<&CertificateDer<'static>> {
     stream.get_ref().1.peer_certificates()?.first()
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_closed_connection_does_not_deliver_its_unsent_bytes() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = tcp(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap()).await.unwrap();
+        let (mut server, _) = listener.accept().await.unwrap();
+        client.writable().await.unwrap();
+        let written: usize = std::iter::from_fn(|| client.try_write(&[0; 4096]).ok()).sum();
+        drop(client);
+        let mut received = Vec::new();
+        assert_eq!(server.read_to_end(&mut received).await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+        assert!(received.len() < written);
+    }
 }
