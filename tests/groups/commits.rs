@@ -9,9 +9,9 @@ use kafka_protocol::messages::offset_fetch_request::{
 use kafka_protocol::messages::{
     LeaveGroupRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ProduceRequest,
 };
-use thalweg_tests::calls::{create_topic, delete_topic, group_id, produce_request, text, topic_name};
+use thalweg_tests::calls::{create_topic, delete_topic, group_id, metadata, produce_request, text, topic_name};
 use thalweg_tests::group::{Join, Member, joined_by, stable_group};
-use thalweg_tests::{Batch, Conn, ErrorCode, Node, target, unique, until};
+use thalweg_tests::{Batch, Cluster, Conn, ErrorCode, Node, target, unique, until};
 
 /// A commit of partition 0 of one topic.
 #[derive(Clone)]
@@ -399,4 +399,26 @@ fn a_huge_name_above_many_partitions_is_refused() {
     assert_eq!(conn.call(5, &request(249)).topics[0].partitions.len(), 4000);
     conn.send(5, &request(30_000));
     conn.expect_closed();
+}
+
+/// Goal: a commit that waited in a paused broker does not replace a later one. Method: the relay keeps the resumed broker from
+/// renewing its lease before it reads the commit, and would pass the commit on.
+#[test]
+fn a_broker_without_a_lease_forwards_no_commit() {
+    let mut cluster =
+        Cluster::start(2, &["'broker.heartbeat.interval.ms' = 200", "'broker.session.timeout.ms' = 2000"]);
+    cluster.cli().ok("topic create t -p 1 -r 1");
+    let relay = cluster.relay_coordinator(1);
+    let (mut live, mut paused) = (cluster.conn(), Conn::open(cluster.addrs().rsplit(',').next().unwrap()));
+    until("the first commit", || Commit::simple("g", "t", 1).call(&mut paused) == 0);
+    cluster.pause(1);
+    let stale = paused.send(8, &Commit::simple("g", "t", 2).request());
+    until("the paused broker is fenced", || {
+        metadata(&mut live, 9, Some(&[]), false).brokers.iter().all(|broker| broker.node_id != 2)
+    });
+    until("the later commit", || Commit::simple("g", "t", 3).call(&mut live) == 0);
+    let _held = relay.hold();
+    cluster.resume(1);
+    let code = paused.receive::<OffsetCommitRequest>(8, stale).topics[0].partitions[0].error_code;
+    assert_eq!((code, committed(&mut live, 8, "g", "t").0), (ErrorCode::CoordinatorNotAvailable.code(), 3));
 }

@@ -91,7 +91,7 @@ impl Services {
             .fitted_to(config.properties.size("queued.max.request.bytes"));
         let manager = Arc::new(ReplicaManager::start(ClusterContext::new(config, clock, metrics))?);
         Ok(Services {
-            groups: GroupCalls::new(Arc::clone(&manager.coordinators)),
+            groups: GroupCalls::of_broker(&manager),
             authorizer: Authorizer::new(&manager.config.properties),
             quota_buckets: SharedBuckets::new(&manager.config.properties),
             denial_limit: DenialLimit::default(),

@@ -12,6 +12,7 @@ use tonic::{Request, Response, Status};
 use tracing::{debug, warn};
 
 use super::call_batcher::{Batcher, Pace};
+use super::context::ClusterContext;
 use super::coordinator_client::{CoordinatorClient, CoordinatorError, Lane};
 
 /// Calls of all members that this broker fronts. One per broker.
@@ -26,13 +27,23 @@ pub struct GroupCalls {
     commits: Batcher<v1::GroupCommit, v1::GroupCommitResult>,
 }
 
+/// Whether the broker's lease stands at this moment.
+type HasLease = Arc<dyn Fn() -> bool + Send + Sync>;
+
 impl GroupCalls {
+    /// For a caller without a lease, whose commits are always sent.
     pub fn new(coordinators: Arc<CoordinatorClient>) -> GroupCalls {
-        GroupCalls::with_patience(coordinators, PATIENCE)
+        GroupCalls::with_patience(coordinators, PATIENCE, Arc::new(|| true))
+    }
+
+    pub(crate) fn of_broker(cluster: &ClusterContext) -> GroupCalls {
+        let (lease, clock) = (Arc::clone(&cluster.lease), cluster.clock.clone());
+        let has_lease = Arc::new(move || lease.may_lead(clock.mono()));
+        GroupCalls::with_patience(Arc::clone(&cluster.coordinators), PATIENCE, has_lease)
     }
 
     /// `patience`: how long an election is waited out before the client is told to try again.
-    fn with_patience(coordinators: Arc<CoordinatorClient>, patience: Duration) -> GroupCalls {
+    fn with_patience(coordinators: Arc<CoordinatorClient>, patience: Duration, has_lease: HasLease) -> GroupCalls {
         let heartbeats = {
             let coordinators = Arc::clone(&coordinators);
             Batcher::paced(Some(HEARTBEAT_PACE), HEARTBEATS_MAX, BATCH_BYTES_MAX, heartbeat_bytes, move |members| {
@@ -44,7 +55,7 @@ impl GroupCalls {
             let coordinators = Arc::clone(&coordinators);
             Batcher::new(COMMITS_MAX, BATCH_BYTES_MAX, commit_bytes, move |groups| {
                 let coordinators = Arc::clone(&coordinators);
-                Box::pin(send_commits(coordinators, patience, v1::CommitRequest { groups }))
+                Box::pin(send_commits(coordinators, patience, Arc::clone(&has_lease), v1::CommitRequest { groups }))
             })
         };
         GroupCalls { coordinators, patience, heartbeats, commits }
@@ -161,10 +172,18 @@ async fn send_heartbeats(
 async fn send_commits(
     coordinators: Arc<CoordinatorClient>,
     patience: Duration,
+    has_lease: HasLease,
     request: v1::CommitRequest,
 ) -> Result<Vec<v1::GroupCommitResult>, CoordinatorError> {
-    let send = |mut client: GroupClient<Channel>, request| async move { client.commit(request).await };
-    Ok(call(&coordinators, patience, request, Lane::Batches, send).await?.groups)
+    // Each attempt needs the lease. Else: 1. this broker pauses with a commit in its socket; 2. it is fenced, and the client
+    // commits later offsets through another broker; 3. it resumes, and the old commit replaces them.
+    let has_lease = &has_lease;
+    let send = |mut client: GroupClient<Channel>, request| async move {
+        if has_lease() { Ok(client.commit(request).await?.map(Some)) } else { Ok(Response::new(None)) }
+    };
+    let response = call(&coordinators, patience, request, Lane::Batches, send).await?;
+    let expired = || CoordinatorError::Unavailable { reason: "this broker's lease has expired".to_owned() };
+    Ok(response.ok_or_else(expired)?.groups)
 }
 
 /// One call to whoever leads. Each attempt has a deadline, except for calls that wait for other members.
@@ -400,7 +419,11 @@ mod tests {
     #[tokio::test]
     async fn without_a_coordinator_everything_is_to_be_tried_again() {
         let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
-        let calls = GroupCalls::with_patience(Arc::new(CoordinatorClient::new(vec![address])), Duration::ZERO);
+        let calls = GroupCalls::with_patience(
+            Arc::new(CoordinatorClient::new(vec![address])),
+            Duration::ZERO,
+            Arc::new(|| true),
+        );
         let code = Err(ErrorCode::CoordinatorNotAvailable);
         assert_eq!(calls.heartbeat(heartbeat(0)).await, code);
         assert_eq!(calls.list(v1::ListRequest::default()).await.map(|_| v1::KafkaError::default()), code);
