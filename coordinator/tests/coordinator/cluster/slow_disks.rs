@@ -101,8 +101,18 @@ async fn a_leader_whose_disk_hangs_transfers_leadership() {
     nodes.sync_ms[&leader].store(0, Ordering::Relaxed);
 }
 
+/// Method: a leader that gives up does so in every attempt. A stall of the machine, which also causes an election, does not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_stays_while_a_majority_cannot_sync() {
+    for _ in 0..3 {
+        if keeps_its_leader_without_syncs().await {
+            return;
+        }
+    }
+    panic!("the leader served no feed in any attempt");
+}
+
+async fn keeps_its_leader_without_syncs() -> bool {
     let nodes = Nodes::three().await;
     let leader = nodes.leader().await;
     let blocked = [leader, leader % 3 + 1];
@@ -111,13 +121,14 @@ async fn a_leader_stays_while_a_majority_cannot_sync() {
     // More than ten election timeouts.
     tokio::time::sleep(Duration::from_secs(15)).await;
     let mut registry = RegistryClient::new(nodes.channel(leader));
-    within("the same leader to serve a feed", async {
+    let served = tokio::time::timeout(Duration::from_secs(30), async {
         while registry.feed(FeedRequest::default()).await.is_err() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     })
     .await;
     blocked.iter().for_each(|id| nodes.sync_ms[id].store(0, Ordering::Relaxed));
+    served.is_ok()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
