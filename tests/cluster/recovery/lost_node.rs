@@ -5,9 +5,9 @@ use std::fs;
 use serde_json::{Value, json};
 use thalweg_tests::Cli;
 use thalweg_tests::node::free_addr;
+use thalweg_tests::page::Section;
 
 use crate::recovery::nodes::{Nodes, Shape};
-use crate::recovery::page::Section;
 
 #[test]
 fn a_static_node_rejoins() {
@@ -163,7 +163,7 @@ fn the_section_has_no_other_commands() {
 }
 
 fn page() -> Section {
-    Section::all().into_iter().find(|section| section.heading == "Lost node").unwrap()
+    Section::of("RECOVERY.md", "Lost node")
 }
 
 fn wipe(nodes: &mut Nodes, id: usize) {

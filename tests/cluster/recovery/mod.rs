@@ -2,7 +2,6 @@
 
 mod lost_node;
 pub mod nodes;
-mod page;
 mod procedures;
 mod rejoin;
 

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use thalweg_tests::calls::init_producer_id;
 use thalweg_tests::group::stable_group_on;
 use thalweg_tests::node::{binary, free_addr};
+use thalweg_tests::page::Deployment;
 use thalweg_tests::{Cli, Conn, tethered, until, until_some};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -235,6 +236,16 @@ impl Nodes {
         let producer_id = init_producer_id(&mut conn).0;
         let generation = stable_group_on(conn, "newer").generation;
         [producer_id, generation.into(), self.partition("moved")["leader_epoch"].as_i64().unwrap()]
+    }
+}
+
+impl Deployment for Nodes {
+    fn prepare(&self, shell: &mut Command) {
+        shell.current_dir(self.dir.path()).env("HOME", self.cli.home());
+    }
+
+    fn until(&mut self, what: &str, is_done: impl Fn(&Nodes) -> bool) {
+        Nodes::until(self, what, is_done);
     }
 }
 

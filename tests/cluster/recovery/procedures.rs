@@ -9,11 +9,11 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use thalweg_tests::node::binary;
+use thalweg_tests::page::Section;
 use thalweg_tests::restore::await_restorable;
 use thalweg_tests::{Cli, Node};
 
 use crate::recovery::nodes::{Nodes, Shape, flip, newest};
-use crate::recovery::page::Section;
 
 macro_rules! procedures {
     ($($heading:literal => $procedure:ident, $usual:ident, [$($other:ident),*];)*) => {
@@ -59,7 +59,7 @@ const TESTED_ELSEWHERE: [&str; 3] = ["Lost node", "What a recovery keeps", "Grou
 
 #[test]
 fn every_section_has_a_test() {
-    let sections = Section::all();
+    let sections = Section::all("RECOVERY.md");
     let mut headings = Vec::from_iter(sections.iter().map(|section| section.heading.as_str()));
     headings.retain(|heading| !TESTED_ELSEWHERE.contains(heading));
     assert_eq!(headings, TESTED);
@@ -68,7 +68,7 @@ fn every_section_has_a_test() {
 
 /// After any procedure the cluster is healthy, has three voters, and stores a record on three replicas.
 fn check(heading: &str, procedure: fn(&mut Section, &mut Nodes), cluster: fn() -> Nodes) {
-    let mut page = Section::all().into_iter().find(|section| section.heading == heading).unwrap();
+    let mut page = Section::of("RECOVERY.md", heading);
     let mut nodes = cluster();
     procedure(&mut page, &mut nodes);
     page.assert_all_ran();

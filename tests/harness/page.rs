@@ -1,20 +1,30 @@
-//! Reads the commands out of docs/RECOVERY.md, and runs them in a shell.
+//! Reads the commands out of a page of the manual, and runs them in a shell.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::{env, fs};
 
-use thalweg_tests::cli::Ran;
-use thalweg_tests::node::binary;
-use thalweg_tests::{tethered, until_value};
+use crate::cli::Ran;
+use crate::node::binary;
+use crate::{tethered, until, until_value};
 
-use crate::recovery::nodes::Nodes;
+/// The nodes that a page's commands are for.
+pub trait Deployment {
+    /// Gives a command's shell its directory and variables.
+    fn prepare(&self, shell: &mut Command);
+
+    fn until(&mut self, what: &str, is_done: impl Fn(&Self) -> bool) {
+        until(what, || is_done(self));
+    }
+}
 
 /// The text under one heading, up to the next heading of any rank.
 pub struct Section {
     pub heading: String,
     pub prose: String,
+    /// It has a block of shell commands or a numbered list.
+    pub has_steps: bool,
     /// Every line of a code block, and every code span that starts with `thalweg `.
     pub commands: BTreeSet<String>,
     unused: RefCell<BTreeSet<String>>,
@@ -22,10 +32,16 @@ pub struct Section {
 }
 
 impl Section {
-    pub fn all() -> Vec<Section> {
+    /// `page` is the name of a file in `docs`.
+    pub fn all(page: &str) -> Vec<Section> {
         let package = env::var("CARGO_MANIFEST_DIR").expect("cargo runs the test");
-        let page = format!("\n{}", fs::read_to_string(format!("{package}/../docs/RECOVERY.md")).unwrap());
+        let page = format!("\n{}", fs::read_to_string(format!("{package}/../docs/{page}")).unwrap());
         page.split("\n#").skip(1).map(Section::parse).collect()
+    }
+
+    pub fn of(page: &str, heading: &str) -> Section {
+        let found = Section::all(page).into_iter().find(|section| section.heading == heading);
+        found.unwrap_or_else(|| panic!("{page} has no section '{heading}'"))
     }
 
     fn parse(text: &str) -> Section {
@@ -38,36 +54,41 @@ impl Section {
         let commands = lines.chain(spans).map(|command| Vec::from_iter(command.split_whitespace()).join(" "));
         let commands: BTreeSet<String> = commands.filter(|command| !command.is_empty()).collect();
         let heading = heading.trim_start_matches(['#', ' ']).to_owned();
-        Section { heading, prose, unused: RefCell::new(commands.clone()), commands, values: BTreeMap::new() }
+        let has_steps = body.contains("```sh") || body.contains("\n1. ");
+        Section { heading, prose, has_steps, unused: RefCell::new(commands.clone()), commands, values: BTreeMap::new() }
     }
 
-    /// Gives a word in capitals its value.
+    /// Gives a word in capitals its value, or replaces the name in an example.
     pub fn set(&mut self, placeholder: &'static str, value: impl Into<String>) {
         self.values.insert(placeholder, value.into());
     }
 
-    /// Runs the shortest command that contains `words`, in the nodes' directory. If it asks first, runs it again with `--yes`.
-    pub fn run(&self, nodes: &Nodes, words: &str) -> Ran {
+    /// The shortest command that contains `words`, with its values. It counts as run.
+    pub fn line(&self, words: &str) -> String {
         let command =
             self.commands.iter().filter(|command| command.contains(words)).min_by_key(|command| command.len());
         let command = command.unwrap_or_else(|| panic!("'{}' has no command with '{words}'", self.heading));
         self.unused.borrow_mut().remove(command);
-        let line = Vec::from_iter(command.split(' ').map(|word| self.filled(word))).join(" ");
+        Vec::from_iter(command.split(' ').map(|word| self.filled(word))).join(" ")
+    }
+
+    /// Runs the [`Section::line`]. If it asks first, runs it again with `--yes`.
+    pub fn run(&self, nodes: &impl Deployment, words: &str) -> Ran {
+        let line = self.line(words);
         let ran = shell(nodes, &line);
         if ran.err.contains("add --yes") { shell(nodes, &format!("{line} --yes")) } else { ran }
     }
 
     /// Repeats the command while no coordinator leads.
     #[track_caller]
-    pub fn ok(&self, nodes: &Nodes, words: &str) -> Ran {
+    pub fn ok(&self, nodes: &impl Deployment, words: &str) -> Ran {
         let ran = until_value(words, || self.run(nodes, words), Ran::is_answered);
         assert_eq!(ran.code, 0, "{words}: {ran:?}");
         ran
     }
 
     /// Repeats the command until it exits with `code`.
-    #[allow(clippy::print_stdout, reason = "the output explains a timeout")]
-    pub fn until(&self, nodes: &mut Nodes, words: &str, code: i32) {
+    pub fn until(&self, nodes: &mut impl Deployment, words: &str, code: i32) {
         let last = RefCell::new(String::new());
         nodes.until(&format!("exit code {code} of {words}"), |nodes| {
             let ran = self.run(nodes, words);
@@ -83,6 +104,9 @@ impl Section {
     }
 
     fn filled(&self, word: &str) -> String {
+        if let Some(value) = self.values.get(word) {
+            return format!("'{value}'");
+        }
         let is_placeholder = |part: &str| !part.is_empty() && part.chars().all(|c| c.is_ascii_uppercase() || c == ':');
         let parts = word.split('/').map(|part| match self.values.get(part) {
             Some(value) => format!("'{value}'"),
@@ -93,10 +117,11 @@ impl Section {
     }
 }
 
-fn shell(nodes: &Nodes, line: &str) -> Ran {
+fn shell(nodes: &impl Deployment, line: &str) -> Ran {
     let mut shell = tethered("/bin/sh");
-    shell.args(["-c", &format!("thalweg() {{ \"$PROGRAM\" \"$@\"; }}; {line}")]).current_dir(nodes.dir.path());
-    shell.env_clear().env("PROGRAM", fs::canonicalize(binary()).unwrap()).env("HOME", nodes.cli().home());
+    shell.args(["-c", &format!("thalweg() {{ \"$PROGRAM\" \"$@\"; }}; {line}")]);
+    shell.env_clear().env("PROGRAM", fs::canonicalize(binary()).unwrap());
+    nodes.prepare(&mut shell);
     let output = shell.stdin(Stdio::null()).output().unwrap();
     let [out, err] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     Ran { code: output.status.code().unwrap(), out, err }
