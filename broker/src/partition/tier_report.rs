@@ -50,12 +50,29 @@ impl TierSurvey {
     }
 }
 
-/// The tiered partitions of `topic` that this broker leads.
+/// The tiered partitions of `topic` that this broker leads, and those without a leader.
 pub(crate) fn of_topic(manager: &ReplicaManager, topic: &str) -> Vec<PartitionTier> {
-    let Some(topic) = manager.partitions.topic(topic) else { return Vec::new() };
-    let (image, now) = (manager.image(), manager.clock.wall());
-    let replicas = topic.partitions().filter_map(|partition| Replica::of(partition, &image, manager.node_id(), now));
-    replicas.filter(|replica| replica.leads).map(|replica| replica.report).collect()
+    let (image, now, local) = (manager.image(), manager.clock.wall(), manager.partitions.topic(topic));
+    let partitions = local.iter().flat_map(|local| local.partitions());
+    let replicas = partitions.filter_map(|partition| Replica::of(partition, &image, manager.node_id(), now));
+    replicas.filter(|replica| replica.leads).map(|replica| replica.report).chain(leaderless(&image, topic)).collect()
+}
+
+/// What the bucket holds of each partition without a leader.
+fn leaderless(image: &Image, name: &str) -> Vec<PartitionTier> {
+    let Some(topic) = image.topic(name) else { return Vec::new() };
+    let unled = topic.partitions.iter().filter(|(_, partition)| partition.leader.is_none());
+    let reports = unled.filter_map(|(index, _)| {
+        let is_tiered = |end, start| start < end || image.tier_config(name).is_enabled;
+        let head = image.head(topic.id, *index).filter(|head| is_tiered(head.end_offset, head.log_start_offset))?;
+        let mut report = PartitionTier::default();
+        (report.partition, report.log_start_offset, report.is_backup) =
+            (index.0, head.log_start_offset, head.is_backup);
+        (report.local_start_offset, report.uploaded_end_offset) = (head.end_offset, Some(head.end_offset));
+        report.bucket_bytes = head.uploaded_bytes.saturating_sub(head.trimmed_bytes);
+        Some(report)
+    });
+    reports.collect()
 }
 
 #[derive(Default)]

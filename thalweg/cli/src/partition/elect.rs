@@ -1,5 +1,7 @@
 //! `thalweg partition elect --unclean`: shows what each live replica holds, and elects one at the cost of what it lacks.
 
+mod from_bucket;
+
 use clap::Args;
 use serde_json::{Value, json};
 use thalweg_admin::configs::why_untiered;
@@ -10,6 +12,7 @@ use thalweg_common::format::list;
 use thalweg_model::{ErrorCode, NodeId, TopicPartition};
 use thalweg_wire::replicas::ReplicaExtent;
 
+use self::from_bucket::Revival;
 use super::{POLL_INTERVAL, offset_range};
 use crate::shared::confirm::Confirm;
 use crate::shared::connection::Connection;
@@ -17,7 +20,8 @@ use crate::shared::output::{Output, Table, note, print_line, print_value};
 
 #[derive(Debug, Args)]
 pub struct Elect {
-    /// `topic` or `topic:0,3`; by default every partition without a leader
+    /// `topic` or `topic:0,3`; by default every partition without a leader. A tiered partition
+    /// that is named and has no live replica comes back from the bucket
     #[arg(value_name = "TOPIC[:PARTITIONS]")]
     selections: Vec<Selection>,
     /// Accept that acknowledged records may be lost; for an election without loss, use transfer-leader
@@ -37,6 +41,15 @@ pub struct Elect {
     output: Output,
 }
 
+#[derive(Default)]
+struct Plan {
+    elections: Vec<Election>,
+    /// The partitions that have no candidate.
+    impossible: Vec<TopicPartition>,
+    /// Those of them that have no live replica at all.
+    without_replicas: Vec<TopicPartition>,
+}
+
 struct Election {
     tp: TopicPartition,
     candidates: Vec<(NodeId, ReplicaExtent)>,
@@ -49,23 +62,42 @@ struct Election {
 impl Elect {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
-        let (elections, impossible) = self.plan(&admin).await?;
+        let Plan { elections, mut impossible, without_replicas } = self.plan(&admin).await?;
+        let mut revivals = from_bucket::plan(&admin, &without_replicas, self.broker).await?;
+        // Their brokers may only be restarting, so the operator must name them.
+        if self.selections.is_empty() {
+            for Revival { tp, .. } in revivals.drain(..) {
+                note(&format!(
+                    "to restore {tp} from the bucket, run `thalweg partition elect --unclean {}:{}`",
+                    tp.topic, tp.partition
+                ));
+            }
+        }
+        impossible.retain(|tp| revivals.iter().all(|revival| revival.tp != *tp));
+        let has_work = !elections.is_empty() || !revivals.is_empty();
         if self.output.format.is_data() {
-            print_value(self.output.format, &elections.iter().map(Election::to_json).collect())?;
+            print_value(
+                self.output.format,
+                &elections.iter().map(Election::to_json).chain(revivals.iter().map(Revival::to_json)).collect(),
+            )?;
         } else {
             elections.iter().try_for_each(Election::print)?;
+            revivals.iter().try_for_each(Revival::print)?;
         }
-        if elections.is_empty() && impossible.is_empty() {
+        if !has_work && impossible.is_empty() {
             note("every selected partition has a leader; nothing was changed");
         } else if self.dry_run {
             note("nothing was changed: --dry-run");
-        } else if !elections.is_empty() {
+        } else if has_work {
             self.confirm.ask()?;
             for Election { tp, chosen: (node, extent), .. } in &elections {
                 admin.elect_unclean(*node, tp).await.map_err(|error| Failure::from(error).at(&tp.to_string()))?;
                 let salvage =
                     if extent.damage.is_some() { "; it serves once it has rewritten the damaged files" } else { "" };
                 note(&format!("{tp} is led by broker {node}{salvage}"));
+            }
+            for revival in &revivals {
+                revival.carry_out(&admin).await.map_err(|failure| failure.at(&revival.tp.to_string()))?;
             }
         }
         if impossible.is_empty() {
@@ -83,11 +115,10 @@ impl Elect {
         Ok(())
     }
 
-    /// Also returns the partitions that have no candidate.
-    async fn plan(&self, admin: &Admin) -> Result<(Vec<Election>, Vec<TopicPartition>), Failure> {
+    async fn plan(&self, admin: &Admin) -> Result<Plan, Failure> {
         let selected = if self.selections.is_empty() { None } else { Some(existing(admin, &self.selections).await?) };
         let cluster = admin.cluster().await?;
-        let (mut elections, mut impossible) = (Vec::new(), Vec::new());
+        let mut plan = Plan::default();
         for (tp, partition) in super::partitions(&cluster)? {
             if partition.leader.is_some() || selected.as_ref().is_some_and(|selected| !selected.contains(&tp)) {
                 continue;
@@ -106,12 +137,15 @@ impl Elect {
             match chosen.cloned() {
                 Some(chosen) => {
                     let is_tiered = is_tiered(admin, &tp).await;
-                    elections.push(Election { tp, candidates, down, chosen, is_tiered });
+                    plan.elections.push(Election { tp, candidates, down, chosen, is_tiered });
                 }
-                None => impossible.push(tp),
+                None => {
+                    plan.without_replicas.extend(candidates.is_empty().then(|| tp.clone()));
+                    plan.impossible.push(tp);
+                }
             }
         }
-        Ok((elections, impossible))
+        Ok(plan)
     }
 }
 
@@ -207,7 +241,8 @@ impl Election {
         if self.is_tiered {
             print_line(
                 "The topic is tiered, and this does not count the bucket: uploaded offsets are never reused. Move no group \
-                 back further than the end that `thalweg topic describe` shows after the election.",
+                 back further than the end that `thalweg topic describe` shows after the election. Consumers skip the \
+                 objects that the bucket has lost.",
             )?;
         }
         if !self.down.is_empty() {
