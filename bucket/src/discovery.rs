@@ -92,7 +92,7 @@ pub fn roll_forward(stale: &BucketHead, found: Option<&BucketHead>) -> BucketHea
 }
 
 /// Reads the footer of an object of which only the name and size are known.
-async fn read_unlisted(
+pub(crate) async fn read_unlisted(
     bucket: &Bucket,
     folder: PartitionFolder,
     id: ObjectId,

@@ -13,12 +13,14 @@ mod environment;
 mod error;
 pub mod footer;
 pub mod garbage;
+pub mod inventory;
 pub mod layout;
 mod location;
 pub mod manifest;
 pub mod object;
 pub mod owner;
 pub mod probe;
+pub mod scan;
 mod store;
 mod threads;
 

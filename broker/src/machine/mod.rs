@@ -58,6 +58,7 @@ pub mod suspects;
 #[doc(hidden)]
 pub mod tiered_replica;
 pub mod tombstones;
+pub(crate) mod torn_transactions;
 pub mod traffic;
 pub mod txn_gate;
 #[doc(hidden)]

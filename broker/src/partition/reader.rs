@@ -12,7 +12,7 @@ use super::delayed_fetch::DelayedFetch;
 use super::error_map;
 use super::manager::ReplicaManager;
 use super::partitions::{LocalTopic, Partition, Visible};
-use super::remote::{self, Chunk, Miss, Place, Remote};
+use super::remote::{self, Chunk, Miss, Outcomes, Place, Remote};
 use crate::machine::chunk_admission::ClientId;
 use crate::machine::fetch_session::{TopicKey, Wanted};
 use crate::machine::follower::EpochEnd;
@@ -155,6 +155,7 @@ impl<'a> Reader<'a> {
     /// `None` if the records were evicted during the read, which must be repeated.
     fn answer(&self, look: Look, records: Result<Records, ReadError>) -> Option<PartitionRead> {
         match (&look.chunk, &records) {
+            (Some(_), Err(ReadError::OutOfRange { .. })) => return None,
             (Some(chunk), Err(error)) => return Some(look.failed(self.remote(&look.partition).discard(chunk, error))),
             (Some(chunk), Ok((slices, _))) => {
                 let read = |last: &LogSlice| (Arc::clone(&look.partition), Arc::clone(chunk), last.next_offset);
@@ -253,12 +254,15 @@ impl<'a> Reader<'a> {
             Place::Local(from) => (from, None),
             Place::Cached(chunk, from) => (from, Some(chunk)),
         };
+        let committed = chunk.as_ref().filter(|_| self.bounds.committed_only);
+        let outcomes = committed.map(|chunk| self.remote(partition).outcomes(chunk)).transpose().map_err(missed)?;
         Ok(Look {
             partition: Arc::clone(partition),
             leads,
             visible,
             from,
             chunk,
+            outcomes,
             committed_only: self.bounds.committed_only,
             bytes_max: usize::try_from(wanted.max_bytes).unwrap_or(0).min(bytes_left),
             at_least_one,
@@ -275,6 +279,8 @@ struct Look {
     from: Offset,
     /// `None` for a read of the local log.
     chunk: Option<Arc<Chunk>>,
+    /// Of the chunk, with `committed_only`.
+    outcomes: Option<Outcomes>,
     committed_only: bool,
     bytes_max: usize,
     at_least_one: bool,
@@ -309,13 +315,15 @@ impl Look {
     }
 
     fn records_of(&self, chunk: &Chunk) -> Result<Records, ReadError> {
+        let outcomes = self.outcomes.as_ref();
+        let bound = outcomes.map_or(Offset::MAX, |outcomes| outcomes.response_end(self.from)).min(self.bound());
         let read = |from| {
-            let slice = chunk.read(from, self.bound(), self.bytes_max, self.at_least_one)?;
+            let slice = chunk.read(from, bound, self.bytes_max, self.at_least_one)?;
             Ok(if slice.is_empty() { Vec::new() } else { vec![slice] })
         };
         let slices = if chunk.has_empty_batches { skip_empty_batches(self.from, read) } else { read(self.from) }?;
         let end = slices.last().map_or(Offset::NONE, |last| last.next_offset);
-        Ok((slices, self.committed_only.then(|| chunk.aborted_transactions(self.from, end))))
+        Ok((slices, outcomes.map(|outcomes| outcomes.aborted(self.partition.view(), self.from, end)).transpose()?))
     }
 
     fn answer(&self, records: Result<Records, ReadError>) -> PartitionRead {

@@ -17,7 +17,7 @@ use crate::machine::share_partition::Scan;
 use crate::partition::error_map;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
-use crate::partition::remote::{Chunk, Miss, Place, Remote, client_id};
+use crate::partition::remote::{Chunk, Miss, Outcomes, Place, Remote, client_id};
 
 #[derive(Clone)]
 pub struct ReadRequest {
@@ -47,10 +47,9 @@ pub async fn read(manager: &ReplicaManager, queue: &Queue, request: ReadRequest)
     let (partition, first) = (&queue.partition, request.offsets.start);
     let remote = Remote::new(manager, partition, client_id(&queue.group));
     loop {
-        let source = match remote.place(first.max(partition.log_start_offset())) {
-            Ok(Place::Deleted) => continue,
-            Ok(Place::Local(start)) => Source { start, chunk: None },
-            Ok(Place::Cached(chunk, start)) => Source { start, chunk: Some(chunk) },
+        let source = match Source::find(remote, first.max(partition.log_start_offset()), request.committed_only) {
+            Ok(None) => continue,
+            Ok(Some(source)) => source,
             Err(Miss::Damaged) => return Err(ErrorCode::KafkaStorageError),
             Err(Miss::Pending) => {
                 return Ok(LogRead { scan: Scan { offsets: first..first, records: Vec::new() }, batches: Vec::new() });
@@ -70,6 +69,7 @@ pub async fn read(manager: &ReplicaManager, queue: &Queue, request: ReadRequest)
                 remote.served(chunk, read.scan.offsets.end);
                 Ok(read)
             }
+            (Err(ReadError::OutOfRange { .. }), Some(_)) => continue,
             (Err(error), Some(chunk)) => Err(remote.discard(chunk, &error)),
             // Retention or eviction has overtaken the read.
             (Err(_), None) if source.start < partition.view().log_start_offset() => continue,
@@ -93,6 +93,22 @@ struct Source {
     start: Offset,
     /// `None` for the local log.
     chunk: Option<Arc<Chunk>>,
+    /// Of the chunk, for a reader of committed records.
+    outcomes: Option<Outcomes>,
+}
+
+impl Source {
+    /// `None` if the offset has been deleted.
+    fn find(remote: Remote<'_>, offset: Offset, committed_only: bool) -> Result<Option<Source>, Miss> {
+        Ok(match remote.place(offset)? {
+            Place::Deleted => None,
+            Place::Local(start) => Some(Source { start, chunk: None, outcomes: None }),
+            Place::Cached(chunk, start) => {
+                let outcomes = committed_only.then(|| remote.outcomes(&chunk)).transpose()?;
+                Some(Source { start, chunk: Some(chunk), outcomes })
+            }
+        })
+    }
 }
 
 /// Repeats a read that overlapped with retention or the cleaner, which remove the index entries of aborted transactions.
@@ -138,9 +154,9 @@ fn read_once(
         }
         (bytes_left, at_least_one) = (bytes_left.saturating_sub(slice.len), false);
         let bytes = Bytes::from(slice.read()?);
-        let aborted = match &source.chunk {
+        let aborted = match &source.outcomes {
             _ if !request.committed_only => Vec::new(),
-            Some(chunk) => chunk.aborted_transactions(from, slice.next_offset),
+            Some(outcomes) => outcomes.aborted(view, from, slice.next_offset)?,
             None => view.aborted_transactions(slice.first_offset.min(from), slice.next_offset)?,
         };
         for batch in Batches::new(&bytes) {

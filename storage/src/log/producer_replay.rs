@@ -9,7 +9,7 @@ use thalweg_wire::batch::Batches;
 use super::PartitionLog;
 use crate::checkpoint;
 use crate::config::LogConfig;
-use crate::index::txn_index::Digests;
+use crate::index::txn_index::{AbortedTxn, Digests};
 use crate::partition_dir::{PartitionDir, SNAPSHOT};
 use crate::producers::replay::{CONTROL_BATCH_MAX, marker_of, parse_marker, produced};
 use crate::producers::{ProducerState, snapshot};
@@ -105,10 +105,17 @@ impl ProducerReplay {
 
     /// Applies the next whole, verified batches.
     pub fn apply(&mut self, batches: &[u8]) {
+        self.apply_noting_aborts(batches, &mut Vec::new());
+    }
+
+    /// As [`ProducerReplay::apply`], and adds the transactions that the batches abort to `aborted`.
+    #[doc(hidden)]
+    pub fn apply_noting_aborts(&mut self, batches: &[u8], aborted: &mut Vec<AbortedTxn>) {
         for (header, batch) in Batches::new(batches).flatten() {
             let is_marker = header.is_control() && batch.len() <= CONTROL_BATCH_MAX;
             self.state.note_placeholder(&header);
-            self.state.apply(&produced(&header, is_marker.then(|| parse_marker(batch)).flatten()), &self.config);
+            let marker = is_marker.then(|| parse_marker(batch)).flatten();
+            aborted.extend(self.state.apply(&produced(&header, marker), &self.config));
         }
     }
 

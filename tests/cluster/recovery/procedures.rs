@@ -54,8 +54,9 @@ procedures! {
 }
 
 /// `lost_node` covers the first. The second has no steps; the coordinator's tests compare its table with the code. The restore
-/// scenario of `make apps` covers the third.
-const TESTED_ELSEWHERE: [&str; 3] = ["Lost node", "What a recovery keeps", "Groups and transactions"];
+/// scenario of `make apps` covers the third, and tests/storage/tiering/partial_restores.rs the others.
+const TESTED_ELSEWHERE: [&str; 5] =
+    ["Lost node", "What a recovery keeps", "Groups and transactions", "Partition without any replica", "Lost objects"];
 
 #[test]
 fn every_section_has_a_test() {

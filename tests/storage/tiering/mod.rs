@@ -7,6 +7,7 @@ mod fixture;
 mod lost_disks;
 mod mistakes;
 mod monitoring;
+mod partial_restores;
 mod reads;
 mod registries;
 mod replicas;

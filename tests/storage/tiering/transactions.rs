@@ -6,7 +6,7 @@ use thalweg_tests::{S3, until};
 
 use super::fixture::{EVICTING, Tiered};
 
-async fn begin(tiered: &Tiered, id: &str) -> TransactionalProducer {
+pub async fn begin(tiered: &Tiered, id: &str) -> TransactionalProducer {
     let client = Client::connect(ClientConfig::new(&tiered.cluster.addrs())).await.unwrap();
     let mut producer =
         TransactionalProducer::init(&client, TransactionConfig::new(id), ProducerConfig::default()).await.unwrap();
@@ -14,9 +14,10 @@ async fn begin(tiered: &Tiered, id: &str) -> TransactionalProducer {
     producer
 }
 
-/// Each record is a batch, and fills an object of its own.
-async fn send(producer: &mut TransactionalProducer, word: &str) {
-    producer.send(ProducerRecord::new("t").value(format!("{word}{}", " ".repeat(7_000)))).await.unwrap();
+/// Each record is a batch, and fills an object of its own unless its word ends with a dot.
+pub async fn send(producer: &mut TransactionalProducer, word: &str) {
+    let padding = " ".repeat(if word.ends_with('.') { 0 } else { 7_000 });
+    producer.send(ProducerRecord::new("t").key(word.to_owned()).value(format!("{word}{padding}"))).await.unwrap();
     producer.flush().await.unwrap();
 }
 
@@ -27,7 +28,7 @@ fn committed(tiered: &Tiered, from: i64) -> String {
 
 /// Waits for the last word, which an open transaction may hide for a while.
 #[track_caller]
-fn assert_committed(tiered: &Tiered, from: i64, words: &str) {
+pub fn assert_committed(tiered: &Tiered, from: i64, words: &str) {
     until(words, || committed(tiered, from).ends_with(words.rsplit(' ').next().unwrap()));
     assert_eq!(committed(tiered, from), words);
 }

@@ -49,6 +49,13 @@ impl RemoteCache {
         Arc::new(RemoteCache { clock, footer_requests, searches, state: Mutex::default() })
     }
 
+    /// Drops a partition's footers and failures, because its manifest now names other objects.
+    pub fn forget(&self, folder: PartitionFolder) {
+        let mut state = self.state();
+        state.footers.forget_all(folder);
+        state.failures.forget_all(folder);
+    }
+
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("no code panics while it holds this lock")
     }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thalweg_model::{Offset, ProducerId};
-use thalweg_storage::{AbortedTxn, LogSlice, ReadError};
+use thalweg_model::Offset;
+use thalweg_storage::{LogSlice, ReadError};
 use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, Batches};
 use thalweg_world::disk::DiskFile;
 
@@ -47,8 +47,13 @@ impl Boundary {
 }
 
 impl Chunk {
-    /// Verifies and stores the bytes. Blocks.
-    pub(super) fn new(object: Arc<Footer>, index: usize, bytes: Bytes, spool: &Spool) -> Result<Chunk, &'static str> {
+    /// Verifies and stores the bytes. Blocks if it has a spool.
+    pub(super) fn new(
+        object: Arc<Footer>,
+        index: usize,
+        bytes: Bytes,
+        spool: Option<&Spool>,
+    ) -> Result<Chunk, &'static str> {
         if crc32c::crc32c(&bytes) != object.content.chunks[index].crc {
             return Err("a chunk has a wrong checksum");
         }
@@ -70,7 +75,7 @@ impl Chunk {
         }
         marks.push(end);
         let extent = *object.extents[index].get_or_init(|| Extent { end: end.offset, records_end });
-        let file = spool.write(&bytes);
+        let file = spool.and_then(|spool| spool.write(&bytes));
         let is_in_memory = file.is_none();
         let file = file.unwrap_or_else(|| Arc::new(MemoryFile(bytes)));
         Ok(Chunk { object, index, extent, is_in_memory, has_empty_batches, file, marks })
@@ -100,20 +105,6 @@ impl Chunk {
             next_offset: stop.offset,
             to_segment_end: stop.position == self.size_bytes(),
         })
-    }
-
-    /// The aborted transactions that overlap `from..to`, wherever their markers are.
-    pub fn aborted_transactions(&self, from: Offset, to: Offset) -> Vec<AbortedTxn> {
-        let all = self.object.content.aborted.iter();
-        let overlapping = all.filter(|range| range.first_offset < to.0 && range.last_offset >= from.0);
-        let found = overlapping.map(|range| AbortedTxn {
-            producer_id: ProducerId(range.producer_id),
-            first_offset: Offset(range.first_offset),
-            last_offset: Offset(range.last_offset),
-            // A lower bound: footers do not store it, and no reader uses it.
-            last_stable_offset: Offset::ZERO,
-        });
-        found.collect()
     }
 
     pub(super) fn size_bytes(&self) -> u64 {

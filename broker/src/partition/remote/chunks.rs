@@ -15,7 +15,7 @@ use tracing::warn;
 use super::cache::{Origin, RemoteCache, tell};
 use super::chunk::Chunk;
 use super::failures::Item;
-use super::footers::Footer;
+use super::footers::{Footer, Role};
 use super::spool::Spool;
 use super::{Miss, Remote};
 use crate::machine::chunk_admission::{Amount, ChunkAdmission, Limits, Step};
@@ -101,7 +101,7 @@ impl Chunks {
 
 impl Download {
     async fn run(self, cache: Arc<RemoteCache>, item: Item) {
-        let origin = self.origin.clone();
+        let (origin, object) = (self.origin.clone(), Arc::clone(&self.object));
         let loaded = self.load().await;
         let (mut state, now) = (cache.state(), cache.clock.mono());
         state.chunks.loading_count -= 1;
@@ -119,6 +119,10 @@ impl Download {
             Err(error) => {
                 state.chunks.admission.failed(item);
                 state.failures.failed(now, &origin, item, error);
+                // The next scan finds the damage, and readers then skip the object.
+                if object.is_scanned() && state.failures.is_damaged(item) {
+                    state.footers.forget(origin.folder, Role::Object, &object.entry);
+                }
             }
         }
         state.chunks.advance(&cache, now);
@@ -130,8 +134,9 @@ impl Download {
         let Download { origin, spool, object, index } = self;
         let (key, listed) = (origin.folder.key(object.entry.id.unwrap_or_default()), object.content.chunks[index]);
         let bytes = origin.bucket?.get_range(&key, listed.position..listed.position + u64::from(listed.bytes)).await?;
-        let store =
-            move || Chunk::new(object, index, bytes, &spool).map_err(|detail| BucketError::Corrupt { key, detail });
+        let store = move || {
+            Chunk::new(object, index, bytes, Some(&spool)).map_err(|detail| BucketError::Corrupt { key, detail })
+        };
         tokio::task::spawn_blocking(store).await.map_err(|error| BucketError::Unavailable(error.to_string()))?
     }
 }

@@ -42,6 +42,11 @@ impl Item {
         Item { folder, end_offset: entry.end_offset, rank: rank(entry.id.unwrap_or_default()), chunk }
     }
 
+    /// A manifest that is rebuilt if its object is lost, and so does not share that object's failure.
+    pub fn rebuilt_manifest(folder: PartitionFolder, entry: &ObjectEntry) -> Item {
+        Item::new(folder, entry, Some(usize::MAX))
+    }
+
     /// A repair lists a lost object with only the offsets that the disk lacks (S14).
     fn shortens(self, other: Item) -> bool {
         self.rank == other.rank && self.end_offset < other.end_offset
@@ -66,6 +71,10 @@ impl Failures {
 
     pub fn is_damaged(&self, item: Item) -> bool {
         self.0.get(&item).is_some_and(Failure::is_damage)
+    }
+
+    pub fn is_recent(&self, now: MonoTime, item: Item) -> bool {
+        self.0.get(&item).is_some_and(|failure| now.since(failure.at) < RECENT)
     }
 
     pub fn may_download(&self, now: MonoTime, item: Item) -> bool {
@@ -98,6 +107,10 @@ impl Failures {
         self.clear(Item::all_of(by.folder), |other, _| other.end_offset == by.end_offset && other.rank < by.rank);
     }
 
+    pub fn forget_all(&mut self, folder: PartitionFolder) {
+        self.clear(Item::all_of(folder), |_, _| true);
+    }
+
     /// Damage is kept for as long as the log includes the object.
     pub fn expire(&mut self, now: MonoTime) {
         self.clear(.., |item, failure| {
@@ -127,6 +140,8 @@ impl Failures {
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const DAMAGE_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Longer than the delay of a retry, so that a reader gets through a long run of lost objects.
+const RECENT: Duration = Duration::from_secs(15);
 /// After the last attempt. It exceeds the time that a request to the bucket may take.
 const OUTAGE_KEPT: Duration = Duration::from_secs(300);
 

@@ -5,22 +5,24 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use thalweg_bucket::inventory::Inventory;
 use thalweg_bucket::layout::{PartitionFolder, rank};
-use thalweg_bucket::{BucketError, discovery, footer, manifest};
-use thalweg_model::{MonoTime, Offset};
+use thalweg_bucket::{BucketError, footer, manifest, scan};
+use thalweg_model::{MonoTime, Offset, ProducerId};
 use thalweg_proto::v1::{BucketHead, ObjectChunk, ObjectEntry, ObjectFooter};
 
 use super::cache::{Origin, RemoteCache, tell};
 use super::chunk::Extent;
 use super::failures::{Item, Rank};
-use super::{Miss, Remote};
+use super::{Miss, Remote, history, object_facts};
+use crate::machine::torn_transactions::ObjectFacts;
 
 /// The part of a footer that is kept. A manifest is large and is needed once for each object, so it may be evicted alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
     /// The list of objects, and the epochs.
     Manifest,
-    /// The chunks and the aborted transactions.
+    /// The chunks and the transactions.
     Object,
 }
 
@@ -28,6 +30,7 @@ pub(super) enum Role {
 pub(super) struct Footer {
     pub entry: ObjectEntry,
     pub content: ObjectFooter,
+    pub transactions: Arc<ObjectFacts>,
     /// Of each chunk, once it has been downloaded.
     pub extents: Vec<OnceLock<Extent>>,
 }
@@ -53,13 +56,25 @@ fn key(folder: PartitionFolder, role: Role, entry: &ObjectEntry) -> Key {
 }
 
 impl Footer {
-    fn new(role: Role, entry: ObjectEntry, all: ObjectFooter) -> Footer {
-        let ObjectFooter { head, chunks, aborted, epochs, recent, pages, .. } = all;
+    /// `continued`: from a scan of the object.
+    pub fn new(
+        role: Role,
+        entry: ObjectEntry,
+        all: ObjectFooter,
+        continued: Option<Vec<(ProducerId, Offset)>>,
+    ) -> Footer {
+        let transactions =
+            if role == Role::Object { Arc::new(object_facts(&entry, &all, continued)) } else { Arc::default() };
+        let ObjectFooter { head, chunks, epochs, recent, pages, .. } = all;
         let content = match role {
             Role::Manifest => ObjectFooter { head, epochs, recent, pages, ..ObjectFooter::default() },
-            Role::Object => ObjectFooter { chunks, aborted, ..ObjectFooter::default() },
+            Role::Object => ObjectFooter { chunks, ..ObjectFooter::default() },
         };
-        Footer { entry, extents: vec![OnceLock::new(); content.chunks.len()], content }
+        Footer { entry, extents: vec![OnceLock::new(); content.chunks.len()], content, transactions }
+    }
+
+    pub fn is_scanned(&self) -> bool {
+        self.transactions.continued.is_some()
     }
 
     /// These ranges cover the object, including its gaps.
@@ -77,10 +92,12 @@ impl Footer {
     }
 
     fn memory_bytes(&self) -> usize {
-        let ObjectFooter { chunks, aborted, epochs, recent, pages, .. } = &self.content;
+        let ObjectFooter { chunks, epochs, recent, pages, .. } = &self.content;
+        let ObjectFacts { open, aborted, continued, .. } = &*self.transactions;
+        let borders = size_of_val(&open[..]) + continued.as_deref().map_or(0, size_of_val);
         let tables = size_of_val(&chunks[..]) + size_of_val(&aborted[..]) + size_of_val(&self.extents[..]);
         let lists = size_of_val(&epochs[..]) + size_of_val(&recent[..]) + size_of_val(&pages[..]);
-        size_of::<(Key, Slot, Footer)>() + tables + lists
+        size_of::<(Key, Slot, Footer, ObjectFacts)>() + borders + tables + lists
     }
 }
 
@@ -114,9 +131,13 @@ impl Footers {
         slots.map(|(_, slot)| slot.entry).find(is_needed)
     }
 
-    /// A cached manifest of a lost object would go on naming that object after the leader has replaced it (S14).
-    fn forget_own_manifest(&mut self, folder: PartitionFolder, lost: &ObjectEntry) {
-        self.bytes -= self.slots.remove(&key(folder, Role::Manifest, lost)).map_or(0, |slot| slot.memory_bytes());
+    pub fn forget(&mut self, folder: PartitionFolder, role: Role, entry: &ObjectEntry) {
+        self.bytes -= self.slots.remove(&key(folder, role, entry)).map_or(0, |slot| slot.memory_bytes());
+    }
+
+    pub fn forget_all(&mut self, folder: PartitionFolder) {
+        self.slots.retain(|key, slot| key.0 != folder || slot.footer.is_none());
+        self.bytes = self.slots.values().map(Slot::memory_bytes).sum();
     }
 
     fn store(&mut self, now: MonoTime, key: Key, footer: Footer) {
@@ -144,8 +165,16 @@ impl Footers {
 impl Remote<'_> {
     pub(super) fn footer(self, role: Role, entry: &ObjectEntry) -> Result<Arc<Footer>, Miss> {
         let (cache, folder, now) = (&self.manager.remote, self.partition.bucket_folder(), self.manager.clock.mono());
-        let (key, item) = (key(folder, role, entry), Item::new(folder, entry, None));
+        let (key, may_skip) = (key(folder, role, entry), self.may_skip(entry));
+        let item = match role {
+            Role::Manifest if may_skip => Item::rebuilt_manifest(folder, entry),
+            Role::Manifest | Role::Object => Item::new(folder, entry, None),
+        };
         let mut state = cache.timed_state();
+        let is_unscanned = |slot: &Slot| slot.footer.as_ref().is_some_and(|footer| !footer.is_scanned());
+        if may_skip && role == Role::Object && state.footers.slots.get(&key).is_some_and(is_unscanned) {
+            state.footers.forget(folder, role, entry);
+        }
         let mut starts = false;
         if let Some(slot) = state.footers.slots.get_mut(&key) {
             slot.used_at = now;
@@ -158,7 +187,7 @@ impl Remote<'_> {
         }
         drop(state);
         if starts {
-            tokio::spawn(download(Arc::clone(cache), self.origin(), role, *entry));
+            tokio::spawn(download(Arc::clone(cache), self.origin(), role, *entry, item, may_skip));
         }
         Err(self.miss(item))
     }
@@ -180,7 +209,10 @@ impl Remote<'_> {
         if let Some(entry) = self.cached_above(Role::Object, head, offset).filter(|one| one.base_offset <= offset.0) {
             return Ok(entry);
         }
-        let mut listing = self.manifest(head, offset)?;
+        self.entry_in(self.manifest(head, offset)?, offset)
+    }
+
+    pub(super) fn entry_in(self, mut listing: Arc<Footer>, offset: Offset) -> Result<ObjectEntry, Miss> {
         if let Some(last) = manifest::page_of(&listing.content, offset).and_then(|page| page.last) {
             listing = self.footer(Role::Manifest, &last)?;
         }
@@ -193,18 +225,33 @@ impl Remote<'_> {
     }
 }
 
-async fn download(cache: Arc<RemoteCache>, origin: Origin, role: Role, entry: ObjectEntry) {
+/// An object that readers may skip is verified as a whole, so that its transactions are hidden in all other objects or in none.
+async fn download(cache: Arc<RemoteCache>, origin: Origin, role: Role, entry: ObjectEntry, item: Item, may_skip: bool) {
     let _turn = cache.footer_requests.acquire().await;
     let read = async {
         let bucket = origin.bucket.clone()?;
-        let content = match footer::read(&bucket, origin.folder, &entry).await {
+        let read = match role {
+            Role::Object if may_skip => {
+                scan::object(&bucket, origin.folder, &entry).await.map(|all| (all.footer, Some(all.continued)))
+            }
+            Role::Object | Role::Manifest => {
+                footer::read(&bucket, origin.folder, &entry).await.map(|footer| (footer, None))
+            }
+        };
+        let (content, continued) = match read {
             // Otherwise one lost object would hide all that it lists.
             Err(error @ (BucketError::Missing { .. } | BucketError::Corrupt { .. })) if role == Role::Manifest => {
-                let rebuilt = discovery::manifest_before(&bucket, origin.folder, entry).await;
-                return rebuilt.ok().flatten().map(|content| Footer::new(role, entry, content)).ok_or(error);
+                let head = origin.partition.upgrade().and_then(|partition| history(&partition)).ok_or(error)?;
+                let rebuilt = Inventory::take(&bucket, origin.folder).await?.rebuild(entry, &head).await?;
+                return Ok(Footer::new(role, entry, rebuilt, None));
             }
             read => read?,
         };
+        // In a rebuilt manifest it also stood for earlier objects, whose records a read would skip.
+        if content.head.as_ref().and_then(|head| head.newest).is_some_and(|own| own.base_offset > entry.base_offset) {
+            cache.state().footers.forget(origin.folder, Role::Manifest, &entry);
+            return Err(BucketError::Unavailable("a lost object has just returned".to_owned()));
+        }
         // A read skips the offsets that no chunk covers, so a short table would hide records.
         let next = |position: u64, chunk: &ObjectChunk| {
             (chunk.position == position && chunk.bytes > 0).then(|| position + u64::from(chunk.bytes))
@@ -213,10 +260,10 @@ async fn download(cache: Arc<RemoteCache>, origin: Origin, role: Role, entry: Ob
             let key = origin.folder.key(entry.id.unwrap_or_default());
             return Err(BucketError::Corrupt { key, detail: "its chunks do not cover its records" });
         }
-        Ok(Footer::new(role, entry, content))
+        Ok(Footer::new(role, entry, content, continued))
     };
     let read = read.await;
-    let (key, item) = (key(origin.folder, role, &entry), Item::new(origin.folder, &entry, None));
+    let key = key(origin.folder, role, &entry);
     let (mut state, now) = (cache.state(), cache.clock.mono());
     match read {
         Ok(footer) => {
@@ -228,8 +275,9 @@ async fn download(cache: Arc<RemoteCache>, origin: Origin, role: Role, entry: Ob
         }
         Err(error) => {
             state.footers.slots.remove(&key);
+            // Its cached manifest would go on naming a lost object after the leader has replaced it (S14).
             if role == Role::Object && matches!(error, BucketError::Missing { .. } | BucketError::Corrupt { .. }) {
-                state.footers.forget_own_manifest(origin.folder, &entry);
+                state.footers.forget(origin.folder, Role::Manifest, &entry);
             }
             state.failures.failed(now, &origin, item, error);
         }

@@ -9,6 +9,8 @@ mod chunks;
 mod epochs;
 mod failures;
 mod footers;
+mod holes;
+mod outcomes;
 mod search;
 mod spool;
 mod unread;
@@ -24,6 +26,7 @@ use tokio::time::Instant;
 pub(crate) use self::cache::RemoteCache;
 pub(crate) use self::chunk::Chunk;
 use self::footers::{Footer, Role};
+pub(crate) use self::outcomes::{Outcomes, object_facts};
 pub(crate) use self::search::Goal;
 use super::delayed_fetch::DelayedFetch;
 use super::manager::ReplicaManager;
@@ -81,7 +84,15 @@ impl<'a> Remote<'a> {
             return Ok(Place::Deleted);
         }
         while offset < self.local_start() {
-            let object = self.object(&head, offset)?;
+            let entry = self.entry(&head, offset)?;
+            let Some(object) = self.remaining(&head, &entry)? else {
+                let end = Offset(entry.end_offset).min(self.local_start()).max(offset.plus(1));
+                if end >= self.partition.visible().last_stable_offset {
+                    return Ok(Place::Cached(holes::filler(offset..end)?, offset));
+                }
+                offset = end;
+                continue;
+            };
             let Some(index) = object.chunk_at(offset) else {
                 offset = Offset(object.entry.end_offset);
                 continue;

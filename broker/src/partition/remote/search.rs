@@ -155,7 +155,7 @@ impl Remote<'_> {
                     candidates.add_objects(&listing);
                 }
                 Part::Object(entry) => {
-                    let object = self.wait(deadline, || self.footer(Role::Object, &entry)).await?;
+                    let Some(object) = self.wait(deadline, || self.remaining(&head, &entry)).await? else { continue };
                     for (index, chunk) in object.content.chunks.iter().enumerate() {
                         let Range { start, end } = object.offsets_of(index);
                         candidates.add(chunk.max_timestamp, start.0..end.0, Part::Chunk(Arc::clone(&object), index));

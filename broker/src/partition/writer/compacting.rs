@@ -38,7 +38,8 @@ impl PartitionWriter {
         if !self.may_clean() {
             return Ok(None);
         }
-        self.log.cleaning_job(&self.cleaner_input(is_forced))
+        let high_watermark = self.cleaner_bound();
+        self.log.cleaning_job(&CleanerInput { high_watermark, ..self.cleaner_input(is_forced) })
     }
 
     /// The mark changes before the segments do, so a response that lacks a tombstone carries the new mark. A follower that restarts

@@ -43,6 +43,7 @@ impl PartitionWriter {
         }
         self.guard_tick(now);
         self.footer_tick();
+        self.torn_tick(now);
         self.consider_isr(now);
         let ends = super::ends_of(&self.partition);
         self.partition.publish_replica_lag(self.replica.leader().map_or(0, |leader| leader.replica_lag(ends)));

@@ -3,6 +3,7 @@
 mod restarting;
 #[cfg(test)]
 mod tests;
+mod torn;
 
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use self::restarting::{FooterRequest, Hold};
 pub(crate) use self::restarting::{Restart, StepError};
 use super::PartitionWriter;
 use crate::machine::tiered_replica::{LogFacts, TierView};
+use crate::machine::torn_transactions::CleanerBound;
 
 /// What one image says of a partition in a cluster with a bucket.
 #[derive(Clone, Debug)]
@@ -33,6 +35,7 @@ pub(super) struct Tiering {
     /// The leader's local start, if this follower keeps older records. It reports that start as its own, so that the leader does
     /// not announce it with every response.
     kept_below: Offset,
+    cleaner_bound: CleanerBound,
 }
 
 impl TierMetadata {
@@ -53,8 +56,9 @@ impl PartitionWriter {
         match &mut self.tiering {
             Some(tiering) => tiering.metadata = metadata,
             None => {
-                let (footer_request, kept_below) = Default::default();
-                self.tiering = Some(Box::new(Tiering { metadata, hold: None, footer_request, kept_below }));
+                let (footer_request, kept_below, cleaner_bound) = Default::default();
+                self.tiering =
+                    Some(Box::new(Tiering { metadata, hold: None, footer_request, kept_below, cleaner_bound }));
             }
         }
         // First the trim: without a history, clients see the local start.

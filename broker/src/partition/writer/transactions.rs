@@ -55,7 +55,7 @@ impl PartitionWriter {
                 self.write_run(&mut run, epoch, moment, written);
                 changed.clear();
             }
-            if let Err(error) = self.log.restore_producers() {
+            if let Err(error) = self.log.restore_producers().and_then(|()| self.abort_torn(epoch)) {
                 self.conclude(append, Err(error));
                 continue;
             }

@@ -1,19 +1,21 @@
 //! Reads the footers and backups from which logs restart (REPLICATION S6, S7, S12). The writers decide and change the logs.
 
+mod download;
+
 use std::collections::HashSet;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::stream::{self, FuturesUnordered, StreamExt};
-use thalweg_bucket::{Bucket, BucketError, footer, manifest};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use thalweg_bucket::inventory::{Inventory, Needed, unless_lost};
+use thalweg_bucket::{BucketError, footer};
 use thalweg_model::{Offset, TopicPartition};
-use thalweg_proto::v1::{ObjectChunk, ObjectFooter};
-use thalweg_wire::batch::{Batches, verify_crc};
+use thalweg_proto::v1::ObjectFooter;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
 
 use crate::machine::tiered_replica::{Opening, has_footer_at_end};
 use crate::partition::log_dirs::LogDirs;
@@ -96,18 +98,25 @@ impl Restarts<'_> {
             return self.download(partition, restart).await;
         }
         let _permit = if opening.is_some() { &self.leaders } else { &self.followers }.acquire().await;
-        let read = async {
-            // These restarts are optional, and delete records on the strength of the head (S4).
-            if opening != Some(Opening::Restart) && !restart.is_read_only {
-                self.manager.confirm_owner().await?;
-            }
-            self.newest_footer(partition, restart).await
+        let view = partition.view();
+        let on_disk = view.log_start_offset()..view.log_end_offset();
+        let (footer, keeps_files) = if opening == Some(Opening::Restart) {
+            let checked = self.check_objects(partition, restart, on_disk).await;
+            (self.remaining_footer(partition, restart).await?, unless_lost(checked)?.is_none())
+        } else {
+            // These restarts are optional, and give up records that a disk has (S4). For a follower, that is also the leader's
+            // disk, which a move deletes.
+            let read = async {
+                self.confirm_bucket(restart).await?;
+                self.newest_footer(partition, restart).await
+            };
+            let late = |_| BucketError::Unavailable("it did not respond in time".to_owned());
+            let footer = timeout(FOOTER_TIMEOUT, read).await.map_err(late)??;
+            let given_up = on_disk.start..Offset(restart.head.end_offset);
+            timeout(CHECK_TIMEOUT, self.check_objects(partition, restart, given_up)).await.map_err(late)??;
+            (footer, false)
         };
-        let late = || BucketError::Unavailable(format!("no footer arrived within {} s", FOOTER_TIMEOUT.as_secs()));
-        let footer = match opening {
-            Some(Opening::Restart) => read.await?,
-            _ => timeout(FOOTER_TIMEOUT, read).await.map_err(|_| late())??,
-        };
+        let restart = &Restart { keeps_files, ..restart.clone() };
         let stray = self.stray_path(partition);
         self.step(partition, restart, move |writer, restart| match restart.leading {
             Some(_) => writer.restart_leader(restart, &footer, &stray),
@@ -124,35 +133,42 @@ impl Restarts<'_> {
         }
     }
 
-    async fn download(&self, partition: &Arc<Partition>, restart: &Restart) -> Result<(), RestartError> {
-        let (bucket, folder) = (self.manager.bucket()?, partition.bucket_folder());
-        let newest = self.newest_footer(partition, restart).await?;
-        let entries = manifest::load(&bucket, folder, &newest, Offset(restart.head.log_start_offset)).await?;
-        let bytes = entries.iter().map(|entry| entry.data_bytes).fold(0, u64::saturating_add);
-        info!(tp = %partition.tp(), object_count = entries.len(), bytes, "downloading a compacted log");
-        let stray = self.stray_path(partition);
-        let tail = self
-            .step(partition, restart, move |writer, restart| writer.begin_download(restart, &newest, &stray))
-            .await?;
-        for entry in entries {
-            let key = folder.key(entry.id.unwrap_or_default());
-            let chunks = patiently(|| footer::read(&bucket, folder, &entry)).await?.chunks;
-            let (bucket, key) = (&bucket, key.as_str());
-            let read = move |chunk: ObjectChunk| patiently(move || read_chunk(bucket, key, chunk));
-            let mut chunks = stream::iter(chunks).map(read).buffered(CHUNKS_AHEAD);
-            while let Some(records) = chunks.next().await {
-                let records = records?;
-                self.step(partition, restart, move |writer, restart| writer.append_downloaded(restart, &records))
-                    .await?;
+    /// For a leader that cannot serve without it. A lost footer costs the producer state (S15).
+    async fn remaining_footer(&self, partition: &Partition, restart: &Restart) -> Result<ObjectFooter, BucketError> {
+        if let Some(footer) = unless_lost(self.newest_footer(partition, restart).await)? {
+            return Ok(footer);
+        }
+        self.confirm_bucket(restart).await?;
+        let inventory = Inventory::take(&self.manager.bucket()?, partition.bucket_folder()).await?;
+        inventory.rebuild(restart.head.newest.unwrap_or_default(), &restart.head).await
+    }
+
+    /// Fails with [`BucketError::Missing`] unless a new listing has all objects of `offsets`.
+    async fn check_objects(
+        &self,
+        partition: &Partition,
+        restart: &Restart,
+        offsets: Range<Offset>,
+    ) -> Result<(), BucketError> {
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        let overlaps = |one: &Needed| one.entry.base_offset < offsets.end.0 && one.entry.end_offset > offsets.start.0;
+        match self.needed(partition, restart).await?.into_iter().find(|one| one.is_lost && overlaps(one)) {
+            Some(lost) => {
+                Err(BucketError::Missing { key: partition.bucket_folder().key(lost.entry.id.unwrap_or_default()) })
             }
+            None => Ok(()),
         }
-        for slice in tail {
-            let read =
-                tokio::task::spawn_blocking(move || slice.read()).await.unwrap_or_else(|error| Err(error.into()));
-            let records = read.map_err(|error| StepError::Refused(error.to_string()))?;
-            self.step(partition, restart, move |writer, restart| writer.append_downloaded(restart, &records)).await?;
-        }
-        self.step(partition, restart, PartitionWriter::end_download).await
+    }
+
+    async fn needed(&self, partition: &Partition, restart: &Restart) -> Result<Vec<Needed>, BucketError> {
+        Inventory::take(&self.manager.bucket()?, partition.bucket_folder()).await?.needed(&restart.head).await
+    }
+
+    /// What the bucket has or lacks counts only while it is this cluster's.
+    async fn confirm_bucket(&self, restart: &Restart) -> Result<(), BucketError> {
+        if restart.is_read_only { Ok(()) } else { self.manager.confirm_owner().await.map(drop) }
     }
 
     async fn step<T: Send + 'static>(
@@ -172,34 +188,10 @@ impl Restarts<'_> {
     }
 }
 
-/// Repeats a request for a while, because a download that fails begins again.
-async fn patiently<T, F: Future<Output = Result<T, BucketError>>>(request: impl Fn() -> F) -> Result<T, BucketError> {
-    for _ in 0..REQUEST_RETRIES_MAX {
-        match request().await {
-            Err(BucketError::Unavailable(_)) => sleep(RETRY_PAUSE_MAX).await,
-            result => return result,
-        }
-    }
-    request().await
-}
-
-async fn read_chunk(bucket: &Bucket, key: &str, chunk: ObjectChunk) -> Result<Bytes, BucketError> {
-    let corrupt = || BucketError::Corrupt { key: key.to_owned(), detail: "a chunk has a wrong checksum" };
-    let records = bucket.get_range(key, chunk.position..chunk.position.saturating_add(chunk.bytes.into())).await?;
-    let verified = tokio::task::spawn_blocking(move || {
-        let is_intact = crc32c::crc32c(&records) == chunk.crc
-            && Batches::new(&records).all(|batch| batch.is_ok_and(|(_, batch)| verify_crc(batch).is_ok()));
-        is_intact.then_some(records)
-    });
-    verified.await.ok().flatten().ok_or_else(corrupt)
-}
-
 const FOOTERS_MAX: usize = 32;
 const DOWNLOADS_MAX: usize = 4;
-/// Of about 4 MiB each.
-const CHUNKS_AHEAD: usize = 4;
 /// For a replica that can go on without the footer.
 const FOOTER_TIMEOUT: Duration = Duration::from_secs(10);
-const REQUEST_RETRIES_MAX: u32 = 3;
+const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(250);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);

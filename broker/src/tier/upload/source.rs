@@ -4,7 +4,7 @@ use bytes::Bytes;
 use thalweg_bucket::object::{BadBatch, CHUNK_BYTES, ObjectData};
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_proto::v1::AbortedRange;
-use thalweg_storage::{ProducerReplay, ReadError, ReadView};
+use thalweg_storage::{AbortedTxn, ProducerReplay, ReadError, ReadView};
 use thalweg_wire::batch::without_records;
 
 /// The offsets of one object.
@@ -37,8 +37,10 @@ pub(super) enum SourceError {
 /// Reads and verifies `range`, and applies its batches to `producers`.
 pub(super) fn read(view: &ReadView, range: Range, producers: &mut ProducerReplay) -> Result<Content, SourceError> {
     let mut data = ObjectData::new(range.from);
+    let mut replayed = Vec::new();
     let mut push = |data: &mut ObjectData, batches: Bytes| {
-        data.push(batches.clone(), view.has_gaps(), |offset| view.epoch_for(offset)).map(|()| producers.apply(&batches))
+        data.push(batches.clone(), view.has_gaps(), |offset| view.epoch_for(offset))
+            .map(|()| producers.apply_noting_aborts(&batches, &mut replayed))
     };
     let mut is_last = range.from >= range.until;
     while !is_last && data.size_bytes() < range.bytes {
@@ -55,7 +57,8 @@ pub(super) fn read(view: &ReadView, range: Range, producers: &mut ProducerReplay
         // Compaction has removed the last batches.
         push(&mut data, empty_batch(end, covers, view.epoch_for(covers.plus(-1)).unwrap_or(LeaderEpoch::NONE)))?;
     }
-    let aborted = if data.size_bytes() > 0 { aborted(view, range.from, data.end_offset())? } else { Vec::new() };
+    let aborted =
+        if data.size_bytes() > 0 { aborted(view, range.from, data.end_offset(), &replayed)? } else { Vec::new() };
     Ok(Content { data, aborted, is_last })
 }
 
@@ -73,8 +76,15 @@ fn empty_batch(from: Offset, to: Offset, epoch: LeaderEpoch) -> Bytes {
     Bytes::copy_from_slice(&without_records(base, delta, epoch, Timestamp::NONE))
 }
 
-fn aborted(view: &ReadView, from: Offset, to: Offset) -> Result<Vec<AbortedRange>, ReadError> {
-    let aborted = view.aborted_transactions(from, to)?;
+fn aborted(view: &ReadView, from: Offset, to: Offset, replayed: &[AbortedTxn]) -> Result<Vec<AbortedRange>, ReadError> {
+    let mut aborted = view.aborted_transactions(from, to)?;
+    // A replica that was copied without the bucket's producer state does not know where these began (S16).
+    for earlier in replayed.iter().filter(|one| one.first_offset < from) {
+        match aborted.binary_search_by_key(&earlier.last_offset, |one| one.last_offset) {
+            Ok(position) => aborted[position] = *earlier,
+            Err(position) => aborted.insert(position, *earlier),
+        }
+    }
     // A segment that was deleted since the records were read took its transaction index along.
     let log_start_offset = view.log_start_offset();
     if log_start_offset > from {

@@ -13,8 +13,8 @@ use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
-    BucketHead, BucketRecord, ConfigRecord, CoordinatorRecord, ObjectFooter, PartitionRecord, Record, RecoveryRecord,
-    TopicRecord, TopicRef,
+    AcceptedLossRecord, BucketHead, BucketRecord, ConfigRecord, CoordinatorRecord, ObjectFooter, PartitionRecord,
+    Record, RecoveryRecord, TopicRecord, TopicRef,
 };
 
 pub use self::groups::{Groups, Position};
@@ -37,6 +37,8 @@ pub struct Contents {
     pub last_markers: LastMarkers,
     /// The partitions whose newest objects are missing.
     pub incomplete: BTreeSet<(TopicId, i32)>,
+    /// The partitions with lost objects below their restored end. Readers skip those (S15).
+    pub with_holes: BTreeSet<(TopicId, i32)>,
 }
 
 /// The registries of the backup, with the bucket's newer facts and with replicas on the brokers that will start.
@@ -50,6 +52,7 @@ pub struct Merged {
     pub displaced: BTreeMap<TopicId, String>,
     pub groups: Groups,
     last_markers: LastMarkers,
+    with_holes: BTreeSet<(TopicId, i32)>,
     /// The brokers' own defaults that have become the cluster's.
     pub added_defaults: BTreeMap<String, String>,
 }
@@ -76,6 +79,7 @@ impl Merged {
             displaced: BTreeMap::new(),
             groups: Groups::default(),
             last_markers: contents.last_markers.clone(),
+            with_holes: contents.with_holes.clone(),
             added_defaults: BTreeMap::new(),
         };
         let backup_moment = (contents.backup_owner, source.time.map_or(0, |time| time.0));
@@ -128,7 +132,10 @@ impl Merged {
         });
         let heads = self.heads.values().cloned().map(ExtendedRecord::BucketHead);
         let added = heads.chain([ExtendedRecord::Bucket(bucket)]).map(ExtendedRecord::into_kind);
-        recovered.chain(added).map(|kind| Record { kind: Some(kind) })
+        let losses = self.with_holes.iter().filter(|key| self.heads.contains_key(key)).map(|&(id, partition)| {
+            Kind::AcceptedLoss(AcceptedLossRecord { topic_id: id_bytes(id), partition, leader_epoch: plan.epoch_floor })
+        });
+        recovered.chain(added).chain(losses).map(|kind| Record { kind: Some(kind) })
     }
 
     fn has_partition(&self, id: TopicId, index: i32) -> bool {

@@ -1,5 +1,6 @@
 //! Reads from a bucket what a restore needs: its owner, the newest intact backup, and every partition's head.
 
+mod holes;
 pub mod report;
 #[cfg(test)]
 mod tests;
@@ -12,13 +13,15 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use thalweg_broker::config::Properties;
 use thalweg_bucket::backups::BackupId;
 use thalweg_bucket::footer::NODE_DEFAULTS;
+use thalweg_bucket::inventory::Inventory;
 use thalweg_bucket::layout::{PartitionFolder, TOPICS, rank, topic_folder};
 use thalweg_bucket::{Bucket, BucketError, backups, discovery, owner};
 use thalweg_coordinator::shell::backup::Registries;
 use thalweg_coordinator::shell::restore::bucket::{self, Contents, Restoration};
 use thalweg_model::{PartitionIndex, TopicId};
-use thalweg_proto::v1::{BucketHead, BucketOwner, ObjectFooter};
+use thalweg_proto::v1::{BucketHead, BucketOwner, ObjectFooter, ObjectId};
 
+use self::holes::Holes;
 use self::transactions::{Decided, Writer};
 use super::Notes;
 use super::failure::Failure;
@@ -29,11 +32,21 @@ pub struct Survey {
     backup_id: BackupId,
     pub contents: Contents,
     writers: BTreeMap<PartitionKey, Vec<Writer>>,
+    holes: Holes,
     /// Damage that makes the restore lose more than usual.
     pub warnings: Notes,
 }
 
 type PartitionKey = (TopicId, i32);
+
+impl Survey {
+    /// Compares each head with its objects. `verifies_all`: reads all records, however many there are.
+    pub async fn find_holes(&mut self, bucket: &Bucket, verifies_all: bool) -> Result<(), Failure> {
+        self.holes = holes::find(bucket, &self.contents.heads, verifies_all).await.map_err(failed)?;
+        self.contents.with_holes = self.holes.partitions.keys().copied().collect();
+        Ok(())
+    }
+}
 
 /// Changes nothing. The backup is read first, so the listing has every object that its heads name.
 pub async fn survey(bucket: &Bucket, url: &str) -> Result<Survey, Failure> {
@@ -45,20 +58,26 @@ pub async fn survey(bucket: &Bucket, url: &str) -> Result<Survey, Failure> {
         let cluster_id = backup.state().cluster_id().unwrap_or_default().to_owned();
         BucketOwner { cluster_id, life: bucket::record(&backup).life }
     });
-    let key = |head: &BucketHead| Some((TopicId(head.topic_id[..].try_into().ok()?), head.partition));
-    let stale = bucket::heads(&backup).filter_map(|head| Some((key(&head)?, head))).collect();
-    let mut found = footers(bucket, &backup).await?;
+    let stale = BTreeMap::from_iter(bucket::heads(&backup).filter_map(|head| Some((key_of(&head)?, head))));
+    let mut found = footers(bucket, &backup, &stale).await?;
     let node_defaults = take_node_defaults(&mut found);
     let writers = found.iter_mut().map(|(key, footer)| (*key, transactions::take_writers(footer))).collect();
     let mut contents =
         Contents { url: url.to_owned(), backup_owner: backup_id.owner, node_defaults, ..Contents::default() };
     contents.last_markers = transactions::last_markers(&writers);
-    for (id, index) in roll_forward(stale, found, &mut contents) {
+    for (id, index) in roll_forward(stale.clone(), found, &mut contents) {
         contents.incomplete.insert((id, index));
         let name = backup.state().topic_name(id).unwrap_or_default();
-        warnings.push(format!("{name}:{index} had newer objects at the time of the backup, and they are missing"));
+        let end = stale[&(id, index)].end_offset;
+        warnings.push(format!(
+            "{name}:{index} had newer objects at the time of the backup, and they are missing; it ended at offset {end}"
+        ));
     }
-    Ok(Survey { owner, backup, backup_id, contents, writers, warnings })
+    Ok(Survey { owner, backup, backup_id, contents, writers, holes: Holes::default(), warnings })
+}
+
+fn key_of(head: &BucketHead) -> Option<PartitionKey> {
+    Some((TopicId(head.topic_id[..].try_into().ok()?), head.partition))
 }
 
 /// Takes the offsets of groups other than `kept` from ever older backups, until one precedes the end of every partition. Returns the
@@ -133,7 +152,11 @@ async fn newest_backup(
 }
 
 /// The newest footer of each partition, without its tables. Deleted topics are left out.
-async fn footers(bucket: &Bucket, backup: &Registries) -> Result<BTreeMap<PartitionKey, ObjectFooter>, Failure> {
+async fn footers(
+    bucket: &Bucket,
+    backup: &Registries,
+    stale: &BTreeMap<PartitionKey, BucketHead>,
+) -> Result<BTreeMap<PartitionKey, ObjectFooter>, Failure> {
     let deleted = bucket::deleted(backup);
     let names = bucket.folders(TOPICS).await.map_err(failed)?;
     let ids = names.iter().filter_map(|name| {
@@ -145,7 +168,8 @@ async fn footers(bucket: &Bucket, backup: &Registries) -> Result<BTreeMap<Partit
         Ok(Vec::from_iter(names.iter().filter_map(|name| Some((id, name.parse().ok().filter(|index| *index >= 0)?)))))
     });
     let keys: Vec<PartitionKey> = listings.buffer_unordered(REQUESTS_AT_ONCE).try_concat().await.map_err(failed)?;
-    let reads = stream::iter(keys).map(|key| async move { (key, footer(bucket, key).await) });
+    let reads = stream::iter(keys)
+        .map(|key| async move { (key, footer(bucket, key, stale.get(&key).and_then(|head| head.newest?.id)).await) });
     let mut reads = reads.buffer_unordered(REQUESTS_AT_ONCE);
     let (mut found, mut corrupt) = (BTreeMap::new(), Vec::new());
     while let Some((key, read)) = reads.next().await {
@@ -165,10 +189,18 @@ async fn footers(bucket: &Bucket, backup: &Registries) -> Result<BTreeMap<Partit
     )))
 }
 
-async fn footer(bucket: &Bucket, (id, index): PartitionKey) -> Result<Option<ObjectFooter>, BucketError> {
+async fn footer(
+    bucket: &Bucket,
+    (id, index): PartitionKey,
+    backed_up: Option<ObjectId>,
+) -> Result<Option<ObjectFooter>, BucketError> {
     let mut attempt = 1;
     let found = loop {
-        match discovery::newest(bucket, PartitionFolder::new(id, PartitionIndex(index))).await {
+        match Inventory::take(bucket, PartitionFolder::new(id, PartitionIndex(index)))
+            .await?
+            .restorable(backed_up)
+            .await
+        {
             // A cluster that still runs has replaced the object since the listing.
             Err(BucketError::Missing { .. }) if attempt < ATTEMPTS_MAX => attempt += 1,
             result => break result?,

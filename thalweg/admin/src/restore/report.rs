@@ -8,6 +8,7 @@ use thalweg_coordinator::shell::restore::bucket::{Merged, Position};
 use thalweg_proto::v1::BucketHead;
 
 use super::Survey;
+use super::holes::Lost;
 use super::transactions::{self, Decided, Torn};
 
 #[derive(Debug, PartialEq, Serialize)]
@@ -17,6 +18,8 @@ pub struct Report {
     pub backup_time_ms: Option<i64>,
     pub brokers: Vec<i32>,
     pub topics: Vec<Topic>,
+    /// Whether all records were read. Otherwise an object of the right size counts as intact.
+    pub records_verified: bool,
     /// Of the oldest backup that offsets are taken from.
     pub offsets_time_ms: Option<i64>,
     /// Whether the bucket has everything that was committed to tiered topics before that backup.
@@ -44,6 +47,8 @@ pub struct Partition {
     pub start_offset: i64,
     /// Records from here on are lost, and their offsets are used again.
     pub end_offset: i64,
+    /// The offsets of missing and corrupt objects. Consumers skip them.
+    pub missing: Vec<Range<i64>>,
     pub bytes: u64,
     /// The largest timestamp that was uploaded.
     pub newest_record_ms: Option<i64>,
@@ -79,12 +84,14 @@ impl Report {
     /// The transactions in `whole` are entirely in the bucket.
     pub fn new(survey: &Survey, merged: &Merged, whole: &Decided) -> Report {
         let (backup, state) = (&survey.backup, &merged.state);
+        let holes = &survey.holes.partitions;
+        let is_whole = !holes.keys().any(|key| merged.heads.contains_key(key));
         let topics = state.topics().map(|(name, topic)| Topic {
             name: name.to_owned(),
             newer_than_backup: merged.adopted.contains(&topic.id),
-            partitions: Vec::from_iter(
-                state.partitions_of(topic.id).map(|(index, _)| partition(index, merged.heads.get(&(topic.id, index)))),
-            ),
+            partitions: Vec::from_iter(state.partitions_of(topic.id).map(|(index, _)| {
+                partition(index, merged.heads.get(&(topic.id, index)), holes.get(&(topic.id, index)))
+            })),
         });
         let displaced = merged
             .displaced
@@ -95,13 +102,19 @@ impl Report {
             backup_time_ms: backup.time().map(|time| time.0),
             brokers: state.brokers().map(|(id, _)| id.0).collect(),
             topics: topics.collect(),
+            records_verified: survey.holes.are_records_verified,
             offsets_time_ms: merged.groups.backup_time_ms,
-            offsets_precede_loss: merged.groups.is_backup_safe,
+            offsets_precede_loss: merged.groups.is_backup_safe && is_whole,
             groups: merged
                 .groups
                 .positions
                 .iter()
-                .map(|(key, position)| GroupPartition::new(key.clone(), position))
+                .map(|(key, position)| {
+                    GroupPartition::new(
+                        key.clone(),
+                        &Position { is_safe: position.is_safe && is_whole, ..position.clone() },
+                    )
+                })
                 .collect(),
             torn_transactions: transactions::torn(merged, &survey.writers, whole, &transactions::decided(backup)),
             lowered_groups: merged.lowered_groups().into_iter().map(str::to_owned).collect(),
@@ -138,16 +151,24 @@ impl GroupPartition {
 
 impl Partition {
     pub fn has_records(&self) -> bool {
-        self.end_offset > self.start_offset
+        self.offset_count() > 0
+    }
+
+    /// Without the missing ones.
+    pub fn offset_count(&self) -> u64 {
+        let missing = self.missing.iter().map(|hole| hole.end.abs_diff(hole.start));
+        missing.fold(self.end_offset.abs_diff(self.start_offset), u64::saturating_sub)
     }
 }
 
-fn partition(partition: i32, head: Option<&BucketHead>) -> Partition {
+fn partition(partition: i32, head: Option<&BucketHead>, lost: Option<&Lost>) -> Partition {
+    let uploaded_bytes = head.map_or(0, |head| head.uploaded_bytes.saturating_sub(head.trimmed_bytes));
     Partition {
         partition,
         start_offset: head.map_or(0, |head| head.log_start_offset),
         end_offset: head.map_or(0, |head| head.end_offset),
-        bytes: head.map_or(0, |head| head.uploaded_bytes.saturating_sub(head.trimmed_bytes)),
+        missing: lost.map(|lost| lost.offsets.clone()).unwrap_or_default(),
+        bytes: lost.map_or(uploaded_bytes, |lost| lost.remaining_bytes),
         newest_record_ms: head
             .filter(|head| head.newest.is_some())
             .map(|head| head.max_timestamp)

@@ -30,7 +30,7 @@ pub struct TornPartition {
     pub partition: i32,
     /// The last one with a marker here; 0 for none. Later ones are lost in this partition.
     pub last_transaction: i32,
-    /// A transaction has records from here on and no marker. It is aborted, unless the backup has its commit.
+    /// A transaction has records from here on and no marker. It is aborted.
     pub unfinished_from_offset: Option<i64>,
 }
 

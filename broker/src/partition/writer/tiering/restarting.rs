@@ -24,6 +24,8 @@ pub(crate) struct Restart {
     /// `None` for a follower.
     pub leading: Option<(LeaderEpoch, Opening)>,
     pub is_read_only: bool,
+    /// The bucket has lost objects, so the log's files become stray data instead of being deleted.
+    pub keeps_files: bool,
 }
 
 /// Why a leader serves nothing. It lasts while the epoch and the head do, so a half-replaced log is never judged.
@@ -166,14 +168,14 @@ impl PartitionWriter {
         let is_read_only = tiering.metadata.is_read_only;
         if let Some(hold) = tiering.hold.as_ref().filter(|hold| hold.opening != Opening::AwaitHead) {
             let leading = Some((hold.epoch, hold.opening));
-            return Some(Restart { head: Arc::clone(&hold.head), leading, is_read_only });
+            return Some(Restart { head: Arc::clone(&hold.head), leading, is_read_only, keeps_files: false });
         }
         tiering.footer_request.asked_at?;
         if self.follower_restart() == FollowerRestart::No {
             self.end_footer_request(Offset::ZERO);
             return None;
         }
-        Some(Restart { head: Arc::clone(self.head()?), leading: None, is_read_only })
+        Some(Restart { head: Arc::clone(self.head()?), leading: None, is_read_only, keeps_files: false })
     }
 
     /// Goes on without the bucket if the replica may. Returns whether it has to try again instead.
@@ -222,7 +224,7 @@ impl PartitionWriter {
         if self.agrees_with_bucket() {
             self.raise_log_start(end);
         } else {
-            self.empty_leader(end, &footer.producers, footer, stray)?;
+            self.empty_leader(end, &footer.producers, footer, stray, restart.keeps_files)?;
         }
         self.open();
         Ok(())
@@ -248,7 +250,7 @@ impl PartitionWriter {
                 tail
             }
             known => {
-                self.empty_leader(start, &[], footer, stray)?;
+                self.empty_leader(start, &[], footer, stray, restart.keeps_files && known.is_none())?;
                 known.unwrap_or_default()
             }
         };
@@ -256,6 +258,19 @@ impl PartitionWriter {
             hold.tail = Some(tail.clone());
         }
         Ok(tail)
+    }
+
+    /// Serves the salvaged log instead of a backup that has lost more. Returns `false` if the log cannot stand in for the backup.
+    pub(crate) fn keep_salvaged(&mut self, restart: &Restart) -> Result<bool, StepError> {
+        self.check_step(restart)?;
+        let hold = self.tiering.as_ref().and_then(|tiering| tiering.hold.as_ref());
+        if hold.is_some_and(|hold| hold.tail.is_some()) || !self.agrees_with_bucket() {
+            return Ok(false);
+        }
+        self.log.forget_salvage().map_err(|error| self.step_failed(&error))?;
+        warn!(tp = %self.partition.tp(), "the backup has lost objects, so the salvaged log stays");
+        self.open();
+        Ok(true)
     }
 
     /// The batches that begin between two offsets. One that begins earlier and ends later only covers lost offsets.
@@ -310,6 +325,7 @@ impl PartitionWriter {
         let (next, end) = (self.log.log_end_offset(), self.check_step(restart)?);
         // The last object may end in a compaction gap, and lost offsets may follow it.
         if next < end {
+            let next = next.max(end.plus(-LOST_OFFSETS_MAX));
             let delta = i32::try_from(end.since(next) - 1).map_err(|error| StepError::Refused(error.to_string()))?;
             let epoch = LeaderEpoch(restart.head.last_epoch).max(self.last_epoch().unwrap_or(LeaderEpoch(0)));
             self.append_downloaded(restart, &batch::without_records(next, delta, epoch, Timestamp::NONE))?;
@@ -341,14 +357,18 @@ impl PartitionWriter {
         producers: &[u8],
         footer: &ObjectFooter,
         stray: &Path,
+        keeps_files: bool,
     ) -> Result<(), StepError> {
         let last = self.log.log_end_offset().plus(-1);
         let uploaded_epoch = footer.epochs.iter().rfind(|entry| entry.start_offset <= last.0).map(|entry| entry.epoch);
         let conflicts = self.tier_view().is_some_and(|tier| tier.agreement(self.log_facts()) == Agreement::Conflicts)
             || self.last_epoch().zip(uploaded_epoch).is_some_and(|(own, uploaded)| own.0 != uploaded);
-        self.replace_log(|writer| writer.log.restart_at(start, producers, conflicts.then_some(stray)))?;
-        if conflicts {
+        let is_kept = conflicts || (keeps_files && self.last_epoch().is_some());
+        self.replace_log(|writer| writer.log.restart_at(start, producers, is_kept.then_some(stray)))?;
+        if is_kept {
             warn!(tp = %self.partition.tp(), stray = %stray.display(), "the log had other records than the bucket; they are kept as stray data");
+        }
+        if conflicts {
             self.end_leader_check();
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Prints what a restore from the bucket does to groups and transactions.
+//! Prints what a restore from the bucket does to groups, transactions and the records of lost objects.
 
 use std::ops::Range;
 
@@ -30,6 +30,7 @@ pub fn print_tables(report: &Report, is_wide: bool) -> Result<(), Failure> {
 }
 
 pub fn explain(report: &Report) {
+    let has_holes = explain_holes(report);
     let count = |has: fn(&GroupPartition) -> bool| report.groups.iter().filter(|one| has(one)).count();
     if !report.groups.is_empty() {
         let time = moment(report.offsets_time_ms);
@@ -37,6 +38,7 @@ pub fn explain(report: &Report) {
             true => format!(
                 "Groups resume at their offsets of {time}, when the bucket had all that they had written to tiered topics."
             ),
+            false if has_holes => format!("Groups resume at their offsets of {time}."),
             false => {
                 format!("No backup is older than the end of every partition. Groups resume at their offsets of {time}.")
             }
@@ -59,6 +61,26 @@ pub fn explain(report: &Report) {
             report.torn_transactions.len()
         ));
     }
+}
+
+/// Returns whether there are any.
+fn explain_holes(report: &Report) -> bool {
+    let all = report.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (&topic.name, one)));
+    let damaged = Vec::from_iter(all.filter(|(_, one)| !one.missing.is_empty()));
+    for (topic, one) in &damaged {
+        let offsets = Vec::from_iter(one.missing.iter().map(span)).join(", ");
+        note(&format!("{topic}:{} LOSES offsets {offsets}: their objects are missing or corrupt.", one.partition));
+    }
+    if !damaged.is_empty() {
+        note(
+            "Consumers skip those offsets, and the transactions that may have records there. In a compacted topic, older values \
+             and deleted keys can return. If you have copies of the objects, put them back first.",
+        );
+    }
+    if !report.records_verified {
+        note("Objects of the right size count as intact; --verify reads all records.");
+    }
+    !damaged.is_empty()
 }
 
 fn print(headings: &[&str], rows: Vec<Vec<String>>, is_wide: bool) -> Result<(), Failure> {

@@ -63,6 +63,7 @@ impl Restore {
     /// `own` are this node's properties.
     async fn prepare(&self, bucket: &Bucket, url: &str, own: &Properties) -> Result<Prepared, Failure> {
         let mut survey = survey(bucket, url).await?;
+        survey.find_holes(bucket, self.verify).await?;
         survey.contents.node_defaults.retain(|key, _| !own.text(key).is_some_and(|(_, is_given)| is_given));
         let mut restoration = Restoration::new(&survey.backup, &survey.contents, self.broker_count.map(usize::from))?;
         if let Some(group) = self.keep_offsets.iter().find(|group| survey.backup.state().offsets_of(group).is_none()) {
@@ -127,7 +128,7 @@ fn by_topic(report: &Report) -> Table {
         table.row(vec![
             topic.name.clone(),
             topic.partitions.len().to_string(),
-            grouped(sum(|one| one.end_offset.abs_diff(one.start_offset))),
+            grouped(sum(Partition::offset_count)),
             bytes(sum(|one| one.bytes)),
             moment(oldest),
             remarks(topic),
@@ -160,7 +161,9 @@ fn remarks(topic: &Topic) -> String {
         count => Some(format!("no records in {count} of {} partitions", topic.partitions.len())),
     };
     let newer = topic.newer_than_backup.then(|| "newer than the backup".to_owned());
-    Vec::from_iter(empty.into_iter().chain(newer)).join("; ")
+    let holes =
+        topic.partitions.iter().any(|one| !one.missing.is_empty()).then(|| "OBJECTS ARE MISSING OR CORRUPT".to_owned());
+    Vec::from_iter(empty.into_iter().chain(holes).chain(newer)).join("; ")
 }
 
 pub(super) fn moment(ms: Option<i64>) -> String {

@@ -33,6 +33,9 @@ pub struct Restore {
     /// With --from: these groups write nothing to the cluster, so they resume at their newest offsets and repeat less
     #[arg(long, value_name = "GROUPS", conflicts_with = "file", value_delimiter = ',')]
     keep_offsets: Vec<String>,
+    /// With --from: read all records to find corrupt objects, also in a bucket of over 1 GiB
+    #[arg(long, conflicts_with = "file")]
+    verify: bool,
     /// With --from: the format of what is restored; wide has a row for each partition [default: table]
     #[arg(long, value_enum, ignore_case = true, conflicts_with = "file")]
     format: Option<Format>,
