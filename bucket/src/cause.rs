@@ -46,7 +46,9 @@ pub(crate) fn classify(request: &str, key: &str, cause: &object_store::Error, se
         (416, _) => short(),
         (_, "AuthorizationHeaderMalformed") => BucketError::Unusable(format!("{said}; {REGION}")),
         (_, "RequestTimeTooSkewed") => BucketError::Unusable(format!("{said}; correct this machine's clock")),
-        (401 | 403, _) => BucketError::Unusable(format!("{said}; check the credentials and their permissions")),
+        (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired") => {
+            BucketError::Unusable(format!("{said}; check the credentials and their permissions"))
+        }
         (408 | 409 | 429, _) | (_, "RequestTimeout") => BucketError::Unavailable(said),
         (..=499 | 501, _) => BucketError::Unusable(said),
         _ => BucketError::Unavailable(said),

@@ -3,32 +3,55 @@
 //! `object_store` asks the instance metadata service when it finds no other credentials. Each function here refuses
 //! that case unless the URL allows it.
 
+mod transport;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::prefix::PrefixStore;
-use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
+use object_store::{BackoffConfig, ClientOptions, CredentialProvider, ObjectStore, RetryConfig};
 use url::Url;
 
+use self::transport::Connector;
 use crate::environment::Environment;
 use crate::location::{Remote, Service, parse_endpoint};
 
+type Connection = (Arc<dyn ObjectStore>, Login);
+/// Gets the credentials that the store's next request will use. It sends a request only for a token that must be renewed.
+pub(crate) type Login = Box<dyn Fn() -> BoxFuture<'static, object_store::Result<()>> + Send + Sync>;
+
 /// Sends no request. The error may contain a secret.
-pub(crate) fn connect(remote: &Remote, environment: &Environment) -> Result<Arc<dyn ObjectStore>, String> {
+pub(crate) fn connect(remote: &Remote, environment: &Environment) -> Result<Connection, String> {
     // reqwest takes the process's provider. An error means that it is installed already.
     #[allow(deprecated, reason = "ring has no post-quantum key exchange, but it is the one provider of this build")]
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let store: Result<Box<dyn ObjectStore>, _> = match remote.service {
-        Service::S3 => s3(remote, environment)?.build().map(|store| Box::new(store) as _),
-        Service::Azure => azure(remote, environment)?.build().map(|store| Box::new(store) as _),
-        Service::Google => google(remote, environment)?.build().map(|store| Box::new(store) as _),
+    let built = match remote.service {
+        Service::S3 => s3(remote, environment)?.build().map(|s3| joined(remote, Arc::clone(s3.credentials()), s3)),
+        Service::Azure => {
+            azure(remote, environment)?.build().map(|az| joined(remote, Arc::clone(az.credentials()), az))
+        }
+        Service::Google => {
+            google(remote, environment)?.build().map(|gs| joined(remote, Arc::clone(gs.credentials()), gs))
+        }
     };
-    let store = store.map_err(|cause| crate::cause::chain(&cause))?;
-    Ok(Arc::new(PrefixStore::new(store, remote.prefix.clone())))
+    built.map_err(|cause| crate::cause::chain(&cause))
+}
+
+fn joined<C: Send + Sync + 'static>(
+    remote: &Remote,
+    credentials: Arc<dyn CredentialProvider<Credential = C>>,
+    store: impl ObjectStore,
+) -> Connection {
+    let login: Login = Box::new(move || {
+        let credentials = Arc::clone(&credentials);
+        Box::pin(async move { credentials.get_credential().await.map(drop) })
+    });
+    (Arc::new(PrefixStore::new(store, remote.prefix.clone())), login)
 }
 
 fn s3(remote: &Remote, environment: &Environment) -> Result<AmazonS3Builder, String> {
@@ -43,7 +66,7 @@ fn s3(remote: &Remote, environment: &Environment) -> Result<AmazonS3Builder, Str
         || settings.has(&[Key::ContainerCredentialsRelativeUri])
         || settings.has(&[Key::ContainerCredentialsFullUri, Key::ContainerAuthorizationTokenFile]);
     require(remote, has_credentials, "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")?;
-    let endpoint = endpoint(remote, settings.value(Key::S3Endpoint).or(settings.value(Key::Endpoint)))?;
+    let endpoint = endpoint(remote, environment)?;
     // Amazon's certificates do not cover a name with dots.
     let is_virtual_hosted = remote.is_virtual_hosted.unwrap_or(endpoint.is_none() && !remote.name.contains('.'));
     let builder = AmazonS3Builder::new().with_client_options(options(endpoint.as_ref(), has_key));
@@ -52,15 +75,15 @@ fn s3(remote: &Remote, environment: &Environment) -> Result<AmazonS3Builder, Str
         .fold(builder, |builder, (key, value)| builder.with_config(key, value))
         .with_bucket_name(&remote.name)
         .with_virtual_hosted_style_request(is_virtual_hosted)
+        .with_http_connector(Connector)
         .with_retry(RETRY);
     if let Some(region) = &remote.region {
         builder = builder.with_region(region);
     }
     if let Some(mut endpoint) = endpoint {
         if is_virtual_hosted {
-            let host = endpoint.domain().map(|domain| format!("{}.{domain}", remote.name));
-            let named = host.and_then(|host| endpoint.set_host(Some(&host)).ok());
-            named.ok_or("addressing=virtual needs an endpoint with a host name")?;
+            endpoint =
+                virtual_host(&endpoint, &remote.name).ok_or("addressing=virtual needs an endpoint with a host name")?;
         }
         builder = builder.with_config(Key::S3Endpoint, endpoint.as_str().trim_end_matches('/'));
     }
@@ -88,13 +111,14 @@ fn azure(remote: &Remote, environment: &Environment) -> Result<MicrosoftAzureBui
         || settings.has(&[Key::ClientId, Key::AuthorityId, Key::ClientSecret])
         || settings.has(&[Key::ClientId, Key::AuthorityId, Key::FederatedTokenFile]);
     require(remote, has_credentials, "AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN")?;
-    let endpoint = endpoint(remote, settings.value(Key::Endpoint))?;
+    let endpoint = endpoint(remote, environment)?;
     let builder = MicrosoftAzureBuilder::new().with_client_options(options(endpoint.as_ref(), has_key));
     let builder = settings
         .without(&[Key::SkipSignature, Key::CredentialType, Key::UseEmulator, Key::UseAzureCli])
         .fold(builder, |builder, (key, value)| builder.with_config(key, value))
         .with_account(account)
         .with_container_name(&remote.name)
+        .with_http_connector(Connector)
         .with_retry(RETRY);
     Ok(match endpoint {
         Some(endpoint) => builder.with_endpoint(endpoint.as_str().trim_end_matches('/').to_owned()),
@@ -111,18 +135,47 @@ fn google(remote: &Remote, environment: &Environment) -> Result<GoogleCloudStora
     }
     let sources = [Key::ApplicationCredentials, Key::ServiceAccount, Key::ServiceAccountKey, Key::BearerToken];
     require(remote, sources.into_iter().any(|key| settings.has(&[key])), "GOOGLE_APPLICATION_CREDENTIALS")?;
-    let endpoint = endpoint(remote, settings.value(Key::BaseUrl))?;
+    if ![Key::ServiceAccount, Key::ServiceAccountKey, Key::BearerToken].into_iter().any(|key| settings.has(&[key])) {
+        settings.value(Key::ApplicationCredentials).map_or(Ok(()), check_google_file)?;
+    }
+    let endpoint = endpoint(remote, environment)?;
     let options = options(endpoint.as_ref(), settings.has(&[Key::BearerToken]));
     let builder = GoogleCloudStorageBuilder::new().with_client_options(options);
     let builder = settings
         .without(&[Key::SkipSignature])
         .fold(builder, |builder, (key, value)| builder.with_config(key, value))
         .with_bucket_name(&remote.name)
+        .with_http_connector(Connector)
         .with_retry(RETRY);
     Ok(match endpoint {
         Some(endpoint) => builder.with_base_url(endpoint.as_str().trim_end_matches('/')),
         None => builder,
     })
+}
+
+/// `object_store` cannot exchange the tokens of another identity provider. It reports the file's other faults itself.
+fn check_google_file(path: &str) -> Result<(), String> {
+    let file = std::fs::read(path).ok().and_then(|bytes| serde_json::from_slice::<serde_json::Value>(&bytes).ok());
+    match file.unwrap_or_default()["type"].as_str() {
+        Some(kind @ ("external_account" | "external_account_authorized_user" | "impersonated_service_account")) => {
+            Err(format!(
+                "{path} has credentials of the type {kind}, which is not supported; use a service account's key, or \
+                 on Google Cloud no file and credentials=instance"
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether a server gets nothing that it could use elsewhere. S3's signature covers the host, and Azure's does not.
+pub(crate) fn only_signs(remote: &Remote, environment: &Environment) -> bool {
+    use AmazonS3ConfigKey as Key;
+    let settings = Settings(environment.settings::<Key>("AWS_").unwrap_or_default());
+    remote.service == Service::S3
+        && !remote.allows_instance_credentials
+        && settings.has(&[Key::AccessKeyId, Key::SecretAccessKey])
+        && !settings.has(&[Key::Token])
+        && environment.value("AWS_SSE_CUSTOMER_KEY_BASE64").is_none()
 }
 
 /// Of two values for one key, the later one counts.
@@ -152,11 +205,34 @@ fn require(remote: &Remote, has_credentials: bool, variables: &str) -> Result<()
     ))
 }
 
-fn endpoint(remote: &Remote, from_environment: Option<&str>) -> Result<Option<Url>, String> {
-    match (&remote.endpoint, from_environment) {
+fn endpoint(remote: &Remote, environment: &Environment) -> Result<Option<Url>, String> {
+    match (&remote.endpoint, endpoint_variable(remote.service, environment)) {
         (None, Some(text)) => parse_endpoint(text).map(Some).map_err(|why| format!("in the environment, {why}")),
         (endpoint, _) => Ok(endpoint.clone()),
     }
+}
+
+/// `None` also if it is not valid.
+pub(crate) fn endpoint_in_environment(service: Service, environment: &Environment) -> Option<Url> {
+    parse_endpoint(endpoint_variable(service, environment)?).ok()
+}
+
+fn endpoint_variable(service: Service, environment: &Environment) -> Option<&str> {
+    match service {
+        Service::S3 => {
+            let settings = Settings(environment.settings("AWS_").ok()?);
+            settings.value(AmazonS3ConfigKey::S3Endpoint).or(settings.value(AmazonS3ConfigKey::Endpoint))
+        }
+        Service::Azure => Settings(environment.settings("AZURE_").ok()?).value(AzureConfigKey::Endpoint),
+        Service::Google => Settings(environment.settings("GOOGLE_").ok()?).value(GoogleConfigKey::BaseUrl),
+    }
+}
+
+/// The endpoint with the bucket's name before its host name, if it has one.
+pub(crate) fn virtual_host(endpoint: &Url, bucket: &str) -> Option<Url> {
+    let mut named = endpoint.clone();
+    named.set_host(Some(&format!("{bucket}.{}", endpoint.domain()?))).ok()?;
+    Some(named)
 }
 
 /// `has_key`: no token service is needed.
@@ -176,6 +252,8 @@ const RETRY: RetryConfig = RetryConfig {
     max_retries: 3,
     retry_timeout: Duration::from_secs(10),
 };
+/// Google Cloud Storage and Cloudflare R2 allow one write a second to each key.
+pub(crate) const KEY_WRITE_INTERVAL: Duration = Duration::from_secs(1);
 const GCLOUD_LOGIN: &str = ".config/gcloud/application_default_credentials.json";
 
 #[cfg(test)]

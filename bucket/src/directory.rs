@@ -1,4 +1,4 @@
-//! The upkeep of a `file://` bucket that `object_store` leaves to its user.
+//! The listings and the upkeep of a `file://` bucket.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -8,11 +8,22 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use object_store::local::LocalFileSystem;
+use object_store::path::PathPart;
+
+use crate::Listed;
 
 pub(crate) struct Directory {
     root: PathBuf,
     /// A process that only reads must leave the directory as it is.
     was_changed: AtomicBool,
+}
+
+/// What lies directly in a folder, in any order.
+#[derive(Default)]
+pub(crate) struct Children {
+    pub objects: Vec<Listed>,
+    /// Whole keys.
+    pub folders: Vec<String>,
 }
 
 impl Directory {
@@ -41,6 +52,28 @@ impl Directory {
         found.map(drop).map_err(|cause| io::Error::new(cause.kind(), format!("{}: {cause}", self.root.display())))
     }
 
+    /// Leaves out the objects with keys up to `after`, and names that are no valid keys, at which `object_store` ends its listing.
+    pub fn children(
+        &self,
+        folder: String,
+        after: Option<String>,
+    ) -> impl Future<Output = io::Result<Children>> + use<> {
+        let path = self.root.join(&folder);
+        async move { tokio::task::spawn_blocking(move || children(&path, &folder, after.as_deref())).await? }
+    }
+
+    /// All objects below `folder` with keys above `after`, in order. `wait` is the time limit for each folder.
+    pub async fn list(&self, folder: String, after: Option<String>, wait: Duration) -> io::Result<Vec<Listed>> {
+        let (mut all, mut pending) = (Vec::new(), vec![folder]);
+        while let Some(folder) = pending.pop() {
+            let found = tokio::time::timeout(wait, self.children(folder, after.clone())).await??;
+            all.extend(found.objects);
+            pending.extend(found.folders);
+        }
+        all.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+        Ok(all)
+    }
+
     pub fn note_change(&self) {
         self.was_changed.store(true, Relaxed);
     }
@@ -52,6 +85,40 @@ impl Directory {
             // The next listing tries again.
             let _ = tokio::task::spawn_blocking(move || sweep(&root, &folder)).await;
         }
+    }
+}
+
+fn children(path: &Path, folder: &str, after: Option<&str>) -> io::Result<Children> {
+    let mut found = Children::default();
+    for entry in unless_absent(fs::read_dir(path))?.into_iter().flatten() {
+        let entry = entry?;
+        let name = entry.file_name();
+        let Some(name) = name.to_str().filter(|name| PathPart::parse(name).is_ok()) else { continue };
+        let key = if folder.is_empty() { name.to_owned() } else { format!("{folder}/{name}") };
+        let is_wanted = Some(key.as_str()) > after && !is_staging(name);
+        let Some(kind) = unless_absent(entry.file_type())?.filter(|kind| is_wanted || !kind.is_file()) else {
+            continue;
+        };
+        let Some(target) = unless_absent(fs::metadata(entry.path()))? else { continue };
+        if target.is_file() && is_wanted {
+            found.objects.push(Listed { key, bytes: target.len() });
+        } else if target.is_dir() && !(kind.is_symlink() && leads_back(&entry.path())?) {
+            found.folders.push(key);
+        }
+    }
+    Ok(found)
+}
+
+fn leads_back(link: &Path) -> io::Result<bool> {
+    let target = link.canonicalize()?;
+    Ok(link.ancestors().skip(1).any(|folder| folder.canonicalize().is_ok_and(|folder| folder.starts_with(&target))))
+}
+
+/// Deletions run beside a listing, and remove the folders that they empty.
+fn unless_absent<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
+        result => result.map(Some),
     }
 }
 

@@ -16,6 +16,11 @@ impl Environment {
         Environment(variables.into_iter().filter(|(name, value)| is_used(name) && !value.is_empty()).collect())
     }
 
+    /// The process's variables that are valid text.
+    pub fn of_process() -> impl Iterator<Item = (String, String)> {
+        std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
+    }
+
     pub fn value(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }

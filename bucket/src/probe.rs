@@ -1,12 +1,14 @@
 //! Checks that a cluster can use a bucket, before the cluster stores its URL.
 
-use std::time::Duration;
+mod copy;
+mod endpoints;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use thalweg_proto::v1::BucketOwner;
-use tokio::time::timeout;
 
+pub use self::copy::check_copy;
+pub use self::endpoints::{Endpoints, is_valid_url};
+use crate::connect::KEY_WRITE_INTERVAL;
 use crate::{Bucket, BucketError, owner};
 
 /// What the cluster will do with the bucket.
@@ -37,31 +39,6 @@ pub async fn probe(bucket: &Bucket, cluster: &BucketOwner, purpose: Purpose, non
     require(bucket.list(&folder, None).await.map_err(during("list"))?.is_empty(), "lists objects that were deleted")
 }
 
-/// Checks that `copy` has each of `keys` that `original` still serves. A lost original therefore blocks no change of the URL.
-///
-/// # Errors
-/// An object was not copied, or `copy` cannot be read.
-pub async fn check_copy(original: &Bucket, copy: &Bucket, keys: &[String]) -> Result<(), BucketError> {
-    let mut missing = Vec::new();
-    for batch in keys.chunks(READS_AT_ONCE) {
-        for read in join_all(batch.iter().map(|key| copy.get_range(key, 0..1))).await {
-            match read {
-                Ok(_) => {}
-                Err(BucketError::Missing { key } | BucketError::Corrupt { key, .. }) => missing.push(key),
-                Err(error) => return Err(during("read")(error)),
-            }
-        }
-    }
-    let reads = missing.iter().take(READS_AT_ONCE).map(|key| timeout(ORIGINAL_WAIT, original.get_range(key, 0..1)));
-    let reads = join_all(reads).await;
-    match missing.iter().zip(reads).find(|(_, read)| matches!(read, Ok(Ok(_)))) {
-        Some((key, _)) => Err(BucketError::Unusable(format!(
-            "the new location lacks the object {key}; pause the uploads, copy all objects and try again (docs/TIERING.md)"
-        ))),
-        None => Ok(()),
-    }
-}
-
 fn check_owner(found: Option<(u64, BucketOwner)>, cluster: &BucketOwner, purpose: Purpose) -> Result<(), BucketError> {
     let is_usable = match (found, purpose) {
         (Some((_, holder)), _) if holder.cluster_id != cluster.cluster_id => {
@@ -90,10 +67,13 @@ async fn check_requests(bucket: &Bucket, folder: &str, [first, second]: &[String
     bucket.put(first, vec![content.clone()]).await.map_err(during("write"))?;
     let range = bucket.get_range(first, 8..14).await.map_err(during("read"))?;
     require(range == content[8..14], "returns the wrong bytes for a range")?;
-    for attempt in [content.clone(), Bytes::from_static(b"a second write")] {
-        let stored = bucket.create(second, attempt).await.map_err(during("conditionally write"))?;
-        require(stored == content, "ignores conditional writes (If-None-Match), which fence a replaced cluster")?;
+    let created = bucket.create(second, content.clone()).await.map_err(during("conditionally write"))?;
+    if bucket.is_remote() {
+        tokio::time::sleep(KEY_WRITE_INTERVAL).await;
     }
+    let kept = bucket.create(second, "a second write".into()).await.map_err(during("conditionally write"))?;
+    let is_kept = created == content && kept == content;
+    require(is_kept, "ignores conditional writes (If-None-Match), which fence a replaced cluster")?;
     for (after, expected) in [(None, &[first, second][..]), (Some(first.as_str()), &[second])] {
         let listed = bucket.list(folder, after).await.map_err(during("list"))?;
         let is_complete = listed.iter().map(|object| &object.key).eq(expected.iter().copied());
@@ -115,8 +95,6 @@ fn during(verb: &'static str) -> impl Fn(BucketError) -> BucketError {
 }
 
 const PROBES: &str = "probe";
-const READS_AT_ONCE: usize = 64;
-const ORIGINAL_WAIT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {

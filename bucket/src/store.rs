@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{env, fmt, io};
+use std::{fmt, io};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -14,7 +14,7 @@ use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use crate::counters::{DELETE, GET, Kind, LIST, PUT};
-use crate::directory::Directory;
+use crate::directory::{Children, Directory};
 use crate::environment::Environment;
 use crate::location::Location;
 use crate::{BucketError, cause, connect, threads};
@@ -38,6 +38,7 @@ struct Client {
     url: String,
     store: Arc<dyn ObjectStore>,
     directory: Option<Directory>,
+    login: Option<connect::Login>,
     environment: Environment,
     /// `None`: requests run in the caller's task.
     threads: Option<Handle>,
@@ -48,6 +49,8 @@ struct Client {
 enum Failure {
     #[error(transparent)]
     Store(#[from] object_store::Error),
+    #[error(transparent)]
+    Login(object_store::Error),
     #[error(transparent)]
     Directory(#[from] io::Error),
     #[error("the store did not answer in time")]
@@ -61,8 +64,7 @@ enum Failure {
 impl Bucket {
     /// Takes credentials from the process's environment. Sends no request. The directory of a `file://` URL must exist.
     pub fn open(url: &str) -> Result<Bucket, BucketError> {
-        let variables = env::vars_os().map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        Bucket::open_with(url, variables.flatten())
+        Bucket::open_with(url, Environment::of_process())
     }
 
     /// As [`Bucket::open`], for a location that need not hold objects yet: a missing directory is created.
@@ -77,14 +79,18 @@ impl Bucket {
     pub fn open_with(url: &str, variables: impl IntoIterator<Item = (String, String)>) -> Result<Bucket, BucketError> {
         let environment = Environment::new(variables);
         let unusable = |why: String| BucketError::Unusable(format!("cannot open {url}: {}", environment.redact(&why)));
-        let (store, directory): (Arc<dyn ObjectStore>, _) = match Location::parse(url)? {
+        let (store, directory, login): (Arc<dyn ObjectStore>, _, _) = match Location::parse(url)? {
             Location::Directory(root) => {
                 let (directory, store) = Directory::open(&root).map_err(|cause| unusable(cause.to_string()))?;
-                (Arc::new(store), Some(directory))
+                (Arc::new(store), Some(directory), None)
             }
-            Location::Remote(remote) => (connect::connect(&remote, &environment).map_err(unusable)?, None),
+            Location::Remote(remote) => {
+                let (store, login) = connect::connect(&remote, &environment).map_err(unusable)?;
+                (store, None, Some(login))
+            }
         };
-        let client = Client { url: url.to_owned(), store, directory, environment, threads: Some(threads::start()?) };
+        let client =
+            Client { url: url.to_owned(), store, directory, login, environment, threads: Some(threads::start()?) };
         Ok(Bucket { client: Arc::new(client), timeout: TIMEOUT })
     }
 
@@ -92,7 +98,7 @@ impl Bucket {
         let store = Arc::new(object_store::memory::InMemory::new());
         let (url, environment) = ("memory".to_owned(), Environment::default());
         Bucket {
-            client: Arc::new(Client { url, store, directory: None, environment, threads: None }),
+            client: Arc::new(Client { url, store, directory: None, login: None, environment, threads: None }),
             timeout: TIMEOUT,
         }
     }
@@ -100,6 +106,10 @@ impl Bucket {
     /// Sets how long a request waits for an answer; 30 s by default. A transfer gets more time for its size.
     pub fn with_timeout(self, timeout: Duration) -> Bucket {
         Bucket { timeout, ..self }
+    }
+
+    pub(crate) fn is_remote(&self) -> bool {
+        self.client.login.is_some()
     }
 
     /// Stores the concatenation of `parts` in one request. It is durable on success.
@@ -144,6 +154,7 @@ impl Bucket {
             if let Some(directory) = &bucket.client.directory {
                 // A slow sweep must not fail the listing.
                 let _ = timeout(bucket.timeout, directory.sweep(prefix.as_ref())).await;
+                return Ok(directory.list(prefix.into(), after.map(String::from), bucket.timeout).await?);
             }
             let mut found = match &after {
                 Some(after) => bucket.client.store.list_with_offset(Some(&prefix), after),
@@ -163,8 +174,21 @@ impl Bucket {
         .await
     }
 
+    /// The keys that lie in no folder, in any order. A directory's folders are not read, as they may belong to other users.
+    pub async fn top_keys(&self) -> Result<Vec<String>, BucketError> {
+        let objects = match self.children("").await? {
+            Some(children) => children.objects,
+            None => self.list("", None).await?,
+        };
+        Ok(objects.into_iter().map(|object| object.key).filter(|key| !key.contains('/')).collect())
+    }
+
     /// The names of the folders directly in `folder`, in order. Some stores also name folders that have become empty.
     pub async fn folders(&self, folder: &str) -> Result<Vec<String>, BucketError> {
+        if let Some(Children { mut folders, .. }) = self.children(folder).await? {
+            folders.sort_unstable();
+            return Ok(folders.iter().filter_map(|key| key.rsplit('/').next()).map(str::to_owned).collect());
+        }
         let prefix = path(folder)?;
         self.request(&LIST, folder, |bucket| async move {
             // This call reads all pages.
@@ -172,6 +196,13 @@ impl Bucket {
             Ok(found.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
         })
         .await
+    }
+
+    /// `None` unless the bucket is a directory.
+    async fn children(&self, folder: &str) -> Result<Option<Children>, BucketError> {
+        let Some(directory) = &self.client.directory else { return Ok(None) };
+        let read = directory.children(path(folder)?.into(), None);
+        self.request(&LIST, folder, |bucket| async move { Ok(Some(timeout(bucket.timeout * 4, read).await??)) }).await
     }
 
     /// A missing object is no error. After an error, any of the objects may be gone.
@@ -268,6 +299,11 @@ impl Bucket {
             if let Some(directory) = &bucket.client.directory {
                 timeout(bucket.timeout, directory.check_present()).await??;
             }
+            // Within the request, a failure of a token service would look like one of the store.
+            if let Some(login) = &bucket.client.login {
+                let late = |_| Failure::Other("cannot get credentials: their service did not answer in time");
+                timeout(bucket.timeout.min(LOGIN_TIMEOUT), login()).await.map_err(late)?.map_err(Failure::Login)?;
+            }
             work.await
         };
         let result = match &self.client.threads {
@@ -279,6 +315,9 @@ impl Bucket {
             let request = format!("{} {key}", kind.name.to_uppercase());
             match failure {
                 Failure::Store(cause) => cause::classify(request.trim_end(), key, &cause, &self.client.environment),
+                Failure::Login(cause) => {
+                    cause::classify("cannot get credentials", key, &cause, &self.client.environment)
+                }
                 Failure::Corrupt(detail) => BucketError::Corrupt { key: key.to_owned(), detail },
                 Failure::Directory(_) | Failure::Late(_) | Failure::Other(_) => {
                     BucketError::Unavailable(format!("{}: {failure}", request.trim_end()))
@@ -301,6 +340,7 @@ fn path(key: &str) -> Result<Path, BucketError> {
 }
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// A slower transfer is given up.
 const BYTES_PER_SECOND_MIN: u64 = 256 << 10;
 const OBJECT_BYTES_MAX: u64 = 4 << 30;

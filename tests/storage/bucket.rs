@@ -1,11 +1,15 @@
 //! The bucket's client: one contract for every kind of store, and its behaviour when a store fails.
 
+use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
+use thalweg_bucket::probe::{Purpose, probe};
 use thalweg_bucket::{Bucket, BucketError};
+use thalweg_proto::v1::BucketOwner;
 use thalweg_tests::S3;
 use thalweg_tests::s3::{self, Faults};
 use tokio::task::JoinSet;
@@ -290,4 +294,73 @@ async fn only_a_writer_removes_the_files_of_killed_writers() {
     put(&bucket, "other", "x").await.unwrap();
     assert_eq!(keys(&bucket, "t", None).await, ["t/object"]);
     assert!(!dir.path().join("t/old").exists() && new.exists());
+}
+
+#[tokio::test]
+async fn a_store_that_allows_one_write_a_second_to_each_key_works() {
+    let s3 = S3::start();
+    s3.set_faults(Faults { limits_writes_per_key: true, ..Faults::default() });
+    let bucket = open(&s3);
+    probe(&bucket, &BucketOwner::default(), Purpose::Claim, 1).await.unwrap();
+    assert_eq!(s3.counts().puts, 3, "the check ran into the limit");
+    put(&bucket, "a", "first").await.unwrap();
+    assert_eq!(bucket.create("a", "second".into()).await.unwrap(), "first");
+    assert!(s3.counts().puts <= 6, "a retry ran into the limit");
+}
+
+/// Method: in the mock, the foreign keys fill more than a page.
+#[tokio::test]
+async fn listings_leave_out_the_keys_that_only_other_tools_can_write() {
+    let (s3, dir) = (S3::start(), tempfile::tempdir().unwrap());
+    (0..1_100).for_each(|number| s3.insert(&format!("t//{number}"), Bytes::new()));
+    for key in ["/a", "t/../a", "t/1/", "t/1/./a", "t/1/a\tb", "t/a\tb/c"] {
+        s3.insert(key, Bytes::new());
+    }
+    let folder = dir.path().join("t/1");
+    for name in [&b"a\nb"[..], b"\xff"].map(OsStr::from_bytes) {
+        fs::create_dir_all(folder.with_file_name(name)).unwrap();
+        fs::create_dir_all(&folder).unwrap();
+        fs::write(folder.join(name), "").unwrap();
+    }
+    symlink("..", folder.join("up")).unwrap();
+    symlink("absent", folder.join("broken")).unwrap();
+    for bucket in [open(&s3), Bucket::open_with(&format!("file://{}", dir.path().display()), []).unwrap()] {
+        for key in ["t/1/z", "top"] {
+            put(&bucket, key, "x").await.unwrap();
+        }
+        assert_eq!(keys(&bucket, "", None).await, ["t/1/z", "top"]);
+        assert_eq!(keys(&bucket, "t/1", Some("t/1/a")).await, ["t/1/z"]);
+        assert_eq!(bucket.folders("t").await.unwrap(), ["1"]);
+        assert_eq!(bucket.top_keys().await.unwrap(), ["top"]);
+    }
+}
+
+/// Method: a second mock plays a token service that refuses, is down or hangs.
+#[tokio::test]
+async fn a_failure_to_get_credentials_is_named_as_such() {
+    let (s3, service, token) = (S3::start(), S3::start(), tempfile::NamedTempFile::new().unwrap());
+    let variables = [
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI".to_owned(), service.endpoint()),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE".to_owned(), token.path().display().to_string()),
+    ];
+    let bucket = Bucket::open_with(&s3.url(), variables).unwrap();
+    assert_unusable(bucket.get("a").await, "cannot get credentials: HTTP 403");
+    for (faults, bucket) in [
+        (Faults { is_down: true, ..Faults::default() }, bucket.clone()),
+        (Faults { get_delay: Duration::from_secs(600), ..Faults::default() }, bucket.with_timeout(Duration::ZERO)),
+    ] {
+        service.set_faults(faults);
+        let read = bucket.get("a").await;
+        assert!(matches!(&read, Err(BucketError::Unavailable(why)) if why.contains("get credentials")), "{read:?}");
+    }
+    assert_eq!(s3.counts().gets, 0);
+}
+
+#[test]
+fn googles_federated_credentials_are_refused_with_the_way_out() {
+    let (s3, file) = (S3::start(), tempfile::NamedTempFile::new().unwrap());
+    fs::write(&file, r#"{"type": "external_account"}"#).unwrap();
+    let variables = [("GOOGLE_APPLICATION_CREDENTIALS".to_owned(), file.path().display().to_string())];
+    let opened = Bucket::open_with(&format!("gs://logs?endpoint={}", s3.endpoint()), variables);
+    assert_unusable(opened, "use a service account's key");
 }

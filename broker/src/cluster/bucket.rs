@@ -1,13 +1,12 @@
 //! This broker's access to the cluster's bucket.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use thalweg_bucket::layout::PartitionFolder;
-use thalweg_bucket::probe::{Purpose, check_copy, probe};
+use thalweg_bucket::probe::{Endpoints, Purpose, check_copy, probe};
 use thalweg_bucket::{Bucket, BucketError, owner};
 use thalweg_model::Timestamp;
 use thalweg_proto::v1::BucketOwner;
@@ -93,8 +92,15 @@ impl ClusterContext {
         let mut opened = self.bucket_access.opened.lock().expect("no code panics while it holds this lock");
         match &*opened {
             Some((known, bucket)) if known == url => Ok(bucket.clone()),
-            _ => Ok(opened.insert((url.to_owned(), Bucket::open(url)?)).1.clone()),
+            _ => {
+                self.endpoints().check(url, Some(url))?;
+                Ok(opened.insert((url.to_owned(), Bucket::open(url)?)).1.clone())
+            }
         }
+    }
+
+    fn endpoints(&self) -> Endpoints<'_> {
+        Endpoints::of_node(|key| self.config.properties.given(key))
     }
 
     /// Returns this cluster's owner number, if a request that began after this call shows no later claim.
@@ -139,6 +145,7 @@ impl ClusterContext {
     /// Checks that the cluster can make `url` its bucket. The image must be current.
     pub(crate) async fn probe_bucket(&self, url: &str) -> Result<(), BucketError> {
         let image = self.next_image().clone();
+        self.endpoints().check(url, image.bucket_url())?;
         let purpose = match image.bucket_url() {
             _ if image.bucket.is_read_only => Purpose::Read,
             Some(_) => Purpose::Continue(image.bucket.owner),
@@ -146,12 +153,14 @@ impl ClusterContext {
         };
         let open = if matches!(purpose, Purpose::Claim) { Bucket::open_new } else { Bucket::open };
         let (bucket, cluster) = (open(url)?, claimant(&image));
-        let (original, keys) = (self.bucket().ok(), last_uploaded(&image));
+        let heads =
+            image.heads.iter().map(|((topic, index), head)| (PartitionFolder::new(*topic, *index), Arc::clone(head)));
+        let (original, heads) = (self.bucket().ok(), Vec::from_iter(heads));
         // The task deletes its objects even if the caller stops waiting.
         let task = tokio::spawn(async move {
             probe(&bucket, &cluster, purpose, rand::random()).await?;
             let Some(original) = original else { return Ok(()) };
-            check_copy(&original, &bucket, &keys).await
+            check_copy(&original, &bucket, heads).await
         });
         match tokio::time::timeout(PROBE_TIMEOUT, task).await {
             Ok(Ok(result)) => result,
@@ -183,16 +192,6 @@ impl ClusterContext {
             }
         }
     }
-}
-
-/// The keys of the newest objects of the partitions that uploaded last, which an early copy of the bucket lacks.
-fn last_uploaded(image: &Image) -> Vec<String> {
-    let mut objects = Vec::from_iter(image.heads.iter().filter_map(|((topic, index), head)| {
-        let newest = head.newest?;
-        Some((newest.uploaded_at_ms, PartitionFolder::new(*topic, *index), newest.id?))
-    }));
-    objects.sort_unstable_by_key(|(uploaded_at_ms, ..)| Reverse(*uploaded_at_ms));
-    objects.into_iter().take(CHECKED_OBJECTS_MAX).map(|(_, folder, id)| folder.key(id)).collect()
 }
 
 fn no_bucket() -> BucketError {
@@ -230,7 +229,6 @@ impl<K: Clone + PartialEq, V: Clone> SharedRequest<K, V> {
 
 const OUTDATED: &str = "the bucket has newer metadata than this cluster, which runs on an older copy of its data \
                         directories; stop the copy, or run `thalweg coordinator recover` if the original is gone";
-const CHECKED_OBJECTS_MAX: usize = 1_000;
 /// Below the 30 s for which clients wait by default.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 

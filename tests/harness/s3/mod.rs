@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::io::BufReader;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{env, thread};
 
 use bytes::Bytes;
@@ -42,6 +42,8 @@ pub struct Faults {
     pub holds_puts: Option<&'static str>,
     /// The same for GETs, which then see the objects as they are at that time.
     pub holds_gets: Option<&'static str>,
+    /// A PUT gets 429 within a second of the last accepted one of its key, as at Google Cloud Storage and Cloudflare R2.
+    pub limits_writes_per_key: bool,
     pub ignores_conditions: bool,
     pub ignores_ranges: bool,
     pub ignores_start_after: bool,
@@ -82,6 +84,7 @@ struct State {
     faults: Faults,
     counts: Counts,
     gets_by_path: BTreeMap<String, u64>,
+    written_at: BTreeMap<String, Instant>,
     is_stopped: bool,
 }
 
@@ -198,12 +201,14 @@ impl Shared {
             let operation = api::operation(&request);
             thread::sleep(self.count(operation, &request));
             let mut state = self.hold(operation, &request);
-            let State { objects, faults, counts, is_stopped, .. } = &mut *state;
+            let State { objects, faults, counts, written_at, is_stopped, .. } = &mut *state;
             if faults.is_down || *is_stopped {
                 return None;
             }
+            let is_limited = faults.limits_writes_per_key && operation == Operation::Put;
             let response = match take_one(&mut faults.throttled_requests) {
                 true => api::error(503, "SlowDown"),
+                false if is_limited && !admit_write(written_at, &request.path) => api::error(429, "TooManyRequests"),
                 false => api::answer(objects, faults, &request),
             };
             if matches!(operation, Operation::Put | Operation::Delete) && take_one(&mut faults.lost_replies) {
@@ -271,6 +276,11 @@ pub fn real_server() -> (String, Vec<(String, String)>) {
 
 fn path_of(key: &str) -> String {
     format!("/{BUCKET}/{PREFIX}{key}")
+}
+
+fn admit_write(written_at: &mut BTreeMap<String, Instant>, path: &str) -> bool {
+    written_at.retain(|_, at| at.elapsed() < Duration::from_secs(1));
+    !written_at.contains_key(path) && written_at.insert(path.to_owned(), Instant::now()).is_none()
 }
 
 fn take_one(count: &mut u64) -> bool {

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 use thalweg_tests::restore::await_restorable;
-use thalweg_tests::{Cli, Node, until_value};
+use thalweg_tests::{Cli, Node, until, until_value};
+
+use super::fixture::objects_below;
 
 /// A node that tiers all topics, and whose bucket has the records a and b of the topic `t`.
 struct Site {
@@ -131,6 +133,31 @@ fn an_incomplete_copy_replaces_only_a_bucket_that_is_lost() {
     await_restorable(&site.cli, &site.url("empty"), &[("t", 0)]);
     site.cli.ok("topic alter t --set remote.storage.enable=true");
     await_restorable(&site.cli, &site.url("empty"), &[("t", 2)]);
+}
+
+/// Method: a trim during the pause makes the newest object one without records.
+#[test]
+fn a_copy_needs_the_newest_records_but_not_the_trims_after_them() {
+    let mut site = Site::start(&[]);
+    site.cli.ok("topic alter t --set remote.log.copy.disable=true");
+    copy(&site.path("bucket"), &site.path("early"));
+    let newest = |bucket: &str| objects_below(&site.path(bucket).join("topics")).pop().unwrap();
+    let with_records = newest("bucket");
+    site.cli.ok("topic trim t --to 1");
+    until("the trim's object", || newest("bucket") != with_records);
+
+    copy(&site.path("bucket"), &site.path("cut"));
+    fs::write(site.path("cut").join(with_records.strip_prefix(site.path("bucket")).unwrap()), "a part").unwrap();
+    refused(&site.cli, &site.set_url("cut"), with_records.file_name().unwrap().to_str().unwrap());
+
+    site.cli.ok(&site.set_url("early"));
+    site.cli.ok("topic alter t --set remote.log.copy.disable=false");
+    site.cli.ok_with("topic produce t", b"c\n");
+    await_restorable(&site.cli, &site.url("early"), &[("t", 3)]);
+    fs::rename(site.path("bucket"), site.path("old")).unwrap();
+    fs::rename(site.path("early"), site.path("bucket")).unwrap();
+    let (_node, cli) = site.restore();
+    assert_eq!(cli.ok("topic consume t -e").out, "b\nc\n");
 }
 
 #[test]

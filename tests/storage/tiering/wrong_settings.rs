@@ -1,7 +1,7 @@
 //! URLs, keys and stores that are refused when the bucket is set.
 
-use thalweg_tests::s3::{Faults, SECRET_KEY};
-use thalweg_tests::{Cli, Node, S3, until};
+use thalweg_tests::s3::{ACCESS_KEY, Counts, Faults, SECRET_KEY};
+use thalweg_tests::{Cli, Node, S3, until, variables};
 
 const HIDDEN: &str = "HIDDEN";
 
@@ -66,4 +66,41 @@ fn wrong_keys_and_the_bucket_of_another_cluster_are_refused() {
     let ran = tool.run(&format!("cluster restore --from {} --data-dir {} --yes", s3.url(), tool.home().display()));
     assert!(ran.code != 0 && ran.err.contains("check the credentials") && !ran.err.contains(HIDDEN), "{ran:?}");
     assert_eq!(s3.keys(""), before);
+}
+
+#[test]
+fn a_token_goes_only_to_a_server_that_the_nodes_operator_has_named() {
+    let (named, other, dir) = (S3::start(), S3::start(), tempfile::tempdir().unwrap());
+    let mut tokens = named.variables();
+    let names = ["GOOGLE_BEARER_TOKEN", "AWS_SESSION_TOKEN", "AZURE_STORAGE_TOKEN"];
+    tokens.extend(names.map(|name| (name.to_owned(), ACCESS_KEY.to_owned())));
+    variables::store(dir.path(), &tokens);
+    let start = |listed: &str| {
+        let node = Node::try_start_in(&dir.path().join("data"), &[&format!("remote.storage.endpoints={listed}")]);
+        node.map(|node| (Cli::at(node.addr()), node)).unwrap()
+    };
+    let assert_bound = |cli: &Cli| {
+        for place in ["gs://logs?", "s3://logs?", "az://logs?account=a&"] {
+            let url = format!("{place}endpoint={}", other.endpoint());
+            let ran = cli.run(&format!("cluster config set remote.storage.url {url} --dry-run"));
+            assert_eq!(other.counts(), Counts::default(), "{url}");
+            assert!(ran.code != 0 && ran.err.contains("remote.storage.endpoints"), "{ran:?}");
+        }
+    };
+    let (cli, mut node) = start(&named.endpoint());
+    assert_ne!(cli.run(&format!("cluster config set remote.storage.endpoints {}", other.endpoint())).code, 0);
+    assert_bound(&cli);
+    cli.ok(&format!("cluster config set remote.storage.url {}", named.url()));
+    node.stop();
+
+    // As after an upgrade: only the stored URL names the server.
+    let (cli, mut node) = start("");
+    assert_bound(&cli);
+    cli.ok("topic create t -c remote.storage.enable=true -c remote.upload.interval.ms=100");
+    cli.ok_with("topic produce t", b"a\n");
+    until("the upload", || !named.keys("topics/").is_empty());
+    node.stop();
+
+    let (cli, _node) = start(&other.endpoint());
+    cli.run_until("cluster health", |ran| ran.out.contains("may not send its credentials"));
 }

@@ -198,6 +198,7 @@ pub const PROPERTIES: &[Property] = &[
     number("remote.cache.bytes", Long, "1073741824", 1_048_576, Running, "disk space for records that consumers read from the bucket; more partitions than fit take turns"),
     number("remote.delete.delay.ms", Long, "3600000", 0, Running, "how long an object stays in the bucket after it is no longer needed, for reads in progress"),
     number("remote.object.bytes", Int, "33554432", 1_024, Running, "a partition uploads when this many bytes are waiting; at most 67108864 are used"),
+    other("remote.storage.endpoints", List, "", Broker, "the servers that may get this broker's credentials for the bucket, such as https://minio.example.com:9000"),
     other("remote.storage.url", Text, "", Cluster, "the bucket of tiered storage: an s3://, az://, gs:// or file:// URL without credentials"),
     number("replica.alter.log.dirs.io.max.bytes.per.second", Long, "9223372036854775807", 1, Running, "has no effect, because replicas do not move between log directories; Kafka's tools set it"),
     number("replica.fetch.backoff.ms", Int, "1000", 1, Broker, "the maximum delay before a follower fetches a partition again after an error"),

@@ -136,8 +136,8 @@ impl Pending<'_> {
 }
 
 async fn keys(bucket: &Bucket) -> Result<BTreeSet<String>, Failure> {
-    let listed = bucket.list("", None).await.map_err(|error| Failure::failed(error.to_string()))?;
-    Ok(listed.into_iter().map(|object| object.key).collect())
+    let listed = bucket.top_keys().await.map_err(|error| Failure::failed(error.to_string()))?;
+    Ok(listed.into_iter().collect())
 }
 
 const UPLOAD_BYTES_MAX: u64 = 2 << 30;

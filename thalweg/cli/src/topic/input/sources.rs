@@ -60,9 +60,8 @@ pub async fn find(paths: &[PathBuf], topics: &[String]) -> Result<Vec<Source>, F
     for path in paths {
         if let Some(url) = path.to_str().filter(|path| path.contains("://")) {
             let bucket = Bucket::open(url).map_err(|error| Failure::usage(error.to_string()))?;
-            let listed = bucket.list("", None).await.map_err(|error| Failure::failed(error.to_string()))?;
-            let keys = listed.into_iter().map(|object| object.key).filter(|key| !key.contains('/'));
-            let keys = select(keys, topics).map_err(|failure| failure.at("the bucket"))?;
+            let keys = bucket.top_keys().await.map_err(|error| Failure::failed(error.to_string()))?;
+            let keys = select(keys.into_iter(), topics).map_err(|failure| failure.at("the bucket"))?;
             sources.extend(keys.into_iter().map(|key| Source::Object(bucket.clone(), key)));
         } else if is_dash(path) {
             sources.push(Source::Stdin(file_argument::open(path).map_err(|error| unreadable(path, &error))?));
