@@ -30,6 +30,8 @@ pub(crate) struct ProcessLog {
 
 impl ProcessLog {
     fn new(filter: &str, reload: Reload) -> ProcessLog {
+        // A filter may also give a level by its number.
+        let level = |name: &str| level(name).or_else(|| LEVELS.get(name.parse::<usize>().ok()?).copied());
         let directive = |text: &str| match (text.rsplit_once('='), level(text)) {
             (Some((logger, name)), _) => Some((logger.to_owned(), level(name)?)),
             (None, Some(level)) => Some((ROOT.to_owned(), level)),
@@ -42,15 +44,21 @@ impl ProcessLog {
     /// Each logger with the level in force.
     pub fn levels(&self) -> Vec<(String, &'static str)> {
         let mut set = self.configured.clone();
-        set.extend(self.changed.lock().unwrap_or_else(PoisonError::into_inner).clone());
+        set.extend(self.keeping_audit(&self.changed.lock().unwrap_or_else(PoisonError::into_inner)));
         let loggers: BTreeSet<&str> =
             LOGGERS.into_iter().chain(MODULES).chain(set.keys().map(String::as_str)).collect();
-        let in_force = |logger: &str| {
-            // Of the prefixes of a name, the longest sorts last.
-            let nearest = set.iter().rev().find(|(prefix, _)| logger.starts_with(prefix.as_str()));
-            nearest.map(|(_, level)| level).or(set.get(ROOT)).copied().unwrap_or("OFF")
-        };
-        loggers.into_iter().map(|logger| (logger.replace("::", "."), in_force(logger))).collect()
+        loggers.into_iter().map(|logger| (logger.replace("::", "."), in_force(&set, logger))).collect()
+    }
+
+    /// Adds the configured level of the audit log, if it would inherit a quieter one from `changed`.
+    fn keeping_audit(&self, changed: &Levels) -> Levels {
+        let (mut all, mut changed) = (self.configured.clone(), changed.clone());
+        all.extend(changed.clone());
+        let configured = in_force(&self.configured, AUDIT);
+        if is_quieter(in_force(&all, AUDIT), configured) {
+            changed.entry(AUDIT.to_owned()).or_insert(configured);
+        }
+        changed
     }
 
     /// Makes all changes or none. A logger without a level returns to the configured one.
@@ -69,11 +77,15 @@ impl ProcessLog {
                 return Err(format!("at most {CHANGED_MAX} loggers can have a changed level; delete some"));
             }
         }
+        if next.get(AUDIT).is_some_and(|level| is_quieter(level, "INFO")) {
+            return Err("only log.level in the node's configuration can set the audit log below INFO".to_owned());
+        }
         if validate_only || next == *changed {
             return Ok(());
         }
         // A later directive replaces an earlier one of the same target.
-        let filter = next.iter().fold(self.filter.clone(), |filter, (logger, level)| match logger.as_str() {
+        let levels = self.keeping_audit(&next);
+        let filter = levels.iter().fold(self.filter.clone(), |filter, (logger, level)| match logger.as_str() {
             ROOT => format!("{filter},{level}"),
             _ => format!("{filter},{logger}={level}"),
         });
@@ -97,6 +109,17 @@ impl ProcessLog {
     }
 }
 
+fn in_force(levels: &Levels, logger: &str) -> &'static str {
+    // Of the prefixes of a name, the longest sorts last.
+    let nearest = levels.iter().rev().find(|(prefix, _)| logger.starts_with(prefix.as_str()));
+    nearest.map(|(_, level)| level).or(levels.get(ROOT)).copied().unwrap_or("OFF")
+}
+
+fn is_quieter(level: &str, other: &str) -> bool {
+    let position = |name| LEVELS.iter().position(|known| *known == name);
+    position(level) < position(other)
+}
+
 /// `tracing` has no level above ERROR.
 fn level(name: &str) -> Option<&'static str> {
     let name = if name.trim().eq_ignore_ascii_case("FATAL") { "ERROR" } else { name.trim() };
@@ -112,10 +135,11 @@ static INSTALLED: OnceLock<ProcessLog> = OnceLock::new();
 
 /// Holds the level of every logger that has none of its own.
 pub(crate) const ROOT: &str = "root";
+const AUDIT: &str = "audit";
 const LEVELS: [&str; 6] = ["OFF", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
 const LOGGERS: [&str; 10] = [
     ROOT,
-    "audit",
+    AUDIT,
     "object_store",
     "openraft",
     "quota",
@@ -163,14 +187,15 @@ mod tests {
         let log = ProcessLog::new("info,openraft=error", Box::new(reload));
         let shown = |logger: &str| log.levels().into_iter().find(|(name, _)| name == logger).unwrap().1;
         log.change(&[("thalweg", Some("DEBUG")), ("openraft", Some("warn")), (ROOT, Some("FATAL"))], false).unwrap();
-        assert_eq!(["thalweg_broker", "openraft", "audit"].map(shown), ["DEBUG", "WARN", "ERROR"]);
+        assert_eq!(["thalweg_broker", "openraft", "audit"].map(shown), ["DEBUG", "WARN", "INFO"]);
         for bad in [("kafka.server", Some("INFO")), ("audit::a,trace", Some("INFO")), ("audit", Some("LOUD"))] {
             assert!(log.change(&[("quota", Some("TRACE")), bad], false).is_err(), "{bad:?}");
         }
         log.change(&[("quota", Some("TRACE"))], true).unwrap();
         log.change(&[("thalweg", None), ("openraft", None), (ROOT, Some("WARN"))], false).unwrap();
         assert_eq!(["thalweg_broker", "openraft", "quota"].map(shown), ["WARN", "ERROR", "WARN"]);
-        let expected = ["info,openraft=error,openraft=WARN,ERROR,thalweg=DEBUG", "info,openraft=error,WARN"];
+        let expected =
+            ["info,openraft=error,audit=INFO,openraft=WARN,ERROR,thalweg=DEBUG", "info,openraft=error,audit=INFO,WARN"];
         assert_eq!(*loaded.lock().unwrap(), expected);
     }
 }

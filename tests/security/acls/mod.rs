@@ -21,6 +21,7 @@ macro_rules! request {
 }
 
 mod consumers;
+mod outbound;
 mod server;
 mod streams;
 mod table;
@@ -125,9 +126,9 @@ fn no_default_allows_a_follower_or_an_order_on_a_secured_listener() {
     for (setting, code) in [("authorizer.enable=false", 54), ("allow.everyone.if.no.acl.found=true", 42)] {
         let server = Server::start(&[setting]);
         let alice = &mut server.alice();
-        let denied = ["CreateTopics", "FollowerFetch", "Inspect order", "AlterSuperUser"]
+        let denied = ["CreateTopics", "FollowerFetch", "Inspect order", "AlterSuperUser", "AlterBucket"]
             .map(|name| Probe::new(alice).is_denied(name));
-        assert_eq!(denied, [false, true, true, true]);
+        assert_eq!(denied, [false, true, true, true, true]);
         assert_eq!(alice.call(1, &DescribeAclsRequest::default()).error_code, code);
         assert_eq!(alice.call(1, &request!(CreateAclsRequest { creations: [{}] })).results[0].error_code, code);
         assert_eq!(alice.call(1, &request!(DeleteAclsRequest { filters: [{}] })).filter_results[0].error_code, code);

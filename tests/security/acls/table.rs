@@ -57,6 +57,11 @@ fn every_request_needs_exactly_its_documented_permissions() {
     for (name, needs, alternative) in &rows {
         for mut granted in std::iter::once(needs.clone()).chain(alternative.map(|need| vec![need])) {
             granted.extend((*name == "AutoCreateTopic").then_some((Operation::Describe, ResourceType::Topic, "new")));
+            granted.extend((*name == "AlterBucket").then_some((
+                Operation::AlterConfigs,
+                ResourceType::Cluster,
+                CLUSTER_NAME,
+            )));
             server.grant(&granted);
             assert!(!Probe::new(&mut alice).is_denied(name), "{name} with {granted:?}");
             if name.contains("Topic") {
@@ -259,6 +264,9 @@ impl Probe<'_> {
             "DeleteAcls" => call!(3, DeleteAclsRequest { filters: [{}] }),
             "AlterUserScramCredentials" => call!(0, AlterUserScramCredentialsRequest { deletions: [{ name: "alice", mechanism: (2) }] }),
             "AlterSuperUser" => call!(0, AlterUserScramCredentialsRequest { deletions: [{ name: "root" }] }),
+            "AlterBucket" => call!(1, IncrementalAlterConfigsRequest {
+                resources: [{ resource_type: (4), configs: [{ name: "remote.storage.url", value: "none" }] }], validate_only: (true)
+            }),
             "AlterReplicaLogDirs" => call!(2, AlterReplicaLogDirsRequest { dirs: [{ topics: [{ name: "t", partitions: [(0)] }] }] }),
             "AlterPartitionReassignments" => call!(0, AlterPartitionReassignmentsRequest {}),
             "ElectLeaders" => call!(2, ElectLeadersRequest {}),

@@ -20,13 +20,12 @@ use thalweg_wire::messages::describe_configs::{DescribeConfigsResource, Describe
 use thalweg_wire::messages::describe_user_scram_credentials::DescribeUserScramCredentialsResult;
 use thalweg_wire::messages::elect_leaders::{PartitionResult, ReplicaElectionResult};
 use thalweg_wire::messages::{
-    AlterConfigsRequest, AlterConfigsResponse, AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, CreateAclsRequest, CreateAclsResponse,
-    CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteAclsRequest,
-    DeleteAclsResponse, DeleteTopicsRequest, DeleteTopicsResponse, DescribeClusterRequest, DescribeClusterResponse,
-    DescribeConfigsRequest, DescribeConfigsResponse, DescribeUserScramCredentialsRequest,
-    DescribeUserScramCredentialsResponse, ElectLeadersRequest, ElectLeadersResponse, IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse, alter_configs, incremental_alter_configs,
+    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, AlterUserScramCredentialsRequest,
+    AlterUserScramCredentialsResponse, CreateAclsRequest, CreateAclsResponse, CreatePartitionsRequest,
+    CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteAclsRequest, DeleteAclsResponse,
+    DeleteTopicsRequest, DeleteTopicsResponse, DescribeClusterRequest, DescribeClusterResponse, DescribeConfigsRequest,
+    DescribeConfigsResponse, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+    ElectLeadersRequest, ElectLeadersResponse,
 };
 
 use super::Access;
@@ -156,49 +155,6 @@ impl Guarded for DescribeConfigsRequest {
 
     fn complete(_: &Access<'_>, response: &mut Self::Response, denied: Self::Response) {
         response.results.extend(denied.results);
-    }
-}
-
-impl Guarded for AlterConfigsRequest {
-    fn admit(&mut self, access: &Access<'_>) -> Admission<Self::Response> {
-        let refuse = |resource: &alter_configs::AlterConfigsResource| {
-            let (resource_type, name) = config_resource(resource.resource_type, &resource.resource_name);
-            let error_code = access.denial(resource_type, name)?.code();
-            Some(alter_configs::AlterConfigsResourceResponse {
-                error_code,
-                error_message: access.message(resource_type),
-                resource_type: resource.resource_type,
-                resource_name: resource.resource_name.clone(),
-            })
-        };
-        each(&mut self.resources, refuse, |responses| AlterConfigsResponse { responses, ..Default::default() })
-    }
-
-    fn complete(_: &Access<'_>, response: &mut Self::Response, denied: Self::Response) {
-        response.responses.extend(denied.responses);
-    }
-}
-
-impl Guarded for IncrementalAlterConfigsRequest {
-    fn admit(&mut self, access: &Access<'_>) -> Admission<Self::Response> {
-        let refuse = |resource: &incremental_alter_configs::AlterConfigsResource| {
-            let (resource_type, name) = config_resource(resource.resource_type, &resource.resource_name);
-            let error_code = access.denial(resource_type, name)?.code();
-            Some(incremental_alter_configs::AlterConfigsResourceResponse {
-                error_code,
-                error_message: access.message(resource_type),
-                resource_type: resource.resource_type,
-                resource_name: resource.resource_name.clone(),
-            })
-        };
-        each(&mut self.resources, refuse, |responses| IncrementalAlterConfigsResponse {
-            responses,
-            ..Default::default()
-        })
-    }
-
-    fn complete(_: &Access<'_>, response: &mut Self::Response, denied: Self::Response) {
-        response.responses.extend(denied.responses);
     }
 }
 

@@ -1,4 +1,4 @@
-//! The audit log of denials and administrative changes. It never holds credentials or configuration values.
+//! The audit log of denials and administrative changes. It holds no credential, and no configuration value but the bucket's URL.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -111,16 +111,6 @@ audited! {
             partitions(&topic.name, trims)
         }),
         |response| response.topics.iter().flat_map(|topic| &topic.partitions).map(|result| result.error_code);
-    AlterConfigsRequest:
-        |request, _| request.resources.iter().filter(|_| !request.validate_only).map(|one| {
-            config_change(one.resource_type, &one.resource_name, one.configs.iter().map(|config| &config.name))
-        }),
-        |response| response.responses.iter().map(|result| result.error_code);
-    IncrementalAlterConfigsRequest:
-        |request, _| request.resources.iter().filter(|_| !request.validate_only).map(|one| {
-            config_change(one.resource_type, &one.resource_name, one.configs.iter().map(|config| &config.name))
-        }),
-        |response| response.responses.iter().map(|result| result.error_code);
     DeleteGroupsRequest:
         |request, _| request.groups_names.iter().cloned(),
         |response| response.results.iter().map(|result| result.error_code);
@@ -238,11 +228,6 @@ fn acl_filter(filter: AclFilter) -> String {
     let AclFilter { resource_type, name, pattern, principal, host, operation, permission } = filter;
     let (who, resource) = (part(principal), format!("{}:{pattern}:{}", part(resource_type), part(name)));
     format!("{} {who} from {} to {} {resource}", part(permission), part(host), part(operation))
-}
-
-fn config_change<'a>(kind: i8, name: &str, keys: impl Iterator<Item = &'a String>) -> String {
-    let (resource_type, _) = super::admin::config_resource(kind, name);
-    format!("{resource_type} {name}: {}", joined(keys, ", "))
 }
 
 const TEXT_CHARS_MAX: usize = 1_200;

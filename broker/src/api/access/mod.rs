@@ -5,6 +5,7 @@
 
 mod admin;
 pub mod audit;
+mod configs;
 mod consumers;
 mod data;
 mod groups;

@@ -7,7 +7,8 @@ use thalweg_model::acl::ResourceType::{self, Cluster, Group, Topic, Transactiona
 use thalweg_wire::{ApiKey, ExtendedApiKey};
 
 use self::Action::{
-    AlterSuperUser, Api, AutoCreateTopic, ExtendedApi, FollowerFetch, Http, IdempotentProducer, Inspect, Schemas,
+    AlterBucket, AlterSuperUser, Api, AutoCreateTopic, ExtendedApi, FollowerFetch, Http, IdempotentProducer, Inspect,
+    Schemas,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +20,8 @@ pub enum Action {
     FollowerFetch,
     /// AlterUserScramCredentials for a user in `super.users`.
     AlterSuperUser,
+    /// A change of `remote.storage.url`. Whoever names the bucket can read all tiered records and the password hashes.
+    AlterBucket,
     /// InitProducerId without a transactional id. The permission on any one topic is enough.
     IdempotentProducer,
     Inspect(&'static str),
@@ -150,6 +153,7 @@ pub static TABLE: &[Row] = &[
     row(Inspect("links"), &[(Cluster, Describe)]),
     row(Inspect("diagnostics"), &[(Cluster, DescribeConfigs)]),
     row(AlterSuperUser, &[(Cluster, Alter)]).explicit(),
+    row(AlterBucket, &[(Cluster, Alter)]).explicit(),
     row(Inspect("order"), &[(Cluster, Alter)]).explicit(),
     row(Inspect("elect"), &[(Cluster, Alter)]).explicit(),
     row(Inspect("rebuild"), &[(Cluster, Alter)]).explicit(),
