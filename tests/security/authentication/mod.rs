@@ -3,6 +3,7 @@
 mod certificates;
 mod configuration;
 mod fixture;
+mod image;
 mod oauth;
 mod quotas;
 mod sasl;

@@ -20,22 +20,22 @@ use crate::authentication::sasl::{authenticate, handshake, is_served, log_in};
 use crate::secured::fixture::curl;
 
 /// One RSA key, which tests publish under various ids.
-struct Issuer(Files);
+pub struct Issuer(Files);
 
 impl Issuer {
-    fn new() -> Issuer {
+    pub fn new() -> Issuer {
         let files = Files::new();
         assert!(files.try_openssl("genrsa -out issuer.key 2048").status.success());
         Issuer(files)
     }
 
     /// The modulus keeps its sign byte.
-    fn jwks(&self, id: &str) -> String {
+    pub fn jwks(&self, id: &str) -> String {
         let der = self.0.try_openssl("rsa -in issuer.key -RSAPublicKey_out -outform DER").stdout;
         json!({"keys": [{"kty": "RSA", "kid": id, "n": encode(&der[8..265]), "e": "AQAB"}]}).to_string()
     }
 
-    fn token(&self, algorithm: &str, id: &str, user: &str, seconds: i64) -> String {
+    pub fn token(&self, algorithm: &str, id: &str, user: &str, seconds: i64) -> String {
         let claims = json!({"iss": "issuer", "aud": "kafka", "sub": user, "exp": now_ms() / 1_000 + seconds});
         let message = [json!({"alg": algorithm, "kid": id}), claims].map(|part| encode(part.to_string())).join(".");
         fs::write(self.0.path("message"), &message).unwrap();
@@ -54,14 +54,14 @@ impl Issuer {
 
 /// An HTTP server. It responds with status 503 while it has no body, and stalls while the body is locked.
 #[derive(Default)]
-struct Mock {
-    url: String,
+pub struct Mock {
+    pub url: String,
     body: Mutex<Option<String>>,
     requests: Mutex<Vec<String>>,
 }
 
 impl Mock {
-    fn start() -> Arc<Mock> {
+    pub fn start() -> Arc<Mock> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mock = Arc::new(Mock { url: format!("http://{}/", listener.local_addr().unwrap()), ..Mock::default() });
         let served = Arc::clone(&mock);
@@ -80,11 +80,11 @@ impl Mock {
         mock
     }
 
-    fn serve(&self, body: Option<String>) {
+    pub fn serve(&self, body: Option<String>) {
         *self.body.lock().unwrap() = body;
     }
 
-    fn request_count(&self) -> usize {
+    pub fn request_count(&self) -> usize {
         self.requests.lock().unwrap().len()
     }
 }
@@ -113,7 +113,7 @@ fn present(conn: &mut Conn, token: &str) -> SaslAuthenticateResponse {
     log_in(conn, SaslMechanism::OAuthBearer, "", token).0
 }
 
-fn is_admitted(address: &str, token: &str) -> bool {
+pub fn is_admitted(address: &str, token: &str) -> bool {
     present(&mut Conn::open(address), token).error_code == 0
 }
 
