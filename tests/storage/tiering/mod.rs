@@ -8,6 +8,7 @@ mod lost_disks;
 mod mistakes;
 mod monitoring;
 mod partial_restores;
+mod procedures;
 mod reads;
 mod registries;
 mod replicas;
