@@ -126,6 +126,11 @@ impl Cluster {
         until_value(&format!("all coordinators apply {index}"), indexes, |all| all.iter().all(|one| *one >= index));
     }
 
+    /// For `--coordinators`.
+    pub fn coordinator_addrs(&self) -> String {
+        Vec::from_iter(self.coordinators.iter().map(|process| process.addr.as_str())).join(",")
+    }
+
     /// As clients are given it.
     pub fn addrs(&self) -> String {
         self.brokers.iter().map(|broker| broker.addr.as_str()).collect::<Vec<_>>().join(",")

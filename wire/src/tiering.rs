@@ -1,11 +1,16 @@
 //! The Inspect documents on tiered storage. Fields are only ever added, and each has a default.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// The subject is a topic. Returns a [`PartitionTier`] for each of its tiered partitions that the broker leads.
 pub const KIND_TIERS: i8 = 50;
 /// Returns [`BucketHealth`].
 pub const KIND_BUCKET: i8 = 51;
+/// Returns [`TieredSpace`].
+#[doc(hidden)]
+pub const KIND_SPACE: i8 = 52;
 
 /// Where the records of one partition lie, as its leader knows.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -82,6 +87,12 @@ pub struct BucketHealth {
     pub backup_age_ms: Option<i64>,
     /// At most one for each cause.
     pub problems: Vec<BucketProblem>,
+    /// Why the broker's last check could not read the bucket.
+    #[doc(hidden)]
+    pub access_error: Option<String>,
+    /// Other brokers can read the bucket, so this one is not ready and leaves the lead to them.
+    #[doc(hidden)]
+    pub is_excluded: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -115,6 +126,30 @@ pub enum ProblemCause {
     #[default]
     #[serde(other)]
     Other,
+}
+
+/// What the bucket saves on one broker's disks, and in moves.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct TieredSpace {
+    /// The broker can evict, and its new replicas start at the uploaded end.
+    pub uses_bucket: bool,
+    /// By log directory: the bytes that the broker frees when it needs the space.
+    pub uploaded_bytes: BTreeMap<String, u64>,
+    /// Without those that a move copies whole.
+    pub replicas: Vec<TieredReplica>,
+}
+
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct TieredReplica {
+    pub topic: String,
+    pub partition: i32,
+    /// Above the uploaded end.
+    pub tail_bytes: u64,
 }
 
 #[cfg(test)]

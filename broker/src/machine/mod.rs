@@ -25,6 +25,7 @@
 pub mod addresses;
 pub(crate) mod authorizer;
 pub(crate) mod bucket_maintenance;
+pub(crate) mod bucket_reach;
 pub mod catch_up;
 pub(crate) mod chunk_admission;
 pub(crate) mod client_strain;
@@ -54,6 +55,7 @@ pub(crate) mod repair;
 pub mod replica;
 pub mod share_partition;
 pub(crate) mod share_sessions;
+pub(crate) mod space;
 pub mod suspects;
 #[doc(hidden)]
 pub mod tiered_replica;

@@ -125,6 +125,8 @@ pub struct Uploader {
     has_served_move: bool,
     /// Records below it have passed `remote.copy.lag.*`.
     lag_end: Offset,
+    /// A replica needs the space of the records below it.
+    wanted_end: Offset,
     /// The commit number and the log start in the newest footer, as far as they are known.
     footer: Option<(u64, Offset)>,
     /// The head of this commit number needs a new footer: uncommitted objects may outrank it, or its own is lost.
@@ -228,6 +230,11 @@ impl Uploader {
         self.lag_end = end;
     }
 
+    /// A replica needs the space of the records below `end`, so they wait neither for the interval nor for a [`CopyLag`].
+    pub fn space_wanted(&mut self, end: Offset) {
+        self.wanted_end = self.wanted_end.max(end);
+    }
+
     /// How long the oldest record above the uploaded end has waited. The time for which `remote.copy.lag.*` holds it back does not
     /// count.
     pub fn waited(&self, at: &Situation) -> Option<Duration> {
@@ -290,11 +297,11 @@ impl Uploader {
         let (log, end) = (at.log, Offset(head.end_offset));
         let stable = if mutant!("upload-unstable") { log.high_watermark } else { log.last_stable_offset };
         let (until, is_due) = match CopyLag::of(at.tier, at.topic) {
-            Some(_) => (stable.min(self.lag_end), true),
+            Some(_) => (stable.min(self.lag_end.max(self.wanted_end)), true),
             None => {
                 let is_late = self.waited(at).is_some_and(|waited| waited >= upload_interval(at));
-                let is_move_waiting = at.is_adding && !self.has_served_move;
-                (stable, log.stable_bytes >= at.object_bytes || is_late || is_move_waiting || is_footer_due)
+                let is_awaited = (at.is_adding && !self.has_served_move) || self.wanted_end > end;
+                (stable, log.stable_bytes >= at.object_bytes || is_late || is_awaited || is_footer_due)
             }
         };
         let append = (is_due && until > end).then_some(Step::Append(until));

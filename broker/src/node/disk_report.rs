@@ -1,6 +1,9 @@
 //! Reports the fullest volume and the largest replicas to the coordinator, while `rebalance.auto` is on.
+//!
+//! Uploaded bytes count as free, and a replica counts with the bytes that a move would copy.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +15,7 @@ use tracing::debug;
 use crate::api::services::Services;
 use crate::cluster::rpc::in_time;
 use crate::machine::image::ConfigScope;
+use crate::tier::space;
 
 /// Runs until it is dropped.
 pub(super) async fn run(services: Arc<Services>) {
@@ -40,9 +44,17 @@ fn is_on(services: &Services) -> bool {
 }
 
 fn measure(services: &Services) -> v1::DiskReport {
+    let space = space::measure(services);
+    let tails =
+        BTreeMap::from_iter(space.replicas.iter().map(|one| ((one.topic.clone(), one.partition), one.tail_bytes)));
     let volumes = services.config.log_dirs.iter().filter_map(|path| {
         let dirs = services.dirs()?;
-        Some((path, dirs.total_bytes(path).filter(|total| *total > 0)?, dirs.free_bytes(path)?))
+        let uploaded_bytes = space.uploaded_bytes.get(&path.display().to_string()).copied().unwrap_or(0);
+        Some((
+            path,
+            dirs.total_bytes(path).filter(|total| *total > 0)?,
+            dirs.free_bytes(path)?.saturating_add(uploaded_bytes),
+        ))
     });
     let volumes: Vec<_> = volumes.collect();
     let fullest = volumes.iter().min_by_key(|(_, total, free)| u128::from(*free) * 1_000 / u128::from(*total));
@@ -50,7 +62,10 @@ fn measure(services: &Services) -> v1::DiskReport {
     let size = |partition: &Arc<crate::partition::partitions::Partition>| v1::ReplicaSize {
         topic_id: Bytes::copy_from_slice(&partition.topic_id.0),
         partition: partition.index.0,
-        bytes: partition.view().size_bytes(),
+        bytes: tails
+            .get(&(partition.topic.to_string(), partition.index.0))
+            .copied()
+            .unwrap_or_else(|| partition.view().size_bytes()),
         is_on_volume: fullest.is_some_and(|(path, ..)| **path == partition.dir),
     };
     let mut replicas: Vec<v1::ReplicaSize> = services.partitions.all().iter().map(size).collect();

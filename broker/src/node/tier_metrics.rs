@@ -38,6 +38,7 @@ fn register_node(registry: &mut Registry, survey: &TierSurvey) {
             "1 if another cluster has claimed the bucket",
             problem(ProblemCause::Fenced).is_some().into(),
         ),
+        ("bucket_excluded", "1 while this broker cannot read the bucket and others can", health.is_excluded.into()),
         (
             "bucket_upkeep_failing",
             "1 while the claim, metadata backups or the removal of deleted topics fail",

@@ -19,7 +19,13 @@ use tracing::{error, warn};
 
 /// Whatever is left when it is dropped goes with the next start.
 #[derive(Debug)]
-pub struct FileDeleter(Sender<Deletion>);
+pub struct FileDeleter(Sender<Request>);
+
+enum Request {
+    Remove(Deletion),
+    /// Ends the delay of the segment files below this directory.
+    Hurry(PathBuf),
+}
 
 /// When a file or directory goes.
 type Deletion = (Instant, PathBuf);
@@ -40,11 +46,15 @@ impl FileDeleter {
     /// A file, or a directory with all that is in it. To be given twice does no harm.
     pub fn remove(&self, path: PathBuf, after: Duration) {
         // Fails only without a thread, which was said.
-        let _ = self.0.send((Instant::now() + after, path));
+        let _ = self.0.send(Request::Remove((Instant::now() + after, path)));
+    }
+
+    pub(super) fn hurry(&self, dir: PathBuf) {
+        let _ = self.0.send(Request::Hurry(dir));
     }
 }
 
-fn run(disk: &dyn Disk, deletions: &Receiver<Deletion>) {
+fn run(disk: &dyn Disk, deletions: &Receiver<Request>) {
     let mut waiting: BTreeSet<Deletion> = BTreeSet::new();
     let mut rested = Instant::now();
     loop {
@@ -53,7 +63,8 @@ fn run(disk: &dyn Disk, deletions: &Receiver<Deletion>) {
             Some((at, _)) => deletions.recv_timeout((*at).max(rested).saturating_duration_since(Instant::now())),
         };
         match told {
-            Ok(one) => {
+            Ok(Request::Hurry(dir)) => waiting = hurried(waiting, &dir, Instant::now()),
+            Ok(Request::Remove(one)) => {
                 waiting.insert(one);
             }
             Err(RecvTimeoutError::Disconnected) => return,
@@ -64,6 +75,11 @@ fn run(disk: &dyn Disk, deletions: &Receiver<Deletion>) {
             }
         }
     }
+}
+
+fn hurried(waiting: BTreeSet<Deletion>, dir: &Path, now: Instant) -> BTreeSet<Deletion> {
+    let is_hurried = |path: &Path| path.starts_with(dir) && path.extension().is_some_and(|suffix| suffix == "deleted");
+    waiting.into_iter().map(|(at, path)| (if is_hurried(&path) { at.min(now) } else { at }, path)).collect()
 }
 
 /// Takes one step on the path that is due first.

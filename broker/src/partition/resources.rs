@@ -1,9 +1,12 @@
-//! Watches free space and file descriptors, for heartbeats and health checks (REPLICATION G8).
+//! Watches free space and file descriptors, for heartbeats and health checks (REPLICATION G8). It also keeps what tiered storage
+//! has found out about the volumes and the bucket.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use thalweg_bucket::BucketError;
 use thalweg_model::{PartitionIndex, TopicName, TopicPartition};
 use thalweg_proto::v1;
 use thalweg_storage::OpenError;
@@ -13,16 +16,25 @@ use tracing::{info, warn};
 
 use super::log_dirs::LogDirs;
 use super::manager::ReplicaManager;
+use crate::machine::bucket_reach::{BucketReach, Standing};
+use crate::machine::space::Volume;
 
 /// What this broker lacks at present.
 #[derive(Debug, Default)]
-pub(crate) struct Resources(Mutex<State>);
+pub(crate) struct Resources {
+    state: Mutex<State>,
+    reach: Mutex<BucketReach>,
+}
 
 #[derive(Debug, Default)]
 struct State {
     shortage: Option<String>,
     /// Replicas whose logs could not be created or opened because of a shortage.
     deferred: BTreeSet<(TopicName, PartitionIndex)>,
+    /// By log directory. Empty unless the cluster may write to a bucket.
+    volumes: BTreeMap<PathBuf, Volume>,
+    /// Why the last check could not read the bucket.
+    bucket_error: Option<BucketError>,
 }
 
 impl Resources {
@@ -46,10 +58,36 @@ impl Resources {
         state.deferred.iter().cloned().collect()
     }
 
+    pub fn volumes(&self) -> BTreeMap<PathBuf, Volume> {
+        self.state().volumes.clone()
+    }
+
+    pub fn set_volumes(&self, volumes: BTreeMap<PathBuf, Volume>) {
+        self.state().volumes = volumes;
+    }
+
+    /// The log directories that evict all they can.
+    pub fn nearly_full(&self) -> BTreeSet<PathBuf> {
+        self.volumes().into_iter().filter(|(_, volume)| volume.is_nearly_full()).map(|(path, _)| path).collect()
+    }
+
+    pub fn reach(&self) -> MutexGuard<'_, BucketReach> {
+        self.reach.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn bucket_error(&self) -> Option<BucketError> {
+        self.state().bucket_error.clone()
+    }
+
+    pub fn set_bucket_error(&self, error: Option<BucketError>) {
+        self.state().bucket_error = error;
+    }
+
     pub fn report(&self) -> v1::BrokerResources {
         let budget = Budget::current();
+        let is_excluded = self.reach().standing() == Standing::Excluded;
         v1::BrokerResources {
-            has_shortage: self.state().shortage.is_some(),
+            has_shortage: is_excluded || self.state().shortage.is_some(),
             has_expired_certificate: false,
             open_files_limit: budget.limit(),
             replica_count_max: budget.replica_count_max(),
@@ -57,7 +95,22 @@ impl Resources {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl ReplicaManager {
+    /// Why the bucket keeps this broker from being ready. It leaves out the error, because anybody may ask for readiness.
+    #[doc(hidden)]
+    pub fn bucket_obstacle(&self) -> Option<&'static str> {
+        self.image().bucket_url()?;
+        match self.resources.reach().standing() {
+            Standing::Unchecked => Some("checking its access to the bucket"),
+            Standing::Admitted => None,
+            Standing::Excluded => {
+                Some("cannot read the bucket, while other brokers can; `thalweg cluster health` names the cause")
+            }
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use super::manager::ReplicaManager;
 use super::partitions::Partition;
 use super::tier_state::{Activity, TierStatus};
 use crate::cluster::bucket::{BucketStatus, Duty};
+use crate::machine::bucket_reach::Standing;
 use crate::machine::image::Image;
 
 /// All tiered replicas of one broker at one moment.
@@ -44,6 +45,12 @@ impl TierSurvey {
         }
         let status = manager.bucket_status().clone();
         health.backup_age_ms = status.backed_up_at.map(|at| now.ms_since(at).max(0));
+        health.is_excluded = manager.resources.reach().standing() == Standing::Excluded;
+        // An owner object that is lost for all brokers is a problem of the upkeep, which has the remedy.
+        let is_damage =
+            |error: &BucketError| matches!(error, BucketError::Missing { .. } | BucketError::Corrupt { .. });
+        let error = manager.resources.bucket_error().filter(|error| health.is_excluded || !is_damage(error));
+        health.access_error = error.map(|error| error.to_string());
         problems.add_duties(&status);
         health.problems = problems.0.into_values().collect();
         survey

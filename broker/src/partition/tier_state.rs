@@ -25,13 +25,15 @@ pub(crate) struct Tier {
     pub status: Arc<Mutex<TierStatus>>,
 }
 
-/// For health and metrics.
+/// What the uploader shares with other tasks, health and metrics.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TierStatus {
     /// The leader's committed bytes above the head's end.
     pub pending_bytes: u64,
     /// When the oldest of them arrived.
     pub pending_since: Option<Timestamp>,
+    /// A replica needs the space of the records below it. The uploader takes it.
+    pub wanted_end: Offset,
     /// The last error of each activity that is failing.
     pub problems: BTreeMap<Activity, String>,
 }

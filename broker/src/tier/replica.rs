@@ -1,14 +1,20 @@
-//! The tasks that every replica needs, whatever its role: evicting uploaded segments, and restarting logs from the bucket.
+//! The tasks that every replica needs, whatever its role: keeping space free, restarting logs from the bucket, and checking access to it.
 
 mod eviction;
 mod restarts;
 
 use std::sync::Arc;
 
+use super::{reach, space};
 use crate::partition::log_dirs::LogDirs;
 use crate::partition::manager::ReplicaManager;
 
 /// Runs until it is dropped.
 pub(crate) async fn run(manager: Arc<ReplicaManager>, dirs: Arc<LogDirs>) {
-    tokio::join!(eviction::run(&manager, &dirs), restarts::run(&manager, &dirs));
+    tokio::join!(
+        eviction::run(&manager, &dirs),
+        restarts::run(&manager, &dirs),
+        space::run(&manager, &dirs),
+        reach::run(&manager)
+    );
 }

@@ -11,7 +11,7 @@ use thalweg_wire::health::{
     QuorumReport,
 };
 use thalweg_wire::messages::InspectRequest;
-use thalweg_wire::tiering::{BucketHealth, KIND_BUCKET, KIND_TIERS, PartitionTier};
+use thalweg_wire::tiering::{BucketHealth, KIND_BUCKET, KIND_SPACE, KIND_TIERS, PartitionTier, TieredSpace};
 
 use super::Admin;
 use super::inspect::read;
@@ -71,6 +71,15 @@ impl Admin {
     /// The broker does not respond.
     pub async fn bucket_health(&self, node: NodeId) -> Result<Option<BucketHealth>> {
         self.health_report(node, KIND_BUCKET, Duration::ZERO).await
+    }
+
+    /// What the bucket saves on the broker's disks. Empty for a broker of an earlier version.
+    ///
+    /// # Errors
+    /// The broker does not respond.
+    #[doc(hidden)]
+    pub async fn tiered_space(&self, node: NodeId) -> Result<TieredSpace> {
+        Ok(self.health_report(node, KIND_SPACE, Duration::ZERO).await?.unwrap_or_default())
     }
 
     /// Where the records of `topic` lie, for each partition that the broker leads. Empty if the topic is not tiered.

@@ -14,6 +14,7 @@ use thalweg_proto::v1::{DiskReport, PlanRecord, StartAutomaticPlan};
 
 use self::moves::Planning;
 use crate::registry::plans::{Progress, is_automatic_on, progress};
+use crate::registry::resources::has_shortage;
 use crate::registry::state::State;
 
 #[derive(Debug, PartialEq)]
@@ -96,8 +97,10 @@ impl Automatic {
         if self.presence.keys().filter(is_down).count() >= settled.len() {
             return None;
         }
-        let open: BTreeSet<NodeId> =
-            settled.into_iter().filter(|id| state.takes_replicas(*id) && disks.contains_key(id)).collect();
+        let open: BTreeSet<NodeId> = settled
+            .into_iter()
+            .filter(|id| state.takes_replicas(*id) && !has_shortage(state, *id) && disks.contains_key(id))
+            .collect();
         let planning = Planning { state, settings, disks, open: &open };
         let is_rested = is_past(self.busy_at, settings.delay_ms);
         let full = if is_rested { planning.full_brokers() } else { Vec::new() };

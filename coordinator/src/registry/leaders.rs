@@ -85,9 +85,12 @@ pub(super) fn decide(
         {
             Err(error(ErrorCode::ElectionNotNeeded, "the preferred replica leads already"))
         }
-        Election::Preferred if partition.replicas.first().is_some_and(|id| resources::has_shortage(state, *id)) => Err(
-            error(ErrorCode::PreferredLeaderNotAvailable, "the preferred replica is out of space or file descriptors"),
-        ),
+        Election::Preferred if partition.replicas.first().is_some_and(|id| resources::has_shortage(state, *id)) => {
+            Err(error(
+                ErrorCode::PreferredLeaderNotAvailable,
+                "the preferred replica is out of space or file descriptors, or cannot read the bucket",
+            ))
+        }
         Election::Preferred => partition.prefer(rules).ok_or_else(|| {
             error(ErrorCode::PreferredLeaderNotAvailable, "the preferred replica is not in sync, or may not lead now")
         }),

@@ -60,7 +60,8 @@ pub(crate) fn has_effect(state: &State, context: &Context, command: &ReportResou
     state.feature_level(features::VERSION) >= LEVEL && !report(state, context, command).1.is_empty()
 }
 
-pub(super) fn has_shortage(state: &State, id: NodeId) -> bool {
+/// Of space or file descriptors, or of the access to the bucket that other brokers have.
+pub(crate) fn has_shortage(state: &State, id: NodeId) -> bool {
     reported(state, id).is_some_and(|resources| resources.has_shortage)
 }
 

@@ -12,6 +12,7 @@ use crate::config::LogConfig;
 use crate::error::{AppendError, LogError};
 use crate::retention::{self, DeleteReason, KeepReason, SegmentAge, Verdict};
 use crate::segment::Segment;
+use crate::view::extent::extent_of;
 
 /// A segment that retention removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -185,10 +186,4 @@ impl PartitionLog {
         }
         Ok(retention::decide(&ages, now, high_watermark, self.log_start_offset(), limits))
     }
-}
-
-fn extent_of(segment: &Segment) -> SegmentAge {
-    let end = segment.end();
-    let (base_offset, next_offset) = (segment.base_offset, end.next_offset);
-    SegmentAge { base_offset, next_offset, size_bytes: u64::from(end.size), newest: None }
 }

@@ -28,6 +28,15 @@ impl PartitionLog {
         Ok(due)
     }
 
+    /// Closes the active segment, so that it can be evicted.
+    ///
+    /// # Errors
+    /// [`AppendError::LogDirOffline`], [`AppendError::DiskFull`].
+    #[doc(hidden)]
+    pub fn roll_unless_empty(&mut self, now: Timestamp) -> Result<(), AppendError> {
+        if self.active.size > 0 { self.roll(now) } else { Ok(()) }
+    }
+
     pub(super) fn must_roll(&self, header: &BatchHeader, now: Timestamp, origin: Origin) -> bool {
         self.active.is_full_for(header.size_bytes(), header.last_offset(), &self.config)
             || self.active.is_due(now, &self.config)

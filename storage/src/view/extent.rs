@@ -6,9 +6,16 @@ use thalweg_model::Offset;
 
 use super::{ReadView, starting_at};
 use crate::error::ReadError;
+use crate::retention::SegmentAge;
 use crate::segment::{Segment, SegmentEnd};
 
 impl ReadView {
+    /// The offsets and sizes of all segments, oldest first and without their times. Reads no file.
+    #[doc(hidden)]
+    pub fn segment_extents(&self) -> Vec<SegmentAge> {
+        self.segments.load().iter().map(|segment| extent_of(segment)).collect()
+    }
+
     /// The bytes from the batch that holds `from` up to the batch that holds `to`. Reads at most two indexes.
     ///
     /// # Errors
@@ -24,6 +31,12 @@ impl ReadView {
             Ok(bytes)
         })
     }
+}
+
+pub(crate) fn extent_of(segment: &Segment) -> SegmentAge {
+    let end = segment.end();
+    let (base_offset, next_offset) = (segment.base_offset, end.next_offset);
+    SegmentAge { base_offset, next_offset, size_bytes: u64::from(end.size), newest: None }
 }
 
 fn position(segment: &Segment, end: SegmentEnd, offset: Offset) -> io::Result<u64> {

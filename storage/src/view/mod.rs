@@ -1,7 +1,7 @@
 //! Reads a log without locks while its writer appends.
 
 pub(crate) mod empty_batches;
-mod extent;
+pub(crate) mod extent;
 pub(crate) mod scrub;
 
 use std::cmp::Reverse;

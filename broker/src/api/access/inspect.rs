@@ -13,11 +13,14 @@ use thalweg_wire::{ApiKey, group_rebalance, health, history, link, tiering};
 use super::Access;
 use super::guard::{Admission, Guarded, whole};
 use super::table::{Action, Row};
+use crate::share::peers::KIND_OF_LEADER;
+use crate::tier::reach::KIND_READS_BUCKET;
+use crate::tier::space::KIND_WANTED_UPLOADS;
 
 impl Guarded for InspectRequest {
     fn admit(&mut self, access: &Access<'_>) -> Admission<InspectResponse> {
         let refuse = |error_code, error_message| InspectResponse { error_code, error_message, ..Default::default() };
-        if matches!(self.kind, crate::share::peers::KIND_OF_LEADER | link::KIND_LOGIN_OFFER) {
+        if matches!(self.kind, KIND_OF_LEADER | KIND_READS_BUCKET | KIND_WANTED_UPLOADS | link::KIND_LOGIN_OFFER) {
             return whole(access.follower_denial(), |code| refuse(code, None));
         }
         let Some((question, resource_type, name)) = classify(self) else {
@@ -79,7 +82,7 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, ResourceType, Str
             on_cluster("health")
         }
         (None, health::KIND_DIAGNOSTICS) => on_cluster("diagnostics"),
-        (None, tiering::KIND_BUCKET) => on_cluster("health"),
+        (None, tiering::KIND_BUCKET | tiering::KIND_SPACE) => on_cluster("health"),
         (None, tiering::KIND_TIERS) => ("tiers", ResourceType::Topic, subject.clone()),
         (None, link::KIND_LINKS) => on_cluster("links"),
         (None, link::KIND_LINK_ORDER) => on_cluster("link-order"),

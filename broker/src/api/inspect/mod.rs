@@ -13,6 +13,7 @@ mod local_retention;
 mod node;
 mod placement;
 mod replicas;
+mod tiering;
 
 use serde_json::json;
 use thalweg_model::{ErrorCode, Timestamp};
@@ -28,7 +29,7 @@ use thalweg_wire::inspect::{
 };
 use thalweg_wire::link::{KIND_LINK_ORDER, KIND_LINKS, KIND_LOGIN_OFFER, KIND_TOPIC_LINK};
 use thalweg_wire::messages::{InspectRequest, InspectResponse};
-use thalweg_wire::tiering::{KIND_BUCKET, KIND_TIERS};
+use thalweg_wire::tiering::{KIND_BUCKET, KIND_SPACE, KIND_TIERS};
 
 use self::local_retention::LocalRetention;
 use crate::api::access::Access;
@@ -41,6 +42,8 @@ use crate::partition::partitions::Partition;
 use crate::partition::tier_report::{self, TierSurvey};
 use crate::partition::writer::PartitionWriter;
 use crate::share::peers::KIND_OF_LEADER;
+use crate::tier::reach::{self, KIND_READS_BUCKET};
+use crate::tier::space::KIND_WANTED_UPLOADS;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRequest) -> InspectResponse {
     let answer = match InspectKind::from_code(request.kind) {
@@ -93,6 +96,9 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
         },
         None if request.kind == KIND_BUCKET => Ok(json!(TierSurvey::of(services).health)),
         None if request.kind == KIND_TIERS => Ok(json!(tier_report::of_topic(services, &request.subject))),
+        None if request.kind == KIND_SPACE => tiering::measure(services).await,
+        None if request.kind == KIND_WANTED_UPLOADS => tiering::want_uploads(services, &request.subject),
+        None if request.kind == KIND_READS_BUCKET => Ok(json!(Box::pin(reach::reads_steadily(services)).await)),
         None if request.kind == KIND_LINKS => {
             Ok(json!(link::report::of_links(&services.links, &request.subject).await))
         }

@@ -133,6 +133,20 @@ impl Leader {
 const APPEND: Option<Step> = Some(Step::Append(Offset(40)));
 
 #[test]
+fn wanted_space_starts_one_upload_unless_uploads_are_paused() {
+    let mut leader = Leader::new();
+    leader.grow(38, 800);
+    leader.uploader.space_wanted(Offset(30));
+    assert_eq!(leader.next(0), None);
+    leader.uploader.space_wanted(Offset(35));
+    assert_eq!(leader.next(0), Some(Step::Append(Offset(38))));
+    leader.tier.copy_lag_ms = 1_000_000;
+    assert_eq!(leader.next(0), Some(Step::Append(Offset(35))));
+    leader.tier.is_copy_disabled = true;
+    assert_eq!(leader.next(0), None);
+}
+
+#[test]
 fn a_new_owner_outranks_the_adopted_objects_at_once_and_deletes_nothing_before() {
     for log_start_offset in [0, 30] {
         let mut leader = Leader::new();

@@ -111,6 +111,11 @@ impl LogDirs {
     pub fn remove_retired(&self, retired: Vec<PathBuf>, after: Duration) {
         retired.into_iter().for_each(|path| self.deleter.remove(path, after));
     }
+
+    /// Ends that wait for all deleted segments in a log directory.
+    pub(crate) fn remove_retired_now(&self, dir: PathBuf) {
+        self.deleter.hurry(dir);
+    }
 }
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -152,6 +152,7 @@ impl Leadership {
             delete_delay: settings.delete_delay,
         };
         self.delete_delay = settings.delete_delay;
+        self.uploader.space_wanted(std::mem::take(&mut tier.status().wanted_end));
         self.uploader.observe(&at);
         if self.step.running.is_none()
             && let Some(step) = self.uploader.next(&at)

@@ -89,9 +89,11 @@ fn lagging(id: NodeId, lag: &MetadataLag) -> Check {
 pub async fn examine(admin: &Admin, id: NodeId, commands: &Commands) -> Examination {
     let mut found = Examination::default();
     let requests = async {
+        let mut dirs = admin.log_dirs(id).await?;
+        count_uploaded_as_free(admin, id, &mut dirs).await?;
         Ok::<_, ClientError>((
             admin.metadata_lag(id).await?,
-            admin.log_dirs(id).await?,
+            dirs,
             admin.broker_health(id).await?,
             replicas::checks(admin, id, commands).await?,
         ))
@@ -140,6 +142,24 @@ pub async fn examine(admin: &Admin, id: NodeId, commands: &Commands) -> Examinat
     found
 }
 
+/// Only if a directory looks nearly full, because the broker reads indexes for it. A broker that refuses writes all the same reports
+/// a shortage.
+async fn count_uploaded_as_free(admin: &Admin, id: NodeId, dirs: &mut [LogDir]) -> Result<(), ClientError> {
+    let is_low = |(total, usable)| free_percent(usable, total) < FREE_PERCENT_MIN;
+    if dirs.iter().filter_map(|dir| dir.total_bytes.zip(dir.usable_bytes)).any(is_low) {
+        let space = admin.tiered_space(id).await?;
+        for dir in dirs {
+            let uploaded = space.uploaded_bytes.get(&dir.path).copied().unwrap_or(0);
+            dir.usable_bytes = dir.usable_bytes.map(|usable| usable.saturating_add(uploaded));
+        }
+    }
+    Ok(())
+}
+
+fn free_percent(usable_bytes: u64, total_bytes: u64) -> u64 {
+    usable_bytes.saturating_mul(100) / total_bytes.max(1)
+}
+
 fn disk(id: NodeId, dir: &LogDir, reserve_bytes: u64, commands: &Commands) -> Check {
     let check = |state: &str| Check::new("the log directory has room", format!("broker {id} {}: {state}", dir.path));
     let subject = format!("log directory {} of broker {id}", dir.path);
@@ -149,7 +169,7 @@ fn disk(id: NodeId, dir: &LogDir, reserve_bytes: u64, commands: &Commands) -> Ch
         return check(&error.to_string()).failing(format!("{subject} is offline"), remedy);
     }
     let Some((total, usable)) = dir.total_bytes.zip(dir.usable_bytes) else { return check("online") };
-    let percent = usable.saturating_mul(100) / total.max(1);
+    let percent = free_percent(usable, total);
     let check = check(&format!("{percent} % free"));
     let free = bytes(usable);
     let problem = if usable < reserve_bytes {

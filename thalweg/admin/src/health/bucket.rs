@@ -25,8 +25,18 @@ fn judge(reports: &[(NodeId, BucketHealth)], commands: &Commands) -> Examination
     let mut found = Examination::default();
     let any = |holds: fn(&BucketHealth) -> bool| reports.iter().any(|(_, report)| holds(report));
     for (id, report) in reports {
+        match describe_access(*id, report) {
+            Some(fault) if report.is_excluded => {
+                found.checks.push(Check::new(NAME, format!("broker {id}")).failing(fault.problem, fault.remedy));
+            }
+            fault => found.warnings.extend(fault),
+        }
         for problem in &report.problems {
-            let fault = describe(*id, problem, commands);
+            let mut fault = describe(*id, problem, commands);
+            // Their own remedies are for lost objects, and one of them deletes records.
+            if report.access_error.is_some() && matches!(problem.cause, ProblemCause::Read | ProblemCause::Upkeep) {
+                fault.remedy = CHECK_ACCESS.to_owned();
+            }
             if is_failure(problem) {
                 found.checks.push(Check::new(NAME, format!("broker {id}")).failing(fault.problem, fault.remedy));
             } else {
@@ -74,6 +84,22 @@ fn is_failure(problem: &BucketProblem) -> bool {
         ProblemCause::Upload => problem.overdue_ms > 0,
         _ => false,
     }
+}
+
+fn describe_access(id: NodeId, report: &BucketHealth) -> Option<Fault> {
+    let (what, remedy) = match (&report.access_error, report.is_excluded) {
+        (None, false) => return None,
+        (None, true) => (
+            "is not ready, because it could not read the bucket a moment ago".to_owned(),
+            "it leads again within five minutes if its access lasts; its log has the cause",
+        ),
+        (Some(error), false) => (format!("cannot read the bucket: {error}"), CHECK_ACCESS),
+        (Some(error), true) => (
+            format!("is not ready, because it cannot read the bucket while other brokers can: {error}"),
+            "compare its credentials, and its network path or mount, with theirs; a changed key needs a restart",
+        ),
+    };
+    Some(Fault { problem: format!("broker {id} {what}"), remedy: remedy.to_owned() })
 }
 
 fn describe(id: NodeId, problem: &BucketProblem, commands: &Commands) -> Fault {
@@ -177,6 +203,14 @@ mod tests {
             assert_eq!((found.checks.len(), found.warnings.len()), if fails { (1, 0) } else { (0, 1) }, "{cause}");
             let told = found.problems().pop().unwrap_or_else(|| found.warnings[0].problem.clone());
             assert!(told.starts_with("broker 1 ") && told.ends_with(": t-0: the error"), "{told}");
+        }
+    }
+
+    #[test]
+    fn a_broker_without_access_is_not_told_to_delete_records() {
+        for (access_error, suggests_trim) in [(None, true), (Some("HTTP 403"), false)] {
+            let found = judged(&[json!({"access_error": access_error, "problems": [{"cause": "read"}]})]);
+            assert_eq!(format!("{found:?}").contains("topic trim"), suggests_trim, "{found:?}");
         }
     }
 

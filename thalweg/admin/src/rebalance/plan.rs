@@ -73,7 +73,7 @@ pub fn plan_moves(situation: &Situation, goals: Goals, grow_to: usize) -> Moves 
             topic: topic.to_owned(),
             topic_id: ids.get(topic).copied().unwrap_or_default().to_owned(),
             partition,
-            bytes: situation.size(topic, partition) * one.newcomers().count() as u64,
+            bytes: one.newcomers().map(|to| situation.copied_bytes(topic, partition, to)).sum(),
             from: numbers(&one.from),
             to: numbers(&one.to),
             reason: one.reason.text().to_owned(),

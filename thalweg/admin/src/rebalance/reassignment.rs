@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use thalweg_client::admin::placement::{PlacementReport, PlanStep};
+use thalweg_model::NodeId;
 
 use crate::Notes;
 use crate::failure::Failure;
@@ -66,8 +67,12 @@ impl Reassignment {
         Ok(())
     }
 
-    /// The moves from the present placement, without the partitions that are in place. `size` is that of one replica.
-    pub fn steps(&self, report: &PlacementReport, size: impl Fn(&str, i32) -> u64) -> Result<Vec<PlanStep>, Failure> {
+    /// The moves from the present placement, without the partitions that are in place. `size` is what one broker copies.
+    pub fn steps(
+        &self,
+        report: &PlacementReport,
+        size: impl Fn(&str, i32, NodeId) -> u64,
+    ) -> Result<Vec<PlanStep>, Failure> {
         let topics: BTreeMap<&str, _> = report.topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
         let mut steps = Vec::new();
         for Target { topic: name, partition, replicas, .. } in &self.partitions {
@@ -90,7 +95,7 @@ impl Reassignment {
                 reason: "a reassignment file names it".to_owned(),
                 ..PlanStep::default()
             };
-            step.bytes = size(name, step.partition).saturating_mul(step.newcomers().count() as u64);
+            step.bytes = step.newcomers().map(|to| size(name, step.partition, NodeId(to))).fold(0, u64::saturating_add);
             steps.push(step);
         }
         Ok(steps)
@@ -147,7 +152,7 @@ mod tests {
             ..PlacementReport::default()
         };
         let found = Reassignment::find(text, &mut Notes::new())?.ok_or("not Kafka's")?;
-        let steps = found.steps(&report, |_, _| 10).map_err(|failure| failure.message().to_owned())?;
+        let steps = found.steps(&report, |_, _, _| 10).map_err(|failure| failure.message().to_owned())?;
         Ok(steps.into_iter().map(|step| (step.to, step.bytes)).collect())
     }
 

@@ -6,6 +6,7 @@ use thalweg_client::admin::Admin;
 use thalweg_client::admin::placement::PlacementReport;
 use thalweg_coordinator::planner::{BrokerPicture, PartitionPicture, Picture};
 use thalweg_model::NodeId;
+use thalweg_wire::tiering::TieredSpace;
 
 use crate::Notes;
 use crate::failure::Failure;
@@ -16,6 +17,10 @@ pub struct Situation {
     pub report: PlacementReport,
     /// Bytes of one replica.
     sizes: BTreeMap<(String, i32), u64>,
+    /// Of tiered partitions: the bytes above the uploaded end.
+    tails: BTreeMap<(String, i32), u64>,
+    /// By broker, without the replicas.
+    spaces: BTreeMap<i32, TieredSpace>,
     traffic: Traffic,
 }
 
@@ -24,9 +29,18 @@ impl Situation {
     pub async fn fetch(admin: &Admin, with_traffic: bool, notes: &mut Notes) -> Result<Situation, Failure> {
         let report = admin.placement().await?;
         let sizes = sizes(admin, &report).await?;
+        let (mut tails, mut spaces) = (BTreeMap::new(), BTreeMap::new());
+        for broker in report.brokers.iter().filter(|broker| !broker.is_fenced) {
+            let mut space = admin.tiered_space(NodeId(broker.id)).await?;
+            for replica in std::mem::take(&mut space.replicas) {
+                let known = tails.entry((replica.topic, replica.partition)).or_default();
+                *known = replica.tail_bytes.max(*known);
+            }
+            spaces.insert(broker.id, space);
+        }
         let serving = report.brokers.iter().filter(|broker| with_traffic && !broker.is_fenced);
         let traffic = Traffic::ask(admin, serving.map(|broker| NodeId(broker.id)), notes).await?;
-        Ok(Situation { report, sizes, traffic })
+        Ok(Situation { report, sizes, tails, spaces, traffic })
     }
 
     /// Each partition's topic, its number, and what the planner sees, in one order; `grow_to` as the number of replicas that
@@ -61,6 +75,18 @@ impl Situation {
     /// Bytes of one replica.
     pub fn size(&self, topic: &str, partition: i32) -> u64 {
         self.sizes.get(&(topic.to_owned(), partition)).copied().unwrap_or(0)
+    }
+
+    /// The bytes that a new replica on broker `to` copies from its leader.
+    pub fn copied_bytes(&self, topic: &str, partition: i32, to: NodeId) -> u64 {
+        let uses_bucket = self.spaces.get(&to.0).is_some_and(|space| space.uses_bucket);
+        let tail = self.tails.get(&(topic.to_owned(), partition)).filter(|_| uses_bucket);
+        tail.copied().unwrap_or_else(|| self.size(topic, partition))
+    }
+
+    /// The bytes that a broker frees in a log directory when it needs the space.
+    pub fn uploaded_bytes(&self, broker: NodeId, dir: &str) -> u64 {
+        self.spaces.get(&broker.0).and_then(|space| space.uploaded_bytes.get(dir)).copied().unwrap_or(0)
     }
 }
 

@@ -51,8 +51,8 @@ impl Apply {
             Input::Plan(plan) => plan,
             Input::Kafka(reassignment) => {
                 let situation = with_notes(async |notes| Situation::fetch(&admin, false, notes).await).await?;
-                let steps =
-                    reassignment.steps(&situation.report, |topic, partition| situation.size(topic, partition))?;
+                let steps = reassignment
+                    .steps(&situation.report, |topic, partition, to| situation.copied_bytes(topic, partition, to))?;
                 PlanFile::new(&situation, steps)
             }
         };

@@ -3,7 +3,7 @@
 //!
 //! A node only waits for leaders that exist, and serves while it waits, so a cold start cannot deadlock. Once it has caught
 //! up it stays ready; otherwise a load peak could take every node out of a load balancer at once. The exception is a broker
-//! that has stopped serving, because its lease has ended or its metadata is too old.
+//! that has stopped serving, because its lease has ended or its metadata is too old, or that cannot read the bucket while others can.
 //!
 //! A node without a broker stays ready without a quorum. Its readiness only decides whether an orchestrator starts the other
 //! coordinators and publishes its name to them, and they need both to elect a leader.
@@ -62,6 +62,9 @@ impl CatchUpGate {
         if broker.is_some_and(|broker| !broker.may_lead()) {
             return Err("not serving: the coordinators have no quorum, cannot be reached, or have fenced this broker"
                 .to_owned());
+        }
+        if let Some(obstacle) = broker.and_then(|broker| broker.bucket_obstacle()) {
+            return Err(obstacle.to_owned());
         }
         if let Some(broker) = broker.filter(|_| !self.has_been_in_sync.load(Ordering::Relaxed)) {
             let CatchUp { replica_count, behind_count, leaderless_count } =

@@ -61,13 +61,17 @@ pub async fn preview(admin: &Admin, ids: &[i32]) -> Result<Vec<PlanStep>, Failur
     let steps = plan_moves(&situation, Goals::NONE, 0).steps;
     let mut arriving: BTreeMap<i32, u64> = BTreeMap::new();
     for step in &steps {
-        step.newcomers().for_each(|id| *arriving.entry(id).or_default() += situation.size(&step.topic, step.partition));
+        step.newcomers().for_each(|id| {
+            *arriving.entry(id).or_default() += situation.copied_bytes(&step.topic, step.partition, NodeId(id))
+        });
     }
     for (id, needed) in arriving {
         let reserve = admin.broker_health(NodeId(id)).await?.unwrap_or_default().reserve_bytes;
         let dirs = admin.log_dirs(NodeId(id)).await?;
         let online = dirs.iter().filter(|dir| dir.error.is_none());
-        let free: Option<u64> = online.map(|dir| Some(dir.usable_bytes?.saturating_sub(reserve))).sum();
+        let uploaded = |path: &str| situation.uploaded_bytes(NodeId(id), path);
+        let free: Option<u64> =
+            online.map(|dir| Some(dir.usable_bytes?.saturating_add(uploaded(&dir.path)).saturating_sub(reserve))).sum();
         if let Some(free) = free.filter(|free| *free < needed) {
             return Err(Failure::failed(format!(
                 "broker {id} would receive {} and has room for {}; add space or a broker, or cordon that one",

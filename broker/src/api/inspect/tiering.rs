@@ -1,0 +1,21 @@
+//! The Inspect requests about the disk space of tiered replicas.
+
+use serde_json::{Value, json};
+use thalweg_model::ErrorCode;
+
+use super::Refused;
+use crate::api::services::Services;
+use crate::partition::manager::HasReplicaManager;
+use crate::tier::space;
+
+pub(super) async fn measure(services: &Services) -> Result<Value, Refused> {
+    let manager = services.replica_manager();
+    let measured = tokio::task::spawn_blocking(move || json!(space::measure(&manager))).await;
+    measured.map_err(|error| (ErrorCode::KafkaStorageError, Some(error.to_string())))
+}
+
+pub(super) fn want_uploads(services: &Services, subject: &str) -> Result<Value, Refused> {
+    let wanted = serde_json::from_str(subject).map_err(|error| (ErrorCode::InvalidRequest, Some(error.to_string())))?;
+    space::want_uploads(services, wanted);
+    Ok(json!({}))
+}

@@ -1,0 +1,121 @@
+//! Checks that this broker can read the bucket, and asks the others when it cannot. [`crate::machine::bucket_reach`] decides.
+
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use thalweg_bucket::layout::OWNERS;
+use thalweg_bucket::{BucketError, owner};
+use thalweg_model::NodeId;
+use thalweg_wire::messages::InspectRequest;
+use tokio::time::{sleep, timeout};
+use tracing::{error, info};
+
+use crate::cluster::peers::PeerPool;
+use crate::machine::bucket_reach::{BucketReach, Outcome, Standing};
+use crate::partition::manager::ReplicaManager;
+
+/// The Inspect kind with which a broker asks another for [`reads_steadily`].
+pub(crate) const KIND_READS_BUCKET: i8 = 53;
+
+/// Runs until it is dropped. Without a bucket it sets no timer.
+pub(crate) async fn run(manager: &ReplicaManager) {
+    let mut others = Others { manager, peers: PeerPool::new("thalweg-tier"), last_reader: None };
+    let mut known_error_count = 0;
+    loop {
+        let index = manager.next_image().index;
+        if manager.next_image().bucket_url().is_none() {
+            *manager.resources.reach() = BucketReach::without_bucket();
+            manager.resources.set_bucket_error(None);
+            manager.reached(index + 1).await;
+            continue;
+        }
+        let is_due = manager.resources.reach().is_due(manager.clock.mono(), error_count() > known_error_count);
+        if is_due {
+            check(manager, &mut others).await;
+            known_error_count = error_count();
+        }
+        sleep(TICK).await;
+    }
+}
+
+/// Whether this broker reads the bucket now, and has not failed to do so lately.
+pub(crate) async fn reads_steadily(manager: &ReplicaManager) -> bool {
+    let is_steady = || manager.resources.reach().is_steady(manager.clock.mono());
+    // In less time than the other broker had, so that a bucket which is slow for all excludes nobody.
+    is_steady() && read(manager, READ_TIMEOUT / 4).await.is_ok() && is_steady()
+}
+
+async fn check(manager: &ReplicaManager, others: &mut Others<'_>) {
+    let failure = read(manager, READ_TIMEOUT).await.err();
+    let outcome = match failure.is_some() {
+        false => Outcome::Read,
+        true if others.any_reads().await => Outcome::FailedAlone,
+        true => Outcome::Failed,
+    };
+    manager.resources.set_bucket_error(failure.clone());
+    let mut reach = manager.resources.reach();
+    let was_excluded = reach.standing() == Standing::Excluded;
+    reach.checked(manager.clock.mono(), outcome);
+    match (was_excluded, reach.standing() == Standing::Excluded, failure) {
+        (false, true, Some(error)) => error!(%error, "this broker cannot read the bucket; those that can are to lead"),
+        (true, false, _) => info!("no other broker has better access to the bucket; this one may lead again"),
+        _ => {}
+    }
+}
+
+/// Lists and reads, as a leader must. Who owns the bucket does not matter.
+async fn read(manager: &ReplicaManager, patience: Duration) -> Result<(), BucketError> {
+    let is_claimed = manager.next_image().bucket.owner > 0;
+    let request = async {
+        match owner::current(&manager.bucket()?).await? {
+            // An empty mount point looks like this.
+            None if is_claimed => Err(BucketError::Missing { key: format!("{OWNERS}/") }),
+            None | Some(_) => Ok(()),
+        }
+    };
+    let silence = |_| Err(BucketError::Unavailable(format!("no response in {} s", patience.as_secs())));
+    let result = timeout(patience, request).await.unwrap_or_else(silence);
+    result.inspect_err(|_| manager.resources.reach().failed(manager.clock.mono()))
+}
+
+fn error_count() -> u64 {
+    thalweg_bucket::counters().iter().map(|counter| counter.errors).sum()
+}
+
+struct Others<'a> {
+    manager: &'a ReplicaManager,
+    peers: PeerPool,
+    /// It is asked first, so that a lasting failure costs one other broker's requests only.
+    last_reader: Option<NodeId>,
+}
+
+impl Others<'_> {
+    async fn any_reads(&mut self) -> bool {
+        let image = self.manager.image.load_full();
+        let live = image.brokers.iter().filter(|(id, broker)| !broker.fenced && **id != self.manager.node_id());
+        let (first, rest): (Vec<NodeId>, _) = live.map(|(id, _)| *id).partition(|id| Some(*id) == self.last_reader);
+        self.last_reader = match self.find_reader(first).await {
+            None => self.find_reader(rest).await,
+            found => found,
+        };
+        self.last_reader.is_some()
+    }
+
+    /// A broker that is silent, or too old for the request, does not count.
+    async fn find_reader(&self, brokers: Vec<NodeId>) -> Option<NodeId> {
+        let request = &InspectRequest { kind: KIND_READS_BUCKET, subject: String::new() };
+        let ask = |id| async move { (id, self.peers.call(self.manager, id, 0, request).await) };
+        let mut calls: FuturesUnordered<_> = brokers.into_iter().map(ask).collect();
+        while let Some((id, response)) = calls.next().await {
+            if response.is_ok_and(|response| response.document == "true") {
+                return Some(id);
+            }
+        }
+        None
+    }
+}
+
+const TICK: Duration = Duration::from_secs(1);
+/// Above the time that a service of credentials gets, so that its silence is named as the cause.
+const READ_TIMEOUT: Duration = Duration::from_secs(12);
