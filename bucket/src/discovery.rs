@@ -4,7 +4,7 @@ use thalweg_proto::v1::{BucketHead, ObjectEntry, ObjectFooter, ObjectId};
 
 use crate::layout::{PartitionFolder, rank};
 use crate::object::bytes_through;
-use crate::{Bucket, BucketError, footer};
+use crate::{Bucket, BucketError, copies, footer};
 
 /// The footer of the highest-ranking object whose attempt is usable up to it.
 ///
@@ -27,7 +27,7 @@ pub async fn newest_unless(
     let ids: Vec<ObjectId> = objects.iter().map(|(id, _)| *id).collect();
     // The heads on which the attempts so far were built, by commit number and uploaded bytes.
     let (mut last_commit, mut bases) = (None, Vec::new());
-    for position in candidates(&ids) {
+    for position in orphans(&ids).chain(candidates(&ids)) {
         let (id, bytes) = objects[position];
         let footer = read_unlisted(bucket, folder, id, bytes).await?;
         let own = footer.head.as_ref().and_then(|head| head.newest).unwrap_or_default();
@@ -73,6 +73,15 @@ pub fn candidates(ids: &[ObjectId]) -> impl Iterator<Item = usize> {
         let first = position.checked_sub(id.part as usize).map(|first| ids[first]);
         first.is_some_and(|first| rank(first) == rank(ObjectId { part: 0, ..id }))
     })
+}
+
+/// The positions of the objects that lack an earlier part, and are built on a commit that no candidate reaches. Only a loss leaves
+/// those, and nothing else is left of that commit's head. Highest first.
+fn orphans(ids: &[ObjectId]) -> impl Iterator<Item = usize> {
+    let best = candidates(ids).next();
+    let next_commit = best.map_or(0, |best| ids[best].commit).saturating_add(1);
+    let above = best.map_or(0, |best| best + 1)..ids.len();
+    above.rev().filter(move |position| ids[*position].commit > next_commit && !copies::is_copy(ids[*position]))
 }
 
 /// The verified head, from the one in recovered registries and the one in the newest footer. Trims of either one stay.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use thalweg_model::mutant;
 use thalweg_proto::v1::{BucketHead, ObjectEntry, ObjectFooter, ObjectId};
 
+use crate::copies;
 use crate::layout::rank;
 
 /// How the objects in a partition's folder relate to its head.
@@ -19,7 +20,7 @@ pub enum Standing {
 }
 
 /// The objects in `listed` that a committed `footer` outranks and does not need. `manifest` lists its objects with records, oldest
-/// first. The answer stays true whatever is committed later, so the footer may be of any age.
+/// first. While no object is lost, the answer stays true whatever is committed later, so the footer may be of any age.
 ///
 /// `None` if `manifest` does not cover the footer's offsets.
 pub fn find(listed: &[ObjectId], footer: &ObjectFooter, manifest: &[ObjectEntry]) -> Option<Vec<ObjectId>> {
@@ -34,7 +35,9 @@ pub fn find(listed: &[ObjectId], footer: &ObjectFooter, manifest: &[ObjectEntry]
         needed.insert(rank(entry.id?));
     }
     let is_outranked = |id: ObjectId| rank(id) < newest || mutant!("garbage-above-footer");
-    let garbage = listed.iter().copied().filter(|id| is_outranked(*id) && !needed.contains(&rank(*id)));
+    let is_unneeded =
+        |id: ObjectId| !needed.contains(&rank(id)) && (!copies::is_copy(id) || copies::has_expired(id, head));
+    let garbage = listed.iter().copied().filter(|id| is_outranked(*id) && is_unneeded(*id));
     (covered == head.end_offset).then(|| garbage.collect())
 }
 
@@ -52,5 +55,5 @@ pub fn standing(listed: &[ObjectId], head: &BucketHead, owner: u64, leader_epoch
 /// The objects that outrank the head's newest.
 pub fn above<'a>(listed: &'a [ObjectId], head: &BucketHead) -> impl Iterator<Item = ObjectId> + use<'a> {
     let newest = head.newest.and_then(|newest| newest.id).map(rank);
-    listed.iter().copied().filter(move |id| Some(rank(*id)) > newest)
+    listed.iter().copied().filter(move |id| Some(rank(*id)) > newest && !copies::is_copy(*id))
 }

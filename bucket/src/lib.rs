@@ -6,11 +6,13 @@
 pub mod backups;
 mod cause;
 mod connect;
+pub mod copies;
 mod counters;
 mod directory;
 pub mod discovery;
 mod environment;
 mod error;
+pub mod folder;
 pub mod footer;
 pub mod garbage;
 pub mod inventory;
@@ -22,6 +24,8 @@ pub mod owner;
 pub mod probe;
 pub mod scan;
 mod store;
+pub mod survey;
+pub mod sweep;
 mod threads;
 
 pub use counters::{Counter, counters};

@@ -1,10 +1,13 @@
 //! The list of a partition's objects, which each footer holds: the recent ones directly, and older ones in pages.
 
+use std::ops::Range;
+
 use thalweg_model::Offset;
 use thalweg_proto::v1::{ManifestPage, ObjectEntry, ObjectFooter};
 
+use crate::folder::{Folder, Objects};
 use crate::layout::PartitionFolder;
-use crate::{Bucket, BucketError, footer};
+use crate::{Bucket, BucketError};
 
 /// The objects with records that `footer` lists directly, oldest first. Some may lie below the log start.
 pub fn entries(footer: &ObjectFooter) -> impl Iterator<Item = &ObjectEntry> {
@@ -25,11 +28,24 @@ pub async fn load(
     newest: &ObjectFooter,
     from: Offset,
 ) -> Result<Vec<ObjectEntry>, BucketError> {
-    let mut all = Vec::new();
-    for last in newest.pages.iter().filter_map(|page| page.last).filter(|last| last.end_offset > from.0) {
-        all.extend(entries(&footer::read(bucket, folder, &last).await?));
+    covering(&Folder::new(bucket.clone(), folder), newest, from.0..i64::MAX).await
+}
+
+/// The objects from the start of `offsets` to the end of the page in which they end, oldest first.
+pub async fn covering(
+    objects: &impl Objects,
+    newest: &ObjectFooter,
+    offsets: Range<i64>,
+) -> Result<Vec<ObjectEntry>, BucketError> {
+    let (mut all, is_wanted) = (Vec::new(), |entry: &ObjectEntry| entry.end_offset > offsets.start);
+    for page in &newest.pages {
+        let Some(last) = page.last.filter(is_wanted) else { continue };
+        let page = objects.footer(&last).await?;
+        all.extend(entries(&page).copied().filter(is_wanted));
+        if last.end_offset >= offsets.end {
+            return Ok(all);
+        }
     }
-    all.extend(entries(newest));
-    all.retain(|entry: &ObjectEntry| entry.end_offset > from.0);
+    all.extend(entries(newest).copied().filter(is_wanted));
     Ok(all)
 }

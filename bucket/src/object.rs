@@ -3,12 +3,12 @@
 mod data;
 
 use bytes::Bytes;
-use thalweg_model::clock::TOLERANCE_MS;
 use thalweg_model::{Offset, Timestamp};
 use thalweg_proto::v1::{BucketHead, HeadUpload, ManifestPage, ObjectEntry, ObjectFooter, ObjectId};
 
 pub use self::data::{BadBatch, CHUNK_BYTES, ObjectData};
 use crate::footer;
+use crate::survey::Survey;
 
 /// One try at the next commit of a partition.
 #[derive(Clone, Debug)]
@@ -71,37 +71,13 @@ impl Attempt {
         Some(Attempt { base_offset: head.end_offset, ..Attempt::append(&reached, Some(found), id)? })
     }
 
-    /// Replaces the newest object of `head`, whose footer is lost. `manifest` is from [`crate::discovery::manifest_before`]. The attempt
-    /// begins where the disk has the lost records, from `local_start` on, and must go on to the head's end.
-    ///
-    /// Also returns the lost object's entry for the offsets below that. It stays in the manifest, so the object can be put back.
-    /// `None` if objects below `local_start` are needed that no manifest lists.
-    pub fn repair(
-        head: &BucketHead,
-        manifest: Option<ObjectFooter>,
-        local_start: Offset,
-        id: ObjectId,
-    ) -> Option<(Attempt, Option<ObjectEntry>)> {
-        let (lost, start) = (head.newest?, head.log_start_offset);
-        let is_listed = manifest.is_some() || lost.base_offset <= start;
-        if !is_listed && local_start.0 > start {
-            return None;
-        }
-        let previous = ObjectFooter { head: Some(head.clone()), ..manifest.unwrap_or_default() };
-        let mut attempt = Attempt::append(head, Some(previous), id)?;
-        let base = if is_listed { lost.base_offset.max(start) } else { start };
-        let end_offset = local_start.0.max(base).min(head.end_offset);
-        let kept = (end_offset > base).then_some(ObjectEntry { end_offset, ..lost });
-        // Not through `list_newest`: a lost footer must not close a page.
-        attempt.footer.recent.extend(kept);
-        let next = &mut attempt.head;
-        (next.end_offset, next.newest) = (end_offset, None);
-        if !is_listed {
-            next.trimmed_bytes = next.uploaded_bytes;
-        } else if kept.is_none() {
-            next.uploaded_bytes = lost.bytes_before;
-        }
-        Some((attempt, kept))
+    /// Continues at the end of `head` with the manifest that `survey` has made for it (S14).
+    pub fn mend(head: &BucketHead, survey: &Survey, id: ObjectId) -> Attempt {
+        let previous = ObjectFooter { head: Some(head.clone()), ..survey.manifest() };
+        let mut attempt = Attempt::append(head, Some(previous), id).expect("the footer has this head");
+        // The manifest lists it already, and its footer must not close a page.
+        attempt.head.newest = None;
+        attempt
     }
 
     /// Begins a new copy at `start`, which needs no earlier object.
@@ -145,19 +121,7 @@ impl Attempt {
     pub fn seal(&mut self, data: ObjectData, details: ObjectFooter, now: Timestamp) -> Object {
         assert_eq!(data.base_offset, self.end_offset(), "the objects of a partition are consecutive");
         self.list_newest();
-        let is_plausible = data.latest_timestamp.0 >= 0 && data.latest_timestamp.ms_since(now) <= TOLERANCE_MS;
-        let own = ObjectEntry {
-            id: Some(self.next_id),
-            base_offset: data.base_offset.0,
-            end_offset: data.end_offset.0,
-            bytes_before: self.head.uploaded_bytes,
-            data_bytes: data.size_bytes(),
-            footer_bytes: 0,
-            footer_crc: 0,
-            max_timestamp: data.chunks.iter().map(|chunk| chunk.max_timestamp).max().unwrap_or(-1),
-            expiry_time_ms: if is_plausible { data.latest_timestamp.0 } else { now.0 },
-            uploaded_at_ms: now.0,
-        };
+        let own = data.entry(self.next_id, self.head.uploaded_bytes, now);
         let (head, manifest) = (&mut self.head, &mut self.footer);
         if own.data_bytes > 0 {
             head.last_epoch = data.epochs.last().map_or(-1, |last| last.epoch);

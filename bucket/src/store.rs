@@ -149,6 +149,17 @@ impl Bucket {
 
     /// All objects below `folder` with keys above `after`, in the order of keys.
     pub async fn list(&self, folder: &str, after: Option<&str>) -> Result<Vec<Listed>, BucketError> {
+        self.list_through(folder, after, None).await
+    }
+
+    /// As [`Bucket::list`], but asks a server for no more once it has sent a key above `through`. A server that does not list in the
+    /// order of keys may then have left some out.
+    pub async fn list_through(
+        &self,
+        folder: &str,
+        after: Option<&str>,
+        through: Option<String>,
+    ) -> Result<Vec<Listed>, BucketError> {
         let (prefix, after) = (path(folder)?, after.map(path).transpose()?);
         self.request(&LIST, folder, |bucket| async move {
             if let Some(directory) = &bucket.client.directory {
@@ -162,6 +173,9 @@ impl Bucket {
             };
             let mut all = Vec::new();
             while let Some(object) = timeout(bucket.timeout, found.next()).await?.transpose()? {
+                if through.as_deref().is_some_and(|through| object.location.as_ref() > through) {
+                    break;
+                }
                 // Some stores ignore `after`, and some list a marker object for the folder itself.
                 if object.location != prefix && after.as_ref().is_none_or(|after| object.location > *after) {
                     all.push(Listed { key: object.location.into(), bytes: object.size });

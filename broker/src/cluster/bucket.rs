@@ -132,6 +132,20 @@ impl ClusterContext {
         self.bucket_access.confirmations.run(own, request).await
     }
 
+    /// The number of the next confirmation to begin.
+    pub(crate) fn next_confirmation(&self) -> u64 {
+        self.bucket_access.confirmations.begun_count.load(Ordering::SeqCst)
+    }
+
+    /// Whether the last confirmation has at least this number, and succeeded. Sends no request.
+    pub(crate) async fn was_confirmed_since(&self, first: u64) -> bool {
+        let last = self.bucket_access.confirmations.last.lock().await;
+        let own = Ownership::of(&self.next_image());
+        let is_confirmed =
+            matches!(&*last, Some((number, known, Ok(()))) if *number >= first && Some(known) == own.as_ref());
+        is_confirmed && *self.outdated() != own
+    }
+
     /// Fails all later confirmations of `own`. A copy of the data directories has the original's owner object, and its metadata
     /// stays outdated when its index catches up.
     pub(crate) fn mark_outdated(&self, own: &Ownership) {

@@ -8,7 +8,8 @@
 //!   [`TierView::uploaded_end`] to [`Replica::set_uploaded_end`], calls [`Replica::set_loss_epoch`] if
 //!   [`TierView::may_have_evicted`], and carries out [`TierView::opening`]. While it is held it serves
 //!   no client or follower and proposes no ISR; [`Replica::resumed`] ends that.
-//! - **Periodically**: take a view, confirm the owner (S9), then delete segments below [`TierView::evictable_end`] of that view.
+//! - **Periodically**: take a view, confirm the owner (S9), get evidence from the bucket (S4), then delete segments below
+//!   [`TierView::evictable_end`] of that view. Every other deletion needs evidence for [`TierView::entrusted`].
 //! - **Following**: [`TierView::follower_restart`] comes before each fetch, [`TierView::keeps_place`] before a
 //!   [`FollowerAction::StartAt`], and [`TierView::keeps_below`] before the leader's start is adopted. That start is adopted before
 //!   records are appended to a log that ends there. F7 and C3 apply only to a log that [`TierView::is_counted_on`].
@@ -19,6 +20,8 @@
 //! [`Replica::set_loss_epoch`]: super::replica::Replica::set_loss_epoch
 //! [`Replica::resumed`]: super::replica::Replica::resumed
 //! [`FollowerAction::StartAt`]: super::follower::FollowerAction::StartAt
+
+use std::ops::Range;
 
 use thalweg_model::topic_config::TierConfig;
 use thalweg_model::{LeaderEpoch, Offset, TopicConfig, mutant};
@@ -157,6 +160,24 @@ impl TierView<'_> {
         Some(end_of(head).min(log.high_watermark)).filter(|end| is_uploaded && *end > log.log_start_offset)
     }
 
+    /// The log's offsets below `end` that only the head says are in the bucket. They stay until the bucket itself has shown that (S4).
+    pub fn entrusted(&self, log: LogFacts, end: Offset) -> Option<Range<Offset>> {
+        self.uploaded(log.log_start_offset..log.log_end_offset.min(end))
+    }
+
+    /// Whether the bucket may hold more than the head says (S10), so that [`TierView::uploaded`] is not known yet.
+    pub fn awaits_verification(&self) -> bool {
+        !self.is_read_only && self.head.is_some_and(|head| head.is_unverified && !head.is_backup)
+    }
+
+    /// Those of `offsets` that the bucket must go on holding for clients.
+    pub fn uploaded(&self, offsets: Range<Offset>) -> Option<Range<Offset>> {
+        let is_lasting = !self.is_read_only && (self.config.is_enabled || !self.config.deletes_on_disable);
+        let head = self.head.filter(|head| is_lasting && !head.is_backup)?;
+        Some(offsets.start.max(Offset(head.log_start_offset))..offsets.end.min(end_of(head)))
+            .filter(|both| !both.is_empty())
+    }
+
     pub fn local_retention(&self, topic: &TopicConfig, is_disk_nearly_full: bool) -> LocalRetention {
         let limit = |local, total| match local {
             AS_TOTAL if topic.cleanup_policy.delete => total,
@@ -239,6 +260,15 @@ impl TierView<'_> {
     }
 }
 
+impl LocalRetention {
+    /// For records that were uploaded again `ago_ms` ago. A bucket that has just lost objects may lose more, and its operator may be
+    /// about to give it up, so their age counts anew for a while. Limits on size still apply.
+    pub fn after_repair(self, ago_ms: i64) -> LocalRetention {
+        let is_recent = ago_ms.saturating_abs() < self.retention_ms.min(REPAIR_GRACE_MS_MAX);
+        LocalRetention { retention_ms: if is_recent { -1 } else { self.retention_ms }, ..self }
+    }
+}
+
 impl LogFacts {
     fn is_empty(self) -> bool {
         self.log_start_offset == self.log_end_offset
@@ -267,6 +297,7 @@ fn bytes_above(head: &BucketHead, offset: Offset) -> u128 {
 
 /// The value of `local.retention.*` that stands for `retention.*`.
 const AS_TOTAL: i64 = -2;
+const REPAIR_GRACE_MS_MAX: i64 = 3_600_000;
 /// A follower that lacks more uploaded bytes gives up its own records rather than copy them.
 const FAR_BYTES: u128 = 1 << 30;
 

@@ -7,10 +7,13 @@
 //! - **Steps**: call [`Uploader::observe`] regularly, and [`Uploader::next`] while no step runs. Carry out the [`Step`], and report it
 //!   to [`Uploader::succeeded`] or [`Uploader::failed`]. A step that proposes a change ends only when the image shows the outcome.
 //!   `thalweg_bucket::object::Attempt` builds the objects, and [`verification`] the verified head.
-//! - **Sweeps** may overlap with steps: [`Uploader::next_sweep`] names a committed footer. List the folder, find that footer's garbage
-//!   with `thalweg_bucket::garbage`, confirm the owner, delete, and call [`Uploader::swept`] or [`Uploader::sweep_failed`].
+//! - **Sweeps** may overlap with steps: [`Uploader::next_sweep`] names a committed footer. Find that footer's garbage
+//!   with `thalweg_bucket::sweep`, confirm the owner, delete, and call [`Uploader::swept`] or [`Uploader::sweep_failed`].
 //! - **Retention** may overlap with both: while [`Uploader::may_expire`], run a [`retention::Expiry`] and propose its trim.
+//! - **Repairs** may overlap with all: report each sign of a missing object to [`Uploader::suspect`]. After [`Uploader::next_repair`],
+//!   take a `thalweg_bucket::survey`, upload copies of what it lacks, and call [`Uploader::repaired`] or [`Uploader::repair_failed`].
 
+pub mod repairs;
 pub mod retention;
 mod sweeps;
 #[cfg(test)]
@@ -26,6 +29,8 @@ use thalweg_model::{MonoTime, Offset, Timestamp, TopicConfig, mutant};
 use thalweg_proto::v1::{BucketHead, ObjectEntry};
 use thalweg_wire::batch::BATCH_HEADER_BYTES;
 
+use self::repairs::RepairSchedule;
+pub use self::repairs::Repaired;
 use self::retention::CopyLag;
 use self::sweeps::SweepSchedule;
 use super::tombstones::RemovalMark;
@@ -87,6 +92,8 @@ pub enum Step {
     Replace,
     /// Commit an object without records, so that the bucket has the present head.
     Footer,
+    /// Commit an object without records whose manifest lists the objects that a survey finds.
+    Mend,
     /// Commit a replacement without records at offset 0, because tiering was switched off.
     Erase,
 }
@@ -131,7 +138,10 @@ pub struct Uploader {
     footer: Option<(u64, Offset)>,
     /// The head of this commit number needs a new footer: uncommitted objects may outrank it, or its own is lost.
     outdated_at: Option<u64>,
-    footer_lost_at: Option<u64>,
+    /// The manifest of this commit has lost a footer or an object.
+    damaged_at: Option<u64>,
+    /// The last commit whose manifest did not build on the one before.
+    renewed_at: u64,
     footer_stale_since: Option<MonoTime>,
     /// Since when a backup has been larger than its log.
     larger_since: Option<MonoTime>,
@@ -140,6 +150,7 @@ pub struct Uploader {
     /// The log start in the head that the running step was decided on. Its footer has a later one after a trim in between.
     decided_start: Offset,
     sweeps: SweepSchedule,
+    repairs: RepairSchedule,
 }
 
 impl Uploader {
@@ -204,11 +215,18 @@ impl Uploader {
         self.footer = Some((footer.commit, Offset(footer.log_start_offset)));
         (self.footer_stale_since, self.larger_since) = (None, self.larger_since.filter(|_| step != Step::Replace));
         let was_trimmed = Offset(footer.log_start_offset) > self.decided_start;
-        if self.leaves_garbage || was_trimmed || matches!(step, Step::Replace | Step::Erase) {
+        let is_renewed = matches!(step, Step::Replace | Step::Erase | Step::Mend);
+        if self.leaves_garbage || was_trimmed || is_renewed {
             self.sweeps.want();
         }
+        if is_renewed {
+            if self.is_damaged() {
+                self.repairs.want_at_once();
+            }
+            self.renewed_at = footer.commit;
+        }
         let (began, goal) = self.began;
-        if step != Step::Footer && footer.end_offset >= goal.0 {
+        if !matches!(step, Step::Footer | Step::Mend) && footer.end_offset >= goal.0 {
             (self.waiting, self.has_served_move) = (Some((began, Duration::ZERO)), true);
         }
     }
@@ -219,7 +237,7 @@ impl Uploader {
         self.retry_at = now.plus(self.backoff);
         match error {
             StepError::Ahead => (self.is_checked, self.is_ahead) = (false, true),
-            StepError::FooterLost => self.footer_lost_at = Some(commit),
+            StepError::FooterLost => self.damaged_at = Some(commit),
             StepError::Other if step.writes_objects() => self.outdated_at = Some(commit),
             StepError::Other => {}
         }
@@ -274,6 +292,41 @@ impl Uploader {
     pub fn sweep_failed(&mut self, error: StepError, now: MonoTime) {
         let lost = self.sweeps.failed(now, error == StepError::FooterLost);
         self.outdated_at = self.outdated_at.max(lost.and_then(|entry| entry.id).map(|id| id.commit));
+        if error == StepError::FooterLost {
+            self.suspect();
+        }
+    }
+
+    /// An object may be missing.
+    pub fn suspect(&mut self) {
+        self.repairs.want();
+    }
+
+    /// Some lost offsets are no longer part of the log.
+    pub fn loss_deleted(&mut self) {
+        self.repairs.want_at_once();
+    }
+
+    /// Whether to start a repair. None may be running.
+    pub fn next_repair(&mut self, at: &Situation) -> bool {
+        let is_verified = at.head.is_some_and(|head| !head.is_unverified);
+        at.may_write && at.is_serving && is_verified && !self.is_ahead && self.repairs.take_due(at.now)
+    }
+
+    /// A backup with losses needs mending.
+    pub fn repaired(&mut self, repaired: Repaired, now: MonoTime) {
+        self.repairs.done(repaired, now);
+        if repaired.needs_mending {
+            self.damaged_at = self.damaged_at.max(Some(repaired.commit));
+        }
+    }
+
+    pub fn repair_failed(&mut self, now: MonoTime) {
+        self.repairs.failed(now);
+    }
+
+    fn is_damaged(&self) -> bool {
+        self.damaged_at >= Some(self.renewed_at)
     }
 
     fn wanted(&self, at: &Situation, head: &BucketHead) -> Option<Step> {
@@ -282,6 +335,9 @@ impl Uploader {
         }
         if is_tiered(at.tier, head) && head.is_backup && head.log_start_offset < at.log.start.0 {
             return Some(Step::Trim(at.log.start));
+        }
+        if self.is_damaged() && !(head.is_backup && holds_records(head)) {
+            return Some(Step::Mend);
         }
         if is_tiered(at.tier, head) && head.end_offset < at.log.start.0 {
             return Some(Step::Skip(at.log.start));
@@ -315,7 +371,7 @@ impl Uploader {
         let is_overdue = |since| at.now.since(since) >= millis(at.topic.max_compaction_lag_ms);
         let is_outgrown =
             stored_bytes(head) > log.size_bytes.saturating_mul(2) || self.larger_since.is_some_and(is_overdue);
-        let is_useless = holds_records(head) && (is_outgrown || self.footer_lost_at == Some(head.commit));
+        let is_useless = holds_records(head) && (is_outgrown || self.is_damaged());
         if is_useless || (append.is_some() && !may_join(end, log.removed_offset)) {
             return Some(Step::Replace);
         }
@@ -325,7 +381,7 @@ impl Uploader {
 
 impl Step {
     fn writes_objects(self) -> bool {
-        matches!(self, Step::Append(_) | Step::Replace | Step::Footer | Step::Erase)
+        matches!(self, Step::Append(_) | Step::Replace | Step::Footer | Step::Mend | Step::Erase)
     }
 
     /// Whether the topic's configuration still asks for this step.
@@ -333,7 +389,7 @@ impl Step {
         match self {
             Step::Append(_) | Step::Replace => copies(tier),
             Step::Erase => deletes_objects(tier),
-            Step::Verify | Step::Check | Step::Skip(_) | Step::Trim(_) | Step::Footer => true,
+            Step::Verify | Step::Check | Step::Skip(_) | Step::Trim(_) | Step::Footer | Step::Mend => true,
         }
     }
 }

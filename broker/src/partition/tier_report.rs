@@ -161,11 +161,18 @@ impl Problems {
         };
         for (activity, error) in &replica.problems {
             match activity {
-                Activity::Read => add(ProblemCause::Read, error),
+                Activity::Read => match replica.problems.get(&Activity::Check) {
+                    Some(loss) => add(ProblemCause::Read, &format_args!("{loss}; {error}")),
+                    None => add(ProblemCause::Read, error),
+                },
                 // Left from a time as the leader.
                 _ if !replica.leads => {}
                 Activity::Opening => add(ProblemCause::Opening, error),
                 Activity::Upload => add(ProblemCause::Upload, error),
+                Activity::Check if replica.problems.contains_key(&Activity::Read) => {}
+                // No client reads a backup, and the next upload replaces it.
+                Activity::Check if replica.report.is_backup => add(ProblemCause::Upload, error),
+                Activity::Check => add(ProblemCause::Read, error),
                 Activity::Deletion => add(ProblemCause::Deletion, error),
             }
         }

@@ -34,6 +34,10 @@ pub(crate) struct TierStatus {
     pub pending_since: Option<Timestamp>,
     /// A replica needs the space of the records below it. The uploader takes it.
     pub wanted_end: Offset,
+    /// An object may be missing, and no task has looked into it yet.
+    pub is_suspect: bool,
+    /// When the records that are next to be evicted were uploaded again.
+    pub repaired_at: Option<Timestamp>,
     /// The last error of each activity that is failing.
     pub problems: BTreeMap<Activity, String>,
 }
@@ -44,6 +48,8 @@ pub(crate) enum Activity {
     Opening,
     Upload,
     Deletion,
+    /// Comparing the manifest with the bucket.
+    Check,
     Read,
 }
 
@@ -57,6 +63,13 @@ impl TierState {
         let status = || self.load().map(|before| Arc::clone(&before.status)).unwrap_or_default();
         let is_tiered = config.is_enabled || head.is_some();
         self.0.store(is_tiered.then(|| Arc::new(Tier { config, head, status: status() })));
+    }
+
+    /// Has the manifest compared with the bucket (REPLICATION S14).
+    pub fn suspect(&self) {
+        if let Some(tier) = self.load() {
+            tier.status().is_suspect = true;
+        }
     }
 
     /// `None` clears the problem.

@@ -4,6 +4,7 @@
 //! election waits for that; a log takes its role from the image that is current when it has opened.
 
 mod background;
+mod moved;
 mod opening;
 mod unclaimed;
 
@@ -16,6 +17,7 @@ use thalweg_storage::LogConfig;
 use tracing::info;
 
 use self::background::FileWork;
+use self::moved::MovedLogs;
 use super::repair::ReplicaRepair;
 use super::replica_fetcher::ReplicaFetcherManager;
 use crate::machine::image::{Changes, Image, PartitionImage};
@@ -39,6 +41,7 @@ pub struct Reconciler {
     registered_at: u64,
     has_begun: bool,
     files: FileWork,
+    moved: MovedLogs,
     repair: ReplicaRepair,
     /// The last one that was applied.
     image: Image,
@@ -82,6 +85,7 @@ impl Reconciler {
             registered_at,
             has_begun: false,
             files: FileWork::default(),
+            moved: MovedLogs::default(),
         }
     }
 
@@ -191,7 +195,10 @@ impl Reconciler {
             released.map(|writer| (writer.partition().number, writer.into_log(error))).collect();
         for partition in partitions {
             self.dirs.discount(&partition.dir);
-            self.delete(partition.dir.clone(), partition.tp(), logs.remove(&partition.number));
+            match logs.remove(&partition.number) {
+                Some(log) => self.retire(partition.dir.clone(), log, partition.high_watermark()),
+                None => self.delete(partition.dir.clone(), partition.tp(), None),
+            }
         }
     }
 
@@ -204,7 +211,9 @@ impl Reconciler {
             created_in: self.is_new(registration).then_some(topic_id),
             is_leader: registration.leader == Some(self.manager.node_id()),
         };
-        self.files.queue.request(TopicPartition::new(topic.clone(), index), Some(assignment));
+        let tp = TopicPartition::new(topic.clone(), index);
+        self.recall(&tp);
+        self.files.queue.request(tp, Some(assignment));
     }
 
     /// The topic id and registration of a partition that should have a log here, and has neither an open nor a damaged one.

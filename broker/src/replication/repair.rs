@@ -21,6 +21,7 @@ use crate::partition::integrity::{Cause, DamagedReplica, Integrity, Job};
 use crate::partition::log_dirs::LogDirs;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
+use crate::tier::damaged_copies::BucketChecks;
 
 pub(super) struct ReplicaRepair {
     manager: Arc<ReplicaManager>,
@@ -31,11 +32,20 @@ pub(super) struct ReplicaRepair {
     /// Damaged copies that were set aside, until their replica is in sync. `None` until the directories are listed.
     copies: Option<Vec<(TopicPartition, PathBuf)>>,
     listing: Option<oneshot::Receiver<Vec<(TopicPartition, PathBuf)>>>,
+    bucket_checks: BucketChecks,
 }
 
 impl ReplicaRepair {
     pub fn new(manager: Arc<ReplicaManager>, dirs: Arc<LogDirs>) -> ReplicaRepair {
-        ReplicaRepair { manager, dirs, jobs: JoinSet::new(), call: JoinSet::new(), copies: None, listing: None }
+        ReplicaRepair {
+            manager,
+            dirs,
+            jobs: JoinSet::new(),
+            call: JoinSet::new(),
+            copies: None,
+            listing: None,
+            bucket_checks: BucketChecks::default(),
+        }
     }
 
     /// Takes the next step for each damaged replica. Returns the partitions whose logs can be opened or created now.
@@ -221,20 +231,22 @@ impl ReplicaRepair {
             let reserve = manager.config.properties.number("log.dir.reserve.bytes").unsigned_abs();
             let is_full = dirs.free_bytes(path).is_some_and(|free| free <= reserve.saturating_mul(2));
             let mut copying = hosted.filter(|partition| !partition.isr.contains(&manager.node_id()));
-            let is_needed = copying.any(|partition| !is_full || partition.isr.len() < 2);
-            if !is_needed && topics().any(|topic| matches!(image.accepted_loss(topic.id, tp.partition), AcceptedLoss::At(_))) {
-                warn!(%tp, "keeping the damaged copy as stray data: it may hold records that an unclean election gave up");
+            if copying.any(|partition| !is_full || partition.isr.len() < 2) {
+                return true;
+            }
+            let replicas = topics().filter_map(|topic| manager.partitions.partition(topic.name.as_str(), tp.partition));
+            let Some(is_whole) = self.bucket_checks.is_whole(manager, path, replicas.collect()) else { return true };
+            if !is_whole || topics().any(|topic| matches!(image.accepted_loss(topic.id, tp.partition), AcceptedLoss::At(_))) {
+                warn!(%tp, "keeping the damaged copy as stray data: it may hold records that an unclean election gave up, or that the bucket has lost");
                 let dir = path.parent().and_then(|parent| dirs.at(parent));
                 if let Some(Err(error)) = dir.map(|dir| dir.keep_damaged_copy(tp, path)) {
                     warn!(%tp, %error, path = %path.display(), "the damaged copy keeps its name");
                 }
                 return false;
             }
-            if !is_needed {
-                info!(%tp, path = %path.display(), "deleting the damaged copy");
-                dirs.remove_retired(vec![path.clone()], if is_full { Duration::ZERO } else { DELETE_DELAY });
-            }
-            is_needed
+            info!(%tp, path = %path.display(), "deleting the damaged copy");
+            dirs.remove_retired(vec![path.clone()], if is_full { Duration::ZERO } else { DELETE_DELAY });
+            false
         });
     }
 }

@@ -1,6 +1,7 @@
 //! The tasks that every replica needs, whatever its role: keeping space free, restarting logs from the bucket, and checking access to it.
 
 mod eviction;
+mod evidence;
 mod restarts;
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ pub(crate) async fn run(manager: Arc<ReplicaManager>, dirs: Arc<LogDirs>) {
         eviction::run(&manager, &dirs),
         restarts::run(&manager, &dirs),
         space::run(&manager, &dirs),
-        reach::run(&manager)
+        reach::run(&manager),
+        evidence::check_followers(&manager)
     );
 }

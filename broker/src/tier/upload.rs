@@ -6,20 +6,23 @@ mod backlog;
 mod copy;
 mod expire;
 mod leadership;
+mod previous;
 mod repair;
-mod source;
+pub(super) mod source;
 mod sweep;
 mod term;
 mod verify;
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use thalweg_bucket::BucketError;
 use tokio::time::Instant;
 
 use self::leadership::{Leadership, Settings};
 use self::term::{Slots, Term};
+use crate::cluster::bucket::Duty;
 use crate::cluster::head_client;
 use crate::partition::manager::ReplicaManager;
 
@@ -30,8 +33,17 @@ pub(crate) async fn run(manager: Arc<ReplicaManager>) {
 
 async fn poll(manager: &Arc<ReplicaManager>) {
     let (slots, mut led) = (Arc::new(Slots::default()), HashMap::new());
+    let mut location = None;
     loop {
         let began = Instant::now();
+        // A bucket that is new, or has lost its owner object, may lack any other.
+        let lacks_owner =
+            matches!(manager.bucket_status().problems.get(&Duty::Ownership), Some(BucketError::Missing { .. }));
+        let before =
+            std::mem::replace(&mut location, manager.image().bucket_url().map(|url| (url.to_owned(), lacks_owner)));
+        if before.is_some() && before != location && !lacks_owner {
+            suspect_all(manager);
+        }
         let pause = if manager.image().bucket_url().is_some() {
             led = visit(manager, &slots, led);
             (began.elapsed() * IDLE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)
@@ -60,7 +72,7 @@ fn visit(
         let known = before.remove(&number).filter(|known| (known.term.epoch, known.term.owner) == (epoch, owner));
         let mut leadership = known.unwrap_or_else(|| {
             let (manager, slots) = (Arc::clone(manager), Arc::clone(slots));
-            Box::new(Leadership::new(Term { manager, slots, partition, epoch, owner }))
+            Box::new(Leadership::new(Term { manager, slots, partition, epoch, owner, previous: Mutex::default() }))
         });
         leadership.start_jobs(&image, registration, &tier, &settings);
         led.insert(number, leadership);
@@ -68,6 +80,20 @@ fn visit(
     led
 }
 
+fn suspect_all(manager: &ReplicaManager) {
+    manager.partitions.all().iter().for_each(|partition| partition.tier.suspect());
+}
+
+pub(super) fn object_bytes(manager: &ReplicaManager) -> u64 {
+    manager.running_number(manager.node_id(), "remote.object.bytes").clamp(1, OBJECT_BYTES_MAX).unsigned_abs()
+}
+
+pub(super) fn delete_delay(manager: &ReplicaManager) -> Duration {
+    Duration::from_millis(manager.running_number(manager.node_id(), "remote.delete.delay.ms").max(0).unsigned_abs())
+}
+
+/// An object may be half as large again, and must stay within the time limit of one request.
+const OBJECT_BYTES_MAX: i64 = 64 << 20;
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Polling takes about one per cent of a core, until the pause reaches its maximum.

@@ -1,8 +1,9 @@
 //! The verified batches of one object, and what its footer says about them.
 
 use bytes::Bytes;
+use thalweg_model::clock::TOLERANCE_MS;
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
-use thalweg_proto::v1::{EpochStart, ObjectChunk};
+use thalweg_proto::v1::{EpochStart, ObjectChunk, ObjectEntry, ObjectId};
 use thalweg_wire::batch::{BatchHeader, Batches, verify_crc};
 
 /// Consecutive batches. Without any, the object records only a new head.
@@ -10,10 +11,10 @@ use thalweg_wire::batch::{BatchHeader, Batches, verify_crc};
 pub struct ObjectData {
     pub(super) base_offset: Offset,
     pub(super) end_offset: Offset,
-    pub(super) buffers: Vec<Bytes>,
+    pub(crate) buffers: Vec<Bytes>,
     /// Each begins at the offset where the one before ends, so a gap belongs to the chunk after it.
-    pub(super) chunks: Vec<ObjectChunk>,
-    pub(super) epochs: Vec<EpochStart>,
+    pub(crate) chunks: Vec<ObjectChunk>,
+    pub(crate) epochs: Vec<EpochStart>,
     /// Of all batches. The chunks' timestamps leave out markers and batches without records.
     pub(super) latest_timestamp: Timestamp,
 }
@@ -45,6 +46,23 @@ impl ObjectData {
 
     pub fn size_bytes(&self) -> u64 {
         self.chunks.last().map_or(0, |last| last.position + u64::from(last.bytes))
+    }
+
+    /// As the object's own footer has it.
+    pub(crate) fn entry(&self, id: ObjectId, bytes_before: u64, now: Timestamp) -> ObjectEntry {
+        let is_plausible = self.latest_timestamp.0 >= 0 && self.latest_timestamp.ms_since(now) <= TOLERANCE_MS;
+        ObjectEntry {
+            id: Some(id),
+            base_offset: self.base_offset.0,
+            end_offset: self.end_offset.0,
+            bytes_before,
+            data_bytes: self.size_bytes(),
+            footer_bytes: 0,
+            footer_crc: 0,
+            max_timestamp: self.chunks.iter().map(|chunk| chunk.max_timestamp).max().unwrap_or(-1),
+            expiry_time_ms: if is_plausible { self.latest_timestamp.0 } else { now.0 },
+            uploaded_at_ms: now.0,
+        }
     }
 
     /// Adds whole batches. `epoch_for` gives the log's epoch at an offset: no checksum covers a batch's own.

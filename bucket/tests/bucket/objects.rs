@@ -1,5 +1,7 @@
 //! Objects as a leader writes them: their chunks and manifests, the discovery of their head, and their garbage.
 
+mod losses;
+
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -280,35 +282,6 @@ async fn an_attempt_that_is_taken_over_is_outranked_and_keeps_its_objects() {
     assert_eq!((proposal.base_offset, leader.head.commit, leader.head.end_offset), (4, 2, 6));
     assert_eq!(leader.discovered().await, leader.head);
     assert_eq!(leader.garbage().await, [leader.listed().await[0], late]);
-}
-
-/// The objects hold the offsets 0 to 2, 2 to 4 and 4 to 6.
-#[tokio::test]
-async fn a_lost_newest_object_is_replaced_as_far_as_the_disk_has_its_records() {
-    let cases = [
-        (1, 0, Some((4, None))),
-        (1, 5, Some((5, Some(5)))),
-        (1, 9, Some((6, Some(6)))),
-        (2, 0, Some((0, None))),
-        (2, 1, None),
-    ];
-    for (lost_count, local_start, expected) in cases {
-        let mut leader = Leader::new();
-        let ids = leader.commit(3).await;
-        leader.delete(&ids[3 - lost_count..]).await;
-        let before = discovery::manifest_before(&leader.bucket, folder(), leader.head.newest.unwrap()).await.unwrap();
-        let repair = Attempt::repair(&leader.head, before, Offset(local_start), leader.id);
-        let found = repair.as_ref().map(|(attempt, kept)| (attempt.end_offset().0, kept.map(|kept| kept.end_offset)));
-        assert_eq!(found, expected);
-        let Some((mut attempt, _)) = repair else { continue };
-        while attempt.end_offset() <= Offset(6) {
-            leader.write(&mut attempt, true, false).await;
-        }
-        let proposal = attempt.into_proposal();
-        leader.head = proposal.head.unwrap();
-        assert_eq!((proposal.base_offset, leader.head.log_start_offset), (6, 0));
-        assert_eq!(leader.garbage().await, ids[..lost_count - 1]);
-    }
 }
 
 #[tokio::test]

@@ -54,6 +54,20 @@ pub(super) struct EvictionState {
 }
 
 impl PartitionLog {
+    /// The log start that [`PartitionLog::evict`] would reach; `None` if it would take no segment.
+    ///
+    /// # Errors
+    /// As for that.
+    #[doc(hidden)]
+    pub fn eviction_end(
+        &mut self,
+        now: Timestamp,
+        end: Offset,
+        limits: &LogConfig,
+    ) -> Result<Option<Offset>, LogError> {
+        Ok(self.select_expired(now, end, limits)?.last().map(|(segment, _)| segment.next_offset))
+    }
+
     /// Takes the segments below `end` that have passed the retention of `limits` out of the log. The active segment stays until an
     /// eviction has synced it. `None`: there is nothing to do.
     ///

@@ -142,7 +142,8 @@ fn a_lost_newest_object_is_uploaded_again_from_the_disk() {
     tiered.cli.ok(&format!("topic alter t --set {EVICTING}"));
     tiered.until_evicted(3);
     tiered.assert_readable(0..3);
-    tiered.until_bucket_holds(&s3, 0..3);
+    // A copy has the lowest key.
+    until("the bucket holds each record once", || tiered.in_bucket(&s3) == [1, 0, 2]);
     tiered.until_healthy();
 }
 
@@ -160,24 +161,5 @@ fn a_lost_newest_object_with_evicted_records_is_named_and_can_be_put_back() {
         Fetch::default().one(&mut tiered.leader(), "t", 1).records.is_some_and(|records| !records.is_empty())
     });
     tiered.assert_readable(0..3);
-    tiered.until_healthy();
-}
-
-/// No footer lists the older objects any more. The disk has the records of the newest one.
-#[test]
-fn after_the_loss_of_the_two_newest_objects_a_trim_to_the_local_start_resumes_uploads() {
-    let s3 = S3::start();
-    let tiered = Tiered::start(&s3, 1, &[EVICTING]);
-    (0..2).for_each(|offset| tiered.write_and_evict(offset..offset + 1));
-    tiered.cli.ok("topic alter t --set local.retention.bytes=-1");
-    tiered.write(2..3);
-    tiered.until_uploaded(3);
-    let keys = [1, 2].map(|offset| tiered.key_with(&s3, offset));
-    keys.iter().for_each(|key| drop(s3.remove(key)));
-    tiered.write(3..4);
-    tiered.until_health_says(&["cannot upload", &keys[1], "below offset 2"]);
-    tiered.cli.ok("topic trim t --to 2");
-    tiered.until_bucket_holds(&s3, 2..4);
-    tiered.assert_readable(2..4);
     tiered.until_healthy();
 }

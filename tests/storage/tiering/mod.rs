@@ -5,6 +5,7 @@ mod failed_reads;
 mod failed_uploads;
 mod fixture;
 mod lost_disks;
+mod lost_objects;
 mod mistakes;
 mod monitoring;
 mod partial_restores;

@@ -31,7 +31,7 @@ impl SweepSchedule {
     }
 
     pub fn done(&mut self, now: MonoTime, delay: Duration) {
-        self.period = (self.period * 2).max(delay).clamp(PERIOD_MIN, PERIOD_MAX);
+        self.period = (self.period * 2).max(delay).clamp(PERIOD_MIN, super::repairs::check_interval(delay));
         (self.planned, self.periodic_at, self.backoff) = (None, now.plus(self.period), Duration::ZERO);
     }
 
@@ -45,5 +45,4 @@ impl SweepSchedule {
 }
 
 const PERIOD_MIN: Duration = Duration::from_secs(1);
-const PERIOD_MAX: Duration = Duration::from_secs(24 * 3600);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);

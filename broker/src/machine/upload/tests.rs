@@ -171,6 +171,38 @@ fn an_idle_partition_replaces_a_newest_footer_that_a_sweep_finds_lost() {
 }
 
 #[test]
+fn a_suspicion_leads_to_a_repair_and_one_new_manifest() {
+    for (mut leader, step) in [(Leader::new(), Step::Mend), (Leader::backup(), Step::Replace)] {
+        let found = Repaired { commit: 3, needs_mending: true, has_losses: false, object_count: 3 };
+        assert!(!leader.at(0, Uploader::next_repair));
+        leader.uploader.suspect();
+        assert_eq!([0, 0].map(|now| leader.at(now, Uploader::next_repair)), [true, false]);
+        leader.uploader.repaired(found, second(0));
+        assert_eq!(leader.next(0), Some(step));
+        leader.commit(step);
+        assert!(leader.at(0, Uploader::next_repair), "the new manifest is checked");
+        leader.uploader.repaired(found, second(0));
+        assert_eq!(leader.next(1), None, "a finding about the old manifest changes nothing");
+    }
+}
+
+#[test]
+fn lost_offsets_are_looked_for_at_one_page_in_five_minutes() {
+    for (object_count, expected) in [(1, 24), (1_000, 6)] {
+        let (mut leader, mut count) = (Leader::new(), 0);
+        leader.uploader.suspect();
+        for now in 0..4 * 3_600 {
+            if leader.at(now, Uploader::next_repair) {
+                let found = Repaired { commit: 3, needs_mending: false, has_losses: true, object_count };
+                leader.uploader.repaired(found, second(now));
+                count += u32::from(now >= 2 * 3_600);
+            }
+        }
+        assert_eq!(count, expected);
+    }
+}
+
+#[test]
 fn an_upload_starts_by_size_by_age_or_for_a_move_and_an_idle_log_has_none() {
     let mut leader = Leader::new();
     assert_eq!([0, 9_000].map(|now| leader.next(now)), [None, None]);

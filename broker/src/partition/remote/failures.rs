@@ -91,6 +91,9 @@ impl Failures {
         if is_new && let Some(partition) = origin.partition.upgrade() {
             warn!(tp = %partition.tp(), error = %failure.error, "records cannot be read from the bucket");
         }
+        if let Some(partition) = origin.partition.upgrade().filter(|_| failure.is_damage()) {
+            partition.tier.suspect();
+        }
         self.0.insert(item, failure);
         self.clear(Item::all_of(item.folder), |other, _| item.shortens(*other));
         self.report(item.folder, &origin.partition);

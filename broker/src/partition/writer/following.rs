@@ -75,7 +75,10 @@ impl PartitionWriter {
             self.replica.follower().and_then(|follower| follower.asked()).is_some_and(|(asked, _)| asked == id);
         if stands {
             self.copied_up_to(self.replica.log_end_offset(), high_watermark);
-            if self.start_as(leader_start) && self.log.log_start_offset() >= leader_start {
+            if self.may_start_as(leader_start)
+                && self.start_as(leader_start)
+                && self.log.log_start_offset() >= leader_start
+            {
                 self.report_log_start();
             }
         }
@@ -108,6 +111,9 @@ impl PartitionWriter {
         let action = self.align_with_first_batch(action, &records);
         if self.refuses(action, answer.log_start_offset()) {
             return duty.done(Next::Later);
+        }
+        if let Some(next) = self.guard_last_copy(action) {
+            return duty.done(next);
         }
         let next = match action {
             FollowerAction::Ignore => match self.replica.follower().map(|follower| follower.asked().is_some()) {

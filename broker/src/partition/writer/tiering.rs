@@ -1,10 +1,12 @@
 //! Applies [`crate::machine::tiered_replica`] to the records that one replica deletes and keeps (REPLICATION S3 to S5).
 
+mod clearance;
 mod restarting;
 #[cfg(test)]
 mod tests;
 mod torn;
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use thalweg_model::topic_config::TierConfig;
@@ -12,6 +14,7 @@ use thalweg_model::{Offset, Timestamp};
 use thalweg_proto::v1::BucketHead;
 use thalweg_storage::{DeletedSegment, Eviction, LogConfig, LogError};
 
+use self::clearance::Clearance;
 use self::restarting::{FooterRequest, Hold};
 pub(crate) use self::restarting::{Restart, StepError};
 use super::PartitionWriter;
@@ -32,6 +35,7 @@ pub(super) struct Tiering {
     metadata: TierMetadata,
     hold: Option<Hold>,
     footer_request: FooterRequest,
+    clearance: Clearance,
     /// The leader's local start, if this follower keeps older records. It reports that start as its own, so that the leader does
     /// not announce it with every response.
     kept_below: Offset,
@@ -56,9 +60,15 @@ impl PartitionWriter {
         match &mut self.tiering {
             Some(tiering) => tiering.metadata = metadata,
             None => {
-                let (footer_request, kept_below, cleaner_bound) = Default::default();
-                self.tiering =
-                    Some(Box::new(Tiering { metadata, hold: None, footer_request, kept_below, cleaner_bound }));
+                let (footer_request, clearance, kept_below, cleaner_bound) = Default::default();
+                self.tiering = Some(Box::new(Tiering {
+                    metadata,
+                    hold: None,
+                    footer_request,
+                    clearance,
+                    kept_below,
+                    cleaner_bound,
+                }));
             }
         }
         // First the trim: without a history, clients see the local start.
@@ -82,29 +92,48 @@ impl PartitionWriter {
         }
     }
 
+    /// The offsets that [`PartitionWriter::evict`] would delete if the bucket showed all of `head`.
+    pub(crate) fn due_for_eviction(
+        &mut self,
+        head: &BucketHead,
+        is_disk_nearly_full: bool,
+    ) -> Result<Option<Range<Offset>>, LogError> {
+        let Some((now, end, limits)) = self.eviction_limits(head, is_disk_nearly_full) else { return Ok(None) };
+        Ok(self.log.eviction_end(now, end, &limits)?.map(|end| self.log.log_start_offset()..end))
+    }
+
     /// Applies `local.retention.*` (S4), and leaves all syncs to the caller. It has confirmed the owner after it saw the head
-    /// `confirmed`.
+    /// `confirmed`, and the bucket has just shown this log's records up to that head's end.
     pub(crate) fn evict(
         &mut self,
         confirmed: &BucketHead,
         is_disk_nearly_full: bool,
     ) -> Result<Option<Eviction>, LogError> {
-        let Some(tier) = self.tier_view().filter(|_| !confirmed.is_unverified && !self.partition.is_offline()) else {
-            return Ok(None);
-        };
-        let Some(end) = tier.evictable_end(self.log_facts()) else { return Ok(None) };
-        let limits = tier.local_retention(&self.partition.config(), is_disk_nearly_full);
-        let (retention_ms, retention_bytes) = (limits.retention_ms, limits.retention_bytes);
-        let limits = LogConfig { delete: true, retention_ms, retention_bytes, ..self.log.config().clone() };
-        let now = self.env.clock.bounds();
-        self.log.note_arrivals(now, self.env.clock.mono(), self.replica.high_watermark(), true);
+        let Some((now, end, limits)) = self.eviction_limits(confirmed, is_disk_nearly_full) else { return Ok(None) };
         // The log names the limits as `retention.*`.
         let _span = tracing::info_span!("local_retention").entered();
-        let evicted = self.log.evict(now.earliest, end.min(Offset(confirmed.end_offset)), &limits);
+        let evicted = self.log.evict(now, end, &limits);
         if !matches!(evicted, Ok(None)) {
             self.log_started();
         }
         evicted
+    }
+
+    fn eviction_limits(
+        &mut self,
+        head: &BucketHead,
+        is_disk_nearly_full: bool,
+    ) -> Option<(Timestamp, Offset, LogConfig)> {
+        let tier = self.tier_view().filter(|_| !head.is_unverified && !self.partition.is_offline())?;
+        let (end, now) = (tier.evictable_end(self.log_facts())?, self.env.clock.bounds());
+        let mut limits = tier.local_retention(&self.partition.config(), is_disk_nearly_full);
+        if let Some(repaired_at) = self.partition.tier.load().and_then(|tier| tier.status().repaired_at) {
+            limits = limits.after_repair(now.latest.ms_since(repaired_at));
+        }
+        let (retention_ms, retention_bytes) = (limits.retention_ms, limits.retention_bytes);
+        let limits = LogConfig { delete: true, retention_ms, retention_bytes, ..self.log.config().clone() };
+        self.log.note_arrivals(now, self.env.clock.mono(), self.replica.high_watermark(), true);
+        Some((now.earliest, end.min(Offset(head.end_offset)), limits))
     }
 
     /// S3. A shortage leaves it to the next check of retention.

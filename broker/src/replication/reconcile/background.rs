@@ -67,6 +67,7 @@ impl Reconciler {
                     self.take_results(ended.ok()).await;
                     self.publish();
                 }
+                Some(Ok((log, may_delete))) = self.moved.jobs.join_next() => self.end_retirement(&log, may_delete).await,
                 () = manager.partitions.integrity.repair_wanted.notified() => self.repair().await,
                 () = sleep_until(tick) => self.tick().await,
             }
@@ -75,6 +76,7 @@ impl Reconciler {
 
     /// Finishes the deletions and the running openings, so that none outlasts a clean shutdown.
     pub(crate) async fn close(mut self) {
+        self.moved.close().await;
         loop {
             self.files.is_pausing = false;
             self.start_deletion();
@@ -165,9 +167,10 @@ impl Reconciler {
                 Ended::Opening(tp, topic_id, writer) => {
                     self.manager.partitions.forget_unopened(topic_id, tp.partition);
                     if let Some(writer) = writer {
-                        let dir = writer.partition().dir.clone();
+                        let (dir, high_watermark) =
+                            (writer.partition().dir.clone(), writer.partition().high_watermark());
                         self.dirs.discount(&dir);
-                        self.delete(dir, tp.clone(), Some(writer.into_log(ErrorCode::NotLeaderOrFollower)));
+                        self.retire(dir, writer.into_log(ErrorCode::NotLeaderOrFollower), high_watermark);
                     }
                     self.files.queue.repeat(tp);
                 }

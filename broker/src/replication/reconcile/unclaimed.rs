@@ -19,7 +19,8 @@ impl Reconciler {
             if self.is_claimed(&tp, topic_id) {
                 self.found.entry(tp).or_default().push(found);
             } else if self.has_left(&found.dir, &tp, topic_id) {
-                self.delete(found.dir.path().to_owned(), tp, Some(found.log));
+                let high_watermark = found.dir.high_watermark(&tp).unwrap_or_default();
+                self.retire(found.dir.path().to_owned(), found.log, high_watermark);
             } else {
                 strays.push(found);
             }

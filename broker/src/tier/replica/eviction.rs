@@ -1,18 +1,29 @@
 //! Deletes local segments whose records are in the bucket (REPLICATION S4).
 
-use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use thalweg_model::Offset;
 use thalweg_proto::v1::BucketHead;
+use thalweg_storage::LogError;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 
+use super::evidence;
 use crate::partition::log_dirs::LogDirs;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
+use crate::partition::writer::PartitionWriter;
+
+/// Segments that have passed their local retention.
+struct Due {
+    partition: Arc<Partition>,
+    head: Arc<BucketHead>,
+    offsets: Range<Offset>,
+    is_nearly_full: bool,
+}
 
 /// Evicts at each check of retention, and in between from directories that are nearly full.
 pub(super) async fn run(manager: &ReplicaManager, dirs: &Arc<LogDirs>) {
@@ -23,14 +34,19 @@ pub(super) async fn run(manager: &ReplicaManager, dirs: &Arc<LogDirs>) {
         if manager.image().bucket_url().is_none() || manager.image().bucket.is_read_only {
             continue;
         }
-        let (full, is_due) = (nearly_full(manager, dirs).await, checked_at.elapsed() >= interval);
+        let (full, is_due) = (manager.resources.nearly_full(), checked_at.elapsed() >= interval);
         if !is_due && full.is_empty() {
             continue;
         }
-        let all = manager.partitions.all().into_iter().filter(|partition| is_due || full.contains(&partition.dir));
-        let heads: Vec<_> = all.filter_map(|partition| Some((covering_head(&partition)?, partition))).collect();
+        let mut all_due = Vec::new();
+        for partition in manager.partitions.all() {
+            let is_nearly_full = full.contains(&partition.dir);
+            if is_due || is_nearly_full {
+                all_due.extend(due(manager, partition, is_nearly_full).await);
+            }
+        }
         // After the heads were taken: a cluster that takes the bucket over later finds all their objects (S9).
-        if !heads.is_empty()
+        if !all_due.is_empty()
             && let Err(error) = manager.confirm_owner().await
         {
             debug!(%error, "no segment is evicted until the bucket's owner is confirmed");
@@ -40,14 +56,19 @@ pub(super) async fn run(manager: &ReplicaManager, dirs: &Arc<LogDirs>) {
         if is_due {
             checked_at = Instant::now();
         }
-        let mut evicted_count = 0;
-        for (head, partition) in heads {
-            evicted_count += evict(manager, dirs, &partition, head, full.contains(&partition.dir)).await;
-        }
+        let counts = stream::iter(all_due).map(|due| evict(manager, dirs, due)).buffer_unordered(PARTITIONS_MAX);
+        let evicted_count: usize = counts.collect::<Vec<usize>>().await.into_iter().sum();
         if evicted_count > 0 {
             info!(evicted_count, "uploaded segments deleted from the disk");
         }
     }
+}
+
+async fn due(manager: &ReplicaManager, partition: Arc<Partition>, is_nearly_full: bool) -> Option<Due> {
+    let head = covering_head(&partition)?;
+    let asked = Arc::clone(&head);
+    let offsets = ask(manager, &partition, move |writer| writer.due_for_eviction(&asked, is_nearly_full)).await?;
+    Some(Due { partition, head, offsets, is_nearly_full })
 }
 
 /// The head, if it may cover a whole segment.
@@ -59,26 +80,17 @@ fn covering_head(partition: &Partition) -> Option<Arc<BucketHead>> {
 }
 
 /// Returns the number of deleted segments.
-async fn evict(
-    manager: &ReplicaManager,
-    dirs: &LogDirs,
-    partition: &Arc<Partition>,
-    head: Arc<BucketHead>,
-    is_nearly_full: bool,
-) -> usize {
+async fn evict(manager: &ReplicaManager, dirs: &LogDirs, due: Due) -> usize {
+    let Due { partition, head, offsets, is_nearly_full } = due;
+    let Some(end) = evidence::evictable_end(manager, &partition, &head, offsets).await else { return 0 };
     let delay_ms = u64::try_from(partition.config().file_delete_delay_ms).ok().filter(|_| !is_nearly_full);
     let mut count = 0;
     // The first round syncs the active segment, and the second deletes it.
     for _ in 0..2 {
-        let head = Arc::clone(&head);
-        let asked = manager.workers().ask(partition, move |writer| {
-            let evicted = writer.evict(&head, is_nearly_full);
-            if evicted.as_ref().is_err_and(|error| error.shortage().is_none()) {
-                writer.partition().integrity().suspect(writer.partition().tp(), writer.log().log_start_offset());
-            }
-            evicted
-        });
-        let Ok(Ok(Some(eviction))) = asked.await else { break };
+        let shown = BucketHead { end_offset: end.0, ..BucketHead::clone(&head) };
+        let Some(eviction) = ask(manager, &partition, move |writer| writer.evict(&shown, is_nearly_full)).await else {
+            break;
+        };
         count += eviction.segment_count();
         let syncs_active = eviction.syncs_active_segment();
         let retired = tokio::task::spawn_blocking(move || eviction.finish()).await;
@@ -90,26 +102,23 @@ async fn evict(
     count
 }
 
-async fn nearly_full(manager: &ReplicaManager, dirs: &Arc<LogDirs>) -> BTreeSet<PathBuf> {
-    let reserve_bytes = manager.config.properties.number("log.dir.reserve.bytes").unsigned_abs();
-    let dirs = Arc::clone(dirs);
-    let found = tokio::task::spawn_blocking(move || {
-        let is_nearly_full = |path: &PathBuf| {
-            let margin = (dirs.total_bytes(path).unwrap_or(0) / MARGIN_DIVISOR).min(MARGIN_BYTES_MAX);
-            dirs.free_bytes(path).is_some_and(|free| free <= reserve_bytes.saturating_add(margin))
-        };
-        dirs.all()
-            .iter()
-            .filter(|dir| !dir.is_offline())
-            .map(|dir| dir.path().to_owned())
-            .filter(is_nearly_full)
-            .collect()
+/// Has the scrubber verify a log that fails.
+async fn ask<T: Send + 'static>(
+    manager: &ReplicaManager,
+    partition: &Arc<Partition>,
+    step: impl FnOnce(&mut PartitionWriter) -> Result<Option<T>, LogError> + Send + 'static,
+) -> Option<T> {
+    let asked = manager.workers().ask(partition, move |writer| {
+        let done = step(writer);
+        if done.as_ref().is_err_and(|error| error.shortage().is_none()) {
+            writer.partition().integrity().suspect(writer.partition().tp(), writer.log().log_start_offset());
+        }
+        done
     });
-    found.await.unwrap_or_default()
+    asked.await.ok()?.ok()?
 }
 
+/// So many wait for the bucket at a time.
+const PARTITIONS_MAX: usize = 16;
 const SPACE_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
-/// A directory is nearly full when at most this fraction of its disk is free beyond the reserve.
-const MARGIN_DIVISOR: u64 = 20;
-const MARGIN_BYTES_MAX: u64 = 8 << 30;

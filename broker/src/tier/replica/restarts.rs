@@ -68,6 +68,9 @@ pub(super) async fn run(manager: &ReplicaManager, dirs: &LogDirs) {
 impl Restarts<'_> {
     /// Ends when the replica needs nothing more.
     async fn job(&self, tp: TopicPartition) -> TopicPartition {
+        if let Some(partition) = self.manager.partitions.partition(tp.topic.as_str(), tp.partition) {
+            super::evidence::clear(self.manager, &partition, self.stray_path(&partition)).await;
+        }
         let (workers, mut pause) = (self.manager.workers(), RETRY_PAUSE_MIN);
         while let Some(partition) = self.manager.partitions.partition(tp.topic.as_str(), tp.partition)
             && let Ok(Some(restart)) = workers.ask(&partition, PartitionWriter::wanted_restart).await

@@ -14,12 +14,12 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::{JoinError, JoinSet};
 use tracing::debug;
 
-use super::repair::{self, Repair};
 use super::source::{self, Content, Range, SourceError};
 use super::term::{Failure, Term};
 use crate::machine::image::{ConfigScope, Image};
 use crate::machine::tombstones::RemovalMark;
 use crate::machine::upload::{self, Step};
+use crate::tier::secure::Securing;
 
 /// `taken_over`: the last footer of an attempt that this one commits instead of any records. Returns the head in the last object.
 pub(super) async fn upload(
@@ -30,22 +30,25 @@ pub(super) async fn upload(
     object_bytes: u64,
 ) -> Result<BucketHead, Failure> {
     let slot = term.slots.uploads.acquire().await;
-    let url = term.manager.next_image().bucket_url().map(str::to_owned);
-    let bucket = term.own_bucket().await?;
+    let (url, previous) = (term.bucket_url(), term.previous().take());
+    let bucket = match &previous {
+        Some(previous) => term.own_bucket_since(previous.confirmation).await?,
+        None => term.own_bucket().await?,
+    };
     let head = term.same_head(decided)?;
     let hold = (step == Step::Replace).then(|| term.partition.compaction.hold_removals());
-    let mut copy = LogCopy::begin(term, &bucket, step, &head, taken_over).await?;
-    let repair = copy.repair.take();
+    let known = previous.zip(head.newest).and_then(|(previous, newest)| previous.footer(term, &newest));
+    let mut copy = LogCopy::begin(term, &bucket, step, &head, known, taken_over).await?;
     let until = match step {
-        _ if repair.is_some() => Some(copy.covers),
         Step::Append(until) if !copy.attempt.head().is_backup => Some(until),
         Step::Append(_) | Step::Replace => None,
         _ => Some(Offset::ZERO),
     };
-    let mut puts = JoinSet::new();
+    let (mut puts, mut trailing) = (JoinSet::new(), None);
     for part in 1.. {
         let (object, memory);
         (copy, object, memory) = copy.next_object(term, until, object_bytes).await?;
+        trailing = object.buffers.last().cloned();
         puts.spawn(put(Arc::clone(term), bucket.clone(), object, memory));
         let is_done = copy.is_complete || (!copy.is_indivisible && part == PARTS_MAX);
         while (is_done || puts.len() >= PUTS_MAX)
@@ -68,9 +71,7 @@ pub(super) async fn upload(
     let proposed = term.propose(Kind::Upload(copy.attempt.into_proposal())).await;
     // A trim during the PUTs may have moved the uploaded end, which explains a refusal.
     proposed.or_else(|failure| term.same_head(&head).and(Err(failure)))?;
-    if let Some(repair) = repair {
-        repair.report(term);
-    }
+    term.remember_upload(&trailing.unwrap_or_default());
     debug!(tp = %term.partition.tp(), ?step, footer.commit, footer.end_offset, "upload committed");
     Ok(footer)
 }
@@ -87,18 +88,19 @@ struct LogCopy {
     covers: Offset,
     /// The log has no records below `covers`.
     skips: bool,
-    /// No prefix of the attempt is usable: it is of a compacted log, or a repair.
+    /// No prefix of the attempt is usable: it is of a compacted log.
     is_indivisible: bool,
-    repair: Option<Repair>,
     is_complete: bool,
 }
 
 impl LogCopy {
+    /// `known`: the newest footer, if it need not be read.
     async fn begin(
         term: &Arc<Term>,
         bucket: &Bucket,
         step: Step,
         head: &BucketHead,
+        known: Option<ObjectFooter>,
         taken_over: Option<ObjectFooter>,
     ) -> Result<LogCopy, Failure> {
         let partition = &term.partition;
@@ -109,7 +111,7 @@ impl LogCopy {
             random: rand::random(),
             ..ObjectId::default()
         };
-        let (mut repair, is_taking_over) = (None, taken_over.is_some());
+        let is_taking_over = taken_over.is_some();
         let (mut attempt, snapshot) = match (step, taken_over) {
             (_, Some(found)) => {
                 let snapshot = found.producers.clone();
@@ -120,18 +122,15 @@ impl LogCopy {
                 let start = partition.view().log_start_offset().max(Offset(head.log_start_offset));
                 (Attempt::replace(head, start, id), None)
             }
-            _ => match continue_head(term, bucket, head, id).await {
-                Err(Failure::FooterLost(cause, _)) if !head.is_backup => {
-                    let (attempt, begun) = repair::begin(term, bucket, head, id, cause).await?;
-                    repair = Some(begun);
-                    (attempt, None)
-                }
-                continued => continued?,
-            },
+            (Step::Mend, _) => {
+                let survey = Securing::of(&term.manager, partition, head).survey().await?;
+                (Attempt::mend(head, &survey, id), survey.producers())
+            }
+            _ => continue_head(term, bucket, head, known, id).await?,
         };
         attempt.set_backup(upload::is_backup(head, &partition.config()));
         let (from, snapshot, skips) = match step {
-            Step::Skip(start) if repair.is_none() && !is_taking_over => (start, None, true),
+            Step::Skip(start) if !is_taking_over => (start, None, true),
             _ => (attempt.end_offset(), snapshot, false),
         };
         // The writer changes the mark before the segments, so only its own view of the mark matches them.
@@ -141,14 +140,14 @@ impl LogCopy {
             source.start(snapshot.as_deref()).map_err(|error| term.damaged(from, &error))
         });
         let covers = match step {
-            _ if repair.is_some() || is_taking_over => Offset(head.end_offset),
+            _ if is_taking_over => Offset(head.end_offset),
             Step::Append(until) | Step::Skip(until) => until,
             Step::Replace => Offset(head.end_offset).max(mark.removed_offset),
             _ => Offset::ZERO,
         };
         let (producers, replacing) = (producers.await?, (step == Step::Replace).then_some(mark));
-        let (topic, is_indivisible) = (describe_topic(term)?, attempt.head().is_backup || repair.is_some());
-        Ok(LogCopy { attempt, producers, topic, replacing, covers, skips, is_indivisible, repair, is_complete: false })
+        let (topic, is_indivisible) = (describe_topic(term)?, attempt.head().is_backup);
+        Ok(LogCopy { attempt, producers, topic, replacing, covers, skips, is_indivisible, is_complete: false })
     }
 
     /// Without `until`, it reads towards the present last stable offset.
@@ -209,22 +208,31 @@ async fn continue_head(
     term: &Term,
     bucket: &Bucket,
     head: &BucketHead,
+    known: Option<ObjectFooter>,
     id: ObjectId,
 ) -> Result<(Attempt, Option<Bytes>), Failure> {
-    let previous = previous_footer(term, bucket, head).await?;
+    let previous = previous_footer(term, bucket, head, known).await?;
     let snapshot = previous.as_ref().map(|previous| previous.producers.clone());
     let attempt = Attempt::append(head, previous, id).ok_or_else(|| {
         let key = term.partition.bucket_folder().key(head.newest.and_then(|one| one.id).unwrap_or_default());
-        Failure::FooterLost(BucketError::Corrupt { key, detail: "it is not the head's" }, head.end_offset)
+        Failure::FooterLost(BucketError::Corrupt { key, detail: "it is not the head's" })
     })?;
     Ok((attempt, snapshot))
 }
 
 /// The footer at the head's end. A head without records can do without it.
-async fn previous_footer(term: &Term, bucket: &Bucket, head: &BucketHead) -> Result<Option<ObjectFooter>, Failure> {
+async fn previous_footer(
+    term: &Term,
+    bucket: &Bucket,
+    head: &BucketHead,
+    known: Option<ObjectFooter>,
+) -> Result<Option<ObjectFooter>, Failure> {
     let Some(newest) = head.newest.filter(|newest| newest.end_offset == head.end_offset) else { return Ok(None) };
+    if known.is_some() {
+        return Ok(known);
+    }
     let read = footer::read(bucket, term.partition.bucket_folder(), &newest).await;
-    match read.map_err(|error| Failure::of_manifest(error, head.end_offset)) {
+    match read.map_err(Failure::of_manifest) {
         Err(Failure::FooterLost(..)) if !holds_records(head) => Ok(None),
         read => read.map(Some),
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_bucket::{BucketError, footer, manifest};
+use thalweg_bucket::{BucketError, footer, manifest, sweep};
 use thalweg_model::Offset;
 use thalweg_proto::v1::head_change::Kind;
 use thalweg_proto::v1::{BucketHead, HeadTrim, ObjectEntry, ObjectFooter};
@@ -23,9 +23,9 @@ pub(super) struct Expired {
     pub failure: Option<Failure>,
 }
 
-/// The object at the log start. As long as it stays, a check needs no request.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Oldest(ObjectEntry);
+/// The first few objects from the log start on. As long as one of them stays, a check needs no request.
+#[derive(Clone, Debug)]
+pub(super) struct Oldest(Vec<ObjectEntry>);
 
 pub(super) async fn run(
     term: Arc<Term>,
@@ -74,7 +74,7 @@ pub(super) async fn trim_to(term: &Term, start: Offset) -> Result<(), Failure> {
     term.propose(Kind::Trim(HeadTrim { log_start_offset: start.0, trimmed_bytes: 0 })).await
 }
 
-/// Returns the first object that stays.
+/// Returns the first objects that stay.
 async fn expire_objects(
     term: &Term,
     head: &BucketHead,
@@ -82,35 +82,38 @@ async fn expire_objects(
     known: Option<Oldest>,
 ) -> Result<Option<Oldest>, Failure> {
     // The byte count tells an object from one that held the same offsets before tiering was switched off.
-    let is_oldest = |Oldest(entry): &Oldest| {
+    let is_oldest = |entry: &ObjectEntry| {
         entry.bytes_before == head.trimmed_bytes
             && (entry.base_offset..entry.end_offset).contains(&head.log_start_offset)
     };
-    if known.filter(is_oldest).is_some_and(|Oldest(entry)| !expiry.object(&entry)) {
-        return Ok(known);
+    if let Some(Oldest(known)) = known.filter(|Oldest(known)| known.iter().any(is_oldest))
+        && let Some(kept) = first_kept(known.iter(), expiry)
+    {
+        return Ok(Some(kept));
     }
     // During an outage, the next check must not wait behind this one: it may expire the whole head.
     let _slot = timeout(SLOT_WAIT, term.slots.manifests.acquire()).await.map_err(|_| Failure::Interrupted)?;
     let newest = read_footer(term, head.newest.unwrap_or_default()).await?;
     for last in newest.pages.iter().filter_map(|page| page.last) {
         if last.end_offset > expiry.log_start_offset().0
-            && let Some(kept) = first_kept(&read_footer(term, last).await?, expiry)
+            && let Some(kept) = first_kept(manifest::entries(&read_footer(term, last).await?), expiry)
         {
             return Ok(Some(kept));
         }
     }
-    Ok(first_kept(&newest, expiry))
+    Ok(first_kept(manifest::entries(&newest), expiry))
 }
 
-fn first_kept(footer: &ObjectFooter, expiry: &mut Expiry) -> Option<Oldest> {
-    manifest::entries(footer).find(|entry| !expiry.object(entry)).copied().map(Oldest)
+fn first_kept<'a>(entries: impl Iterator<Item = &'a ObjectEntry>, expiry: &mut Expiry) -> Option<Oldest> {
+    let kept = Vec::from_iter(entries.skip_while(|entry| expiry.object(entry)).copied());
+    (!kept.is_empty()).then(|| Oldest(sweep::first_few(&kept)))
 }
 
 async fn read_footer(term: &Term, entry: ObjectEntry) -> Result<ObjectFooter, Failure> {
     let bucket = term.manager.bucket()?;
     let read = timeout(READ_WAIT, footer::read(&bucket, term.partition.bucket_folder(), &entry)).await;
     let read = read.unwrap_or_else(|_| Err(BucketError::Unavailable("it did not send a footer in time".to_owned())));
-    read.map_err(|error| Failure::of_manifest(error, entry.end_offset))
+    read.map_err(Failure::of_manifest)
 }
 
 /// All local segments, dated as for a log without a bucket (W6).

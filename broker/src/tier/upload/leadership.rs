@@ -5,18 +5,21 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use thalweg_bucket::garbage::Standing;
+use thalweg_bucket::sweep::Trail;
 use thalweg_model::{MonoTime, Offset, Timestamp};
 use thalweg_proto::v1::BucketHead;
 use tokio_util::task::AbortOnDropHandle;
-use tracing::{debug, warn};
+use tracing::{debug, error, warn};
 
 use super::backlog::Backlog;
 use super::expire::{self, Expired, Oldest};
+use super::repair::{self, Loss};
 use super::term::{Failure, Term};
 use super::{copy, sweep, verify};
 use crate::machine::image::{Image, PartitionImage};
+use crate::machine::upload::repairs::whole_sweep_interval;
 use crate::machine::upload::retention::CopyLag;
-use crate::machine::upload::{LocalExtent, Situation, Step, Swept, Uploader};
+use crate::machine::upload::{LocalExtent, Repaired, Situation, Step, StepError, Swept, Uploader};
 use crate::partition::manager::ReplicaManager;
 use crate::partition::tier_state::{Activity, Tier};
 
@@ -42,7 +45,12 @@ pub(super) struct Leadership {
     expiry: Job<Expired>,
     expired_at: Option<MonoTime>,
     oldest: Option<Oldest>,
-    sweep: Job<Swept>,
+    sweep: Job<(Swept, Option<Trail>)>,
+    trail: Option<Trail>,
+    /// When a sweep last began without a trail.
+    swept_whole_at: MonoTime,
+    repair: Job<(Repaired, Option<Loss>)>,
+    loss: Option<Loss>,
     delete_delay: Duration,
 }
 
@@ -54,13 +62,12 @@ struct Job<T> {
 
 impl Settings {
     pub fn of(manager: &ReplicaManager) -> Settings {
-        let number = |name| manager.running_number(manager.node_id(), name).max(0).unsigned_abs();
         Settings {
             now: manager.clock.mono(),
             wall: manager.clock.wall(),
             may_lead: manager.may_lead(),
-            object_bytes: number("remote.object.bytes").clamp(1, OBJECT_BYTES_MAX),
-            delete_delay: Duration::from_millis(number("remote.delete.delay.ms")),
+            object_bytes: super::object_bytes(manager),
+            delete_delay: super::delete_delay(manager),
             retention_interval: manager.config.properties.millis("log.retention.check.interval.ms"),
         }
     }
@@ -79,6 +86,10 @@ impl Leadership {
             expired_at: None,
             oldest: None,
             sweep: Job::IDLE,
+            trail: None,
+            swept_whole_at: MonoTime::ZERO,
+            repair: Job::IDLE,
+            loss: None,
             delete_delay: Duration::ZERO,
         }
     }
@@ -90,10 +101,17 @@ impl Leadership {
             Some(Ok(footer)) => {
                 self.step.problem = None;
                 self.uploader.succeeded(step, footer.as_ref());
+                if step == Step::Mend {
+                    (self.oldest, self.trail) = (None, None);
+                    term.manager.remote.forget(term.partition.bucket_folder());
+                }
             }
             Some(Err(failure)) => {
                 self.step.fail(term, &failure);
                 self.uploader.failed(step, failure.kind(), commit, now());
+                if failure.kind() == StepError::FooterLost {
+                    term.raise_alarm();
+                }
             }
             None => {}
         }
@@ -104,6 +122,9 @@ impl Leadership {
             Some(Ok(Expired { oldest, lag_end, failure })) => {
                 self.oldest = oldest;
                 self.uploader.lag_passed(lag_end);
+                if matches!(failure, Some(Failure::FooterLost(_))) {
+                    self.uploader.suspect();
+                }
                 match failure {
                     Some(failure) => self.expiry.fail(term, &failure),
                     None => self.expiry.problem = None,
@@ -112,8 +133,34 @@ impl Leadership {
             Some(Err(failure)) => self.expiry.fail(term, &failure),
             None => {}
         }
+        self.collect_sweep();
+        self.collect_repair();
+    }
+
+    fn collect_repair(&mut self) {
+        let term = &self.term;
+        match self.repair.take() {
+            Some(Ok((repaired, loss))) => {
+                if let (None, Some(Loss { description, .. })) = (&self.loss, &loss) {
+                    error!(tp = %term.partition.tp(), description, "the bucket has lost objects");
+                }
+                (self.repair.problem, self.loss) = (None, loss);
+                self.uploader.repaired(repaired, term.manager.clock.mono());
+            }
+            Some(Err(failure)) => {
+                self.repair.fail(term, &failure);
+                self.uploader.repair_failed(term.manager.clock.mono());
+            }
+            None => {}
+        }
+    }
+
+    fn collect_sweep(&mut self) {
+        let term = &self.term;
+        let now = || term.manager.clock.mono();
         match self.sweep.take() {
-            Some(Ok(swept)) => {
+            Some(Ok((swept, trail))) => {
+                self.trail = trail;
                 match swept.standing {
                     Standing::Ahead => self.sweep.fail(term, &Failure::Ahead),
                     Standing::Level | Standing::Uncommitted => self.sweep.problem = None,
@@ -164,15 +211,39 @@ impl Leadership {
         if self.measurement.running.is_none() && tier.config.is_enabled && log.high_watermark > end && is_outdated {
             self.measurement.start(Backlog::measure(Arc::clone(&term), end, log));
         }
-        if self.sweep.running.is_none()
-            && let Some(footer) = self.uploader.next_sweep(&at)
-        {
-            self.sweep.start(sweep::run(Arc::clone(&term), footer));
-        }
+        term.forget_idle_upload(at.now, Duration::from_millis(tier.config.upload_interval_ms.unsigned_abs()));
+        self.start_sweep(&at);
+        self.start_repair(tier, &at);
         if !image.bucket.is_read_only {
             self.start_expiry(&at, settings.retention_interval);
         }
         self.publish(tier, &at);
+    }
+
+    fn start_sweep(&mut self, at: &Situation) {
+        if self.sweep.running.is_none()
+            && let Some(footer) = self.uploader.next_sweep(at)
+        {
+            let elapsed = at.now.since(self.swept_whole_at);
+            self.trail.take_if(|trail| elapsed >= whole_sweep_interval(at.delete_delay, trail.page_count));
+            if self.trail.is_none() {
+                self.swept_whole_at = at.now;
+            }
+            self.sweep.start(sweep::run(Arc::clone(&self.term), footer, self.trail.clone()));
+        }
+    }
+
+    fn start_repair(&mut self, tier: &Tier, at: &Situation) {
+        if std::mem::take(&mut tier.status().is_suspect) {
+            self.uploader.suspect();
+        }
+        let kept = at.head.map_or(0..0, |head| head.log_start_offset..head.end_offset);
+        if self.loss.take_if(|loss| !kept.contains(&(loss.first_end.0 - 1))).is_some() {
+            self.uploader.loss_deleted();
+        }
+        if self.repair.running.is_none() && self.uploader.next_repair(at) {
+            self.repair.start(repair::run(Arc::clone(&self.term)));
+        }
     }
 
     fn start_expiry(&mut self, at: &Situation, interval: Duration) {
@@ -188,7 +259,7 @@ impl Leadership {
         }
         if self.expiry.running.is_none() && self.expired_at.is_none_or(|last| at.now.since(last) >= interval) {
             self.expired_at = Some(at.now);
-            self.expiry.start(expire::run(Arc::clone(&self.term), may_expire, lag, self.oldest));
+            self.expiry.start(expire::run(Arc::clone(&self.term), may_expire, lag, self.oldest.clone()));
         }
     }
 
@@ -203,7 +274,10 @@ impl Leadership {
         let waited_ms = self.uploader.waited(at).map(|waited| i64::try_from(waited.as_millis()).unwrap_or(i64::MAX));
         status.pending_since = waited_ms.map(|waited_ms| Timestamp(at.wall.0.saturating_sub(waited_ms)));
         let deletion = self.expiry.problem.as_ref().or(self.sweep.problem.as_ref());
-        for (activity, problem) in [(Activity::Upload, self.step.problem.as_ref()), (Activity::Deletion, deletion)] {
+        let upload = self.step.problem.as_ref().or(self.repair.problem.as_ref());
+        let loss = self.loss.as_ref().map(|loss| &loss.description);
+        for (activity, problem) in [(Activity::Upload, upload), (Activity::Deletion, deletion), (Activity::Check, loss)]
+        {
             match problem {
                 Some(problem) => status.problems.insert(activity, problem.clone()),
                 None => status.problems.remove(&activity),
@@ -217,7 +291,10 @@ impl Drop for Leadership {
         let Some(tier) = self.term.partition.tier.load() else { return };
         let mut status = tier.status();
         (status.pending_bytes, status.pending_since) = (0, None);
-        status.problems.retain(|activity, _| !matches!(activity, Activity::Upload | Activity::Deletion));
+        status
+            .problems
+            .retain(|activity, _| !matches!(activity, Activity::Upload | Activity::Deletion | Activity::Check));
+        status.is_suspect |= self.loss.is_some() || self.repair.running.is_some();
     }
 }
 
@@ -273,12 +350,9 @@ async fn carry_out(
         (Step::Check, Some(head)) => verify::check(&term, &head).await.map(drop),
         (Step::Skip(start), Some(head)) => return verify::skip(&term, &head, start).await,
         (Step::Trim(start), Some(_)) => expire::trim_to(&term, start).await,
-        (Step::Append(_) | Step::Replace | Step::Footer | Step::Erase, Some(head)) => {
+        (Step::Append(_) | Step::Replace | Step::Footer | Step::Mend | Step::Erase, Some(head)) => {
             return copy::upload(&term, step, &head, None, object_bytes).await.map(Some);
         }
     };
     done.map(|()| None)
 }
-
-/// An object may be half as large again, and must stay within the time limit of one request.
-const OBJECT_BYTES_MAX: u64 = 64 << 20;

@@ -1,48 +1,51 @@
-//! Continues a head whose newest object is missing or corrupt (REPLICATION S14).
+//! Compares a leader's manifest with the bucket, and uploads from its disk what is missing (REPLICATION S14).
 
-use thalweg_bucket::object::Attempt;
-use thalweg_bucket::{Bucket, BucketError, discovery};
-use thalweg_proto::v1::{BucketHead, ObjectEntry, ObjectId};
-use tracing::warn;
+use std::ops::Range;
+use std::sync::Arc;
+
+use thalweg_bucket::copies;
+use thalweg_bucket::survey::Survey;
+use thalweg_model::Offset;
 
 use super::term::{Failure, Term};
-use crate::partition::remote::{Remote, client_id};
+use crate::machine::upload::Repaired;
+use crate::tier::secure::Securing;
 
-/// What an attempt repairs.
-pub(super) struct Repair {
-    cause: BucketError,
-    /// The lost object, with the offsets that the disk lacks too.
-    unrepaired: Option<ObjectEntry>,
+/// Offsets that are in no object.
+pub(super) struct Loss {
+    /// For health.
+    pub description: String,
+    /// Of the first run. A log start there makes the description outdated.
+    pub first_end: Offset,
 }
 
-/// `cause`: the error from reading the newest footer.
-pub(super) async fn begin(
-    term: &Term,
-    bucket: &Bucket,
-    head: &BucketHead,
-    id: ObjectId,
-    cause: BucketError,
-) -> Result<(Attempt, Repair), Failure> {
-    let before = discovery::manifest_before(bucket, term.partition.bucket_folder(), head.newest.unwrap_or_default());
-    let manifest = match before.await {
-        Err(BucketError::Missing { .. } | BucketError::Corrupt { .. }) => None,
-        read => read?,
-    };
-    let local_start = term.partition.view().log_start_offset();
-    match Attempt::repair(head, manifest, local_start, id) {
-        Some((attempt, unrepaired)) => Ok((attempt, Repair { cause, unrepaired })),
-        None => Err(Failure::FooterLost(cause, local_start.0.min(head.end_offset))),
+pub(super) async fn run(term: Arc<Term>) -> Result<(Repaired, Option<Loss>), Failure> {
+    let _slot = term.slots.repairs.acquire().await;
+    term.own_bucket().await?;
+    let head = term.head()?.ok_or(Failure::Interrupted)?;
+    let offsets = Offset(head.log_start_offset)..Offset(head.end_offset);
+    let survey = Securing::of(&term.manager, &term.partition, &head).repair(offsets.clone()).await;
+    let survey = survey.map_err(|error| Failure::Other(error.to_string()))?;
+    let start = term.head()?.map_or(offsets.start, |now| Offset(now.log_start_offset));
+    let loss = describe(&term, &survey, start..offsets.end);
+    let needs_mending = survey.needs_mending() || (head.is_backup && loss.is_some());
+    let object_count = survey.entries().len();
+    Ok((Repaired { commit: head.commit, needs_mending, has_losses: loss.is_some(), object_count }, loss))
+}
+
+fn describe(term: &Term, survey: &Survey, offsets: Range<Offset>) -> Option<Loss> {
+    let holes = survey.holes(offsets.clone());
+    let (first_end, last_end) = (holes.first()?.end, holes.last()?.end);
+    let mut runs =
+        Vec::from_iter(holes.iter().take(RUNS_MAX).map(|hole| format!("{} to {}", hole.start, hole.end.plus(-1))));
+    if holes.len() > RUNS_MAX {
+        runs.push(format!("and {} more runs up to {}", holes.len() - RUNS_MAX, last_end.plus(-1)));
     }
+    let mut lost =
+        survey.lost().into_iter().filter(|entry| entry.end_offset > offsets.start.0).filter_map(|entry| entry.id);
+    let key = lost.find(|id| !copies::is_placeholder(*id)).map(|id| term.partition.bucket_folder().key(id));
+    let example = key.map_or_else(String::new, |key| format!(", among them those of the object {key}"));
+    Some(Loss { description: format!("offsets {} are missing in the bucket{example}", runs.join(", ")), first_end })
 }
 
-impl Repair {
-    /// After the commit.
-    pub fn report(self, term: &Term) {
-        let (tp, cause) = (term.partition.tp(), self.cause);
-        let Some(entry) = self.unrepaired else {
-            return warn!(%tp, %cause, "the newest object was lost and has been replaced; no record is missing");
-        };
-        warn!(%tp, %cause, from = entry.base_offset, to = entry.end_offset, "uploads go on, but these offsets cannot be read until the object is put back");
-        Remote::new(&term.manager, &term.partition, client_id(())).probe(&entry);
-    }
-}
+const RUNS_MAX: usize = 5;

@@ -9,7 +9,7 @@ use thalweg_wire::batch::without_records;
 
 /// The offsets of one object.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Range {
+pub(in crate::tier) struct Range {
     pub from: Offset,
     /// At most the last stable offset.
     pub until: Offset,
@@ -19,7 +19,7 @@ pub(super) struct Range {
     pub covers: Offset,
 }
 
-pub(super) struct Content {
+pub(in crate::tier) struct Content {
     pub data: ObjectData,
     pub aborted: Vec<AbortedRange>,
     /// There is no further batch below the range's end.
@@ -27,7 +27,7 @@ pub(super) struct Content {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SourceError {
+pub(in crate::tier) enum SourceError {
     #[error(transparent)]
     Read(#[from] ReadError),
     #[error(transparent)]
@@ -35,7 +35,11 @@ pub(super) enum SourceError {
 }
 
 /// Reads and verifies `range`, and applies its batches to `producers`.
-pub(super) fn read(view: &ReadView, range: Range, producers: &mut ProducerReplay) -> Result<Content, SourceError> {
+pub(in crate::tier) fn read(
+    view: &ReadView,
+    range: Range,
+    producers: &mut ProducerReplay,
+) -> Result<Content, SourceError> {
     let mut data = ObjectData::new(range.from);
     let mut replayed = Vec::new();
     let mut push = |data: &mut ObjectData, batches: Bytes| {

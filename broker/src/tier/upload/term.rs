@@ -1,14 +1,17 @@
 //! What the jobs of one leader epoch share: access to the bucket, the coordinators and the log.
 
-use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use thalweg_bucket::{Bucket, BucketError};
-use thalweg_model::{LeaderEpoch, NodeId, Offset};
+use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset};
 use thalweg_proto::v1::head_change::Kind;
 use thalweg_proto::v1::{BucketHead, ObjectId};
 use thalweg_storage::ReadError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::previous::Previous;
 use crate::machine::image::{Image, PartitionImage};
 use crate::machine::upload::StepError;
 use crate::partition::manager::ReplicaManager;
@@ -22,6 +25,7 @@ pub(super) struct Term {
     pub partition: Arc<Partition>,
     pub epoch: LeaderEpoch,
     pub owner: u64,
+    pub previous: Mutex<Option<Previous>>,
 }
 
 /// Bounds the work of all partitions of a broker. Each kind of job has its own slots, so that uploads which wait for the bucket do
@@ -31,6 +35,13 @@ pub(super) struct Slots {
     pub listings: Semaphore,
     pub manifests: Semaphore,
     pub sweeps: Semaphore,
+    pub repairs: Semaphore,
+    /// In bytes, for the footers that wait for their partition's next upload.
+    pub footers: Arc<Semaphore>,
+    /// Of the uploads that could use such a footer.
+    pub continued_count: AtomicU64,
+    /// When a lost footer last made the broker check all its partitions.
+    alarmed_at: Mutex<Option<MonoTime>>,
     pub reads: Arc<Semaphore>,
     pub measurements: Arc<Semaphore>,
     /// In KiB, for the objects between their read and the end of their PUT.
@@ -48,8 +59,8 @@ pub(super) enum Failure {
          cluster as docs/RECOVERY.md describes"
     )]
     Ahead,
-    #[error("{0}; put it back, or delete the records below offset {1} unless the topic is compacted")]
-    FooterLost(BucketError, i64),
+    #[error("{0}; the leader is writing a new list of the objects")]
+    FooterLost(BucketError),
     #[error(transparent)]
     Bucket(#[from] BucketError),
     #[error("{0}")]
@@ -57,10 +68,10 @@ pub(super) enum Failure {
 }
 
 impl Failure {
-    /// For an error from reading a manifest that ends at `end_offset`.
-    pub fn of_manifest(error: BucketError, end_offset: i64) -> Failure {
+    /// For an error from reading a manifest.
+    pub fn of_manifest(error: BucketError) -> Failure {
         match error {
-            BucketError::Missing { .. } | BucketError::Corrupt { .. } => Failure::FooterLost(error, end_offset),
+            BucketError::Missing { .. } | BucketError::Corrupt { .. } => Failure::FooterLost(error),
             error => Failure::Bucket(error),
         }
     }
@@ -81,6 +92,10 @@ impl Default for Slots {
             listings: Semaphore::new(32),
             manifests: Semaphore::new(16),
             sweeps: Semaphore::new(4),
+            repairs: Semaphore::new(8),
+            footers: Arc::new(Semaphore::new(64 << 20)),
+            continued_count: AtomicU64::new(0),
+            alarmed_at: Mutex::new(None),
             reads: Arc::new(Semaphore::new(2)),
             measurements: Arc::new(Semaphore::new(2)),
             memory: Arc::new(Semaphore::new(MEMORY_KIB as usize)),
@@ -123,10 +138,34 @@ impl Term {
         self.epoch.0.unsigned_abs()
     }
 
+    pub fn bucket_url(&self) -> Option<String> {
+        self.manager.next_image().bucket_url().map(str::to_owned)
+    }
+
+    /// This partition's newest object is lost. If the bucket was rolled back, so are those of others.
+    pub fn raise_alarm(&self) {
+        let now = self.manager.clock.mono();
+        let mut alarmed_at = self.slots.alarmed_at.lock().expect("no code panics while it holds this lock");
+        if alarmed_at.is_none_or(|at| now.since(at) >= ALARM_PAUSE) {
+            *alarmed_at = Some(now);
+            super::suspect_all(&self.manager);
+        }
+    }
+
     /// The bucket, if this cluster still owns it (S9).
     pub async fn own_bucket(&self) -> Result<Bucket, Failure> {
         let bucket = self.manager.bucket()?;
         if self.manager.confirm_owner().await? == self.owner { Ok(bucket) } else { Err(Failure::Interrupted) }
+    }
+
+    /// As [`Term::own_bucket`], but any confirmation from the number `first` on will do.
+    pub async fn own_bucket_since(&self, first: u64) -> Result<Bucket, Failure> {
+        let bucket = self.manager.bucket()?;
+        if self.manager.was_confirmed_since(first).await {
+            self.head().map(|_| bucket)
+        } else {
+            self.own_bucket().await
+        }
     }
 
     /// The partition's objects, or those that outrank `after`. Keys of another form are left alone.
@@ -205,4 +244,5 @@ pub(super) fn registration<'a>(image: &'a Image, partition: &Partition, node: No
     topic.partitions.get(&partition.index).filter(|registration| registration.leader == Some(node))
 }
 
+const ALARM_PAUSE: Duration = Duration::from_secs(600);
 const MEMORY_KIB: u32 = 128 << 10;

@@ -334,6 +334,13 @@ fn a_follower_keeps_records_below_the_leaders_start_only_if_its_head_proves_them
         let mut replica = Fixture::with_log(6, epoch);
         replica.hear(Some(BucketHead { newest: None, ..head(0..uploaded_end) }), 3, 5);
         replica.copy(6..7, 5, 6);
+        if start > 0 {
+            assert_eq!(replica.offsets(), 0..6, "the records stay until the bucket has shown them");
+            let (_, offsets) = replica.writer.wanted_clearance().unwrap();
+            assert_eq!(offsets, Offset(0)..Offset(uploaded_end));
+            replica.writer.cleared(offsets, None);
+            replica.copy(6..7, 5, 6);
+        }
         assert_eq!((replica.offsets(), replica.asked().unwrap().log_start_offset), (start..7, Offset(6)));
     }
 }
