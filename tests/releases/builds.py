@@ -1,12 +1,17 @@
 """Builds earlier releases from this repository's history, once, into the user's cache."""
 
 import os
+import re
+import shutil
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
 import sandbox
+
+# What makes Cargo link the RocksDB of the user's cache.
+ROCKSDB_FILES = (".cargo", "deploy/rocksdb", "coordinator/rocks/build.rs")
 
 
 def build_release(release: str) -> Path:
@@ -20,8 +25,32 @@ def build_release(release: str) -> Path:
     binary.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=binary.parent) as source:
         subprocess.run(["tar", "-x"], input=archive.stdout, cwd=source, check=True)
-        rocksdb = subprocess.check_output([f"{source}/deploy/rocksdb/build"], text=True).strip()
-        env = {"ROCKSDB_LIB_DIR": rocksdb, "ROCKSDB_STATIC": "1", "CARGO_TARGET_DIR": f"{source}/target", "CARGO_PROFILE_DEV_DEBUG": "0"}
-        subprocess.run(["cargo", "build", "--locked", "-p", "thalweg"], cwd=source, env=os.environ | env, check=True)
-        Path(source, "target/debug/thalweg").rename(binary)
+        target = Path(source, "target")
+        adopt_build_settings(Path(source))
+        copy_dependencies(target)
+        words = ["cargo", "build", "--locked", "--workspace", "--bin", "thalweg", "--test", "binary"]
+        subprocess.run(words, cwd=source, env=os.environ | {"CARGO_TARGET_DIR": str(target)}, check=True)
+        (target / "debug/thalweg").rename(binary)
     return binary
+
+
+def adopt_build_settings(source: Path) -> None:
+    """Gives the dependencies the settings and features of `make build`. The release's own crates are not optimized."""
+    released, section, _ = (source / "Cargo.toml").read_text().partition("[profile.dev]")
+    profiles = (sandbox.ROOT / "Cargo.toml").read_text().partition(section)[2]
+    (source / "Cargo.toml").write_text(released + section + re.sub(r"(?m)^thalweg.*\n", "", profiles))
+    subprocess.run(["cp", "-r", "--parents", *ROCKSDB_FILES, source], cwd=sandbox.ROOT, check=True)
+    (source / "thalweg/tests").mkdir(exist_ok=True)
+    (source / "thalweg/tests/binary.rs").touch()
+
+
+def copy_dependencies(target: Path) -> None:
+    """Copies this checkout's compiled dependencies. In a shared directory, Cargo would take one version of our crates for the other."""
+    def own_files(folder: str, names: list[str]) -> list[str]:
+        # Test programs have no extension.
+        return [name for name in names if "thalweg" in name or (folder.endswith("/deps") and "." not in name)]
+
+    built = sandbox.ROOT / (os.environ.get("CARGO_TARGET_DIR") or "target") / "debug"
+    for folder in (".fingerprint", "build", "deps"):
+        if (built / folder).is_dir():
+            shutil.copytree(built / folder, target / "debug" / folder, symlinks=True, ignore=own_files)
