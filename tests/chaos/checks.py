@@ -21,6 +21,8 @@ class Checks:
         self.cluster, self.load, self.idle, self.tiered = cluster, load, idle, tiered
         # Health may trail the facts by the time that it takes to detect them: a session timeout, or a pass of the scrub.
         self.health_delay_s = cluster.patience_s / 2
+        # The partitions that the cluster has besides those of the load.
+        self.other_partitions: set[Partition] = set()
         self.last_health: list[str] = []
         self.last_warnings: list[str] = []
 
@@ -95,8 +97,8 @@ class Checks:
                 seen = self.cluster.placements(self.cluster.kafka(node))
             except OSError as error:
                 return [f"node {node} does not respond: {error}"]
-            if seen.keys() != self.load.logs.keys():
-                return [f"node {node} has the partitions {sorted(seen)}, not {sorted(self.load.logs)}"]
+            if seen.keys() != (expected := self.load.logs.keys() | self.other_partitions):
+                return [f"node {node} has the partitions {sorted(seen)}, not {sorted(expected)}"]
             if bad := [tp for tp, placed in seen.items() if placed.leader not in NODES or placed.isr != list(NODES)]:
                 return [f"node {node} sees {name(tp)} as {seen[tp]}" for tp in bad]
         return []

@@ -26,19 +26,40 @@ impl Released {
             let partitions = array(&described[0]["partitions"]).iter();
             assert_eq!(&partitions.map(|one| one["committed_offset"].clone()).collect::<Value>(), offsets, "{group}");
         }
-        for node in 1..=self.nodes.len() {
-            if self.nodes.len() > 1 {
+        self.await_copies();
+        let node_count = array(&self.expected["nodes"]).len();
+        for node in 1..=node_count {
+            if node_count > 1 {
                 self.until_ok(&format!("partition transfer-leader {} --to {node}", names.join(" ")));
             }
-            self.check_records(node);
+            self.check_records(node, topics.iter());
             self.check_outputs(node);
         }
         self.check_reports();
         self.check_access();
     }
 
-    fn check_records(&self, leader: usize) {
-        for (topic, expected) in object(&self.expected["topics"]) {
+    pub fn check_restored(&self) {
+        self.check_records(1, self.named("topics").filter(|(_, expected)| is_tiered(expected)));
+        self.check_outputs(1);
+    }
+
+    /// Waits until links and uploads have reached the end of each partition.
+    fn await_copies(&self) {
+        for (topic, expected) in self.named("topics").filter(|(_, one)| is_tiered(one) || one["source"].is_string()) {
+            let field = if is_tiered(expected) { "/tier/uploaded_end_offset" } else { "/log_end_offset" };
+            for (partition, records) in array(&expected["partitions"]).iter().enumerate() {
+                until_value(
+                    &format!("{field} of {topic}-{partition} is {}", end_offset(records)),
+                    || self.json(&format!("topic describe {topic}"))[0]["partitions"][partition].take(),
+                    |described| described.pointer(field).is_some_and(|end| *end == end_offset(records)),
+                );
+            }
+        }
+    }
+
+    fn check_records<'a>(&self, leader: usize, topics: impl Iterator<Item = (&'a String, &'a Value)>) {
+        for (topic, expected) in topics {
             for (partition, records) in array(&expected["partitions"]).iter().enumerate() {
                 let read =
                     self.until_ok(&format!("topic consume {topic} -p {partition} -o beginning -e -f %o|%k:%s\n"));
@@ -96,11 +117,12 @@ impl Released {
 
     pub fn append_to_every_partition(&mut self) {
         for (topic, expected) in self.expected["topics"].as_object_mut().expect("an object") {
+            let source = expected["source"].as_str().map(Cli::at);
+            let cli = source.as_ref().unwrap_or(&self.cli);
             for (partition, records) in expected["partitions"].as_array_mut().expect("an array").iter_mut().enumerate()
             {
-                self.cli.ok_with(&format!("topic produce {topic} -p {partition} -K :"), b"new:record\n");
-                let last = array(records).last().and_then(|line| string(line).split(' ').next()?.parse::<u64>().ok());
-                let line = format!("{} new:record", last.map_or(0, |last| last + 1));
+                cli.ok_with(&format!("topic produce {topic} -p {partition} -K :"), b"new:record\n");
+                let line = format!("{} new:record", end_offset(records));
                 records.as_array_mut().expect("an array").push(line.into());
             }
         }
@@ -115,6 +137,15 @@ impl Released {
     fn named(&self, key: &str) -> impl Iterator<Item = (&String, &Value)> {
         self.expected.get(key).into_iter().flat_map(object)
     }
+}
+
+fn is_tiered(topic: &Value) -> bool {
+    topic["configs"]["remote.storage.enable"] == "true"
+}
+
+fn end_offset(records: &Value) -> u64 {
+    let last = array(records).last().and_then(|line| string(line).split(' ').next()?.parse::<u64>().ok());
+    last.map_or(0, |last| last + 1)
 }
 
 /// Whether `whole` has every field and element of `part`, at any depth.

@@ -17,7 +17,8 @@ pub struct Released {
     dir: TempDir,
     pub expected: Value,
     pub cli: Cli,
-    pub nodes: Vec<Child>,
+    /// The source of a link comes last.
+    nodes: Vec<Child>,
     /// Each node gets these besides those of the archive.
     pub flags: Vec<String>,
     /// The killed followers had not stored the last trim, so its records return if one of them leads first.
@@ -60,7 +61,7 @@ impl Released {
 
     pub fn start(&mut self) {
         let program = binary().canonicalize().expect("the binary exists");
-        for flags in array(&self.expected["nodes"]) {
+        for flags in array(&self.expected["nodes"]).iter().chain(self.expected.get("link_source")) {
             let log = File::options().create(true).append(true).open(self.dir.path().join("log")).expect("a log file");
             let mut command = tethered(&program);
             command.arg("start").args(array(flags).iter().map(string)).current_dir(self.dir.path());
@@ -75,6 +76,12 @@ impl Released {
             self.cli.run("partition list --unhealthy --format json")
         };
         until_value("healthy partitions", unhealthy, |ran| ran.out.trim() == "[]");
+    }
+
+    /// Replaces the data directory of the only node by one that is restored from the bucket.
+    pub fn restore(&self) {
+        fs::remove_dir_all(self.dir.path().join("1")).expect("the archive has this directory");
+        Cli::nowhere().ok(&self.located("cluster restore --from file://DIR/bucket --data-dir DIR/1 --yes"));
     }
 
     pub fn kill(&mut self) {

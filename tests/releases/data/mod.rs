@@ -12,6 +12,7 @@ use thalweg_tests::{Conn, registry, until_value};
 
 const FIRST: Release = Release { commit: "a486749", level: 7 };
 const SECOND: Release = Release { commit: "147c77e", level: 11 };
+const THIRD: Release = Release { commit: "40f7143", level: 12 };
 
 #[test]
 fn one_stopped_node_of_a486749_opens() {
@@ -51,6 +52,34 @@ fn three_stopped_nodes_of_147c77e_open() {
 #[test]
 fn three_killed_nodes_of_147c77e_open() {
     opens_whole(SECOND, "three-nodes-killed");
+}
+
+#[test]
+fn one_stopped_node_of_40f7143_opens() {
+    opens_whole(THIRD, "one-node-stopped");
+}
+
+#[test]
+fn one_killed_node_of_40f7143_opens() {
+    opens_whole(THIRD, "one-node-killed");
+}
+
+#[test]
+fn three_stopped_nodes_of_40f7143_open() {
+    opens_whole(THIRD, "three-nodes-stopped");
+}
+
+#[test]
+fn three_killed_nodes_of_40f7143_open() {
+    opens_whole(THIRD, "three-nodes-killed");
+}
+
+#[test]
+fn the_bucket_of_40f7143_alone_restores_its_topics_and_schemas() {
+    let mut cluster = Released::unpack(THIRD, "one-node-killed");
+    cluster.restore();
+    cluster.start();
+    cluster.check_restored();
 }
 
 #[test]
@@ -121,7 +150,7 @@ fn opens_whole(release: Release, archive: &str) {
     cluster.until_ok(&cluster.as_admin("cluster upgrade finalize"));
     cluster.kill();
     cluster.start();
-    assert!(cluster.level() > release.level);
+    assert_eq!(cluster.level(), u64::from(*thalweg_proto::LEVELS.end()));
     cluster.check();
     cluster.drain_a_queue();
 }
