@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use thalweg_sim::run::{self, Report};
+use thalweg_sim::run::{self, Report, Scenario};
 use thalweg_sim::zoo::{self, Mutant, ZOO};
 
 /// Simulates whole clusters, one a seed, and checks every invariant of replication at every step.
@@ -18,6 +18,9 @@ struct Arguments {
     /// The first seed; without it the kept seeds run first, then those from 1 on.
     #[arg(long)]
     from: Option<u64>,
+    /// Runs only this scenario of each seed.
+    #[arg(long, conflicts_with_all = ["replay", "mutants"])]
+    only: Option<Scenario>,
     /// Threads.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
@@ -62,7 +65,7 @@ fn main() -> Result<ExitCode> {
         return Ok(verdict(visit_zoo(&seeds, arguments.jobs)?));
     }
     let started = Instant::now();
-    let report = run::run_seeds(&seeds, arguments.jobs, arguments.failures, begin);
+    let report = run::run_selected(&seeds, arguments.only, arguments.jobs, arguments.failures, begin);
     print_report(&report, started.elapsed().as_secs_f64());
     Ok(verdict(report.failures.is_empty()))
 }
@@ -111,6 +114,10 @@ fn print_report(report: &Report, seconds: f64) {
         println!("    cargo run -p thalweg-sim -- --replay {}", failure.seed);
     }
     let counts = &report.counts;
+    // Only the scenario of replication has these counts.
+    if counts.events == 0 {
+        return println!("{} seeds, {} violations; {seconds:.1} s", report.seeds, report.failures.len());
+    }
     let simulated = counts.simulated_ns as f64 / 1e9;
     println!(
         "{} seeds, {} violations; {:.1} simulated hours, {} faults, {} elections, {} records committed, {} batches acknowledged",

@@ -3,9 +3,24 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use clap::ValueEnum;
+
 use crate::checker::Violation;
 use crate::world::{Counts, World};
-use crate::{assignment, compaction, transactions};
+use crate::{assignment, clocks, compaction, producers, shares, tiering, transactions};
+
+/// One part of a seed. The parts are independent of each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Scenario {
+    Replication,
+    Clocks,
+    Assignment,
+    Compaction,
+    Producers,
+    Shares,
+    Tiering,
+    Transactions,
+}
 
 /// A seed that broke a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,20 +42,35 @@ pub struct Report {
 /// # Errors
 /// The first rule that broke.
 pub fn run_seed(seed: u64) -> (Counts, Result<(), Violation>) {
+    run_quietly(seed, None)
+}
+
+fn run_quietly(seed: u64, only: Option<Scenario>) -> (Counts, Result<(), Violation>) {
     let mut world = World::new(seed, false);
-    let result = catch_unwind(AssertUnwindSafe(|| run_scenarios(seed, &mut world)));
+    let result = catch_unwind(AssertUnwindSafe(|| run_scenarios(seed, only, &mut world)));
     (world.counts, result.unwrap_or_else(|panic| Err(panicked(&*panic))))
 }
 
 /// Runs one seed and tells its story.
 pub fn tell_seed(seed: u64) -> (Vec<String>, Result<(), Violation>) {
     let mut world = World::new(seed, true);
-    let result = catch_unwind(AssertUnwindSafe(|| run_scenarios(seed, &mut world)));
+    let result = catch_unwind(AssertUnwindSafe(|| run_scenarios(seed, None, &mut world)));
     (world.story.take().unwrap_or_default(), result.unwrap_or_else(|panic| Err(panicked(&*panic))))
 }
 
 /// Runs seeds on `jobs` threads, each of which does `begin` first; stops after `failures_max` failures.
 pub fn run_seeds(seeds: &[u64], jobs: usize, failures_max: usize, begin: impl Fn() + Sync) -> Report {
+    run_selected(seeds, None, jobs, failures_max, begin)
+}
+
+/// As [`run_seeds`], with all scenarios or `only` one.
+pub fn run_selected(
+    seeds: &[u64],
+    only: Option<Scenario>,
+    jobs: usize,
+    failures_max: usize,
+    begin: impl Fn() + Sync,
+) -> Report {
     let (next, failed) = (AtomicUsize::new(0), AtomicUsize::new(0));
     let work = || {
         begin();
@@ -48,7 +78,7 @@ pub fn run_seeds(seeds: &[u64], jobs: usize, failures_max: usize, begin: impl Fn
         while failed.load(Ordering::Relaxed) < failures_max
             && let Some(seed) = seeds.get(next.fetch_add(1, Ordering::Relaxed))
         {
-            let (counts, result) = run_seed(*seed);
+            let (counts, result) = run_quietly(*seed, only);
             report.seeds += 1;
             report.counts.add(counts);
             if let Err(violation) = result {
@@ -72,15 +102,18 @@ pub fn run_seeds(seeds: &[u64], jobs: usize, failures_max: usize, begin: impl Fn
     sum
 }
 
-fn run_scenarios(seed: u64, world: &mut World) -> Result<(), Violation> {
-    world.run()?;
-    crate::clocks::run(seed, world.story.as_mut())?;
-    assignment::run(seed, world.story.as_mut())?;
-    compaction::run(seed, world.story.as_mut())?;
-    crate::producers::run(seed, world.story.as_mut())?;
-    crate::shares::run(seed, world.story.as_mut())?;
-    crate::tiering::run(seed, world.story.as_mut())?;
-    transactions::run(seed, world.story.as_mut()).map(drop)
+fn run_scenarios(seed: u64, only: Option<Scenario>, world: &mut World) -> Result<(), Violation> {
+    let scenarios = if only.is_some() { only.as_slice() } else { Scenario::value_variants() };
+    scenarios.iter().try_for_each(|scenario| match scenario {
+        Scenario::Replication => world.run(),
+        Scenario::Clocks => clocks::run(seed, world.story.as_mut()).map(drop),
+        Scenario::Assignment => assignment::run(seed, world.story.as_mut()).map(drop),
+        Scenario::Compaction => compaction::run(seed, world.story.as_mut()).map(drop),
+        Scenario::Producers => producers::run(seed, world.story.as_mut()).map(drop),
+        Scenario::Shares => shares::run(seed, world.story.as_mut()).map(drop),
+        Scenario::Tiering => tiering::run(seed, world.story.as_mut()).map(drop),
+        Scenario::Transactions => transactions::run(seed, world.story.as_mut()).map(drop),
+    })
 }
 
 fn panicked(panic: &(dyn std::any::Any + Send)) -> Violation {

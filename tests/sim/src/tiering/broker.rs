@@ -1,5 +1,6 @@
 //! One replica: drives [`Replica`] and [`TierView`] in the order of the partition's writer.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use thalweg_proto::v1::BucketHead;
 use super::cluster::{Image, node};
 use super::leader::Leadership;
 use super::log::{Log, Record};
+use super::losses::Evidence;
 
 pub(super) struct Broker {
     pub log: Log,
@@ -26,6 +28,19 @@ pub(super) struct Broker {
     pub leadership: Option<Leadership>,
     /// Owns the jobs of this process.
     pub process: Rc<()>,
+    /// Owns the job that deletes a moved log.
+    pub retirement: Option<Rc<()>>,
+    /// A follower waits to drop its records below this offset.
+    pub wanted_clearance: Option<Offset>,
+    pub clearance: Option<Clearance>,
+    /// The leader's start, below which a follower has kept its records.
+    pub kept_below: Offset,
+    /// When it next asks the bucket about them.
+    pub check_ms: u64,
+    /// An object may be missing.
+    pub is_suspect: bool,
+    /// When the last confirmation of the owner began, if it has succeeded.
+    pub confirmed_ms: Option<u64>,
     pub is_restarting: bool,
     pub is_evicting: bool,
     /// A follower's request for a footer has failed, and it copies the leader's disk until then.
@@ -45,6 +60,13 @@ pub(super) struct Hold {
     pub opening: Opening,
 }
 
+/// What the bucket has shown of the records that a follower is about to drop.
+pub(super) struct Clearance {
+    pub offsets: Range<Offset>,
+    pub until_ms: u64,
+    pub evidence: Evidence,
+}
+
 impl Broker {
     pub fn new(id: usize, image: &Rc<Image>) -> Broker {
         Broker::open(id, image, Log::default(), Offset::ZERO)
@@ -60,6 +82,13 @@ impl Broker {
             hold: None,
             leadership: None,
             process: Rc::default(),
+            retirement: None,
+            wanted_clearance: None,
+            clearance: None,
+            kept_below: Offset::ZERO,
+            check_ms: 0,
+            is_suspect: false,
+            confirmed_ms: None,
             is_restarting: false,
             is_evicting: false,
             footer_retry_ms: 0,
@@ -78,13 +107,28 @@ impl Broker {
         }
         self.image = Rc::clone(image);
         self.trim_to_head(false);
-        if image.partition.replicas.contains(&self.replica.node()) {
+        if self.is_replica() {
+            self.retirement = None;
             self.replica.registered(NOW, &image.partition);
         } else {
-            self.log = Log::default();
-            self.replica = Replica::new(self.replica.node(), SETTINGS, self.log.ends(), Offset::ZERO);
+            self.clearance = None;
+            self.replica = Replica::new(self.replica.node(), SETTINGS, self.log.ends(), self.replica.high_watermark());
         }
         self.check_opening();
+    }
+
+    pub fn is_replica(&self) -> bool {
+        self.image.partition.replicas.contains(&self.replica.node())
+    }
+
+    pub fn delete_log(&mut self) {
+        self.log = Log::default();
+        self.replica = Replica::new(self.replica.node(), SETTINGS, self.log.ends(), Offset::ZERO);
+    }
+
+    pub fn entrusted(&self, end: Offset) -> Option<(BucketHead, Range<Offset>)> {
+        let offsets = self.view().entrusted(self.facts(), end)?;
+        Some((self.image.head.clone()?, offsets))
     }
 
     pub fn view(&self) -> TierView<'_> {
@@ -132,12 +176,18 @@ impl Broker {
         }
     }
 
-    /// The owner was confirmed after the head `confirmed` was known.
-    pub fn evict(&mut self, confirmed: &BucketHead, topic: &TopicConfig, is_disk_nearly_full: bool, now: Timestamp) {
-        let Some(end) = self.view().evictable_end(self.facts()).filter(|_| !confirmed.is_unverified) else { return };
+    /// The segments below `end` that have passed the local retention.
+    pub fn evictable(
+        &self,
+        end: Offset,
+        topic: &TopicConfig,
+        is_disk_nearly_full: bool,
+        now: Timestamp,
+    ) -> Option<Range<Offset>> {
+        let (end, now) = (self.view().evictable_end(self.facts())?.min(end), self.time_bounds(now).earliest);
         let limits = self.view().local_retention(topic, is_disk_nearly_full);
-        let (end, now) = (end.min(Offset(confirmed.end_offset)), self.time_bounds(now).earliest);
-        self.raise_start(self.log.expired_end(end, limits.retention_ms, limits.retention_bytes, now));
+        let end = self.log.expired_end(end, limits.retention_ms, limits.retention_bytes, now);
+        (end > self.log.start).then_some(self.log.start..end)
     }
 
     pub fn raise_start(&mut self, start: Offset) {
@@ -162,9 +212,11 @@ impl Broker {
         self.replica.follower().map_or(FollowerRestart::No, |_| self.view().follower_restart(self.facts()))
     }
 
-    /// One fetch and its response. Returns whether the leader may add this follower to the ISR.
-    pub fn fetch(&mut self, leader: &mut Broker, count_max: usize) -> bool {
-        let Some((id, position)) = self.replica.next_fetch(self.log.start, self.log.last_epoch()) else { return false };
+    /// One fetch and its response. Returns whether the leader may add this follower to the ISR, and the clearance that it used.
+    pub fn fetch(&mut self, leader: &mut Broker, count_max: usize) -> (bool, Option<Evidence>) {
+        let Some((id, position)) = self.replica.next_fetch(self.log.start, self.log.last_epoch()) else {
+            return (false, None);
+        };
         let sender = FollowerId { id: self.replica.node(), broker_epoch: BrokerEpoch(0) };
         let log_start_offset = leader.log.start;
         let end_of_epoch = |epoch| leader.log.end_of_epoch(epoch);
@@ -177,8 +229,16 @@ impl Broker {
             Err(error) => FetchAnswer::Error { error, log_start_offset },
         };
         let action = self.replica.fetch_answered(id, answer, self.log.start, |epoch| self.log.end_of_epoch(epoch));
+        let cleared = if self.refuses(action, log_start_offset) { None } else { self.guard_last_copy(action) };
         match action {
-            _ if self.refuses(action, log_start_offset) => {}
+            _ if cleared.is_none() => {}
+            _ if cleared == Some(Some(Evidence::Stray)) => {
+                self.clearance = None;
+                self.restart_log(
+                    if let FollowerAction::StartAt(start) = action { start } else { log_start_offset },
+                    false,
+                );
+            }
             FollowerAction::Append { .. } => {
                 if log_start_offset == self.log.end() {
                     self.adopt_start(log_start_offset);
@@ -197,7 +257,32 @@ impl Broker {
             FollowerAction::Ignore | FollowerAction::Wait(_) => {}
         }
         let epoch_start = leader.replica.leader().map_or(Offset::ZERO, |leader| leader.epoch_start_offset());
-        verdict == Ok(FetchVerdict::Accepted) && position.fetch_offset >= high_watermark.max(epoch_start)
+        (
+            verdict == Ok(FetchVerdict::Accepted) && position.fetch_offset >= high_watermark.max(epoch_start),
+            cleared.flatten(),
+        )
+    }
+
+    /// `None`: the follower waits. `Some(None)`: the action needs no clearance.
+    fn guard_last_copy(&mut self, action: FollowerAction) -> Option<Option<Evidence>> {
+        let (view, facts) = (self.view(), self.facts());
+        let (end, may_stray) = match action {
+            FollowerAction::StartAt(_) => (Offset::MAX, true),
+            FollowerAction::Append { log_start_offset, .. } if !view.keeps_below(facts, log_start_offset) => {
+                (log_start_offset, !view.is_counted_on(facts))
+            }
+            _ => return Some(None),
+        };
+        if view.awaits_verification() && end > self.log.start {
+            return None;
+        }
+        let Some(offsets) = view.entrusted(facts, end) else { return Some(None) };
+        let applies = |known: &&Clearance| known.offsets.start <= offsets.start && offsets.end <= known.offsets.end;
+        let Some(Clearance { evidence, .. }) = self.clearance.as_ref().filter(applies) else {
+            self.wanted_clearance = Some(end);
+            return None;
+        };
+        (may_stray || *evidence != Evidence::Stray).then_some(Some(*evidence))
     }
 
     /// F7.
@@ -210,7 +295,9 @@ impl Broker {
     }
 
     fn adopt_start(&mut self, leader_start: Offset) {
-        if !self.view().keeps_below(self.facts(), leader_start) {
+        if self.view().keeps_below(self.facts(), leader_start) {
+            self.kept_below = leader_start;
+        } else {
             self.raise_start(leader_start.min(self.replica.high_watermark()));
         }
     }

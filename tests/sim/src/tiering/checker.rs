@@ -1,14 +1,18 @@
 //! What clients were promised, and the checks of invariants 32 to 36.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
+use std::rc::Rc;
 
-use thalweg_bucket::manifest;
+use thalweg_bucket::garbage::{self, Standing};
 use thalweg_bucket::object::holds_records;
+use thalweg_bucket::{copies, manifest};
 use thalweg_model::{LeaderEpoch, Offset, Timestamp, TopicConfig};
-use thalweg_proto::v1::{BucketHead, ObjectId};
+use thalweg_proto::v1::{BucketHead, ObjectEntry, ObjectId};
 
 use super::broker::Broker;
 use super::log::{Log, RECORD_BYTES, Record, SEGMENT_RECORDS, bytes_between, last_stable_offset};
+use super::losses::Evidence;
 use super::store::{Store, Stored};
 use super::tasks::DELAY_MAX_MS;
 use super::{FAULTS_END_MS, World};
@@ -31,7 +35,18 @@ pub(super) struct History {
     committed_end: Offset,
     /// A recovery or a restore has not yet shown which trims it kept.
     awaits_head: bool,
+    /// Those with the records of the last verified head, lost or not.
+    objects: Vec<Listed>,
+    /// Of that head.
+    newest: Option<ObjectId>,
+    /// Both the registry and the bucket have lost that head or an earlier one, whose objects may still come back.
+    is_head_lost: bool,
+    /// Faults have destroyed every copy of these records.
+    pub lost: BTreeSet<Offset>,
 }
+
+/// An object, and the first offset that a manifest takes from it.
+type Listed = (Offset, Rc<Stored>);
 
 impl History {
     pub fn commit(&mut self, log: &Log, high_watermark: Offset) {
@@ -62,6 +77,7 @@ impl History {
         let shared_end = (log.start.0..).map(Offset).find(differs).expect("a log has an end");
         let shared_end = if may_be_replaced { log.start } else { shared_end };
         self.records.resize(shared_end.max(self.uploaded_end).0 as usize, None);
+        self.lost.split_off(&self.end());
         (self.kept_from, self.longest_end) = (self.kept_from.min(self.end()), log.end());
         self.forget(self.uploaded_end..log.start);
         // Another uncommitted attempt may have arrived since, which outranks the adopted one and is shorter.
@@ -71,8 +87,25 @@ impl History {
     }
 
     /// The registry was replaced, and only the objects remain of the head.
-    pub fn forget_head(&mut self) {
+    pub fn forget_head(&mut self, store: &Store) {
         (self.uploaded_end, self.awaits_head) = (self.stored_end, true);
+        self.watch_footer(store);
+    }
+
+    pub fn watch_footer(&mut self, store: &Store) {
+        let is_incomplete = |id: ObjectId| (0..=id.part).any(|part| !store.has(ObjectId { part, ..id }));
+        self.is_head_lost |= self.awaits_head && self.newest.is_some_and(is_incomplete);
+    }
+
+    /// An object of a lost head can pass for a later one with its offsets, once that is lost too.
+    fn accept_abandoned(&mut self, loss_epoch: LeaderEpoch) {
+        for (_, object) in self.objects.clone() {
+            let differs = self.first_difference(&object.log).is_some()
+                || self.has_kept_record(object.gap().start, object.gap().end);
+            if differs && object.id.leader_epoch < loss_epoch.0.unsigned_abs() {
+                self.forget(object.offsets.clone());
+            }
+        }
     }
 
     /// Records that are given up stay known. Otherwise a later unclean election of a log that still has them would make them kept again.
@@ -85,7 +118,24 @@ impl History {
             .for_each(|record| *record = None);
     }
 
-    fn get(&self, offset: Offset) -> Option<Record> {
+    /// The kept and uploaded records that the bucket lacks.
+    pub fn lacking_in(&self, store: &Store) -> Vec<Offset> {
+        let (mut lacking, mut covered) = (Vec::new(), self.kept_from);
+        for (base, object) in self.objects.iter().filter(|(_, object)| store.has(object.id)) {
+            lacking.extend(self.kept(covered, *base));
+            covered = covered.max(object.log.end());
+        }
+        lacking.extend(self.kept(covered, self.uploaded_end));
+        lacking
+    }
+
+    /// Whether an unclean election has followed the record, and the manifest no longer tells what was uploaded in its place.
+    fn is_in_doubt(&self, offset: Offset, loss_epoch: LeaderEpoch) -> bool {
+        self.get(offset).is_some_and(|record| record.epoch < loss_epoch)
+            && !self.objects.iter().any(|(base, object)| (*base..object.offsets.end).contains(&offset))
+    }
+
+    pub fn get(&self, offset: Offset) -> Option<Record> {
         *self.records.get(offset.0 as usize)?
     }
 
@@ -100,7 +150,12 @@ impl History {
     }
 
     fn has_kept_record(&self, from: Offset, to: Offset) -> bool {
-        (from.max(self.kept_from).0..to.0).any(|offset| self.get(Offset(offset)).is_some())
+        self.kept(from, to).next().is_some()
+    }
+
+    fn kept(&self, from: Offset, to: Offset) -> impl Iterator<Item = Offset> {
+        let is_kept = |offset: &Offset| self.get(*offset).is_some() && !self.lost.contains(offset);
+        (from.max(self.kept_from).0..to.0).map(Offset).filter(is_kept)
     }
 }
 
@@ -109,16 +164,53 @@ impl World {
         self.violation.get_or_insert(Violation { invariant, message });
     }
 
-    pub(super) fn head_changed(&mut self, cluster: usize) {
+    /// If the last head is lost, only the records of the `adopted` one count as uploaded.
+    pub(super) fn set_back(&mut self, cluster: usize, adopted: &BucketHead) {
         let cluster = &mut self.clusters[cluster];
-        let Some(head) = cluster.registry.head.as_ref().filter(|head| !head.is_unverified) else { return };
+        let (log, history) = (&cluster.brokers[cluster.leader_id()].log, &mut cluster.history);
+        if !(history.is_head_lost && history.awaits_head) {
+            return;
+        }
+        self.store.count_absent_as_lost();
+        history.uploaded_end = history.uploaded_end.min(Offset(adopted.end_offset));
+        history.accept_loss(log, self.highest_uploader);
+        // It may be from before an earlier setback, after which its offsets were used again.
+        let is_known = |log: &Log| {
+            (log.start.0..log.end().0)
+                .map(Offset)
+                .all(|offset| history.get(offset).is_none_or(|record| log.get(offset) == Some(record)))
+        };
+        if !objects_of(&self.store, adopted).iter().flatten().all(|(_, object)| is_known(&object.log)) {
+            history.records.fill(None);
+        }
+    }
+
+    pub(super) fn head_changed(&mut self, cluster: usize) {
+        let Some(head) = self.clusters[cluster].registry.head.clone().filter(|head| !head.is_unverified) else {
+            return;
+        };
+        let is_adopted = self.clusters[cluster].history.awaits_head;
+        self.set_back(cluster, &head);
+        self.follow_head(cluster, &head);
+        if is_adopted {
+            self.write_off();
+        }
+    }
+
+    fn follow_head(&mut self, cluster: usize, head: &BucketHead) {
+        let cluster = &mut self.clusters[cluster];
         let (history, start) = (&mut cluster.history, Offset(head.log_start_offset));
         if std::mem::take(&mut history.awaits_head) {
             history.give_up(start.min(self.highest_trim));
             // Like a trim, a gap may come back. `skipping` has checked that its records were given up.
-            objects_of(&self.store, head).iter().flatten().for_each(|object| history.forget(object.gap()));
+            objects_of(&self.store, head).iter().flatten().for_each(|(_, object)| history.forget(object.gap()));
         }
         self.highest_trim = self.highest_trim.max(start);
+        history.objects = objects_of(&self.store, head).unwrap_or_default();
+        if history.is_head_lost {
+            history.accept_abandoned(cluster.loss_epoch);
+        }
+        history.newest = head.newest.and_then(|newest| newest.id);
         history.uploaded_end = Offset(head.end_offset);
         history.stored_end = Offset(head.newest.map_or(0, |newest| newest.end_offset));
         let is_own =
@@ -145,9 +237,25 @@ impl World {
         }
     }
 
-    pub(super) fn delete(&mut self, ids: &[ObjectId]) {
+    pub(super) fn put(&mut self, object: &Rc<Stored>) {
+        if self.trace.is_some() {
+            let describe = |entry: &ObjectEntry| {
+                format!("{:?} {}..{}", Names(entry.id.as_slice()), entry.base_offset, entry.end_offset)
+            };
+            let listed = Vec::from_iter(manifest::entries(&object.footer).map(describe)).join(", ");
+            self.tell(format_args!("the bucket stores {:?}: {listed}", Names(&[object.id])));
+        }
+        self.store.put(object);
+    }
+
+    /// An object that a loss has made necessary after `evidence` counts as lost with it.
+    pub(super) fn delete(&mut self, ids: &[ObjectId], evidence: Evidence) {
         self.tell(format_args!("the bucket deletes {:?}", Names(ids)));
-        ids.iter().for_each(|id| self.store.delete(*id));
+        self.check_copies("a broker");
+        for id in ids {
+            if evidence == self.evidence() { self.store.delete(*id) } else { self.store.lose(*id) }
+        }
+        self.deleted("a sweep", evidence);
         self.counts.deletions += ids.len() as u64;
         self.check_objects();
     }
@@ -164,6 +272,7 @@ impl World {
     /// Only the newest cluster is checked: a fenced one has no claim on the objects.
     pub(super) fn check(&mut self) {
         self.check_objects();
+        self.check_copies("a broker");
         if let Some(leader) = self.cluster().serving_leader()
             && let Err(message) = self.check_reads(leader)
         {
@@ -174,7 +283,7 @@ impl World {
     fn check_objects(&mut self) {
         let cluster = self.cluster();
         let Some(head) = cluster.registry.head.as_ref().filter(|head| !head.is_unverified) else { return };
-        let differs = |object: &&Stored| {
+        let differs = |(_, object): &Listed| {
             let (history, gap) = (&cluster.history, object.gap());
             history.first_difference(&object.log).or(history.has_kept_record(gap.start, gap.end).then_some(gap.start))
         };
@@ -203,7 +312,14 @@ impl World {
         }
         // Each of them may be elected.
         for member in &cluster.partition.isr {
-            if let Some(offset) = history.first_difference(&cluster.brokers[member.0 as usize].log) {
+            let log = &cluster.brokers[member.0 as usize].log;
+            // It waits for evidence before it drops this log, which an election would replace too (S7).
+            let is_void = cluster.registry.head.as_ref().is_some_and(|head| {
+                log.end().0 == head.end_offset
+                    && head.last_epoch >= 0
+                    && log.last_epoch() != Some(LeaderEpoch(head.last_epoch))
+            });
+            if let Some(offset) = history.first_difference(log).filter(|_| !is_void) {
                 return Err(format!("broker {member} is in sync and has another record at offset {offset}"));
             }
         }
@@ -224,14 +340,27 @@ impl World {
         let Some(head) = &cluster.registry.head else {
             return (tier.is_enabled && stable > Offset::ZERO).then_some("the partition has no head");
         };
+        let (owner, epoch) = (cluster.registry.bucket.owner, cluster.partition.leader_epoch.0.unsigned_abs());
+        if cluster.history.is_head_lost && garbage::standing(&self.store.list(), head, owner, epoch) == Standing::Ahead
+        {
+            // Objects of the lost head have come back, and the leader waits for an operator (S8).
+            return None;
+        }
         if if tier.is_enabled { head.end_offset < stable.0 } else { holds_records(head) } {
             return Some("the head does not follow the log and the topic's settings");
         }
-        let needed = objects_of(&self.store, head).unwrap_or_default();
-        let is_needed = |id: &ObjectId| {
-            needed.iter().any(|object| object.id == *id) || head.newest.is_some_and(|newest| newest.id == Some(*id))
-        };
-        if !self.store.list().iter().all(is_needed) {
+        if cluster
+            .history
+            .lacking_in(&self.store)
+            .iter()
+            .any(|offset| !cluster.history.is_in_doubt(*offset, cluster.loss_epoch))
+        {
+            return Some("the manifest lacks records that a disk or an object has");
+        }
+        if holds_records(head) && head.newest.is_some_and(|newest| self.store.get(&newest).is_none()) {
+            return Some("the newest footer is lost");
+        }
+        if has_garbage(&self.store, head) {
             return Some("the bucket has objects outside the manifest");
         }
         let evicted_end = head.end_offset - tier.local_retention_bytes / RECORD_BYTES - SEGMENT_RECORDS;
@@ -240,26 +369,55 @@ impl World {
     }
 }
 
-/// Prints owner, commit, leader epoch, attempt and part.
+/// Whether the bucket has more than the head's objects, the copies that a replica may count on, and the commits with offsets that
+/// the head's objects lack.
+fn has_garbage(store: &Store, head: &BucketHead) -> bool {
+    let mut needed = objects_of(store, head).unwrap_or_default();
+    needed.retain(|(_, object)| store.has(object.id));
+    let is_held = |offset| needed.iter().any(|(base, object)| (base.0..object.offsets.end.0).contains(&offset));
+    let has_more = |object: &Stored| {
+        let Range { start, end } = object.offsets;
+        head.end_offset > 0 && (end.0 > head.end_offset || !(start.0.max(head.log_start_offset)..end.0).all(is_held))
+    };
+    !store.iter().all(|object| match object.id {
+        id if needed.iter().any(|(_, needed)| needed.id == id)
+            || head.newest.is_some_and(|newest| newest.id == Some(id)) =>
+        {
+            true
+        }
+        id if copies::is_copy(id) => {
+            id.commit >= head.commit || (holds_records(head) && object.offsets.end.0 > head.log_start_offset)
+        }
+        id => store.iter().any(|other| other.id.commit == id.commit && has_more(other)),
+    })
+}
+
+/// Prints owner, commit, leader epoch, attempt and part. A copy has the part -1, and a placeholder -2.
 pub(super) struct Names<'a>(pub &'a [ObjectId]);
 
 impl std::fmt::Debug for Names<'_> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let name = |id: &ObjectId| format!("{}-{}-{}-{}-{}", id.owner, id.commit, id.leader_epoch, id.attempt, id.part);
+        let name =
+            |id: &ObjectId| format!("{}-{}-{}-{}-{}", id.owner, id.commit, id.leader_epoch, id.attempt, id.part as i32);
         formatter.write_str(&self.0.iter().map(name).collect::<Vec<_>>().join(" "))
     }
 }
 
 /// The objects that hold the head's offsets, found through its manifest.
-fn objects_of<'a>(store: &'a Store, head: &BucketHead) -> Result<Vec<&'a Stored>, String> {
+fn objects_of(store: &Store, head: &BucketHead) -> Result<Vec<Listed>, String> {
     let (mut objects, mut covered) = (Vec::new(), head.log_start_offset);
     let Some(newest) = head.newest else { return Ok(objects) };
     let footer =
-        &store.get(&newest).ok_or_else(|| format!("the newest object of commit {} is gone", head.commit))?.footer;
+        &store.recall(&newest).ok_or_else(|| format!("the newest object of commit {} is gone", head.commit))?.footer;
     for entry in manifest::entries(footer).filter(|entry| entry.end_offset > head.log_start_offset) {
-        let Some(object) = store.get(entry).filter(|object| object.offsets.start.0 <= covered) else { break };
-        covered = object.offsets.end.0;
-        objects.push(&**object);
+        let object = store
+            .recall(entry)
+            .filter(|object| object.offsets.start.0 <= covered && object.offsets.end.0 == entry.end_offset);
+        if entry.base_offset > covered || (object.is_none() && !entry.id.is_some_and(copies::is_placeholder)) {
+            break;
+        }
+        objects.extend(object.map(|object| (Offset(covered), Rc::clone(object))));
+        covered = entry.end_offset;
     }
     if covered < head.end_offset { Err(format!("no object has the uploaded offset {covered}")) } else { Ok(objects) }
 }

@@ -33,9 +33,11 @@ pub(super) enum Fault {
     Switch,
     Recovery,
     Restore,
+    ObjectLoss,
+    Rollback,
 }
 
-pub(super) const FAULTS: [Fault; 16] = {
+pub(super) const FAULTS: [Fault; 18] = {
     use Fault::*;
     [
         LateImages,
@@ -54,6 +56,8 @@ pub(super) const FAULTS: [Fault; 16] = {
         Switch,
         Recovery,
         Restore,
+        ObjectLoss,
+        Rollback,
     ]
 };
 
@@ -63,10 +67,14 @@ impl World {
         if (registry.tier.is_enabled || registry.head.is_some()) && self.rng.chance(40) {
             self.backups.push(registry.clone());
         }
+        if self.plan.faults.contains(&Fault::Rollback) && self.rng.chance(40) {
+            self.snapshots.push(self.store.snapshot());
+        }
         let is_due = self.rng.chance(self.plan.faults_per_mille);
         let Some(&fault) = self.rng.pick(&self.plan.faults).filter(|_| is_due) else { return };
         let (id, until_ms) = (self.rng.index(BROKER_COUNT), self.now_ms + self.rng.below(50 * TICK_MS));
         self.tell(format_args!("{fault:?}, broker {id}"));
+        self.check_copies("a broker");
         let cluster = self.clusters.last_mut().expect("there is always a cluster");
         let (leader, is_replica) = (cluster.leader_id(), cluster.partition.replicas.contains(&node(id)));
         match fault {
@@ -84,6 +92,7 @@ impl World {
             Fault::Wipe if id != leader => {
                 cluster.leave_isr(id);
                 cluster.brokers[id] = Broker::new(id, cluster.image());
+                self.write_off();
             }
             Fault::Move if !is_replica => {
                 cluster.partition.replicas.push(node(id));
@@ -114,6 +123,8 @@ impl World {
                 self.recover(elected);
             }
             Fault::Restore if self.clusters.len() < 3 => self.restore(),
+            Fault::ObjectLoss => self.lose_objects(),
+            Fault::Rollback => self.roll_back(),
             _ => {}
         }
     }
@@ -170,7 +181,7 @@ impl World {
         registry.replace(Some(head), BucketRecord { owner: 0, life: self.now_ms, is_read_only: false });
         let cluster = self.clusters.last_mut().expect("there is always a cluster");
         cluster.registry = registry;
-        cluster.history.forget_head();
+        cluster.history.forget_head(&self.store);
         self.elect_uncleanly(elected, (0..BROKER_COUNT).collect());
     }
 
@@ -186,9 +197,13 @@ impl World {
         // A restore takes the settings from the newest footer.
         registry.configure(&[(ENABLE, true)]);
         let mut history = old.history.clone();
-        history.forget_head();
+        history.forget_head(&self.store);
         history.accept_loss(&Log::default(), self.highest_uploader);
         self.clusters.push(Cluster::new(registry, LeaderEpoch(old.partition.leader_epoch.0 + 100), history));
+        self.write_off();
+        if self.cluster().registry.head.is_none() {
+            self.set_back(self.clusters.len() - 1, &BucketHead::default());
+        }
         self.head_changed(self.clusters.len() - 1);
     }
 }

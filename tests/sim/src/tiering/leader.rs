@@ -1,4 +1,4 @@
-//! A leader's jobs, in the order of `broker/src/tier/upload`: the steps of its [`Uploader`], sweeps and retention.
+//! A leader's jobs, in the order of `broker/src/tier/upload`: the steps of its [`Uploader`], sweeps, repairs and retention.
 
 use std::cell::RefMut;
 use std::rc::Rc;
@@ -7,10 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use thalweg_broker::machine::upload::retention::Expiry;
 use thalweg_broker::machine::upload::verification::LeaderLog;
-use thalweg_broker::machine::upload::{LocalExtent, Situation, Step, StepError, Swept, Uploader};
+use thalweg_broker::machine::upload::{LocalExtent, Repaired, Situation, Step, StepError, Swept, Uploader};
 use thalweg_bucket::garbage::{self, Standing};
-use thalweg_bucket::manifest;
 use thalweg_bucket::object::{Attempt, ObjectData, holds_records};
+use thalweg_bucket::{BucketError, manifest, sweep};
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_proto::v1::head_change::Kind;
 use thalweg_proto::v1::{BucketHead, HeadTrim, ObjectEntry, ObjectFooter, ObjectId};
@@ -31,6 +31,9 @@ pub(super) struct Leadership {
     is_stepping: bool,
     is_sweeping: bool,
     is_expiring: bool,
+    is_repairing: bool,
+    /// When the last upload was committed, and its last object.
+    previous: Option<(u64, Rc<Stored>)>,
 }
 
 pub(super) fn start_jobs(node: &Node, tasks: &mut Tasks) {
@@ -80,6 +83,13 @@ pub(super) fn start_jobs(node: &Node, tasks: &mut Tasks) {
         leadership.is_sweeping = true;
         tasks.spawn(&leadership.term, node.clone().run_sweep(footer));
     }
+    if std::mem::take(&mut broker.is_suspect) {
+        leadership.uploader.suspect();
+    }
+    if !leadership.is_repairing && leadership.uploader.next_repair(&at) {
+        leadership.is_repairing = true;
+        tasks.spawn(&leadership.term, node.clone().run_repair());
+    }
     if !leadership.is_expiring && world.rng.chance(150) && leadership.uploader.may_expire(&at) {
         leadership.is_expiring = true;
         let node = node.clone();
@@ -97,7 +107,9 @@ impl Node {
             (Step::Verify, _) | (_, None) => self.verify().await.map(|()| None),
             (Step::Check, Some(head)) => self.check(head).await.map(|_| None),
             (Step::Skip(start), Some(head)) => self.skip(head, start).await,
-            (Step::Append(_) | Step::Footer | Step::Erase, Some(head)) => self.upload(step, head, None).await.map(Some),
+            (Step::Append(_) | Step::Footer | Step::Mend | Step::Erase, Some(head)) => {
+                self.upload(step, head, None).await.map(Some)
+            }
             (Step::Trim(_) | Step::Replace, _) => unreachable!("the log is not compacted"),
         };
         self.tell(format_args!("ends {step:?}: {:?}", done.as_ref().map(drop)));
@@ -130,7 +142,7 @@ impl Node {
 
     async fn check(&self, decided: &BucketHead) -> Result<Standing, StepError> {
         self.confirm_owner().await?;
-        let (listed, (owner, epoch)) = (self.list().await?, self.term());
+        let (listed, (owner, epoch)) = (self.ask(|world| world.store.list()).await?, self.term());
         match garbage::standing(&listed, &self.same_head(decided)?, owner, epoch) {
             Standing::Ahead => Err(StepError::Ahead),
             standing => Ok(standing),
@@ -168,18 +180,24 @@ impl Node {
         if step == Step::Erase {
             self.world().erasing(self.cluster, self.id, Offset(decided.end_offset));
         }
-        self.confirm_owner().await?;
+        let (committed_ms, known) = self.leadership().previous.take().unzip();
+        if committed_ms.is_none() || self.broker().confirmed_ms <= committed_ms {
+            self.confirm_owner().await?;
+        }
+        let known = known.filter(|_| self.world().rng.chance(900));
         let gap_end = if let (Step::Skip(start), None) = (step, &taken_over) { Some(start) } else { None };
-        let mut attempt = self.begin_attempt(step, &self.same_head(decided)?, taken_over).await?;
+        let mut attempt = self.begin_attempt(step, &self.same_head(decided)?, known, taken_over).await?;
         let until = if let Step::Append(until) = step { until } else { Offset::ZERO };
-        let mut is_stored = true;
+        let (mut is_stored, mut last) = (true, None);
         for _ in 0..PARTS_MAX {
             let object = Rc::new(match gap_end {
                 Some(end) => self.seal_gap(&mut attempt, end)?,
                 None => self.seal(&mut attempt, until)?,
             });
+            self.world().store.note_sealed(&object);
+            last = Some(Rc::clone(&object));
             // PUTs overlap, so a part may be stored although an earlier one has failed.
-            is_stored &= self.ask(move |world| world.store.put(&object)).await.is_ok();
+            is_stored &= self.ask(move |world| world.put(&object)).await.is_ok();
             if attempt.end_offset() >= until {
                 break;
             }
@@ -190,6 +208,8 @@ impl Node {
         let footer = attempt.head().clone();
         self.propose(Kind::Upload(attempt.into_proposal())).await?;
         self.world().counts.uploads += 1;
+        let now_ms = self.world().now_ms;
+        self.leadership().previous = Some(now_ms).zip(last);
         Ok(footer)
     }
 
@@ -197,6 +217,7 @@ impl Node {
         &self,
         step: Step,
         head: &BucketHead,
+        known: Option<Rc<Stored>>,
         taken_over: Option<ObjectFooter>,
     ) -> Result<Attempt, StepError> {
         let (owner, leader_epoch) = self.term();
@@ -208,7 +229,13 @@ impl Node {
         if step == Step::Erase {
             return Ok(Attempt::replace(head, Offset::ZERO, id));
         }
+        if step == Step::Mend {
+            return Ok(Attempt::mend(head, &self.survey(head).await.ok_or(StepError::Other)?, id));
+        }
         let previous = match head.newest.filter(|newest| newest.end_offset == head.end_offset) {
+            Some(newest) if newest.id == known.as_ref().map(|known| known.id) => {
+                known.map(|known| known.footer.clone())
+            }
             Some(newest) => match self.get(newest).await {
                 Err(StepError::FooterLost) if !holds_records(head) => None,
                 read => Some(read?.footer.clone()),
@@ -222,14 +249,8 @@ impl Node {
         let world = &mut *self.world();
         let (broker, from) = (&world.clusters[self.cluster].brokers[self.id], attempt.end_offset());
         let to = until.min(from.plus(world.plan.object_records));
-        let mut batches = Vec::new();
-        for offset in (from.0..to.0).map(Offset) {
-            let record = broker.log.get(offset).ok_or(StepError::Other)?;
-            batches.extend_from_slice(&without_records(offset, 0, record.epoch, record.time));
-        }
+        let data = broker.log.read(from..to).ok_or(StepError::Other)?;
         world.highest_uploader = world.highest_uploader.max(broker.serving.ok_or(StepError::Other)?);
-        let mut data = ObjectData::new(from);
-        data.push(Bytes::from(batches), false, |offset| broker.log.epoch_for(offset)).expect("consecutive batches");
         let object = attempt.seal(data, ObjectFooter::default(), broker.time_bounds(world.time()).latest);
         if to > from.max(last_stable_offset(broker.replica.high_watermark())) {
             world.fail(STABLE, format!("offsets {from} to {to} are uploaded within an open transaction"));
@@ -259,21 +280,45 @@ impl Node {
     }
 
     async fn sweep(&self, committed: Option<ObjectEntry>) -> Result<Swept, StepError> {
-        let (listed, (owner, epoch)) = (self.list().await?, self.term());
-        let head = self.head().ok_or(StepError::Other)?;
-        let standing = garbage::standing(&listed, &head, owner, epoch);
+        let evidence = self.world().evidence();
+        let plan = sweep::plan(self, committed, None).await.map_err(|_| StepError::Other)?;
+        let (head, (owner, epoch)) = (self.head().ok_or(StepError::Other)?, self.term());
+        let standing = garbage::standing(&plan.listed, &head, owner, epoch);
         let swept = Swept { footer: None, standing, commit: head.commit };
-        let is_gone = listed.is_empty() && !holds_records(&head);
-        let Some(entry) = committed.filter(|_| standing != Standing::Ahead && !is_gone) else { return Ok(swept) };
-        let object = self.get(entry).await?;
-        let needed: Vec<ObjectEntry> = manifest::entries(&object.footer).copied().collect();
-        let garbage = garbage::find(&listed, &object.footer, &needed).ok_or(StepError::FooterLost)?;
-        if !garbage.is_empty() {
-            self.confirm_owner().await?;
-            self.ask(move |world| world.delete(&garbage)).await?;
+        if standing == Standing::Ahead || (plan.listed.is_empty() && !holds_records(&head)) {
+            return Ok(swept);
         }
-        let footer = object.footer.head.as_ref().map(|head| (head.commit, Offset(head.log_start_offset)));
+        let footer = plan.footer.map_err(|error| match error {
+            BucketError::Missing { .. } | BucketError::Corrupt { .. } => StepError::FooterLost,
+            _ => StepError::Other,
+        })?;
+        self.broker().is_suspect |= plan.has_holes;
+        if !plan.garbage.is_empty() {
+            self.confirm_owner().await?;
+            self.ask(move |world| world.delete(&plan.garbage, evidence)).await?;
+        }
         Ok(Swept { footer, ..swept })
+    }
+
+    async fn run_repair(self) {
+        let repair = async {
+            self.confirm_owner().await.ok()?;
+            let head = self.head()?;
+            let end = Offset(head.end_offset);
+            let survey = self.repair(&head, Offset(head.log_start_offset)..end).await?;
+            let has_losses = !survey.holes(Offset(self.head()?.log_start_offset)..end).is_empty();
+            let (needs_mending, object_count) = (survey.needs_mending(), survey.entries().len());
+            Some(Repaired { commit: head.commit, needs_mending, has_losses, object_count })
+        };
+        let done = repair.await;
+        self.tell(format_args!("ends a repair: {done:?}"));
+        let now = self.world().now();
+        let mut leadership = self.leadership();
+        leadership.is_repairing = false;
+        match done {
+            Some(repaired) => leadership.uploader.repaired(repaired, now),
+            None => leadership.uploader.repair_failed(now),
+        }
     }
 
     async fn expire(&self) {
@@ -289,20 +334,17 @@ impl Node {
         let head = self.head().unwrap_or(missing);
         let end = Offset(head.end_offset);
         let mut expiry = Expiry::new(&head, bytes_between(end.max(Offset(start)), high_watermark), &topic, now);
-        if !expiry.has_passed_bucket()
-            && let Ok(newest) = self.get(head.newest.unwrap_or_default()).await
-        {
-            manifest::entries(&newest.footer).all(|entry| expiry.object(entry));
+        if !expiry.has_passed_bucket() {
+            match self.get(head.newest.unwrap_or_default()).await {
+                Ok(newest) => _ = manifest::entries(&newest.footer).all(|entry| expiry.object(entry)),
+                Err(error) => self.broker().is_suspect |= error == StepError::FooterLost,
+            }
         }
         expiry.segments(&self.broker().log.segments(), high_watermark);
         if let Some(trim) = expiry.trim().filter(|_| self.broker().serving.is_some()) {
             // The next check repeats a refused trim.
             let _ = self.propose(Kind::Trim(trim)).await;
         }
-    }
-
-    async fn list(&self) -> Result<Vec<ObjectId>, StepError> {
-        self.ask(|world| world.store.list()).await
     }
 
     fn head(&self) -> Option<BucketHead> {
@@ -330,5 +372,5 @@ fn leader_log(log: &Log) -> LeaderLog<impl Fn(Offset) -> Option<LeaderEpoch>> {
     LeaderLog { start: log.start, end: log.end(), epoch_for: move |offset| log.epoch_for(offset), is_compacted: false }
 }
 
-const DELETE_DELAY: Duration = Duration::from_millis(500);
+pub(super) const DELETE_DELAY: Duration = Duration::from_millis(500);
 const PARTS_MAX: u32 = 3;

@@ -1,9 +1,12 @@
 //! A replica's log: one record for each batch, in segments of a fixed number of offsets.
 
+use std::ops::Range;
+
 use thalweg_broker::machine::replica::LogEnds;
+use thalweg_bucket::object::ObjectData;
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_storage::retention::SegmentAge;
-use thalweg_wire::batch::BATCH_HEADER_BYTES;
+use thalweg_wire::batch::{BATCH_HEADER_BYTES, without_records};
 
 /// No two records have the same time, so the time is also the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +26,22 @@ pub(super) struct Log {
 impl Log {
     pub fn end(&self) -> Offset {
         self.start.plus(self.records.len() as i64)
+    }
+
+    pub fn offsets(&self) -> Range<Offset> {
+        self.start..self.end()
+    }
+
+    /// `None` if it lacks one of the records.
+    pub fn read(&self, offsets: Range<Offset>) -> Option<ObjectData> {
+        let mut batches = Vec::new();
+        for offset in (offsets.start.0..offsets.end.0).map(Offset) {
+            let record = self.get(offset)?;
+            batches.extend_from_slice(&without_records(offset, 0, record.epoch, record.time));
+        }
+        let mut data = ObjectData::new(offsets.start);
+        data.push(batches.into(), false, |offset| self.epoch_for(offset)).expect("consecutive batches");
+        Some(data)
     }
 
     pub fn ends(&self) -> LogEnds {

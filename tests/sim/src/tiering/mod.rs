@@ -1,4 +1,4 @@
-//! Simulates one tiered partition on four brokers, with a bucket that loses, delays and repeats requests (invariants 32 to 36).
+//! Simulates one tiered partition on four brokers, with a bucket that loses, delays and repeats requests (invariants 32 to 37).
 //!
 //! The uploader, the replica machines, the objects, garbage collection, discovery and the registry's rules are the production code.
 //! The ISR and elections are modelled, and a fetch takes no time, because [`crate::world`] covers them.
@@ -9,7 +9,9 @@ mod cluster;
 mod faults;
 mod leader;
 mod log;
+mod losses;
 mod replica_jobs;
+mod secure;
 mod store;
 mod tasks;
 
@@ -25,7 +27,7 @@ use self::checker::{CONVERGES, History, Names};
 use self::cluster::{BROKER_COUNT, Cluster, ENABLE, Registry};
 use self::faults::{FAULTS, Fault};
 use self::log::{RECORD_BYTES, Record};
-use self::store::Store;
+use self::store::{Snapshot, Store};
 use self::tasks::{Node, Request, Tasks};
 use crate::checker::Violation;
 use crate::rng::Rng;
@@ -39,6 +41,10 @@ pub struct Counts {
     pub deletions: u64,
     /// Commits of a leader whose own log began above the uploaded records.
     pub skipped_uploads: u64,
+    /// Losses and rollbacks of the bucket.
+    pub losses: u64,
+    /// Objects with records that were uploaded again.
+    pub copies: u64,
 }
 
 /// What a seed selects.
@@ -56,10 +62,13 @@ struct World {
     rng: Rng,
     plan: Plan,
     now_ms: u64,
+    tick_ms: u64,
     /// Each restore adds one.
     clusters: Vec<Cluster>,
     backups: Vec<Registry>,
     store: Store,
+    /// Earlier states of the store.
+    snapshots: Vec<Snapshot>,
     /// With the time of their arrival.
     requests: Vec<(u64, Request)>,
     outage_until_ms: u64,
@@ -119,9 +128,11 @@ impl World {
             rng,
             plan,
             now_ms: 0,
+            tick_ms: 0,
             clusters: vec![Cluster::new(registry, LeaderEpoch(0), History::default())],
             backups: Vec::new(),
             store: Store::default(),
+            snapshots: Vec::new(),
             requests: Vec::new(),
             outage_until_ms: 0,
             is_backdating: false,
@@ -136,7 +147,8 @@ impl World {
     /// Returns the clusters that run.
     fn begin_tick(&mut self) -> std::ops::Range<usize> {
         // Ticks grow after the faults, because a day may pass between two sweeps.
-        self.now_ms += TICK_MS + self.now_ms.saturating_sub(FAULTS_END_MS) / 32;
+        self.tick_ms = TICK_MS + self.now_ms.saturating_sub(FAULTS_END_MS) / 32;
+        self.now_ms += self.tick_ms;
         let (time, newest) = (self.time(), self.clusters.len() - 1);
         self.clusters[newest].history.expire(&self.plan.topic, time);
         self.deliver_requests();
@@ -207,12 +219,16 @@ impl World {
         if leader.serving.is_none() {
             return;
         }
-        let is_caught_up = follower.fetch(leader, 1 + self.rng.index(8));
+        // After the faults, one tick may outlast a clearance.
+        follower.clearance.take_if(|clearance| clearance.until_ms < self.now_ms - self.tick_ms);
+        let before = follower.log.offsets();
+        let (is_caught_up, evidence) = follower.fetch(leader, 1 + self.rng.index(8));
         cluster.acknowledge(source);
         let partition = &cluster.partition;
         if is_caught_up && epoch == partition.leader_epoch && !partition.recovering && !cluster.is_in_sync(id) {
             cluster.join_isr(id);
         }
+        self.fetched(index, id, before, evidence);
     }
 
     /// Returns whether the run is over.

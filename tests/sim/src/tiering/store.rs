@@ -18,12 +18,20 @@ use super::log::{Log, Record};
 
 #[derive(Default)]
 pub(super) struct Store {
-    objects: BTreeMap<(u64, u64, u32, u64, u32), Rc<Stored>>,
+    objects: Snapshot,
+    /// What faults have removed. Only the checker reads them.
+    lost: Snapshot,
+    /// Every object, stored or not.
+    sealed: Snapshot,
     /// The number of the highest owner object.
     pub owner: u64,
     /// The recovery that this object names.
     owner_life: Option<u64>,
 }
+
+pub(super) type Snapshot = BTreeMap<Name, Rc<Stored>>;
+/// The rank and the random number.
+type Name = ((u64, u64, u32, u64, u32), u32);
 
 /// An object, and what a reader decodes from its bytes.
 pub(super) struct Stored {
@@ -48,6 +56,10 @@ impl Stored {
         Stored { id: entry.id.expect("a sealed object has a name"), bytes, footer, offsets, log }
     }
 
+    pub fn size_bytes(&self) -> u64 {
+        self.bytes.len() as u64
+    }
+
     /// The offsets that it covers without their records.
     pub fn gap(&self) -> Range<Offset> {
         self.log.end()..self.offsets.end
@@ -56,15 +68,59 @@ impl Stored {
 
 impl Store {
     pub fn put(&mut self, object: &Rc<Stored>) {
-        self.objects.insert(rank(object.id), Rc::clone(object));
+        self.lost.remove(&name(object.id));
+        self.objects.insert(name(object.id), Rc::clone(object));
     }
 
     pub fn get(&self, entry: &ObjectEntry) -> Option<&Rc<Stored>> {
-        self.objects.get(&rank(entry.id?))
+        self.objects.get(&name(entry.id?))
     }
 
     pub fn delete(&mut self, id: ObjectId) {
-        self.objects.remove(&rank(id));
+        self.objects.remove(&name(id));
+    }
+
+    pub fn note_sealed(&mut self, object: &Rc<Stored>) {
+        self.sealed.insert(name(object.id), Rc::clone(object));
+    }
+
+    /// The head that replaces a lost one may need objects that were rightly deleted, or never stored.
+    pub fn count_absent_as_lost(&mut self) {
+        self.lost.extend(self.sealed.clone().into_iter().filter(|(name, _)| !self.objects.contains_key(name)));
+    }
+
+    pub fn has(&self, id: ObjectId) -> bool {
+        self.objects.contains_key(&name(id))
+    }
+
+    /// Also finds a lost object, but none that a broker has deleted.
+    pub fn recall(&self, entry: &ObjectEntry) -> Option<&Rc<Stored>> {
+        self.get(entry).or_else(|| self.lost.get(&name(entry.id?)))
+    }
+
+    pub fn snapshot(&self) -> Snapshot {
+        self.objects.clone()
+    }
+
+    /// The objects that only `copy` has, and then those that it lacks.
+    pub fn differences(&self, copy: &Snapshot) -> Vec<ObjectId> {
+        let deleted = copy.values().map(|object| object.id).filter(|id| !self.has(*id));
+        deleted.chain(self.list().into_iter().filter(|id| !copy.contains_key(&name(*id)))).collect()
+    }
+
+    pub fn lose(&mut self, id: ObjectId) {
+        self.lost.extend(self.objects.remove_entry(&name(id)));
+    }
+
+    pub fn revert(&mut self, id: ObjectId, copy: &Snapshot) {
+        match copy.get(&name(id)) {
+            Some(object) => self.put(object),
+            None => self.lose(id),
+        }
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Rc<Stored>> {
+        self.objects.values()
     }
 
     pub fn list(&self) -> Vec<ObjectId> {
@@ -94,6 +150,10 @@ impl Store {
         };
         RUNTIME.with(|runtime| runtime.block_on(search)).expect("every object is intact")
     }
+}
+
+fn name(id: ObjectId) -> Name {
+    (rank(id), id.random)
 }
 
 thread_local! {

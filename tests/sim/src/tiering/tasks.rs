@@ -60,6 +60,11 @@ impl Node {
         poll_fn(|_| if holds() { Poll::Ready(()) } else { Poll::Pending }).await;
     }
 
+    pub async fn next_tick(&self) {
+        let now_ms = self.world().now_ms;
+        self.until(|| self.world().now_ms > now_ms).await;
+    }
+
     /// A request to the bucket.
     pub async fn ask<T: 'static>(&self, work: impl Fn(&mut World) -> T + 'static) -> Result<T, StepError> {
         let is_down = self.world().is_bucket_down();
@@ -69,8 +74,10 @@ impl Node {
     /// S9.
     pub async fn confirm_owner(&self) -> Result<(), StepError> {
         let own = self.broker().image.owner;
-        let found = self.ask(|world| world.store.owner).await?;
-        if own > 0 && found == own { Ok(()) } else { Err(StepError::Other) }
+        let began_ms = self.world().now_ms;
+        let is_owner = self.ask(|world| world.store.owner).await == Ok(own) && own > 0;
+        self.broker().confirmed_ms = is_owner.then_some(began_ms);
+        if is_owner { Ok(()) } else { Err(StepError::Other) }
     }
 
     pub async fn get(&self, entry: ObjectEntry) -> Result<Rc<Stored>, StepError> {

@@ -17,6 +17,8 @@ fn no_kept_record_is_lost_and_the_bucket_converges() {
                 sum.uploads += counts.uploads;
                 sum.deletions += counts.deletions;
                 sum.skipped_uploads += counts.skipped_uploads;
+                sum.losses += counts.losses;
+                sum.copies += counts.copies;
             }
             Err(violation) => failures.push((seed, violation.to_string())),
         }
@@ -29,13 +31,13 @@ fn no_kept_record_is_lost_and_the_bucket_converges() {
         panic!("{}\n{}", trace.join("\n"), failures.join("\n"));
     }
     assert!(seed_count < 100 || (sum.uploads > 5 * seed_count && sum.deletions > 2 * seed_count), "{sum:?}");
+    assert!(seed_count < 100 || (sum.losses > seed_count && sum.copies > seed_count), "{sum:?}");
 }
 
 /// Each of them has failed.
 #[test]
 fn regression_seeds_pass() {
-    for seed in [9_373, 10_220, 13_706, 13_889, 15_574, 22_275, 38_335, 41_684, 49_876, 69_805, 79_717, 86_906, 91_819]
-    {
+    for seed in [34, 539, 620, 1_853, 3_257, 4_395, 7_481, 18_754, 25_644] {
         assert_eq!(run(seed, None).map(drop).map_err(|violation| violation.to_string()), Ok(()), "seed {seed}");
     }
 }
