@@ -82,6 +82,9 @@ fn count_bytes(head: &BucketHead, chosen: &mut [Chosen]) {
             entry.bytes_before = before;
             if copies::is_placeholder(id_of(entry)) {
                 entry.data_bytes = next.saturating_sub(before).max(1);
+            } else if index == 0 {
+                // The head's count may still lack a trim.
+                entry.bytes_before = before.max(next.saturating_sub(entry.data_bytes));
             }
         }
         before = bytes_through(entry);

@@ -57,7 +57,9 @@ pub(super) async fn find(
             let (last, epoch) = (entry.end_offset.saturating_sub(1), last_epoch(&footer, entry));
             let is_uploaded = committed.contains(&attempt_of(entry))
                 || (epoch >= 0 && (is_trusted || survey.epochs.proves(last, epoch)));
-            is_uploaded && last < head.end_offset && (epoch < 0 || survey.epochs.admits(last, epoch))
+            // A failed attempt may reach beyond the byte count at which the objects that it lists were dropped.
+            let is_dropped = entry.id != own.id && bytes_through(entry) <= head.trimmed_bytes;
+            is_uploaded && !is_dropped && last < head.end_offset && (epoch < 0 || survey.epochs.admits(last, epoch))
         };
         let mut usable = Vec::from_iter(manifest::entries(&footer).filter(is_usable).copied());
         survey.epochs.learn(&footer, &usable);

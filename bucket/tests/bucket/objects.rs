@@ -1,6 +1,7 @@
 //! Objects as a leader writes them: their chunks and manifests, the discovery of their head, and their garbage.
 
 mod losses;
+mod second_faults;
 
 use std::collections::BTreeSet;
 
