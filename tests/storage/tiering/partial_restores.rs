@@ -5,6 +5,7 @@ use std::ops::Range;
 use serde_json::{Value, json};
 use thalweg_tests::calls::{Fetch, list_offset};
 use thalweg_tests::restore::{await_restorable, topic};
+use thalweg_tests::s3::Faults;
 use thalweg_tests::{ErrorCode, S3, until};
 
 use super::fixture::{EVICTING, Tiered};
@@ -133,5 +134,33 @@ async fn a_committed_transaction_whose_end_was_not_uploaded_stays_hidden() {
             until("the marker is evicted", || tiered.segments(0).iter().all(|(base, _)| *base > 2));
             assert_committed(&tiered, 0, "later");
         }
+    }
+}
+
+/// Offset 4 is not uploaded, and the two newest objects are lost together with the broker.
+#[test]
+fn one_command_brings_back_a_partition_without_replicas_and_states_the_loss() {
+    for config in [EVICTING, COMPACTED] {
+        let s3 = S3::start();
+        let mut tiered = Tiered::start_at((s3.url(), s3.variables()), 2, 1, &[config]);
+        write_objects(&tiered, 0..4);
+        s3.set_faults(Faults { denies_puts: true, ..Faults::default() });
+        tiered.cli.ok_with("topic produce t -K :", b"4:record 00099\n");
+        tiered.cluster.stop(0);
+        s3.heal();
+        (2..4).for_each(|offset| drop(s3.remove(&tiered.key_with(&s3, offset))));
+
+        let unnamed = tiered.cli.run_until("partition elect --unclean --yes", |ran| ran.code != 0);
+        assert!(unnamed.err.contains("`thalweg partition elect --unclean t:0 "), "{unnamed:?}");
+        let asked = tiered.cli.run("partition elect --unclean t:0");
+        assert!(
+            asked.out.contains("acknowledged from offset 4 on is lost") && asked.err.contains("--yes"),
+            "{asked:?}"
+        );
+        tiered.cli.ok("partition elect --unclean t:0 --yes");
+        assert_eq!(readable(&tiered), [0, 1], "{config}");
+        write_objects(&tiered, 4..5);
+        assert_eq!(readable(&tiered), [0, 1, 4], "{config}");
+        until("the move ends", || tiered.cli.json("topic describe t")[0]["partitions"][0]["replicas"] == json!([2]));
     }
 }

@@ -42,8 +42,8 @@ impl Item {
         Item { folder, end_offset: entry.end_offset, rank: rank(entry.id.unwrap_or_default()), chunk }
     }
 
-    /// A manifest that is rebuilt if its object is lost, and so does not share that object's failure.
-    pub fn rebuilt_manifest(folder: PartitionFolder, entry: &ObjectEntry) -> Item {
+    /// A manifest is rebuilt if its object is lost, so it does not share that object's failure.
+    pub fn manifest(folder: PartitionFolder, entry: &ObjectEntry) -> Item {
         Item::new(folder, entry, Some(usize::MAX))
     }
 

@@ -5,15 +5,17 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use thalweg_bucket::inventory::Inventory;
+use thalweg_bucket::folder::Folder;
 use thalweg_bucket::layout::{PartitionFolder, rank};
+use thalweg_bucket::survey::Survey;
 use thalweg_bucket::{BucketError, footer, manifest, scan};
-use thalweg_model::{MonoTime, Offset, ProducerId};
+use thalweg_model::{LeaderEpoch, MonoTime, Offset, ProducerId};
 use thalweg_proto::v1::{BucketHead, ObjectChunk, ObjectEntry, ObjectFooter};
 
 use super::cache::{Origin, RemoteCache, tell};
 use super::chunk::Extent;
 use super::failures::{Item, Rank};
+use super::holes::is_older;
 use super::{Miss, Remote, history, object_facts};
 use crate::machine::torn_transactions::ObjectFacts;
 
@@ -49,6 +51,8 @@ struct Slot {
     /// `None` while it is loading.
     footer: Option<Arc<Footer>>,
     used_at: MonoTime,
+    /// Of a manifest whose own footer was lost. It is rebuilt from time to time, because objects may return.
+    rebuilt_at: Option<MonoTime>,
 }
 
 fn key(folder: PartitionFolder, role: Role, entry: &ObjectEntry) -> Key {
@@ -114,6 +118,7 @@ impl Footers {
 
     pub fn expire(&mut self, now: MonoTime) {
         self.slots.retain(|_, slot| slot.footer.is_none() || now.since(slot.used_at) < IDLE_KEPT);
+        self.slots.retain(|_, slot| slot.rebuilt_at.is_none_or(|at| now.since(at) < REBUILT_KEPT));
         self.bytes = self.slots.values().map(Slot::memory_bytes).sum();
     }
 
@@ -158,17 +163,19 @@ impl Footers {
             }
         }
         self.bytes += footer.memory_bytes();
-        self.slots.insert(key, Slot { entry: footer.entry, footer: Some(Arc::new(footer)), used_at: now });
+        let rebuilt_at = (key.1 == Role::Manifest && footer.content.head.is_none()).then_some(now);
+        self.slots.insert(key, Slot { entry: footer.entry, footer: Some(Arc::new(footer)), used_at: now, rebuilt_at });
     }
 }
 
 impl Remote<'_> {
     pub(super) fn footer(self, role: Role, entry: &ObjectEntry) -> Result<Arc<Footer>, Miss> {
         let (cache, folder, now) = (&self.manager.remote, self.partition.bucket_folder(), self.manager.clock.mono());
-        let (key, may_skip) = (key(folder, role, entry), self.may_skip(entry));
+        let (key, loss_epoch) = (key(folder, role, entry), self.loss_epoch());
+        let may_skip = is_older(entry, loss_epoch);
         let item = match role {
-            Role::Manifest if may_skip => Item::rebuilt_manifest(folder, entry),
-            Role::Manifest | Role::Object => Item::new(folder, entry, None),
+            Role::Manifest => Item::manifest(folder, entry),
+            Role::Object => Item::new(folder, entry, None),
         };
         let mut state = cache.timed_state();
         let is_unscanned = |slot: &Slot| slot.footer.as_ref().is_some_and(|footer| !footer.is_scanned());
@@ -182,19 +189,14 @@ impl Remote<'_> {
                 return Ok(Arc::clone(footer));
             }
         } else if state.failures.may_download(now, item) {
-            state.footers.slots.insert(key, Slot { entry: *entry, footer: None, used_at: now });
+            state.footers.slots.insert(key, Slot { entry: *entry, footer: None, used_at: now, rebuilt_at: None });
             starts = true;
         }
         drop(state);
         if starts {
-            tokio::spawn(download(Arc::clone(cache), self.origin(), role, *entry, item, may_skip));
+            tokio::spawn(download(Arc::clone(cache), self.origin(), role, *entry, item, loss_epoch));
         }
         Err(self.miss(item))
-    }
-
-    /// Has health report the object if its footer cannot be read.
-    pub(crate) fn probe(self, entry: &ObjectEntry) {
-        let _ = self.footer(Role::Object, entry);
     }
 
     /// A footer that lists the objects up to `offset` at least. An older one than the head's will do, so uploads that are faster
@@ -226,12 +228,19 @@ impl Remote<'_> {
 }
 
 /// An object that readers may skip is verified as a whole, so that its transactions are hidden in all other objects or in none.
-async fn download(cache: Arc<RemoteCache>, origin: Origin, role: Role, entry: ObjectEntry, item: Item, may_skip: bool) {
+async fn download(
+    cache: Arc<RemoteCache>,
+    origin: Origin,
+    role: Role,
+    entry: ObjectEntry,
+    item: Item,
+    loss_epoch: LeaderEpoch,
+) {
     let _turn = cache.footer_requests.acquire().await;
     let read = async {
         let bucket = origin.bucket.clone()?;
         let read = match role {
-            Role::Object if may_skip => {
+            Role::Object if is_older(&entry, loss_epoch) => {
                 scan::object(&bucket, origin.folder, &entry).await.map(|all| (all.footer, Some(all.continued)))
             }
             Role::Object | Role::Manifest => {
@@ -242,16 +251,14 @@ async fn download(cache: Arc<RemoteCache>, origin: Origin, role: Role, entry: Ob
             // Otherwise one lost object would hide all that it lists.
             Err(error @ (BucketError::Missing { .. } | BucketError::Corrupt { .. })) if role == Role::Manifest => {
                 let head = origin.partition.upgrade().and_then(|partition| history(&partition)).ok_or(error)?;
-                let rebuilt = Inventory::take(&bucket, origin.folder).await?.rebuild(entry, &head).await?;
+                let survey = Survey::take(&Folder::new(bucket, origin.folder), &head, loss_epoch).await?;
+                let recent =
+                    survey.entries().iter().take_while(|one| one.base_offset < entry.end_offset).copied().collect();
+                let rebuilt = ObjectFooter { recent, epochs: survey.manifest().epochs, ..ObjectFooter::default() };
                 return Ok(Footer::new(role, entry, rebuilt, None));
             }
             read => read?,
         };
-        // In a rebuilt manifest it also stood for earlier objects, whose records a read would skip.
-        if content.head.as_ref().and_then(|head| head.newest).is_some_and(|own| own.base_offset > entry.base_offset) {
-            cache.state().footers.forget(origin.folder, Role::Manifest, &entry);
-            return Err(BucketError::Unavailable("a lost object has just returned".to_owned()));
-        }
         // A read skips the offsets that no chunk covers, so a short table would hide records.
         let next = |position: u64, chunk: &ObjectChunk| {
             (chunk.position == position && chunk.bytes > 0).then(|| position + u64::from(chunk.bytes))
@@ -275,10 +282,6 @@ async fn download(cache: Arc<RemoteCache>, origin: Origin, role: Role, entry: Ob
         }
         Err(error) => {
             state.footers.slots.remove(&key);
-            // Its cached manifest would go on naming a lost object after the leader has replaced it (S14).
-            if role == Role::Object && matches!(error, BucketError::Missing { .. } | BucketError::Corrupt { .. }) {
-                state.footers.forget(origin.folder, Role::Manifest, &entry);
-            }
             state.failures.failed(now, &origin, item, error);
         }
     }
@@ -289,3 +292,4 @@ async fn download(cache: Arc<RemoteCache>, origin: Origin, role: Role, entry: Ob
 const MEMORY_BYTES_MAX: usize = 32 << 20;
 /// Longer than the usual interval between two scrapes of the lag.
 const IDLE_KEPT: Duration = Duration::from_secs(600);
+const REBUILT_KEPT: Duration = Duration::from_secs(30);

@@ -16,8 +16,13 @@ use crate::machine::loss_guard::AcceptedLoss;
 impl Remote<'_> {
     /// Whether the object is older than an unclean election, or than a restore that announced lost objects of this partition.
     pub(crate) fn may_skip(self, entry: &ObjectEntry) -> bool {
+        is_older(entry, self.loss_epoch())
+    }
+
+    /// The leader epoch of the last such event, if any.
+    pub(crate) fn loss_epoch(self) -> LeaderEpoch {
         let accepted = self.manager.next_image().accepted_loss(self.partition.topic_id, self.partition.index);
-        matches!(accepted, AcceptedLoss::At(epoch) if i64::from(entry.id.unwrap_or_default().leader_epoch) < i64::from(epoch.0))
+        if let AcceptedLoss::At(epoch) = accepted { epoch } else { LeaderEpoch::NONE }
     }
 
     /// The object's footer; `None` if readers skip the object.
@@ -42,6 +47,10 @@ impl Remote<'_> {
             self.manager.remote.state().failures.is_recent(self.manager.clock.mono(), Item::new(folder, entry, None));
         if is_recent { Ok(None) } else { Err(self.pending()) }
     }
+}
+
+pub(super) fn is_older(entry: &ObjectEntry, epoch: LeaderEpoch) -> bool {
+    i64::from(entry.id.unwrap_or_default().leader_epoch) < i64::from(epoch.0)
 }
 
 /// One empty batch, which moves a consumer to the end of `offsets` when no record follows them.

@@ -3,15 +3,14 @@
 mod download;
 
 use std::collections::HashSet;
-use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use thalweg_bucket::inventory::{Inventory, Needed, unless_lost};
+use thalweg_bucket::folder::unless_lost;
 use thalweg_bucket::{BucketError, footer};
-use thalweg_model::{Offset, TopicPartition};
+use thalweg_model::TopicPartition;
 use thalweg_proto::v1::ObjectFooter;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
@@ -22,6 +21,7 @@ use crate::partition::log_dirs::LogDirs;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
 use crate::partition::writer::{PartitionWriter, Restart, StepError};
+use crate::tier::secure::{self, SecureError};
 
 struct Restarts<'a> {
     manager: &'a ReplicaManager,
@@ -38,6 +38,8 @@ enum RestartError {
     Bucket(#[from] BucketError),
     #[error(transparent)]
     Step(#[from] StepError),
+    #[error("the bucket may lack records that the disk has")]
+    LastCopy,
 }
 
 /// Runs at most one job for each replica.
@@ -101,24 +103,27 @@ impl Restarts<'_> {
             return self.download(partition, restart).await;
         }
         let _permit = if opening.is_some() { &self.leaders } else { &self.followers }.acquire().await;
-        let view = partition.view();
-        let on_disk = view.log_start_offset()..view.log_end_offset();
-        let (footer, keeps_files) = if opening == Some(Opening::Restart) {
-            let checked = self.check_objects(partition, restart, on_disk).await;
-            (self.remaining_footer(partition, restart).await?, unless_lost(checked)?.is_none())
-        } else {
-            // These restarts are optional, and give up records that a disk has (S4). For a follower, that is also the leader's
-            // disk, which a move deletes.
+        let is_optional = opening != Some(Opening::Restart);
+        let footer = if is_optional {
             let read = async {
                 self.confirm_bucket(restart).await?;
                 self.newest_footer(partition, restart).await
             };
-            let late = |_| BucketError::Unavailable("it did not respond in time".to_owned());
-            let footer = timeout(FOOTER_TIMEOUT, read).await.map_err(late)??;
-            let given_up = on_disk.start..Offset(restart.head.end_offset);
-            timeout(CHECK_TIMEOUT, self.check_objects(partition, restart, given_up)).await.map_err(late)??;
-            (footer, false)
+            let late = |_| BucketError::Unavailable(format!("no footer arrived within {} s", FOOTER_TIMEOUT.as_secs()));
+            timeout(FOOTER_TIMEOUT, read).await.map_err(late)??
+        } else {
+            self.remaining_footer(partition, restart).await?
         };
+        // A restart deletes the records on the disk (S4).
+        let keeps_files = match secure::whole_log(self.manager, partition, &restart.head).await {
+            Err(SecureError::Bucket(error @ BucketError::Unavailable(_))) if !restart.is_read_only => {
+                return Err(error.into());
+            }
+            is_secured => !is_secured.unwrap_or(false),
+        };
+        if keeps_files && is_optional {
+            return Err(RestartError::LastCopy);
+        }
         let restart = &Restart { keeps_files, ..restart.clone() };
         let stray = self.stray_path(partition);
         self.step(partition, restart, move |writer, restart| match restart.leading {
@@ -142,31 +147,7 @@ impl Restarts<'_> {
             return Ok(footer);
         }
         self.confirm_bucket(restart).await?;
-        let inventory = Inventory::take(&self.manager.bucket()?, partition.bucket_folder()).await?;
-        inventory.rebuild(restart.head.newest.unwrap_or_default(), &restart.head).await
-    }
-
-    /// Fails with [`BucketError::Missing`] unless a new listing has all objects of `offsets`.
-    async fn check_objects(
-        &self,
-        partition: &Partition,
-        restart: &Restart,
-        offsets: Range<Offset>,
-    ) -> Result<(), BucketError> {
-        if offsets.is_empty() {
-            return Ok(());
-        }
-        let overlaps = |one: &Needed| one.entry.base_offset < offsets.end.0 && one.entry.end_offset > offsets.start.0;
-        match self.needed(partition, restart).await?.into_iter().find(|one| one.is_lost && overlaps(one)) {
-            Some(lost) => {
-                Err(BucketError::Missing { key: partition.bucket_folder().key(lost.entry.id.unwrap_or_default()) })
-            }
-            None => Ok(()),
-        }
-    }
-
-    async fn needed(&self, partition: &Partition, restart: &Restart) -> Result<Vec<Needed>, BucketError> {
-        Inventory::take(&self.manager.bucket()?, partition.bucket_folder()).await?.needed(&restart.head).await
+        Ok(ObjectFooter::default())
     }
 
     /// What the bucket has or lacks counts only while it is this cluster's.
@@ -195,6 +176,5 @@ const FOOTERS_MAX: usize = 32;
 const DOWNLOADS_MAX: usize = 4;
 /// For a replica that can go on without the footer.
 const FOOTER_TIMEOUT: Duration = Duration::from_secs(10);
-const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(250);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);

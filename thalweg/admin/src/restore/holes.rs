@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use thalweg_bucket::inventory::{Inventory, Needed, holes, remaining_bytes, unless_lost};
+use thalweg_bucket::folder::{Folder, unless_lost};
 use thalweg_bucket::layout::PartitionFolder;
+use thalweg_bucket::remains::{Needed, holes, needed, remaining_bytes};
 use thalweg_bucket::{Bucket, BucketError, scan};
-use thalweg_model::PartitionIndex;
+use thalweg_model::{LeaderEpoch, PartitionIndex};
 use thalweg_proto::v1::BucketHead;
 use tokio::sync::Semaphore;
 
@@ -49,7 +50,8 @@ async fn check(
     scans: Option<&Semaphore>,
 ) -> Result<(PartitionKey, Lost), BucketError> {
     let folder = PartitionFolder::new(key.0, PartitionIndex(key.1));
-    let mut objects = Inventory::take(bucket, folder).await?.needed(head).await?;
+    // The loss that a restore records is later than all objects, so the brokers find the same ones.
+    let mut objects = needed(&Folder::new(bucket.clone(), folder), head, LeaderEpoch::NONE).await?;
     if let Some(scans) = scans {
         let verify = |Needed { entry, is_lost }| async move {
             let _turn = scans.acquire().await;

@@ -12,10 +12,10 @@ use std::io::ErrorKind;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use thalweg_broker::config::Properties;
 use thalweg_bucket::backups::BackupId;
+use thalweg_bucket::folder::Folder;
 use thalweg_bucket::footer::NODE_DEFAULTS;
-use thalweg_bucket::inventory::Inventory;
 use thalweg_bucket::layout::{PartitionFolder, TOPICS, rank, topic_folder};
-use thalweg_bucket::{Bucket, BucketError, backups, discovery, owner};
+use thalweg_bucket::{Bucket, BucketError, backups, discovery, owner, remains};
 use thalweg_coordinator::shell::backup::Registries;
 use thalweg_coordinator::shell::restore::bucket::{self, Contents, Restoration};
 use thalweg_model::{PartitionIndex, TopicId};
@@ -194,13 +194,9 @@ async fn footer(
     (id, index): PartitionKey,
     backed_up: Option<ObjectId>,
 ) -> Result<Option<ObjectFooter>, BucketError> {
-    let mut attempt = 1;
+    let (folder, mut attempt) = (Folder::new(bucket.clone(), PartitionFolder::new(id, PartitionIndex(index))), 1);
     let found = loop {
-        match Inventory::take(bucket, PartitionFolder::new(id, PartitionIndex(index)))
-            .await?
-            .restorable(backed_up)
-            .await
-        {
+        match remains::restorable(&folder, backed_up).await {
             // A cluster that still runs has replaced the object since the listing.
             Err(BucketError::Missing { .. }) if attempt < ATTEMPTS_MAX => attempt += 1,
             result => break result?,

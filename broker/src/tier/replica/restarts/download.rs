@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
-use thalweg_bucket::inventory::{Needed, holes, remaining_bytes, unless_lost};
+use thalweg_bucket::folder::{Folder, unless_lost};
+use thalweg_bucket::remains::{Needed, holes, needed, remaining_bytes};
 use thalweg_bucket::{BucketError, footer, scan};
 use thalweg_model::Offset;
 use thalweg_proto::v1::ObjectChunk;
@@ -23,7 +24,9 @@ use crate::partition::writer::{PartitionWriter, Restart, StepError};
 impl Restarts<'_> {
     /// Reads the objects twice if one of them is lost, or if they replace records on the disk.
     pub(super) async fn download(&self, partition: &Arc<Partition>, restart: &Restart) -> Result<(), RestartError> {
-        let mut objects = self.needed(partition, restart).await?;
+        let folder = Folder::new(self.manager.bucket()?, partition.bucket_folder());
+        let remote = Remote::new(self.manager, partition, client_id(()));
+        let mut objects = needed(&folder, &restart.head, remote.loss_epoch()).await?;
         if partition.view().size_bytes() == 0 && holes(&objects).is_empty() {
             match self.copy(partition, restart, &objects, &[]).await {
                 Err(RestartError::Bucket(BucketError::Missing { .. } | BucketError::Corrupt { .. })) => {}
@@ -44,7 +47,6 @@ impl Restarts<'_> {
         self.copy(partition, &Restart { keeps_files: true, ..restart.clone() }, &objects, &torn).await?;
         let offsets = Vec::from_iter(lost.iter().map(|hole| format!("{}-{}", hole.start, hole.end - 1))).join(", ");
         error!(tp = %partition.tp(), offsets, "the backup has lost objects; their keys are missing or have older values");
-        let remote = Remote::new(self.manager, partition, client_id(()));
         if objects.iter().any(|object| object.is_lost && !remote.may_skip(&object.entry)) {
             let problem = format!(
                 "its backup had lost offsets {offsets}; write their keys again, and restart the broker to end this report"
