@@ -5,11 +5,11 @@ use std::ops::Range;
 use thalweg_model::LeaderEpoch;
 use thalweg_proto::v1::{BucketHead, ObjectEntry, ObjectFooter, ObjectId};
 
-use crate::BucketError;
 use crate::discovery::candidates;
 use crate::folder::Objects;
 use crate::layout::rank;
 use crate::survey::Survey;
+use crate::{Bucket, BucketError, backups, owner};
 
 /// An object that a head needs.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -73,6 +73,16 @@ pub async fn needed(
         is_lost: lost.next_if_eq(entry).is_some(),
     });
     Ok(needed.collect())
+}
+
+/// Fails for a location without any trace of a cluster, such as an empty mount point. It proves no loss.
+pub async fn check_present(bucket: &Bucket) -> Result<(), BucketError> {
+    if owner::current(bucket).await?.is_none() && backups::list(bucket).await?.is_empty() {
+        return Err(BucketError::Unavailable(
+            "it has no owner object and no backup; for a directory, check that it is mounted".to_owned(),
+        ));
+    }
+    Ok(())
 }
 
 /// The offsets of the lost objects. Adjacent ones are joined.

@@ -71,6 +71,25 @@ fn readers_stop_at_an_object_that_is_lost_after_a_restore_without_holes() {
     assert_eq!(fetch.one(&mut tiered.leader(), "t", 0).error_code, ErrorCode::KafkaStorageError.code());
 }
 
+#[test]
+fn readers_skip_nothing_while_the_whole_bucket_looks_empty() {
+    let s3 = S3::start();
+    let mut tiered = Tiered::start(&s3, 1, &[EVICTING]);
+    write_objects(&tiered, 0..2);
+    restore_after(&mut tiered, &s3, 2, |tiered| drop(s3.remove(&tiered.key_with(&s3, 0))));
+    tiered.write_and_evict(2..3);
+    tiered.cluster.stop(0);
+    let objects = Vec::from_iter(s3.keys("").into_iter().map(|key| (s3.remove(&key), key)));
+    tiered.cluster.restart(0);
+    until("the read has failed", || {
+        assert_eq!(Fetch::default().one(&mut tiered.leader(), "t", 0).records.unwrap_or_default().len(), 0);
+        tiered.cli.run("cluster health").out.contains("no owner object and no backup")
+    });
+    // The owner object returns after the records.
+    objects.into_iter().rev().for_each(|(object, key)| s3.insert(&key, object));
+    assert_eq!(readable(&tiered), [1, 2]);
+}
+
 /// One commit of four objects loses its first two.
 #[test]
 fn a_restore_takes_the_remaining_parts_of_the_last_upload() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use thalweg_bucket::folder::Folder;
 use thalweg_bucket::layout::{PartitionFolder, rank};
 use thalweg_bucket::survey::Survey;
-use thalweg_bucket::{BucketError, footer, manifest, scan};
+use thalweg_bucket::{Bucket, BucketError, footer, manifest, remains, scan};
 use thalweg_model::{LeaderEpoch, MonoTime, Offset, ProducerId};
 use thalweg_proto::v1::{BucketHead, ObjectChunk, ObjectEntry, ObjectFooter};
 
@@ -239,14 +239,15 @@ async fn download(
     let _turn = cache.footer_requests.acquire().await;
     let read = async {
         let bucket = origin.bucket.clone()?;
-        let read = match role {
-            Role::Object if is_older(&entry, loss_epoch) => {
-                scan::object(&bucket, origin.folder, &entry).await.map(|all| (all.footer, Some(all.continued)))
-            }
-            Role::Object | Role::Manifest => {
-                footer::read(&bucket, origin.folder, &entry).await.map(|footer| (footer, None))
-            }
-        };
+        let scans = role == Role::Object && is_older(&entry, loss_epoch);
+        let mut read = read_footer(&bucket, origin.folder, &entry, scans).await;
+        // Skipping cannot be undone, so the failure must repeat after the bucket has shown that it is there.
+        if loss_epoch != LeaderEpoch::NONE
+            && matches!(read, Err(BucketError::Missing { .. } | BucketError::Corrupt { .. }))
+        {
+            remains::check_present(&bucket).await?;
+            read = read_footer(&bucket, origin.folder, &entry, scans).await;
+        }
         let (content, continued) = match read {
             // Otherwise one lost object would hide all that it lists.
             Err(error @ (BucketError::Missing { .. } | BucketError::Corrupt { .. })) if role == Role::Manifest => {
@@ -287,6 +288,18 @@ async fn download(
     }
     drop(state);
     tell(&origin.partition);
+}
+
+async fn read_footer(
+    bucket: &Bucket,
+    folder: PartitionFolder,
+    entry: &ObjectEntry,
+    scans: bool,
+) -> Result<(ObjectFooter, Option<Vec<(ProducerId, Offset)>>), BucketError> {
+    match scans {
+        true => scan::object(bucket, folder, entry).await.map(|all| (all.footer, Some(all.continued))),
+        false => footer::read(bucket, folder, entry).await.map(|footer| (footer, None)),
+    }
 }
 
 const MEMORY_BYTES_MAX: usize = 32 << 20;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use thalweg_bucket::folder::unless_lost;
-use thalweg_bucket::{BucketError, footer};
+use thalweg_bucket::{BucketError, footer, remains};
 use thalweg_model::TopicPartition;
 use thalweg_proto::v1::ObjectFooter;
 use tokio::sync::Semaphore;
@@ -147,12 +147,16 @@ impl Restarts<'_> {
             return Ok(footer);
         }
         self.confirm_bucket(restart).await?;
-        Ok(ObjectFooter::default())
+        Ok(unless_lost(self.newest_footer(partition, restart).await)?.unwrap_or_default())
     }
 
     /// What the bucket has or lacks counts only while it is this cluster's.
     async fn confirm_bucket(&self, restart: &Restart) -> Result<(), BucketError> {
-        if restart.is_read_only { Ok(()) } else { self.manager.confirm_owner().await.map(drop) }
+        if restart.is_read_only {
+            remains::check_present(&self.manager.bucket()?).await
+        } else {
+            self.manager.confirm_owner().await.map(drop)
+        }
     }
 
     async fn step<T: Send + 'static>(

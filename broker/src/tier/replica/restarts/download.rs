@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 use thalweg_bucket::folder::{Folder, unless_lost};
-use thalweg_bucket::remains::{Needed, holes, needed, remaining_bytes};
+use thalweg_bucket::remains::{Needed, check_present, holes, needed, remaining_bytes};
 use thalweg_bucket::{BucketError, footer, scan};
 use thalweg_model::Offset;
 use thalweg_proto::v1::ObjectChunk;
@@ -24,7 +24,9 @@ use crate::partition::writer::{PartitionWriter, Restart, StepError};
 impl Restarts<'_> {
     /// Reads the objects twice if one of them is lost, or if they replace records on the disk.
     pub(super) async fn download(&self, partition: &Arc<Partition>, restart: &Restart) -> Result<(), RestartError> {
-        let folder = Folder::new(self.manager.bucket()?, partition.bucket_folder());
+        let bucket = self.manager.bucket()?;
+        check_present(&bucket).await?;
+        let folder = Folder::new(bucket, partition.bucket_folder());
         let remote = Remote::new(self.manager, partition, client_id(()));
         let mut objects = needed(&folder, &restart.head, remote.loss_epoch()).await?;
         if partition.view().size_bytes() == 0 && holes(&objects).is_empty() {
