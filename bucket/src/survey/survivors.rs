@@ -24,7 +24,7 @@ pub(super) async fn find(
     // The object after a hole may begin below its entry.
     let settled = survey.entries.iter().filter(|entry| !hole_ends.contains(&entry.base_offset));
     let mut known = BTreeSet::from_iter(settled.map(|entry| name(id_of(entry))));
-    let mut committed = BTreeSet::from_iter(survey.entries.iter().chain([&newest]).map(attempt_of));
+    let mut committed = BTreeSet::from_iter(survey.entries.iter().chain([&newest]).map(attempt_and_part));
     let mut found = Vec::new();
     for &(id, bytes) in survey.listing.0.values().rev() {
         if known.contains(&name(id)) || (copies::is_copy(id) && copies::has_expired(id, head)) {
@@ -36,13 +36,13 @@ pub(super) async fn find(
         let Some(own) = footer.head.as_ref().filter(is_current).and_then(|own| own.newest) else { continue };
         // An attempt is built on a committed head.
         let listed = footer.pages.iter().filter_map(|page| page.last.as_ref()).chain(&footer.recent);
-        committed.extend(listed.filter(|entry| id_of(entry).commit < id.commit).map(attempt_of));
+        committed.extend(listed.filter(|entry| id_of(entry).commit < id.commit).map(attempt_and_part));
         let precedes = |next: &ObjectEntry| {
             let is_next = id_of(next).owner > 0 && id_of(next).commit.checked_sub(1) == Some(id.commit);
             is_next && (next.base_offset, next.bytes_before) == (own.end_offset, bytes_through(&own))
         };
         if lost.iter().chain([&newest]).any(precedes) {
-            committed.insert(attempt_of(&own));
+            committed.insert(attempt_and_part(&own));
         }
         // A failed attempt has the same records as the committed one, unless an unclean election or a recovery came in between.
         let hole = lost.get(lost.partition_point(|entry| entry.end_offset <= own.base_offset));
@@ -55,7 +55,9 @@ pub(super) async fn find(
         let is_trusted = (copies::is_copy(id) && is_of_this_log) || is_recent || mutant!("adopt-any-survivor");
         let is_usable = |entry: &&ObjectEntry| {
             let (last, epoch) = (entry.end_offset.saturating_sub(1), last_epoch(&footer, entry));
-            let is_uploaded = committed.contains(&attempt_of(entry))
+            // A restore may have adopted only the first parts of an attempt.
+            let (attempt, part) = attempt_and_part(entry);
+            let is_uploaded = committed.range((attempt, part)..=(attempt, u32::MAX)).next().is_some()
                 || (epoch >= 0 && (is_trusted || survey.epochs.proves(last, epoch)));
             // A failed attempt may reach beyond the byte count at which the objects that it lists were dropped.
             let is_dropped = entry.id != own.id && bytes_through(entry) <= head.trimmed_bytes;
@@ -71,6 +73,6 @@ pub(super) async fn find(
     Ok(found)
 }
 
-fn attempt_of(entry: &ObjectEntry) -> Name {
-    name(ObjectId { part: 0, ..id_of(entry) })
+fn attempt_and_part(entry: &ObjectEntry) -> (Name, u32) {
+    (name(ObjectId { part: 0, ..id_of(entry) }), id_of(entry).part)
 }

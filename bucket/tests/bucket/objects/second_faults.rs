@@ -50,6 +50,20 @@ async fn a_copy_of_records_that_a_restore_has_missed_fills_no_hole() {
     assert_eq!(survey(&leader, 7).await.held_end(Offset(0)..Offset(6)), Offset(0));
 }
 
+#[tokio::test]
+async fn a_part_that_arrives_after_a_restore_fills_no_hole() {
+    let mut leader = Leader::new();
+    let mut interrupted = leader.append().await;
+    leader.write(&mut interrupted, true, false).await;
+    leader.head = leader.discovered().await;
+    leader.write(&mut interrupted, true, false).await;
+    (leader.id.owner, leader.id.leader_epoch) = (2, 7);
+    leader.commit(0).await;
+    let ids = leader.commit(3).await;
+    leader.delete(&ids).await;
+    assert_eq!(survey(&leader, 7).await.held_end(Offset(0)..Offset(8)), Offset(2));
+}
+
 /// Goal: `retention.bytes` expires no offset sooner than before. Method: an entry is followed by no more bytes than it was.
 #[tokio::test]
 async fn the_bytes_of_lost_objects_never_move_to_later_offsets() {

@@ -132,7 +132,8 @@ impl History {
     /// Whether an unclean election has followed the record, and the manifest no longer tells what was uploaded in its place.
     fn is_in_doubt(&self, offset: Offset, loss_epoch: LeaderEpoch) -> bool {
         self.get(offset).is_some_and(|record| record.epoch < loss_epoch)
-            && !self.objects.iter().any(|(base, object)| (*base..object.offsets.end).contains(&offset))
+            && (self.is_head_lost
+                || !self.objects.iter().any(|(base, object)| (*base..object.offsets.end).contains(&offset)))
     }
 
     pub fn get(&self, offset: Offset) -> Option<Record> {
@@ -173,7 +174,9 @@ impl World {
         }
         self.store.count_absent_as_lost();
         history.uploaded_end = history.uploaded_end.min(Offset(adopted.end_offset));
-        history.accept_loss(log, self.highest_uploader);
+        let last = Offset(adopted.end_offset - 1);
+        let is_replaced = last >= log.start && log.epoch_for(last) != Some(LeaderEpoch(adopted.last_epoch));
+        history.accept_loss(&if is_replaced { Log::default() } else { log.clone() }, self.highest_uploader);
         // It may be from before an earlier setback, after which its offsets were used again.
         let is_known = |log: &Log| {
             (log.start.0..log.end().0)
@@ -253,7 +256,9 @@ impl World {
         self.tell(format_args!("the bucket deletes {:?}", Names(ids)));
         self.check_copies("a broker");
         for id in ids {
-            if evidence == self.evidence() { self.store.delete(*id) } else { self.store.lose(*id) }
+            // A repair may have chosen it since, in place of an object that has come back. The next repair undoes that.
+            let is_spare = self.counts.losses > 0 && self.store.has_elsewhere(*id);
+            if evidence == self.evidence() && !is_spare { self.store.delete(*id) } else { self.store.lose(*id) }
         }
         self.deleted("a sweep", evidence);
         self.counts.deletions += ids.len() as u64;

@@ -93,6 +93,15 @@ impl Store {
         self.objects.contains_key(&name(id))
     }
 
+    /// Whether another object has the last record of this one.
+    pub fn has_elsewhere(&self, id: ObjectId) -> bool {
+        let Some(own) = self.objects.get(&name(id)) else { return false };
+        let last = own.offsets.end.plus(-1);
+        own.log
+            .get(last)
+            .is_some_and(|record| self.iter().any(|other| other.id != id && other.log.get(last) == Some(record)))
+    }
+
     /// Also finds a lost object, but none that a broker has deleted.
     pub fn recall(&self, entry: &ObjectEntry) -> Option<&Rc<Stored>> {
         self.get(entry).or_else(|| self.lost.get(&name(entry.id?)))
