@@ -186,13 +186,15 @@ impl Planning<'_> {
             for (index, partition) in self.state.partitions_of(topic.id) {
                 let key = (topic.id, index);
                 let is_chosen = request.only.as_ref().is_none_or(|only| only.contains(&key));
+                // Otherwise it would count as empty, and fit on any disk.
+                let is_measured = partition.leader.is_some_and(|leader| self.disks.contains_key(&leader));
                 places.push((name, key));
                 picture.partitions.push(PartitionPicture {
                     replicas: partition.replicas.clone(),
                     factor: partition.replicas.len(),
                     bytes: sizes.get(&key).copied().unwrap_or(0),
                     bytes_per_second: 0,
-                    is_busy: !is_chosen || partition.is_moving() || partition.leader.is_none(),
+                    is_busy: !is_chosen || partition.is_moving() || !is_measured,
                 });
             }
         }

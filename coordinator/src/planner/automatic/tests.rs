@@ -104,6 +104,18 @@ fn a_new_broker_gets_its_share_once() {
 }
 
 #[test]
+fn a_partition_stays_until_its_leader_has_reported_its_size() {
+    let mut cluster = Cluster::new(3);
+    cluster.broker(3, |broker| broker.fenced = true);
+    assert_eq!(cluster.look(), None);
+    let mut disks = cluster.disks();
+    disks.retain(|id, _| id.0 == 1);
+    assert_eq!(cluster.automatic.look(cluster.now.plus_ms(600_000), &cluster.state, SETTINGS, &disks), None);
+    cluster.now = cluster.now.plus_ms(660_000);
+    assert!(matches!(cluster.look(), Some(Action::Start(_))));
+}
+
+#[test]
 fn an_imbalance_below_the_threshold_stays() {
     let mut cluster = Cluster::new(3);
     cluster.place(0, &[1, 3]);
