@@ -5,8 +5,8 @@ use std::ops::{RangeBounds, RangeInclusive};
 use std::sync::Weak;
 use std::time::Duration;
 
-use thalweg_bucket::BucketError;
 use thalweg_bucket::layout::{PartitionFolder, rank};
+use thalweg_bucket::{BucketError, copies};
 use thalweg_model::MonoTime;
 use thalweg_proto::v1::ObjectEntry;
 use tracing::warn;
@@ -24,6 +24,8 @@ pub(super) struct Item {
     rank: Rank,
     /// `None` for the footer.
     chunk: Option<usize>,
+    /// Its name is that of no object, so no later read of it succeeds.
+    is_placeholder: bool,
 }
 
 pub(super) type Rank = (u64, u64, u32, u64, u32);
@@ -39,7 +41,8 @@ struct Failure {
 
 impl Item {
     pub fn new(folder: PartitionFolder, entry: &ObjectEntry, chunk: Option<usize>) -> Item {
-        Item { folder, end_offset: entry.end_offset, rank: rank(entry.id.unwrap_or_default()), chunk }
+        let id = entry.id.unwrap_or_default();
+        Item { folder, end_offset: entry.end_offset, rank: rank(id), chunk, is_placeholder: copies::is_placeholder(id) }
     }
 
     /// A manifest is rebuilt if its object is lost, so it does not share that object's failure.
@@ -53,7 +56,7 @@ impl Item {
     }
 
     fn all_of(folder: PartitionFolder) -> RangeInclusive<Item> {
-        let bound = |end_offset| Item { folder, end_offset, rank: Rank::default(), chunk: None };
+        let bound = |end_offset| Item { folder, end_offset, rank: Rank::default(), chunk: None, is_placeholder: false };
         bound(i64::MIN)..=bound(i64::MAX)
     }
 }
@@ -114,12 +117,13 @@ impl Failures {
         self.clear(Item::all_of(folder), |_, _| true);
     }
 
-    /// Damage is kept for as long as the log includes the object.
+    /// Damage is kept for as long as the log includes the object. The leader's check reports lost offsets without one.
     pub fn expire(&mut self, now: MonoTime) {
         self.clear(.., |item, failure| {
             let head = failure.partition.upgrade().and_then(|partition| history(&partition));
             head.is_none_or(|head| head.log_start_offset >= item.end_offset)
                 || (!failure.is_damage() && now.since(failure.at) >= OUTAGE_KEPT)
+                || (item.is_placeholder && now.since(failure.at) >= RECENT)
         });
     }
 
