@@ -42,30 +42,6 @@ pub async fn newest_unless(
     Ok(None)
 }
 
-/// The manifest that the lost footer of the committed object `entry` had, from the object before it. It lacks the epochs that begin in
-/// `entry`, its chunks and its producer state. `None` if that object is gone too.
-pub async fn manifest_before(
-    bucket: &Bucket,
-    folder: PartitionFolder,
-    entry: ObjectEntry,
-) -> Result<Option<ObjectFooter>, BucketError> {
-    let own = entry.id.unwrap_or_default();
-    let previous_part = own.part.checked_sub(1).map(|part| ObjectId { part, ..own });
-    let precedes = |id: &ObjectId| previous_part.map_or(id.commit < own.commit, |part| *id == part);
-    let listed = bucket.list(&folder.path(), None).await?;
-    let objects = listed.iter().filter_map(|object| Some((folder.parse(&object.key)?, object.bytes)));
-    // The committed attempt outranks the others (S2).
-    let Some((id, bytes)) = objects.filter(|(id, _)| precedes(id)).max_by_key(|(id, _)| rank(*id)) else {
-        return Ok(None);
-    };
-    let ObjectFooter { head, epochs, mut recent, pages, .. } = read_unlisted(bucket, folder, id, bytes).await?;
-    let adjoins = |head: &BucketHead| (head.end_offset, head.uploaded_bytes) == (entry.base_offset, entry.bytes_before);
-    Ok(head.filter(adjoins).map(|mut head| {
-        recent.extend(head.newest.replace(entry));
-        ObjectFooter { head: Some(head), epochs, recent, pages, ..ObjectFooter::default() }
-    }))
-}
-
 /// The positions in `ids`, which ascend by rank, of the objects that have all earlier parts of their attempt. Highest first.
 pub fn candidates(ids: &[ObjectId]) -> impl Iterator<Item = usize> {
     (0..ids.len()).rev().filter(|position| {

@@ -129,6 +129,16 @@ fn a_follower_uploads_what_only_it_has() {
 }
 
 #[test]
+fn a_failed_read_makes_the_leader_ask_its_followers() {
+    let s3 = S3::start();
+    let tiered = with_new_leader(&s3);
+    tiered.stop_checks();
+    tiered.lose(&s3, &[1]);
+    tiered.until_readable(0..3);
+    tiered.until_healthy();
+}
+
+#[test]
 fn a_moved_log_outlasts_an_outage_and_a_restart_and_goes_once_it_is_uploaded() {
     let s3 = S3::start();
     let mut tiered = with_new_leader(&s3);

@@ -16,11 +16,15 @@ use super::table::{Action, Row};
 use crate::share::peers::KIND_OF_LEADER;
 use crate::tier::reach::KIND_READS_BUCKET;
 use crate::tier::space::KIND_WANTED_UPLOADS;
+use crate::tier::upload::KIND_LOST_OFFSETS;
 
 impl Guarded for InspectRequest {
     fn admit(&mut self, access: &Access<'_>) -> Admission<InspectResponse> {
         let refuse = |error_code, error_message| InspectResponse { error_code, error_message, ..Default::default() };
-        if matches!(self.kind, KIND_OF_LEADER | KIND_READS_BUCKET | KIND_WANTED_UPLOADS | link::KIND_LOGIN_OFFER) {
+        if matches!(
+            self.kind,
+            KIND_OF_LEADER | KIND_READS_BUCKET | KIND_WANTED_UPLOADS | KIND_LOST_OFFSETS | link::KIND_LOGIN_OFFER
+        ) {
             return whole(access.follower_denial(), |code| refuse(code, None));
         }
         let Some((question, resource_type, name)) = classify(self) else {

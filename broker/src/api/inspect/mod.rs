@@ -44,6 +44,7 @@ use crate::partition::writer::PartitionWriter;
 use crate::share::peers::KIND_OF_LEADER;
 use crate::tier::reach::{self, KIND_READS_BUCKET};
 use crate::tier::space::KIND_WANTED_UPLOADS;
+use crate::tier::upload::KIND_LOST_OFFSETS;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRequest) -> InspectResponse {
     let answer = match InspectKind::from_code(request.kind) {
@@ -98,6 +99,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
         None if request.kind == KIND_TIERS => Ok(json!(tier_report::of_topic(services, &request.subject))),
         None if request.kind == KIND_SPACE => tiering::measure(services).await,
         None if request.kind == KIND_WANTED_UPLOADS => tiering::want_uploads(services, &request.subject),
+        None if request.kind == KIND_LOST_OFFSETS => tiering::note_loss(services, &request.subject),
         None if request.kind == KIND_READS_BUCKET => Ok(json!(Box::pin(reach::reads_steadily(services)).await)),
         None if request.kind == KIND_LINKS => {
             Ok(json!(link::report::of_links(&services.links, &request.subject).await))

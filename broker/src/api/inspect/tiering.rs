@@ -1,7 +1,7 @@
-//! The Inspect requests about the disk space of tiered replicas.
+//! The Inspect requests about the disk space and the lost objects of tiered replicas.
 
 use serde_json::{Value, json};
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, PartitionIndex};
 
 use super::Refused;
 use crate::api::services::Services;
@@ -17,5 +17,14 @@ pub(super) async fn measure(services: &Services) -> Result<Value, Refused> {
 pub(super) fn want_uploads(services: &Services, subject: &str) -> Result<Value, Refused> {
     let wanted = serde_json::from_str(subject).map_err(|error| (ErrorCode::InvalidRequest, Some(error.to_string())))?;
     space::want_uploads(services, wanted);
+    Ok(json!({}))
+}
+
+pub(super) fn note_loss(services: &Services, subject: &str) -> Result<Value, Refused> {
+    let (topic, index): (String, i32) =
+        serde_json::from_str(subject).map_err(|error| (ErrorCode::InvalidRequest, Some(error.to_string())))?;
+    if let Some(partition) = services.partitions.partition(&topic, PartitionIndex(index)) {
+        partition.tier.suspect();
+    }
     Ok(json!({}))
 }

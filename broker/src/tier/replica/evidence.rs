@@ -92,5 +92,5 @@ const COPY_TIME: Duration = Duration::from_secs(10);
 /// Then a follower goes on without the bucket.
 const CLEARANCE_WAIT: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_secs(1);
-const RETRY_PAUSE: Duration = Duration::from_secs(15);
+const RETRY_PAUSE: Duration = Duration::from_secs(3);
 const CHECKS_MAX: usize = 8;

@@ -51,6 +51,8 @@ pub(super) struct Leadership {
     swept_whole_at: MonoTime,
     repair: Job<(Repaired, Option<Loss>)>,
     loss: Option<Loss>,
+    /// When to look for the losses that an earlier leader may have reported.
+    first_check_at: Option<MonoTime>,
     delete_delay: Duration,
 }
 
@@ -76,6 +78,7 @@ impl Settings {
 impl Leadership {
     pub fn new(term: Term) -> Leadership {
         Leadership {
+            first_check_at: Some(term.manager.clock.mono().plus(FIRST_CHECK_DELAY)),
             term: Arc::new(term),
             uploader: Uploader::default(),
             step: Job::IDLE,
@@ -143,6 +146,10 @@ impl Leadership {
             Some(Ok((repaired, loss))) => {
                 if let (None, Some(Loss { description, .. })) = (&self.loss, &loss) {
                     error!(tp = %term.partition.tp(), description, "the bucket has lost objects");
+                }
+                if !repaired.needs_mending {
+                    // A lost footer no longer stops them, and any other cause is reported again.
+                    (self.sweep.problem, self.expiry.problem) = (None, None);
                 }
                 (self.repair.problem, self.loss) = (None, loss);
                 self.uploader.repaired(repaired, term.manager.clock.mono());
@@ -234,7 +241,8 @@ impl Leadership {
     }
 
     fn start_repair(&mut self, tier: &Tier, at: &Situation) {
-        if std::mem::take(&mut tier.status().is_suspect) {
+        let is_first = self.first_check_at.take_if(|due| at.now >= *due).is_some();
+        if std::mem::take(&mut tier.status().is_suspect) || is_first {
             self.uploader.suspect();
         }
         let kept = at.head.map_or(0..0, |head| head.log_start_offset..head.end_offset);
@@ -356,3 +364,6 @@ async fn carry_out(
     };
     done.map(|()| None)
 }
+
+/// The short leaderships of a rolling restart cost no requests.
+const FIRST_CHECK_DELAY: Duration = Duration::from_secs(60);

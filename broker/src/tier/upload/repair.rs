@@ -2,12 +2,16 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use thalweg_bucket::copies;
 use thalweg_bucket::survey::Survey;
 use thalweg_model::Offset;
+use thalweg_wire::messages::InspectRequest;
+use tokio::time::timeout;
 
-use super::term::{Failure, Term};
+use super::KIND_LOST_OFFSETS;
+use super::term::{Failure, Term, registration};
 use crate::machine::upload::Repaired;
 use crate::tier::secure::Securing;
 
@@ -28,9 +32,26 @@ pub(super) async fn run(term: Arc<Term>) -> Result<(Repaired, Option<Loss>), Fai
     let survey = survey.map_err(|error| Failure::Other(error.to_string()))?;
     let start = term.head()?.map_or(offsets.start, |now| Offset(now.log_start_offset));
     let loss = describe(&term, &survey, start..offsets.end);
+    if loss.is_some() && !head.is_backup {
+        tell_followers(&term).await;
+    }
     let needs_mending = survey.needs_mending() || (head.is_backup && loss.is_some());
     let object_count = survey.entries().len();
     Ok((Repaired { commit: head.commit, needs_mending, has_losses: loss.is_some(), object_count }, loss))
+}
+
+/// Their disks may reach further back.
+async fn tell_followers(term: &Term) {
+    let (manager, partition, node) = (&term.manager, &term.partition, term.manager.node_id());
+    let mut followers =
+        registration(&manager.image(), partition, node).map_or_else(Vec::new, |one| one.replicas.to_vec());
+    followers.retain(|id| *id != node);
+    let subject = serde_json::json!([partition.topic.as_str(), partition.index.0]).to_string();
+    let request = InspectRequest { kind: KIND_LOST_OFFSETS, subject };
+    for follower in followers {
+        // The next repair tells them again.
+        let _ = timeout(TELL_TIMEOUT, term.slots.peers.call(manager, follower, 0, &request)).await;
+    }
 }
 
 fn describe(term: &Term, survey: &Survey, offsets: Range<Offset>) -> Option<Loss> {
@@ -48,4 +69,5 @@ fn describe(term: &Term, survey: &Survey, offsets: Range<Offset>) -> Option<Loss
     Some(Loss { description: format!("offsets {} are missing in the bucket{example}", runs.join(", ")), first_end })
 }
 
+const TELL_TIMEOUT: Duration = Duration::from_secs(1);
 const RUNS_MAX: usize = 5;

@@ -12,6 +12,7 @@ use thalweg_storage::ReadError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::previous::Previous;
+use crate::cluster::peers::PeerPool;
 use crate::machine::image::{Image, PartitionImage};
 use crate::machine::upload::StepError;
 use crate::partition::manager::ReplicaManager;
@@ -36,6 +37,7 @@ pub(super) struct Slots {
     pub manifests: Semaphore,
     pub sweeps: Semaphore,
     pub repairs: Semaphore,
+    pub peers: PeerPool,
     /// In bytes, for the footers that wait for their partition's next upload.
     pub footers: Arc<Semaphore>,
     /// Of the uploads that could use such a footer.
@@ -93,6 +95,7 @@ impl Default for Slots {
             manifests: Semaphore::new(16),
             sweeps: Semaphore::new(4),
             repairs: Semaphore::new(8),
+            peers: PeerPool::new("thalweg-tier"),
             footers: Arc::new(Semaphore::new(64 << 20)),
             continued_count: AtomicU64::new(0),
             alarmed_at: Mutex::new(None),
