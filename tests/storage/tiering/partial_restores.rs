@@ -178,6 +178,9 @@ fn one_command_brings_back_a_partition_without_replicas_and_states_the_loss() {
         );
         tiered.cli.ok("partition elect --unclean t:0 --yes");
         assert_eq!(readable(&tiered), [0, 1], "{config}");
+        if config == COMPACTED {
+            tiered.until_health_says(&["t-0", "lost offsets 2-3"]);
+        }
         write_objects(&tiered, 4..5);
         assert_eq!(readable(&tiered), [0, 1, 4], "{config}");
         until("the move ends", || tiered.cli.json("topic describe t")[0]["partitions"][0]["replicas"] == json!([2]));

@@ -15,7 +15,7 @@ use crate::machine::loss_guard::AcceptedLoss;
 
 impl Remote<'_> {
     /// Whether the object is older than an unclean election, or than a restore that announced lost objects of this partition.
-    pub(crate) fn may_skip(self, entry: &ObjectEntry) -> bool {
+    fn may_skip(self, entry: &ObjectEntry) -> bool {
         is_older(entry, self.loss_epoch())
     }
 

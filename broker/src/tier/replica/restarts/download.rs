@@ -49,12 +49,10 @@ impl Restarts<'_> {
         self.copy(partition, &Restart { keeps_files: true, ..restart.clone() }, &objects, &torn).await?;
         let offsets = Vec::from_iter(lost.iter().map(|hole| format!("{}-{}", hole.start, hole.end - 1))).join(", ");
         error!(tp = %partition.tp(), offsets, "the backup has lost objects; their keys are missing or have older values");
-        if objects.iter().any(|object| object.is_lost && !remote.may_skip(&object.entry)) {
-            let problem = format!(
-                "its backup had lost offsets {offsets}; write their keys again, and restart the broker to end this report"
-            );
-            partition.tier.report(Activity::Read, Some(problem));
-        }
+        let problem = format!(
+            "its backup had lost offsets {offsets}; write their keys again, and restart the broker to end this report"
+        );
+        partition.tier.report(Activity::Read, Some(problem));
         Ok(())
     }
 

@@ -113,7 +113,7 @@ impl Revival {
         let (tp, end) = (&self.tp, self.uploaded_end_offset);
         print_line(&format!(
             "{tp}: restore from the bucket onto brokers {}, and elect broker {}\n\
-             Uploaded offsets: {}. Consumers skip those whose objects the bucket has lost.\n\
+             Uploaded offsets: {}. Consumers skip those whose objects the bucket has lost; health names them afterwards.\n\
              Any record that was acknowledged from offset {end} on is lost, and transactions without a marker below it are aborted.\n\
              New records take those offsets: move groups that have committed beyond them back; see `thalweg group seek --help`.\n\
              Replicas that are down: {}. If one can be started, do that instead: afterwards it deletes the lost records.",
