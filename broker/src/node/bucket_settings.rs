@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_bucket::BucketError;
+use thalweg_bucket::probe::Endpoints;
 use thalweg_proto::BUCKET_URL_KEY;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -19,8 +20,9 @@ use crate::machine::image::ConfigScope;
 /// Waits for the first attempt, so that a new cluster has its bucket before it has clients. Later attempts run in the background.
 ///
 /// # Errors
-/// The cluster has no bucket, and the configured one is unusable or belongs to another cluster.
+/// The cluster has no bucket, and the configured one is unusable or belongs to another cluster. Or an allowed endpoint is not valid.
 pub(super) async fn apply(life: &BrokerLifecycle) -> Result<(), String> {
+    Endpoints::of_node(|key| life.services.config.properties.given(key)).listed()?;
     if life.services.config.properties.bucket_settings().next().is_none() {
         return Ok(());
     }

@@ -25,6 +25,12 @@ impl<'a> Endpoints<'a> {
         }
     }
 
+    /// The entries of `remote.storage.endpoints`, or why one is not valid.
+    pub fn listed(&self) -> Result<Vec<String>, String> {
+        let parsed = self.listed.iter().map(|entry| parse_endpoint(entry).map(|endpoint| text(&endpoint)));
+        parsed.collect::<Result<Vec<String>, String>>().map_err(|why| format!("in {KEY}, {why}"))
+    }
+
     /// Checks a URL before the first request to it. Without a list, the server of the cluster's `stored` URL is allowed too.
     pub fn check(&self, url: &str, stored: Option<&str>) -> Result<(), BucketError> {
         let Location::Remote(remote) = Location::parse(url)? else { return Ok(()) };
@@ -59,10 +65,8 @@ impl<'a> Endpoints<'a> {
             Some(text(host.as_ref().unwrap_or(endpoint)))
         };
         let Some(server) = server_of(remote) else { return Ok(()) };
-        let mut allowed = Vec::from_iter(known.iter().filter_map(server_of).chain(default.iter().map(text)));
-        for entry in &self.listed {
-            allowed.push(text(&parse_endpoint(entry).map_err(|why| format!("in {KEY}, {why}"))?));
-        }
+        let mut allowed = self.listed()?;
+        allowed.extend(known.iter().filter_map(server_of).chain(default.iter().map(text)));
         allowed.contains(&server).then_some(()).ok_or_else(|| {
             format!(
                 "this broker may not send its credentials to {server}; add that to {KEY} in the configuration of \

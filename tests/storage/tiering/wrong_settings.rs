@@ -104,3 +104,10 @@ fn a_token_goes_only_to_a_server_that_the_nodes_operator_has_named() {
     let (cli, _node) = start(&other.endpoint());
     cli.run_until("cluster health", |ran| ran.out.contains("may not send its credentials"));
 }
+
+#[test]
+fn an_allowed_endpoint_without_a_scheme_stops_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let said = Node::try_start_in(&dir.path().join("data"), &["remote.storage.endpoints=store.test"]).err().unwrap();
+    assert!(said.contains("in remote.storage.endpoints, an endpoint has the form"), "{said}");
+}
