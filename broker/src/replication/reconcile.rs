@@ -191,12 +191,13 @@ impl Reconciler {
         }
         self.manager.partitions.remove(&partitions);
         let released = self.manager.workers().release_all(&partitions).await.into_iter();
-        let mut logs: HashMap<_, _> =
-            released.map(|writer| (writer.partition().number, writer.into_log(error))).collect();
+        let mut logs: HashMap<_, _> = released
+            .map(|writer| (writer.partition().number, (writer.replica().known_epoch(), writer.into_log(error))))
+            .collect();
         for partition in partitions {
             self.dirs.discount(&partition.dir);
             match logs.remove(&partition.number) {
-                Some(log) => self.retire(partition.dir.clone(), log, partition.high_watermark()),
+                Some((epoch, log)) => self.retire(partition.dir.clone(), log, partition.high_watermark(), epoch),
                 None => self.delete(partition.dir.clone(), partition.tp(), None),
             }
         }

@@ -184,5 +184,10 @@ fn one_command_brings_back_a_partition_without_replicas_and_states_the_loss() {
         write_objects(&tiered, 4..5);
         assert_eq!(readable(&tiered), [0, 1, 4], "{config}");
         until("the move ends", || tiered.cli.json("topic describe t")[0]["partitions"][0]["replicas"] == json!([2]));
+        if config == COMPACTED {
+            // Only the old replica has the keys 2 and 3.
+            tiered.cluster.restart(0);
+            tiered.until_health_says(&["broker 1", "1 stray log"]);
+        }
     }
 }

@@ -170,7 +170,7 @@ impl Reconciler {
                         let (dir, high_watermark) =
                             (writer.partition().dir.clone(), writer.partition().high_watermark());
                         self.dirs.discount(&dir);
-                        self.retire(dir, writer.into_log(ErrorCode::NotLeaderOrFollower), high_watermark);
+                        self.retire(dir, writer.into_log(ErrorCode::NotLeaderOrFollower), high_watermark, None);
                     }
                     self.files.queue.repeat(tp);
                 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_model::{Offset, TopicPartition};
+use thalweg_model::{LeaderEpoch, Offset, TopicPartition};
 use thalweg_proto::v1::BucketHead;
 use thalweg_storage::{LogDir, PartitionLog};
 use tokio::sync::Semaphore;
@@ -16,6 +16,7 @@ use tracing::warn;
 
 use super::Reconciler;
 use crate::machine::image::Image;
+use crate::machine::loss_guard::AcceptedLoss;
 use crate::machine::tiered_replica::TierView;
 use crate::partition::log_dirs::FoundLog;
 use crate::partition::manager::ReplicaManager;
@@ -35,13 +36,31 @@ struct Waiting {
 }
 
 impl Reconciler {
-    /// Deletes a log that has no replica here any more, now or once that is safe.
-    pub(super) fn retire(&mut self, path: PathBuf, log: PartitionLog, high_watermark: Offset) {
+    /// Deletes a log that has no replica here any more, now or once that is safe. `epoch`: the last that its replica knew.
+    pub(super) fn retire(
+        &mut self,
+        path: PathBuf,
+        log: PartitionLog,
+        high_watermark: Offset,
+        epoch: Option<LeaderEpoch>,
+    ) {
+        let (topic_id, index) = (log.topic_id(), log.topic_partition().partition);
+        // A compacted log was then rebuilt from its backup, which may have had holes.
+        let has_missed_loss = self.image.head(topic_id, index).is_some_and(|head| head.is_backup)
+            && matches!(
+                (self.image.accepted_loss(topic_id, index), epoch.or(log.latest_epoch())),
+                (AcceptedLoss::At(loss), Some(known)) if known < loss
+            );
         let log = Arc::new(MovedLog::new(log, high_watermark));
-        let Some(dir) = self.dirs.at(&path).filter(|_| uploaded(&self.image, &log).is_some()).cloned() else {
+        let Some(dir) =
+            self.dirs.at(&path).filter(|_| has_missed_loss || uploaded(&self.image, &log).is_some()).cloned()
+        else {
             return self.delete(path, log.tp.clone(), log.take());
         };
-        let job = self.moved.jobs.spawn(secure(Arc::clone(&self.manager), Arc::clone(&log), self.image.index));
+        let job = match has_missed_loss {
+            true => self.moved.jobs.spawn(std::future::ready((Arc::clone(&log), false))),
+            false => self.moved.jobs.spawn(secure(Arc::clone(&self.manager), Arc::clone(&log), self.image.index)),
+        };
         self.moved.waiting.entry(log.tp.clone()).or_default().push(Waiting { dir, log, job });
     }
 
@@ -56,7 +75,7 @@ impl Reconciler {
             self.delete(found.dir.path().to_owned(), moved.tp.clone(), Some(found.log));
             return self.start_file_work();
         }
-        warn!(tp = %moved.tp, "the bucket lacks offsets that the moved log has and cannot upload; it is kept as stray data");
+        warn!(tp = %moved.tp, "the moved log may have records that the bucket lacks, and cannot upload them; it is kept as stray data");
         // Cancelled only at shutdown.
         let _ = spawn_blocking(move || found.set_aside()).await;
     }

@@ -20,7 +20,7 @@ impl Reconciler {
                 self.found.entry(tp).or_default().push(found);
             } else if self.has_left(&found.dir, &tp, topic_id) {
                 let high_watermark = found.dir.high_watermark(&tp).unwrap_or_default();
-                self.retire(found.dir.path().to_owned(), found.log, high_watermark);
+                self.retire(found.dir.path().to_owned(), found.log, high_watermark, None);
             } else {
                 strays.push(found);
             }
