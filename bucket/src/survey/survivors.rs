@@ -1,7 +1,7 @@
 //! Finds the objects that hold a head's records although its manifest does not lead to them: copies, objects that were put back, and
 //! those that a lost footer listed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{LeaderEpoch, mutant};
 use thalweg_proto::v1::{BucketHead, ObjectEntry, ObjectId};
@@ -25,6 +25,10 @@ pub(super) async fn find(
     let settled = survey.entries.iter().filter(|entry| !hole_ends.contains(&entry.base_offset));
     let mut known = BTreeSet::from_iter(settled.map(|entry| name(id_of(entry))));
     let mut committed = BTreeSet::from_iter(survey.entries.iter().chain([&newest]).map(attempt_and_part));
+    // By leader epoch, the offset below which that leader's log is the head's.
+    let uploads = survey.entries.iter().chain([&newest]).filter(|entry| id_of(entry).owner > 0);
+    let mut shared_ends = BTreeMap::new();
+    shared_ends.extend(uploads.map(|entry| (id_of(entry).leader_epoch, entry.end_offset)));
     let mut found = Vec::new();
     for &(id, bytes) in survey.listing.0.values().rev() {
         if known.contains(&name(id)) || (copies::is_copy(id) && copies::has_expired(id, head)) {
@@ -51,7 +55,8 @@ pub(super) async fn find(
         let is_divided = u32::try_from(loss_epoch.0).is_ok_and(|loss| id.leader_epoch < loss);
         let is_recent = id.leader_epoch == later_epoch || (id.owner == id_of(&newest).owner && !is_divided);
         // A recovery or a restore may have missed a copy's head, and used its offsets again. Both raise the owner number.
-        let is_of_this_log = !is_divided || id.leader_epoch == id_of(&newest).leader_epoch || id_of(&newest).owner == 1;
+        let is_of_this_log =
+            !is_divided || shared_ends.get(&id.leader_epoch) >= Some(&own.end_offset) || id_of(&newest).owner == 1;
         let is_trusted = (copies::is_copy(id) && is_of_this_log) || is_recent || mutant!("adopt-any-survivor");
         let is_usable = |entry: &&ObjectEntry| {
             let (last, epoch) = (entry.end_offset.saturating_sub(1), last_epoch(&footer, entry));
