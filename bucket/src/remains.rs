@@ -1,4 +1,4 @@
-//! What is left of a partition whose folder may have lost any of its objects (REPLICATION S15).
+//! What is left of a partition whose folder may have lost any of its objects (REPLICATION S17).
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! Lets readers skip lost objects after an operator has accepted a loss (REPLICATION S15).
+//! Lets readers skip lost objects after an operator has accepted a loss (REPLICATION S17).
 
 use std::ops::Range;
 use std::sync::Arc;

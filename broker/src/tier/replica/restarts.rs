@@ -141,7 +141,7 @@ impl Restarts<'_> {
         }
     }
 
-    /// For a leader that cannot serve without it. A lost footer costs the producer state (S15).
+    /// For a leader that cannot serve without it. A lost footer costs the producer state (S17).
     async fn remaining_footer(&self, partition: &Partition, restart: &Restart) -> Result<ObjectFooter, BucketError> {
         if let Some(footer) = unless_lost(self.newest_footer(partition, restart).await)? {
             return Ok(footer);

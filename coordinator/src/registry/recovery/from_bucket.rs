@@ -37,7 +37,7 @@ pub struct Contents {
     pub last_markers: LastMarkers,
     /// The partitions whose newest objects are missing.
     pub incomplete: BTreeSet<(TopicId, i32)>,
-    /// The partitions with lost objects below their restored end. Readers skip those (S15).
+    /// The partitions with lost objects below their restored end. Readers skip those (S17).
     pub with_holes: BTreeSet<(TopicId, i32)>,
 }
 

@@ -1,4 +1,4 @@
-//! Replaces a compacted log by what is left of its backup (REPLICATION S12, S15).
+//! Replaces a compacted log by what is left of its backup (REPLICATION S12, S17).
 
 use std::convert::Infallible;
 use std::sync::Arc;
