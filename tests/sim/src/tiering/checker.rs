@@ -324,7 +324,13 @@ impl World {
                     && head.last_epoch >= 0
                     && log.last_epoch() != Some(LeaderEpoch(head.last_epoch))
             });
-            if let Some(offset) = history.first_difference(log).filter(|_| !is_void) {
+            let is_abandoned = |offset: Offset| {
+                history.is_head_lost
+                    && offset < history.uploaded_end
+                    && log.epoch_for(offset) < history.get(offset).map(|record| record.epoch)
+                    && history.get(offset).is_some_and(|record| record.epoch < cluster.loss_epoch)
+            };
+            if let Some(offset) = history.first_difference(log).filter(|offset| !is_void && !is_abandoned(*offset)) {
                 return Err(format!("broker {member} is in sync and has another record at offset {offset}"));
             }
         }
