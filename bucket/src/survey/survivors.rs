@@ -42,7 +42,9 @@ pub(super) async fn find(
         let listed = footer.pages.iter().filter_map(|page| page.last.as_ref()).chain(&footer.recent);
         committed.extend(listed.filter(|entry| id_of(entry).commit < id.commit).map(attempt_and_part));
         let precedes = |next: &ObjectEntry| {
-            let is_next = id_of(next).owner > 0 && id_of(next).commit.checked_sub(1) == Some(id.commit);
+            // A fenced cluster may have uploaded as many records and bytes as its successor.
+            let is_next =
+                id.owner > 0 && id_of(next).owner == id.owner && id_of(next).commit.checked_sub(1) == Some(id.commit);
             is_next && (next.base_offset, next.bytes_before) == (own.end_offset, bytes_through(&own))
         };
         if lost.iter().chain([&newest]).any(precedes) {

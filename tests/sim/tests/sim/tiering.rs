@@ -37,7 +37,7 @@ fn no_kept_record_is_lost_and_the_bucket_converges() {
 /// Each of them has failed.
 #[test]
 fn regression_seeds_pass() {
-    for seed in [34, 539, 620, 1_853, 3_257, 4_395, 7_481, 18_754, 25_644, 36_621, 58_476] {
+    for seed in [34, 539, 620, 1_853, 3_257, 4_395, 7_481, 18_754, 25_644, 36_621, 58_476, 99_973] {
         assert_eq!(run(seed, None).map(drop).map_err(|violation| violation.to_string()), Ok(()), "seed {seed}");
     }
 }
