@@ -25,7 +25,7 @@ def outage(step: Step) -> None:
             pass
         if step.pick([True, False, False]):
             step.checks.until_in_sync()
-            actions.move_off(step, tp, step.node)
+            move_off(step, tp)
             actions.start_move(step, tp, step.shuffled_nodes())
         step.checks.until_in_sync()
         step.serve(HOLD_S)
@@ -36,6 +36,19 @@ def outage(step: Step) -> None:
         step.checks.records()
     # The brokers' retries are up to 30 s apart by now.
     step.checks.until_green()
+
+
+def move_off(step: Step, tp: Partition) -> None:
+    """The move completes. The old log may stay on its disk, because the bucket cannot show that it has the records."""
+    cluster = step.cluster
+    actions.start_move(step, tp, [other for other in step.shuffled_nodes() if other != step.node])
+
+    def problems() -> list[str]:
+        [topic] = cluster.query(f"topic describe {tp[0]}")
+        is_replica = cluster.broker_id(step.node) in topic["partitions"][tp[1]]["replicas"]
+        return [f"node {step.node} is still a replica"] if is_replica else []
+
+    cluster.wait("move", problems, 0.2)
 
 
 def fetch_evicted(step: Step, tp: Partition) -> None:
