@@ -96,8 +96,9 @@ else
 	cargo test --workspace --doc
 endif
 
+# These keep the processor busy. With the usual number at once, secured clusters lose their leaders again and again.
 test-slow: test-programs
-	tests/run --slow
+	tests/run --slow --jobs $$(($$(nproc) + 1))
 
 # Apache Kafka's own classes read our segments, indexes and messages. Needs a JDK of at least 17 and Maven.
 test-kafka:
