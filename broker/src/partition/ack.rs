@@ -51,7 +51,7 @@ pub struct Acks {
     waker: AtomicWaker,
 }
 
-/// The duty to say what became of one partition's batch. Dropped without a word it reports an unknown error.
+/// The duty to say what became of one partition's batch. If it is dropped without an answer, it reports a timeout.
 #[derive(Debug)]
 pub struct Ack {
     acks: Arc<Acks>,
@@ -120,7 +120,8 @@ impl Ack {
 impl Drop for Ack {
     fn drop(&mut self) {
         if !self.answered {
-            self.acks.answer(self.index, AppendOutcome::failed(ErrorCode::UnknownServerError));
+            // A stopping worker drops its writers. The batch may be in the log, so the producer must retry with the same sequence.
+            self.acks.answer(self.index, AppendOutcome::failed(ErrorCode::RequestTimedOut));
         }
     }
 }
@@ -152,9 +153,9 @@ mod tests {
         let (acks, duties) = Acks::new(2);
         let mut duties: Vec<Ack> = duties.collect();
         drop(duties.pop());
-        let outcomes = acks.take(ErrorCode::RequestTimedOut);
+        let outcomes = acks.take(ErrorCode::NotLeaderOrFollower);
         let errors: Vec<ErrorCode> = outcomes.iter().map(|outcome| outcome.error).collect();
-        assert_eq!(errors, [ErrorCode::RequestTimedOut, ErrorCode::UnknownServerError]);
+        assert_eq!(errors, [ErrorCode::NotLeaderOrFollower, ErrorCode::RequestTimedOut]);
         assert_eq!(outcomes[0].base_offset, Offset::NONE);
         duties.pop().unwrap().answer(AppendOutcome::failed(ErrorCode::None));
         assert!(poll(&acks).is_ready());
