@@ -194,7 +194,12 @@ impl Running {
 
     pub fn feed(&mut self, bytes: &[u8]) {
         let stdin = self.child.stdin.as_mut().expect("stdin is piped");
-        stdin.write_all(bytes).and_then(|()| stdin.flush()).expect("it reads");
+        if let Err(error) = stdin.write_all(bytes).and_then(|()| stdin.flush()) {
+            // Its stderr ends only with the process.
+            let _ = self.child.kill();
+            let said = self.err.take().and_then(|reader| reader.join().ok()).unwrap_or_default();
+            panic!("the command no longer reads its input ({error}): {said}");
+        }
     }
 
     pub fn signal(&self, signal: Signal) {
