@@ -254,6 +254,7 @@ impl Accumulator {
         let Some((queue, mut batch)) = self.take_in_flight(tp, id) else { return };
         batch.maybe_written |= sent && error.is_outcome_unknown();
         let code = error.code();
+        batch.maybe_appended |= code.is_some_and(can_follow_append);
         match code {
             // Written by an earlier try, so long ago that the broker does not know the offset any more.
             Some(ErrorCode::DuplicateSequenceNumber) => {
@@ -357,6 +358,12 @@ impl Accumulator {
         let batch = queue.in_flight.remove(at);
         Some((queue, batch))
     }
+}
+
+/// A batch that waits for followers gets these if its leader is replaced, loses its disk, drops the log or fails.
+fn can_follow_append(code: ErrorCode) -> bool {
+    use ErrorCode::{KafkaStorageError, NotLeaderOrFollower, UnknownServerError, UnknownTopicOrPartition};
+    matches!(code, NotLeaderOrFollower | KafkaStorageError | UnknownTopicOrPartition | UnknownServerError)
 }
 
 #[cfg(test)]

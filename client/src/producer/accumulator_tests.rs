@@ -242,6 +242,24 @@ fn a_refused_batch_with_nothing_behind_it_leaves_its_sequence_to_the_next() {
     assert_eq!((bases(&next), epochs(&next)), (vec![0], vec![0]));
 }
 
+/// The next leader may have the batch, and would acknowledge another one with its sequence as a duplicate.
+#[test]
+fn the_sequence_of_a_batch_that_a_former_leader_may_have_appended_is_not_reused() {
+    for code in [ErrorCode::NotLeaderOrFollower, ErrorCode::KafkaStorageError, ErrorCode::UnknownServerError] {
+        let mut bench = Bench::new(1, true);
+        bench.establish();
+        bench.append(1);
+        let sent = bench.sent();
+        bench.fail(&sent[0], code);
+        bench.pass_ms(10_000);
+        bench.append(1);
+        let next = bench.sent();
+        assert_eq!((bases(&next), epochs(&next)), (vec![0], vec![1]), "{code:?}");
+        let Some(Fate::Failed(error)) = bench.fate(1) else { panic!("{code:?}") };
+        assert!(error.is_outcome_unknown() || error.code() == Some(code), "{error}");
+    }
+}
+
 /// Goal: no record is written twice. Method: a batch whose fate is unknown must not get a new sequence, whatever
 /// the broker says of it next.
 #[test]
@@ -303,7 +321,7 @@ fn a_record_that_waits_too_long_fails_and_says_whether_it_may_be_written() {
     bench.append(2);
     let sent = bench.sent();
     bench.lose(&sent[0]);
-    bench.fail(&sent[1], ErrorCode::NotLeaderOrFollower);
+    bench.fail(&sent[1], ErrorCode::NotEnoughReplicas);
     bench.pass_ms(10_000);
     assert!(bench.sent().is_empty());
     for (record, expected) in [(1, true), (2, false)] {

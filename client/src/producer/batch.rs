@@ -23,6 +23,8 @@ pub(super) struct Batch {
     pub(super) closed: bool,
     pub(super) sequence: Option<Sequence>,
     pub(super) maybe_written: bool,
+    /// It got an error that a leader can give before or after the append. A later refusal of its content is still reported as that.
+    pub(super) maybe_appended: bool,
     pub(super) last_error: Option<ClientError>,
     pub(super) outcome: Arc<Outcome>,
 }
@@ -39,6 +41,7 @@ impl Batch {
             closed: false,
             sequence: None,
             maybe_written: false,
+            maybe_appended: false,
             last_error: None,
             outcome: Arc::default(),
         }
@@ -58,7 +61,7 @@ impl Batch {
             topic: tp.topic.as_str().to_owned(),
             partition: tp.partition.0,
             after,
-            unknown: self.maybe_written,
+            unknown: self.maybe_written || self.maybe_appended,
             last: last.map(|error| error.to_string()),
         }
     }

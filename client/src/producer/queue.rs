@@ -125,7 +125,7 @@ impl Queue {
             return;
         }
         let after = sequence_after(sequence.base, batch.records.len());
-        if after == self.next_sequence && !batch.maybe_written {
+        if after == self.next_sequence && !batch.maybe_written && !batch.maybe_appended {
             self.next_sequence = sequence.base;
         } else {
             self.gap = true;
