@@ -267,7 +267,8 @@ impl Accumulator {
                 return;
             }
             Some(ErrorCode::OutOfOrderSequenceNumber) if batch.sequence.is_some() => {
-                if queue.is_anything_before(id) {
+                // The retry of an earlier batch may have been acknowledged before this response arrived.
+                if queue.is_anything_before(id) || (batch.was_pipelined && !queue.gap) {
                     queue.put_back(batch);
                     return;
                 }

@@ -180,6 +180,23 @@ fn batches_behind_a_lost_one_are_sent_again_in_order_with_their_sequences() {
     assert_eq!((bases(&all), epochs(&all)), (vec![1, 2, 3], vec![0, 0, 0]));
 }
 
+#[test]
+fn a_sequence_error_that_arrives_after_the_earlier_batch_was_written_is_retried_once() {
+    let mut bench = Bench::new(1, true);
+    bench.establish();
+    bench.append(2);
+    let sent = bench.sent();
+    bench.fail(&sent[0], ErrorCode::NotEnoughReplicas);
+    bench.pass_ms(100);
+    let retry = bench.sent();
+    bench.write(&retry[0], 1);
+    bench.fail(&sent[1], ErrorCode::OutOfOrderSequenceNumber);
+    let retry = bench.sent();
+    assert_eq!((bases(&retry), epochs(&retry)), (vec![2], vec![0]));
+    bench.fail(&retry[0], ErrorCode::OutOfOrderSequenceNumber);
+    assert!(matches!(bench.fate(2), Some(Fate::Failed(_))));
+}
+
 /// Goal: a batch that fails for good does not take those behind it along. Method: the first of three is refused,
 /// the others get 45, and go on from 0 under the next epoch.
 #[test]

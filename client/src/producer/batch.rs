@@ -25,6 +25,8 @@ pub(super) struct Batch {
     pub(super) maybe_written: bool,
     /// It got an error that a leader can give before or after the append. A later refusal of its content is still reported as that.
     pub(super) maybe_appended: bool,
+    /// An earlier batch was unacknowledged when this one was last sent.
+    pub(super) was_pipelined: bool,
     pub(super) last_error: Option<ClientError>,
     pub(super) outcome: Arc<Outcome>,
 }
@@ -42,6 +44,7 @@ impl Batch {
             sequence: None,
             maybe_written: false,
             maybe_appended: false,
+            was_pipelined: false,
             last_error: None,
             outcome: Arc::default(),
         }

@@ -82,6 +82,7 @@ impl Queue {
     pub(super) fn take(&mut self, tp: &TopicPartition, producer: &mut Option<Identity>, idempotent: bool) -> Outbound {
         let mut batch = self.waiting.remove(self.next_index()).expect("sendable says there is one");
         batch.closed = true;
+        batch.was_pipelined = self.is_anything_before(batch.id);
         if idempotent && batch.sequence.is_none() {
             batch.sequence = self.next_sequence(producer, batch.records.len());
         }
