@@ -24,6 +24,8 @@ pub mod inspect;
 #[doc(hidden)]
 pub mod link;
 pub mod messages;
+#[doc(hidden)]
+pub mod obstacles;
 pub mod placement;
 pub mod queues;
 pub mod re2;

@@ -85,6 +85,7 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, ResourceType, Str
         (None, health::KIND_BROKER | health::KIND_METADATA_LAG | thalweg_wire::clocks::INSPECT_KIND) => {
             on_cluster("health")
         }
+        (None, thalweg_wire::obstacles::INSPECT_KIND) => on_cluster("health"),
         (None, health::KIND_DIAGNOSTICS) => on_cluster("diagnostics"),
         (None, tiering::KIND_BUCKET | tiering::KIND_SPACE) => on_cluster("health"),
         (None, tiering::KIND_TIERS) => ("tiers", ResourceType::Topic, subject.clone()),

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use thalweg_model::{ErrorCode, PartitionIndex};
 use thalweg_wire::health::{BrokerHealth, QuorumReport, Stray};
+use thalweg_wire::obstacles::Obstacles;
 use tracing::info;
 
 use crate::api::admin_calls::Refusal;
+use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::quorum_probe;
 use crate::partition::log_dirs::LogDirs;
@@ -24,6 +26,21 @@ pub async fn broker(services: &Services) -> BrokerHealth {
         reserve_bytes: services.config.properties.number("log.dir.reserve.bytes").unsigned_abs(),
         shortage: services.resources.shortage(),
         strays: on_disks(services, strays).await.unwrap_or_default(),
+    }
+}
+
+/// Must not touch a disk or wait for another node.
+pub fn obstacles(services: &Services, cx: &RequestContext) -> Obstacles {
+    let image = services.image();
+    let fenced = image.brokers.iter().filter(|(_, broker)| broker.fenced);
+    let fenced = fenced.filter_map(|(id, broker)| Some((id.0, cx.connection.told(services, *id, broker)?.to_string())));
+    Obstacles {
+        disks: Vec::new(),
+        node_id: services.node_id().0,
+        fenced_addresses: fenced.collect(),
+        unreached: Vec::new(),
+        coordinator_id: services.local_coordinator.get().copied(),
+        limits: Vec::new(),
     }
 }
 

@@ -90,6 +90,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
         }
         None if request.kind == KIND_QUORUM => Ok(json!(health::quorum(services).await)),
         None if request.kind == KIND_BROKER => Ok(json!(health::broker(services).await)),
+        None if request.kind == thalweg_wire::obstacles::INSPECT_KIND => Ok(json!(health::obstacles(services, cx))),
         None if request.kind == KIND_METADATA_LAG => Ok(json!(services.metadata_lag())),
         None if request.kind == KIND_DIAGNOSTICS => match services.diagnostics.get() {
             Some(source) => Ok(json!(source().await)),

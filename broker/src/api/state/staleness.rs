@@ -5,9 +5,9 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_wire::ApiKey;
 use thalweg_wire::health::{KIND_METADATA_LAG, MetadataLag};
 use thalweg_wire::messages::MetadataRequest;
+use thalweg_wire::{ApiKey, obstacles};
 
 use crate::api::context::{RequestContext, inspect_kind};
 use crate::machine::feed_lag::{FeedLag, FeedState};
@@ -46,7 +46,7 @@ impl SharedFeedLag {
                 ApiKey::Metadata => {
                     cx.header.client_id.as_deref() == Some(OWN_CLIENT_ID) && cx.decode(body).is_ok_and(names_no_topic)
                 }
-                ApiKey::Inspect => inspect_kind(body) == Some(KIND_METADATA_LAG),
+                ApiKey::Inspect => matches!(inspect_kind(body), Some(KIND_METADATA_LAG | obstacles::INSPECT_KIND)),
                 _ => false,
             }
     }

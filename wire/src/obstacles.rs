@@ -1,0 +1,46 @@
+//! What keeps a running broker from serving. Fields are only ever added, and each has a default.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The Inspect kind that returns [`Obstacles`].
+pub const INSPECT_KIND: i8 = 36;
+
+/// A broker answers from memory, so also while it is fenced or its disks hang.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
+pub struct Obstacles {
+    /// Who answers: another broker may have taken over the address of a fenced one.
+    pub node_id: i32,
+    /// The coordinator that runs in the same process.
+    pub coordinator_id: Option<u64>,
+    /// Where the caller reaches each fenced broker. Metadata leaves them out.
+    pub fenced_addresses: BTreeMap<i32, String>,
+    pub disks: Vec<DiskDelay>,
+    /// The unfenced brokers that it cannot fetch from.
+    pub unreached: Vec<i32>,
+    pub limits: Vec<ReachedLimit>,
+}
+
+/// A directory whose file operations are slow or do not return.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
+pub struct DiskDelay {
+    pub path: String,
+    pub operation: String,
+    pub waited_ms: u64,
+    /// The node has stopped relying on the directory.
+    pub is_stuck: bool,
+}
+
+/// A limit that refuses clients now.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
+pub struct ReachedLimit {
+    pub setting: String,
+    /// Such as `listener EXTERNAL` or `address 10.0.0.1`; empty for the whole broker.
+    pub subject: String,
+    /// It also refuses clients that have used none of it.
+    pub affects_all: bool,
+}
