@@ -7,7 +7,7 @@
 //! Each source broker has one fetch in flight. The next one leaves as soon as a response shows that more records wait, without
 //! waiting for the appends. Otherwise it leaves with the next tick, so that records at the tail arrive in few, large writes.
 
-pub(crate) mod batches;
+pub mod batches;
 mod completeness;
 mod partition;
 mod reading;
@@ -25,7 +25,7 @@ use self::partition::PartitionCopy;
 use self::reading::Arrival;
 
 #[derive(Debug, Default)]
-pub(crate) struct LinkCopy {
+pub struct LinkCopy {
     partitions: BTreeMap<Key, PartitionCopy>,
     lanes: BTreeMap<NodeId, Lane>,
     /// Responses with records that are not committed yet, by their number.
@@ -41,11 +41,11 @@ pub(crate) struct LinkCopy {
 }
 
 /// A local partition.
-pub(crate) type Key = (TopicId, PartitionIndex);
+pub type Key = (TopicId, PartitionIndex);
 
 /// A linked partition that this broker leads, according to one image.
 #[derive(Clone, Debug)]
-pub(crate) struct Assignment {
+pub struct Assignment {
     pub key: Key,
     pub topic: TopicName,
     /// Zero if the source has no topic ids.
@@ -64,7 +64,7 @@ pub(crate) struct Assignment {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub enum Mode {
     Copy,
     /// Paused, failed or cleared.
     Hold,
@@ -73,14 +73,14 @@ pub(crate) enum Mode {
 
 /// Names the work on a partition since its log was last inspected. Outcomes of earlier work are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Ticket {
+pub struct Ticket {
     pub key: Key,
     pub epoch: LeaderEpoch,
     generation: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub enum Effect {
     LookUp(Vec<TopicName>),
     /// The source may hold the response back only if `may_wait`.
     Fetch {
@@ -102,7 +102,7 @@ pub(crate) enum Effect {
 }
 
 #[derive(Debug)]
-pub(crate) enum Event {
+pub enum Event {
     LookedUp(Result<BTreeMap<String, SourceTopic>, String>),
     /// In the order of the reads; `None` where the source said nothing. After an error the connection is gone.
     Fetched(NodeId, Result<Vec<Option<Answer>>, String>),
@@ -120,7 +120,7 @@ pub(crate) enum Event {
 
 /// One partition of a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Read {
+pub struct Read {
     pub ticket: Ticket,
     pub topic: TopicName,
     pub source_id: TopicId,
@@ -130,14 +130,14 @@ pub(crate) struct Read {
 
 /// `start` is the source's log start, or -1, and `end` its high watermark.
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub enum Answer {
     Records { start: Offset, end: Offset, records: Bytes },
     OutOfRange { start: Offset, end: Offset },
     Error(String),
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum SourceTopic {
+pub enum SourceTopic {
     /// The leaders are by partition.
     Found {
         id: TopicId,
@@ -148,7 +148,7 @@ pub(crate) enum SourceTopic {
 
 /// The ends of a local log.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Tail {
+pub struct Tail {
     pub start: Offset,
     /// Only empty batches lie between the start and this offset.
     pub records_from: Offset,
@@ -159,7 +159,7 @@ pub(crate) struct Tail {
 
 /// One append: empty batches for `from..fill_to`, then `batches`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Write {
+pub struct Write {
     /// The log must end here.
     pub from: Offset,
     pub fill_to: Offset,
@@ -170,7 +170,7 @@ pub(crate) struct Write {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum LocalError {
+pub enum LocalError {
     Passing(String),
     /// The partition fails.
     Final(String),
@@ -192,13 +192,13 @@ impl LocalError {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Report {
+pub struct Report {
     pub ticket: Ticket,
     pub news: News,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum News {
+pub enum News {
     Failed(String),
     Cleared(Offset),
     /// The copy was complete at this time, in milliseconds on the monotonic clock.
@@ -230,6 +230,11 @@ struct Outbox {
 impl LinkCopy {
     pub fn is_empty(&self) -> bool {
         self.partitions.is_empty()
+    }
+
+    /// The size of the responses whose records are not committed yet.
+    pub fn held_bytes(&self) -> usize {
+        self.held.values().map(|held| held.bytes).sum()
     }
 
     /// Replaces the set of partitions.
@@ -338,8 +343,7 @@ impl LinkCopy {
     /// A response that waits long belongs to a partition that is stuck, and stops counting against the others of its broker.
     fn has_room(&self, now: MonoTime, broker: NodeId) -> bool {
         let recent = self.held.values().filter(|held| held.broker == broker && now.since(held.since) < STUCK_AFTER);
-        recent.map(|held| held.bytes).sum::<usize>() < BROKER_BYTES_MAX
-            && self.held.values().map(|held| held.bytes).sum::<usize>() < HELD_BYTES_MAX
+        recent.map(|held| held.bytes).sum::<usize>() < BROKER_BYTES_MAX && self.held_bytes() < HELD_BYTES_MAX
     }
 
     fn fetch(&mut self, now: MonoTime, broker: NodeId) {
@@ -421,7 +425,7 @@ impl LinkCopy {
     }
 }
 
-pub(crate) const TICK: Duration = Duration::from_millis(100);
+pub const TICK: Duration = Duration::from_millis(100);
 /// What a fetch asks for. A larger batch arrives alone.
 pub(crate) const RESPONSE_BYTES: i32 = 8 << 20;
 pub(crate) const PARTITION_BYTES: i32 = 4 << 20;
@@ -432,5 +436,26 @@ const STUCK_AFTER: Duration = Duration::from_secs(1);
 const REPORTS_MAX: usize = 500;
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
 
+/// The tests that need a source and logs are in `tests/sim`.
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fetches_stop_when_the_uncommitted_responses_reach_their_limit() {
+        let mut machine = LinkCopy::default();
+        machine.lanes.insert(NodeId(0), Lane { in_flight: None, is_due: true });
+        // A lane without partitions is removed when it may fetch.
+        let may_fetch = |machine: &mut LinkCopy, ms| {
+            machine.take_effects(MonoTime::ZERO.plus_ms(ms));
+            machine.lanes.is_empty()
+        };
+        let held = |broker, bytes| Held { broker: NodeId(broker), since: MonoTime::ZERO, bytes, user_count: 1 };
+        machine.held.insert(1, held(0, BROKER_BYTES_MAX));
+        assert!(!may_fetch(&mut machine, 900));
+        machine.held.insert(2, held(1, HELD_BYTES_MAX - BROKER_BYTES_MAX));
+        assert!(!may_fetch(&mut machine, 2_900));
+        machine.release(2);
+        assert!(may_fetch(&mut machine, 2_910));
+    }
+}

@@ -43,7 +43,8 @@ pub mod isr;
 pub(crate) mod journal_pace;
 pub mod leader;
 pub mod lease;
-pub(crate) mod link_copy;
+#[doc(hidden)]
+pub mod link_copy;
 pub(crate) mod link_follow;
 pub(crate) mod log_queue;
 pub mod loss_guard;

@@ -19,6 +19,7 @@ pub mod feed;
 pub mod following;
 pub mod groups;
 pub mod hosting;
+pub mod links;
 pub mod log;
 pub mod loss;
 pub mod members;

@@ -19,7 +19,7 @@ struct Arguments {
     #[arg(long)]
     from: Option<u64>,
     /// Runs only this scenario of each seed.
-    #[arg(long, conflicts_with_all = ["replay", "mutants"])]
+    #[arg(long, conflicts_with = "mutants")]
     only: Option<Scenario>,
     /// Threads.
     #[arg(long, default_value_t = 2)]
@@ -50,7 +50,7 @@ fn main() -> Result<ExitCode> {
     let begin = || choose(chosen);
     begin();
     if let Some(seed) = arguments.replay {
-        let (story, result) = run::tell_seed(seed);
+        let (story, result) = run::tell_selected(seed, arguments.only);
         let skipped = arguments.tail.map_or(0, |tail| story.len().saturating_sub(tail));
         for line in story.iter().skip(skipped) {
             println!("{line}");

@@ -7,7 +7,7 @@ use clap::ValueEnum;
 
 use crate::checker::Violation;
 use crate::world::{Counts, World};
-use crate::{assignment, clocks, compaction, producers, shares, tiering, transactions};
+use crate::{assignment, clocks, compaction, links, producers, shares, tiering, transactions};
 
 /// One part of a seed. The parts are independent of each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -20,6 +20,7 @@ pub enum Scenario {
     Shares,
     Tiering,
     Transactions,
+    Links,
 }
 
 /// A seed that broke a rule.
@@ -53,8 +54,13 @@ fn run_quietly(seed: u64, only: Option<Scenario>) -> (Counts, Result<(), Violati
 
 /// Runs one seed and tells its story.
 pub fn tell_seed(seed: u64) -> (Vec<String>, Result<(), Violation>) {
+    tell_selected(seed, None)
+}
+
+/// As [`tell_seed`], with all scenarios or `only` one.
+pub fn tell_selected(seed: u64, only: Option<Scenario>) -> (Vec<String>, Result<(), Violation>) {
     let mut world = World::new(seed, true);
-    let result = catch_unwind(AssertUnwindSafe(|| run_scenarios(seed, None, &mut world)));
+    let result = catch_unwind(AssertUnwindSafe(|| run_scenarios(seed, only, &mut world)));
     (world.story.take().unwrap_or_default(), result.unwrap_or_else(|panic| Err(panicked(&*panic))))
 }
 
@@ -109,6 +115,7 @@ fn run_scenarios(seed: u64, only: Option<Scenario>, world: &mut World) -> Result
         Scenario::Clocks => clocks::run(seed, world.story.as_mut()).map(drop),
         Scenario::Assignment => assignment::run(seed, world.story.as_mut()).map(drop),
         Scenario::Compaction => compaction::run(seed, world.story.as_mut()).map(drop),
+        Scenario::Links => links::run(seed, world.story.as_mut()).map(drop),
         Scenario::Producers => producers::run(seed, world.story.as_mut()).map(drop),
         Scenario::Shares => shares::run(seed, world.story.as_mut()).map(drop),
         Scenario::Tiering => tiering::run(seed, world.story.as_mut()).map(drop),

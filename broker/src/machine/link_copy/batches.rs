@@ -77,7 +77,7 @@ pub(super) fn is_too_far(header: &BatchHeader, position: Offset) -> bool {
 }
 
 /// Empty batches that cover `offsets`.
-pub(crate) fn fillers(offsets: Range<Offset>, timestamp: Timestamp) -> impl Iterator<Item = HeaderBytes> {
+pub fn fillers(offsets: Range<Offset>, timestamp: Timestamp) -> impl Iterator<Item = HeaderBytes> {
     let bases = std::iter::successors(Some(offsets.start), |base| Some(base.plus(SPAN)));
     bases.take_while(move |base| *base < offsets.end).map(move |base| {
         let last_offset_delta = (offsets.end.since(base).min(SPAN) - 1) as i32;
@@ -86,7 +86,7 @@ pub(crate) fn fillers(offsets: Range<Offset>, timestamp: Timestamp) -> impl Iter
 }
 
 /// Whether two verified batches can be the same one, after compaction on either side.
-pub(crate) fn agree(local: &Bytes, source: &Bytes) -> bool {
+pub fn agree(local: &Bytes, source: &Bytes) -> bool {
     let (Ok(ours), Ok(theirs)) = (BatchHeader::read(local), BatchHeader::read(source)) else { return false };
     if (ours.base_offset, ours.last_offset_delta) != (theirs.base_offset, theirs.last_offset_delta) {
         return false;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset};
+use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset, mutant};
 use thalweg_wire::batch::BatchHeader;
 use thalweg_wire::link::LinkedPartitionStatus;
 
@@ -187,7 +187,7 @@ impl PartitionCopy {
         self.stage = Stage::Reading(Box::new(Cursor {
             end: tail.end,
             last,
-            check: if last.is_some() { Check::Due } else { Check::Done },
+            check: if last.is_some() && !mutant!("link-check-at-start") { Check::Due } else { Check::Done },
             seek: None,
             is_blank: tail.start == Offset::ZERO && tail.records_from == tail.end,
             first_read_at: None,
@@ -298,6 +298,7 @@ impl PartitionCopy {
             (cursor.seek, cursor.silence) = (None, None);
             cursor.check = match cursor.check {
                 Check::Comparing { source, .. } => Check::Comparing { source, is_valid: false },
+                Check::Done if mutant!("link-check-after-error") => Check::Done,
                 Check::Due | Check::ProbeEnd | Check::Done if cursor.last.is_some() => Check::Due,
                 Check::Due | Check::ProbeEnd | Check::Done => Check::Done,
             };
@@ -374,7 +375,7 @@ pub(super) fn diverged(offset: Offset) -> String {
 
 pub(super) const FRESH_COPY: &str = "delete the topic here to copy it afresh, or keep it with link promote --force";
 /// Appends of one partition that wait for their commit.
-pub(super) const PENDING_MAX: usize = 4;
+const PENDING_MAX: usize = 4;
 /// After this, the source may have records that the copy lacks.
 const SEEN_AGE_MAX: Duration = Duration::from_secs(3);
 const DOUBTS_MAX: u32 = 3;

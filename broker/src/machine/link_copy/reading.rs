@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_model::{MonoTime, Offset};
+use thalweg_model::{MonoTime, Offset, mutant};
 use thalweg_wire::batch::BatchHeader;
 
 use super::batches::{self, Flaw, SPAN};
@@ -196,7 +196,7 @@ impl Reading<'_> {
             (Some(_), None) => return Ok(Step::Wait),
         };
         let is_skip = position > from && !self.cursor.is_blank;
-        if is_skip && !self.assignment.may_skip {
+        if is_skip && !self.assignment.may_skip && !mutant!("link-no-skip") {
             let last = position.plus(-1);
             let cause = format!("the source deleted offsets {from} to {last} before they were copied");
             return Err(Trouble::Final(format!("{cause}; {FRESH_COPY}")));
@@ -246,7 +246,7 @@ impl Reading<'_> {
     fn check_tombstones(&self) -> Result<(), Trouble> {
         let Some(tombstone_ms) = self.assignment.tombstone_ms else { return Ok(()) };
         let is_first_copy = self.cursor.first_read_at.is_some_and(|at| self.arrival.now.since(at) < FIRST_COPY_TIME);
-        if self.age_ms <= tombstone_ms || is_first_copy {
+        if self.age_ms <= tombstone_ms || is_first_copy || mutant!("link-tombstones") {
             return Ok(());
         }
         Err(Trouble::Final(format!(

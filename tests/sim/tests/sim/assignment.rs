@@ -2,9 +2,7 @@
 
 use thalweg_sim::assignment::run;
 
-fn seed_count(default: u64) -> u64 {
-    std::env::var("THALWEG_SIM_SEEDS").map_or(default, |count| count.parse().expect("a number of seeds"))
-}
+use crate::seed_count;
 
 #[test]
 fn no_partition_has_two_owners_and_each_gets_one() {

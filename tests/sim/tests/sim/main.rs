@@ -3,6 +3,7 @@
 mod assignment;
 mod clocks;
 mod compacted;
+mod links;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod producers;
@@ -11,3 +12,7 @@ mod shares;
 mod small_world;
 mod tiering;
 mod transactions;
+
+fn seed_count(default: u64) -> u64 {
+    std::env::var("THALWEG_SIM_SEEDS").map_or(default, |count| count.parse().expect("a number of seeds"))
+}

@@ -1,6 +1,6 @@
 //! The simulator detects each of these mutants. docs/SIMULATION.md names those that it does not detect.
 
-use thalweg_sim::run::run_seeds;
+use thalweg_sim::run::{Scenario, run_selected};
 use thalweg_sim::zoo;
 
 /// Goal: a checker that cannot fail proves nothing. Method: mutants that a few hundred seeds are known to find, each by an
@@ -10,9 +10,23 @@ fn deleted_rules_are_noticed() {
     let seeds: Vec<u64> = (2_100_000..2_100_300).collect();
     for (name, invariants) in NOTICED {
         let mutant = zoo::find(name).unwrap_or_else(|| panic!("{name} is not in the zoo"));
-        let report = run_seeds(&seeds, 2, 1, || thalweg_model::mutant::choose(mutant.switches));
+        let report =
+            run_selected(&seeds, Some(Scenario::Replication), 2, 1, || thalweg_model::mutant::choose(mutant.switches));
         let found = report.failures.first().unwrap_or_else(|| panic!("{name} survives {} seeds", report.seeds));
         assert!(invariants.contains(&found.violation.invariant), "{name}: {}", found.violation);
+    }
+}
+
+/// Each mutant with a selected name fails a seed of the scenario that passes without it.
+pub fn assert_detected(scenario: Scenario, is_selected: impl Fn(&str) -> bool) {
+    let seeds = Vec::from_iter(0..crate::seed_count(3_000));
+    let mutants = Vec::from_iter(zoo::ZOO.iter().filter(|mutant| is_selected(&mutant.name())));
+    assert!(!mutants.is_empty());
+    for mutant in mutants {
+        let report = run_selected(&seeds, Some(scenario), 1, 1, || thalweg_model::mutant::choose(mutant.switches));
+        let found = report.failures.first().unwrap_or_else(|| panic!("{} survives", mutant.name()));
+        println!("{}, seed {}: {}", mutant.name(), found.seed, found.violation);
+        assert_eq!(run_selected(&[found.seed], Some(scenario), 1, 1, || {}).failures, []);
     }
 }
 

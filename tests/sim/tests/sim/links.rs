@@ -1,12 +1,13 @@
-mod world;
+//! The link scenario alone, and scripted histories in its world. `THALWEG_SIM_SEEDS` sets the number of seeds.
 
+use bytes::Bytes;
 use proptest::prelude::*;
-use rand::RngExt;
-use thalweg_wire::batch::BATCH_HEADER_BYTES;
+use thalweg_broker::machine::link_copy::Mode;
+use thalweg_model::{LeaderEpoch, NodeId, Offset, TopicId};
+use thalweg_sim::links::run;
+use thalweg_sim::links::world::{World, header};
+use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchHeader};
 use thalweg_wire::records::{UnpackedBatch, replace_header, rewrite_batch};
-
-use self::world::{World, chain, header};
-use super::*;
 
 /// One partition with three copied batches of three records.
 fn copied(tombstone_ms: Option<i64>) -> World {
@@ -18,12 +19,6 @@ fn copied(tombstone_ms: Option<i64>) -> World {
     world
 }
 
-fn pause(world: &mut World, ms: u64) {
-    world.template.mode = Mode::Hold;
-    world.run(ms);
-    world.template.mode = Mode::Copy;
-}
-
 fn without_record(batch: &Bytes, index: usize) -> Bytes {
     let (unpacked, mut out) = (UnpackedBatch::open(batch).unwrap(), Vec::new());
     let kept = unpacked.records().flatten().enumerate().filter(|(at, _)| *at != index);
@@ -31,55 +26,23 @@ fn without_record(batch: &Bytes, index: usize) -> Bytes {
     out.into()
 }
 
-/// Writes, elections on both sides and failing calls, with `harm` at the source now and then. Then the faults end.
-fn history(seed: u64, harm: fn(&mut World, usize)) -> World {
-    let mut world = World::new(seed, 4);
-    (world.fault_percent, world.damage_count, world.delay_ms_max) = (5, 3, 10 + seed % 200);
-    for _ in 0..120 {
-        let index = world.rng.random_range(0..4);
-        match world.rng.random_range(0..40_i64) {
-            0 => world.fail_over(),
-            1 | 2 => world.elect(index),
-            3 => pause(&mut world, 200),
-            4 => harm(&mut world, index),
-            choice => world.write(index, 1 + choice % 4, if choice == 5 { 500 } else { 0 }),
-        }
-        let ms = world.rng.random_range(0..150);
-        world.run(ms);
+#[test]
+fn a_copy_is_exact_or_fails_because_its_source_lost_records() {
+    let seed_count = crate::seed_count(100);
+    // The seed modulo 4 selects the kind of loss, and 0 is none.
+    let mut failed_counts = [0; 4];
+    for seed in 0..seed_count {
+        let failed_count = run(seed, None).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        failed_counts[seed as usize % 4] += failed_count as u64;
     }
-    (world.fault_percent, world.damage_count) = (0, 0);
-    world.run(20_000);
-    assert!(world.machine.held.is_empty(), "seed {seed}");
-    world
+    let expected = seed_count / 20..seed_count * 19 / 20;
+    assert!(failed_counts[1..].iter().all(|count| expected.contains(count)), "{failed_counts:?}");
 }
 
+#[cfg(feature = "mutants")]
 #[test]
-fn faults_that_lose_nothing_end_in_an_exact_copy() {
-    for seed in 0..40 {
-        println!("seed {seed}");
-        let world = history(seed, |_, _| {});
-        (0..4).for_each(|index| world.assert_copied(index));
-    }
-}
-
-#[test]
-fn a_source_that_loses_records_is_never_joined_to_the_copy() {
-    let harms: [fn(&mut World, usize); 2] =
-        [|world, index| world.truncate(index, 2), |world, index| world.sources[index].start = world.sources[index].end];
-    for harm in harms {
-        let mut failed_count = 0;
-        for seed in 0..30 {
-            let world = history(seed, harm);
-            for (source, local) in world.sources.iter().zip(&world.locals) {
-                let links: Vec<_> = local.records().iter().map(chain).collect();
-                assert!(links.windows(2).all(|pair| pair[0].1 == pair[1].0), "seed {seed}");
-                let is_copied = local.committed == source.end && source.batches.ends_with(&local.records());
-                assert!(is_copied || local.failure.is_some(), "seed {seed}");
-                failed_count += usize::from(local.failure.is_some());
-            }
-        }
-        assert!((5..115).contains(&failed_count), "{failed_count}");
-    }
+fn each_deleted_rule_of_links_is_detected() {
+    crate::mutants::assert_detected(thalweg_sim::run::Scenario::Links, |name| name.starts_with("link-"));
 }
 
 #[test]
@@ -132,7 +95,7 @@ fn retention_that_overtakes_the_copy_is_named_unless_records_may_be_skipped() {
     for (start, may_skip) in [(10, false), (13, false), (13, true)] {
         let mut world = copied(None);
         world.template.may_skip = may_skip;
-        pause(&mut world, 100);
+        world.pause(100);
         (0..2).for_each(|_| world.write(0, 3, 0));
         world.sources[0].start = Offset(start);
         world.run(2000);
@@ -191,7 +154,7 @@ fn a_copy_that_may_have_missed_tombstones_fails() {
         [(9000, true, false), (9000, true, true), (9000, false, true), (1000, true, false), (1000, true, true)]
     {
         let mut world = copied(Some(5000));
-        pause(&mut world, paused_ms);
+        world.pause(paused_ms);
         (0..2).for_each(|_| world.write(0, 3, 0));
         if is_compacted {
             world.sources[0].batches[3] = without_record(&world.sources[0].batches[3], 1);
@@ -284,22 +247,7 @@ fn a_frozen_broker_and_a_stuck_log_hold_up_no_other_partition() {
     }
     world.run(3000);
     world.assert_copied(2);
-    assert_eq!(world.locals[0].batches.len(), partition::PENDING_MAX);
-}
-
-#[test]
-fn fetches_stop_when_the_uncommitted_responses_reach_their_limit() {
-    let mut world = World::new(1, 1);
-    let held = |broker, bytes| Held { broker: NodeId(broker), since: MonoTime::ZERO, bytes, user_count: 1 };
-    world.machine.held.insert(u64::MAX, held(0, BROKER_BYTES_MAX));
-    world.run(900);
-    assert_eq!(world.fetch_count, 0);
-    world.machine.held.insert(u64::MAX - 1, held(1, HELD_BYTES_MAX - BROKER_BYTES_MAX));
-    world.run(2000);
-    assert_eq!(world.fetch_count, 0);
-    world.machine.release(u64::MAX - 1);
-    world.run(10);
-    assert_eq!(world.fetch_count, 1);
+    assert_eq!(world.locals[0].batches.len(), 4, "the limit of pending appends");
 }
 
 #[test]

@@ -3,19 +3,21 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use rand::rngs::StdRng;
-use rand::{RngExt, SeedableRng};
+use thalweg_broker::machine::link_copy::{
+    Answer, Assignment, Effect, Event, LinkCopy, LocalError, Mode, News, Read, Report, SourceTopic, Tail, Ticket,
+    batches,
+};
 use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 use thalweg_wire::batch::{BatchHeader, Batches, verify_crc};
 use thalweg_wire::compression::Compression;
 use thalweg_wire::records::{RecordBatchBuilder, Records};
 
-use crate::machine::link_copy::*;
+use crate::rng::Rng;
 
 pub struct World {
     pub machine: LinkCopy,
     pub now_ms: u64,
-    pub rng: StdRng,
+    pub rng: Rng,
     pub sources: Vec<Source>,
     pub locals: Vec<Local>,
     pub source_id: TopicId,
@@ -91,7 +93,7 @@ impl World {
         World {
             machine: LinkCopy::default(),
             now_ms: 0,
-            rng: StdRng::seed_from_u64(seed),
+            rng: Rng::new(seed),
             sources: (0..partition_count).map(source).collect(),
             locals: (0..partition_count).map(|_| Local::default()).collect(),
             source_id,
@@ -150,7 +152,7 @@ impl World {
     /// Another broker leads here, with some of the uncommitted batches.
     pub fn fail_over(&mut self) {
         for local in &mut self.locals {
-            while local.end() > local.committed && self.rng.random() {
+            while local.end() > local.committed && self.rng.chance(500) {
                 local.batches.pop();
             }
         }
@@ -174,6 +176,12 @@ impl World {
                 self.start(effect);
             }
         }
+    }
+
+    pub fn pause(&mut self, ms: u64) {
+        self.template.mode = Mode::Hold;
+        self.run(ms);
+        self.template.mode = Mode::Copy;
     }
 
     /// Runs while the source sends `bytes` for one of its batches.
@@ -212,11 +220,11 @@ impl World {
     }
 
     fn is_faulty(&mut self) -> bool {
-        self.rng.random_ratio(self.fault_percent, 100)
+        self.rng.chance(10 * self.fault_percent)
     }
 
     fn start(&mut self, effect: Effect) {
-        let mut at = self.now_ms + self.rng.random_range(0..=self.delay_ms_max);
+        let mut at = self.now_ms + self.rng.between(0, self.delay_ms_max);
         let running = match effect {
             Effect::Inspect(ticket)
             | Effect::Append(ticket, ..)
@@ -344,7 +352,7 @@ impl World {
             records.extend_from_slice(&batch[..batch.len().min(limit - records.len())]);
         }
         *sent += records.len();
-        if self.damage_count > 0 && records.len() > 70 && self.rng.random_ratio(1, 10) {
+        if self.damage_count > 0 && records.len() > 70 && self.rng.chance(100) {
             self.damage_count -= 1;
             records[70] ^= 1;
         }
