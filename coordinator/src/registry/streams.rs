@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, mutant};
 use thalweg_proto::extension::ExtendedRecord;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::streams_record::Part;
@@ -98,7 +98,7 @@ impl StoredGroup {
             subtopologies.flat_map(|one| inputs_of(one).map(move |topic| (topic, one.id.as_str()))).collect();
         let is_kept = |offset: &CommitOffset| {
             let since = readers.get(offset.topic.as_str()).and_then(|id| owned_since.get(&(*id, offset.partition)));
-            since.is_some_and(|since| *since <= epoch)
+            since.is_some_and(|since| *since <= epoch || mutant!("streams-task-epoch"))
         };
         if epoch < member.epoch && commit.offsets.iter().all(is_kept) {
             Ok(())

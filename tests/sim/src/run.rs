@@ -21,6 +21,7 @@ pub enum Scenario {
     Tiering,
     Transactions,
     Links,
+    Streams,
 }
 
 /// A seed that broke a rule.
@@ -118,6 +119,7 @@ fn run_scenarios(seed: u64, only: Option<Scenario>, world: &mut World) -> Result
         Scenario::Links => links::run(seed, world.story.as_mut()).map(drop),
         Scenario::Producers => producers::run(seed, world.story.as_mut()).map(drop),
         Scenario::Shares => shares::run(seed, world.story.as_mut()).map(drop),
+        Scenario::Streams => assignment::streams::run(seed, world.story.as_mut()).map(drop),
         Scenario::Tiering => tiering::run(seed, world.story.as_mut()).map(drop),
         Scenario::Transactions => transactions::run(seed, world.story.as_mut()).map(drop),
     })

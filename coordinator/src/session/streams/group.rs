@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prost::Message;
-use thalweg_model::{ErrorCode, MonoTime};
+use thalweg_model::{ErrorCode, MonoTime, mutant};
 use thalweg_proto::v1::{
     ChangeStreamsGroup, KafkaError, StreamsCreationFailure, StreamsHeader, StreamsMemberChange, StreamsProfile,
     StreamsSettings, StreamsTopology,
@@ -72,7 +72,9 @@ impl Group {
         group.layout = Layout::of(state, &group.topology);
         for (id, member) in &stored.members {
             let member = Member::restore(&group.topology, member);
-            for replica in member.assigned.keys().chain(member.revoking.keys()) {
+            for replica in
+                member.assigned.keys().chain(member.revoking.keys().filter(|_| !mutant!("streams-restore-revoking")))
+            {
                 group.taken.take(&member.profile.process_id, *replica);
             }
             group.attach(id, Box::new(member));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_model::MonoTime;
+use thalweg_model::{MonoTime, mutant};
 use thalweg_proto::v1::{
     StreamsMember, StreamsProfile, StreamsSettings, StreamsTaskSet, StreamsTasks, StreamsTopology,
 };
@@ -53,7 +53,7 @@ impl Taken {
     /// Takes the replica if it is free for that process.
     pub fn take(&mut self, process: &str, (role, task): Replica) -> bool {
         if self.by_process.get(process).is_some_and(|tasks| tasks.contains(&task))
-            || (role == Role::Active && !self.active.insert(task))
+            || (role == Role::Active && !self.active.insert(task) && !mutant!("streams-awaits-release"))
         {
             return false;
         }
@@ -173,7 +173,9 @@ impl Member {
 
     /// Frees the revoked tasks if the member reports none of them.
     fn release(&mut self, reported: Option<&BTreeSet<Replica>>, taken: &mut Taken) -> bool {
-        if reported.is_none_or(|reported| self.revoking.keys().any(|replica| reported.contains(replica))) {
+        if reported.is_none_or(|reported| self.revoking.keys().any(|replica| reported.contains(replica)))
+            && !mutant!("streams-needs-report")
+        {
             return false;
         }
         for replica in std::mem::take(&mut self.revoking).into_keys() {

@@ -1,11 +1,12 @@
-//! Streams groups (KIP-1071): scripted histories, and seeded ones with lost responses, crashes and failovers.
+//! Streams groups (KIP-1071): scripted histories. The simulator has the seeded ones.
 
-mod histories;
+use std::collections::BTreeSet;
 
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::streams_status::Code;
 
 use super::*;
+use crate::registry::keys::{self, Op};
 use crate::registry::recovery;
 use crate::registry::state::State;
 
@@ -308,4 +309,30 @@ fn after_a_restore_members_join_again_above_every_earlier_epoch() {
     assert_eq!((code(&leader.stream(beat("a", epoch)).error), leader.task_commit("a", epoch, "t", 0)), (25, 25));
     let back = leader.stream(beat("a", 0));
     assert_eq!((active_count(&back), back.statuses.len(), back.member_epoch > epoch + 1_000), (6, 0, true));
+}
+
+#[test]
+fn the_store_holds_the_records_of_a_group_until_its_removal() {
+    let mut leader = start_ready();
+    for id in ["a", "b", "c"] {
+        leader.stream(beat(id, 0));
+    }
+    leader.reconcile_tasks();
+    let state = leader.machine.state();
+    let (mut copy, mut store) = (State::default(), BTreeSet::new());
+    for record in state.records() {
+        copy.replay(&record).unwrap();
+        if matches!(
+            thalweg_proto::extension::ExtendedRecord::of(record.kind.as_ref().unwrap()),
+            Some(record_extension::Kind::Streams(_))
+        ) {
+            let [Op::Put { key, .. }] = &keys::ops(&record).unwrap()[..] else { panic!() };
+            store.insert(key.clone());
+        }
+    }
+    assert_eq!((&copy.streams, store.len()), (&state.streams, 2 + 3));
+    let removal = StreamsRecord { group_id: GROUP.into(), part: Some(streams_record::Part::Removed(true)) };
+    let removal = Record { kind: Some(record_extension::Kind::Streams(removal).into_kind()) };
+    let [Op::DeleteRange { from, to }] = &keys::ops(&removal).unwrap()[..] else { panic!() };
+    assert!(store.iter().all(|key| from <= key && key < to));
 }

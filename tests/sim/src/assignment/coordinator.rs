@@ -7,10 +7,11 @@ use thalweg_coordinator::registry::context::{Context, Seed};
 use thalweg_coordinator::registry::{Machine, Outcome, features};
 use thalweg_coordinator::session::{Call, Effect, Event, ProposalId, Reply, Session, Ticket, command};
 use thalweg_model::{MonoTime, Timestamp, TopicId};
+use thalweg_proto::extension::ExtendedCommand;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{self, Assignor, Command, ConsumerSettings, OffsetRecord, Record};
 
-use super::{GROUP, SESSION_MS, TOPICS, Tp, slot};
+use super::{FAULTS_END_MS, GROUP, SESSION_MS, TOPICS, Tp, slot};
 use crate::rng::Rng;
 
 pub struct Coordinator {
@@ -19,7 +20,7 @@ pub struct Coordinator {
     pub replies: BTreeMap<Ticket, Reply>,
     /// Earlier calls were made to an earlier session.
     pub first_ticket: Ticket,
-    pub proposed_at_ms: u64,
+    proposed_at_ms: u64,
     /// For each name in [`TOPICS`], the number of its latest topic.
     pub topics: [usize; TOPICS.len()],
     /// By number, including deleted topics.
@@ -136,7 +137,11 @@ impl Coordinator {
     pub fn fail_over(&mut self, rng: &mut Rng) {
         self.proposed.truncate(rng.index(self.proposed.len() + 1));
         self.applied = None;
-        let is_late = |(_, command): &(_, Command)| matches!(command.kind, Some(Kind::ChangeConsumerGroup(_)));
+        let is_late = |(_, command): &(_, Command)| {
+            let extended = command.kind.as_ref().and_then(ExtendedCommand::of);
+            matches!(command.kind, Some(Kind::ChangeConsumerGroup(_)))
+                || matches!(extended, Some(ExtendedCommand::ChangeStreamsGroup(_)))
+        };
         let late =
             if self.proposed.back().is_some_and(is_late) && rng.chance(700) { self.proposed.pop_back() } else { None };
         while let Some((_, command)) = self.proposed.pop_front() {
@@ -145,6 +150,17 @@ impl Coordinator {
         self.proposed.extend(late.map(|(_, command)| (None, command)));
         self.session = start_session(&self.machine, self.now_ms);
         self.first_ticket = Ticket(self.ticket_count + 1);
+    }
+
+    /// All faults and pauses are over, and nothing was proposed for two session timeouts.
+    pub fn is_quiet(&self, pause_ends_ms: impl Iterator<Item = u64>) -> bool {
+        self.now_ms > pause_ends_ms.fold(self.proposed_at_ms.max(FAULTS_END_MS), u64::max) + 2 * SESSION_MS
+    }
+
+    pub fn is_stable(&mut self, group_type: &str) -> bool {
+        let filter = v1::ListRequest { states: vec!["Stable".to_owned()], types: vec![group_type.to_owned()] };
+        let ticket = self.call(Call::List(filter));
+        matches!(self.replies.get(&ticket), Some(Reply::List(list)) if list.groups.len() == 1)
     }
 
     pub fn call(&mut self, call: Call) -> Ticket {

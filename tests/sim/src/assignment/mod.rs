@@ -5,10 +5,11 @@
 mod classic;
 mod client;
 mod coordinator;
+pub mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_coordinator::session::{Call, Event, Reply};
+use thalweg_coordinator::session::{Call, Event};
 use thalweg_proto::v1::{self, CommitOffset, GroupCommit};
 
 use crate::checker::Violation;
@@ -188,11 +189,8 @@ impl Scenario<'_> {
         Ok(())
     }
 
-    /// All pauses are over, and nothing was proposed for two session timeouts.
     fn is_quiet(&self) -> bool {
-        let pauses = self.clients.iter().map(|client| client.paused_until_ms);
-        let active_ms = pauses.fold(self.coordinator.proposed_at_ms.max(FAULTS_END_MS), u64::max);
-        self.coordinator.now_ms > active_ms + 2 * SESSION_MS
+        self.coordinator.is_quiet(self.clients.iter().map(|client| client.paused_until_ms))
     }
 
     fn check_settled(&mut self) -> Result<(), Violation> {
@@ -212,11 +210,7 @@ impl Scenario<'_> {
             return Err(violation(21, "the group still writes Raft entries".to_owned()));
         }
         let group_type = if members().all(|client| client.classic.is_some()) { "classic" } else { "consumer" };
-        let filter = v1::ListRequest { states: vec!["Stable".to_owned()], types: vec![group_type.to_owned()] };
-        let ticket = self.coordinator.call(Call::List(filter));
-        let is_listed =
-            matches!(self.coordinator.replies.get(&ticket), Some(Reply::List(list)) if list.groups.len() == 1);
-        if members().count() > 0 && !is_listed {
+        if members().count() > 0 && !self.coordinator.is_stable(group_type) {
             return Err(violation(21, format!("the group is not a stable {group_type} group")));
         }
         Ok(())

@@ -10,6 +10,7 @@ mod producers;
 mod seeds;
 mod shares;
 mod small_world;
+mod streams;
 mod tiering;
 mod transactions;
 
