@@ -57,6 +57,10 @@ class Clients:
         self.processes[name] = subprocess.Popen(
             [str(word) for word in words], stdin=subprocess.DEVNULL, stdout=errors, stderr=errors)
 
+    def are_assigned(self, *names: str) -> bool:
+        """Whether each of these librdkafka members has been given partitions."""
+        return all(path.exists() and "\nfrom " in path.read_text() for path in (self.directory / name for name in names))
+
     def broken(self):
         """Names of clients that ended by themselves."""
         return [name for name, process in self.processes.items() if process.poll() not in (None, 0)]

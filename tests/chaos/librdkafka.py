@@ -159,6 +159,8 @@ def member(brokers, topic, partitions, notes, group, **_):
         position.clear()
         for part in parts:
             notes.line(f"from {part.partition} -")
+        # For Clients.are_assigned.
+        notes.file.flush()
 
     def revoked(_, parts):
         position.clear()
