@@ -25,6 +25,7 @@ class Checks:
         self.other_partitions: set[Partition] = set()
         self.last_health: list[str] = []
         self.last_warnings: list[str] = []
+        self.was_red = False
 
     def all(self) -> None:
         self.load.until_written()
@@ -40,7 +41,7 @@ class Checks:
         self.cluster.check_panics()
 
     def health(self) -> list[str]:
-        """The complaints of `cluster health`; none if it is green."""
+        """The complaints of `cluster health`. It may have some and be green, if the cluster can bear another failure."""
         done = self.cluster.cli("cluster health --format json")
         report = json.loads(done.stdout or "{}")
         checks, warnings = report.get("checks", []), [warning["problem"] for warning in report.get("warnings", [])]
@@ -48,24 +49,29 @@ class Checks:
             self.cluster.note(f"health warns: {'; '.join(warnings) or 'no longer'}")
         self.last_warnings = warnings
         bad = [f"{check['check']}: {check['detail']}" for check in checks if not check["good"]]
-        if checks and bool(bad) != bool(done.returncode):
+        is_red = bool(done.returncode)
+        if checks and (report["healthy"] == is_red or (is_red and not bad)):
             raise Broken(f"wrong health: exit code {done.returncode} with the complaints {bad}")
         bad = bad if checks else [done.stderr.strip()]
-        if bad != self.last_health:
-            self.cluster.note(f"health is red: {'; '.join(bad)}" if bad else "health is green")
-        self.last_health = bad
+        if (bad, is_red) != (self.last_health, self.was_red):
+            self.cluster.note("; ".join([f"health is {'red' if is_red else 'green'}", *bad]))
+        self.last_health, self.was_red = bad, is_red
         return bad
+
+    def is_red(self) -> bool:
+        self.health()
+        return self.was_red
 
     def until_red(self, fault: str) -> None:
         deadline = time.monotonic() + self.health_delay_s
-        while not self.health():
+        while not self.is_red():
             self.cluster.check_exits()
             if time.monotonic() > deadline:
                 raise Broken(f"wrong health: green for {self.health_delay_s:.0f} s while {fault}")
             time.sleep(0.3)
 
     def still_red(self, fault: str) -> None:
-        if not self.health():
+        if not self.is_red():
             raise Broken(f"wrong health: green again while {fault}")
 
     def until_green(self) -> None:
@@ -137,18 +143,20 @@ class Checks:
         return found
 
     def node_problems(self) -> list[str]:
-        """Every node is ready, votes, and applies what the coordinators commit."""
+        """Every node is ready, and three vote and apply what the coordinators commit."""
         cluster = self.cluster
-        if unready := [f"node {node} is not ready: {why}" for node in NODES if (why := cluster.readiness(node)) != "ready"]:
+        if unready := [f"node {node} is not ready: {why}" for node in cluster.numbers if (why := cluster.readiness(node)) != "ready"]:
             return unready
-        applied = [cluster.metric(node, "thalweg_coordinator_last_applied_index") for node in NODES]
+        members = cluster.query("coordinator list")["coordinators"]
+        nodes = {f"{node.host}:{node.raft}": node.number for node in cluster.nodes.values()}
+        voters = sorted(one["address"] for one in members if one["voter"])
+        if not len(voters) == len(nodes.keys() & voters) == len(NODES):
+            return [f"the voters are {voters}"]
+        applied = [cluster.metric(nodes[address], "thalweg_coordinator_last_applied_index") for address in voters]
         if None in applied or len(set(applied)) > 1:
             return [f"the coordinators have applied {applied} entries"]
-        members = cluster.query("coordinator list")["coordinators"]
-        voters = sorted(one["address"] for one in members if one["voter"])
-        if voters != sorted(cluster.coordinators.split(",")):
-            return [f"the voters are {voters}"]
-        return [f"a former coordinator at {one['address']} is still a member" for one in members if not one["voter"]]
+        former = [one["address"] for one in members if not one["voter"] and one["address"] not in nodes.keys() - voters]
+        return [f"a former coordinator at {address} is still a member" for address in former]
 
     def records(self) -> None:
         """A new consumer reads exactly the acknowledged records. The load must be paused."""

@@ -16,6 +16,8 @@ from harness.nodes import DEADLINE_S, Broken, binary, free_ports, spawn, until  
 
 NODES = (1, 2, 3)
 KAFKA, RAFT, HTTP = 9092, 9093, 9644
+# In place of a node's number: the address of this script and its clients.
+CLIENTS = 254
 LEASE_S = 9
 
 
@@ -26,14 +28,15 @@ def say(text):
 class Network:
     """A namespace for each node, all on one bridge with us: links between nodes can be cut one way or both."""
 
-    def __init__(self):
+    def __init__(self, nodes=NODES):
+        self.nodes = nodes
         run("mkdir -p /run/netns")
         run("mount -t tmpfs tmpfs /run/netns")
         run("ip link set lo up")
         run("ip link add chaos0 type bridge")
-        run("ip addr add 10.77.0.254/24 dev chaos0")
+        run(f"ip addr add {self.host(CLIENTS)}/24 dev chaos0")
         run("ip link set chaos0 up")
-        for node in NODES:
+        for node in nodes:
             run(f"ip netns add n{node}")
             run(f"ip link add v{node} type veth peer name eth0 netns n{node}")
             run(f"ip link set v{node} master chaos0 up")
@@ -71,7 +74,7 @@ class Network:
         run(f"ip link set v{node} down")
 
     def heal(self):
-        for node in NODES:
+        for node in self.nodes:
             run(f"ip link set v{node} up")
             self.inside(node, "nft flush chain inet chaos in")
             self.inside(node, "nft flush chain inet chaos out")
@@ -93,12 +96,14 @@ class Cluster:
     `homes` are directories for the nodes that have a disk of their own; the others get one in `directory`.
     """
 
+    numbers = NODES
+
     def __init__(self, directory, network=None, properties=None, homes=None):
         self.directory, self.network = directory, network
         self.binary = binary()
         self.properties = {"default.replication.factor": "3", "min.insync.replicas": "2", **(properties or {})}
         self.nodes = {}
-        for number in NODES:
+        for number in self.numbers:
             host, ports = ("127.0.0.1", free_ports(3)) if network is None else (network.host(number), (KAFKA, RAFT, HTTP))
             home = (homes or {}).get(number, directory / str(number))
             self.nodes[number] = Node(number, host, ports, home)
@@ -106,12 +111,15 @@ class Cluster:
         self.coordinators = ",".join(f"{node.host}:{node.raft}" for node in self.nodes.values())
 
     def found(self):
+        self.configure()
+        for number in self.numbers:
+            self.start(number)
+
+    def configure(self):
         for node in self.nodes.values():
             # The node makes its directory itself, and sees to it that it stays.
             self.config_file(node).write_text(self.config(node))
-        self.new_boot(*NODES)
-        for number in NODES:
-            self.start(number)
+        self.new_boot(*self.numbers)
 
     def create_topic(self, topic, partitions, *more):
         """On all three nodes: at first not all of them have joined. Of several tries an earlier one may have made it."""

@@ -8,14 +8,22 @@ from protocol import Address, Partition, Placement
 from watched import WatchedCluster
 
 FOUNDER, *JOINERS = NODES
+# In the order of joining, so the first three nodes are in two racks. Nodes 1 to 3 are in three.
+RACKS = {1: "a", 4: "a", 2: "b", 5: "b", 3: "c"}
 
 
 class JoinedCluster(WatchedCluster):
     def found(self) -> None:
         super().found()
+        self.create_token()
+        self.until_ready()
+
+    def create_token(self) -> None:
         self.operate(f"cluster token create --expires 1d --out {self.directory / 'token'}")
         self.cluster_id = self.retry("founding", lambda: protocol.brokers(self.kafka(FOUNDER)))[0]
-        self.wait("joining", lambda: [f"node {node}: {why}" for node in NODES if (why := self.readiness(node)) != "ready"])
+
+    def until_ready(self) -> None:
+        self.wait("joining", lambda: [f"node {node}: {why}" for node in self.expected_up if (why := self.readiness(node)) != "ready"])
 
     def config(self, node: Node) -> str:
         return re.sub(r"(?m)^(id|peers) = .*\n", "", super().config(node))
@@ -44,3 +52,22 @@ class JoinedCluster(WatchedCluster):
         """The newest broker id of each node that is listed."""
         newest = {host: broker_id for broker_id, host in sorted(protocol.brokers(address)[1].items())}
         return {node.number: newest[node.host] for node in self.nodes.values() if node.host in newest}
+
+
+class RackedCluster(JoinedCluster):
+    """Five nodes in three uneven racks, which join rack by rack."""
+
+    numbers = tuple(sorted(RACKS))
+
+    def found(self) -> None:
+        self.configure()
+        for node in self.numbers:
+            self.log_file(node).touch()
+        for node in RACKS:
+            self.start(node)
+            self.until_ready()
+            if node == FOUNDER:
+                self.create_token()
+
+    def command(self, node: Node) -> list[str]:
+        return [*super().command(node), f"--rack={RACKS[node.number]}"]

@@ -93,11 +93,11 @@ def init_producer(address: Address, transactional_id: str | None, timeout_ms: in
     return ProducerId(response.number("q"), response.number("h"), transactional_id)
 
 
-def produce(address: Address, tp: Partition, producer: ProducerId, sequence: int, record: Record) -> int:
+def produce(address: Address, tp: Partition, producer: ProducerId, sequence: int, record: Record, timeout: int = TIMEOUT_S) -> int:
     """Sends a batch of one record with acks=all, and returns its offset."""
     data = batch(producer, sequence, record)
-    body = string(producer.transactional_id) + struct.pack(">hi", -1, TIMEOUT_S * 500) + partition(tp)
-    response = call(address, frame(0, 7, body + struct.pack(">i", len(data)) + data))
+    body = string(producer.transactional_id) + struct.pack(">hi", -1, timeout * 500) + partition(tp)
+    response = call(address, frame(0, 7, body + struct.pack(">i", len(data)) + data), timeout)
     response.skip_to_partition()
     response.check_error()
     return response.number("q")
@@ -155,8 +155,8 @@ def fetch_request(tp: Partition, offset: int) -> bytes:
     return frame(1, 4, struct.pack(">iiiib", -1, 0, 0, 1, 0) + partition(tp) + struct.pack(">qi", offset, 1))
 
 
-def fetch(address: Address, tp: Partition, offset: int) -> bytes:
-    return fetched(call(address, fetch_request(tp, offset)))
+def fetch(address: Address, tp: Partition, offset: int, timeout: int = TIMEOUT_S) -> bytes:
+    return fetched(call(address, fetch_request(tp, offset), timeout))
 
 
 def fetched(response: Response) -> bytes:

@@ -3,6 +3,7 @@
 Nothing of a run is left behind: with its first process all others end, and its networks and mounts are gone.
 """
 
+import ctypes
 import os
 import shutil
 import subprocess
@@ -14,6 +15,7 @@ from harness.nodes import ROOT, TARGET  # noqa: E402
 
 HERE = Path(__file__).resolve().parent
 NOT_RUN = 77
+CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
 OURS = ("thalweg-history", "thalweg-load", "thalweg-txn-load", "thalweg-crashfs")
 
 
@@ -35,6 +37,12 @@ def enter():
         inside = {**os.environ, "CHAOS_SANDBOX": "1"}
         os.execvpe("unshare", [
             "unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", sys.executable, *sys.argv], inside)
+
+
+def separate() -> None:
+    """Gives this process a network and mounts apart from the rest of the sandbox."""
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS | CLONE_NEWNET):
+        raise OSError(ctypes.get_errno(), "cannot create namespaces")
 
 
 def why_no_network():

@@ -16,8 +16,9 @@ from typing import Any, TypeVar
 
 import protocol
 from clocks import Clocks
-from cluster import NODES, Broken, Cluster, Node
+from cluster import Broken, Cluster, Node
 from protocol import Address, Partition, Placement
+from volumes import Volume
 
 T = TypeVar("T")
 WARNING = re.compile("WARN(?!.*WITHOUT AUTHENTICATION)|ERROR|^thalweg:|panicked")
@@ -28,8 +29,11 @@ class WatchedCluster(Cluster):
         super().__init__(directory, **more)
         self.patience_s, self.clocks = patience_s, clocks
         self.expected_up: set[int] = set()
+        # Nodes that may let a request time out.
+        self.asked_last: set[int] = set()
+        self.volumes: dict[tuple[int, str], Volume] = {}
         self.events: list[str] = []
-        self.log_positions = dict.fromkeys(NODES, 0)
+        self.log_positions = dict.fromkeys(self.numbers, 0)
 
     def note(self, text: str) -> None:
         """Records an event, with a timestamp that matches the nodes' logs."""
@@ -40,7 +44,7 @@ class WatchedCluster(Cluster):
     def begin_step(self, title: str) -> None:
         self.check_panics()
         self.events = []
-        self.log_positions = {node: self.log_file(node).stat().st_size for node in NODES}
+        self.log_positions = {node: self.log_file(node).stat().st_size for node in self.numbers}
         self.note(f"== {title}")
 
     def command(self, node: Node) -> list[str]:
@@ -70,7 +74,7 @@ class WatchedCluster(Cluster):
                 raise Broken(f"shutdown: node {node} exited with {code} after SIGTERM")
 
     def close(self) -> None:
-        super().kill(*filter(self.is_running, NODES))
+        super().kill(*filter(self.is_running, self.numbers))
 
     def check_exits(self) -> None:
         for node in self.expected_up:
@@ -78,7 +82,7 @@ class WatchedCluster(Cluster):
                 raise Broken(f"unexpected exit: node {node}, status {self.nodes[node].process.returncode}")
 
     def check_panics(self) -> None:
-        for node in NODES:
+        for node in self.numbers:
             if panics := [line for line in self.step_log(node) if "panicked at" in line]:
                 raise Broken(f"panic: node {node}: {panics[0]}")
 
@@ -136,12 +140,16 @@ class WatchedCluster(Cluster):
 
     def ask_any(self, request: Callable[[Address], T]) -> T:
         errors = []
-        for node in sorted(self.expected_up):
+        for node in sorted(self.expected_up, key=lambda node: (node in self.asked_last, node)):
             try:
                 return request(self.kafka(node))
             except OSError as error:
                 errors.append(f"node {node}: {error}")
         raise OSError(", ".join(errors))
+
+    def voters(self) -> list[int]:
+        addresses = [one["address"] for one in self.query("coordinator list")["coordinators"] if one["voter"]]
+        return [node.number for node in self.nodes.values() if f"{node.host}:{node.raft}" in addresses]
 
     def broker_id(self, node: int) -> int:
         return node
@@ -153,7 +161,7 @@ class WatchedCluster(Cluster):
     def placement(self, tp: Partition) -> Placement:
         def led(address: Address) -> Placement:
             found = self.placements(address).get(tp)
-            if found is None or found.leader not in NODES:
+            if found is None or found.leader not in self.numbers:
                 raise OSError(f"{name(tp)} has no leader")
             return found
 
@@ -190,7 +198,7 @@ class WatchedCluster(Cluster):
     def diagnosis(self) -> str:
         """The events of the current step, and the first occurrence of each warning that the nodes logged in it."""
         lines = [next(same) for _, same in groupby(self.events, lambda event: event.partition(" ")[2])]
-        for node in NODES:
+        for node in self.numbers:
             lines.append(f"node {node}: {self.readiness(node) if self.is_running(node) else 'not running'}")
             warnings = distinct([line for line in self.step_log(node) if WARNING.search(line)])
             lines += [f"    {line}" for line in (warnings if len(warnings) <= 8 else [*warnings[:4], "...", *warnings[-4:]])]

@@ -48,7 +48,8 @@ class Log:
 class Workload:
     """One idempotent producer with acks=all writes to every partition, and one consumer tails them all."""
 
-    def __init__(self, cluster: WatchedCluster, seed: int, batches_per_s: float) -> None:
+    def __init__(self, cluster: WatchedCluster, seed: int, batches_per_s: float, client: dict[str, int] | None = None) -> None:
+        self.client = CLIENT | (client or {})
         self.cluster, self.rng, self.interval_s = cluster, random.Random(seed), 1 / batches_per_s
         self.logs: dict[Partition, Log] = {}
         self.configs: dict[str, dict[str, str]] = {}
@@ -97,7 +98,7 @@ class Workload:
 
     def consumer(self, positions: dict[Partition, int], wait_ms: int) -> Consumer:
         consumer = Consumer({
-            **CLIENT, "bootstrap.servers": self.cluster.brokers, "group.id": "unused", "enable.auto.commit": False,
+            **self.client, "bootstrap.servers": self.cluster.brokers, "group.id": "unused", "enable.auto.commit": False,
             "auto.offset.reset": "error", "check.crcs": True, "fetch.error.backoff.ms": 100, "fetch.wait.max.ms": wait_ms,
         })
         consumer.assign([TopicPartition(*tp, offset) for tp, offset in positions.items()])
@@ -105,7 +106,7 @@ class Workload:
 
     def open(self) -> None:
         self.producer = Producer({
-            **CLIENT, "bootstrap.servers": self.cluster.brokers, "enable.idempotence": True, "linger.ms": 5,
+            **self.client, "bootstrap.servers": self.cluster.brokers, "enable.idempotence": True, "linger.ms": 5,
             "message.timeout.ms": 0, "batch.size": BATCH_BYTES_MAX,
         })
         self.tail = self.consumer({tp: log.position for tp, log in self.logs.items()}, 250)

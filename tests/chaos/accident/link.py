@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from itertools import permutations
 from pathlib import Path
 
-from cluster import NODES, Network, run
+from cluster import CLIENTS, NODES, Network, run
 
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 
@@ -49,7 +49,7 @@ def delayed(network: Network, nodes: Sequence[int], delay_s: float) -> Iterator[
     link.start()
     pairs = [(one, other) for one, other in permutations(NODES, 2) if one in nodes or other in nodes]
     for one, other in pairs:
-        run(f"ip -n n{one} route add {network.host(other)} via {network.host(254)}")
+        run(f"ip -n n{one} route add {network.host(other)} via {network.host(CLIENTS)}")
     try:
         yield link
     finally:

@@ -23,9 +23,9 @@ KEPT, RECREATED = "orders", "events"
 
 
 class Step:
-    def __init__(self, checks: Checks, rng: random.Random, state: str) -> None:
+    def __init__(self, checks: Checks, rng: random.Random, state: str, hold_s: float = 0) -> None:
         self.checks, self.cluster, self.load = checks, checks.cluster, checks.load
-        self.rng, self.state = rng, state
+        self.rng, self.state, self.hold_s = rng, state, hold_s
 
     def aim(self) -> None:
         """Chooses a partition and a node: in two of three cases its leader."""
