@@ -62,10 +62,12 @@ pub(crate) struct Automatic {
     busy_at: Option<MonoTime>,
     /// The last look that read all partitions.
     planned_at: Option<MonoTime>,
+    /// The last look for replicas that share a rack.
+    racks_checked_at: Option<MonoTime>,
 }
 
 impl Automatic {
-    /// Reads all partitions only if a trigger holds, and then at most once a minute or once per delay.
+    /// Reads all partitions only if a trigger holds or there are racks, and then at most once a minute or once per delay.
     pub fn look(
         &mut self,
         now: MonoTime,
@@ -105,14 +107,18 @@ impl Automatic {
         let is_rested = is_past(self.busy_at, settings.delay_ms);
         let full = if is_rested { planning.full_brokers() } else { Vec::new() };
         let light = planning.light_broker().filter(|_| is_rested && away.is_empty());
-        if dead.is_empty() && full.is_empty() && light.is_none() {
-            return None;
+        if !dead.is_empty() || !full.is_empty() || light.is_some() {
+            self.planned_at = Some(now);
         }
-        self.planned_at = Some(now);
+        let checks_racks = is_rested && away.is_empty() && is_past(self.racks_checked_at, settings.delay_ms);
+        if checks_racks {
+            self.racks_checked_at = Some(now);
+        }
         let plan = planning
             .repair(&dead)
             .or_else(|| full.iter().find_map(|id| planning.relieve(*id)))
-            .or_else(|| planning.even_out(light?))?;
+            .or_else(|| planning.even_out(light?))
+            .or_else(|| if checks_racks { planning.spread_over_racks() } else { None })?;
         self.busy_at = Some(now);
         Some(Action::Start(plan))
     }

@@ -87,8 +87,12 @@ impl<'a> Draft<'a> {
         self.ids[at]
     }
 
-    pub fn rack(&self, at: usize) -> usize {
-        self.racks[at]
+    /// How many replicas of the partition are in the rack of `at`, apart from that on `from`.
+    pub fn in_rack(&self, index: usize, from: Option<usize>, at: usize) -> usize {
+        self.replicas[index]
+            .iter()
+            .filter(|other| Some(**other) != from && self.racks[**other] == self.racks[at])
+            .count()
     }
 
     pub fn partition(&self, index: usize) -> &'a PartitionPicture {
@@ -131,30 +135,22 @@ impl<'a> Draft<'a> {
         self.by_count.iter().copied()
     }
 
-    /// The broker that a replica should go to, instead of `from` if given: in a rack that the others are not in if there is one,
+    /// The broker that a replica should go to, instead of `from` if given: in the rack with the fewest of the others,
     /// then the one that holds the fewest, then the one with the least [`Draft::overlap`].
     pub fn best_for(&self, index: usize, from: Option<usize>) -> Option<usize> {
-        let others = || self.replicas[index].iter().copied().filter(|at| Some(*at) != from);
-        let racks: BTreeSet<usize> = others().map(|at| self.racks[at]).collect();
-        let best = |needs_new_rack: bool| {
-            let fits =
-                |at: &usize| !(self.replicas[index].contains(at) || needs_new_rack && racks.contains(&self.racks[*at]));
-            let mut free = self.open().filter(|(_, at)| fits(at)).peekable();
-            let fewest = free.peek()?.0;
-            let emptiest = free.take_while(|(count, _)| *count == fewest).map(|(_, at)| at);
-            emptiest.min_by_key(|at| self.overlap(index, from, *at))
-        };
-        best(true).or_else(|| best(false))
+        let free = || self.open().filter(|(_, at)| !self.replicas[index].contains(at));
+        let least = free().map(|(count, at)| (self.in_rack(index, from, at), count)).min()?;
+        let best = free().filter(|(count, at)| *count == least.1 && self.in_rack(index, from, *at) == least.0);
+        best.map(|(_, at)| at).min_by_key(|at| self.overlap(index, from, *at))
     }
 
-    /// Whether the partition may have its replica on `to` instead of `from`, in no fewer racks than before.
+    /// Whether the partition may have its replica on `to` instead of `from`, and is then spread over racks no less evenly.
     pub fn may_shift(&self, index: usize, from: usize, to: usize) -> bool {
         let replicas = &self.replicas[index];
         if self.partition(index).is_busy || !self.is_open(to) || replicas.contains(&to) {
             return false;
         }
-        let is_taken = |rack| replicas.iter().any(|at| *at != from && self.racks[*at] == rack);
-        self.racks[to] == self.racks[from] || !is_taken(self.racks[to]) || is_taken(self.racks[from])
+        self.in_rack(index, Some(from), to) <= self.in_rack(index, Some(from), from)
     }
 
     /// Moves a replica; the newcomer takes its place in the order.

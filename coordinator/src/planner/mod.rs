@@ -2,7 +2,7 @@
 //!
 //! Stages, each of which keeps what those before it have reached:
 //! 1. replicas leave brokers that are to be empty, and partitions get the replicas that they should have;
-//! 2. replicas of one partition go to different racks, as far as there are racks;
+//! 2. replicas of one partition are spread evenly over the racks;
 //! 3. brokers hold equally many replicas, then bytes, then traffic, by moves and exchanges that make the worst pair better;
 //! 4. brokers are preferred as leader of equally many partitions, which copies nothing;
 //! 5. the second replicas of each broker's partitions, which take over when it fails, are spread; that copies nothing either.
@@ -18,8 +18,6 @@ mod plan;
 pub(crate) mod removal;
 pub(crate) mod retirement;
 mod successors;
-
-use std::collections::BTreeSet;
 
 use thalweg_model::NodeId;
 
@@ -124,18 +122,17 @@ fn complete(draft: &mut Draft<'_>, index: usize) -> Option<Stuck> {
     None
 }
 
-/// Moves replicas that share a rack to racks that the partition is not in.
+/// Moves replicas that share a rack to racks that have at least two fewer.
 fn spread(draft: &mut Draft<'_>, index: usize) {
     if draft.partition(index).is_busy {
         return;
     }
     loop {
-        let mut seen = BTreeSet::new();
-        // The first replica of a rack stays, so that the preferred leader does.
-        let twice = draft.replicas(index).iter().copied().find(|at| !seen.insert(draft.rack(*at)));
-        let Some(from) = twice else { return };
-        let is_new = |to: &usize| draft.replicas(index).iter().all(|at| draft.rack(*at) != draft.rack(*to));
-        let Some(to) = draft.best_for(index, Some(from)).filter(is_new) else { return };
+        let in_rack = |at: &usize| draft.in_rack(index, None, *at);
+        // The last replica of a rack goes, so that the preferred leader stays.
+        let crowded = draft.replicas(index).iter().copied().filter(|at| in_rack(at) > 1).max_by_key(in_rack);
+        let Some(from) = crowded else { return };
+        let Some(to) = draft.best_for(index, Some(from)).filter(|to| in_rack(to) + 2 <= in_rack(&from)) else { return };
         draft.shift(index, from, to, Reason::Racks);
     }
 }

@@ -6,7 +6,7 @@
 
 use thalweg_model::{ErrorCode, TopicId};
 use thalweg_proto::v1::config_record::Resource;
-use thalweg_proto::v1::{KafkaError, Record};
+use thalweg_proto::v1::{KafkaError, NewTopic, Record};
 
 use super::configs::Changed;
 use super::context::Context;
@@ -27,6 +27,12 @@ pub fn default(state: &State, context: &Context) -> i32 {
 pub fn of_topic(state: &State, context: &Context, topic: TopicId) -> i32 {
     let config = state.topic_name(topic).and_then(|name| state.config(Resource::Topic, name));
     parsed(config.and_then(|config| config.get(MIN_ISR)), default(state, context))
+}
+
+/// As [`of_topic`], for a topic that is being created.
+pub(super) fn of_new_topic(state: &State, context: &Context, topic: &NewTopic) -> i32 {
+    let own = topic.configs.iter().find(|entry| entry.key == MIN_ISR);
+    parsed(own.and_then(|entry| entry.value.as_ref()), default(state, context))
 }
 
 /// Refuses a minimum above the number of replicas, as levels below 12 do. From then on it is only [`bounded`].

@@ -1,5 +1,6 @@
 //! Which brokers hold a new partition.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use thalweg_model::NodeId;
@@ -16,7 +17,7 @@ pub struct Candidate {
 /// Replicas of `count` partitions, `factor` each, leaders and followers spread evenly and over racks.
 ///
 /// Brokers stand in a ring in which racks alternate; partition `p` takes `factor` neighbours from a random start plus
-/// `p`, so that each broker leads its share and the replicas of a partition lie in as many racks as there are.
+/// `p`, so that each broker leads its share. If the racks have one size, the replicas of a partition lie in as many as there are.
 ///
 /// Returns an empty list for each partition if `factor` is not within `1..=candidates.len()`.
 pub fn place(candidates: &[Candidate], count: usize, factor: usize, mut seed: Seed) -> Vec<Vec<NodeId>> {
@@ -59,6 +60,58 @@ pub(super) fn place_spread(
         round.iter().for_each(|replicas| *successions.0.entry((replicas[0], replicas[1])).or_default() += 1);
     }
     placed
+}
+
+/// Replaces followers until no replica could go to a rack that has two fewer of its partition. A ring leaves such replicas
+/// where racks differ in size.
+///
+/// A broker that is `away` is taken only if no live one is in as good a rack, and only while `live_min` replicas stay on live
+/// brokers. Every broker in `placed` is in `live` or `away`.
+pub(super) fn even_out_racks(
+    placed: &mut [Vec<NodeId>],
+    live: &[Candidate],
+    away: &[Candidate],
+    live_min: usize,
+    mut seed: Seed,
+) {
+    let brokers: Vec<&Candidate> = live.iter().chain(away).collect();
+    // Brokers go by their position, and a rack by that of its last broker.
+    let numbers: BTreeMap<Option<&str>, usize> = brokers.iter().map(|one| one.rack.as_deref()).zip(0..).collect();
+    if numbers.len() < 2 {
+        return;
+    }
+    let racks: Vec<usize> = brokers.iter().map(|one| numbers[&one.rack.as_deref()]).collect();
+    let positions: BTreeMap<NodeId, usize> = brokers.iter().map(|one| one.id).zip(0..).collect();
+    let is_away = |at: usize| at >= live.len();
+    let mut loads = vec![0usize; brokers.len()];
+    placed.iter().flatten().for_each(|id| loads[positions[id]] += 1);
+    for replicas in placed {
+        loop {
+            let held: Vec<usize> = replicas.iter().map(|id| positions[id]).collect();
+            let (mut in_rack, mut is_free) = (vec![0usize; brokers.len()], vec![true; brokers.len()]);
+            for at in &held {
+                in_rack[racks[*at]] += 1;
+                is_free[*at] = false;
+            }
+            let cost = |at: usize| (in_rack[racks[at]], is_away(at), loads[at]);
+            let has_live_to_spare = held.iter().filter(|at| !is_away(**at)).count() > live_min;
+            let mut followers: Vec<(usize, usize)> = held.iter().copied().enumerate().skip(1).collect();
+            followers.retain(|(_, at)| cost(*at).0 > 1);
+            followers.sort_by_key(|(_, at)| Reverse(cost(*at)));
+            let exchange = followers.into_iter().find_map(|(place, from)| {
+                let keeps_enough = |to: usize| !is_away(to) || is_away(from) || has_live_to_spare;
+                let better = (0..brokers.len())
+                    .filter(|to| is_free[*to] && cost(*to).0 + 2 <= cost(from).0 && keeps_enough(*to));
+                // Chance breaks ties, or topics of one partition would all take the same broker.
+                let (_, _, to) = better.map(|to| (cost(to), seed.next_u64(), to)).min()?;
+                Some((place, from, to))
+            });
+            let Some((place, from, to)) = exchange else { break };
+            replicas[place] = brokers[to].id;
+            loads[from] -= 1;
+            loads[to] += 1;
+        }
+    }
 }
 
 /// The number of partitions by leader and successor.
@@ -211,6 +264,37 @@ mod tests {
                 assert!(largest_share(&narrow) <= even_share + 12, "{sizes:?} {factor}: {}", largest_share(&narrow));
             }
         }
+    }
+
+    #[test]
+    fn racks_of_any_sizes_hold_even_shares_of_each_partition() {
+        for number in 0..500 {
+            let mut seed = Seed::new(number, 1);
+            let sizes: Vec<usize> = (0..=seed.below(4)).map(|_| 1 + seed.below(4)).collect();
+            let brokers = in_racks(&sizes);
+            let factor = 1 + seed.below(brokers.len());
+            let ring = place_spread(&brokers, 20, factor, seed, false);
+            let mut placed = ring.clone();
+            even_out_racks(&mut placed, &brokers, &[], 1, seed);
+            for (before, after) in ring.iter().zip(&placed) {
+                assert_eq!((after[0], BTreeSet::from_iter(after).len()), (before[0], factor), "seed {number}");
+                let shares = tally(after.iter().map(|id| &brokers[id.0 as usize].rack));
+                let most = *shares.values().max().unwrap();
+                let mut free = brokers.iter().filter(|one| !after.contains(&one.id));
+                assert!(free.all(|one| shares.get(&&one.rack).unwrap_or(&0) + 2 > most), "{sizes:?}: {after:?}");
+            }
+            assert!(placed == ring || sizes.iter().any(|size| *size != sizes[0]), "seed {number}");
+        }
+    }
+
+    #[test]
+    fn the_brokers_of_a_rack_share_its_replicas() {
+        let (brokers, seed) = (in_racks(&[4, 2, 1]), Seed::new(1, 1));
+        let mut placed = place_spread(&brokers, 280, 3, seed, false);
+        even_out_racks(&mut placed, &brokers, &[], 1, seed);
+        let loads = tally(placed.iter().flatten());
+        let mut shares = loads.values().zip([70, 70, 70, 70, 140, 140, 280]);
+        assert!(shares.all(|(load, even)| load.abs_diff(even) * 10 <= even), "{loads:?}");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_model::{ErrorCode, NodeId, TopicConfig, TopicId, TopicName};
+use thalweg_model::{ErrorCode, NodeId, TopicConfig, TopicId, TopicName, mutant};
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
@@ -13,7 +13,7 @@ use thalweg_proto::v1::{
 use super::context::{Context, Seed};
 use super::election::Partition;
 use super::min_isr::{self, MIN_ISR};
-use super::placement::{Candidate, place, place_spread};
+use super::placement::{Candidate, even_out_racks, place, place_spread};
 use super::resources::{self, ReplicaCounts};
 use super::state::{State, Topic, id_bytes, partition_record, topic_id};
 use super::{configs, error, features, ok, topic_values};
@@ -40,7 +40,7 @@ pub fn create(
         let result = if duplicate {
             Err(error(ErrorCode::InvalidRequest, format!("topic '{}' is named more than once", topic.name)))
         } else {
-            plan(state, &created, topic, partitions_max, &mut seed)
+            plan(state, context, &created, topic, partitions_max, &mut seed)
                 .and_then(|placed| counts.add(state, &placed.replicas).map(|()| placed))
         };
         match result {
@@ -168,9 +168,7 @@ impl Placed {
         if !is_set && !inherits && min_isr::check(min_isr::default(state, context), factor).is_err() {
             records.push(config_record(&topic.name, MIN_ISR, Some(factor.to_string())));
         }
-        let own_min_isr =
-            topic.configs.iter().find(|entry| entry.key == MIN_ISR).and_then(|entry| entry.value.as_ref());
-        let min_isr = own_min_isr.and_then(|value| value.parse().ok()).unwrap_or(min_isr::default(state, context));
+        let min_isr = min_isr::of_new_topic(state, context, topic);
         for (index, replicas) in self.replicas.iter().enumerate() {
             records.push(partition_record(self.id, index as i32, &on_live(state, replicas, min_isr)));
         }
@@ -180,6 +178,7 @@ impl Placed {
 
 fn plan(
     state: &State,
+    context: &Context,
     created: &BTreeMap<String, &str>,
     topic: &NewTopic,
     partitions_max: i32,
@@ -204,7 +203,8 @@ fn plan(
             factor = factor.min(brokers.count()).max(1);
         }
         brokers.check_factor(factor)?;
-        brokers.place(state, created.is_empty(), topic.partitions as usize, factor as usize, next_seed(seed))
+        let min_isr = min_isr::of_new_topic(state, context, topic);
+        brokers.place(state, created.is_empty(), topic.partitions as usize, factor as usize, min_isr, next_seed(seed))
     } else {
         if topic.partitions != -1 || topic.replication_factor != -1 {
             let message = "give either replica assignments or counts of partitions and replicas, not both";
@@ -259,10 +259,11 @@ fn growth(
     check_count(topic.partitions, partitions_max)?;
     let added = topic.partitions - now;
     let factor = state.partition(stored.id, 0).map_or(1, |first| first.target().len());
+    let min_isr = min_isr::of_topic(state, context, stored.id);
     let replicas = if topic.assignments.is_empty() {
         let brokers = Candidates::of(state);
         brokers.check_factor(i32::try_from(factor).unwrap_or(i32::MAX))?;
-        brokers.place(state, false, added as usize, factor, next_seed(seed))
+        brokers.place(state, false, added as usize, factor, min_isr, next_seed(seed))
     } else {
         if topic.assignments.len() != added as usize {
             let message = format!(
@@ -276,7 +277,6 @@ fn growth(
     };
     counts.add(state, &replicas)?;
     let partitions = replicas.iter().enumerate();
-    let min_isr = min_isr::of_topic(state, context, stored.id);
     let record = |i, replicas: &[NodeId]| partition_record(stored.id, now + i, &on_live(state, replicas, min_isr));
     Ok(partitions.map(|(i, replicas)| record(i as i32, replicas)).collect())
 }
@@ -342,9 +342,9 @@ fn check_count(partitions: i32, partitions_max: i32) -> Result<(), KafkaError> {
 /// Brokers that can take replicas.
 struct Candidates {
     live: Vec<Candidate>,
-    /// Registered, but fenced or stopping: taken only where there are too few others, so that topics can be created while
-    /// a broker restarts.
-    away: Vec<NodeId>,
+    /// Registered, but fenced or stopping: taken only where there are too few others, in all or in their rack, so that topics
+    /// can be created while a broker restarts.
+    away: Vec<Candidate>,
     /// Names a broker that is left out for its certificate.
     expired: Option<String>,
 }
@@ -354,9 +354,9 @@ impl Candidates {
         let usable = state.brokers().filter(|(_, broker)| !broker.cordoned && !broker.draining);
         let expired = resources::expired_certificate_refusal(state, state.brokers().map(|(id, _)| id));
         let usable = usable.filter(|(id, _)| !resources::has_expired_certificate(state, *id));
-        let (live, away): (Vec<_>, Vec<_>) = usable.partition(|(id, _)| state.is_eligible(*id));
-        let live = live.into_iter().map(|(id, broker)| Candidate { id, rack: broker.rack.clone() }).collect();
-        Candidates { live, away: away.into_iter().map(|(id, _)| id).collect(), expired }
+        let usable = usable.map(|(id, broker)| Candidate { id, rack: broker.rack.clone() });
+        let (live, away) = usable.partition(|one| state.is_eligible(one.id));
+        Candidates { live, away, expired }
     }
 
     fn count(&self) -> i32 {
@@ -384,9 +384,17 @@ impl Candidates {
         Ok(())
     }
 
-    /// `factor` has been checked. Live brokers come first in each list, so one of them leads.
+    /// `factor` has been checked. A live broker comes first in each list, and leads.
     /// `is_first`: the first new topic of its command.
-    fn place(&self, state: &State, is_first: bool, count: usize, factor: usize, seed: Seed) -> Vec<Vec<NodeId>> {
+    fn place(
+        &self,
+        state: &State,
+        is_first: bool,
+        count: usize,
+        factor: usize,
+        min_isr: i32,
+        seed: Seed,
+    ) -> Vec<Vec<NodeId>> {
         let live_factor = factor.min(self.live.len());
         let mut placed = if state.feature_level(features::VERSION) >= LEVEL_OF_SPREAD_SUCCESSORS {
             // The first partitions of a cluster repeat no successor, and consecutive brokers are easiest to read.
@@ -397,7 +405,12 @@ impl Candidates {
         };
         for (index, replicas) in placed.iter_mut().enumerate() {
             let missing = factor.saturating_sub(replicas.len());
-            replicas.extend(self.away.iter().cycle().skip(index % self.away.len().max(1)).take(missing).copied());
+            let away = self.away.iter().map(|one| one.id).cycle();
+            replicas.extend(away.skip(index % self.away.len().max(1)).take(missing));
+        }
+        if state.feature_level(features::VERSION) >= LEVEL_OF_EVEN_RACKS && !mutant!("replicas-by-rack") {
+            let live_min = min_isr::bounded(min_isr, factor).max(factor.div_ceil(2));
+            even_out_racks(&mut placed, &self.live, &self.away, live_min, seed);
         }
         placed
     }
@@ -485,3 +498,4 @@ const LEVEL_OF_INHERITED_MIN_ISR: u32 = 8;
 const LEVEL_OF_NAME_OR_ID: u32 = 9;
 /// From this level on, followers are not always the leader's neighbours.
 const LEVEL_OF_SPREAD_SUCCESSORS: u32 = 12;
+const LEVEL_OF_EVEN_RACKS: u32 = 13;

@@ -135,6 +135,10 @@ fn check(picture: &Picture, goals: Goals) -> Result<(), TestCaseError> {
         if goals.racks && brokers.racks(&now.replicas).len() < now.replicas.len() {
             let fresh = brokers.racks(&free);
             prop_assert!(fresh.is_subset(&brokers.racks(&now.replicas)), "{now:?} could be in one more rack");
+            let in_rack =
+                |id: &NodeId| now.replicas.iter().filter(|other| brokers.0[*other].rack == brokers.0[id].rack).count();
+            let most = now.replicas.iter().map(in_rack).max().unwrap_or(0);
+            prop_assert!(free.iter().all(|id| in_rack(id) + 2 > most), "{now:?} could be spread more evenly");
         }
     }
     let has_racks = brokers.racks(&open).len() > 1;

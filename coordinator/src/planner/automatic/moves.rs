@@ -1,4 +1,4 @@
-//! The three triggers of `rebalance.auto`, and the moves that the planner finds for each.
+//! The triggers of `rebalance.auto`, and the moves that the planner finds for each.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,7 +79,11 @@ impl Planning<'_> {
             let Some(key) = key(replica).filter(|_| excess > 0) else { continue };
             let has_place = |replicas: &[NodeId]| {
                 replicas.contains(&full)
-                    && self.open.iter().any(|id| !replicas.contains(id) && self.room(*id) >= replica.bytes)
+                    && self.open.iter().any(|id| {
+                        !replicas.contains(id)
+                            && self.room(*id) >= replica.bytes
+                            && self.keeps_racks(replicas, full, *id)
+                    })
             };
             if self.state.partition(key.0, key.1).is_some_and(|partition| has_place(&partition.replicas)) {
                 excess = excess.saturating_sub(replica.bytes);
@@ -107,6 +111,30 @@ impl Planning<'_> {
             only: None,
             fill_percent_max: self.target_percent(),
         })
+    }
+
+    pub fn spread_over_racks(&self) -> Option<StartAutomaticPlan> {
+        if BTreeSet::from_iter(self.open.iter().map(|id| self.rack(*id))).len() < 2 {
+            return None;
+        }
+        self.plan(Request {
+            cause: planner::Reason::Racks.text().to_owned(),
+            goals: Goals { racks: true, ..Goals::NONE },
+            leaving: &BTreeSet::new(),
+            only: None,
+            fill_percent_max: self.target_percent(),
+        })
+    }
+
+    /// Whether `replicas` are spread over racks no less evenly with `to` in the place of `from`.
+    fn keeps_racks(&self, replicas: &[NodeId], from: NodeId, to: NodeId) -> bool {
+        let beside =
+            |id: NodeId| replicas.iter().filter(|other| **other != from && self.rack(**other) == self.rack(id)).count();
+        beside(to) <= beside(from)
+    }
+
+    fn rack(&self, id: NodeId) -> Option<&str> {
+        self.state.broker(id)?.rack.as_deref()
     }
 
     /// `None` unless some replica is copied.
@@ -143,7 +171,11 @@ impl Planning<'_> {
             too_full.extend(planned.newcomers().filter(|id| !fits(*id)));
             // A move ends only when all of its brokers are in sync.
             let can_end = planned.to.iter().all(|id| self.state.is_eligible(*id));
-            if steps.len() == STEPS_MAX || !can_end || !planned.newcomers().all(fits) {
+            // Only a dead broker's replica is worth less than one in a crowded rack.
+            let mut relieved = request.leaving.iter().filter(|id| self.state.is_eligible(**id));
+            let keeps_racks =
+                relieved.all(|from| planned.newcomers().all(|to| self.keeps_racks(&planned.from, *from, to)));
+            if steps.len() == STEPS_MAX || !can_end || !keeps_racks || !planned.newcomers().all(fits) {
                 continue;
             }
             for id in planned.newcomers() {

@@ -210,3 +210,26 @@ fn a_cordoned_broker_keeps_its_replicas_and_does_not_hide_another_full_disk() {
     cluster.broker(2, |broker| broker.cordoned = true);
     assert_eq!((cluster.run(60).len(), cluster.counts()), (1, vec![6, 8, 10]));
 }
+
+/// Brokers 1 and 2 share a rack, and broker 3 has its own.
+fn in_two_racks() -> Cluster {
+    let mut cluster = Cluster::new(3);
+    (1..).zip(["a", "a", "b"]).for_each(|(id, rack)| cluster.broker(id, |broker| broker.rack = Some(rack.into())));
+    cluster
+}
+
+#[test]
+fn replicas_that_share_a_rack_are_spread_once() {
+    let mut cluster = in_two_racks();
+    assert_eq!(cluster.run(5), [(1, "replicas share a rack".to_owned())]);
+    assert!(cluster.run(60).iter().all(|(_, cause)| !cause.contains("rack")));
+    assert_eq!(cluster.counts()[2], 12);
+}
+
+#[test]
+fn a_full_disk_is_not_relieved_at_the_cost_of_a_rack() {
+    let mut cluster = in_two_racks();
+    (0..12).for_each(|index| cluster.place(index, &[index % 2 + 1, 3]));
+    cluster.capacity.insert(3, 1_300);
+    assert_eq!(cluster.run(60), []);
+}

@@ -1,6 +1,7 @@
 //! The replicated machine: commands in, outcome and records out.
 
 mod links;
+mod racks;
 mod tiering;
 
 use thalweg_coordinator::registry::context::{Context, Seed};

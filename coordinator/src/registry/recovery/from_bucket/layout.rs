@@ -11,7 +11,7 @@ use super::{Description, put, set};
 use crate::registry::context::Seed;
 use crate::registry::election::Partition;
 use crate::registry::min_isr::MIN_ISR;
-use crate::registry::placement::{Candidate, place};
+use crate::registry::placement::{Candidate, even_out_racks, place};
 use crate::registry::state::State;
 
 /// At least one. By default all, except those that were down and being drained or already empty.
@@ -43,7 +43,9 @@ pub(super) fn assign(state: &mut State, brokers: &[Candidate], described: &BTree
             let factor = assigned.first().map_or(usize::try_from(newest.replication_factor).unwrap_or(1), Vec::len);
             let count = usize::try_from(*partition_count).unwrap_or(0).saturating_sub(assigned.len());
             let seed = Seed::new(topic.id.0[0].into(), topic.id.0[15].into());
-            assigned.extend(place(brokers, count, factor.clamp(1, brokers.len()), seed));
+            let mut placed = place(brokers, count, factor.clamp(1, brokers.len()), seed);
+            even_out_racks(&mut placed, brokers, &[], 1, seed);
+            assigned.extend(placed);
         }
         let factor = assigned.iter().map(Vec::len).min().unwrap_or(1);
         lower(state, Resource::Topic, name, MIN_ISR, factor);
@@ -68,14 +70,15 @@ pub(super) fn assign(state: &mut State, brokers: &[Candidate], described: &BTree
 /// The rack and the number of replicas of each broker that will start.
 type Loads<'a> = BTreeMap<NodeId, (Option<&'a str>, usize)>;
 
-/// Replaces the other brokers, as far as there are enough: in a further rack if possible, by the broker with the fewest replicas.
+/// Replaces the other brokers, as far as there are enough: in the least used rack, by the broker with the fewest replicas.
 fn refill(mut replicas: Vec<NodeId>, loads: &mut Loads<'_>) -> Vec<NodeId> {
     let factor = replicas.len().max(1);
     replicas.retain(|id| loads.contains_key(id));
     while replicas.len() < factor {
         let racks = Vec::from_iter(replicas.iter().filter_map(|id| Some(loads.get(id)?.0)));
+        let in_rack = |rack: Option<&str>| racks.iter().filter(|other| **other == rack).count();
         let free = loads.iter_mut().filter(|(id, _)| !replicas.contains(id));
-        let Some((id, (_, load))) = free.min_by_key(|(_, (rack, load))| (racks.contains(rack), *load)) else { break };
+        let Some((id, (_, load))) = free.min_by_key(|(_, (rack, load))| (in_rack(*rack), *load)) else { break };
         *load += 1;
         replicas.push(*id);
     }
