@@ -80,6 +80,12 @@ impl RaftTiming {
         };
         base + spread.mul_f64(jitter)
     }
+
+    /// How long a node without data listens for its cluster before it founds one. If it was the leader, the other voters are
+    /// silent until their election.
+    pub(crate) fn founding_wait(self) -> Duration {
+        self.election_timeout * 3 / 2
+    }
 }
 
 impl Default for RaftTiming {
@@ -126,6 +132,14 @@ mod tests {
         let (timing, sync, round_trip) = (RaftTiming::default(), ms(500), ms(150));
         assert!(timing.election_delay(TimerReset::Leader, 1.0) <= ms(1_250));
         assert!(timing.election_delay(TimerReset::Vote, 0.0) > (sync + round_trip) * 2);
+    }
+
+    #[test]
+    fn a_founder_listens_until_its_former_followers_have_asked_for_votes() {
+        for election_ms in [600, 1_000, 60_000] {
+            let timing = RaftTiming::new(ms(100), ms(election_ms)).unwrap();
+            assert!(timing.founding_wait() > timing.election_delay(TimerReset::Leader, 1.0));
+        }
     }
 
     #[test]

@@ -101,7 +101,7 @@ impl Coordinator {
         Coordinator::launch(config, timing, store, clock, tls, None).await
     }
 
-    /// As [`Coordinator::start_with_tls`], but a node that would found a cluster alone first listens for a second, and founds
+    /// As [`Coordinator::start_with_tls`], but a node that would found a cluster alone first listens for a while, and founds
     /// none if nodes of a cluster call it: it may be their founder, on a new disk. See [`Coordinator::founded`].
     ///
     /// # Errors
@@ -114,7 +114,7 @@ impl Coordinator {
         tls: Option<Arc<NodeTls>>,
     ) -> Result<Coordinator, CoordinatorError> {
         // No cluster can know a port that the system has just chosen.
-        let founding_wait = (config.listen.port() != 0).then_some(FOUNDING_WAIT);
+        let founding_wait = (config.listen.port() != 0).then_some(timing.founding_wait());
         Coordinator::launch(config, timing, store, clock, tls, founding_wait).await
     }
 
@@ -400,5 +400,3 @@ const STOPS_WITHIN: Duration = Duration::from_secs(5);
 /// Finds a failed Raft that cannot finish ending.
 const FAILURE_INTERVAL: Duration = Duration::from_secs(1);
 const CALLS_END_WITHIN: Duration = Duration::from_millis(500);
-/// A leader calls a missing member several times in this period, and so does a broker that has no coordinator.
-const FOUNDING_WAIT: Duration = Duration::from_secs(1);

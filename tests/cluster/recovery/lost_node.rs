@@ -101,24 +101,21 @@ fn a_second_cluster_without_topics_is_given_up() {
 }
 
 /// Goal: a founder that is called in time never serves a second cluster, although the caller has no majority.
+/// Method: its election timeout makes it listen for longer than a busy machine can delay the call.
 #[test]
 fn a_founder_waits_for_the_majority_of_its_cluster() {
     let mut nodes = Nodes::with_topic(Shape::Token, "t");
     nodes.kill(3);
     let founded_count = |nodes: &Nodes| nodes.log(1).matches("founding a cluster").count();
-    let is_held = |nodes: &Nodes| nodes.log(1).contains("founds no cluster");
-    // On a busy machine, node 2 may miss the founder's second of listening.
-    let held = (0..10).find_map(|_| {
-        wipe(&mut nodes, 1);
-        let before = founded_count(&nodes);
-        nodes.start(1);
-        nodes.until("a decision", |nodes| is_held(nodes) || founded_count(nodes) > before);
-        is_held(&nodes).then_some(before)
-    });
-    assert!(held.is_some(), "the founder always founds a second cluster");
+    wipe(&mut nodes, 1);
+    nodes.settings.push("coordinator.election.timeout.ms=60000");
+    nodes.start(1);
+    nodes.settings.clear();
+    nodes.until("a decision", |nodes| nodes.log(1).contains("founds no cluster") || founded_count(nodes) > 1);
+    assert_eq!(founded_count(&nodes), 1);
     nodes.start(3);
     await_rejoin(&page(), &mut nodes, 1, "t");
-    assert_eq!(Some(founded_count(&nodes)), held);
+    assert_eq!(founded_count(&nodes), 1);
 }
 
 /// Goal: the old ids stay while the old disk may have the only copy of a partition. Method: that disk returns once; the second

@@ -61,7 +61,12 @@ impl Callers {
 
     /// Returns after `wait` if no cluster has called by then, and otherwise never.
     pub async fn until_free_to_found(&self, wait: Duration) {
-        sleep(wait).await;
+        // In steps, so that a pause of this process, in which it hears no call, does not use up the time.
+        let mut remaining = wait;
+        while !remaining.is_zero() && *self.founding.borrow() == Founding::Listening {
+            sleep(remaining.min(LISTENING_STEP)).await;
+            remaining = remaining.saturating_sub(LISTENING_STEP);
+        }
         self.leave_listening(Founding::Off);
         let Founding::Held(caller) = self.founding.borrow().clone() else { return };
         let (cause, remedy) = match caller {
@@ -118,4 +123,5 @@ impl FromStr for Recall {
 
 /// The header of an Identify request that carries a [`Recall`]. Earlier versions ignore it.
 pub(crate) const RECALL: &str = "thalweg-recall";
+const LISTENING_STEP: Duration = Duration::from_millis(500);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
