@@ -11,3 +11,4 @@ mod recovery;
 mod removal;
 mod replication;
 mod schemas;
+mod unreachable_leader;

@@ -3,6 +3,7 @@
 pub(crate) mod bucket;
 pub mod call_batcher;
 pub(crate) mod catch_up;
+pub(crate) mod connectivity;
 pub(crate) mod consumer_client;
 pub mod context;
 pub mod coordinator_client;

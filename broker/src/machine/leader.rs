@@ -54,6 +54,8 @@ struct Fetched {
     log_start_offset: Offset,
     log_end_offset: Offset,
     broker_epoch: BrokerEpoch,
+    /// Its broker has stopped sending fetches since.
+    is_silent: bool,
 }
 
 /// What a fetch of a follower came to.
@@ -138,6 +140,14 @@ impl Leader {
 
     pub(super) fn set_loss_epoch(&mut self, loss_epoch: Option<LeaderEpoch>) {
         self.loss_epoch = loss_epoch;
+    }
+
+    pub(super) fn set_silent(&mut self, is_silent: impl Fn(NodeId) -> bool) {
+        for (id, progress) in &mut self.followers {
+            if let Some(fetched) = &mut progress.fetched {
+                fetched.is_silent = is_silent(*id) && !mutant!("fresh-evidence");
+            }
+        }
     }
 
     /// The epoch begins anew at `log_end_offset`, and each follower gets the full time to fetch.
@@ -326,7 +336,10 @@ impl Leader {
                 if stays(id) {
                     isr.push(IsrMember { id, broker_epoch: life(id) });
                 }
-            } else if let Some(broker_epoch) = self.may_join(id, high_watermark, by) {
+            } else if let Some(broker_epoch) = self.may_join(id, high_watermark, by)
+                // Below min ISR the watermark stands still, so a follower that has stopped keeps reaching it.
+                && (stays(id) || mutant!("fresh-evidence"))
+            {
                 isr.push(IsrMember { id, broker_epoch });
             }
         }
@@ -337,7 +350,8 @@ impl Leader {
 
     fn lags(&self, id: NodeId, log_end_offset: Offset, by: Judgement<'_>) -> bool {
         let Some(progress) = self.followers.get(&id) else { return true };
-        !progress.has_everything(log_end_offset) && by.now.since(progress.caught_up_at) > by.lag_max
+        let is_behind = !progress.has_everything(log_end_offset) && by.now.since(progress.caught_up_at) > by.lag_max;
+        is_behind || progress.fetched.is_some_and(|fetched| fetched.is_silent)
     }
 
     /// The life in which a follower may enter the ISR (L6): it counts all that is committed and all from before this epoch,
@@ -380,7 +394,13 @@ impl Progress {
         // A follower cannot count what it does not have, whatever it says.
         let counted = fetch.counted.min(fetch.fetch_offset);
         let log_start_offset = fetch.log_start_offset;
-        self.fetched = Some(Fetched { counted, log_start_offset, log_end_offset: fetch.fetch_offset, broker_epoch });
+        self.fetched = Some(Fetched {
+            counted,
+            log_start_offset,
+            log_end_offset: fetch.fetch_offset,
+            broker_epoch,
+            is_silent: false,
+        });
         if counted >= log_end_offset {
             self.caught_up_at = now;
         } else if counted >= self.mark.0 {

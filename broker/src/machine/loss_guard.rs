@@ -104,6 +104,12 @@ impl LeaderCheck {
         self.unheard.retain(|id| elr.contains(id));
     }
 
+    /// The leader cannot reach `follower`, so a longer log there is no reason to hand over. Else: 1. the coordinator takes the lead from a
+    /// broker that nobody reaches; 2. that broker has uncommitted records; 3. we give the lead back; 4. all this repeats.
+    pub fn pass_over(&mut self, follower: NodeId) {
+        self.unheard.retain(|id| *id != follower);
+    }
+
     /// `log_end_offset`: the leader's present one.
     pub fn fetched(
         &mut self,
@@ -167,6 +173,14 @@ mod tests {
         assert_eq!(finding(fetch(12, 0), 11), Finding::Nothing);
         assert_eq!(finding(fetch(12, 12), 20), Finding::Lacks(Offset(10)));
         assert_eq!(finding(FetchPosition { last_fetched_epoch: LeaderEpoch(2), ..fetch(12, 0) }, 10), Finding::Nothing);
+    }
+
+    #[test]
+    fn an_unreachable_replica_does_not_take_over_but_can_prove_a_loss() {
+        let mut check = check();
+        check.pass_over(NodeId(2));
+        let mut finding = |fetch| check.fetched(NodeId(2), &fetch, Offset(10), AcceptedLoss::Never);
+        assert_eq!([finding(fetch(12, 10)), finding(fetch(12, 11))], [Finding::Nothing, Finding::Lacks(Offset(10))]);
     }
 
     #[test]

@@ -30,6 +30,8 @@ pub mod catch_up;
 pub(crate) mod chunk_admission;
 pub(crate) mod client_strain;
 pub mod clients;
+#[doc(hidden)]
+pub mod contacts;
 pub mod delayed;
 pub(crate) mod feed_lag;
 pub mod fetch_session;
@@ -52,6 +54,8 @@ pub mod move_pace;
 pub(crate) mod offsets_topic;
 pub(crate) mod quorum_survey;
 pub(crate) mod quota;
+#[doc(hidden)]
+pub mod reach;
 pub(crate) mod repair;
 pub mod replica;
 pub mod share_partition;

@@ -387,6 +387,14 @@ impl Replica {
         }
     }
 
+    /// Tells a leader which followers have stopped sending fetches (REPLICATION L5). Comes before [`Replica::proposal`].
+    #[doc(hidden)]
+    pub fn set_silent(&mut self, is_silent: impl Fn(NodeId) -> bool) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.set_silent(is_silent);
+        }
+    }
+
     /// A leader that waited for the bucket serves from now on (REPLICATION S7). If its log was replaced meanwhile,
     /// [`Replica::truncated`] has reported that, and the driver begins the epoch in the log again.
     #[doc(hidden)]

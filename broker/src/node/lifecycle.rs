@@ -34,9 +34,9 @@ use crate::partition::log_dirs::{self, Identity, LogDirs};
 use crate::partition::manager::HasReplicaManager;
 use crate::partition::resources;
 use crate::partition::scrubber;
-use crate::replication::isr;
 use crate::replication::reconcile::Reconciler;
 use crate::replication::replica_fetcher::ReplicaFetcherManager;
+use crate::replication::{isr, probes};
 
 /// What a broker asks for with a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,6 +147,7 @@ impl BrokerLifecycle {
         self.tasks.spawn(catalog::keep(Arc::clone(&self.services), disk, self.stop.clone()));
         let services = Arc::clone(&self.services);
         self.until_stop(async move { catch_up::run(&services).await });
+        self.until_stop(probes::run(self.services.replica_manager()));
         self.until_stop(scrubber::run(self.services.replica_manager()));
         match bucket_settings::apply(self).await {
             Ok(()) => self.until_stop(Arc::clone(self).keep_lease(registrar, Arc::clone(&dirs))),
@@ -330,6 +331,8 @@ impl BrokerLifecycle {
         // among those that are offline.
         let metadata_index = self.services.applied_index();
         let synced = self.services.partitions.have_synced_counted();
+        let reached_brokers = self.services.reach().reached();
+        let unreached_brokers = self.services.reach().unreached();
         let request = v1::BrokerHeartbeatRequest {
             broker_id: self.services.node_id().0,
             broker_epoch: epoch.0,
@@ -340,6 +343,8 @@ impl BrokerLifecycle {
             offline_replicas: self.offline_replicas(),
             levels: Some(v1::Levels::ours()),
             synced,
+            reached_brokers,
+            unreached_brokers,
             resources: Some(v1::BrokerResources {
                 has_expired_certificate: self.services.has_expired_certificate(),
                 ..self.services.resources.report()

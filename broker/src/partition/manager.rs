@@ -3,7 +3,7 @@
 use std::io;
 use std::ops::Deref;
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use thalweg_model::ErrorCode;
 use tokio::sync::mpsc;
@@ -20,6 +20,7 @@ use super::resources::Resources;
 use super::worker::{WorkerEnv, Workers};
 use crate::cluster::context::ClusterContext;
 use crate::machine::move_pace::MovePace;
+use crate::machine::reach::Reach;
 
 /// One per broker. Dereferences to the [`ClusterContext`] that it builds on.
 pub struct ReplicaManager {
@@ -96,6 +97,10 @@ impl ReplicaManager {
 
     pub(crate) fn set_dirs(&self, dirs: LogDirs) -> Arc<LogDirs> {
         Arc::clone(self.dirs.get_or_init(|| Arc::new(dirs)))
+    }
+
+    pub(crate) fn reach(&self) -> MutexGuard<'_, Reach> {
+        self.partitions.connectivity.reach()
     }
 
     pub fn workers(&self) -> &Workers {

@@ -18,6 +18,7 @@ use super::delayed_fetch::FetchWaiters;
 use super::follower_watch::FollowerWatches;
 use super::integrity::{DamagedReplica, Integrity};
 use super::tier_state::TierState;
+use crate::cluster::connectivity::Connectivity;
 use crate::machine::traffic::Rate;
 
 /// One replica. Its log belongs to a worker thread; what is here may be read from any thread without locks.
@@ -58,6 +59,8 @@ pub struct Partition {
     pub(crate) tier: TierState,
     /// That of the [`Partitions`] that it was added to.
     integrity: OnceLock<Arc<Integrity>>,
+    /// As `integrity`.
+    connectivity: OnceLock<Arc<Connectivity>>,
 }
 
 /// Record bytes of clients, counted where they pass and looked at now and then.
@@ -81,6 +84,7 @@ pub struct Visible {
 pub struct Partitions {
     topics: ArcSwap<HashTrieMapSync<TopicName, Arc<LocalTopic>>>,
     pub(crate) integrity: Arc<Integrity>,
+    pub(crate) connectivity: Arc<Connectivity>,
     names: ArcSwap<HashTrieMapSync<TopicId, TopicName>>,
     /// Replicas that should be here and whose logs cannot be opened.
     unopened: Mutex<BTreeSet<(TopicId, PartitionIndex)>>,
@@ -136,6 +140,7 @@ impl Partition {
             compaction: CompactionState::default(),
             tier: TierState::default(),
             integrity: OnceLock::new(),
+            connectivity: OnceLock::new(),
         }
     }
 
@@ -145,6 +150,10 @@ impl Partition {
 
     pub(crate) fn integrity(&self) -> &Integrity {
         self.integrity.get_or_init(Arc::default)
+    }
+
+    pub(super) fn connectivity(&self) -> &Connectivity {
+        self.connectivity.get_or_init(Arc::default)
     }
 
     pub fn view(&self) -> &ReadView {
@@ -380,6 +389,7 @@ impl Partitions {
         for partition in &added {
             self.forget_unopened(partition.topic_id, partition.index);
             partition.integrity.get_or_init(|| Arc::clone(&self.integrity));
+            partition.connectivity.get_or_init(|| Arc::clone(&self.connectivity));
         }
         self.set_slots(&added, true);
     }

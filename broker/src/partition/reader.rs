@@ -58,7 +58,7 @@ pub struct PartitionRead {
     pub aborted: Option<Vec<AbortedTxn>>,
     /// Where the epoch of the client's last record ended here, if the client is beyond it (KIP-320); then nothing else.
     pub diverging: Option<EpochEnd>,
-    /// Who stands nearer to the client (KIP-392); then nothing else.
+    /// The replica that the client should ask instead (KIP-392); then nothing else.
     pub preferred: Option<NodeId>,
 }
 
@@ -225,6 +225,9 @@ impl<'a> Reader<'a> {
         };
         let refused = |error| PartitionRead::failed(error, NOTHING_VISIBLE);
         let partition = found.as_ref().map_err(|error| refused(*error))?;
+        if let preferred @ Some(_) = self.leader_instead(partition) {
+            return Err(PartitionRead { preferred, ..PartitionRead::failed(ErrorCode::None, partition.visible()) });
+        }
         if !self.manager.may_lead() {
             return Err(refused(ErrorCode::NotLeaderOrFollower));
         }
@@ -361,6 +364,16 @@ impl Look {
 }
 
 impl Reader<'_> {
+    /// The leader, if a client with a rack has come to a follower that may get no more records (REPLICATION F6). After an error,
+    /// a client may ask the same replica again.
+    fn leader_instead(&self, partition: &Partition) -> Option<NodeId> {
+        self.bounds.client_rack.as_ref()?;
+        let (image, node) = (self.manager.image(), self.manager.node_id());
+        let state = image.partition(partition.topic.as_str(), partition.index)?;
+        let is_current = state.isr.contains(&node) && self.manager.may_lead();
+        state.leader.filter(|leader| *leader != node && !is_current)
+    }
+
     /// An in-sync replica in the client's rack, if the leader stands elsewhere.
     fn nearer(&self, partition: &Partition) -> Option<NodeId> {
         let rack = self.bounds.client_rack.as_deref()?;

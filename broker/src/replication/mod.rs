@@ -2,6 +2,7 @@
 
 pub(crate) mod hanging_txns;
 pub mod isr;
+pub(crate) mod probes;
 pub mod reconcile;
 pub mod repair;
 pub mod replica_fetcher;

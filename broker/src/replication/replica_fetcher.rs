@@ -148,6 +148,7 @@ impl ReplicaFetcher {
         loop {
             let Err(error) = self.work(&mut backoff).await;
             self.disconnect();
+            self.manager.reach().doubt(self.leader);
             let was_failing = self.is_failing;
             // A leader may be heard of before its address is.
             if self.is_failing || matches!(error, FetchError::NoAddress) {
@@ -474,8 +475,8 @@ async fn sleep_until(deadline: Option<Instant>) {
 }
 
 /// The newest: topic ids, our life (KIP-903) and our watermark (KIP-1166).
-const FETCH_VERSION: i16 = 18;
-const CLIENT_ID: &str = "thalweg-follower";
+pub(super) const FETCH_VERSION: i16 = 18;
+pub(super) const CLIENT_ID: &str = "thalweg-follower";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const BACKOFF_FIRST: Duration = Duration::from_millis(1);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);

@@ -10,6 +10,7 @@ use thalweg_proto::v1::{
     ReportUnreachableResponse, TakeOffline, UnfenceBroker,
 };
 
+use super::handover::ReachReport;
 use super::{Effect, Life, Purpose, Reply, Session, Ticket};
 use crate::registry::brokers::{is_same_storage, needs};
 use crate::registry::offline::has_any;
@@ -37,6 +38,7 @@ struct BrokerSession {
     hearing: Hearing,
     /// As it says with its heartbeats; `None` before the first, and of a version that does not say.
     levels: Option<Levels>,
+    reach: ReachReport,
 }
 
 /// Whether there is an open connection over which the broker was heard.
@@ -60,6 +62,7 @@ impl BrokerSession {
             heard_at,
             hearing: Hearing::Open,
             levels: None,
+            reach: ReachReport::default(),
         }
     }
 }
@@ -84,6 +87,10 @@ impl BrokerSessions {
     /// That this life of the broker can do, if it has said so.
     pub fn levels(&self, id: NodeId) -> Option<Levels> {
         self.0.get(&id)?.levels
+    }
+
+    pub fn reach(&self, id: NodeId) -> Option<&ReachReport> {
+        self.0.get(&id).map(|session| &session.reach)
     }
 
     /// A command about the broker was applied, and brokers know of it at `feed_index`.
@@ -190,6 +197,7 @@ impl Session {
         session.heard_at = now;
         session.hearing = Hearing::Open;
         session.levels = request.levels;
+        session.reach = ReachReport::new(machine.state(), request);
         session.metadata_index = request.metadata_index.max(session.metadata_index);
         if session.is_settling {
             self.answer_heartbeat(machine, id, ticket, machine.feed_index(), out);
@@ -212,6 +220,7 @@ impl Session {
         if resources::has_effect(machine.state(), &self.context(machine), &report) {
             self.propose(Purpose::Unwatched, Kind::ReportResources(report), out);
         }
+        self.replace_unreached(machine, id, out);
         let wanted = if request.want_shutdown && !stored.shutting_down {
             Some(Kind::BeginShutdown(BeginShutdown { broker_id, broker_epoch }))
         } else if request.want_shutdown || stored.shutting_down {

@@ -11,6 +11,7 @@ mod group;
 pub(crate) mod group_changes;
 mod groups;
 mod growth;
+mod handover;
 mod id_expiry;
 mod journal;
 mod levels;
@@ -37,8 +38,7 @@ use thalweg_proto::v1::transaction_command::Action;
 
 pub(crate) use self::listing::LiveGroups;
 use crate::registry::context::{Context, Seed};
-use crate::registry::{Machine, Outcome};
-use crate::registry::{features, leaders};
+use crate::registry::{Machine, Outcome, features};
 use crate::settings::CoordinatorSettings;
 
 /// Names one call that waits for an answer. Chosen by the caller, never twice.
@@ -472,10 +472,7 @@ impl Session {
         self.tick_expiry(now, machine.state(), out);
         if now >= self.next_preferred {
             self.next_preferred = now.plus_ms(u64::from(self.settings.preferred_leader_interval_ms));
-            if leaders::would_prefer(machine.state(), &self.context(machine)) {
-                let all = v1::ElectLeadersRequest { all: true, ..v1::ElectLeadersRequest::default() };
-                self.propose(Purpose::Unwatched, Kind::ElectLeaders(all), out);
-            }
+            self.elect_preferred(machine, out);
         }
         let progress = machine.progress();
         if progress.checked_index > self.verified_index {

@@ -110,6 +110,9 @@ pub async fn handle(
     if !is_known || follower.id == services.node_id() {
         return refuse(ErrorCode::StaleBrokerEpoch);
     }
+    // A probe (REPLICATION B9) does not show that its sender copies anything.
+    let is_probe = request.session_epoch == 0 && request.topics.is_empty();
+    let _open = (!is_probe).then(|| services.partitions.connectivity.open_fetch(services, follower.id));
     let deadline = started + Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(WAIT_MAX);
     let bytes_max = services.config.properties.size("fetch.max.bytes");
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(bytes_max);

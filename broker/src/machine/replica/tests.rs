@@ -479,6 +479,35 @@ fn a_fenced_member_leaves_at_once_and_a_silent_one_after_its_time() {
     assert_eq!(proposal.isr, members(&[1]));
 }
 
+#[test]
+fn a_removed_follower_stays_out_until_it_catches_up_though_it_has_all_that_is_committed() {
+    let mut node = leading(&[1, 2], 2, 1);
+    node.fetched(0, life(2), 1, 1);
+    node.append(0, 1);
+    let late = LAG_MAX_MS + 1;
+    assert_eq!(node.proposal(late).unwrap().isr, members(&[1]));
+    node.registered_at(late, &registration(1, 1, 2, &[1]));
+    assert_eq!(node.proposal(late), None, "it has not fetched");
+    node.fetched(late, life(2), 2, 1);
+    assert_eq!(node.proposal(late), None, "it fetches, but its disk syncs nothing");
+    node.fetched(late, life(2), 2, 2);
+    assert_eq!(node.proposal(late).unwrap().isr, members(&[1, 2]));
+}
+
+#[test]
+fn a_follower_of_an_idle_partition_is_in_sync_only_while_its_broker_sends_fetches() {
+    let mut node = leading(&[1, 2], 2, 1);
+    node.replica.set_silent(|_| true);
+    assert_eq!(node.proposal(0), None, "it had no reason to fetch here before this epoch");
+    node.fetched(0, life(2), 1, 1);
+    node.replica.set_silent(|_| true);
+    assert_eq!(node.proposal(1).unwrap().isr, members(&[1]));
+    node.registered(&registration(1, 1, 2, &[1]));
+    assert_eq!(node.proposal(2), None);
+    node.replica.set_silent(|_| false);
+    assert_eq!(node.proposal(3).unwrap().isr, members(&[1, 2]));
+}
+
 /// A repeated proposal is the same one, and only metadata closes it.
 #[test]
 fn a_lost_proposal_is_repeated_unchanged_though_the_follower_has_been_replaced() {

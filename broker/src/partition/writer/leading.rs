@@ -63,6 +63,7 @@ impl PartitionWriter {
         if self.replica.leader().is_none() || self.is_held() || !self.env.lease.may_lead(now) {
             return;
         }
+        self.replica.set_silent(|follower| self.partition.connectivity().contacts().is_silent(now, follower));
         let image = self.env.image.load();
         let broker_epoch = image.brokers.get(&self.replica.node()).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
         if let Some(proposal) = self.replica.proposal(now, broker_epoch, &image.brokers) {

@@ -20,20 +20,20 @@ impl Leader {
     }
 
     /// Registers and is unfenced.
-    fn live(&mut self, id: i32) -> BrokerHeartbeatRequest {
+    pub(super) fn live(&mut self, id: i32) -> BrokerHeartbeatRequest {
         let registered = self.register(registration(id, 1));
         let beat = beat(&registered);
         assert!(!self.beat(beat.clone()).fenced);
         beat
     }
 
-    fn create(&mut self, partitions: i32, factor: i32) {
+    pub(super) fn create(&mut self, partitions: i32, factor: i32) {
         let topic = NewTopic { name: "t".into(), partitions, replication_factor: factor, ..NewTopic::default() };
         self.apply(&command(v1::command::Kind::CreateTopics(CreateTopics { topics: vec![topic], partitions_max: 99 })));
     }
 
     /// (leader, isr, elr) of each partition.
-    fn partitions(&self) -> Vec<(i32, Vec<i32>, Vec<i32>)> {
+    pub(super) fn partitions(&self) -> Vec<(i32, Vec<i32>, Vec<i32>)> {
         let partitions = self.machine.state().partitions();
         partitions
             .map(|(_, _, partition)| partition.to_record(&[], 0))
@@ -289,7 +289,7 @@ fn a_new_leader_tries_the_listeners_of_brokers_that_it_has_not_heard() {
 
 impl Leader {
     /// The leader of a partition, alive, asks for this ISR.
-    fn propose_isr(&mut self, index: i32, isr: &[i32]) {
+    pub(super) fn propose_isr(&mut self, index: i32, isr: &[i32]) {
         let state = self.machine.state();
         let (topic, _, partition) = state.partitions().find(|(_, other, _)| *other == index).unwrap();
         let member = |id: i32| {

@@ -6,6 +6,7 @@ mod classic;
 mod commits;
 mod consumers;
 mod growth;
+mod handover;
 mod large;
 mod levels;
 mod plans;

@@ -1,0 +1,46 @@
+//! What this broker knows of the replication paths to and from other brokers, readable from any thread.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use thalweg_model::NodeId;
+
+use super::context::ClusterContext;
+use crate::machine::contacts::Contacts;
+use crate::machine::reach::Reach;
+
+#[derive(Debug, Default)]
+pub(crate) struct Connectivity {
+    contacts: Mutex<Contacts>,
+    reach: Mutex<Reach>,
+}
+
+/// A follower's request, until it is answered or dropped.
+pub(crate) struct OpenFetch<'a> {
+    connectivity: &'a Connectivity,
+    cluster: &'a ClusterContext,
+    follower: NodeId,
+}
+
+impl Connectivity {
+    pub fn contacts(&self) -> MutexGuard<'_, Contacts> {
+        self.contacts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn reach(&self) -> MutexGuard<'_, Reach> {
+        self.reach.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn open_fetch<'a>(&'a self, cluster: &'a ClusterContext, follower: NodeId) -> OpenFetch<'a> {
+        self.contacts().began(follower);
+        OpenFetch { connectivity: self, cluster, follower }
+    }
+}
+
+impl Drop for OpenFetch<'_> {
+    fn drop(&mut self) {
+        // A pause that neither delays a write nor ends the follower's session is no reason to change the ISR.
+        let properties = &self.cluster.config.properties;
+        let limit = properties.millis("replica.lag.time.max.ms").max(properties.millis("broker.session.timeout.ms"));
+        self.connectivity.contacts().ended(self.follower, self.cluster.clock.mono().plus(limit));
+    }
+}

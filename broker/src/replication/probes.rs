@@ -1,0 +1,62 @@
+//! Sends the probes that [`crate::machine::reach`] asks for.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use thalweg_model::{BrokerEpoch, ErrorCode, NodeId};
+use thalweg_wire::messages::FetchRequest;
+use thalweg_wire::messages::fetch::ReplicaState;
+use tracing::{info, warn};
+
+use super::replica_fetcher::{CLIENT_ID, FETCH_VERSION};
+use crate::cluster::peers::PeerPool;
+use crate::partition::manager::ReplicaManager;
+
+pub(crate) async fn run(manager: Arc<ReplicaManager>) {
+    let mut peers = PeerPool::new(CLIENT_ID);
+    loop {
+        tokio::time::sleep(ROUND_PAUSE).await;
+        let targets = manager.reach().targets(manager.node_id(), &manager.image());
+        if targets.is_empty() {
+            // Closes the connections.
+            peers = PeerPool::new(CLIENT_ID);
+        }
+        let results = join_all(targets.iter().map(|broker| probe(&manager, &peers, *broker))).await;
+        record(&manager, &targets, results);
+    }
+}
+
+/// A follower's fetch without partitions passes the same listener, authentication and authorization as replication, and needs no disk.
+async fn probe(manager: &ReplicaManager, peers: &PeerPool, broker: NodeId) -> Result<(), String> {
+    let node = manager.node_id();
+    let epoch = manager.image().brokers.get(&node).map_or(BrokerEpoch::NONE, |own| own.epoch);
+    let request = FetchRequest {
+        replica_state: ReplicaState { replica_id: node.0, replica_epoch: epoch.0 },
+        max_wait_ms: 0,
+        session_epoch: 0,
+        ..Default::default()
+    };
+    let response = tokio::time::timeout(TIMEOUT, peers.call(manager, broker, FETCH_VERSION, &request)).await;
+    let response = response.map_err(|_| format!("no response for {} s", TIMEOUT.as_secs()))??;
+    match ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::None => Ok(()),
+        code => Err(code.to_string()),
+    }
+}
+
+fn record(manager: &ReplicaManager, targets: &[NodeId], results: Vec<Result<(), String>>) {
+    let mut reach = manager.reach();
+    for (broker, result) in targets.iter().copied().zip(results) {
+        let was_unreached = reach.is_unreached(broker);
+        reach.probed(broker, result.is_ok());
+        match result {
+            _ if reach.is_unreached(broker) == was_unreached => {}
+            Ok(()) => info!(%broker, "a broker's inter-broker listener can be reached again"),
+            Err(error) => warn!(%broker, error, "a broker is alive, but its inter-broker listener cannot be reached"),
+        }
+    }
+}
+
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(2);

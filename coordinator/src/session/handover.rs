@@ -1,0 +1,141 @@
+//! Keeps leadership on brokers that the other replicas can reach (REPLICATION 3.4, unreachable leaders).
+//!
+//! The brokers' reports only choose among replicas that hold every committed record, so a wrong report cannot lose one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_model::{NodeId, mutant};
+use thalweg_proto::LEVEL_OF_REPAIR;
+use thalweg_proto::v1::command::Kind;
+use thalweg_proto::v1::{
+    AlterIsrRequest, BrokerHeartbeatRequest, ElectLeadersRequest, IsrMember, PartitionIsr, TopicPartitions,
+    WithdrawReplicasRequest, WithdrawnReplica,
+};
+
+use super::{Effect, Life, Purpose, Session};
+use crate::registry::brokers::rules;
+use crate::registry::election::Partition;
+use crate::registry::state::{State, id_bytes};
+use crate::registry::{Machine, features, leaders, resources};
+
+/// The results of a broker's probes, as of its last heartbeat (B9).
+#[derive(Default)]
+pub(super) struct ReachReport {
+    reached: BTreeSet<Life>,
+    unreached: BTreeSet<Life>,
+}
+
+impl ReachReport {
+    /// Keeps only registered brokers, which bounds its size.
+    pub fn new(state: &State, request: &BrokerHeartbeatRequest) -> ReachReport {
+        let current = |peers: &[IsrMember]| -> BTreeSet<Life> {
+            let lives = peers.iter().map(|peer| Life { id: NodeId(peer.broker_id), epoch: peer.broker_epoch });
+            lives.filter(|life| state.broker(life.id).is_some_and(|stored| stored.epoch == life.epoch)).collect()
+        };
+        ReachReport { reached: current(&request.reached_brokers), unreached: current(&request.unreached_brokers) }
+    }
+}
+
+impl Session {
+    /// Replaces the leaders that `reporter` cannot reach, wherever that lets a partition take writes again.
+    pub(super) fn replace_unreached(&mut self, machine: &Machine, reporter: NodeId, out: &mut Vec<Effect>) {
+        if machine.state().feature_level(features::VERSION) < LEVEL_OF_REPAIR || mutant!("cut-off-leader") {
+            return;
+        }
+        for leader in self.brokers.reach(reporter).map(|report| report.unreached.clone()).unwrap_or_default() {
+            self.hand_over(machine, leader, out);
+        }
+    }
+
+    /// Proposes the commands with which the leader itself would step down. Their epochs make a late or repeated one void.
+    fn hand_over(&mut self, machine: &Machine, leader: Life, out: &mut Vec<Effect>) {
+        let (state, context) = (machine.state(), self.context(machine));
+        let (broker_id, broker_epoch) = (leader.id.0, leader.epoch);
+        let (mut partitions, mut replicas) = (Vec::new(), Vec::new());
+        for (topic, index, partition) in state.partitions_on(leader.id) {
+            if partition.leader != Some(leader.id) || partition.recovering {
+                continue;
+            }
+            let min_isr = rules(state, &context, topic, partition, &|_| true).min_isr;
+            let Some(successor) = self.successor(state, partition, min_isr) else { continue };
+            let (topic_id, leader_epoch) = (id_bytes(topic), partition.leader_epoch.0);
+            if partition.isr.len() > 1 {
+                // Only a lone leader can step down. Below min ISR the other members stay eligible.
+                partitions.push(PartitionIsr {
+                    topic_id: topic_id.clone(),
+                    partition: index,
+                    leader_epoch,
+                    partition_epoch: partition.partition_epoch.0,
+                    isr: vec![IsrMember { broker_id, broker_epoch }],
+                    recovered: false,
+                });
+            }
+            replicas.push(WithdrawnReplica { topic_id, partition: index, leader_epoch, successor: Some(successor.0) });
+        }
+        if !partitions.is_empty() {
+            let shrink = AlterIsrRequest { broker_id, broker_epoch, partitions };
+            self.propose(Purpose::Unwatched, Kind::AlterIsr(shrink), out);
+        }
+        if !replicas.is_empty() {
+            let withdrawal = WithdrawReplicasRequest { broker_id, broker_epoch, replicas };
+            self.propose(Purpose::Unwatched, Kind::WithdrawReplicas(withdrawal), out);
+        }
+    }
+
+    /// A complete replica that can gather min ISR members, if the leader cannot.
+    ///
+    /// A missing report counts for the leader and against the successor. The same reports therefore never move the lead twice.
+    fn successor(&self, state: &State, partition: &Partition, min_isr: usize) -> Option<NodeId> {
+        let leader = partition.leader.filter(|_| partition.isr.len() < min_isr)?;
+        let is_in_sync = |id: &NodeId| partition.isr.contains(id);
+        let can_copy = |id: &NodeId| state.is_eligible(*id) && (is_in_sync(id) || !resources::has_shortage(state, *id));
+        let able = || partition.replicas.iter().copied().filter(can_copy);
+        if able().filter(|id| is_in_sync(id) || self.reaches(state, *id, leader) != Some(false)).count() >= min_isr {
+            return None;
+        }
+        let mut complete = able().filter(|id| *id != leader && (is_in_sync(id) || partition.elr.contains(id)));
+        complete.find(|next| {
+            able().filter(|id| id == next || self.reaches(state, *id, *next) == Some(true)).count() >= min_isr
+        })
+    }
+
+    /// Elects the preferred leaders, except those that an in-sync replica cannot reach.
+    pub(super) fn elect_preferred(&mut self, machine: &Machine, out: &mut Vec<Effect>) {
+        let state = machine.state();
+        if !leaders::would_prefer(state, &self.context(machine)) {
+            return;
+        }
+        let is_reachable = |partition: &Partition| {
+            let misses = |id: &NodeId| self.reaches(state, *id, *partition.replicas.first()?).map(|reaches| !reaches);
+            !partition.isr.iter().any(|id| misses(id) == Some(true))
+        };
+        let (reachable, unreachable): (Vec<_>, Vec<_>) =
+            state.unpreferred_partitions().partition(|(_, _, partition)| is_reachable(partition));
+        if unreachable.is_empty() {
+            let all = ElectLeadersRequest { all: true, ..ElectLeadersRequest::default() };
+            return self.propose(Purpose::Unwatched, Kind::ElectLeaders(all), out);
+        }
+        for chunk in reachable.chunks(ELECTION_PARTITIONS_MAX) {
+            let mut indexes: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+            for (topic, index, _) in chunk {
+                indexes.entry(state.topic_name(*topic).unwrap_or_default()).or_default().push(*index);
+            }
+            let topics = indexes.into_iter().map(|(topic, partitions)| TopicPartitions {
+                topic: topic.to_owned(),
+                partitions,
+                ..TopicPartitions::default()
+            });
+            let some = ElectLeadersRequest { topics: topics.collect(), ..ElectLeadersRequest::default() };
+            self.propose(Purpose::Unwatched, Kind::ElectLeaders(some), out);
+        }
+    }
+
+    /// `None` if `follower` has no verdict on the present registration of `leader`.
+    fn reaches(&self, state: &State, follower: NodeId, leader: NodeId) -> Option<bool> {
+        let (report, life) = (self.brokers.reach(follower)?, Life { id: leader, epoch: state.broker(leader)?.epoch });
+        if report.unreached.contains(&life) { Some(false) } else { report.reached.contains(&life).then_some(true) }
+    }
+}
+
+/// Well below the limits of one command.
+const ELECTION_PARTITIONS_MAX: usize = 10_000;
