@@ -3,6 +3,15 @@
 //! Pure. From one set of voters to the next in one joint change, which a majority of either set must carry: never through an
 //! even number, which survives no more than one less, and where one grows to three, through two, survives nothing.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use thalweg_model::mutant;
+
+/// The rack of each coordinator that answers and has one.
+#[doc(hidden)]
+pub type Racks = BTreeMap<u64, String>;
+
 /// What the leader sees.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Situation {
@@ -44,7 +53,15 @@ impl Situation {
     ///
     /// `None` too where a majority of those who vote now, or of those who would afterwards, does not answer.
     pub fn next(&self, gone_after_ms: u64) -> Option<Change> {
-        let change = self.wish(gone_after_ms)?;
+        self.next_in_racks(gone_after_ms, &Racks::new())
+    }
+
+    /// As [`Situation::next`], and spreads the votes evenly over the racks.
+    #[doc(hidden)]
+    pub fn next_in_racks(&self, gone_after_ms: u64, racks: &Racks) -> Option<Change> {
+        let no_racks = Racks::new();
+        let racks = if mutant!("voters-by-rack") { &no_racks } else { racks };
+        let change = self.wish(gone_after_ms, racks).or_else(|| self.exchange(racks))?;
         let dropped_answering = self.voters.iter().filter(|voter| change.drop.contains(&voter.id) && self.hears(voter));
         let (count, answering) = (self.voters.len(), self.answering());
         let answering_then = answering + change.add.len() - dropped_answering.count();
@@ -52,25 +69,49 @@ impl Situation {
         stands.then_some(change)
     }
 
-    fn wish(&self, gone_after_ms: u64) -> Option<Change> {
+    fn wish(&self, gone_after_ms: u64, racks: &Racks) -> Option<Change> {
         let (count, target) = (self.voters.len(), self.target());
         let gone = self.voters.iter().filter(|voter| voter.silent_ms >= gone_after_ms && voter.id != self.leader);
         let gone: Vec<u64> = gone.map(|voter| voter.id).collect();
         let kept = count - gone.len();
         let within_reach = odd_below(target.min(kept + self.spares.len()));
         if kept < within_reach {
-            let add = self.spares.iter().copied().take(within_reach - kept).collect();
+            let staying = self.voter_ids().into_iter().filter(|id| !gone.contains(id)).collect();
+            let mut add: Vec<u64> =
+                ranked_spares(racks, staying, self.spares.clone()).take(within_reach - kept).collect();
+            add.sort_unstable();
             return Some(Change { add, drop: gone });
         }
         if self.wanted.is_some_and(|wanted| count > wanted) {
-            return Some(Change { add: Vec::new(), drop: self.surplus(count - target) });
+            return Some(Change { add: Vec::new(), drop: self.surplus(count - target, racks) });
         }
         // Of an even number one that is gone is worth nothing; of an odd one it may still come back.
         let useless = gone.first().filter(|_| count.is_multiple_of(2))?;
         Some(Change { add: Vec::new(), drop: vec![*useless] })
     }
 
-    /// Whether the question who offers itself matters at all.
+    /// Moves one vote to a rack that has at least two fewer.
+    fn exchange(&self, racks: &Racks) -> Option<Change> {
+        let (from, voters) = (self.crowded_voter(racks)?, self.voter_ids());
+        let votes = |id: &u64| count_in_rack(racks, &voters, *id);
+        let to = self.spares.iter().copied().filter(|id| racks.contains_key(id)).min_by_key(votes)?;
+        (votes(&to) + 2 <= votes(&from)).then(|| Change { add: vec![to], drop: vec![from] })
+    }
+
+    /// A follower in the rack with the most votes, if that has several. `None` while a voter is silent: its rack is not known,
+    /// so a restart would move votes.
+    pub(crate) fn crowded_voter(&self, racks: &Racks) -> Option<u64> {
+        let voters = self.voter_ids();
+        let followers = voters.iter().copied().filter(|id| *id != self.leader && racks.contains_key(id));
+        let (votes, id) = followers.map(|id| (count_in_rack(racks, &voters, id), id)).max()?;
+        (votes > 1 && self.voters.iter().all(|voter| voter.id == self.leader || voter.silent_ms == 0)).then_some(id)
+    }
+
+    fn voter_ids(&self) -> Vec<u64> {
+        self.voters.iter().map(|voter| voter.id).collect()
+    }
+
+    /// Whether spares would fill a vacancy.
     pub fn needs_spares(&self, gone_after_ms: u64) -> bool {
         let everybody = Situation { spares: (1..=MORE_THAN_ENOUGH).map(|id| u64::MAX - id).collect(), ..self.clone() };
         everybody.next(gone_after_ms).is_some_and(|change| !change.add.is_empty())
@@ -91,13 +132,17 @@ impl Situation {
         voter.id == self.leader || voter.answers()
     }
 
-    /// Silent ones first, then the youngest; never the leader.
-    fn surplus(&self, count: usize) -> Vec<u64> {
-        let mut others: Vec<&Voter> = self.voters.iter().filter(|voter| voter.id != self.leader).collect();
-        others.sort_by_key(|voter| (voter.answers(), std::cmp::Reverse(voter.id)));
-        let mut ids: Vec<u64> = others.into_iter().take(count).map(|voter| voter.id).collect();
-        ids.sort_unstable();
-        ids
+    /// Silent ones first, then those in the rack with the most votes, then the youngest; never the leader.
+    fn surplus(&self, count: usize, racks: &Racks) -> Vec<u64> {
+        let mut kept = self.voter_ids();
+        for _ in 0..count {
+            let others = self.voters.iter().filter(|voter| voter.id != self.leader && kept.contains(&voter.id));
+            let next = others
+                .min_by_key(|voter| (voter.answers(), Reverse((count_in_rack(racks, &kept, voter.id), voter.id))));
+            let next = next.map(|voter| voter.id);
+            kept.retain(|id| Some(*id) != next);
+        }
+        self.voter_ids().into_iter().filter(|id| !kept.contains(id)).collect()
     }
 }
 
@@ -105,6 +150,21 @@ impl Voter {
     fn answers(&self) -> bool {
         self.silent_ms < SILENT_MS
     }
+}
+
+/// `spares` in the order in which they should join `voters`: each is from the rack that has the fewest votes by then.
+pub(crate) fn ranked_spares(racks: &Racks, mut voters: Vec<u64>, spares: Vec<u64>) -> impl Iterator<Item = u64> {
+    std::iter::from_fn(move || {
+        let left = spares.iter().copied().filter(|id| !voters.contains(id));
+        let best = left.min_by_key(|id| (count_in_rack(racks, &voters, *id), !racks.contains_key(id)))?;
+        voters.push(best);
+        Some(best)
+    })
+}
+
+/// How many of `voters` are in the rack of `id`. Coordinators without a rack share one.
+fn count_in_rack(racks: &Racks, voters: &[u64], id: u64) -> usize {
+    voters.iter().filter(|voter| racks.get(*voter) == racks.get(&id)).count()
 }
 
 /// The largest odd number that is not larger, and 1.
@@ -185,6 +245,50 @@ mod tests {
         assert_eq!(next(Some(5), &two_silent, &[4, 5]), None);
         let lame = [(1, 0), (2, 0), (3, GONE), (4, GONE)];
         assert_eq!(next(Some(3), &lame, &[5]), None, "two of four agree on nothing");
+    }
+
+    /// One letter for each coordinator from 1 on; `-` has no rack.
+    fn racks(letters: &str) -> Racks {
+        (1..).zip(letters.chars()).filter(|(_, rack)| *rack != '-').map(|(id, rack)| (id, rack.to_string())).collect()
+    }
+
+    #[test]
+    fn growth_replacement_and_shrinking_choose_by_rack() {
+        let next = |now: Situation| now.next_in_racks(GONE, &racks("aabbcc"));
+        assert_eq!(next(situation(None, &[(1, 0)], &[2, 3, 4, 5, 6])), change(&[3, 5], &[]));
+        assert_eq!(next(situation(None, &[(1, 0), (3, 0), (5, GONE)], &[2, 4, 6])), change(&[6], &[5]));
+        assert_eq!(next(situation(Some(3), &[(1, 0), (2, 0), (3, 0), (4, 0), (5, 0)], &[])), change(&[], &[2, 4]));
+    }
+
+    #[test]
+    fn a_vote_moves_only_between_known_racks_and_while_every_voter_answers() {
+        let next = |letters: &str, silent_ms: u64| {
+            situation(None, &[(1, 0), (2, 0), (3, silent_ms)], &[4, 5]).next_in_racks(GONE, &racks(letters))
+        };
+        assert_eq!(next("aabbc", 0), change(&[5], &[2]));
+        assert_eq!(next("aa-bc", 1), None);
+        for letters in ["abcde", "aabbb", "aab--", "---bc"] {
+            assert_eq!(next(letters, 0), None, "{letters}");
+        }
+    }
+
+    /// Goal: the votes come to rest where any one rack may fail. Method: every way to put six nodes into three racks.
+    #[test]
+    fn three_votes_end_in_as_many_racks_as_there_are() {
+        for (layout, leader) in (0..729u64).flat_map(|layout| (1..=3).map(move |leader| (layout, leader))) {
+            let racks: Racks =
+                (0..6u32).map(|at| (u64::from(at) + 1, (layout / 3u64.pow(at) % 3).to_string())).collect();
+            let mut now = Situation { leader, ..situation(None, &[(1, 0), (2, 0), (3, 0)], &[4, 5, 6]) };
+            for _ in 0..2 {
+                let Some(Change { add, drop }) = now.next_in_racks(GONE, &racks) else { break };
+                assert!(add.len() == 1 && drop.len() == 1 && drop[0] != leader, "{racks:?}");
+                now.voters.iter_mut().find(|voter| voter.id == drop[0]).unwrap().id = add[0];
+                *now.spares.iter_mut().find(|id| **id == add[0]).unwrap() = drop[0];
+            }
+            assert_eq!(now.next_in_racks(GONE, &racks), None, "{racks:?}");
+            let used = BTreeSet::from_iter(now.voters.iter().map(|voter| &racks[&voter.id]));
+            assert_eq!(used, BTreeSet::from_iter(racks.values()));
+        }
     }
 
     /// Goal: from wherever it starts, whoever comes and goes, a cluster ends at what is wanted and never stands on fewer than a

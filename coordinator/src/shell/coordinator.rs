@@ -291,6 +291,12 @@ impl Coordinator {
         self.shared.diagnostics.get_or_init(|| Box::new(source));
     }
 
+    /// Names this node's rack, by which the leader spreads the votes. Only the first call counts.
+    #[doc(hidden)]
+    pub fn set_rack(&self, rack: String) {
+        self.me.rack.get_or_init(|| rack);
+    }
+
     /// Returns when this node cannot go on, and why: its disk failed, its state differs from the others', or there is no
     /// place for it in the cluster. The process should end then; going on would answer nothing.
     pub async fn failed(&self) -> String {

@@ -16,6 +16,7 @@ use tracing::info;
 use super::members::{Members, MembersError};
 use super::voter_manager::Staffing;
 use crate::error::ProposeError;
+use crate::planner::coordinators::{Racks, ranked_spares};
 use crate::planner::removal::{Voter, without};
 use crate::registry::{error, ok};
 
@@ -27,11 +28,15 @@ pub(crate) async fn remove(
 ) -> Result<RemoveNodesResponse, MembersError> {
     let (me, leaving) = (members.me.node_id, &request.coordinator_ids);
     let voters = voters(members).await;
-    let mut spares = BTreeMap::new();
+    let (mut spares, mut racks) = (BTreeMap::new(), Racks::new());
     if voters.iter().any(|voter| leaving.contains(&voter.id)) {
-        spares = Staffing::new(me, members.clone(), u64::MAX).spares().await;
+        let staffing = Staffing::new(me, members.clone(), u64::MAX);
+        staffing.ask_voters(&mut racks).await;
+        spares = staffing.spares(&mut racks).await;
     }
-    let change = without(&voters, &Vec::from_iter(spares.keys().copied()), leaving).map_err(refused)?;
+    let staying = voters.iter().map(|voter| voter.id).filter(|id| !leaving.contains(id)).collect();
+    let free = spares.keys().copied().filter(|id| !leaving.contains(id)).collect();
+    let change = without(&voters, &Vec::from_iter(ranked_spares(&racks, staying, free)), leaving).map_err(refused)?;
     spares.retain(|id, _| change.add.contains(id));
     let kept = || voters.iter().filter(|voter| !leaving.contains(&voter.id));
     let response = RemoveNodesResponse {

@@ -79,6 +79,7 @@ pub(crate) fn describe(raft: &Raft, me: &Identity) -> IdentifyResponse {
         last_log_id: me.positions.log_end().max(now.last_applied).as_ref().map(log_id_to),
         recovery_index: me.positions.recovery_index(),
         certificate_expires_at_ms: me.certificate_expires_at_ms.load(Ordering::Relaxed),
+        rack: me.rack.get().cloned(),
         ..IdentifyResponse::default()
     }
 }

@@ -1,4 +1,5 @@
-//! Keeps as many coordinators as are wanted, while this node leads: makes spare ones voters, and replaces those that are gone.
+//! Keeps as many coordinators as are wanted, while this node leads: makes spare ones voters, replaces those that are gone,
+//! and spreads the votes over the racks.
 //!
 //! What to do is the planner's; see [`crate::planner::coordinators`].
 
@@ -10,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::members::Members;
-use crate::planner::coordinators::{Situation, Voter};
+use crate::planner::coordinators::{Racks, Situation, Voter};
 use crate::registry::configs::COORDINATORS;
 use crate::registry::features;
 
@@ -53,12 +54,18 @@ impl Staffing {
             }
             let mut situation = self.situation(&mut silent);
             self.note_replaced(&mut situation.voters).await;
-            let mut addresses = BTreeMap::new();
-            if situation.needs_spares(self.gone_after_ms) {
-                addresses = self.spares().await;
+            let (mut addresses, mut racks) = (BTreeMap::new(), Racks::new());
+            if !self.offered().is_empty() || situation.next(self.gone_after_ms).is_some() {
+                let unheard = self.ask_voters(&mut racks).await;
+                for voter in situation.voters.iter_mut().filter(|voter| unheard.contains(&voter.id)) {
+                    voter.silent_ms = voter.silent_ms.max(1);
+                }
+            }
+            if situation.needs_spares(self.gone_after_ms) || situation.crowded_voter(&racks).is_some() {
+                addresses = self.spares(&mut racks).await;
                 situation.spares = addresses.keys().copied().filter(|id| !failed.contains(id)).collect();
             }
-            let Some(change) = situation.next(self.gone_after_ms) else {
+            let Some(change) = situation.next_in_racks(self.gone_after_ms, &racks) else {
                 failed.clear();
                 continue;
             };
@@ -110,28 +117,59 @@ impl Staffing {
                 let machine = self.members.shared.machine();
                 machine.state().coordinators().any(|other| other.id != voter.id && other.address == node.address)
             };
-            if is_shared && self.spares().await.values().any(|address| *address == node.address) {
+            if is_shared && self.spares(&mut Racks::new()).await.values().any(|address| *address == node.address) {
                 voter.silent_ms = u64::MAX;
             }
         }
     }
 
-    /// Who offers itself, has no vote, and answers now as who it is.
-    pub(super) async fn spares(&self) -> BTreeMap<u64, String> {
-        let (membership, level) = (self.members.membership(), self.members.level());
-        let offered: Vec<(u64, bytes::Bytes, String)> = {
-            let machine = self.members.shared.machine();
-            let known = machine.state().coordinators().filter(|node| !node.removed && !node.address.is_empty());
-            let known = known.filter(|node| !membership.voter_ids().any(|id| id == node.id));
-            known.map(|node| (node.id, node.identity.clone(), node.address.clone())).collect()
-        };
-        let asked = offered.into_iter().map(|(id, identity, address)| async move {
+    /// Adds the voters' racks to `racks`, and returns the voters that do not answer.
+    pub(super) async fn ask_voters(&self, racks: &mut Racks) -> BTreeSet<u64> {
+        let membership = self.members.membership();
+        let mut unheard: BTreeSet<u64> = membership.voter_ids().filter(|id| *id != self.me).collect();
+        let mut asked = Vec::new();
+        for id in &unheard {
+            if let Some(node) = membership.get_node(id).filter(|_| !self.members.network.is_failing(*id)) {
+                asked.push((*id, node.identity.clone(), node.address.clone()));
+            }
+        }
+        let answering = self.ask(asked, racks).await;
+        unheard.retain(|id| !answering.contains_key(id));
+        racks.extend(self.members.me.rack.get().map(|rack| (self.me, rack.clone())));
+        unheard
+    }
+
+    /// Who offers itself, has no vote, and answers now as who it is. Adds their racks to `racks`.
+    pub(super) async fn spares(&self, racks: &mut Racks) -> BTreeMap<u64, String> {
+        self.ask(self.offered(), racks).await
+    }
+
+    fn offered(&self) -> Vec<Listed> {
+        let membership = self.members.membership();
+        let machine = self.members.shared.machine();
+        let known = machine.state().coordinators().filter(|node| !node.removed && !node.address.is_empty());
+        let known = known.filter(|node| !membership.voter_ids().any(|id| id == node.id));
+        known.map(|node| (node.id, node.identity.clone(), node.address.clone())).collect()
+    }
+
+    /// The addresses of the nodes that answer as who they are, and can work at the cluster's level.
+    async fn ask(&self, nodes: Vec<Listed>, racks: &mut Racks) -> BTreeMap<u64, String> {
+        let level = self.members.level();
+        let asked = nodes.into_iter().map(|(id, identity, address)| async move {
             let who = self.members.network.identify(&address).await.ok()?;
             let fits = who.levels.is_some_and(|levels| levels.contains(level));
-            (who.id == id && who.identity == identity && fits).then_some((id, address))
+            (who.id == id && who.identity == identity && fits).then_some((id, address, who.rack))
         });
-        futures_util::future::join_all(asked).await.into_iter().flatten().collect()
+        let mut addresses = BTreeMap::new();
+        for (id, address, rack) in futures_util::future::join_all(asked).await.into_iter().flatten() {
+            addresses.insert(id, address);
+            racks.extend(rack.map(|rack| (id, rack)));
+        }
+        addresses
     }
 }
+
+/// A coordinator's id, the identity of its data, and its address.
+type Listed = (u64, bytes::Bytes, String);
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

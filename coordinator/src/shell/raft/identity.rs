@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use thalweg_model::TopicId;
@@ -39,6 +39,7 @@ pub struct Identity {
     pub(crate) callers: Callers,
     /// 0 without a certificate.
     pub(crate) certificate_expires_at_ms: AtomicI64,
+    pub(crate) rack: OnceLock<String>,
 }
 
 /// Which candidates this node may support.
@@ -142,6 +143,7 @@ impl Identity {
             is_outdated: AtomicBool::new(false),
             callers: Callers::default(),
             certificate_expires_at_ms: AtomicI64::new(0),
+            rack: OnceLock::new(),
         })
     }
 

@@ -48,8 +48,9 @@ pub async fn follow_coordinators(
     }
 }
 
-/// `known` with the list of the first coordinator that responds.
+/// `known` with the leader's list, or else the newest. A coordinator that has lost its vote keeps the list of that moment.
 async fn refreshed(known: &Membership, addresses: &[String], tls: Option<&Arc<NodeTls>>) -> Option<Membership> {
+    let mut newest: Option<(u64, Vec<String>)> = None;
     for (index, address) in addresses.iter().enumerate() {
         if addresses[..index].contains(address) {
             continue;
@@ -67,11 +68,15 @@ async fn refreshed(known: &Membership, addresses: &[String], tls: Option<&Arc<No
             .filter(|node| !node.spare)
             .map(|node| CoordinatorPeer { id: node.id, address: node.address.clone() }.to_string())
             .collect();
-        if answer.cluster_id == known.cluster_id && !coordinators.is_empty() {
+        if answer.cluster_id != known.cluster_id || coordinators.is_empty() {
+            continue;
+        }
+        if answer.nodes.iter().any(|node| node.leader && node.id == answer.responder_id) {
             return Some(Membership { coordinators, ..known.clone() });
         }
+        newest = newest.max(Some((answer.last_applied, coordinators)));
     }
-    None
+    newest.map(|(_, coordinators)| Membership { coordinators, ..known.clone() })
 }
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

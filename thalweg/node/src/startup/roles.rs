@@ -27,6 +27,7 @@ pub async fn start_coordinator(
     )?;
     let (section, tls) = (&config.coordinator, config.tls.clone());
     let peers = section.parsed_peers()?;
+    let rack = config.broker.rack.clone();
     let config = CoordinatorConfig {
         node_id: section.number(),
         listen: section.listen,
@@ -36,7 +37,11 @@ pub async fn start_coordinator(
         settings: coordinator_settings(properties),
         ..CoordinatorConfig::default()
     };
-    Ok(Coordinator::start_guarded(config, timing, Arc::new(store), clock, tls).await?)
+    let coordinator = Coordinator::start_guarded(config, timing, Arc::new(store), clock, tls).await?;
+    if let Some(rack) = rack {
+        coordinator.set_rack(rack);
+    }
+    Ok(coordinator)
 }
 
 /// Of a coordinator that listens on every address and is not told which one leads to it: the one that leads to the others, or,
