@@ -156,6 +156,30 @@ fn a_cluster_grows_from_one_node_by_tokens_and_outlives_that_node() {
     assert!(upgrade["nodes"].as_array().is_some_and(|nodes| nodes.len() == 6), "{upgrade}");
 }
 
+/// Goal: nodes that join rack by rack outlive their first rack. Method: racks a, a and b vote, and `doctor` warns. Once rack c has
+/// joined, a topic is created, and rack a is killed.
+#[test]
+fn a_cluster_that_joined_rack_by_rack_outlives_its_largest_rack() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let mut nodes = ["1", "2", "3", "4"].map(|name| Machine::new(folder.path(), name));
+    nodes[0].start("--rack a");
+    let token = Cli::at(&nodes[0].kafka).ok("cluster token create").out;
+    let join = format!("--join {} --token {}", nodes[0].coordinator, token.trim());
+    nodes[1].start(&format!("{join} --rack a"));
+    nodes[2].start(&format!("{join} --rack b"));
+    let cli = Cli::at(&nodes[2].kafka);
+    cli.run_until("doctor", |ran| ran.out.contains("without coordinator(s) 1, 2, only 1 of 3 voters are left"));
+
+    nodes[3].start(&format!("{join} --rack c"));
+    cli.run_until("topic create t -p 4 -r 3 -c min.insync.replicas=2 --if-not-exists", |ran| ran.code == 0);
+    cli.run_until("doctor", |ran| ran.out.matches("if it fails, nothing stops").count() == 3);
+    nodes[0].signal(Signal::KILL);
+    nodes[1].signal(Signal::KILL);
+    for partition in 0..4 {
+        until("a write without rack a", || cli.run_with(&format!("topic produce t -p {partition}"), b"x\n").code == 0);
+    }
+}
+
 /// Each with its reason and the way out, and none of them is part of anything afterwards.
 #[test]
 fn a_machine_that_may_not_join_is_told_why_and_what_to_do() {
