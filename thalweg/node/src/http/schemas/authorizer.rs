@@ -6,11 +6,12 @@ use thalweg_broker::Advertised;
 use thalweg_client::{Client, ClientConfig, ErrorCode};
 use thalweg_coordinator::registry::state::State;
 use tokio::sync::Mutex;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-/// A broker's setting changes only with a restart, so an answer holds as long as the same brokers run.
+/// A broker's setting changes only with a restart, so an answer holds as long as the same brokers run. It also expires,
+/// because a coordinator that has lost its vote hears of no restart.
 #[derive(Default)]
-pub struct AuthorizerCheck(Mutex<Option<(LiveBrokers, bool)>>);
+pub struct AuthorizerCheck(Mutex<Option<(LiveBrokers, Instant, bool)>>);
 
 #[derive(Default, PartialEq, Eq)]
 pub struct LiveBrokers {
@@ -55,16 +56,18 @@ impl AuthorizerCheck {
     pub async fn is_enabled(&self, live: LiveBrokers) -> Result<bool, String> {
         let check = async {
             let mut last = self.0.lock().await;
-            if let Some((_, is_enabled)) = last.as_ref().filter(|(asked, _)| *asked == live) {
+            let known = last.as_ref().filter(|(asked, at, _)| *asked == live && at.elapsed() < ANSWER_LIFETIME);
+            if let Some((_, _, is_enabled)) = known {
                 return Ok(*is_enabled);
             }
             let is_enabled = live.ask().await?;
-            *last = Some((live, is_enabled));
+            *last = Some((live, Instant::now(), is_enabled));
             Ok(is_enabled)
         };
         timeout(CHECK_TIMEOUT, check).await.unwrap_or_else(|_| Err("no broker answered in time".to_owned()))
     }
 }
 
+const ANSWER_LIFETIME: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
