@@ -77,6 +77,8 @@ struct Led {
     partition: Arc<Partition>,
     replica_count: usize,
     isr_count: usize,
+    /// The replicas that a move adds.
+    adding_count: usize,
 }
 
 /// How far behind a group is in one partition.
@@ -117,7 +119,8 @@ fn led(services: &Services) -> Vec<Led> {
     let counted = all.map(|partition| {
         let registered = image.partition(partition.topic.as_str(), partition.index);
         let (replica_count, isr_count) = registered.map_or((0, 0), |found| (found.replicas.len(), found.isr.len()));
-        Led { partition, replica_count, isr_count }
+        let adding_count = registered.map_or(0, |found| found.adding.len());
+        Led { partition, replica_count, isr_count, adding_count }
     });
     counted.collect()
 }
@@ -140,7 +143,7 @@ fn register_topics(registry: &mut Registry, led: &[Led]) {
         leading.get_or_create(&label).inc();
         bytes.get_or_create(&label).inc_by(signed(one.partition.view().size_bytes()));
         ends.get_or_create(&label).inc_by(one.partition.high_watermark().0);
-        under.get_or_create(&label).inc_by(i64::from(one.isr_count < one.replica_count));
+        under.get_or_create(&label).inc_by(i64::from(one.isr_count + one.adding_count < one.replica_count));
         short.get_or_create(&label).inc_by(i64::from(!one.partition.has_min_isr()));
     }
 }
