@@ -59,7 +59,7 @@ fn a_bundle_names_what_is_down_and_has_the_logs_of_the_rest() {
     let partial = bundle("");
     assert!(has_log(&partial["brokers"][0]) && has_log(&partial["coordinators"][0]), "{partial}");
     assert_eq!(partial["missing"], serde_json::json!(["broker 2: it is down or fenced; attach its log"]));
-    assert_eq!(partial["health"]["healthy"], false);
+    assert!(partial["health"]["checks"].to_string().contains("down or fenced: 2"), "{}", partial["health"]);
 
     cluster.kill(0);
     let last = bundle(&format!(" --coordinators {}", coordinator.as_str().unwrap()));

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use serde_json::Value;
 use thalweg_tests::cli::Running;
 use thalweg_tests::node::free_addr;
-use thalweg_tests::{Cli, Cluster, Node, until};
+use thalweg_tests::{Cli, Cluster, Node, until, until_value};
 
 /// Three voters; the node at position `n` has the id `n + 1`.
 struct Trio {
@@ -64,14 +64,14 @@ impl Trio {
 }
 
 fn until_healthy(cli: &Cli) {
-    until("a healthy cluster", || cli.run("cluster health").code == 0);
+    until("a healthy cluster", || cli.run("cluster health --strict").code == 0);
 }
 
 /// Waits until health fails with `problem`, and returns its remedy.
 fn remedy_for(cli: &Cli, problem: &str) -> String {
     let mut remedy = None;
     until(problem, || {
-        let ran = cli.run("cluster health --format json");
+        let ran = cli.run("cluster health --strict --format json");
         let report: Value = serde_json::from_str(&ran.out).unwrap_or_default();
         let mut checks = report["checks"].as_array().into_iter().flatten();
         let found = checks.find(|check| check["problem"].as_str().is_some_and(|text| text.contains(problem)));
@@ -83,6 +83,20 @@ fn remedy_for(cli: &Cli, problem: &str) -> String {
         found.is_some()
     });
     remedy.unwrap()
+}
+
+/// Waits until health and doctor list nothing bad but `cause`, with these effects below it and then a harmless command.
+fn assert_one_problem(cli: &Cli, cause: &str, effects: &[&str]) {
+    for verb in ["cluster health", "doctor"] {
+        let is_grouped = |out: &str| {
+            let rows: Vec<&str> = out.lines().skip(1).collect();
+            rows.iter().filter(|row| row.starts_with("BAD")).count() == 1
+                && rows[0].contains(cause)
+                && rows[1..].iter().zip(effects).all(|(row, effect)| row.contains(effect))
+        };
+        let ran = until_value(cause, || cli.run(verb), |ran| is_grouped(&ran.out));
+        assert!(ran.code == 1 && ran.out.split('`').nth(1).unwrap().starts_with("thalweg broker list"), "{ran:?}");
+    }
 }
 
 /// Runs every command in `text` as printed; returns what they wrote to stderr.
@@ -142,6 +156,7 @@ fn a_node_that_cannot_catch_up_is_not_ready_and_its_full_disk_is_reported() {
     until_healthy(&cli);
     trio.running[2] = None;
     until("broker 3 leaves the ISR", || cli.json("partition list t")[0]["isr"].as_array().unwrap().len() == 2);
+    assert_one_problem(&cli, "down or fenced: 3", &["coordinator 3 at", "a replica out of sync"]);
     cli.ok_with("topic produce t", b"missed\n");
     trio.start(2, "--set log.dir.reserve.bytes=1000000000000000000");
     assert!(trio.running[2].as_mut().unwrap().line().contains("ready"));
@@ -200,7 +215,10 @@ fn stray_logs_and_a_dead_broker_are_removed_by_the_suggested_commands() {
     until_healthy(&cli);
     assert!(cli.run("doctor").out.contains("1 stray log(s)"));
     assert_eq!(cli.run("broker strays 3 --delete kept-0").code, 3);
-    let listed = paste(cli.json("cluster health")["warnings"][0]["remedy"].as_str().unwrap());
+    let warnings = cli.json("cluster health")["warnings"].take();
+    let stray =
+        warnings.as_array().unwrap().iter().find(|warning| warning["problem"].to_string().contains("stray log"));
+    let listed = paste(stray.unwrap()["remedy"].as_str().unwrap());
     assert!(paste(&listed).contains("deleted gone-0."));
     assert_eq!(cli.json("broker strays 3"), serde_json::json!([]));
     assert!(cluster.has_log(2, "kept"));
@@ -210,6 +228,24 @@ fn stray_logs_and_a_dead_broker_are_removed_by_the_suggested_commands() {
     until_healthy(&cli);
     cluster.kill_leading_coordinator();
     remedy_for(&cli, "no quorum: no voter responds");
+}
+
+/// Goal: only the loss of the last spare fails. Method: a broker dies, and a move to it never ends.
+#[test]
+fn a_move_and_a_failure_that_leaves_a_spare_are_healthy() {
+    let mut cluster = Cluster::start(3, &[]);
+    let cli = Cli::at(&cluster.addrs());
+    cli.ok("topic create t -r 3");
+    cli.ok("topic create moving -r 1");
+    cli.ok("partition move moving --to 1");
+    cluster.until_in_sync("t", 3);
+    cluster.kill(2);
+    cli.ok("partition move moving --to 3 --no-wait");
+    until("the move", || cli.json_if_answered("partition list moving").is_some_and(|all| all[0]["adding"][0] == 3));
+    cli.run_until("cluster health", |ran| ran.code == 0 && ran.out.contains("down or fenced: 3"));
+    assert_eq!(cli.run("cluster health --strict").code, 1);
+    cli.ok("topic alter t --set min.insync.replicas=2");
+    assert_one_problem(&cli, "down or fenced: 3", &["1 of 2 partition(s) have a replica out of sync: t-0"]);
 }
 
 #[test]

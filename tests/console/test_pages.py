@@ -341,7 +341,7 @@ class Pages(unittest.TestCase):
         self.nodes[2].kill()
         until(lambda: any(topic["leaderless_partitions"] for topic in self.node.api("topic/list")["data"]))
         page.open(self.node)
-        page.see("problems", "Down", "Start broker 3", "no leader")
+        page.see("has 1 problem", "Down", "Start broker 3", "no leader")
         page.check("dead-overview")
         for path, text in {
             "topics": "offline",

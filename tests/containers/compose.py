@@ -218,7 +218,7 @@ def until_healthy(service: str) -> None:
     """Waits until any one node may fail."""
 
     def is_healthy() -> bool:
-        thalweg(service, "cluster", "health")
+        thalweg(service, "cluster", "health", "--strict")
         return [node["voter"] for node in thalweg_json(service, "coordinator", "list")["coordinators"]] == [True] * 3
 
     wait_for(is_healthy, "every replica is in sync, and three coordinators vote")

@@ -74,7 +74,7 @@ class Release:
             listed = sorted(broker["broker"] for broker in json.loads(thalweg("broker", "list", "--format=json")))
             check(listed == ids, f"the brokers {ids}, not {listed}")
             check(sorted(pod_ids()) == ids, f"the pods {ids}")
-            return bool(thalweg("cluster", "health"))
+            return bool(thalweg("cluster", "health", "--strict"))
 
         wait_for(holds, f"a healthy cluster of {coordinators}+{brokers} nodes")
         self.run("kubectl exec thalweg-1 -- thalweg cluster health")

@@ -11,12 +11,14 @@ use thalweg_wire::health::{
     QuorumReport,
 };
 use thalweg_wire::messages::InspectRequest;
+use thalweg_wire::obstacles::{self, Obstacles};
 use thalweg_wire::tiering::{BucketHealth, KIND_BUCKET, KIND_SPACE, KIND_TIERS, PartitionTier, TieredSpace};
 
 use super::Admin;
 use super::inspect::read;
 use crate::client::Lane;
 use crate::error::{ClientError, Result};
+use crate::net::Connection;
 
 impl Admin {
     /// The state of every coordinator, as seen from a broker. Takes a few seconds if one is not healthy.
@@ -31,6 +33,26 @@ impl Admin {
     /// The broker does not respond.
     pub async fn broker_health(&self, node: NodeId) -> Result<Option<BrokerHealth>> {
         self.health_report(node, KIND_BROKER, Duration::ZERO).await
+    }
+
+    /// # Errors
+    /// The broker does not respond.
+    #[doc(hidden)]
+    pub async fn obstacles(&self, node: NodeId) -> Result<Option<Obstacles>> {
+        self.health_report(node, obstacles::INSPECT_KIND, Duration::ZERO).await
+    }
+
+    /// Asks one of [`Obstacles::fenced_addresses`].
+    ///
+    /// # Errors
+    /// No broker responds there, or it has no such report.
+    #[doc(hidden)]
+    pub async fn obstacles_at(&self, address: &str) -> Result<Obstacles> {
+        let request = InspectRequest { kind: obstacles::INSPECT_KIND, subject: String::new() };
+        let connection = Connection::open(address, self.client.connection_config()).await?;
+        let response = connection.call(&request, Duration::ZERO).await?;
+        ClientError::check(response.error_code, || format!("the broker at {address}"), response.error_message)?;
+        read(NodeId::NONE, &response.document)
     }
 
     /// How far a broker's metadata is behind the coordinators'. A broker that has stopped serving for that reason still responds.

@@ -384,7 +384,7 @@ fn verify_files(page: &mut Section, nodes: &mut Nodes, id: usize) {
 fn await_health(nodes: &mut Nodes) {
     nodes.await_isr("orders", 3);
     nodes.await_voters();
-    nodes.until("health", |nodes| nodes.cli().run("cluster health").code == 0);
+    nodes.until("health", |nodes| nodes.cli().run("cluster health --strict").code == 0);
 }
 
 /// The leader has every entry.

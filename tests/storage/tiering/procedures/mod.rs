@@ -78,7 +78,7 @@ fn moving_the_bucket() {
     live.until_steady("new");
     fs::rename(live.path("bucket"), live.path("deleted")).unwrap();
     live.assert_keeps(0);
-    live.cli.run_until("cluster health", |ran| ran.code == 0);
+    live.cli.run_until("cluster health --strict", |ran| ran.code == 0);
     page.assert_all_ran();
 }
 
@@ -131,7 +131,7 @@ fn undoing_a_restore() {
     live.cluster.restart_coordinator(0);
     live.until_steady("bucket");
     live.assert_keeps(0);
-    live.cli.run_until("cluster health", |ran| ran.code == 0);
+    live.cli.run_until("cluster health --strict", |ran| ran.code == 0);
     page.assert_all_ran();
 }
 

@@ -1,14 +1,16 @@
 //! Checks whether a broker can stop without an outage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_client::admin::Admin;
 use thalweg_client::{Metadata, PartitionInfo};
+use thalweg_common::format::list;
 use thalweg_model::NodeId;
 use thalweg_wire::health::{BrokerHealth, MemberHealth, MemberState, QuorumReport};
 
 use crate::failure::{Failure, is_denial};
 use crate::health::brokers::replacement;
+use crate::health::obstacles::Survey;
 use crate::health::quorum::survey_quorum;
 
 /// How to treat a voter of a healthy quorum of one or two, which no restart can keep.
@@ -29,19 +31,49 @@ pub async fn reasons(admin: &Admin, id: NodeId, small: SmallQuorum) -> Result<Ve
     {
         return Err(error.into());
     }
-    let of_quorum = match survey_quorum(admin, &admin.cluster().await?).await {
+    let mut cluster = admin.cluster().await?;
+    let survey = Survey::of_unfenced(admin, &cluster).await;
+    cluster.brokers.retain(|id, _| !survey.is_unavailable(*id));
+    let of_quorum = match survey_quorum(admin, &cluster).await {
         // Without a quorum, the metadata does not show which replicas are in sync.
         Some(report) if report.leader.is_none() => return Ok(Vec::from_iter(quorum_reason(&report, None, small))),
-        // A broker that hangs is a likely one to be restarted.
-        Some(report) => quorum_reason(&report, admin.broker_health(id).await.ok().flatten().as_ref(), small),
+        Some(report) => {
+            let broker = match survey.reports.get(&id) {
+                Some(own) => Some(BrokerHealth { coordinator_id: own.coordinator_id, ..BrokerHealth::default() }),
+                // A broker that hangs is a likely one to be restarted.
+                None if survey.is_unavailable(id) => None,
+                None => admin.broker_health(id).await.ok().flatten(),
+            };
+            quorum_reason(&report, broker.as_ref(), small)
+        }
         None => None,
     };
     // Read again: the survey can take seconds.
-    let cluster = admin.cluster().await?;
+    let mut cluster = admin.cluster().await?;
+    let impaired = discount_impaired(&mut cluster, &survey, id);
     let names = cluster.topics.keys().map(String::as_str);
     let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await?;
     let min_isrs = min_isrs.iter().map(|(topic, least)| (topic.clone(), usize::try_from(*least).unwrap_or(1)));
-    Ok(of_quorum.into_iter().chain(partition_reasons(&cluster, &min_isrs.collect(), id)).collect())
+    let mut of_partitions = partition_reasons(&cluster, &min_isrs.collect(), id);
+    if !of_partitions.is_empty() && !impaired.is_empty() {
+        let ids = list(impaired);
+        of_partitions.push(format!("broker(s) {ids} do not respond, have a stuck disk or cannot reach a replica"));
+    }
+    Ok(of_quorum.into_iter().chain(of_partitions).collect())
+}
+
+/// Removes the brokers other than `id` from the ISRs that they are about to leave, and returns them.
+fn discount_impaired(cluster: &mut Metadata, survey: &Survey, id: NodeId) -> BTreeSet<NodeId> {
+    let mut impaired = BTreeSet::new();
+    for partition in cluster.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
+        // If `id` leads, any member of the ISR may be its successor.
+        let leaders = if partition.leader == Some(id) { partition.isr.as_slice() } else { partition.leader.as_slice() };
+        let cut: BTreeSet<NodeId> = leaders.iter().flat_map(|leader| survey.cut_from(*leader)).collect();
+        let is_impaired = |node: &NodeId| *node != id && (survey.is_unavailable(*node) || cut.contains(node));
+        impaired.extend(partition.isr.iter().copied().filter(is_impaired));
+        partition.isr.retain(|node| !is_impaired(node));
+    }
+    impaired
 }
 
 /// `broker` is `None` if it does not say whether it runs a coordinator; then it may run any healthy voter.
@@ -109,37 +141,31 @@ const SHOWN_MAX: usize = 5;
 
 #[cfg(test)]
 mod tests {
-    use thalweg_client::{BrokerInfo, TopicInfo};
-    use thalweg_model::{LeaderEpoch, TopicId};
+    use serde_json::json;
 
     use super::*;
+    use crate::health::fixture::cluster;
 
-    fn cluster(brokers: &[i32], replicas: &[i32], isr: &[i32]) -> Metadata {
-        let nodes = |ids: &[i32]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
-        let partition = PartitionInfo {
-            index: 0,
-            leader: isr.first().copied().map(NodeId),
-            leader_epoch: LeaderEpoch(0),
-            replicas: nodes(replicas),
-            isr: nodes(isr),
-            offline: Vec::new(),
+    #[test]
+    fn a_member_of_the_isr_that_is_silent_stuck_or_cut_off_does_not_count() {
+        let is_safe = |survey: Survey, id| {
+            let mut cluster = cluster(&[1, 2, 3], &[1, 2, 3], &[1, 2, 3]);
+            let impaired = discount_impaired(&mut cluster, &survey, NodeId(id));
+            let is_safe = partition_reasons(&cluster, &[("t".to_owned(), 2)].into(), NodeId(id)).is_empty();
+            assert_eq!(impaired.is_empty(), is_safe);
+            is_safe
         };
-        let topic = TopicInfo {
-            name: "t".to_owned(),
-            id: TopicId::ZERO,
-            is_internal: false,
-            error: None,
-            partitions: vec![partition],
+        let with = |report| Survey {
+            reports: [(NodeId(2), serde_json::from_value(report).unwrap())].into(),
+            ..Survey::default()
         };
-        let broker = |id: &i32| {
-            (NodeId(*id), BrokerInfo { node: NodeId(*id), host: format!("h{}", id % 10), port: 1, rack: None })
-        };
-        Metadata {
-            cluster_id: None,
-            controller: None,
-            brokers: brokers.iter().map(broker).collect(),
-            topics: [("t".to_owned(), topic)].into(),
-        }
+        assert!(!is_safe(Survey { silent: [(NodeId(2), String::new())].into(), ..Survey::default() }, 3));
+        assert!(!is_safe(with(json!({"disks": [{"is_stuck": true}]})), 3));
+        assert!(!is_safe(with(json!({"unreached": [1]})), 3));
+        assert!(!is_safe(with(json!({"unreached": [3]})), 1), "broker 3 may lead next");
+        assert!(is_safe(with(json!({"unreached": [3]})), 3));
+        assert!(is_safe(with(json!({"disks": [{"is_stuck": true}]})), 2), "the impaired broker itself");
+        assert!(is_safe(with(json!({"disks": [{"is_stuck": false}]})), 3));
     }
 
     #[test]

@@ -18,6 +18,7 @@ pub struct Finding {
     pub level: Level,
     pub about: String,
     pub what: String,
+    pub effects: Vec<String>,
     pub remedy: Option<String>,
 }
 
@@ -49,11 +50,11 @@ impl Level {
 
 impl Finding {
     pub fn good(about: &str, what: String) -> Finding {
-        Finding { level: Level::Good, about: about.to_owned(), what, remedy: None }
+        Finding { level: Level::Good, about: about.to_owned(), what, effects: Vec::new(), remedy: None }
     }
 
     pub fn warning(about: &str, what: String, remedy: impl Into<String>) -> Finding {
-        Finding { level: Level::Warning, about: about.to_owned(), what, remedy: Some(remedy.into()) }
+        Finding { level: Level::Warning, remedy: Some(remedy.into()), ..Finding::good(about, what) }
     }
 
     pub fn unchecked(about: &str, cause: &str) -> Finding {
@@ -61,11 +62,12 @@ impl Finding {
     }
 
     pub fn to_json(&self) -> Value {
-        json!({"level": self.level.name(), "about": self.about, "what": self.what, "remedy": self.remedy})
+        let Finding { level, about, what, effects, remedy } = self;
+        json!({"level": level.name(), "about": about, "what": what, "effects": effects, "remedy": remedy})
     }
 
     pub fn bad(about: &str, what: String, remedy: impl Into<String>) -> Finding {
-        Finding { level: Level::Bad, about: about.to_owned(), what, remedy: Some(remedy.into()) }
+        Finding { level: Level::Bad, remedy: Some(remedy.into()), ..Finding::good(about, what) }
     }
 }
 

@@ -13,11 +13,11 @@ use thalweg_client::admin::Admin;
 use thalweg_client::{BrokerInfo, ClientError, Metadata};
 use thalweg_common::time;
 
-use self::findings::Finding;
+use self::findings::{Finding, Level};
 use crate::commands::Commands;
 use crate::configs::why_untiered;
 use crate::failure::Failure;
-use crate::health::{self, Check, Examination, NO_QUORUM};
+use crate::health::{self, Examination, NO_QUORUM, Problem};
 
 /// Every finding. The cluster's health comes first, because its faults explain those of brokers and topics.
 pub async fn diagnose(admin: &Admin, cluster: &Metadata, commands: &Commands) -> Result<Vec<Finding>, Failure> {
@@ -32,7 +32,7 @@ pub async fn diagnose_after(
     commands: &Commands,
 ) -> Result<Vec<Finding>, Failure> {
     let mut found = of_health(health);
-    for broker in cluster.brokers.values() {
+    for broker in cluster.brokers.values().filter(|broker| !health.unavailable.contains(&broker.node)) {
         found.extend(examine_broker(admin, broker, commands).await?);
     }
     if health.has_lost_quorum() {
@@ -104,13 +104,15 @@ async fn examine_broker(admin: &Admin, broker: &BrokerInfo, commands: &Commands)
 
 /// A check that could not run is bad unless a failed one explains it, so that the exit code is that of `cluster health`.
 fn of_health(health: &Examination) -> Vec<Finding> {
-    let has_failures = health.checks.iter().any(Check::has_failed);
-    let of_check = |check: &Check| match check.fault.clone() {
-        None => Finding::good("cluster", check.summary()),
-        Some(fault) if check.is_unknown && has_failures => Finding::warning("cluster", fault.problem, fault.remedy),
-        Some(fault) => Finding::bad("cluster", fault.problem, fault.remedy),
+    let failures = health.failures();
+    let is_explained = !failures.is_empty();
+    let unknown =
+        health.unknown().map(|fault| Problem { cause: fault.clone(), effects: Vec::new(), is_tolerated: is_explained });
+    let of_problem = |Problem { cause, effects, is_tolerated }| {
+        let level = if is_tolerated { Level::Warning } else { Level::Bad };
+        Finding { level, about: "cluster".to_owned(), what: cause.problem, effects, remedy: Some(cause.remedy) }
     };
-    let warnings =
-        health.warnings.iter().map(|fault| Finding::warning("cluster", fault.problem.clone(), &fault.remedy));
-    health.checks.iter().map(of_check).chain(warnings).collect()
+    let problems = failures.into_iter().chain(health.tolerated()).chain(unknown).map(of_problem);
+    let passed = health.checks.iter().filter(|check| check.fault.is_none());
+    problems.chain(passed.map(|check| Finding::good("cluster", check.summary()))).collect()
 }

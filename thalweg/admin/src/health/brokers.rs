@@ -9,7 +9,7 @@ use thalweg_common::format::bytes;
 use thalweg_model::NodeId;
 use thalweg_wire::health::MetadataLag;
 
-use super::{ADMIN_BROKER, Check, Examination, Fault, RESPONSE_TIMEOUT, replicas};
+use super::{ADMIN_BROKER, Check, Examination, Fault, in_time, replicas};
 use crate::commands::Commands;
 
 pub fn controller(cluster: &Metadata, commands: &Commands) -> Check {
@@ -36,12 +36,14 @@ pub fn registered(brokers: &[BrokerReport], cluster: &Metadata, commands: &Comma
             "if broker {new} replaces broker {old} after a lost disk, wait until it has the replicas; otherwise run {}",
             commands.line("doctor listeners")
         );
-        return check.failing(format!("brokers {old} and {new} have the same address"), remedy);
+        return check.failing(format!("brokers {old} and {new} have the same address"), remedy).symptom_of(&[*old]);
     }
     let ids = fenced.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let remedies: Vec<String> = fenced.iter().map(|id| remedy_for_dead(*id, cluster, commands)).collect();
     Check::new(name, format!("{} of {count}: {ids}", fenced.len()))
         .failing(format!("{} of {count} broker(s) are down or fenced: {ids}", fenced.len()), remedies.join(". "))
+        .symptom_of(&fenced)
+        .tolerated_if(true)
 }
 
 /// A broker with a higher id at the address of broker `id`. It answers in place of that broker, which is not fenced yet.
@@ -66,7 +68,8 @@ fn remedy_for_dead(id: NodeId, cluster: &Metadata, commands: &Commands) -> Strin
     } else {
         format!("start an empty node with --broker-id {id}, and watch it copy with {list}")
     };
-    format!("start broker {id}, or read its log if it runs; if it is gone for good: {if_lost}")
+    let watch = commands.line("broker list");
+    format!("start broker {id}, or read its log if it runs, and watch {watch}; only if it is gone for good: {if_lost}")
 }
 
 /// `None` unless the broker says that it has stopped serving because of its metadata lag. [`examine`] reports the other cases.
@@ -78,11 +81,20 @@ pub async fn stopped_by_lag(admin: &Admin, id: NodeId) -> Option<Check> {
 fn lagging(id: NodeId, lag: &MetadataLag) -> Check {
     let seconds = lag.lag_ms / 1_000;
     let effect = if lag.has_stopped { "serves no client" } else { "enforces ACLs and settings that may be outdated" };
-    Check::new("the broker's metadata is current", format!("broker {id}: {seconds} s behind")).failing(
-        format!("broker {id} has metadata that is {seconds} s behind the coordinators', and {effect}"),
-        "read its log, and check its disks and its network path to the coordinators; restart it if the lag grows"
-            .to_owned(),
-    )
+    Check::new("the broker's metadata is current", format!("broker {id}: {seconds} s behind"))
+        .failing(
+            format!("broker {id} has metadata that is {seconds} s behind the coordinators', and {effect}"),
+            "read its log, and check its disks and its network path to the coordinators; restart it if the lag grows"
+                .to_owned(),
+        )
+        .symptom_of(&[id])
+}
+
+pub(super) fn silent(id: NodeId, error: &str, commands: &Commands) -> Check {
+    let listeners = commands.line("doctor listeners");
+    let remedy = format!("start it if it is down; otherwise check its log and connection limits, and run {listeners}");
+    let check = Check::new("the broker answers", format!("broker {id}: {error}"));
+    check.failing(format!("broker {id} does not respond: {error}"), remedy).symptom_of(&[id])
 }
 
 /// The checks that need a response from the broker itself.
@@ -98,17 +110,10 @@ pub async fn examine(admin: &Admin, id: NodeId, commands: &Commands) -> Examinat
             replicas::checks(admin, id, commands).await?,
         ))
     };
-    let responses = match tokio::time::timeout(RESPONSE_TIMEOUT, requests).await {
-        Ok(responses) => responses.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("timed out after {} s", RESPONSE_TIMEOUT.as_secs())),
-    };
-    let (lag, dirs, health, damaged) = match responses {
+    let (lag, dirs, health, damaged) = match in_time(requests).await {
         Ok((lag, dirs, health, damaged)) => (lag, dirs, health.unwrap_or_default(), damaged),
         Err(error) => {
-            found.checks.push(Check::new("the broker answers", format!("broker {id}: {error}")).failing(
-                format!("broker {id} does not respond: {error}"),
-                format!("start it if it is down; otherwise run {}", commands.line("doctor listeners")),
-            ));
+            found.checks.push(silent(id, &error, commands));
             return found;
         }
     };
@@ -116,17 +121,23 @@ pub async fn examine(admin: &Admin, id: NodeId, commands: &Commands) -> Examinat
     found.checks.extend(dirs.iter().map(|dir| disk(id, dir, health.reserve_bytes, commands)));
     found.checks.extend(damaged);
     if health.is_cut_off {
-        found.checks.push(Check::new("the broker holds its lease", format!("broker {id}")).failing(
-            format!("broker {id} has lost contact with the coordinators and leads no partition"),
-            "restore the coordinator quorum, or this broker's network path to it".to_owned(),
-        ));
+        found.checks.push(
+            Check::new("the broker holds its lease", format!("broker {id}"))
+                .failing(
+                    format!("broker {id} has lost contact with the coordinators and leads no partition"),
+                    "restore the coordinator quorum, or this broker's network path to it".to_owned(),
+                )
+                .symptom_of(&[id]),
+        );
     }
     if let Some(shortage) = health.shortage {
         found.checks.push(
-            Check::new("the broker has space and file descriptors", format!("broker {id}: {shortage}")).failing(
-                format!("broker {id} refuses writes: {shortage}"),
-                format!("free space or raise the open-file limit; {} shows both", commands.line("doctor")),
-            ),
+            Check::new("the broker has space and file descriptors", format!("broker {id}: {shortage}"))
+                .failing(
+                    format!("broker {id} refuses writes: {shortage}"),
+                    format!("free space or raise the open-file limit; {} shows both", commands.line("doctor")),
+                )
+                .symptom_of(&[id]),
         );
     }
     if !health.strays.is_empty() {
@@ -166,13 +177,14 @@ fn disk(id: NodeId, dir: &LogDir, reserve_bytes: u64, commands: &Commands) -> Ch
     let describe = commands.line(&format!("broker describe {id}"));
     if let Some(error) = &dir.error {
         let remedy = format!("repair or replace the disk and restart the broker, then check {describe}");
-        return check(&error.to_string()).failing(format!("{subject} is offline"), remedy);
+        return check(&error.to_string()).failing(format!("{subject} is offline"), remedy).explaining([id]);
     }
     let Some((total, usable)) = dir.total_bytes.zip(dir.usable_bytes) else { return check("online") };
     let percent = free_percent(usable, total);
     let check = check(&format!("{percent} % free"));
     let free = bytes(usable);
-    let problem = if usable < reserve_bytes {
+    let is_full = usable < reserve_bytes;
+    let problem = if is_full {
         format!("{subject} is full and refuses writes: {free} free, log.dir.reserve.bytes is {}", bytes(reserve_bytes))
     } else if percent < FREE_PERCENT_MIN {
         format!("{subject} is nearly full: {free} ({percent} %) free")
@@ -187,7 +199,8 @@ fn disk(id: NodeId, dir: &LogDir, reserve_bytes: u64, commands: &Commands) -> Ch
         None => format!("see {describe}"),
     };
     let used = format!("partitions use {} of {}", bytes(dir.size_bytes()), bytes(total));
-    check.failing(problem, format!("add or free space, or lower retention; {used}, {look}"))
+    let remedy = format!("add or free space, or lower retention; {used}, {look}");
+    check.failing(problem, remedy).explaining(is_full.then_some(id)).tolerated_if(!is_full)
 }
 
 /// Short, because it comes before the other checks and delays the report of a broker that hangs.

@@ -1,28 +1,36 @@
-//! The health checks of a cluster.
+//! The health checks of a cluster. It is unhealthy if some client cannot write or read, or if a failure has left no spare.
 
 pub mod brokers;
 mod bucket;
+mod causes;
 pub mod clocks;
+#[cfg(test)]
+pub(crate) mod fixture;
 mod links;
+pub(crate) mod obstacles;
 mod partitions;
 pub mod quorum;
 mod replicas;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::json;
 use thalweg_client::admin::Admin;
 use thalweg_client::{ClientError, Metadata};
+use thalweg_common::format::list;
 use thalweg_model::NodeId;
 use tokio::time::timeout;
 
+pub use self::causes::Problem;
+use self::obstacles::Survey;
 use self::quorum::survey_quorum;
 use crate::commands::Commands;
 use crate::failure::Failure;
 
 /// One condition that should hold.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Check {
     /// The condition; scripts match on it.
     pub name: &'static str,
@@ -31,6 +39,12 @@ pub struct Check {
     pub fault: Option<Fault>,
     /// The check could not run, and `fault` says why.
     pub is_unknown: bool,
+    /// The fault alone leaves the cluster healthy.
+    is_tolerated: bool,
+    /// The brokers that the fault keeps from working.
+    explains: BTreeSet<NodeId>,
+    /// The fault is to be expected while these brokers do not work.
+    follows_from: BTreeSet<NodeId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,11 +60,13 @@ pub struct Examination {
     pub checks: Vec<Check>,
     /// These need an operator at some time, but the cluster is healthy with them.
     pub warnings: Vec<Fault>,
+    /// The unfenced brokers that a check reports as silent or stuck.
+    pub unavailable: BTreeSet<NodeId>,
 }
 
 impl Check {
     pub fn new(name: &'static str, detail: String) -> Check {
-        Check { name, detail, fault: None, is_unknown: false }
+        Check { name, detail, ..Check::default() }
     }
 
     /// The condition and its figures, for people.
@@ -71,25 +87,69 @@ impl Check {
     pub fn unknown(self, cause: &str) -> Check {
         let problem = format!("not checked whether {}: {cause}", self.condition());
         let fault = Fault { problem, remedy: "fix that cause, then check again".to_owned() };
-        Check { name: self.name, detail: cause.to_owned(), fault: Some(fault), is_unknown: true }
+        Check { fault: Some(fault), is_unknown: true, ..Check::new(self.name, cause.to_owned()) }
     }
 
     #[must_use]
     pub fn failing(self, problem: String, remedy: String) -> Check {
         Check { fault: Some(Fault { problem, remedy }), ..self }
     }
+
+    fn tolerated_if(self, is_tolerated: bool) -> Check {
+        Check { is_tolerated, ..self }
+    }
+
+    fn explaining(self, brokers: impl IntoIterator<Item = NodeId>) -> Check {
+        Check { explains: brokers.into_iter().collect(), ..self }
+    }
+
+    fn following_from(self, brokers: impl IntoIterator<Item = NodeId>) -> Check {
+        Check { follows_from: brokers.into_iter().collect(), ..self }
+    }
+
+    /// These brokers do not work, and another check may know why.
+    fn symptom_of(self, brokers: &[NodeId]) -> Check {
+        self.explaining(brokers.iter().copied()).following_from(brokers.iter().copied())
+    }
 }
 
 impl Examination {
-    /// Those of the failed checks; without any, those of the checks that could not run.
+    /// A line for each failure; without any, for each check that could not run. Empty if the cluster is healthy.
     pub fn problems(&self) -> Vec<String> {
-        let has_failures = self.checks.iter().any(Check::has_failed);
-        let shown = self.checks.iter().filter(|check| check.has_failed() == has_failures);
-        shown.filter_map(|check| Some(check.fault.as_ref()?.problem.clone())).collect()
+        match self.failures().as_slice() {
+            [] => self.unknown().map(|fault| fault.problem.clone()).collect(),
+            failures => failures.iter().map(Problem::in_one_line).collect(),
+        }
+    }
+
+    /// The problems that make the cluster unhealthy.
+    pub fn failures(&self) -> Vec<Problem> {
+        causes::group(&self.checks).into_iter().filter(|problem| !problem.is_tolerated).collect()
+    }
+
+    /// The other problems, and the warnings.
+    pub fn tolerated(&self) -> Vec<Problem> {
+        let problems = causes::group(&self.checks).into_iter().filter(|problem| problem.is_tolerated);
+        problems.chain(self.warnings.iter().map(|fault| Problem::new(fault, true))).collect()
+    }
+
+    /// Why checks could not run.
+    pub fn unknown(&self) -> impl Iterator<Item = &Fault> {
+        self.checks.iter().filter(|check| check.is_unknown).filter_map(|check| check.fault.as_ref())
+    }
+
+    /// Makes every failed check a failure.
+    pub fn tolerate_nothing(&mut self) {
+        self.checks.iter_mut().for_each(|check| check.is_tolerated = false);
     }
 
     pub fn has_lost_quorum(&self) -> bool {
         self.checks.iter().any(quorum::is_lost)
+    }
+
+    fn append(&mut self, other: Examination) {
+        self.checks.extend(other.checks);
+        self.warnings.extend(other.warnings);
     }
 
     /// Marks the passed checks as unknown, because they rest on incomplete reports.
@@ -116,11 +176,11 @@ impl Examination {
                 "remedy": remedy,
             })
         };
-        let warning = |fault: &Fault| json!({"problem": fault.problem, "remedy": fault.remedy});
         json!({
             "healthy": self.problems().is_empty(),
             "checks": self.checks.iter().map(check).collect::<Vec<_>>(),
-            "warnings": self.warnings.iter().map(warning).collect::<Vec<_>>(),
+            "problems": self.failures().iter().map(Problem::to_json).collect::<Vec<_>>(),
+            "warnings": self.tolerated().iter().map(Problem::to_json).collect::<Vec<_>>(),
         })
     }
 }
@@ -132,31 +192,49 @@ impl Examination {
 pub async fn examine(admin: &Admin, commands: &Commands) -> Result<Examination, Failure> {
     let cluster = admin.cluster().await?;
     let stopped = join_all(cluster.brokers.keys().map(|id| brokers::stopped_by_lag(admin, *id))).await;
-    let mut found = Examination { checks: stopped.into_iter().flatten().collect(), warnings: Vec::new() };
-    if !found.checks.is_empty() {
+    let stopped: Vec<Check> = stopped.into_iter().flatten().collect();
+    let mut survey = Survey::of_unfenced(admin, &cluster).await;
+    let unavailable = cluster.brokers.keys().copied().filter(|id| survey.is_unavailable(*id)).collect();
+    let mut found = Examination { unavailable, ..Examination::default() };
+    if !stopped.is_empty() || found.unavailable.iter().any(|id| survey.is_stuck(*id)) {
         // That broker refuses the other requests, and the list of brokers may be its own outdated one.
+        found.checks = stopped;
+        found.append(survey.judge(&cluster, commands));
         let rest = Check::new("all other conditions hold", String::new());
-        found.checks.push(rest.unknown("a broker with outdated metadata refuses the requests"));
+        found.checks.push(rest.unknown("a broker that has stopped serving refuses the requests"));
         return Ok(found);
     }
     let names = cluster.topics.keys().map(String::as_str);
     let min_isrs = admin.describe_topics_number(names, "min.insync.replicas").await.unwrap_or_default();
+    let registered = match admin.explain_any_broker().await {
+        Err(ClientError::UnsupportedApi { .. }) => None,
+        report => Some(report?.brokers),
+    };
     let mut of_brokers = vec![brokers::controller(&cluster, commands)];
-    match admin.explain_any_broker().await {
-        Err(ClientError::UnsupportedApi { .. }) => {}
-        report => of_brokers.push(brokers::registered(&report?.brokers, &cluster, commands)),
-    }
-    let mut of_partitions = partitions::checks(&cluster, &min_isrs, commands).to_vec();
-    let (brokers, clocks, bucket, links) = tokio::join!(
-        join_all(cluster.brokers.keys().map(|id| brokers::examine(admin, *id, commands))),
-        clocks::examine(admin, &cluster, commands),
-        bucket::examine(admin, &cluster, commands),
-        links::examine(admin, &cluster, commands)
+    of_brokers.extend(registered.as_ref().map(|registered| brokers::registered(registered, &cluster, commands)));
+    let mut settled = partitions::without_arriving_replicas(admin, &cluster).await;
+    let mut of_partitions = partitions::checks(&settled, &min_isrs, commands).to_vec();
+    settled.brokers.retain(|id, _| !found.unavailable.contains(id));
+    let (brokers, mut clocks, bucket, links, ()) = tokio::join!(
+        join_all(settled.brokers.keys().map(|id| brokers::examine(admin, *id, commands))),
+        clocks::examine(admin, &settled, commands),
+        bucket::examine(admin, &settled, commands),
+        links::examine(admin, &settled, commands),
+        survey.add_fenced(admin)
     );
+    // A wrong clock only delays expiry.
+    clocks.checks.iter_mut().for_each(|check| check.is_tolerated = true);
     let mut features = [clocks, bucket, links];
+    if !found.unavailable.is_empty() {
+        let gap = format!("broker {} gave no report", list(&found.unavailable));
+        features.iter_mut().for_each(|one| one.doubt_passed(&gap));
+    }
     // Last, because a survey can hold up the other requests to a broker for seconds.
-    if let Some(report) = survey_quorum(admin, &cluster).await {
-        found.checks.extend(quorum::checks(&report, commands));
+    let quorum = survey_quorum(admin, &settled).await;
+    // If this machine reaches no node at its advertised address, that says nothing about the quorum.
+    let reaches_a_broker = !settled.brokers.is_empty() || found.unavailable.is_empty();
+    if let Some(report) = quorum.filter(|report| reaches_a_broker || !report.members.is_empty()) {
+        found.checks.extend(quorum::checks(&report, &registered.unwrap_or_default(), &survey, commands));
     }
     if found.has_lost_quorum() {
         // The brokers' metadata is frozen, and shows the loss of their leases as partitions without a leader.
@@ -165,12 +243,19 @@ pub async fn examine(admin: &Admin, commands: &Commands) -> Result<Examination, 
         }
         features.iter_mut().for_each(|one| one.doubt_passed(NO_QUORUM));
     }
-    let part = |checks| Examination { checks, warnings: Vec::new() };
-    for one in [part(of_brokers)].into_iter().chain(brokers).chain([part(of_partitions)]).chain(features) {
-        found.checks.extend(one.checks);
-        found.warnings.extend(one.warnings);
-    }
+    found.checks.extend(of_brokers);
+    brokers.into_iter().for_each(|one| found.append(one));
+    found.append(survey.judge(&cluster, commands));
+    found.checks.extend(of_partitions);
+    features.into_iter().for_each(|one| found.append(one));
     Ok(found)
+}
+
+async fn in_time<T>(request: impl Future<Output = Result<T, ClientError>>) -> Result<T, String> {
+    match timeout(RESPONSE_TIMEOUT, request).await {
+        Ok(response) => response.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("timed out after {} s", RESPONSE_TIMEOUT.as_secs())),
+    }
 }
 
 /// The report of each broker that has one, and a cause for [`Check::unknown`] if some brokers fail to respond.

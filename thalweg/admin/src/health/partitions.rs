@@ -2,17 +2,60 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_client::{Metadata, PartitionInfo};
+use thalweg_client::admin::Admin;
+use thalweg_client::{ClientError, Metadata, PartitionInfo};
+use thalweg_model::NodeId;
 
 use super::Check;
 use crate::commands::Commands;
 
+/// Leaves out the replicas that a move adds and that are not in sync yet. They stay if the moves cannot be read.
+pub async fn without_arriving_replicas(admin: &Admin, cluster: &Metadata) -> Metadata {
+    let mut settled = cluster.clone();
+    if !cluster.topics.values().flat_map(|topic| &topic.partitions).any(lacks_replica) {
+        return settled;
+    }
+    let nodes = |ids: Vec<i32>| ids.into_iter().map(NodeId).collect::<Vec<_>>();
+    match admin.placement().await {
+        Ok(placement) => {
+            for placed in placement.topics {
+                let Some(topic) = settled.topics.get_mut(&placed.name) else { continue };
+                for (partition, placed) in topic.partitions.iter_mut().zip(placed.partitions) {
+                    // Both come from this report, because the move may have ended since the metadata was read.
+                    if lacks_replica(partition) {
+                        (partition.replicas, partition.isr) = (nodes(placed.replicas), nodes(placed.isr));
+                        remove_arriving(partition, &nodes(placed.adding));
+                    }
+                }
+            }
+        }
+        Err(ClientError::UnsupportedApi { .. }) => {
+            for (tp, moving) in admin.reassignments().await.unwrap_or_default() {
+                let Some(topic) = settled.topics.get_mut(tp.topic.as_str()) else { continue };
+                if let Some(partition) = topic.partitions.iter_mut().find(|one| one.index == tp.partition.0) {
+                    remove_arriving(partition, &moving.adding);
+                }
+            }
+        }
+        Err(_) => {}
+    }
+    settled
+}
+
+fn remove_arriving(partition: &mut PartitionInfo, adding: &[NodeId]) {
+    partition.replicas.retain(|id| !adding.contains(id) || partition.isr.contains(id));
+}
+
+fn lacks_replica(partition: &PartitionInfo) -> bool {
+    partition.isr.len() < partition.replicas.len()
+}
+
 /// `min_isrs`: `min.insync.replicas` by topic.
 pub fn checks(cluster: &Metadata, min_isrs: &BTreeMap<String, i64>, commands: &Commands) -> [Check; 3] {
+    let min_isr = |topic: &str| min_isrs.get(topic).and_then(|least| usize::try_from(*least).ok());
     let is_short = |topic: &str, partition: &PartitionInfo| {
-        let least = min_isrs.get(topic).and_then(|least| usize::try_from(*least).ok());
         // A topic with fewer copies than that takes writes from them all.
-        least.is_some_and(|least| partition.isr.len() < least.min(partition.replicas.len()))
+        min_isr(topic).is_some_and(|least| partition.isr.len() < least.min(partition.replicas.len()))
     };
     let list = commands.line("partition list --unhealthy");
     let elect = commands.line("partition elect --unclean --dry-run");
@@ -22,15 +65,18 @@ pub fn checks(cluster: &Metadata, min_isrs: &BTreeMap<String, i64>, commands: &C
     let mut has_minimum = check(cluster, "every partition has min.insync.replicas", short, &wait, is_short);
     let mut unread = cluster.topics.values().filter(|topic| !min_isrs.contains_key(&topic.name));
     if has_minimum.fault.is_none()
-        && let Some(topic) = unread.find(|topic| topic.partitions.iter().any(|one| one.isr.len() < one.replicas.len()))
+        && let Some(topic) = unread.find(|topic| topic.partitions.iter().any(lacks_replica))
     {
         has_minimum = has_minimum.unknown(&format!("the configuration of topic {} could not be read", topic.name));
     }
+    let has_spares = cluster.topics.values().all(|topic| {
+        let mut lacking = topic.partitions.iter().filter(|one| lacks_replica(one));
+        lacking.all(|one| min_isr(&topic.name).is_some_and(|least| one.isr.len() > least))
+    });
     [
         check(cluster, "every partition has a leader", "have no leader", &start, |_, one| one.leader.is_none()),
-        check(cluster, "every replica is in sync", "have a replica out of sync", &wait, |_, one| {
-            one.isr.len() < one.replicas.len()
-        }),
+        check(cluster, "every replica is in sync", "have a replica out of sync", &wait, |_, one| lacks_replica(one))
+            .tolerated_if(has_spares),
         has_minimum,
     ]
 }
@@ -44,50 +90,50 @@ fn check(
 ) -> Check {
     let all = cluster.topics.values().flat_map(|topic| topic.partitions.iter().map(move |p| (topic.name.as_str(), p)));
     let count = all.clone().count();
-    let bad: Vec<String> =
-        all.filter(|(topic, one)| is_bad(topic, one)).map(|(topic, one)| format!("{topic}-{}", one.index)).collect();
+    let bad: Vec<_> = all.filter(|(topic, one)| is_bad(topic, one)).collect();
     if bad.is_empty() {
         return Check::new(name, format!("{count} partition(s)"));
     }
-    let mut names = bad[..bad.len().min(SHOWN_MAX)].join(", ");
+    let shown = bad.iter().take(SHOWN_MAX).map(|(topic, one)| format!("{topic}-{}", one.index));
+    let mut names = shown.collect::<Vec<_>>().join(", ");
     if bad.len() > SHOWN_MAX {
         names += &format!(" and {} more", bad.len() - SHOWN_MAX);
     }
     let share = format!("{} of {count}", bad.len());
     Check::new(name, format!("{share}: {names}"))
         .failing(format!("{share} partition(s) {problem}: {names}"), remedy.to_owned())
+        .following_from(bad.iter().flat_map(|(_, one)| awaited(cluster, one)))
+}
+
+/// The brokers that a partition waits for. Without a leader, its running replicas cannot be in sync either.
+fn awaited(cluster: &Metadata, partition: &PartitionInfo) -> Vec<NodeId> {
+    let is_awaited = |id: &NodeId| match partition.leader {
+        Some(_) => !partition.isr.contains(id),
+        None => !cluster.brokers.contains_key(id) || partition.offline.contains(id),
+    };
+    let awaited: Vec<NodeId> = partition.replicas.iter().copied().filter(is_awaited).collect();
+    if awaited.is_empty() { partition.replicas.clone() } else { awaited }
 }
 
 const SHOWN_MAX: usize = 10;
 
 #[cfg(test)]
 mod tests {
-    use thalweg_client::TopicInfo;
-    use thalweg_model::{LeaderEpoch, NodeId, TopicId};
-
     use super::*;
+    use crate::health::fixture;
 
     fn cluster(leader: Option<i32>, isr: &[i32]) -> Metadata {
-        let partition = PartitionInfo {
-            index: 0,
-            leader: leader.map(NodeId),
-            leader_epoch: LeaderEpoch(0),
-            replicas: vec![NodeId(1), NodeId(2)],
-            isr: isr.iter().copied().map(NodeId).collect(),
-            offline: Vec::new(),
-        };
-        let topic = TopicInfo {
-            name: "t".to_owned(),
-            id: TopicId::ZERO,
-            is_internal: false,
-            error: None,
-            partitions: vec![partition],
-        };
-        Metadata {
-            cluster_id: None,
-            controller: Some(NodeId(1)),
-            brokers: BTreeMap::new(),
-            topics: [("t".to_owned(), topic)].into(),
+        let mut cluster = fixture::cluster(&[], &[1, 2], isr);
+        cluster.topics.get_mut("t").unwrap().partitions[0].leader = leader.map(NodeId);
+        cluster
+    }
+
+    #[test]
+    fn a_missing_replica_is_tolerated_while_the_isr_is_above_its_minimum() {
+        for (isr, min_isr, is_tolerated) in [(&[1, 2][..], 1, true), (&[1, 2], 2, false), (&[1], 1, false)] {
+            let cluster = fixture::cluster(&[1, 2, 3], &[1, 2, 3], isr);
+            let [_, in_sync, _] = checks(&cluster, &[("t".to_owned(), min_isr)].into(), &Commands::default());
+            assert_eq!((in_sync.has_failed(), in_sync.is_tolerated), (true, is_tolerated), "{isr:?} {min_isr}");
         }
     }
 

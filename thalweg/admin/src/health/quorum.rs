@@ -6,10 +6,13 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use thalweg_broker::quorum_probe;
 use thalweg_client::admin::Admin;
+use thalweg_client::admin::report::BrokerReport;
 use thalweg_client::{ClientError, Metadata};
 use thalweg_common::text::shell_word;
+use thalweg_model::NodeId;
 use thalweg_wire::health::{MemberHealth, MemberState, QuorumReport};
 
+use super::obstacles::Survey;
 use super::{Check, NO_QUORUM};
 use crate::commands::Commands;
 
@@ -39,8 +42,15 @@ pub async fn survey_quorum(admin: &Admin, cluster: &Metadata) -> Option<QuorumRe
     Some(quorum_probe::survey(addresses.collect(), cluster.cluster_id.as_deref().unwrap_or_default()).await)
 }
 
-pub fn checks(report: &QuorumReport, commands: &Commands) -> Vec<Check> {
-    let Some(leader) = report.leader else { return vec![no_quorum(report)] };
+pub(super) fn checks(
+    report: &QuorumReport,
+    brokers: &[BrokerReport],
+    survey: &Survey,
+    commands: &Commands,
+) -> Vec<Check> {
+    let Some(leader) = report.leader else {
+        return vec![no_quorum(report).explaining(brokers.iter().map(|broker| NodeId(broker.node_id)))];
+    };
     let mut quorum = Check::new(HAS_QUORUM, format!("coordinator {leader} leads"));
     if let Some(stalled) = report.member(leader).filter(|own| own.state == MemberState::Stuck) {
         quorum = quorum.failing(
@@ -59,7 +69,25 @@ pub fn checks(report: &QuorumReport, commands: &Commands) -> Vec<Check> {
     let (states, remedies): (Vec<_>, Vec<_>) = bad.iter().map(|voter| state_and_remedy(voter, commands)).unzip();
     let (share, states) = (format!("{} of {count}", bad.len()), states.join(", "));
     let voters = Check::new(name, format!("{share}: {states}"));
-    vec![quorum, voters.failing(format!("{share} voter(s) are out of sync: {states}"), remedies.join(". "))]
+    let voters = voters.failing(format!("{share} voter(s) are out of sync: {states}"), remedies.join(". "));
+    let hosts: Option<Vec<NodeId>> = bad.iter().map(|voter| broker_beside(voter, brokers, survey)).collect();
+    vec![quorum, voters.following_from(hosts.unwrap_or_default()).tolerated_if(count - bad.len() > report.majority())]
+}
+
+/// The broker on a voter's node. Only a broker that responds can tell, so the others are matched by host, or by id in a cluster
+/// whose nodes have one id for both roles. A wrong match only lists the voter below another problem.
+fn broker_beside(voter: &MemberHealth, brokers: &[BrokerReport], survey: &Survey) -> Option<NodeId> {
+    if let Some((id, _)) = survey.reports.iter().find(|(_, report)| report.coordinator_id == Some(voter.id)) {
+        return Some(*id);
+    }
+    let host = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
+    let shares_ids = survey.reports.iter().any(|(id, report)| report.coordinator_id == u64::try_from(id.0).ok());
+    let is_beside = |broker: &&BrokerReport| {
+        broker.endpoints.iter().any(|endpoint| host(&endpoint.address) == host(&voter.address))
+            || (shares_ids && u64::try_from(broker.node_id) == Ok(voter.id))
+    };
+    let down = brokers.iter().filter(|broker| broker.is_fenced || survey.silent.contains_key(&NodeId(broker.node_id)));
+    down.filter(is_beside).map(|broker| NodeId(broker.node_id)).find(|id| !survey.reports.contains_key(id))
 }
 
 pub fn is_lost(check: &Check) -> bool {
@@ -109,7 +137,7 @@ fn state_and_remedy(voter: &MemberHealth, commands: &Commands) -> (String, Strin
         MemberState::Unreachable => (
             "does not respond".to_owned(),
             format!(
-                "start coordinator {id}, empty if its disk is lost; only to retire its id for good: {}",
+                "start coordinator {id}, empty if its disk is lost, and watch {list}; only to retire its id for good: {}",
                 commands.line(&format!("coordinator remove {id}"))
             ),
         ),
@@ -131,3 +159,35 @@ fn state_and_remedy(voter: &MemberHealth, commands: &Commands) -> (String, Strin
 const HAS_QUORUM: &str = "the coordinators have a quorum";
 const BROKERS_ASKED: usize = 3;
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// The check of the voters, of which the first is dead and has the host `a`.
+    fn with_dead_voter(count: u64, brokers: &[BrokerReport]) -> Check {
+        let voter = |id| {
+            let state = if id == 1 { MemberState::Unreachable } else { MemberState::Ok };
+            MemberHealth { id, address: "a:9093".to_owned(), is_voter: true, state, lag_count: 0 }
+        };
+        let report = QuorumReport { leader: Some(2), members: (1..=count).map(voter).collect(), addresses: Vec::new() };
+        checks(&report, brokers, &Survey::default(), &Commands::default()).remove(1)
+    }
+
+    #[test]
+    fn a_dead_voter_is_tolerated_if_the_quorum_survives_another() {
+        assert_eq!([3, 4, 5].map(|count| with_dead_voter(count, &[]).is_tolerated), [false, false, true]);
+    }
+
+    #[test]
+    fn a_dead_voter_follows_only_from_a_dead_broker_on_its_host() {
+        for (address, is_fenced, follows) in [("a:9092", true, true), ("b:9092", true, false), ("a:9092", false, false)]
+        {
+            let broker = json!({"node_id": 1, "is_fenced": is_fenced, "endpoints": [{"address": address}]});
+            let check = with_dead_voter(3, &[serde_json::from_value(broker).unwrap()]);
+            assert_eq!(check.follows_from.contains(&NodeId(1)), follows, "{address}");
+        }
+    }
+}

@@ -64,9 +64,9 @@ pub fn problems(status: &LinkStatus, commands: &Commands) -> Vec<Problem> {
     let mut failed = status.topics.iter().filter_map(|topic| Some((&topic.stored.name, topic.failure()?)));
     if let Some((topic, failure)) = failed.next() {
         let remedy = format!(
-            "delete the topic here to copy it afresh, keep what it has with {}, or remove the cause and run {}",
-            line("promote", " --topics TOPIC --force"),
-            line("retry", "")
+            "remove the cause and run {}; otherwise keep what it has with {}, or delete the topic here to copy it afresh",
+            line("retry", ""),
+            line("promote", " --topics TOPIC --force")
         );
         add(true, format!("has stopped copying {} topic(s), such as {topic}: {failure}", failed.count() + 1), remedy);
     }

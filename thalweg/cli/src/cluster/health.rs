@@ -8,7 +8,11 @@ use crate::shared::connection::Connection;
 use crate::shared::output::{Output, Table, print_value};
 
 #[derive(Debug, Args)]
+#[command(after_help = "The exit code is 1 if some client cannot write or read, or if a failure has left no spare.")]
 pub struct Health {
+    /// Exit 1 for every failed check, such as a dead broker that the cluster can do without
+    #[arg(long)]
+    strict: bool,
     #[command(flatten)]
     connection: Connection,
     #[command(flatten)]
@@ -18,7 +22,10 @@ pub struct Health {
 impl Health {
     pub async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
-        let found = examine(&admin, &self.connection.commands()).await?;
+        let mut found = examine(&admin, &self.connection.commands()).await?;
+        if self.strict {
+            found.tolerate_nothing();
+        }
         if self.output.format.is_data() {
             print_value(self.output.format, &found.to_json())?;
         } else {
@@ -34,15 +41,15 @@ impl Health {
 /// Failures come first, and the first one is the likeliest cause of the others.
 fn table(found: &Examination) -> Table {
     let mut table = Table::new(&["", "CHECK"]);
-    let faults = |is_unknown| {
-        found.checks.iter().filter(move |check| check.is_unknown == is_unknown).filter_map(|check| check.fault.as_ref())
-    };
-    let warnings = found.warnings.iter().map(|fault| ("warn", fault));
-    for (mark, fault) in faults(false).map(|fault| ("BAD", fault)).chain(warnings) {
-        table.row(vec![mark.to_owned(), fault.problem.clone()]);
-        table.row(vec![String::new(), format!("-> {}", fault.remedy)]);
+    for problem in found.failures().into_iter().chain(found.tolerated()) {
+        let mark = if problem.is_tolerated { "warn" } else { "BAD" };
+        table.row(vec![mark.to_owned(), problem.cause.problem]);
+        for effect in problem.effects {
+            table.row(vec![String::new(), format!("so {effect}")]);
+        }
+        table.row(vec![String::new(), format!("-> {}", problem.cause.remedy)]);
     }
-    for fault in faults(true) {
+    for fault in found.unknown() {
         table.row(vec!["?".to_owned(), fault.problem.clone()]);
     }
     for check in found.checks.iter().filter(|check| check.fault.is_none()) {

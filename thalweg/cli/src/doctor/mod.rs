@@ -53,6 +53,9 @@ impl Doctor {
         let mut table = Table::new(&["", "ABOUT", "WHAT"]);
         for finding in found {
             table.row(vec![finding.level.mark().to_owned(), finding.about.clone(), finding.what.clone()]);
+            for effect in &finding.effects {
+                table.row(vec![String::new(), String::new(), format!("so {effect}")]);
+            }
             if let Some(remedy) = &finding.remedy {
                 table.row(vec![String::new(), String::new(), format!("-> {remedy}")]);
             }

@@ -105,7 +105,8 @@ export function prose(text) {
 export const notices = (texts) => texts.map((text) => h("p", "notice warn", prose(text)));
 
 /** @param {Tone} tone @param {Fault} fault */
-export const fault = (tone, { problem, remedy }) => h("div", `fault ${tone}`, h("strong", "", prose(problem)), h("p", "", prose(remedy)));
+export const fault = (tone, { problem, effects = [], remedy }) =>
+  h("div", `fault ${tone}`, h("strong", "", prose(problem)), effects.map((effect) => h("div", "", prose(effect))), h("p", "", prose(remedy)));
 
 /** @param {unknown} error */
 export function failure(error) {

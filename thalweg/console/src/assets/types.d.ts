@@ -7,7 +7,7 @@ type Tone = "good" | "warn" | "bad" | "info" | "plain";
 type Values = Record<string, unknown>;
 type Reply<T> = { data: T; command: string | null; notes: string[] };
 
-type Fault = { problem: string; remedy: string };
+type Fault = { problem: string; effects?: string[]; remedy: string };
 type LogDir = { path: string; error: string | null; size_bytes: number; usable_bytes: number; total_bytes: number | null };
 type Broker = {
   broker: number; address: string | null; rack: string | null; up: boolean; cordoned: boolean; draining: boolean; state: string | null;
@@ -70,7 +70,7 @@ interface Routes {
   session: { needs_login: boolean; user: string | null; version: string };
   login: { token: string };
   logout: null;
-  "cluster/health": { healthy: boolean; checks: (Fault & { check: string; status: "ok" | "bad" | "unknown"; detail: string })[]; warnings: Fault[] };
+  "cluster/health": { healthy: boolean; checks: (Fault & { check: string; status: "ok" | "bad" | "unknown"; detail: string })[]; problems: Fault[]; warnings: Fault[] };
   "cluster/brokers": { cluster_id: string; topics: number; partitions: number; brokers: Broker[] };
   "cluster/coordinators": {
     leader: number | null; members: { id: number; address: string; is_voter: boolean; state: string; lag_count: number }[];

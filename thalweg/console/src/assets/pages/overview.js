@@ -19,17 +19,17 @@ export function overview() {
 
 function health() {
   const details = h("details", "health");
-  return panel("", new Feed("cluster/health", {}, 10_000), ({ healthy, checks, warnings }) => {
-    const [passed, failed, unknown] = ["ok", "bad", "unknown"].map((status) => checks.filter((check) => check.status === status));
-    const title = healthy ? "The cluster is healthy" : failed.length ? `The cluster has ${plural(failed.length, "problem")}` : "The cluster's health is not known";
+  return panel("", new Feed("cluster/health", {}, 10_000), ({ healthy, checks, problems, warnings }) => {
+    const [passed, unknown] = ["ok", "unknown"].map((status) => checks.filter((check) => check.status === status));
+    const title = healthy ? "The cluster is healthy" : problems.length ? `The cluster has ${plural(problems.length, "problem")}` : "The cluster's health is not known";
     const tally = `${passed.length} of ${checks.length} checks pass${unknown.length ? ` · ${unknown.length} could not run` : ""}`;
     fill(
       details,
-      h("summary", healthy ? "good" : failed.length ? "bad" : "warn", h("strong", "", title), muted(tally)),
+      h("summary", healthy ? "good" : problems.length ? "bad" : "warn", h("strong", "", title), muted(tally)),
       h("dl", "pairs", passed.map(({ check, detail }) => [h("dt", "", sentence(check)), h("dd", "", detail)])),
     );
     const skipped = h("div", "fault plain", h("strong", "", `${plural(unknown.length, "check")} could not run`), unknown.map(({ problem }) => h("p", "", prose(problem))));
-    return [details, failed.map((one) => fault("bad", one)), unknown.length > 0 && skipped, warnings.map((one) => fault("warn", one))];
+    return [details, problems.map((one) => fault("bad", one)), unknown.length > 0 && skipped, warnings.map((one) => fault("warn", one))];
   });
 }
 

@@ -1,0 +1,171 @@
+//! Health checks of brokers that run and still do not serve: stuck disks, cuts between brokers, and connection limits.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use thalweg_client::Metadata;
+use thalweg_client::admin::Admin;
+use thalweg_common::format::list;
+use thalweg_common::time::span;
+use thalweg_model::NodeId;
+use thalweg_wire::obstacles::{DiskDelay, Obstacles};
+use tokio::time::timeout;
+
+use super::{Check, Examination, Fault, brokers, in_time};
+use crate::commands::Commands;
+
+/// What the brokers say from memory. Ask for it first: another request may hang on a disk and block the connection.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    /// Apache Kafka and earlier releases have no report.
+    pub reports: BTreeMap<NodeId, Obstacles>,
+    /// The unfenced brokers that did not answer, with the errors.
+    pub silent: BTreeMap<NodeId, String>,
+}
+
+impl Survey {
+    pub async fn of_unfenced(admin: &Admin, cluster: &Metadata) -> Survey {
+        let requests: Vec<_> = cluster.brokers.keys().map(|id| in_time(admin.obstacles(*id))).collect();
+        let responses = join_all(requests).await;
+        let mut survey = Survey::default();
+        for (id, response) in cluster.brokers.keys().zip(responses) {
+            match response {
+                Ok(report) => survey.reports.extend(report.map(|report| (*id, report))),
+                Err(error) => survey.silent.extend([(*id, error)]),
+            }
+        }
+        survey
+    }
+
+    /// A fenced broker that still runs may know why it is fenced.
+    pub async fn add_fenced(&mut self, admin: &Admin) {
+        let fenced: BTreeMap<i32, String> =
+            self.reports.values().flat_map(|report| report.fenced_addresses.clone()).collect();
+        let requests: Vec<_> =
+            fenced.values().map(|address| timeout(FENCED_TIMEOUT, admin.obstacles_at(address))).collect();
+        let responses = join_all(requests).await;
+        for (id, response) in fenced.keys().zip(responses) {
+            if let Ok(Ok(report)) = response
+                && report.node_id == *id
+            {
+                self.reports.insert(NodeId(*id), Obstacles { unreached: Vec::new(), limits: Vec::new(), ..report });
+            }
+        }
+    }
+
+    pub fn is_stuck(&self, id: NodeId) -> bool {
+        self.reports.get(&id).is_some_and(|report| report.disks.iter().any(|disk| disk.is_stuck))
+    }
+
+    pub fn is_unavailable(&self, id: NodeId) -> bool {
+        self.silent.contains_key(&id) || self.is_stuck(id)
+    }
+
+    /// The brokers that cannot fetch from `leader`.
+    pub fn cut_from(&self, leader: NodeId) -> BTreeSet<NodeId> {
+        self.reports.iter().filter(|(_, report)| report.unreached.contains(&leader.0)).map(|(id, _)| *id).collect()
+    }
+
+    pub fn judge(&self, cluster: &Metadata, commands: &Commands) -> Examination {
+        let mut found = Examination::default();
+        found.checks.extend(self.silent.iter().map(|(id, error)| brokers::silent(*id, error, commands)));
+        for (id, report) in &self.reports {
+            let check = |name, fault| Check { fault: Some(fault), ..Check::new(name, format!("broker {id}")) };
+            for disk in &report.disks {
+                let fault = describe_disk(*id, disk);
+                if disk.is_stuck {
+                    let is_fenced = !cluster.brokers.contains_key(id);
+                    found.checks.push(check("the disk responds", fault).explaining([*id]).tolerated_if(is_fenced));
+                } else {
+                    found.warnings.push(fault);
+                }
+            }
+            for limit in &report.limits {
+                let subject = if limit.subject.is_empty() { "it" } else { &limit.subject };
+                let fault = Fault {
+                    problem: format!("broker {id} refuses connections: {subject} has reached {}", limit.setting),
+                    remedy: format!("find who connects with {}, or raise the limit", commands.line("doctor listeners")),
+                };
+                found.checks.push(check("the broker accepts connections", fault).tolerated_if(!limit.affects_all));
+            }
+        }
+        let available = cluster.brokers.keys().filter(|id| !self.is_unavailable(**id));
+        found.checks.extend(available.filter_map(|id| self.check_cut(*id, cluster, commands)));
+        found
+    }
+
+    fn check_cut(&self, id: NodeId, cluster: &Metadata, commands: &Commands) -> Option<Check> {
+        let cut = self.cut_from(id);
+        if cut.is_empty() {
+            return None;
+        }
+        let mut led = cluster.topics.values().flat_map(|topic| &topic.partitions).filter(|one| one.leader == Some(id));
+        let holds_up_writes = led.any(|one| one.isr.iter().any(|follower| cut.contains(follower)));
+        let effect = if holds_up_writes { ", and acks=all waits until they leave the ISR" } else { "" };
+        let check = Check::new("the brokers reach each other", format!("broker {id}")).failing(
+            format!("broker(s) {} cannot fetch from broker {id}{effect}", list(&cut)),
+            format!(
+                "check the network path to the first listener of broker {id}; {} shows its address",
+                commands.line("doctor listeners")
+            ),
+        );
+        Some(check.following_from([id]).explaining(cut).tolerated_if(!holds_up_writes))
+    }
+}
+
+fn describe_disk(id: NodeId, disk: &DiskDelay) -> Fault {
+    let DiskDelay { path, operation, .. } = disk;
+    let time = span(i64::try_from(disk.waited_ms).unwrap_or(i64::MAX));
+    let (state, outcome, remedy) = if disk.is_stuck {
+        ("stuck", "has not returned for", "check the kernel's log, and whether the volume is frozen or detached")
+    } else {
+        ("slow", "took", "check the disk's load and the kernel's log; producers wait for the slowest replica in sync")
+    };
+    let problem = format!("the disk of broker {id} is {state}: a {operation} in {path} {outcome} {time}");
+    Fault { problem, remedy: remedy.to_owned() }
+}
+
+/// Short, because most fenced brokers are down.
+const FENCED_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::health::fixture::cluster;
+
+    /// The problems and the warnings, given this report of broker 2.
+    fn judged(report: &Value, cluster: &Metadata) -> (Vec<String>, usize) {
+        let reports = [(NodeId(2), serde_json::from_value(report.clone()).unwrap())].into();
+        let found = Survey { reports, ..Survey::default() }.judge(cluster, &Commands::default());
+        (found.problems(), found.tolerated().len())
+    }
+
+    #[test]
+    fn a_disk_fails_only_while_it_is_stuck_and_clients_are_sent_to_it() {
+        let disk = |is_stuck: bool| json!({"disks": [{"path": "/d", "operation": "sync", "waited_ms": 12_000, "is_stuck": is_stuck}]});
+        let (whole, fenced) = (cluster(&[1, 2], &[1, 2], &[1, 2]), cluster(&[1], &[1], &[1]));
+        let problem = "the disk of broker 2 is stuck: a sync in /d has not returned for 12.0 s";
+        assert_eq!(judged(&disk(true), &whole).0, [problem]);
+        assert_eq!(judged(&disk(true), &fenced), (Vec::new(), 1));
+        assert_eq!(judged(&disk(false), &whole), (Vec::new(), 1));
+    }
+
+    #[test]
+    fn a_cut_fails_only_while_a_leader_waits_for_that_follower() {
+        let with_isr = |isr: &[i32]| judged(&json!({"unreached": [1]}), &cluster(&[1, 2, 3], &[1, 2, 3], isr));
+        assert!(with_isr(&[1, 2, 3]).0[0].starts_with("broker(s) 2 cannot fetch from broker 1"));
+        assert_eq!(with_isr(&[1, 3]), (Vec::new(), 1));
+        assert_eq!(with_isr(&[3, 1, 2]), (Vec::new(), 1), "broker 3 leads");
+    }
+
+    #[test]
+    fn a_limit_fails_only_if_it_affects_all_clients() {
+        for affects_all in [false, true] {
+            let (problems, _) = judged(&json!({"limits": [{"affects_all": affects_all}]}), &cluster(&[2], &[2], &[2]));
+            assert_eq!(problems.len(), usize::from(affects_all));
+        }
+    }
+}
