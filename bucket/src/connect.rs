@@ -242,6 +242,8 @@ fn options(endpoint: Option<&Url>, has_key: bool) -> ClientOptions {
         .with_allow_http(is_plain)
         // Loading them fails on a system that has none.
         .with_no_system_certificates(is_plain && has_key)
+        // It includes the name look-up, which takes 5 s while the first name server is down.
+        .with_connect_timeout(Duration::from_secs(8))
         // `Bucket` sets limits that depend on the size.
         .with_timeout_disabled()
 }

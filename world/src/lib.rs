@@ -5,6 +5,8 @@
 pub mod clock;
 pub mod descriptors;
 pub mod disk;
+#[doc(hidden)]
+pub mod names;
 pub mod net;
 pub mod send;
 mod shortage;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use thalweg_model::NodeId;
 use thalweg_proto::v1;
 use thalweg_proto::v1::registry_client::RegistryClient;
-use tokio::net::TcpStream;
+use thalweg_world::names;
 use tracing::{debug, info};
 
 use super::context::ClusterContext;
@@ -82,7 +82,7 @@ pub async fn look_after(cluster: &ClusterContext, suspect: NodeId) {
             broker.and_then(|broker| endpoints::between(cluster, broker))
         };
         let Some(endpoint) = endpoint else { return };
-        let tried = tokio::time::timeout(PATIENCE, TcpStream::connect((endpoint.host.as_str(), endpoint.port))).await;
+        let tried = tokio::time::timeout(PATIENCE, names::connect(&endpoint.host, endpoint.port)).await;
         match tried {
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
                 if report(cluster, suspect).await {

@@ -12,10 +12,10 @@ use thalweg_security::subject::Role;
 use thalweg_wire::frame::FRAME_BYTES_MAX;
 use thalweg_wire::header::EncodeFrameError;
 use thalweg_wire::{Request, header};
+use thalweg_world::names;
 use thalweg_world::net::end_after_silence;
 use thalweg_world::send::Part;
 use thiserror::Error;
-use tokio::net::TcpStream;
 
 use super::frame_reader::{Input, InputError};
 use super::request_budget::ByteBudget;
@@ -48,7 +48,7 @@ impl Peer {
     /// # Errors
     /// It cannot be reached in time.
     pub async fn connect(host: &str, port: u16, timeout: Duration) -> Result<Peer, PeerError> {
-        let connecting = tokio::time::timeout(timeout, TcpStream::connect((host, port))).await;
+        let connecting = tokio::time::timeout(timeout, names::connect(host, port)).await;
         let stream = connecting.map_err(|_| PeerError::TimedOut(timeout))??;
         stream.set_nodelay(true)?;
         end_after_silence(&stream, SILENCE_MAX)?;

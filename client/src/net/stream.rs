@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use thalweg_world::names;
 use thalweg_world::net::end_after_silence;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
@@ -21,7 +21,10 @@ pub(super) async fn connect(
     address: &str,
     tls: Option<&TlsConnector>,
 ) -> io::Result<(ReadHalf, WriteHalf, SocketHandle)> {
-    let stream = TcpStream::connect(address).await?;
+    let invalid = |reason: &str| io::Error::new(io::ErrorKind::InvalidInput, reason);
+    let (host, port) = address.rsplit_once(':').ok_or_else(|| invalid("invalid socket address"))?;
+    let (host, port) = (host.trim_matches(['[', ']']), port.parse::<u16>().map_err(|_| invalid("invalid port value"))?);
+    let stream = Box::pin(names::connect(host, port)).await?;
     // Only latency is lost without it.
     let _ = stream.set_nodelay(true);
     // Without it the request timeout ends what waits in vain.
@@ -32,7 +35,6 @@ pub(super) async fn connect(
     let Some(tls) = tls else {
         return Ok((Box::new(read), Box::new(write), socket));
     };
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     // Boxed, because every caller's future would carry the session.
     let stream = Box::pin(tls.connect(name, tokio::io::join(read, write))).await;

@@ -13,7 +13,7 @@ use openraft::async_runtime::WatchReceiver;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{AdmitCoordinator, Endpoint};
 use thalweg_world::Clock;
-use tokio::net::TcpStream;
+use thalweg_world::names;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -136,7 +136,7 @@ async fn send_paced(replies: Vec<(oneshot::Sender<Answer>, Reply)>) {
 /// The broker, if its listener refuses: nobody is there. Whatever else goes wrong says nothing about it.
 async fn probe(life: Life, endpoint: Endpoint) -> Option<Life> {
     let port = u16::try_from(endpoint.port).ok()?;
-    let connecting = TcpStream::connect((endpoint.host.as_str(), port));
+    let connecting = names::connect(&endpoint.host, port);
     let outcome = tokio::time::timeout(PROBE_TIMEOUT, connecting).await.ok()?;
     outcome.is_err_and(|cause| cause.kind() == std::io::ErrorKind::ConnectionRefused).then_some(life)
 }

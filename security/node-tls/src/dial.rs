@@ -3,15 +3,17 @@
 use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::iter::successors;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::{CertificateDer, ServerName};
 use thalweg_security::subject::Role;
+use thalweg_world::names;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -93,13 +95,17 @@ async fn tcp(uri: Uri) -> io::Result<TcpStream> {
 
 /// Connects as tonic does, which tries IPv4 and IPv6 side by side and divides `timeout` among a name's addresses.
 async fn dial(uri: Uri, timeout: Option<Duration>) -> Result<TokioIo<TcpStream>, BoxError> {
-    let mut connector = HttpConnector::new();
+    let mut connector = HttpConnector::new_with_resolver(service_fn(resolve));
     connector.set_nodelay(true);
     connector.set_connect_timeout(timeout);
     let stream = connector.oneshot(uri).await?;
     // Closing discards unsent requests. Otherwise the kernel delivers them when a cut heals, long after their callers gave up.
     stream.inner().set_zero_linger()?;
     Ok(stream)
+}
+
+async fn resolve(name: Name) -> io::Result<std::vec::IntoIter<SocketAddr>> {
+    Ok(names::resolve(name.as_str()).await?.into_iter())
 }
 
 fn certificate(stream: &TlsStream<TcpStream>) -> Option<&CertificateDer<'static>> {

@@ -60,7 +60,7 @@ impl Endpoint {
     }
 
     /// # Errors
-    /// No document of at most 1 MiB arrived within 5 s. Redirects are not followed.
+    /// No document of at most 1 MiB arrived within 8 s. Redirects are not followed.
     pub fn fetch(&self) -> Result<Vec<u8>, FetchError> {
         match &self.0 {
             Location::File(path) => {
@@ -152,4 +152,5 @@ fn is_loopback(uri: &Uri) -> bool {
 }
 
 const BYTES_MAX: u64 = 1 << 20;
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// Includes the name look-up, which takes 5 s while the first name server is down.
+const TIMEOUT: Duration = Duration::from_secs(8);

@@ -44,7 +44,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("wire", &["model"]),
     ("proto", &["model"]),
     ("security", &[]),
-    ("security/node-tls", &["security"]),
+    ("security/node-tls", &["security", "world"]),
     ("storage", &["model", "wire", "world"]),
     ("bucket", &["model", "proto", "wire"]),
     ("coordinator", &["model", "proto", "security", "node-tls", "world"]),

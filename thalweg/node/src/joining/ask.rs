@@ -161,7 +161,7 @@ async fn call(endpoint: Endpoint, application: &Application) -> Result<EnrollRes
         if let Some(addresses) = &application.addresses {
             request.metadata_mut().insert(thalweg_proto::headers::ADDRESSES, addresses.clone());
         }
-        let joined = NodesClient::new(endpoint.connect_lazy()).join(request).await?;
+        let joined = NodesClient::new(thalweg_node_tls::channel(endpoint, None)).join(request).await?;
         return Ok(EnrollResponse { joined: Some(joined.into_inner()), ..EnrollResponse::default() });
     };
     let mut client = CertificatesClient::new(thalweg_node_tls::pinned_channel(endpoint, pin));
