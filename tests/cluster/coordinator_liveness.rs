@@ -3,6 +3,8 @@
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::thread;
@@ -36,10 +38,14 @@ impl Process {
     }
 
     fn start(&mut self, flags: &str) {
+        let log = File::create(self.dir.path().join("log")).unwrap();
+        self.start_with_output(flags, log.into());
+    }
+
+    fn start_with_output(&mut self, flags: &str, log: OwnedFd) {
         let mut command = tethered(binary());
         command.args(["start", "--listen", &self.kafka, "--coordinator-listen", &self.grpc, "--http", &self.http]);
         command.arg("--data-dir").arg(self.dir.path().join("data")).args(flags.split_whitespace());
-        let log = File::create(self.dir.path().join("log")).unwrap();
         self.child = Some(command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
     }
 
@@ -281,6 +287,24 @@ fn a_node_exits_at_the_shutdown_timeout_while_its_disk_hangs() {
     until("the node reads the file", || writer.is_finished());
     let _open = writer.join().unwrap();
     assert_eq!(node.stop(), Some(1));
+}
+
+/// Method: both streams are a full socket, as under a journal daemon that hangs.
+#[test]
+fn a_node_serves_while_nobody_reads_its_output() {
+    let (mut reader, mut output) = UnixStream::pair().unwrap();
+    output.set_nonblocking(true).unwrap();
+    while output.write_all(b"\n").is_ok() {}
+    output.set_nonblocking(false).unwrap();
+    let mut node = Process::new();
+    node.start_with_output("", output.into());
+    until("the node listens", || TcpStream::connect(&node.kafka).is_ok());
+    assert_eq!(create_topic(&mut Conn::open(&node.kafka), "t", 1, &[]).error_code, ErrorCode::None.code());
+
+    let mut log = File::create(node.dir.path().join("log")).unwrap();
+    thread::spawn(move || std::io::copy(&mut reader, &mut log));
+    node.until_ready();
+    assert_eq!(node.stop(), Some(0));
 }
 
 const COORDINATOR: &str = "--roles coordinator";

@@ -41,7 +41,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use thalweg_admin::failure::Failure;
-use thalweg_node::process::stdio::one_line;
+use thalweg_node::process::stdio::{self, one_line};
 
 use self::parser::{environment, spellings, usage};
 use self::shared::output::note;
@@ -142,7 +142,7 @@ pub fn main() -> ExitCode {
     let arguments = spellings::parse(environment::prepare(Arguments::command()), &words)
         .and_then(|matches| Arguments::from_arg_matches(&matches))
         .unwrap_or_else(|error| usage::without_secrets(error, &words).exit());
-    match run(arguments.command) {
+    let code = match run(arguments.command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             if !failure.message().is_empty() {
@@ -150,7 +150,9 @@ pub fn main() -> ExitCode {
             }
             ExitCode::from(failure.code())
         }
-    }
+    };
+    stdio::drain();
+    code
 }
 
 fn run(command: Command) -> Result<(), Failure> {

@@ -111,8 +111,7 @@ pub fn print_line(line: &str) -> Result<(), Failure> {
 
 /// A line for people, on stderr, without the secrets that it may quote.
 pub fn note(line: &str) {
-    // Without a stderr there is nobody to tell.
-    let _ = writeln!(io::stderr(), "{}", printable_lines(&presentable(&suggest::complete(line))));
+    thalweg_node::process::stdio::pass_on(&printable_lines(&presentable(&suggest::complete(line))));
 }
 
 /// Runs an operation and prints its notes, whether or not it succeeds.

@@ -17,6 +17,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
 
 use super::recent_log::RecentLog;
+use super::stdio::{self, Stderr};
 use crate::node::config::LogFormat;
 
 /// Sends logs to standard error. `level` is a level or a filter such as `info,thalweg_broker=debug`.
@@ -32,8 +33,9 @@ pub fn start(format: LogFormat, level: &str) -> Result<()> {
     let parsed = EnvFilter::try_new(&filter).with_context(|| format!("invalid log.level '{level}'; {LEVELS}"))?;
     let (reloadable, handle) = reload::Layer::new(parsed);
     let filtered = tracing_subscriber::registry().with(reloadable).with(RecentLog);
-    // A failed write would be reported with `eprintln!`, which panics if standard error is a file on a full disk.
-    let logs = tracing_subscriber::fmt::layer().with_writer(io::stderr).log_internal_errors(false);
+    stdio::start_queues().context("threads cannot be started; raise the limit on processes")?;
+    // Internal errors would be reported with `eprintln!`, which can block or panic.
+    let logs = tracing_subscriber::fmt::layer().with_writer(|| Stderr).log_internal_errors(false);
     match format {
         LogFormat::Text => filtered.with(logs.with_ansi(io::stderr().is_terminal()).fmt_fields(EscapedFields)).init(),
         LogFormat::Json => filtered.with(logs.json().flatten_event(true).with_writer(|| RedactedJson)).init(),
@@ -115,12 +117,12 @@ struct RedactedJson;
 impl Write for RedactedJson {
     fn write(&mut self, entry: &[u8]) -> io::Result<usize> {
         let redacted = redacted_entry(entry);
-        io::stderr().write_all(redacted.as_ref().map_or(entry, String::as_bytes))?;
+        Stderr.write_all(redacted.as_ref().map_or(entry, String::as_bytes))?;
         Ok(entry.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
+        Stderr.flush()
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub mod logging;
 pub mod memory;
+mod output_queue;
 pub mod parent;
 pub mod recent_log;
 pub mod shutdown;

@@ -1,25 +1,56 @@
-//! Writes messages that are not log entries.
+//! Writes to standard output and standard error. In a node, neither can block its caller for long.
 
 use std::io::{self, Write};
+use std::sync::{Arc, OnceLock};
 
 use thalweg_common::redact::messages::presentable;
 use thalweg_common::text::printable_lines;
+use tracing::warn;
+
+use super::output_queue::OutputQueue;
+
+/// From now on both streams are written through queues. The process must call [`drain`] before it ends.
+pub(super) fn start_queues() -> io::Result<()> {
+    let report = |dropped_count: u64| warn!(dropped_count, "lines were dropped because this node's output was blocked");
+    let (out, err) = (OutputQueue::start(io::stdout(), report)?, OutputQueue::start(io::stderr(), report)?);
+    STDOUT.get_or_init(|| out);
+    STDERR.get_or_init(|| err);
+    Ok(())
+}
+
+/// Waits a few seconds at most for the output that is still queued.
+#[doc(hidden)]
+pub fn drain() {
+    STDOUT.get().into_iter().chain(STDERR.get()).for_each(|queue| queue.drain());
+}
+
+/// Standard error. Each write is one entry, and never fails.
+pub(super) struct Stderr;
+
+impl Write for Stderr {
+    fn write(&mut self, entry: &[u8]) -> io::Result<usize> {
+        write_entry(&STDERR, io::stderr(), entry);
+        Ok(entry.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
 
 /// One message to standard output, flushed, so that whoever started the process sees it at once.
 pub fn say(text: &str) {
-    let mut out = io::stdout().lock();
-    // A reader that has gone away is no reason to stop serving.
-    let _ = writeln!(out, "{text}").and_then(|()| out.flush());
+    write_entry(&STDOUT, io::stdout(), format!("{text}\n").as_bytes());
 }
 
 /// A line on standard error, such as one of another process's log.
 pub fn pass_on(line: &str) {
-    let _ = writeln!(io::stderr(), "{line}");
+    write_entry(&STDERR, io::stderr(), format!("{line}\n").as_bytes());
 }
 
 /// An error with its causes, on one line of standard error.
 pub fn complain(error: &anyhow::Error) {
-    let _ = writeln!(io::stderr(), "thalweg: {}", printable_lines(&presentable(&one_line(error))));
+    pass_on(&format!("thalweg: {}", printable_lines(&presentable(&one_line(error)))));
 }
 
 /// Many errors quote their cause themselves; it is not said twice.
@@ -32,6 +63,17 @@ pub fn one_line(error: &anyhow::Error) -> String {
     }
     line
 }
+
+fn write_entry(queue: &OnceLock<Arc<OutputQueue>>, mut stream: impl Write, entry: &[u8]) {
+    match queue.get() {
+        Some(queue) => queue.push(entry),
+        // Without a reader there is nobody to tell.
+        None => drop(stream.write_all(entry).and_then(|()| stream.flush())),
+    }
+}
+
+static STDOUT: OnceLock<Arc<OutputQueue>> = OnceLock::new();
+static STDERR: OnceLock<Arc<OutputQueue>> = OnceLock::new();
 
 #[cfg(test)]
 mod tests {

@@ -166,6 +166,7 @@ pub fn needs_restart(config: &NodeConfig, coordinator: Option<&Coordinator>, fai
 /// Runs the program again in this process, with the same arguments. Returns only if that fails.
 pub fn restart(failure: Error) -> Error {
     warn!(reason = %failure, "restarting the node");
+    crate::node::process::stdio::drain();
     let cause = match std::env::current_exe() {
         Ok(program) => Command::new(program).args(std::env::args_os().skip(1)).exec(),
         Err(cause) => cause,
