@@ -67,6 +67,7 @@ pub struct Metrics {
     pub high_watermark_lag_records: Gauge,
     pub oldest_unflushed_seconds: Gauge<f64, AtomicU64>,
     pub log_dir_free_bytes: Family<DirLabel, Gauge>,
+    pub(crate) log_dir_wait_seconds: Family<DirLabel, Gauge<f64, AtomicU64>>,
     pub metadata_index: Gauge<i64, AtomicI64>,
     pub(crate) commit_markers: Counter,
     pub(crate) abort_markers: Counter,
@@ -181,6 +182,12 @@ impl Metrics {
                 Gauge::default(),
             ),
             log_dir_free_bytes: registered(r, "log_dir_free_bytes", "free space of a log directory", Family::default()),
+            log_dir_wait_seconds: registered(
+                r,
+                "log_dir_wait_seconds",
+                "age of the oldest file operation under way in a log directory",
+                Family::default(),
+            ),
             metadata_index: registered(
                 r,
                 "metadata_index",

@@ -17,10 +17,13 @@ use thalweg_model::Timestamp;
 mod real;
 mod sim;
 mod waiting;
+mod watched;
 
 pub use real::{RealDisk, create_dir_durable, preallocate};
 pub use sim::{Fault, Operation, PendingOp, SimDisk, Survival};
 pub use waiting::without_waiting;
+#[doc(hidden)]
+pub use watched::{Watch, WatchedDisk};
 
 /// A file system.
 pub trait Disk: fmt::Debug + Send + Sync {
@@ -170,6 +173,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         walk(&RealDisk, root.path());
         walk(&SimDisk::new(), Path::new("/"));
+        walk(&WatchedDisk::new(Arc::new(SimDisk::new()), &["/a".into()]), Path::new("/"));
     }
 
     #[test]

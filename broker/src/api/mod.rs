@@ -87,7 +87,7 @@ macro_rules! handlers {
             body: &Bytes,
             muted_until: Option<Instant>,
         ) -> Result<Reply, CloseReason> {
-            if services.feed_lag.refuses(cx, body) {
+            if services.has_stopped_serving() && state::staleness::refuses(cx, body) {
                 return Err(CloseReason::NotServed { api: cx.header.api_key });
             }
             // The bytes of JoinGroup and SyncGroup are only passed on.
@@ -194,7 +194,7 @@ pub(crate) async fn answer_extended(
     body: &Bytes,
     muted_until: Option<Instant>,
 ) -> Result<Reply, CloseReason> {
-    if services.feed_lag.refuses(cx, body) {
+    if services.has_stopped_serving() && state::staleness::refuses(cx, body) {
         return Err(CloseReason::NotServed { api: key.carrier() });
     }
     if prefers_current_metadata(key.carrier()) {

@@ -13,6 +13,7 @@ use thalweg_world::Clock;
 
 use super::state::connection_registry::ConnectionRegistry;
 use super::state::denial_limit::DenialLimit;
+use super::state::disk_status::DiskStatus;
 use super::state::fetch_sessions::SharedSessions;
 use super::state::history::SharedHistory;
 use super::state::offsets_readers::OffsetsReaders;
@@ -43,6 +44,7 @@ pub struct Services {
     /// For topics that are refused on demand, which must not displace the denials of the audit log.
     pub(super) creation_log_limit: DenialLimit,
     pub(crate) feed_lag: SharedFeedLag,
+    pub(crate) disks: Arc<DiskStatus>,
     pub groups: GroupCalls,
     pub(crate) queues: Queues,
     pub(crate) links: Arc<Links>,
@@ -80,6 +82,17 @@ impl Services {
         self.feed_lag.report()
     }
 
+    /// Whether a file operation in a log directory has lasted `replica.lag.time.max.ms`.
+    #[doc(hidden)]
+    pub fn has_stuck_disk(&self) -> bool {
+        self.disks.is_stuck()
+    }
+
+    /// Whether the metadata is too old to serve clients, or cannot be applied because of a stuck disk.
+    pub(super) fn has_stopped_serving(&self) -> bool {
+        self.feed_lag.has_stopped() || self.disks.is_withdrawn()
+    }
+
     pub(crate) fn clock_report(&self) -> Option<ClockReport> {
         self.clock_report.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -99,6 +112,7 @@ impl Services {
             feed_lag: SharedFeedLag::new(manager.config.properties.millis("metadata.max.lag.ms")),
             consumers: ConsumerCalls::new(Arc::clone(&manager.coordinators)),
             links: Arc::new(Links::new(Arc::clone(&manager))),
+            disks: Arc::default(),
             patterns: Patterns::default(),
             offsets_readers: OffsetsReaders::default(),
             fetch_sessions,

@@ -61,6 +61,8 @@ pub mod replica;
 pub mod share_partition;
 pub(crate) mod share_sessions;
 pub(crate) mod space;
+#[doc(hidden)]
+pub mod stuck_disk;
 pub mod suspects;
 #[doc(hidden)]
 pub mod tiered_replica;

@@ -93,6 +93,8 @@ enum Ended {
     RenewalFailed,
     #[error("the broker's certificate was revoked")]
     Revoked,
+    #[error("a disk of this broker is stuck")]
+    Withdrawn,
 }
 
 impl From<InputError> for Ended {
@@ -157,18 +159,22 @@ impl Connection {
         let revoked = self.broker.take().zip(self.services.node_tls().cloned());
         let revoked = OptionFuture::from(revoked.map(|(subject, tls)| Box::pin(tls.revoked(*subject))));
         let busy = Arc::clone(&self.throttle.busy);
+        let mut withdrawals = self.services.disks.withdrawals();
         let outcome = {
             let serving = std::pin::pin!(caller.scope(self.serve(&stop)));
             tokio::select! {
                 biased;
                 Some(()) = revoked => Err(Ended::Revoked),
                 outcome = busy.measure(serving) => outcome,
+                // Otherwise a request that waits for the disk keeps its client from the new leader until it times out.
+                Ok(()) = withdrawals.changed() => Err(Ended::Withdrawn),
             }
         };
         match outcome {
             // The audit log has the failure.
             Ok(()) | Err(Ended::RenewalFailed) => {}
             Err(Ended::Io(error)) => debug!(peer = %self.info.peer, %error, "connection broke"),
+            Err(Ended::Withdrawn) => debug!(peer = %self.info.peer, "connection closed because a disk is stuck"),
             Err(Ended::Left) => debug!(peer = %self.info.peer, "the client left while it was waiting"),
             Err(Ended::Idle(_)) => debug!(peer = %self.info.peer, "idle connection closed"),
             Err(Ended::Input(InputError::Io(error))) => debug!(peer = %self.info.peer, %error, "connection broke"),

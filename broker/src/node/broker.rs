@@ -7,7 +7,7 @@ use std::time::Duration;
 use thalweg_model::{NodeId, TopicId};
 use thalweg_node_tls::NodeTls;
 use thalweg_world::Clock;
-use thalweg_world::disk::Disk;
+use thalweg_world::disk::{Disk, WatchedDisk};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -82,6 +82,8 @@ impl Broker {
         // Before recovery, which opens every log.
         thalweg_world::descriptors::Budget::raise();
         let listeners = bind(&config)?;
+        let watched_disk = Arc::new(WatchedDisk::new(disk, &config.log_dirs));
+        let disk: Arc<dyn Disk> = watched_disk.clone();
         let stored = log_dirs::stored_identity(&*disk, &config.log_dirs)?;
         if let (Some(configured), Some(stored)) = (config.broker_id, &stored)
             && configured != stored.node_id
@@ -98,6 +100,10 @@ impl Broker {
         show(&mut config, &listeners);
         let metrics = Metrics::new();
         let services = Arc::new(Services::new(config, clock, metrics).map_err(BrokerError::Threads)?);
+        if let Err(error) = super::disk_monitor::start(&services, watched_disk.watches()) {
+            services.workers().stop();
+            return Err(BrokerError::Threads(error));
+        }
         services.certificates.get_or_init(|| listeners.iter().filter_map(BoundListener::certificates).collect());
         if let Some(tls) = tls {
             services.coordinators.tls.get_or_init(|| tls);

@@ -29,6 +29,7 @@ use crate::config::BrokerConfig;
 use crate::error::BrokerError;
 use crate::machine::image::ImageBuilder;
 use crate::machine::lease::{HeartbeatAnswer, Lease};
+use crate::machine::stuck_disk::{self, Standing};
 use crate::network::listener::BoundListener;
 use crate::partition::log_dirs::{self, Identity, LogDirs};
 use crate::partition::manager::HasReplicaManager;
@@ -247,7 +248,6 @@ impl BrokerLifecycle {
             self.services.config.properties.number("broker.heartbeat.interval.ms").unsigned_abs(),
         );
         let mut was_unfenced = false;
-        let mut is_withdrawn = false;
         loop {
             let Some(epoch) = self.broker_epoch() else {
                 match self.register(&mut registrar).await {
@@ -255,14 +255,16 @@ impl BrokerLifecycle {
                     Err(error) => return self.fail(&error),
                 }
             };
-            let was_withdrawn = is_withdrawn;
-            is_withdrawn = self.disk_hangs() && (was_withdrawn || self.can_be_replaced());
+            let was_withdrawn = self.services.disks.is_withdrawn();
+            let is_withdrawn = self.services.disks.is_stuck() && (was_withdrawn || self.should_withdraw());
             if is_withdrawn && !was_withdrawn {
-                error!("a disk has not ended a flush for replica.lag.time.max.ms; others are to lead until it does");
+                error!("a disk is stuck; this broker lets others lead and serves no client until the disk responds");
             }
             let wants_fence = is_withdrawn || self.services.feed_lag.has_stopped();
             let intent = if wants_fence { HeartbeatIntent::Withdraw } else { HeartbeatIntent::Serve };
             let answer = self.heartbeat(epoch, &dirs, intent).await;
+            // After the heartbeat, so that the clients which this disconnects find the new leaders.
+            self.services.disks.set_withdrawn(is_withdrawn);
             feed_watch::update(&self.services, answer.as_ref().ok().map(|answer| answer.feed_index));
             let unfenced = match &answer {
                 Ok(answer) => !answer.fenced && self.broker_epoch() == Some(epoch),
@@ -283,6 +285,8 @@ impl BrokerLifecycle {
                     }
                 });
             }
+            // Here, because the task that sets the other gauges waits for the disks.
+            self.services.metrics.oldest_unflushed_seconds.set(self.services.flushers.oldest_seconds());
             self.services.metrics.fenced.set(i64::from(!unfenced));
             // Until ready, soon again: being let in is all that is missing. And when nobody answered: the lease runs.
             let is_well = answer.is_ok() && (unfenced || wants_fence) && self.ready.borrow().is_ready();
@@ -291,22 +295,10 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Whether a flush takes as long as a follower may lag. No error comes of it, and nothing that waits for the disk moves on.
-    fn disk_hangs(&self) -> bool {
-        let patience = self.services.config.properties.millis("replica.lag.time.max.ms");
-        self.services.flushers.oldest_seconds() > patience.as_secs_f64()
-    }
-
-    /// Whether another in-sync replica could lead something that this broker leads. Else nobody would gain by its withdrawal, and
-    /// what can still be read here could not be read any more.
-    fn can_be_replaced(&self) -> bool {
-        let (image, own) = (self.services.image(), self.services.node_id());
-        let is_live = |id: &NodeId| {
-            let broker = image.brokers.get(id).filter(|_| *id != own);
-            broker.is_some_and(|broker| !broker.fenced && !broker.shutting_down)
-        };
-        let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
-        partitions.any(|partition| partition.leader == Some(own) && partition.isr.iter().any(is_live))
+    fn should_withdraw(&self) -> bool {
+        let lag = Duration::from_millis(self.services.metadata_lag().lag_ms);
+        let is_image_outdated = lag >= self.services.config.properties.millis("replica.lag.time.max.ms");
+        stuck_disk::withdraws(Standing::of(&self.services.next_image(), self.services.node_id()), is_image_outdated)
     }
 
     /// Serves no more; whoever runs this process ends it.

@@ -90,6 +90,7 @@ pub async fn run(
             }
             _ = gauges.tick() => {
                 measure(&services, &dirs);
+                measure_free_space(&services, &dirs).await;
                 let is_noted = note_failures(&dirs).await;
                 if dirs.all().iter().all(|dir| dir.is_offline()) {
                     if !is_noted && is_counted_on(&services) {
@@ -237,7 +238,6 @@ fn measure(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
     let lag = leading.map(|partition| partition.view().log_end_offset().since(partition.high_watermark()));
     metrics.high_watermark_lag_records.set(lag.sum());
     metrics.replica_lag_records.set(all.iter().map(|partition| partition.replica_lag()).max().unwrap_or(0));
-    metrics.oldest_unflushed_seconds.set(services.flushers.oldest_seconds());
     metrics.metadata_index.set(i64::try_from(services.applied_index()).unwrap_or(i64::MAX));
     for dir in dirs.all() {
         if dir.is_offline() {
@@ -246,11 +246,20 @@ fn measure(services: &Arc<Services>, dirs: &Arc<LogDirs>) {
                 services.workers().tell(partition, PartitionWriter::fail);
             }
         }
-        let label = DirLabel { dir: dir.path().display().to_string() };
-        if let Some(free) = dirs.free_bytes(dir.path()) {
-            metrics.log_dir_free_bytes.get_or_create(&label).set(i64::try_from(free).unwrap_or(i64::MAX));
-        }
     }
+}
+
+async fn measure_free_space(services: &Services, dirs: &Arc<LogDirs>) {
+    let (metrics, dirs) = (Arc::clone(&services.metrics), Arc::clone(dirs));
+    let measured = tokio::task::spawn_blocking(move || {
+        for dir in dirs.all() {
+            let label = DirLabel { dir: dir.path().display().to_string() };
+            if let Some(free) = dirs.free_bytes(dir.path()) {
+                metrics.log_dir_free_bytes.get_or_create(&label).set(i64::try_from(free).unwrap_or(i64::MAX));
+            }
+        }
+    });
+    let _ = measured.await;
 }
 
 /// How often leaders look whether followers lag.

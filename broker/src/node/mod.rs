@@ -3,6 +3,7 @@
 pub mod broker;
 mod bucket_settings;
 pub mod catalog;
+mod disk_monitor;
 mod disk_report;
 mod journals;
 pub mod lifecycle;

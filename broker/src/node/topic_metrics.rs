@@ -206,8 +206,12 @@ fn register_partitions(registry: &mut Registry, led: &[Led], lags: &[Lag]) {
     }
 }
 
-/// Of every group with committed offsets, in partitions led here. `None` if no coordinator answers in time.
+/// Of every group with committed offsets, in partitions led here. `None` if no coordinator answers in time, or if a
+/// disk is stuck: the scrape that reports it must not wait for it.
 pub(super) async fn lags(services: &Services) -> Option<Vec<Lag>> {
+    if services.disks.is_stuck() {
+        return None;
+    }
     let asked = tokio::time::timeout(OFFSETS_TIMEOUT, committed(services)).await;
     let Some((groups, mut read)) = asked.ok().flatten() else {
         debug!("lags are left out: no coordinator tells what is committed");

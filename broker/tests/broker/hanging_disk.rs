@@ -1,9 +1,10 @@
-//! A disk that neither ends a flush nor fails.
+//! A disk that neither ends an operation nor fails.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 
 use thalweg_coordinator::CoordinatorSettings;
@@ -17,17 +18,27 @@ use thalweg_wire::messages::metadata::MetadataRequestTopic;
 use thalweg_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use thalweg_wire::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest, DescribeTopicPartitionsRequest,
-    IncrementalAlterConfigsRequest, MetadataRequest, OffsetCommitRequest,
+    IncrementalAlterConfigsRequest, InspectRequest, MetadataRequest, OffsetCommitRequest,
 };
+use thalweg_wire::obstacles::{self, Obstacles};
 use thalweg_world::disk::{DirEntry, Disk, DiskFile, DiskLock, OpenMode, SimDisk};
 
 use crate::replication::Three;
-use crate::support::{Client, Cluster, until};
+use crate::support::{Client, Cluster, batch, produce, until, within};
 
-/// Goal: a leader whose disk hangs hands over, and comes back when the disk does. Method: hold the flushes of whichever leads; a
-/// record is acknowledged all the same, by its successor.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_disk_hangs_lets_another_lead_until_the_flush_ends() {
+    hands_over_during("sync").await;
+}
+
+/// The write may hold a thread of the runtime, which all three brokers share.
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn a_leader_whose_disk_hangs_lets_another_lead_until_the_write_ends() {
+    hands_over_during("write").await;
+}
+
+/// Goal: a leader whose disk hangs hands over, sends its clients away, names the cause, and comes back when the disk does.
+async fn hands_over_during(operation: &str) {
     let settings = CoordinatorSettings { broker_lease_ms: 2_000, ..Default::default() };
     let cluster = Cluster::start_with(settings).await;
     let mut three = Three { cluster, brokers: BTreeMap::new(), disks: BTreeMap::new() };
@@ -41,7 +52,23 @@ async fn a_leader_whose_disk_hangs_lets_another_lead_until_the_flush_ends() {
     three.until_in_sync("t", 3).await;
     assert_eq!(three.produce("t", "a").await, 0);
     let leader = three.leader("t").unwrap();
+    let broker = &three.brokers[&leader];
+    let (mut producer, mut idle) = (Client::connect(broker).await, Client::connect(broker).await);
+    idle.call(12, &MetadataRequest::default()).await;
+    let _opener = gates[&leader].opener();
+    gates[&leader].holds_writes.store(operation == "write", Ordering::Relaxed);
     gates[&leader].close(true);
+    producer.send(9, &produce("t", -1, batch(&["held"]))).await;
+    assert_eq!(within("the end of the connection", idle.frame()).await, None);
+
+    let mut client = Client::connect(broker).await;
+    let response = client.call(0, &InspectRequest { kind: obstacles::INSPECT_KIND, subject: String::new() }).await;
+    let disks = serde_json::from_str::<Obstacles>(&response.document).unwrap().disks;
+    assert_eq!((disks[0].operation.as_str(), disks[0].is_stuck), (operation, true));
+    client.send(12, &MetadataRequest::default()).await;
+    assert_eq!(client.frame().await, None, "its metadata may still name it as the leader");
+
+    until("a successor", || three.leader("t").is_some_and(|id| id != leader)).await;
     let offset = three.produce("t", "b").await;
     assert!(offset >= 1 && three.leader("t") != Some(leader));
     gates[&leader].close(false);
@@ -59,7 +86,7 @@ async fn a_broker_says_that_it_has_synced_a_topic_that_became_flushed_when_it_ha
     for _ in 0..3 {
         let (disk, gate) = (SimDisk::new(), Arc::new(Gate::default()));
         let front = Hanging { disk: disk.clone(), gate: Arc::clone(&gate), folder_gate: Arc::default() };
-        gates.insert(three.add_behind(Arc::new(front), disk, &[]).await, gate);
+        gates.insert(three.add_behind(Arc::new(front), disk, &[("replica.lag.time.max.ms", "600000")]).await, gate);
     }
     three.topic("t", &[("min.insync.replicas", "2"), ("durability", "replicated")]).await;
     three.until_in_sync("t", 3).await;
@@ -129,6 +156,8 @@ async fn a_topic_exists_while_its_logs_are_being_created() {
 pub struct Gate {
     /// While set, deletions of folders fail for lack of space, and are counted.
     pub refusals: Mutex<Option<u32>>,
+    /// In place of syncs.
+    holds_writes: AtomicBool,
     is_closed: Mutex<bool>,
     changed: Condvar,
 }
@@ -231,10 +260,13 @@ impl Disk for Hanging {
 
 impl DiskFile for HangingFile {
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
-        self.file.write_at(bytes, position)
+        self.write_vectored_at(&[IoSlice::new(bytes)], position)
     }
 
     fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {
+        if self.gate.holds_writes.load(Ordering::Relaxed) {
+            self.gate.pass();
+        }
         self.file.write_vectored_at(parts, position)
     }
 
@@ -243,7 +275,9 @@ impl DiskFile for HangingFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.gate.pass();
+        if !self.gate.holds_writes.load(Ordering::Relaxed) {
+            self.gate.pass();
+        }
         self.file.sync_data()
     }
 

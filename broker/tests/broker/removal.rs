@@ -63,7 +63,7 @@ async fn a_broker_leads_while_its_logs_wait_to_be_created_and_deleted() {
     let mut three = empty().await;
     let (disk, folder_gate) = (SimDisk::new(), Arc::new(Gate::default()));
     let front = Hanging { disk: disk.clone(), gate: Arc::default(), folder_gate: Arc::clone(&folder_gate) };
-    let slow = three.add_behind(Arc::new(front), disk.clone(), &[]).await;
+    let slow = three.add_behind(Arc::new(front), disk.clone(), &[("replica.lag.time.max.ms", "600000")]).await;
     let first = three.add(SimDisk::new()).await;
     create(&three.brokers[&slow], "t", 1, &[first.0, slow.0]).await;
     create(&three.brokers[&slow], "old", 3, &[slow.0]).await;

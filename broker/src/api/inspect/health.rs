@@ -35,7 +35,7 @@ pub fn obstacles(services: &Services, cx: &RequestContext) -> Obstacles {
     let fenced = image.brokers.iter().filter(|(_, broker)| broker.fenced);
     let fenced = fenced.filter_map(|(id, broker)| Some((id.0, cx.connection.told(services, *id, broker)?.to_string())));
     Obstacles {
-        disks: Vec::new(),
+        disks: services.disks.delays(),
         node_id: services.node_id().0,
         fenced_addresses: fenced.collect(),
         unreached: Vec::new(),
@@ -72,7 +72,7 @@ pub async fn delete_stray(services: &Services, name: String) -> Result<(), Refus
 }
 
 /// `None` before the directories are open, and at shutdown.
-async fn on_disks<T: Send + 'static>(
+pub(super) async fn on_disks<T: Send + 'static>(
     services: &Services,
     work: impl FnOnce(&LogDirs) -> T + Send + 'static,
 ) -> Option<T> {

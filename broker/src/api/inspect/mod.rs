@@ -84,7 +84,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
         None if matches!(request.kind, KIND_THROUGHPUT | KIND_LAG_HISTORY | KIND_LAGS) => {
             history::handle(services, cx, &request).await.map_err(|code| (code, None))
         }
-        Some(InspectKind::Node) => Ok(json!(node::report(services, cx))),
+        Some(InspectKind::Node) => Ok(json!(node::report(services, cx).await)),
         None if request.kind == thalweg_wire::clocks::INSPECT_KIND => {
             services.clock_report().map(|report| json!(report)).ok_or((ErrorCode::InvalidRequest, None))
         }

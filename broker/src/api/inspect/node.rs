@@ -13,16 +13,17 @@ use crate::api::services::Services;
 use crate::config::{Advertised, ListenerConfig};
 use crate::machine::image::{BrokerImage, Image};
 
-pub fn report(services: &Services, cx: &RequestContext) -> NodeReport {
-    let image = services.image();
-    let dirs = services.dirs().map(|dirs| {
+pub async fn report(services: &Services, cx: &RequestContext) -> NodeReport {
+    let dirs = super::health::on_disks(services, |dirs| {
         let dir = |dir: &Arc<thalweg_storage::LogDir>| DirReport {
             path: dir.path().display().to_string(),
             is_offline: dir.is_offline(),
             free_bytes: dirs.free_bytes(dir.path()),
         };
-        dirs.all().iter().map(dir).collect()
-    });
+        dirs.all().iter().map(dir).collect::<Vec<_>>()
+    })
+    .await;
+    let image = services.image();
     let mut arrivals = services.arrivals.open();
     let left_out = arrivals.len().saturating_sub(ARRIVALS_MAX);
     arrivals.truncate(ARRIVALS_MAX);

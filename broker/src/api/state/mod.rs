@@ -2,6 +2,7 @@
 
 pub mod connection_registry;
 pub mod denial_limit;
+pub mod disk_status;
 pub mod fetch_sessions;
 pub mod history;
 pub mod offsets_readers;

@@ -34,23 +34,6 @@ impl SharedFeedLag {
         self.has_stopped.load(Ordering::Relaxed)
     }
 
-    /// Whether the connection must be closed. Clients then retry on another broker, while an authorization error would stop them.
-    ///
-    /// A client keeps asking a broker that answers Metadata, so only the command line gets that, in order to ask for the lag. Produce and
-    /// Fetch are refused for lack of a lease.
-    pub fn refuses(&self, cx: &RequestContext, body: &Bytes) -> bool {
-        let names_no_topic = |request: MetadataRequest| request.topics.is_none_or(|topics| topics.is_empty());
-        self.has_stopped()
-            && !match cx.header.api_key {
-                ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => true,
-                ApiKey::Metadata => {
-                    cx.header.client_id.as_deref() == Some(OWN_CLIENT_ID) && cx.decode(body).is_ok_and(names_no_topic)
-                }
-                ApiKey::Inspect => matches!(inspect_kind(body), Some(KIND_METADATA_LAG | obstacles::INSPECT_KIND)),
-                _ => false,
-            }
-    }
-
     pub fn report(&self) -> MetadataLag {
         let (lag, state) = self.update(|machine| (machine.lag(), machine.state()));
         let mut report = MetadataLag::default();
@@ -58,6 +41,23 @@ impl SharedFeedLag {
         report.is_behind = state != FeedState::Current;
         report.has_stopped = state == FeedState::Stopped;
         report
+    }
+}
+
+/// Whether a broker that has stopped serving closes the connection. Clients then retry on another broker, while
+/// an authorization error would stop them.
+///
+/// A client keeps asking a broker that answers Metadata, so only the command line gets that, in order to ask for the lag. Produce and
+/// Fetch are refused for lack of a lease.
+pub(crate) fn refuses(cx: &RequestContext, body: &Bytes) -> bool {
+    let names_no_topic = |request: MetadataRequest| request.topics.is_none_or(|topics| topics.is_empty());
+    !match cx.header.api_key {
+        ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => true,
+        ApiKey::Metadata => {
+            cx.header.client_id.as_deref() == Some(OWN_CLIENT_ID) && cx.decode(body).is_ok_and(names_no_topic)
+        }
+        ApiKey::Inspect => matches!(inspect_kind(body), Some(KIND_METADATA_LAG | obstacles::INSPECT_KIND)),
+        _ => false,
     }
 }
 

@@ -3,7 +3,8 @@
 //!
 //! A node only waits for leaders that exist, and serves while it waits, so a cold start cannot deadlock. Once it has caught
 //! up it stays ready; otherwise a load peak could take every node out of a load balancer at once. The exception is a broker
-//! that has stopped serving, because its lease has ended or its metadata is too old, or that cannot read the bucket while others can.
+//! that has stopped serving, because its lease has ended, a disk is stuck or its metadata is too old, or that cannot
+//! read the bucket while others can.
 //!
 //! A node without a broker stays ready without a quorum. Its readiness only decides whether an orchestrator starts the other
 //! coordinators and publishes its name to them, and they need both to elect a leader.
@@ -56,6 +57,9 @@ impl CatchUpGate {
     /// # Errors
     /// What the node still waits for.
     pub fn check(&self, broker: Option<&Services>) -> Result<(), String> {
+        if broker.is_some_and(Services::has_stuck_disk) {
+            return Err("not serving: a log directory is stuck; `thalweg cluster health` names it".to_owned());
+        }
         if let Some(lag) = broker.map(Services::metadata_lag).filter(|lag| lag.has_stopped) {
             return Err(format!("not serving: its metadata is {} s behind the coordinators'", lag.lag_ms / 1_000));
         }

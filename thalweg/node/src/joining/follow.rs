@@ -8,6 +8,7 @@ use thalweg_coordinator::CoordinatorPeer;
 use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1::DescribeCoordinatorsRequest;
 use thalweg_proto::v1::admin_client::AdminClient;
+use tokio::task::block_in_place;
 use tokio::time::sleep;
 use tonic::transport::Endpoint;
 use tracing::warn;
@@ -27,15 +28,15 @@ pub async fn follow_coordinators(
     learn: impl Fn(Vec<String>),
 ) {
     loop {
-        match Membership::load(&data_dir) {
+        match block_in_place(|| Membership::load(&data_dir)) {
             Ok(Some(known)) => {
-                let recorded = CoordinatorDir::new(&data_dir).members();
+                let recorded = block_in_place(|| CoordinatorDir::new(&data_dir).members());
                 let mut addresses: Vec<String> = known.peers().chain(recorded).map(|peer| peer.address).collect();
                 addresses.extend(heard());
                 if let Some(now) = refreshed(&known, &addresses, tls.as_ref()).await {
                     learn(now.peers().map(|peer| peer.address).collect());
                     if now != known
-                        && let Err(error) = now.store(&data_dir)
+                        && let Err(error) = block_in_place(|| now.store(&data_dir))
                     {
                         warn!("{error:#}");
                     }

@@ -127,7 +127,7 @@ pub async fn record_membership(config: NodeConfig) {
     while config.has_role(Role::Coordinator) && !is_listed(&config).await {
         sleep(POLL_INTERVAL).await;
     }
-    while let Err(cause) = record() {
+    while let Err(cause) = tokio::task::block_in_place(record) {
         warn!("{cause:#}");
         sleep(WRITE_RETRY_INTERVAL).await;
     }

@@ -1,0 +1,69 @@
+//! Samples the file operations of each log directory, on a thread that never touches a disk.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_wire::obstacles::DiskDelay;
+use thalweg_world::disk::Watch;
+use tokio::runtime::Handle;
+use tracing::{error, info};
+
+use crate::api::services::Services;
+use crate::machine::stuck_disk::{Delay, DiskHistory, SAMPLE_INTERVAL};
+use crate::metrics::{DirLabel, Metrics};
+
+/// The thread ends once `services` is dropped.
+pub(super) fn start(services: &Services, watches: &[Arc<Watch>]) -> io::Result<()> {
+    let (status, metrics, runtime) =
+        (Arc::downgrade(&services.disks), Arc::clone(&services.metrics), Handle::current());
+    let stuck_after = services.config.properties.millis("replica.lag.time.max.ms");
+    let mut dirs: Vec<Directory> = watches.iter().map(Directory::new).collect();
+    let run = move || {
+        while let Some(status) = status.upgrade() {
+            status.set_delays(dirs.iter_mut().filter_map(|dir| dir.sample(stuck_after, &metrics, &runtime)).collect());
+            std::thread::sleep(SAMPLE_INTERVAL);
+        }
+    };
+    std::thread::Builder::new().name("disk-monitor".to_owned()).spawn(run).map(drop)
+}
+
+struct Directory {
+    watch: Arc<Watch>,
+    label: DirLabel,
+    history: DiskHistory,
+    is_stuck: bool,
+}
+
+impl Directory {
+    fn new(watch: &Arc<Watch>) -> Directory {
+        let label = DirLabel { dir: watch.root().display().to_string() };
+        Directory { watch: Arc::clone(watch), label, history: DiskHistory::default(), is_stuck: false }
+    }
+
+    fn sample(&mut self, stuck_after: Duration, metrics: &Metrics, runtime: &Handle) -> Option<DiskDelay> {
+        let oldest = self.watch.advance(SAMPLE_INTERVAL);
+        let waited = oldest.map_or(Duration::ZERO, |(_, waited)| waited);
+        if !waited.is_zero() {
+            // If the network thread that last polled sockets and timers is the one that waits, the others sleep until a task
+            // wakes one.
+            drop(runtime.spawn(async {}));
+        }
+        metrics.log_dir_wait_seconds.get_or_create(&self.label).set(waited.as_secs_f64());
+        let delay = self.history.sample(oldest, stuck_after);
+        let (stuck, dir) = (delay.filter(|delay| delay.is_stuck), &self.label.dir);
+        match (std::mem::replace(&mut self.is_stuck, stuck.is_some()), stuck) {
+            (false, Some(Delay { operation, .. })) => {
+                error!(%dir, operation, "a file operation has not ended for replica.lag.time.max.ms; check the disk");
+            }
+            (true, None) => info!(%dir, "the disk responds again"),
+            (false, None) | (true, Some(_)) => {}
+        }
+        delay.map(|delay| DiskDelay {
+            path: dir.clone(),
+            operation: delay.operation.to_owned(),
+            waited_ms: u64::try_from(delay.waited.as_millis()).unwrap_or(u64::MAX),
+            is_stuck: delay.is_stuck,
+        })
+    }
+}

@@ -1,0 +1,239 @@
+//! A disk that knows how long its operations have been under way. One that hangs returns no error, so only an observer can tell.
+//!
+//! Time is what the observer passes to [`Watch::advance`]. An operation therefore reads no clock, and does not age while the whole
+//! process is paused.
+
+use std::io::{self, IoSlice};
+use std::ops::Deref;
+use std::os::fd::BorrowedFd;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use thalweg_model::Timestamp;
+
+use super::{DirEntry, Disk, DiskFile, DiskLock, OpenMode};
+
+/// Records each operation in the [`Watch`] of the directory that it concerns.
+#[derive(Debug)]
+pub struct WatchedDisk {
+    disk: Arc<dyn Disk>,
+    watches: Vec<Arc<Watch>>,
+}
+
+/// The operations under way below one directory.
+#[derive(Debug)]
+pub struct Watch {
+    root: PathBuf,
+    now_ms: AtomicU64,
+    shards: [Shard; SHARD_COUNT],
+}
+
+/// Each thread uses one shard, so that reads and writes on many cores share no lock.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+struct Shard(Mutex<Vec<Started>>);
+
+/// When an operation began, and its name.
+type Started = (u64, &'static str);
+
+impl WatchedDisk {
+    pub fn new(disk: Arc<dyn Disk>, roots: &[PathBuf]) -> WatchedDisk {
+        let watch =
+            |root: &PathBuf| Watch { root: root.clone(), now_ms: AtomicU64::new(0), shards: Default::default() };
+        WatchedDisk { disk, watches: roots.iter().map(watch).map(Arc::new).collect() }
+    }
+
+    pub fn watches(&self) -> &[Arc<Watch>] {
+        &self.watches
+    }
+
+    fn watch(&self, path: &Path) -> Option<&Arc<Watch>> {
+        let above = self.watches.iter().filter(|watch| path.starts_with(&watch.root));
+        above.max_by_key(|watch| watch.root.as_os_str().len())
+    }
+
+    fn timed<T>(&self, path: &Path, operation: &'static str, run: impl FnOnce() -> T) -> T {
+        let _pending = self.watch(path).map(|watch| Pending::begin(&**watch, operation));
+        run()
+    }
+}
+
+impl Watch {
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// Returns the name of the oldest operation and how long it has lasted at least. The next call must come `step` later or more.
+    pub fn advance(&self, step: Duration) -> Option<(&'static str, Duration)> {
+        let now_ms = self.now_ms.fetch_add(u64::try_from(step.as_millis()).unwrap_or(0), Ordering::Relaxed);
+        let (began_ms, operation) = self.shards.iter().filter_map(|shard| shard.lock().iter().min().copied()).min()?;
+        Some((operation, Duration::from_millis(now_ms.saturating_sub(began_ms))))
+    }
+}
+
+impl Shard {
+    fn lock(&self) -> MutexGuard<'_, Vec<Started>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// An operation, until this is dropped.
+#[derive(Debug)]
+struct Pending<W: Deref<Target = Watch>> {
+    watch: W,
+    shard: usize,
+    started: Started,
+}
+
+impl<W: Deref<Target = Watch>> Pending<W> {
+    fn begin(watch: W, operation: &'static str) -> Pending<W> {
+        let (shard, started) = (SHARD.with(|shard| *shard), (watch.now_ms.load(Ordering::Relaxed), operation));
+        watch.shards[shard].lock().push(started);
+        Pending { watch, shard, started }
+    }
+}
+
+impl<W: Deref<Target = Watch>> Drop for Pending<W> {
+    fn drop(&mut self) {
+        let mut all = self.watch.shards[self.shard].lock();
+        if let Some(index) = all.iter().position(|started| *started == self.started) {
+            all.swap_remove(index);
+        }
+    }
+}
+
+impl Disk for WatchedDisk {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+        let Some(watch) = self.watch(path) else { return self.disk.open(path, mode) };
+        let _pending = Pending::begin(&**watch, "open");
+        Ok(Arc::new(WatchedFile { file: self.disk.open(path, mode)?, watch: Arc::clone(watch), _closing: None }))
+    }
+
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.timed(path, "mkdir", || self.disk.create_dir_all(path))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.timed(to, "rename", || self.disk.rename(from, to))
+    }
+
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        self.timed(path, "delete", || self.disk.remove_file(path))
+    }
+
+    /// Not timed: a healthy disk can take minutes for a large log.
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.disk.remove_dir_all(path)
+    }
+
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        self.timed(path, "sync", || self.disk.sync_dir(path))
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
+        self.timed(path, "listing", || self.disk.list(path))
+    }
+
+    fn free_bytes(&self, path: &Path) -> io::Result<u64> {
+        self.timed(path, "statfs", || self.disk.free_bytes(path))
+    }
+
+    fn total_bytes(&self, path: &Path) -> io::Result<u64> {
+        self.timed(path, "statfs", || self.disk.total_bytes(path))
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
+        self.timed(path, "lock", || self.disk.lock(path))
+    }
+}
+
+#[derive(Debug)]
+struct WatchedFile {
+    file: Arc<dyn DiskFile>,
+    watch: Arc<Watch>,
+    /// Must be declared after `file`, so that it is dropped later. Closing a deleted file writes to the disk.
+    _closing: Option<Box<Pending<Arc<Watch>>>>,
+}
+
+impl WatchedFile {
+    fn timed<T>(&self, operation: &'static str, run: impl FnOnce() -> T) -> T {
+        let _pending = Pending::begin(&*self.watch, operation);
+        run()
+    }
+}
+
+impl Drop for WatchedFile {
+    fn drop(&mut self) {
+        self._closing = Some(Box::new(Pending::begin(Arc::clone(&self.watch), "close")));
+    }
+}
+
+impl DiskFile for WatchedFile {
+    fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        self.timed("write", || self.file.write_at(bytes, position))
+    }
+
+    fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {
+        self.timed("write", || self.file.write_vectored_at(parts, position))
+    }
+
+    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        self.timed("read", || self.file.read_at(buffer, position))
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.timed("sync", || self.file.sync_data())
+    }
+
+    fn write_out(&self, position: u64, len: u64) {
+        self.timed("write", || self.file.write_out(position, len));
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.timed("truncate", || self.file.set_len(len))
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.timed("stat", || self.file.len())
+    }
+
+    fn modified(&self) -> io::Result<Option<Timestamp>> {
+        self.timed("stat", || self.file.modified())
+    }
+
+    fn set_modified(&self, time: Timestamp) -> io::Result<()> {
+        self.timed("write", || self.file.set_modified(time))
+    }
+
+    fn fd(&self) -> Option<BorrowedFd<'_>> {
+        self.file.fd()
+    }
+}
+
+thread_local! {
+    static SHARD: usize = THREAD_COUNT.fetch_add(1, Ordering::Relaxed) % SHARD_COUNT;
+}
+
+static THREAD_COUNT: AtomicUsize = AtomicUsize::new(0);
+const SHARD_COUNT: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::SimDisk;
+
+    #[test]
+    fn the_oldest_operation_ages_in_its_own_directory_until_it_ends() {
+        let disk = WatchedDisk::new(Arc::new(SimDisk::new()), &["/a/b".into(), "/a".into()]);
+        let step = Duration::from_secs(1);
+        let advance = || Vec::from_iter(disk.watches().iter().map(|watch| watch.advance(step)));
+        disk.timed(Path::new("/a/b/f"), "write", || {
+            assert_eq!(advance(), [Some(("write", Duration::ZERO)), None]);
+            assert_eq!(disk.timed(Path::new("/a/b/g"), "read", advance), [Some(("write", step)), None]);
+            assert_eq!(advance(), [Some(("write", step * 2)), None]);
+        });
+        assert_eq!(advance(), [None, None]);
+    }
+}
