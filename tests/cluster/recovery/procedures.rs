@@ -54,9 +54,18 @@ procedures! {
 }
 
 /// `lost_node` covers the first. The second has no steps; the coordinator's tests compare its table with the code. The restore
-/// scenario of `make apps` covers the third, and tests/storage/tiering/partial_restores.rs the others.
-const TESTED_ELSEWHERE: [&str; 5] =
-    ["Lost node", "What a recovery keeps", "Groups and transactions", "Partition without any replica", "Lost objects"];
+/// scenario of `make apps` covers the third, and tests/storage/tiering/partial_restores.rs the next two. The last three have no steps;
+/// the broker's `hanging_disk`, the unit tests of `thalweg_world::names` and `coordinator_liveness` cover them.
+const TESTED_ELSEWHERE: [&str; 8] = [
+    "Lost node",
+    "What a recovery keeps",
+    "Groups and transactions",
+    "Partition without any replica",
+    "Lost objects",
+    "Stuck or slow disk",
+    "Slow name servers",
+    "Blocked output",
+];
 
 #[test]
 fn every_section_has_a_test() {
