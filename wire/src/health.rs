@@ -41,6 +41,16 @@ pub enum MemberState {
     Unreachable,
 }
 
+/// A voting coordinator and its rack.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct VoterRack {
+    pub id: u64,
+    pub responds: bool,
+    pub rack: Option<String>,
+}
+
 /// A broker's own state.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
@@ -115,3 +125,6 @@ pub const KIND_DELETE_STRAY: i8 = 32;
 pub const KIND_METADATA_LAG: i8 = 33;
 /// The Inspect kind that returns the node's configuration, metrics and recent log entries, as a string of JSON.
 pub const KIND_DIAGNOSTICS: i8 = 34;
+/// The Inspect kind that returns a [`VoterRack`] for each voter.
+#[doc(hidden)]
+pub const KIND_VOTER_RACKS: i8 = 29;

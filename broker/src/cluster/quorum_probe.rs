@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use thalweg_node_tls::NodeTls;
-use thalweg_proto::v1::DescribeCoordinatorsRequest;
 use thalweg_proto::v1::admin_client::AdminClient;
-use thalweg_wire::health::QuorumReport;
+use thalweg_proto::v1::{DescribeCoordinatorsRequest, DescribeCoordinatorsResponse};
+use thalweg_wire::health::{QuorumReport, VoterRack};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
@@ -43,6 +43,18 @@ pub async fn survey_with_tls(seeds: Vec<String>, cluster_id: &str, tls: Option<&
         is_first = false;
         sleep(ROUND_INTERVAL).await;
     }
+}
+
+/// Asks each voter of `view` for its rack.
+pub(crate) async fn voter_racks(view: &DescribeCoordinatorsResponse, tls: Option<&Arc<NodeTls>>) -> Vec<VoterRack> {
+    let voters = Vec::from_iter(view.nodes.iter().filter(|node| node.voter));
+    let channels = connect(voters.iter().map(|node| node.address.clone()).collect(), tls);
+    let responses = query(&channels, &view.cluster_id).await;
+    let racks = voters.into_iter().map(|node| {
+        let own = response_of(&responses, node);
+        VoterRack { id: node.id, responds: own.is_some(), rack: own.and_then(|own| own.responder_rack.clone()) }
+    });
+    racks.collect()
 }
 
 fn connect(addresses: Vec<String>, tls: Option<&Arc<NodeTls>>) -> BTreeMap<String, Channel> {

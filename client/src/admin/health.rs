@@ -7,8 +7,8 @@ use thalweg_model::{ErrorCode, NodeId};
 use thalweg_wire::clocks::{self, ClockReport};
 use thalweg_wire::exposure::{self, ExposureReport};
 use thalweg_wire::health::{
-    BrokerHealth, KIND_BROKER, KIND_DELETE_STRAY, KIND_DIAGNOSTICS, KIND_METADATA_LAG, KIND_QUORUM, MetadataLag,
-    QuorumReport,
+    BrokerHealth, KIND_BROKER, KIND_DELETE_STRAY, KIND_DIAGNOSTICS, KIND_METADATA_LAG, KIND_QUORUM, KIND_VOTER_RACKS,
+    MetadataLag, QuorumReport, VoterRack,
 };
 use thalweg_wire::messages::InspectRequest;
 use thalweg_wire::obstacles::{self, Obstacles};
@@ -27,6 +27,15 @@ impl Admin {
     /// The broker does not respond.
     pub async fn quorum_health(&self, node: NodeId) -> Result<Option<QuorumReport>> {
         self.health_report(node, KIND_QUORUM, SURVEY_TIME_MAX).await
+    }
+
+    /// The racks of the voting coordinators, which a broker asks them for.
+    ///
+    /// # Errors
+    /// The broker does not respond, or reaches no coordinator.
+    #[doc(hidden)]
+    pub async fn voter_racks(&self, node: NodeId) -> Result<Option<Vec<VoterRack>>> {
+        self.health_report(node, KIND_VOTER_RACKS, SURVEY_TIME_MAX).await
     }
 
     /// # Errors

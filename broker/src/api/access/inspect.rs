@@ -81,7 +81,7 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, ResourceType, Str
         (None, thalweg_wire::queues::INSPECT_KIND) => ("queues", ResourceType::Group, subject.clone()),
         (None, group_rebalance::KIND_PLAN) => ("group-plan", ResourceType::Group, subject.clone()),
         (None, group_rebalance::KIND_APPLY) => ("group-rebalance", ResourceType::Group, subject.clone()),
-        (None, health::KIND_QUORUM) => on_cluster("quorum"),
+        (None, health::KIND_QUORUM | health::KIND_VOTER_RACKS) => on_cluster("quorum"),
         (None, health::KIND_BROKER | health::KIND_METADATA_LAG | thalweg_wire::clocks::INSPECT_KIND) => {
             on_cluster("health")
         }

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use thalweg_model::{ErrorCode, PartitionIndex};
-use thalweg_wire::health::{BrokerHealth, QuorumReport, Stray};
+use thalweg_wire::health::{BrokerHealth, QuorumReport, Stray, VoterRack};
 use thalweg_wire::obstacles::Obstacles;
 use tracing::info;
 
-use crate::api::admin_calls::Refusal;
+use crate::api::admin_calls::{self, Refusal};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::quorum_probe;
@@ -17,6 +17,11 @@ use crate::partition::log_dirs::LogDirs;
 pub async fn quorum(services: &Services) -> QuorumReport {
     let cluster_id = Arc::clone(&services.image().cluster_id);
     quorum_probe::survey_with_tls(services.coordinators.addresses(), &cluster_id, services.node_tls()).await
+}
+
+pub(super) async fn voter_racks(services: &Services) -> Result<Vec<VoterRack>, Refusal> {
+    let view = admin_calls::describe_coordinators(services).await?;
+    Ok(quorum_probe::voter_racks(&view, services.node_tls()).await)
 }
 
 pub async fn broker(services: &Services) -> BrokerHealth {

@@ -21,7 +21,9 @@ use thalweg_proto::v1;
 use thalweg_storage::retention::{DeleteReason, KeepReason, SegmentAge, Verdict};
 use thalweg_storage::{LogConfig, LogError};
 use thalweg_wire::group_rebalance::{KIND_APPLY, KIND_PLAN};
-use thalweg_wire::health::{KIND_BROKER, KIND_DELETE_STRAY, KIND_DIAGNOSTICS, KIND_METADATA_LAG, KIND_QUORUM};
+use thalweg_wire::health::{
+    KIND_BROKER, KIND_DELETE_STRAY, KIND_DIAGNOSTICS, KIND_METADATA_LAG, KIND_QUORUM, KIND_VOTER_RACKS,
+};
 use thalweg_wire::history::{KIND_LAG_HISTORY, KIND_LAGS, KIND_THROUGHPUT};
 use thalweg_wire::inspect::{
     CauseReport, GroupReport, InspectKind, MemberReport, MoveReport, PartitionReport, PartitionTraffic, ProgressReport,
@@ -89,6 +91,10 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
             services.clock_report().map(|report| json!(report)).ok_or((ErrorCode::InvalidRequest, None))
         }
         None if request.kind == KIND_QUORUM => Ok(json!(health::quorum(services).await)),
+        None if request.kind == KIND_VOTER_RACKS => {
+            let voters = Box::pin(health::voter_racks(services)).await;
+            voters.map(|voters| json!(voters)).map_err(|(code, message)| (code, Some(message)))
+        }
         None if request.kind == KIND_BROKER => Ok(json!(health::broker(services).await)),
         None if request.kind == thalweg_wire::obstacles::INSPECT_KIND => Ok(json!(health::obstacles(services, cx))),
         None if request.kind == KIND_METADATA_LAG => Ok(json!(services.metadata_lag())),

@@ -4,6 +4,7 @@ mod clients;
 pub mod findings;
 pub mod listeners;
 mod queues;
+mod racks;
 mod security;
 mod transactions;
 
@@ -44,6 +45,7 @@ pub async fn diagnose_after(
         Ok(of_topics) => found.extend(of_topics),
         Err(failure) => found.push(Finding::unchecked("topics", failure.message())),
     }
+    found.extend(racks::examine(admin, cluster, commands).await);
     found.extend(transactions::examine(admin, cluster, commands).await);
     found.extend(queues::examine(admin, commands).await);
     Ok(found)

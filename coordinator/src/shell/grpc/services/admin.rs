@@ -192,6 +192,7 @@ impl Admin for Services {
             last_applied: now.last_applied.map_or(0, |id| id.index),
             silent_ms: contact.silent_ms,
             responder_id: self.node_id,
+            responder_rack: self.members.me.rack.get().cloned(),
         }))
     }
 
