@@ -1,8 +1,10 @@
 //! Topics: created, grown, deleted.
 
+mod candidates;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_model::{ErrorCode, NodeId, TopicConfig, TopicId, TopicName, mutant};
+use thalweg_model::{ErrorCode, NodeId, TopicConfig, TopicId, TopicName};
 use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{
@@ -10,10 +12,10 @@ use thalweg_proto::v1::{
     Record, ReplicaAssignment, TopicRef, TopicRemoved,
 };
 
+use self::candidates::Candidates;
 use super::context::{Context, Seed};
 use super::election::Partition;
 use super::min_isr::{self, MIN_ISR};
-use super::placement::{Candidate, even_out_racks, place, place_spread};
 use super::resources::{self, ReplicaCounts};
 use super::state::{State, Topic, id_bytes, partition_record, topic_id};
 use super::{configs, error, features, ok, topic_values};
@@ -339,83 +341,6 @@ fn check_count(partitions: i32, partitions_max: i32) -> Result<(), KafkaError> {
     Ok(())
 }
 
-/// Brokers that can take replicas.
-struct Candidates {
-    live: Vec<Candidate>,
-    /// Registered, but fenced or stopping: taken only where there are too few others, in all or in their rack, so that topics
-    /// can be created while a broker restarts.
-    away: Vec<Candidate>,
-    /// Names a broker that is left out for its certificate.
-    expired: Option<String>,
-}
-
-impl Candidates {
-    fn of(state: &State) -> Candidates {
-        let usable = state.brokers().filter(|(_, broker)| !broker.cordoned && !broker.draining);
-        let expired = resources::expired_certificate_refusal(state, state.brokers().map(|(id, _)| id));
-        let usable = usable.filter(|(id, _)| !resources::has_expired_certificate(state, *id));
-        let usable = usable.map(|(id, broker)| Candidate { id, rack: broker.rack.clone() });
-        let (live, away) = usable.partition(|one| state.is_eligible(one.id));
-        Candidates { live, away, expired }
-    }
-
-    fn count(&self) -> i32 {
-        i32::try_from(self.live.len() + self.away.len()).unwrap_or(i32::MAX)
-    }
-
-    fn check_factor(&self, factor: i32) -> Result<(), KafkaError> {
-        let refuse = |message: String| Err(error(ErrorCode::InvalidReplicationFactor, message));
-        let (live, all) = (self.live.len(), self.live.len() + self.away.len());
-        if factor < 1 {
-            return refuse(format!("a partition has at least 1 replica, {factor} were asked for"));
-        }
-        if let Some(expired) = self.expired.as_ref().filter(|_| factor as usize > all || live == 0) {
-            return refuse(format!("too few brokers can take {factor} replicas: {expired}"));
-        }
-        if factor as usize > all {
-            return refuse(format!(
-                "{factor} replicas need {factor} brokers that are neither cordoned nor draining, and there are {all}, {live} of \
-                 them alive"
-            ));
-        }
-        if live == 0 {
-            return refuse(format!("none of the {all} brokers is alive"));
-        }
-        Ok(())
-    }
-
-    /// `factor` has been checked. A live broker comes first in each list, and leads.
-    /// `is_first`: the first new topic of its command.
-    fn place(
-        &self,
-        state: &State,
-        is_first: bool,
-        count: usize,
-        factor: usize,
-        min_isr: i32,
-        seed: Seed,
-    ) -> Vec<Vec<NodeId>> {
-        let live_factor = factor.min(self.live.len());
-        let mut placed = if state.feature_level(features::VERSION) >= LEVEL_OF_SPREAD_SUCCESSORS {
-            // The first partitions of a cluster repeat no successor, and consecutive brokers are easiest to read.
-            let starts_plain = is_first && state.topics().next().is_none();
-            place_spread(&self.live, count, live_factor, seed, starts_plain)
-        } else {
-            place(&self.live, count, live_factor, seed)
-        };
-        for (index, replicas) in placed.iter_mut().enumerate() {
-            let missing = factor.saturating_sub(replicas.len());
-            let away = self.away.iter().map(|one| one.id).cycle();
-            replicas.extend(away.skip(index % self.away.len().max(1)).take(missing));
-        }
-        if state.feature_level(features::VERSION) >= LEVEL_OF_EVEN_RACKS && !mutant!("replicas-by-rack") {
-            let live_min = min_isr::bounded(min_isr, factor).max(factor.div_ceil(2));
-            even_out_racks(&mut placed, &self.live, &self.away, live_min, seed);
-        }
-        placed
-    }
-}
-
 /// Replicas chosen by the caller for partitions `first..`, all with the same number, `factor` if given.
 fn assigned(
     state: &State,
@@ -496,6 +421,3 @@ const LEVEL_OF_ELIGIBLE_AT_FIRST: u32 = 4;
 const LEVEL_OF_INHERITED_MIN_ISR: u32 = 8;
 /// From this level on, a request that names a topic both by name and by id does not delete it.
 const LEVEL_OF_NAME_OR_ID: u32 = 9;
-/// From this level on, followers are not always the leader's neighbours.
-const LEVEL_OF_SPREAD_SUCCESSORS: u32 = 12;
-const LEVEL_OF_EVEN_RACKS: u32 = 13;
