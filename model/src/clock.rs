@@ -3,11 +3,14 @@
 //! Each node has a [`ClockGuard`], which compares the wall clock with the machine's uptime and with the other nodes. Each
 //! coordinator has a [`ClockSurvey`], which collects the nodes' readings.
 
+mod gaps;
 mod guard;
 mod survey;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+pub use gaps::Gap;
 pub use guard::{ClockGuard, Estimate, SavedClock};
 pub use survey::{ClockSurvey, Comparison, NodeClock};
 

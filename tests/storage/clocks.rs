@@ -72,11 +72,11 @@ impl Nodes {
     }
 
     fn until_healthy(&self) {
-        until("health", || self.cli.run("cluster health").code == 0);
+        until("health", || self.cli.run("cluster health --strict").code == 0);
     }
 
     fn until_reported(&self, problem: &str) {
-        until(problem, || self.cli.run("cluster health").err.contains(problem));
+        until(problem, || self.cli.run("cluster health --strict").err.contains(problem));
     }
 
     /// Writes a record to the topic `name`, and commits its offset in a group of that name.

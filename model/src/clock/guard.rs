@@ -1,5 +1,6 @@
 //! One node's estimate of the time (REPLICATION W1 to W3).
 
+use super::gaps::{Gap, Gaps};
 use super::{Comparison, Reading, Standing, TOLERANCE_MS, TimeBounds, agree};
 use crate::{Timestamp, mutant};
 
@@ -8,15 +9,16 @@ use crate::{Timestamp, mutant};
 /// The estimate moves to
 /// - the time that a majority of the nodes confirms;
 /// - a wall clock within the tolerance, by 1% of the elapsed time;
-/// - a wall clock beyond the tolerance, once it has been unchanged and uncontradicted for as long as the two differ;
+/// - a wall clock beyond the tolerance, by each of its steps that has been uncontradicted for long enough;
 /// - the wall clock, when an operator accepts it.
 #[derive(Clone, Debug)]
 pub struct ClockGuard {
     /// The estimated time of the boot.
     boot_ms: i64,
     origin: Origin,
-    /// How long the wall clock has been waiting to be accepted.
+    /// How long the wall clock of a new node has been waiting to be accepted.
     held_ms: i64,
+    gaps: Gaps,
     last: Reading,
     /// The last comparison as times of the boot, and the uptime at which it was made.
     others: Option<(Comparison, i64)>,
@@ -73,11 +75,25 @@ impl Estimate {
 impl ClockGuard {
     /// For a node without a saved estimate.
     pub fn new(now: Reading) -> ClockGuard {
-        ClockGuard { boot_ms: now.boot_ms(), origin: Origin::New, held_ms: 0, last: now, others: None }
+        ClockGuard {
+            boot_ms: now.boot_ms(),
+            origin: Origin::New,
+            held_ms: 0,
+            gaps: Gaps::default(),
+            last: now,
+            others: None,
+        }
     }
 
     /// `is_same_boot`: the machine has not booted since `saved`, so its uptime says how much time has passed.
     pub fn restored(saved: SavedClock, is_same_boot: bool, now: Reading) -> ClockGuard {
+        let gap = Gap { size_ms: saved.reading.wall.ms_since(saved.estimate), held_ms: saved.held_ms };
+        ClockGuard::resumed(saved, Some(gap).filter(|gap| gap.held_ms > 0).as_slice(), is_same_boot, now)
+    }
+
+    /// As [`ClockGuard::restored`], with the [`ClockGuard::gaps`] that belong to `saved`.
+    #[doc(hidden)]
+    pub fn resumed(saved: SavedClock, gaps: &[Gap], is_same_boot: bool, now: Reading) -> ClockGuard {
         let is_continuous = is_same_boot && now.uptime_ms >= saved.reading.uptime_ms;
         let is_same_clock = is_continuous && agree(now.boot_ms(), saved.reading.boot_ms());
         let is_rebooted = !is_continuous || (saved.is_rebooted && is_same_clock);
@@ -89,10 +105,13 @@ impl ClockGuard {
                 now.uptime_ms
             }),
             origin: if is_rebooted { Origin::Rebooted } else { Origin::Continuous },
-            held_ms: if is_same_clock { saved.held_ms } else { 0 },
+            held_ms: 0,
+            gaps: Gaps(gaps.to_vec()),
             last: now,
             others: None,
         };
+        let stopped_ms = if is_continuous { now.uptime_ms.saturating_sub(saved.reading.uptime_ms) } else { 0 };
+        guard.gaps.observe(stopped_ms, now.boot_ms().saturating_sub(guard.boot_ms));
         if guard.origin == Origin::Rebooted && mutant!("clock-trusts-reboot") {
             guard.accept(now);
         }
@@ -103,7 +122,14 @@ impl ClockGuard {
     pub fn saved(&self) -> Option<SavedClock> {
         let (reading, is_rebooted) = (self.last, self.origin == Origin::Rebooted);
         let estimate = Timestamp(self.boot_ms.saturating_add(reading.uptime_ms));
-        (self.origin != Origin::New).then_some(SavedClock { estimate, reading, held_ms: self.held_ms, is_rebooted })
+        let held_ms = self.gaps.0.last().map_or(0, |gap| gap.held_ms);
+        (self.origin != Origin::New).then_some(SavedClock { estimate, reading, held_ms, is_rebooted })
+    }
+
+    /// The steps of the wall clock that wait to be accepted, oldest first.
+    #[doc(hidden)]
+    pub fn gaps(&self) -> &[Gap] {
+        &self.gaps.0
     }
 
     /// To be called every few seconds.
@@ -124,14 +150,18 @@ impl ClockGuard {
         } else if agree(now.boot_ms(), self.boot_ms) {
             let step_ms = elapsed_ms / SLEW_DIVISOR;
             self.boot_ms = self.boot_ms.saturating_add(difference_ms.clamp(-step_ms, step_ms));
-            (self.origin, self.held_ms) = (Origin::Continuous, 0);
-        } else if was_set {
-            (self.origin, self.held_ms) = (Origin::Continuous, 0);
-        } else if self.contradiction_ms(now).is_some() {
-            self.held_ms = 0;
+            (self.origin, self.gaps) = (Origin::Continuous, Gaps::default());
         } else {
-            self.held_ms = self.held_ms.saturating_add(elapsed_ms);
-            if self.held_ms >= difference_ms.saturating_abs() {
+            if was_set {
+                self.origin = Origin::Continuous;
+            }
+            if self.contradiction_ms(now).is_some() {
+                self.gaps = Gaps::default();
+                return;
+            }
+            self.gaps.observe(elapsed_ms, difference_ms);
+            self.boot_ms = self.boot_ms.saturating_add(self.gaps.take_due_ms());
+            if self.gaps.0.is_empty() {
                 self.accept(now);
             }
         }
@@ -142,15 +172,17 @@ impl ClockGuard {
         let comparison = comparison.shifted(now.uptime_ms.saturating_neg());
         self.others = Some((comparison, now.uptime_ms));
         if let Some(confirmed) = comparison.confirmed {
-            (self.boot_ms, self.origin, self.held_ms) = (confirmed.0, Origin::Continuous, 0);
+            (self.boot_ms, self.origin, self.gaps) = (confirmed.0, Origin::Continuous, Gaps::default());
         } else if self.origin == Origin::New && comparison.is_only_node {
             self.accept(now);
+        } else if self.contradiction_ms(now).is_some() {
+            self.gaps = Gaps::default();
         }
     }
 
     /// Takes the wall clock for the true time.
     pub fn accept(&mut self, now: Reading) {
-        (self.boot_ms, self.origin, self.held_ms, self.last) = (now.boot_ms(), Origin::Continuous, 0, now);
+        (self.boot_ms, self.origin, self.gaps, self.last) = (now.boot_ms(), Origin::Continuous, Gaps::default(), now);
     }
 
     pub fn estimate(&self) -> Estimate {

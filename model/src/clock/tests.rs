@@ -1,5 +1,6 @@
 use super::*;
 
+const HOUR: i64 = 3_600_000;
 const MONTH: i64 = 30 * 86_400_000;
 const START: i64 = 1_800_000_000_000;
 
@@ -44,7 +45,7 @@ impl Cluster {
         self.elapsed_ms += ms;
         for node in 0..self.nodes.len() {
             let saved = self.nodes[node].0.saved().unwrap();
-            self.nodes[node].0 = ClockGuard::restored(saved, false, self.reading(node));
+            self.nodes[node].0 = ClockGuard::resumed(saved, self.nodes[node].0.gaps(), false, self.reading(node));
         }
     }
 
@@ -81,6 +82,68 @@ fn a_lone_node_accepts_a_jump_that_lasts_as_long_as_it_is_large() {
     assert_eq!(lone.errors(0), (0, 600_000));
     lone.run(6_000);
     assert_eq!((lone.errors(0), lone.doubt(0)), ((600_000, 600_000), None));
+}
+
+#[test]
+fn the_nights_and_weekends_of_a_lone_machine_do_not_add_up() {
+    let mut lone = Cluster::new(&[(0, 1)]);
+    for _ in 0..2 {
+        for (off_hours, late_hours) in [(64, 64), (15, 0), (15, 0), (15, 0)] {
+            lone.reboot(off_hours * HOUR);
+            lone.run(9 * HOUR);
+            assert_eq!(lone.errors(0), (-late_hours * HOUR, 0));
+        }
+    }
+}
+
+/// The uptime of a virtual machine stands still while its host sleeps. Each morning its clock overshoots, and is corrected.
+#[test]
+fn sleeps_do_not_add_up_on_a_machine_that_runs_less_than_one_of_them_waits() {
+    let mut lone = Cluster::new(&[(0, 1)]);
+    for day in 1..=10 {
+        for step in [22 * HOUR + 30_000, -30_000] {
+            lone.nodes[0].1 += step;
+            lone.run(HOUR);
+        }
+        let (earliest, latest) = lone.errors(0);
+        assert_eq!(latest - earliest, day.min(3) * 22 * HOUR);
+    }
+}
+
+#[test]
+fn a_night_is_accepted_without_the_jump_before_or_after_it() {
+    for (first, second) in [(16 * HOUR, MONTH), (MONTH, 16 * HOUR)] {
+        let mut lone = Cluster::new(&[(0, 1)]);
+        for (step, hours) in [(first, 3), (second, 5)] {
+            lone.nodes[0].1 += step;
+            lone.run(hours * HOUR);
+        }
+        assert_eq!(lone.doubt(0), Some((Standing::Jumped, MONTH)));
+    }
+}
+
+#[test]
+fn a_gap_waits_a_quarter_of_its_size_within_limits() {
+    for (size_ms, wait_ms) in [(HOUR, HOUR), (8 * HOUR, 4 * HOUR), (-MONTH, MONTH / 4), (100 * MONTH, MONTH)] {
+        let mut gaps = gaps::Gaps::default();
+        let due = [MONTH, wait_ms - 1, 1].map(|elapsed_ms| {
+            gaps.observe(elapsed_ms, size_ms);
+            gaps.take_due_ms()
+        });
+        assert_eq!(due, [0, 0, size_ms]);
+    }
+}
+
+#[test]
+fn a_contradicted_clock_does_not_wait_while_its_node_is_stopped() {
+    let mut two = Cluster::new(&[(0, 1), (0, 2)]);
+    two.nodes[0].1 = HOUR;
+    two.run(4_000);
+    two.elapsed_ms += MONTH;
+    let guard = &two.nodes[0].0;
+    let mut guard = ClockGuard::resumed(guard.saved().unwrap(), guard.gaps(), true, two.reading(0));
+    guard.tick(two.reading(0));
+    assert_eq!(guard.standing(two.reading(0)), Standing::Jumped);
 }
 
 #[test]
@@ -161,7 +224,8 @@ fn the_wait_for_one_clock_does_not_count_for_another_after_a_restart() {
     }
     lone.nodes[0].1 = -MONTH;
     let saved = lone.nodes[0].0.saved().unwrap();
-    assert_eq!(ClockGuard::restored(saved, true, lone.reading(0)).saved().unwrap().held_ms, 598_000);
+    // The wait begins at the second tick: at the first, the comparison from before the jump contradicts the clock.
+    assert_eq!(ClockGuard::restored(saved, true, lone.reading(0)).saved().unwrap().held_ms, 596_000);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! Nodes date items and expire them, as they do with records, offsets and tombstones. One machine's clock is wrong at a time.
 
 use thalweg_model::Timestamp;
-use thalweg_model::clock::{ClockGuard, ClockSurvey, NodeClock, Reading, SavedClock, TOLERANCE_MS, TimeBounds};
+use thalweg_model::clock::{ClockGuard, ClockSurvey, Gap, NodeClock, Reading, SavedClock, TOLERANCE_MS, TimeBounds};
 
 use crate::checker::Violation;
 use crate::rng::Rng;
@@ -52,6 +52,7 @@ struct Node {
     guard: ClockGuard,
     /// With the machine's boot count.
     saved: Option<(u64, SavedClock)>,
+    saved_gaps: Vec<Gap>,
     is_cut_off: bool,
 }
 
@@ -79,6 +80,7 @@ impl Scenario {
                 machine,
                 guard: ClockGuard::new(machines[machine].reading(START_MS)),
                 saved: None,
+                saved_gaps: Vec::new(),
                 is_cut_off: false,
             }
         };
@@ -96,9 +98,10 @@ impl Scenario {
         match self.rng.below(20) {
             0..=1 => self.jump(machine),
             2 => {
-                let off_ms = self.span();
+                // A node that never sees the correction would take two jumps for a long one.
+                let (off_ms, may_jump) = (self.span(), self.wrong.is_none());
                 self.reboot(machine, off_ms);
-                let jump = if self.rng.chance(500) { self.jump(machine) } else { String::new() };
+                let jump = if may_jump && self.rng.chance(500) { self.jump(machine) } else { String::new() };
                 (machine..self.nodes.len()).step_by(self.machines.len()).for_each(|node| self.restart(node));
                 format!("machine {machine} was off for {off_ms} ms; {jump}")
             }
@@ -124,18 +127,16 @@ impl Scenario {
         1 + self.rng.below(limit_ms.unsigned_abs()) as i64
     }
 
-    /// A lone clock that stays wrong for as long as it is wrong is accepted, so the fault ends before that.
+    /// A lone clock that stays wrong for a quarter of its error may be accepted, so the fault ends before that.
     fn jump(&mut self, machine: usize) -> String {
-        if self.wrong.is_some()
-            || self.nodes.iter().any(|node| node.guard.saved().is_some_and(|saved| saved.held_ms > 0))
-        {
+        if self.wrong.is_some() {
             return "no jump".to_owned();
         }
         let size_ms = [120_000, DAY_MS, 30 * DAY_MS][self.rng.index(3)];
         // A clock that is behind by its machine's downtime cannot be told from a short downtime.
         let is_behind = self.rng.chance(500) && !self.lacks_downtime(machine);
         self.machines[machine].jump_ms = if is_behind { -size_ms } else { size_ms };
-        self.wrong = Some((machine, self.now_ms + self.rng.below(size_ms.unsigned_abs() / 2) as i64));
+        self.wrong = Some((machine, self.now_ms + self.rng.below(size_ms.unsigned_abs() / 5) as i64));
         format!("the clock of machine {machine} jumps by {} ms", self.machines[machine].jump_ms)
     }
 
@@ -166,8 +167,9 @@ impl Scenario {
         let now = machine.reading(self.now_ms);
         node.guard = node.saved.map_or_else(
             || ClockGuard::new(now),
-            |(boot_count, saved)| ClockGuard::restored(saved, boot_count == machine.boot_count, now),
+            |(boot_count, saved)| ClockGuard::resumed(saved, &node.saved_gaps, boot_count == machine.boot_count, now),
         );
+        node.save(machine);
         if number == 0 {
             self.survey = ClockSurvey::default();
         }
@@ -178,7 +180,10 @@ impl Scenario {
         if let Some((machine, _)) = self.wrong.take_if(|(_, until_ms)| *until_ms <= self.now_ms) {
             self.machines[machine].jump_ms = 0;
             let now = self.machines[machine].reading(self.now_ms);
-            self.nodes.iter_mut().filter(|node| node.machine == machine).for_each(|node| node.guard.tick(now));
+            for node in self.nodes.iter_mut().filter(|node| node.machine == machine) {
+                node.guard.tick(now);
+                node.save(&self.machines[machine]);
+            }
         }
     }
 
@@ -199,7 +204,7 @@ impl Scenario {
                 comparison.is_only_node = is_only_node;
                 node.guard.compared(now, comparison);
             }
-            node.saved = node.guard.saved().map(|saved| (machine.boot_count, saved));
+            node.save(machine);
         }
     }
 
@@ -239,6 +244,13 @@ impl Scenario {
             None if self.items.is_empty() => Ok(()),
             None => Err(Violation { invariant: 31, message: "an item never expires".to_owned() }),
         }
+    }
+}
+
+impl Node {
+    fn save(&mut self, machine: &Machine) {
+        self.saved = self.guard.saved().map(|saved| (machine.boot_count, saved));
+        self.saved_gaps = self.guard.gaps().to_vec();
     }
 }
 

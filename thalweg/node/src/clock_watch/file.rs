@@ -2,12 +2,15 @@
 //!
 //! One line: the format version, the boot, the estimate, the wall clock, the uptime, the time held, whether the machine has rebooted,
 //! and a checksum.
+//!
+//! `thalweg.clock-gaps` has the size and the time held of each gap, and a checksum that also covers that line. It is a file of its
+//! own because earlier versions take a longer line for a damaged one. Without it, the gaps wait as one.
 
 use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 use thalweg_model::Timestamp;
-use thalweg_model::clock::{ClockGuard, Reading, SavedClock, TOLERANCE_MS};
+use thalweg_model::clock::{ClockGuard, Gap, Reading, SavedClock, TOLERANCE_MS};
 use thalweg_storage::checkpoint;
 use thalweg_world::disk::RealDisk;
 use tracing::{debug, warn};
@@ -18,6 +21,8 @@ pub struct ClockFile {
     machine: u64,
     /// The file's content, with the `machine` that wrote it.
     stored: Option<(u64, SavedClock)>,
+    /// The gaps that belong to `stored`.
+    gaps: Vec<Gap>,
 }
 
 impl ClockFile {
@@ -31,8 +36,17 @@ impl ClockFile {
             }
             stored
         });
+        let gaps = stored.and_then(|(machine, saved)| {
+            let bytes = checkpoint::read_small(&RealDisk, &data_dir.join(GAPS_FILE_NAME)).ok()??;
+            decode_gaps(&encode(machine, saved), &bytes)
+        });
         let boot_id = thalweg_broker::boot_id();
-        ClockFile { path, machine: if boot_id.is_empty() { 0 } else { digest(&boot_id) }, stored }
+        ClockFile {
+            path,
+            machine: if boot_id.is_empty() { 0 } else { digest(&boot_id) },
+            stored,
+            gaps: gaps.unwrap_or_default(),
+        }
     }
 
     pub fn machine(&self) -> u64 {
@@ -40,27 +54,40 @@ impl ClockFile {
     }
 
     pub fn guard(&self, now: Reading) -> ClockGuard {
-        match self.stored {
-            Some((machine, saved)) => ClockGuard::restored(saved, machine != 0 && machine == self.machine, now),
-            None => ClockGuard::new(now),
+        let Some((machine, saved)) = self.stored else { return ClockGuard::new(now) };
+        let is_same_boot = machine != 0 && machine == self.machine;
+        match self.gaps.as_slice() {
+            [] => ClockGuard::restored(saved, is_same_boot, now),
+            gaps => ClockGuard::resumed(saved, gaps, is_same_boot, now),
         }
     }
 
-    /// Writes `saved` if the estimate has moved or the file is old. A failed write is tried again at the next call.
-    pub async fn keep(&mut self, saved: Option<SavedClock>) {
-        let Some(saved) = saved.filter(|saved| !self.is_current(*saved)) else { return };
+    /// Writes the guard if it has changed or the file is old. A failed write is tried again at the next call.
+    pub async fn keep(&mut self, guard: &ClockGuard) {
+        let gaps = guard.gaps();
+        let Some(saved) = guard.saved().filter(|saved| !self.is_current(*saved, gaps)) else { return };
         let (path, line) = (self.path.clone(), encode(self.machine, saved));
-        match tokio::task::spawn_blocking(move || checkpoint::replace(&RealDisk, &path, line.as_bytes())).await {
-            Ok(Ok(())) => self.stored = Some((self.machine, saved)),
+        let gaps_line = (!gaps.is_empty()).then(|| encode_gaps(&line, gaps));
+        let write = move || {
+            checkpoint::replace(&RealDisk, &path, line.as_bytes())?;
+            let Some(gaps_line) = gaps_line else { return Ok(()) };
+            checkpoint::replace(&RealDisk, &path.with_file_name(GAPS_FILE_NAME), gaps_line.as_bytes())
+        };
+        match tokio::task::spawn_blocking(write).await {
+            Ok(Ok(())) => (self.stored, self.gaps) = (Some((self.machine, saved)), gaps.to_vec()),
             failure => debug!(path = %self.path.display(), ?failure, "the estimate of the time cannot be stored"),
         }
     }
 
-    fn is_current(&self, now: SavedClock) -> bool {
+    fn is_current(&self, now: SavedClock, gaps: &[Gap]) -> bool {
         let Some((_, stored)) = self.stored.filter(|(machine, _)| *machine == self.machine) else { return false };
         let elapsed_ms = now.reading.uptime_ms.saturating_sub(stored.reading.uptime_ms);
         let moved_ms = now.estimate.ms_since(stored.estimate).saturating_sub(elapsed_ms);
-        (0..REWRITE_MS).contains(&elapsed_ms)
+        let rewrite_ms = if gaps.is_empty() { REWRITE_MS } else { REWRITE_WITH_GAPS_MS };
+        let is_same = |(one, other): (&Gap, &Gap)| one.size_ms.abs_diff(other.size_ms) < TOLERANCE_MS.unsigned_abs();
+        (0..rewrite_ms).contains(&elapsed_ms)
+            && gaps.len() == self.gaps.len()
+            && gaps.iter().zip(&self.gaps).all(is_same)
             && moved_ms.saturating_abs() < TOLERANCE_MS / 2
             && now.held_ms >= stored.held_ms
             && now.is_rebooted == stored.is_rebooted
@@ -82,16 +109,42 @@ fn decode(bytes: &[u8]) -> Option<(u64, SavedClock)> {
     (encode(machine, saved).as_bytes() == bytes).then_some((machine, saved))
 }
 
+fn encode_gaps(line: &str, gaps: &[Gap]) -> String {
+    let fields = gaps.iter().map(|gap| format!("{}:{}", gap.size_ms, gap.held_ms)).collect::<Vec<_>>().join(" ");
+    format!("{fields} {:016x}\n", digest(&[line, fields.as_str()].concat()))
+}
+
+fn decode_gaps(line: &str, bytes: &[u8]) -> Option<Vec<Gap>> {
+    let pairs = str::from_utf8(bytes).ok()?.split(' ').filter_map(|field| field.split_once(':'));
+    let gaps = pairs.map(|(size, held)| Some(Gap { size_ms: size.parse().ok()?, held_ms: held.parse().ok()? }));
+    gaps.collect::<Option<Vec<Gap>>>().filter(|gaps| encode_gaps(line, gaps).as_bytes() == bytes)
+}
+
 fn digest(text: &str) -> u64 {
     Sha256::digest(text).iter().take(8).fold(0, |sum, byte| sum << 8 | u64::from(*byte))
 }
 
 const FILE_NAME: &str = "thalweg.clock";
+const GAPS_FILE_NAME: &str = "thalweg.clock-gaps";
 const REWRITE_MS: i64 = 600_000;
+/// A reboot loses the time held since the last write.
+const REWRITE_WITH_GAPS_MS: i64 = 60_000;
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn gaps_survive_a_restart_unless_an_earlier_version_has_run_since() {
+        let dir = tempfile::tempdir().unwrap();
+        let now = Reading::new(Timestamp(900_000), 5_000);
+        let gaps = [Gap { size_ms: 500_000, held_ms: 80_000 }, Gap { size_ms: 400_000, held_ms: 7 }];
+        let saved = SavedClock::new(Timestamp(0), now, 0, true);
+        ClockFile::read(dir.path()).keep(&ClockGuard::resumed(saved, &gaps, true, now)).await;
+        assert_eq!(ClockFile::read(dir.path()).guard(now).gaps(), gaps);
+        std::fs::write(dir.path().join(FILE_NAME), encode(99, saved)).unwrap();
+        assert_eq!(ClockFile::read(dir.path()).guard(now).gaps(), [Gap { size_ms: 900_000, held_ms: 0 }]);
+    }
 
     #[test]
     fn every_changed_or_missing_byte_is_detected() {

@@ -1,0 +1,73 @@
+//! The steps of a wall clock that the estimate has not followed yet (REPLICATION W3).
+
+use super::TOLERANCE_MS;
+
+/// Oldest first. Invariant: all are positive, or there is only one.
+///
+/// Each gap waits by itself. A later step forward does not contradict it, so the nights of a machine that is switched off daily
+/// do not add up, and the time that they have waited does not count for a new jump.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Gaps(pub Vec<Gap>);
+
+/// One downtime or jump.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// Negative if the wall clock is behind the estimate.
+    pub size_ms: i64,
+    /// The uptime for which the wall clock has kept this step.
+    pub held_ms: i64,
+}
+
+impl Gaps {
+    /// Counts `elapsed_ms` for the known gaps, and then fits them to a wall clock that is `ahead_ms` ahead of the estimate.
+    pub fn observe(&mut self, elapsed_ms: i64, ahead_ms: i64) {
+        self.0.iter_mut().for_each(|gap| gap.held_ms = gap.held_ms.saturating_add(elapsed_ms));
+        let known_ms = self.0.iter().map(|gap| gap.size_ms).fold(0, i64::saturating_add);
+        let step_ms = ahead_ms.saturating_sub(known_ms);
+        let was_set = step_ms.saturating_abs() > TOLERANCE_MS;
+        if known_ms <= 0 || ahead_ms <= 0 {
+            if was_set {
+                self.0 = vec![Gap { size_ms: ahead_ms, held_ms: 0 }];
+            }
+        } else if step_ms < 0 {
+            self.shorten(step_ms, was_set);
+        } else if was_set {
+            // A clock that races makes one growing gap, whose wait never ends.
+            let is_full = self.0.len() >= GAP_COUNT_MAX;
+            let joined_ms = self.0.pop_if(|last| is_full || last.held_ms < APART_MS).map_or(0, |last| last.size_ms);
+            self.0.push(Gap { size_ms: step_ms.saturating_add(joined_ms), held_ms: 0 });
+        }
+    }
+
+    /// A step back undoes the newest gaps first.
+    fn shorten(&mut self, step_ms: i64, was_set: bool) {
+        let mut size_ms = step_ms;
+        while size_ms < 0
+            && let Some(last) = self.0.pop()
+        {
+            size_ms = size_ms.saturating_add(last.size_ms);
+            if size_ms > 0 {
+                self.0.push(Gap { size_ms, held_ms: if was_set { 0 } else { last.held_ms } });
+            }
+        }
+    }
+
+    /// Removes the gaps that have waited long enough, and returns their sum.
+    pub fn take_due_ms(&mut self) -> i64 {
+        let due = self.0.extract_if(.., |gap| gap.held_ms >= gap.wait_ms());
+        due.map(|gap| gap.size_ms).fold(0, i64::saturating_add)
+    }
+}
+
+impl Gap {
+    /// The more a wrong step would delete, the more time there is to correct it.
+    fn wait_ms(self) -> i64 {
+        let size_ms = self.size_ms.saturating_abs();
+        (size_ms / 4).clamp(4 * HOUR_MS, 30 * 24 * HOUR_MS).min(size_ms)
+    }
+}
+
+const HOUR_MS: i64 = 3_600_000;
+/// Steps that are closer together count as one.
+const APART_MS: i64 = 60_000;
+const GAP_COUNT_MAX: usize = 64;
