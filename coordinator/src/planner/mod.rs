@@ -15,6 +15,7 @@ pub mod coordinators;
 mod draft;
 mod leaders;
 mod plan;
+pub(crate) mod reachability;
 pub(crate) mod removal;
 pub(crate) mod retirement;
 mod successors;

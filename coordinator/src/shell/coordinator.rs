@@ -29,7 +29,7 @@ use super::leader::{LeaderRunner, Sessions};
 use super::membership::formation::{CoordinatorPeer, Formation, peer_list};
 use super::membership::members::Members;
 use super::membership::vote_guard::VoteGuard;
-use super::membership::{expiry, lockout, recall, store_monitor};
+use super::membership::{expiry, lockout, reachability, recall, store_monitor};
 use super::raft::callers::Recall;
 use super::raft::identity::Identity;
 use super::raft::log_store::LogStore;
@@ -206,6 +206,7 @@ impl Coordinator {
         let mut tasks = vec![
             spawn_until(&stop, batching),
             tokio::spawn(leading),
+            spawn_until(&stop, reachability::run(members.clone())),
             spawn_until(&stop, store_monitor::run(queued, members.clone())),
         ];
         tasks.extend(tls.clone().map(|tls| spawn_until(&stop, expiry::run(members.clone(), tls))));

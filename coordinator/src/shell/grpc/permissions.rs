@@ -16,6 +16,7 @@ const ADMIN: Allowed = 8;
 static TABLE: &[(&str, &[&str], Allowed)] = &[
     ("Raft", &["Append", "Vote", "TransferLeader", "InstallSnapshot"], COORDINATOR),
     ("Raft", &["Identify"], COORDINATOR | ADMIN),
+    ("Reachability", &["ProbeVoters"], COORDINATOR),
     ("Group", &["Commit", "Heartbeat", "Join", "Sync", "Leave", "FetchOffsets", "Describe", "List", "Explain", "Delete", "DeleteOffsets"], BROKER),
     ("Lags", &["FetchPositions"], BROKER),
     ("GroupChanges", &["Follow"], BROKER),

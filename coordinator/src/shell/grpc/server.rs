@@ -15,6 +15,7 @@ use thalweg_proto::v1::links_server::LinksServer;
 use thalweg_proto::v1::node_operations_server::NodeOperationsServer;
 use thalweg_proto::v1::nodes_server::NodesServer;
 use thalweg_proto::v1::raft_server::RaftServer;
+use thalweg_proto::v1::reachability_server::ReachabilityServer;
 use thalweg_proto::v1::rebalancing_server::RebalancingServer;
 use thalweg_proto::v1::recovery_server::RecoveryServer;
 use thalweg_proto::v1::registry_server::RegistryServer;
@@ -80,6 +81,7 @@ pub async fn serve(
         .add_service(ClocksServer::new(ClockService::new(services.clone())).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(NodesServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(NodeOperationsServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
+        .add_service(ReachabilityServer::new(services.clone()).max_decoding_message_size(SMALL_BYTES_MAX))
         .add_service(RebalancingServer::new(services.clone()))
         .add_service(RecoveryServer::new(RecoveryService::new(services.clone())).max_decoding_message_size(limit))
         .add_service(AdminServer::new(services).max_decoding_message_size(limit))

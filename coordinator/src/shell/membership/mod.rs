@@ -5,6 +5,7 @@ pub mod expiry;
 pub mod formation;
 pub mod lockout;
 pub mod members;
+pub(crate) mod reachability;
 pub mod rebalancing;
 pub mod recall;
 pub(crate) mod removal;

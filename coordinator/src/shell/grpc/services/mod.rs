@@ -13,6 +13,7 @@ mod operations;
 mod producer_ids;
 mod queries;
 pub mod raft;
+mod reachability;
 mod rebalancing;
 pub(crate) mod recovery;
 mod registry;
