@@ -3,6 +3,7 @@
 use std::fs;
 
 use serde_json::{Value, json};
+use thalweg_tests::{Cluster, until};
 
 use crate::recovery::nodes::{Nodes, Shape};
 
@@ -82,6 +83,7 @@ fn dead_and_running_nodes_leave_a_static_cluster_together() {
             ran.code == 1 && ran.err.contains(refusal)
         });
     }
+    assert!(cli.run_until("coordinator remove 2", |ran| ran.is_answered()).err.contains("the quorum would be lost"));
     cli.ok("topic delete last");
     cli.ok("partition move t --to 4");
     cli.ok("broker cordon 1");
@@ -97,4 +99,29 @@ fn dead_and_running_nodes_leave_a_static_cluster_together() {
     assert_eq!(nodes.read("t"), "a\nb\n");
     cli.ok("cluster health");
     assert!(cli.run("node remove 1 --yes").err.contains("no voter would be left"));
+}
+
+/// Goal: neither a dead target nor a second removal wedges a removal. Method: broker 4 is dead before the move begins. Then
+/// either of two brokers could leave, but not both.
+#[test]
+fn the_dead_target_of_a_move_is_removed_and_then_one_of_two_rivals() {
+    let mut cluster = Cluster::start_with(1, 4, &[]);
+    let (cli, coordinators) = (cluster.cli(), cluster.coordinator_addrs());
+    let removal = |id: i32| format!("node remove {id} --yes --coordinators {coordinators}");
+    cli.ok("topic create t -r 2");
+    cli.ok("partition move t --to 1,2");
+    cli.ok_with("topic produce t", b"a\n");
+    cluster.kill(3);
+    until("the fencing", || cli.json_if_answered("broker list").is_some_and(|all| all[3].is_null()));
+    cli.ok("partition move t --to 1,4 --no-wait");
+    cli.ok(&removal(4));
+    until("the old replicas", || cli.json("partition list t")[0]["replicas"] == json!([1, 2]));
+
+    let mut rivals = [1, 2].map(|id| cli.start(&removal(id))).map(|running| running.end());
+    rivals.sort_by_key(|ran| ran.code);
+    assert!(rivals[0].code == 0 && rivals[1].err.contains("nothing was changed"), "{rivals:?}");
+    until("two active brokers", || {
+        column(&cli.json_when_answered("broker list"), "state") == json!(["active", "active"])
+    });
+    assert_eq!(cli.ok("topic consume t -e").out, "a\n");
 }

@@ -13,6 +13,7 @@ pub(crate) mod automatic;
 mod balance;
 pub mod coordinators;
 mod draft;
+pub(crate) mod drains;
 mod leaders;
 mod plan;
 pub(crate) mod reachability;

@@ -87,6 +87,13 @@ fn hand_over(state: &State, old: NodeId, new: NodeId) -> Option<Step> {
     (!moves.is_empty()).then_some(Step::Move(moves))
 }
 
+/// The broker that is to get all replicas of `old`, even if it is down for now.
+pub(super) fn successor(state: &State, old: NodeId) -> Option<NodeId> {
+    let lost = state.broker(old).filter(|broker| broker.fenced && is_retiring(broker))?;
+    let mut newer = state.brokers().filter(|(_, broker)| broker.epoch > lost.epoch && !broker.draining);
+    newer.find(|(_, broker)| address(broker).eq(address(lost))).map(|(id, _)| id)
+}
+
 fn is_retiring(broker: &BrokerRecord) -> bool {
     broker.cordoned && broker.draining
 }

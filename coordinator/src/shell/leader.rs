@@ -20,7 +20,7 @@ use tracing::{info, warn};
 
 use super::membership::members::{Members, MembersError};
 use super::membership::voter_manager::Staffing;
-use super::membership::{rebalancing, retirement};
+use super::membership::{drains, rebalancing, retirement};
 use super::raft::blocking::{blocking, blocking_if};
 use super::raft::proposer::{Batcher, Raft, confirm_lead, confirm_lease};
 use super::raft::state_machine::Shared;
@@ -213,6 +213,7 @@ impl LeaderRunner {
                 () = self.lead(term, &mut asked, &mut noticed, pending_reads) => true,
                 () = staffing.run() => true,
                 () = retirement::run(&self.members) => true,
+                () = drains::run(&self.members) => true,
                 () = rebalancing::run(&self.members) => true,
             };
             opener.send_replace(None);

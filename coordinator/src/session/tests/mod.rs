@@ -5,6 +5,7 @@ mod certificates;
 mod classic;
 mod commits;
 mod consumers;
+mod drains;
 mod growth;
 mod handover;
 mod large;

@@ -17,7 +17,7 @@ fn leader() -> Leader {
 }
 
 /// `hosts` has the only replica of each partition.
-fn leader_with(broker_count: i32, hosts: &[i32]) -> Leader {
+pub(super) fn leader_with(broker_count: i32, hosts: &[i32]) -> Leader {
     let mut leader = Leader::new();
     for broker_id in 1..=broker_count {
         let request = RegisterBrokerRequest {
@@ -40,7 +40,7 @@ fn leader_with(broker_count: i32, hosts: &[i32]) -> Leader {
     leader
 }
 
-fn partition(leader: &Leader, index: i32) -> Partition {
+pub(super) fn partition(leader: &Leader, index: i32) -> Partition {
     let state = leader.machine.state();
     state.partition(state.topic("t").unwrap().id, index).unwrap().clone()
 }
@@ -64,7 +64,7 @@ fn start(leader: &mut Leader, steps: Vec<PlanStep>) -> (i32, String) {
 }
 
 /// The newcomers of a partition have caught up.
-fn arrive(leader: &mut Leader, index: i32) {
+pub(super) fn arrive(leader: &mut Leader, index: i32) {
     let now = partition(leader, index);
     let epoch = |id: i32| leader.machine.state().broker(NodeId(id)).unwrap().epoch;
     let isr = now.replicas.iter().map(|id| IsrMember { broker_id: id.0, broker_epoch: epoch(id.0) }).collect();

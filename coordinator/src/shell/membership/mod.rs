@@ -1,6 +1,7 @@
 //! Forming the Raft group and changing its members.
 
 pub mod contact;
+pub(crate) mod drains;
 pub mod expiry;
 pub mod formation;
 pub mod lockout;

@@ -9,7 +9,8 @@ use futures_util::future::join_all;
 use thalweg_model::{ErrorCode, NodeId};
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
-    BeginShutdown, FenceBroker, RemoveNodesRequest, RemoveNodesResponse, RetireCoordinator, UnregisterBroker,
+    BeginShutdown, FenceBroker, MarkBroker, RemoveNodesRequest, RemoveNodesResponse, RetireCoordinator,
+    UnregisterBroker,
 };
 use tracing::info;
 
@@ -17,15 +18,42 @@ use super::members::{Members, MembersError};
 use super::voter_manager::Staffing;
 use crate::error::ProposeError;
 use crate::planner::coordinators::{Racks, ranked_spares};
+use crate::planner::drains::check_removal;
 use crate::planner::removal::{Voter, without};
-use crate::registry::{error, ok};
+use crate::registry::{Outcome, error, ok};
+use crate::session::command;
+use crate::shell::raft::blocking::blocking;
 
 /// # Errors
 /// A broker is not empty, the quorum would be lost, or the lead has moved. Repeating the call continues the removal.
 pub(crate) async fn remove(
     members: &Members,
-    request: &RemoveNodesRequest,
+    request: RemoveNodesRequest,
 ) -> Result<RemoveNodesResponse, MembersError> {
+    if request.validate_only && !request.begin_drain {
+        return decide(members, &request).await;
+    }
+    let own = members.clone();
+    members.shared.turns.alone(async move { decide(&own, &request).await }).await
+}
+
+/// Removes one coordinator, without giving its vote to a spare.
+///
+/// # Errors
+/// The quorum would be lost, or as [`Members::remove`].
+pub(crate) async fn remove_coordinator(members: &Members, id: u64) -> Result<(), MembersError> {
+    let own = members.clone();
+    let change = async move {
+        let voters = voters(&own).await;
+        if voters.len() > 1 {
+            without(&voters, &[], &[id]).map_err(refused)?;
+        }
+        own.remove(id).await
+    };
+    members.shared.turns.alone(change).await
+}
+
+async fn decide(members: &Members, request: &RemoveNodesRequest) -> Result<RemoveNodesResponse, MembersError> {
     let (me, leaving) = (members.me.node_id, &request.coordinator_ids);
     let voters = voters(members).await;
     let (mut spares, mut racks) = (BTreeMap::new(), Racks::new());
@@ -44,6 +72,9 @@ pub(crate) async fn remove(
         voters: kept().map(|voter| voter.id).chain(change.add.iter().copied()).collect(),
         promoted: change.add,
     };
+    if request.begin_drain {
+        begin_drain(members, &request.broker_ids).await?;
+    }
     if request.validate_only {
         return Ok(response);
     }
@@ -93,6 +124,24 @@ async fn voters(members: &Members) -> Vec<Voter> {
         })
         .collect();
     join_all(probes).await
+}
+
+/// Marks all of the brokers in one entry, so that no replica moves from one of them to another.
+async fn begin_drain(members: &Members, broker_ids: &[i32]) -> Result<(), MembersError> {
+    let ids = blocking(|| {
+        let view = members.shared.view();
+        let ids: Vec<NodeId> =
+            view.state().brokers().map(|(id, _)| id).filter(|id| broker_ids.contains(&id.0)).collect();
+        check_removal(view.state(), &ids).map(|()| ids).map_err(refused)
+    })?;
+    let marks = ids.iter().map(|id| MarkBroker { broker_id: id.0, cordoned: None, draining: Some(true) });
+    let commands = marks.map(Kind::MarkBroker).map(command).collect();
+    for outcome in members.batcher.propose_all(commands).await?.outcomes {
+        if let Outcome::Refused(cause) = outcome {
+            return Err(MembersError::Refused(cause));
+        }
+    }
+    Ok(())
 }
 
 fn check_drained(members: &Members, id: NodeId) -> Result<(), MembersError> {

@@ -52,6 +52,7 @@ impl Staffing {
             if self.members.level() < features::LEVEL_OF_CLUSTER_KEYS {
                 continue;
             }
+            let _turn = self.members.shared.turns.voters.lock().await;
             let mut situation = self.situation(&mut silent);
             self.note_replaced(&mut situation.voters).await;
             let (mut addresses, mut racks) = (BTreeMap::new(), Racks::new());

@@ -21,4 +21,5 @@ pub(crate) mod schema_feed;
 pub mod snapshot;
 pub mod state_machine;
 pub mod timers;
+mod turns;
 pub mod types;

@@ -36,6 +36,7 @@ pub struct Shared {
     pub(crate) transaction_metrics: TransactionMetrics,
     pub(crate) queries: QueryPool,
     pub(crate) disk_reports: super::disk_reports::DiskReports,
+    pub(crate) turns: super::turns::Turns,
     /// Set by the process that hosts this coordinator. Wrapped because this type was released as unwind safe.
     pub(crate) diagnostics: std::panic::AssertUnwindSafe<std::sync::OnceLock<Diagnostics>>,
 }
@@ -88,6 +89,7 @@ impl StateMachine {
         Ok(StateMachine {
             shared: Arc::new(Shared {
                 disk_reports: Default::default(),
+                turns: Default::default(),
                 diagnostics: Default::default(),
                 machine: RwLock::new(machine),
                 feed,

@@ -1,8 +1,9 @@
 //! Moves all replicas off a broker.
 
 use thalweg_client::admin::Admin;
-use thalweg_client::admin::placement::Order;
+use thalweg_client::admin::placement::{Order, PlanStep};
 use thalweg_coordinator::planner::Goals;
+use thalweg_model::ErrorCode;
 
 use super::check_registered;
 use super::obstacles::{first_names, held_by, obstacles};
@@ -11,7 +12,7 @@ use crate::failure::Failure;
 use crate::rebalance::plan::{Moves, plan_moves};
 use crate::rebalance::situation::Situation;
 
-/// Marks a broker as draining and starts the moves that empty it.
+/// Marks a broker as draining and starts the moves that empty it. Returns no steps if they have to wait for another plan.
 ///
 /// # Errors
 /// Some replicas cannot leave. The broker stays draining, and the other replicas move.
@@ -19,11 +20,21 @@ pub async fn start(admin: &Admin, id: i32, notes: &mut Notes) -> Result<Moves, F
     check_registered(&admin.placement().await?, id)?;
     admin.order(&Order::Mark { broker: id, cordoned: None, draining: Some(true) }).await?;
     notes.push(format!("broker {id} is draining and gets no new replicas"));
-    let situation = Situation::fetch(admin, false, notes).await?;
-    let moves = plan_moves(&situation, Goals::NONE, 0);
+    let situation = Situation::fetch(admin, false, notes).await.map_err(|cause| cause.at(GOES_ON))?;
+    let mut moves = plan_moves(&situation, Goals::NONE, 0);
     if !moves.steps.is_empty() {
-        admin.order(&Order::Start { steps: moves.steps.clone() }).await?;
-        notes.push(format!("started {} move(s); they continue if this command is interrupted", moves.steps.len()));
+        match admin.order(&Order::Start { steps: moves.steps.clone() }).await {
+            Ok(()) => notes
+                .push(format!("started {} move(s); they continue if this command is interrupted", moves.steps.len())),
+            Err(error) if error.code().is_some_and(|code| OVERTAKEN.contains(&code)) => {
+                notes.push(
+                    "another change came first; the moves start after it, even if this command is interrupted"
+                        .to_owned(),
+                );
+                moves.steps.clear();
+            }
+            Err(error) => return Err(Failure::from(error).at(GOES_ON)),
+        }
     }
     match obstacles(&situation.report, &[id]).as_slice() {
         [] => Ok(moves),
@@ -33,34 +44,48 @@ pub async fn start(admin: &Admin, id: i32, notes: &mut Notes) -> Result<Moves, F
 
 /// Stops a drain and cancels its remaining moves.
 pub async fn stop(admin: &Admin, id: i32, notes: &mut Notes) -> Result<(), Failure> {
+    check_registered(&admin.placement().await?, id)?;
+    // First, or the coordinator could start the next plan in between.
+    admin.order(&Order::Mark { broker: id, cordoned: None, draining: Some(false) }).await?;
     let report = admin.placement().await?;
-    check_registered(&report, id)?;
     let is_leaving = |from: &[i32], to: &[i32]| from.contains(&id) && !to.contains(&id);
     if let Some(plan) = report.plan.filter(|plan| plan.steps.iter().any(|step| is_leaving(&step.from, &step.to))) {
         admin.order(&Order::End { id: plan.id, cancel: true }).await?;
         notes.push("cancelled the remaining moves; replicas that have moved stay on their new brokers".to_owned());
     }
-    admin.order(&Order::Mark { broker: id, cordoned: None, draining: Some(false) }).await?;
     notes.push(format!("broker {id} accepts replicas again; to move some back, run `thalweg rebalance plan`"));
     Ok(())
 }
 
-/// Checks the result once the moves have ended.
-///
-/// # Errors
-/// The broker still holds replicas.
-pub async fn check_empty(admin: &Admin, id: i32, notes: &mut Notes) -> Result<(), Failure> {
-    let left = held_by(&admin.placement().await?, &[id]);
-    if !left.is_empty() {
-        return Err(not_empty(id, &format!("it still holds {}", first_names(&left))));
+/// Whether the drain is complete. Adds the next step to `notes` if so.
+pub async fn is_empty(admin: &Admin, id: i32, notes: &mut Notes) -> Result<bool, Failure> {
+    let report = admin.placement().await?;
+    let left = held_by(&report, &[id]);
+    if left.is_empty() {
+        notes.push(format!(
+            "broker {id} holds no replicas; `thalweg node remove {id}` takes its node out of the cluster"
+        ));
+    } else if report.brokers.iter().any(|broker| broker.id == id && !broker.is_draining) {
+        return Err(Failure::failed(format!("broker {id} has been undrained, and holds {}", first_names(&left))));
     }
-    notes.push(format!("broker {id} holds no replicas; `thalweg node remove {id}` takes its node out of the cluster"));
-    Ok(())
+    Ok(left.is_empty())
 }
 
-fn not_empty(id: i32, cause: &str) -> Failure {
+/// Whether one of the steps leads to a broker that has since been drained or removed.
+pub async fn has_lost_target(admin: &Admin, steps: &[PlanStep]) -> Result<bool, Failure> {
+    let brokers = admin.placement().await?.brokers;
+    let stays = |id: i32| brokers.iter().any(|broker| broker.id == id && !broker.is_draining);
+    Ok(!steps.iter().all(|step| step.newcomers().all(stays)))
+}
+
+pub fn not_empty(id: i32, cause: &str) -> Failure {
     Failure::failed(format!(
-        "broker {id} is not empty and must keep its data: {cause}. Repeat `thalweg broker drain {id}` later, or end the drain \
+        "broker {id} is not empty and must keep its data: {cause}. The drain continues when it can; end it \
          with `thalweg broker undrain {id}`"
     ))
 }
+
+const GOES_ON: &str = "the drain continues without this command";
+/// The refusals of a plan that another plan, move or mark has overtaken.
+const OVERTAKEN: [ErrorCode; 3] =
+    [ErrorCode::ReassignmentInProgress, ErrorCode::InvalidRequest, ErrorCode::InvalidReplicaAssignment];

@@ -22,9 +22,12 @@ pub fn obstacles(report: &PlacementReport, leaving: &[i32]) -> Vec<String> {
             let needed = usize::try_from(topic.min_isr).unwrap_or(1).min(target().count());
             let list = if partition.leader.is_none() {
                 &mut leaderless
+            } else if partition.replicas.iter().all(|id| !leaving.contains(id) || partition.adding.contains(id)) {
+                // The coordinator takes back a copy to a draining broker.
+                continue;
             } else if wanted > free {
                 &mut unplaced
-            } else if live < needed || partition.adding.iter().any(|id| down.contains(id)) {
+            } else if live < needed || partition.adding.iter().any(|id| down.contains(id) && !draining.contains(id)) {
                 &mut waiting
             } else {
                 continue;
@@ -95,6 +98,7 @@ mod tests {
         assert!(found(&[1], &[3, 4, 5], &[], &[4, 5]).contains("too few other brokers"));
         assert!(found(&[5], &[5], &[], &[5]).contains("no leader"));
         assert!(found(&[1], &[1, 5], &[], &[5]).contains("a broker that is down"));
-        assert!(found(&[5], &[1, 2, 5], &[5], &[5]).contains("a broker that is down"));
+        assert!(found(&[5], &[1, 2, 5], &[5], &[2]).contains("a broker that is down"));
+        assert_eq!(found(&[3, 4, 5], &[1, 2, 5], &[5], &[5]), "", "an unfinished copy needs no other place");
     }
 }

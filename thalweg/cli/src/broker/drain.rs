@@ -1,12 +1,15 @@
 //! `thalweg broker drain`.
 
+use std::time::{Duration, Instant};
+
 use clap::Args;
 use thalweg_admin::broker::drain;
+use thalweg_admin::broker::removal::continue_drain;
 use thalweg_admin::failure::Failure;
 
 use crate::shared::connection::Connection;
-use crate::shared::output::with_notes;
-use crate::shared::watch_plan::watch;
+use crate::shared::output::{note, with_notes};
+use crate::shared::watch_plan::{LineOptions, line, watch};
 
 #[derive(Debug, Args)]
 pub struct Drain {
@@ -27,8 +30,33 @@ impl Drain {
             if self.no_wait {
                 return Ok(());
             }
-            watch(&admin, &moves.steps).await?;
+            if let Err(failure) = watch(&admin, &moves.steps).await
+                && !drain::has_lost_target(&admin, &moves.steps).await?
+            {
+                return Err(failure);
+            }
         }
-        with_notes(async |notes| drain::check_empty(&admin, self.id, notes).await).await
+        let (mut progressed_at, mut told_at) = (Instant::now(), Instant::now());
+        while !with_notes(async |notes| drain::is_empty(&admin, self.id, notes).await).await? && !self.no_wait {
+            let started = Instant::now();
+            match continue_drain(&admin, &[self.id]).await {
+                Ok(progress) => {
+                    progressed_at = Instant::now();
+                    if let Some(progress) = progress.filter(|_| told_at.elapsed() >= PROGRESS_INTERVAL) {
+                        note(&line(&progress, LineOptions::default()));
+                        told_at = Instant::now();
+                    }
+                }
+                Err(_) if progressed_at.elapsed() < STALL_PATIENCE => {}
+                Err(failure) => return Err(drain::not_empty(self.id, failure.message())),
+            }
+            // Each step reads the placement of the whole cluster.
+            tokio::time::sleep((started.elapsed() * 4).clamp(PAUSE, PROGRESS_INTERVAL)).await;
+        }
+        Ok(())
     }
 }
+
+const STALL_PATIENCE: Duration = Duration::from_secs(30);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(500);

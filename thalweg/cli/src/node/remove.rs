@@ -64,7 +64,7 @@ impl Remove {
         let request = RemoveNodesRequest {
             broker_ids: selection.brokers.iter().copied().collect(),
             coordinator_ids: selection.coordinators.iter().copied().collect(),
-            validate_only: false,
+            ..RemoveNodesRequest::default()
         };
         let checks = async {
             let trial = RemoveNodesRequest { validate_only: true, ..request.clone() };
@@ -75,6 +75,10 @@ impl Remove {
         let (voters, steps) = checks.await.map_err(|failure: Failure| failure.at("nothing was changed"))?;
         show(&inventory, &selection, &steps, &voters);
         self.confirm.ask()?;
+        // Another command may have passed the same checks meanwhile. The coordinator admits one at a time.
+        let begin = RemoveNodesRequest { validate_only: true, begin_drain: true, ..request.clone() };
+        check_error(retrying(STALL_PATIENCE, async || send(&coordinators, &begin).await).await?.error)
+            .map_err(|failure| failure.at("nothing was changed"))?;
         let unfinished = |failure: Failure| Failure::failed(format!("{}; {CONTINUE}", failure.message()));
         carry_out(&admin, &coordinators, &request).await.map_err(unfinished)?;
         note("Removed. Stop the nodes' services; their data directories are no longer needed.");
@@ -136,11 +140,15 @@ async fn retrying<T>(patience: Duration, attempt: impl AsyncFn() -> Result<T, Fa
 }
 
 async fn call(coordinators: &Coordinators, request: &RemoveNodesRequest) -> Result<RemoveNodesResponse, Failure> {
-    let remove =
-        |channel| async move { NodeOperationsClient::new(channel).remove_nodes(with_timeout(request.clone())).await };
-    let response = coordinators.call(remove).await?;
+    let response = send(coordinators, request).await?;
     check_error(response.error.clone())?;
     Ok(response)
+}
+
+async fn send(coordinators: &Coordinators, request: &RemoveNodesRequest) -> Result<RemoveNodesResponse, Failure> {
+    let remove =
+        |channel| async move { NodeOperationsClient::new(channel).remove_nodes(with_timeout(request.clone())).await };
+    coordinators.call(remove).await
 }
 
 async fn list_coordinators(coordinators: &Coordinators) -> Result<Vec<Coordinator>, Failure> {

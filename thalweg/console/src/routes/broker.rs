@@ -16,7 +16,7 @@ pub async fn drain(call: &mut Call) -> Result<Reply> {
     if !is_dry_run {
         let moves = drain::start(&admin, id, &mut notes).await?;
         if moves.steps.is_empty() {
-            drain::check_empty(&admin, id, &mut notes).await?;
+            drain::is_empty(&admin, id, &mut notes).await?;
         }
     }
     let mut line = call.command("broker/drain", Some(&broker));

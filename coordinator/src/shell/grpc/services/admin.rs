@@ -1,7 +1,7 @@
 //! What operators and admin clients change.
 
 use openraft::async_runtime::WatchReceiver;
-use thalweg_model::{ErrorCode, Timestamp};
+use thalweg_model::{ErrorCode, NodeId, Timestamp};
 use thalweg_proto::v1;
 use thalweg_proto::v1::admin_server::Admin;
 use thalweg_proto::v1::command::Kind;
@@ -18,12 +18,15 @@ use thalweg_proto::v1::{
 use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch, refusal};
+use crate::planner::drains::check_drain;
 use crate::registry::context::{Context, Seed};
 use crate::registry::{Machine, Outcome, decide, error, limits, ok, topics};
 use crate::session::{Call, Reply};
 use crate::shell::grpc::access::{Caller, require_coordinator};
 use crate::shell::membership::contact::Contact;
 use crate::shell::membership::members::MembersError;
+use crate::shell::membership::removal;
+use crate::shell::raft::blocking::blocking;
 
 #[tonic::async_trait]
 impl Admin for Services {
@@ -121,6 +124,7 @@ impl Admin for Services {
         &self,
         request: Request<AlterReassignmentsRequest>,
     ) -> Result<Response<AlterReassignmentsResponse>, Status> {
+        let _turn = self.shared.turns.placement.lock().await;
         let (outcome, index) = self.decided(Kind::AlterReassignments(request.into_inner()), false).await?;
         Ok(Response::new(match outcome {
             Outcome::Reassigned(partitions) => AlterReassignmentsResponse { error: Some(ok()), partitions, index },
@@ -140,6 +144,18 @@ impl Admin for Services {
             Some(operate_request::Kind::UnregisterBroker(command)) => Kind::UnregisterBroker(command),
             None => return Err(Status::invalid_argument("nothing is ordered")),
         };
+        let _turn = self.shared.turns.placement.lock().await;
+        if let Kind::MarkBroker(mark) = &kind
+            && mark.draining == Some(true)
+        {
+            self.barrier().await?;
+            if let Err(reason) = blocking(|| check_drain(self.shared.view().state(), &[NodeId(mark.broker_id)])) {
+                return Ok(Response::new(OperateResponse {
+                    error: Some(error(ErrorCode::InvalidRequest, reason)),
+                    index: 0,
+                }));
+            }
+        }
         let (outcome, index) = self.decided(kind, false).await?;
         let error = match outcome {
             Outcome::Done => ok(),
@@ -214,7 +230,7 @@ impl Admin for Services {
         request: Request<RemoveCoordinatorRequest>,
     ) -> Result<Response<RemoveCoordinatorResponse>, Status> {
         self.barrier().await?;
-        let error = self.told(self.members.remove(request.into_inner().id).await)?;
+        let error = self.told(removal::remove_coordinator(&self.members, request.into_inner().id).await)?;
         Ok(Response::new(RemoveCoordinatorResponse { error: Some(error.unwrap_or_else(ok)) }))
     }
 

@@ -14,7 +14,7 @@ impl NodeOperations for Services {
         request: Request<RemoveNodesRequest>,
     ) -> Result<Response<RemoveNodesResponse>, Status> {
         self.barrier().await?;
-        Ok(Response::new(match removal::remove(&self.members, request.get_ref()).await {
+        Ok(Response::new(match removal::remove(&self.members, request.into_inner()).await {
             Ok(response) => response,
             Err(cause) => RemoveNodesResponse { error: self.told(Err(cause))?, ..RemoveNodesResponse::default() },
         }))

@@ -83,7 +83,7 @@ pub async fn preview(admin: &Admin, ids: &[i32]) -> Result<Vec<PlanStep>, Failur
     Ok(steps)
 }
 
-/// Marks all of them before any move is planned, so that no replica moves twice.
+/// Marks the brokers in place of a coordinator of an earlier version, which only validates a removal.
 pub async fn begin_drain(admin: &Admin, ids: &[i32]) -> Result<(), Failure> {
     for broker in admin.placement().await?.brokers.iter().filter(|one| ids.contains(&one.id) && !one.is_draining) {
         admin.order(&Order::Mark { broker: broker.id, cordoned: None, draining: Some(true) }).await?;
@@ -113,11 +113,17 @@ pub async fn continue_drain(admin: &Admin, ids: &[i32]) -> Result<Option<PlanPro
             None => Ok(Some(progress)),
         };
     }
+    let mut arriving = report.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|one| &one.adding);
+    let awaited = arriving.find(|id| ids.contains(id)).copied();
     let steps = plan_moves(&Situation::fetch(admin, false, &mut Notes::new()).await?, Goals::NONE, 0).steps;
     let progress = progress_of(admin, &report, &steps).await;
     // Without steps, moves that were started by hand have yet to finish.
     if !steps.is_empty() {
         admin.order(&Order::Start { steps }).await?;
+    } else if let Some(id) = awaited {
+        return Err(Failure::failed(format!(
+            "a move to broker {id} has not been taken back, which needs enough other replicas in sync; see `thalweg partition list --moving`"
+        )));
     }
     Ok(Some(progress))
 }
