@@ -12,6 +12,7 @@ use thalweg_model::NodeId;
 use self::network::narrowest;
 
 pub(crate) mod authorizer;
+pub(crate) mod connections;
 pub mod exposure;
 pub(crate) mod groups;
 mod http;

@@ -44,7 +44,9 @@ impl QuotaEntity {
             let part = match entity_type {
                 QuotaEntity::USER => &mut entity.user,
                 QuotaEntity::CLIENT_ID => &mut entity.client_id,
-                "ip" => return Err("quotas by address are not supported; use max.connections.per.ip".to_owned()),
+                "ip" => {
+                    return Err("an ip has only one quota, the setting max.connection.creation.rate.per.ip".to_owned());
+                }
                 other => return Err(format!("unknown entity type '{other:.64}'; use user or client-id")),
             };
             if part.replace(name.map_or(EntityName::Default, |name| EntityName::Named(name.to_owned()))).is_some() {

@@ -1,6 +1,7 @@
 //! Bad input, large requests, scarce resources, and growth.
 
 mod bad_input;
+mod connections;
 mod large_requests;
 mod memory_budget;
 mod open_files;

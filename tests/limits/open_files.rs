@@ -8,13 +8,7 @@ use thalweg_tests::calls::{Fetch, append, create_topic, produce_request};
 use thalweg_tests::conn::Conn;
 use thalweg_tests::{Cli, Node, until_some, until_value};
 
-/// `None`: the node hangs up at once.
-fn served(node: &Node) -> Option<Conn> {
-    let mut conn = node.conn();
-    // ApiVersions 0, without a client id. The node may have hung up before.
-    conn.send_bytes_anyway(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff]);
-    conn.receive_frame().map(|_| conn)
-}
+use crate::connections::served;
 
 /// Writes to each of a topic's partitions until it has an entry in its indexes; to how many that went.
 fn fill(conn: &mut Conn, topic: &str) -> usize {
@@ -55,12 +49,12 @@ fn too_many_partitions_and_connections_leave_the_others_working() {
     cli.ok_with("topic produce before", b"a\nb\n");
 
     let mut open = Vec::new();
-    while let Some(conn) = served(&node) {
+    while let Some(conn) = served(node.addr()) {
         open.push(conn);
         assert!(open.len() < FILES as usize, "all were let in");
     }
     drop(open);
-    until_some("the files of closed connections are free", || served(&node));
+    until_some("the files of closed connections are free", || served(node.addr()));
     assert!(node.is_alive());
     assert_eq!(cli.ok("topic consume before -e").out, "a\nb\n");
 }

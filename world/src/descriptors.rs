@@ -1,7 +1,7 @@
 //! The process's budget of file descriptors, shared by logs and all listeners.
 //!
 //! Every share follows from the present `RLIMIT_NOFILE`, so a limit that is changed at run time applies at once. As the process
-//! nears it, sealed segments are closed first, then Kafka connections are refused, then gRPC and HTTP connections. The last
+//! nears it, sealed segments are closed first, then Kafka clients are refused, then HTTP clients, then other nodes. The last
 //! descriptors stay free for rolling segments, checkpoints and the coordinator's store.
 
 use std::fs::File;
@@ -74,7 +74,8 @@ impl Budget {
         let ceiling = match purpose {
             Purpose::SealedSegment => self.limit / 2,
             Purpose::ActiveSegment | Purpose::Kafka => self.limit - reserve,
-            Purpose::Grpc | Purpose::Http => self.limit - reserve / 2,
+            Purpose::Http => self.limit - reserve / 2,
+            Purpose::Grpc => self.limit - reserve / 4,
         };
         u64::from(opened.as_fd().as_raw_fd().unsigned_abs()) < ceiling
     }

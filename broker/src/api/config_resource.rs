@@ -4,6 +4,7 @@ use thalweg_model::limits::prefix;
 use thalweg_model::{ErrorCode, NodeId};
 
 use crate::api::admin_calls::Refusal;
+use crate::config::connections;
 use crate::config::kafka_keys::{Support, support, why_not_a_property};
 use crate::config::properties::{self, PropertyError, Scope};
 use crate::machine::group_config::KEY_BYTES_MAX;
@@ -37,7 +38,8 @@ pub fn broker_scope(name: &str, own: NodeId) -> Result<ConfigScope, Refusal> {
 /// # Errors
 /// 40 for an unknown key (with the nearest) or a bad value, 42 for a key that is fixed while the broker runs.
 pub fn check_broker_value(scope: &ConfigScope, key: &str, value: Option<&str>) -> Result<(), Refusal> {
-    let Some(property) = properties::property(key) else {
+    connections::check_key(key).map_err(|message| (ErrorCode::InvalidConfig, message))?;
+    let Some(property) = connections::dynamic_property(key) else {
         // A suggestion of the key alone would turn 48 hours of retention into 48 ms.
         if let Some((name, unit_ms)) = properties::key_in_millis(key) {
             let message =

@@ -8,7 +8,7 @@ use thalweg_proto::{LEVEL_OF_COMPACTION, LEVEL_OF_KAFKA_VALUES, LEVEL_OF_TIERING
 use tracing::warn;
 
 use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_TOPIC};
-use crate::config::{kafka_keys, properties};
+use crate::config::{connections, kafka_keys, properties};
 use crate::machine::group_config::KEY_BYTES_MAX;
 use crate::machine::image::Image;
 
@@ -20,7 +20,7 @@ pub(super) fn remove(resource: &mut v1::ConfigResource, level: u32) -> Option<St
             // MirrorMaker deletes every key that is at its default in the source cluster, a vendor's keys among them.
             KIND_TOPIC => change.op() == Op::Delete && !is_topic_key(&change.key, level),
             // Only known keys and those that are not needed pass the checks.
-            KIND_BROKER => properties::property(&change.key).is_none(),
+            KIND_BROKER => connections::dynamic_property(&change.key).is_none(),
             KIND_GROUP => kafka_keys::is_needless_group_key(&change.key),
             _ => false,
         };

@@ -19,6 +19,7 @@ use super::state::history::SharedHistory;
 use super::state::offsets_readers::OffsetsReaders;
 use super::state::patterns::Patterns;
 use super::state::quota_buckets::SharedBuckets;
+use super::state::refusals::SharedRefusals;
 use super::state::staleness::SharedFeedLag;
 use crate::cluster::consumer_client::ConsumerCalls;
 use crate::cluster::context::ClusterContext;
@@ -55,6 +56,7 @@ pub struct Services {
     pub producer_ids: ProducerIds,
     pub(crate) history: SharedHistory,
     pub clients: SeenClients,
+    pub(crate) refusals: SharedRefusals,
     pub arrivals: Arc<ConnectionRegistry>,
     /// Set by the process that hosts this broker, which knows the other ports.
     pub exposure: OnceLock<Arc<Exposure>>,
@@ -120,6 +122,7 @@ impl Services {
             producer_ids: ProducerIds::default(),
             history: SharedHistory::default(),
             clients: SeenClients::default(),
+            refusals: SharedRefusals::default(),
             arrivals: Arc::default(),
             exposure: OnceLock::new(),
             clock_report: Mutex::default(),

@@ -10,6 +10,7 @@ use thalweg_wire::{Message, Request, header};
 
 use super::context::ClusterContext;
 use super::endpoints;
+use crate::machine::peer_claim::CLIENT_IDS;
 use crate::transport::peer::Peer;
 
 pub struct PeerPool {
@@ -21,6 +22,7 @@ type CallResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 impl PeerPool {
     pub fn new(client_id: &'static str) -> PeerPool {
+        debug_assert!(CLIENT_IDS.contains(&client_id), "other brokers would limit {client_id} as a client");
         PeerPool { client_id, idle: Mutex::default() }
     }
 

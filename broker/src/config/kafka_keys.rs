@@ -101,7 +101,6 @@ const RESTRICTED: &[(&str, &str, &str)] = &[
     ("transaction.two.phase.commit.enable", "false", "two-phase commit is not supported"),
     ("cordoned.log.dirs", "", "only whole brokers can be cordoned; see `thalweg broker cordon --help`"),
     ("config.providers", "", "placeholders are not expanded; write the values themselves"),
-    ("max.connection.creation.rate", "2147483647", "limit connections with max.connections and max.connections.per.ip instead"),
     ("*sasl.jaas.config client.users client.passwords", "", "users are stored in the cluster; remove it and see `thalweg user create --help`"),
     ("*.policy.class.name *.callback.class *.callback.handler.class *sasl.login.class principal.builder.class ssl.engine.factory.class ssl.provider security.providers sasl.oauthbearer.jwt.*", "org.apache.kafka.common.security.*", "Java plugins cannot be loaded"),
     ("ssl.*.password ssl.*.credentials ssl.*.filename ssl.keystore.key ssl.keystore.certificate.chain ssl.truststore.certificates", "", "use unencrypted PEM files in ssl.keystore.location and ssl.truststore.location; docs/MIGRATING.md shows how to convert a store"),

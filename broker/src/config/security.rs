@@ -9,6 +9,7 @@ use thalweg_security::principal_rules::PrincipalRules;
 use thalweg_security::sasl::SaslMechanism;
 use thalweg_security::tls::{Identity, ServerFiles};
 
+use super::connections::{COUNT, RATE};
 use super::{BrokerConfig, Properties};
 
 /// Kafka's `security.protocol`.
@@ -70,6 +71,7 @@ impl Protocol {
     /// Whether a listener of this protocol reads `key`, one of [`is_per_listener`].
     fn uses(self, key: &str, is_prefixed: bool) -> bool {
         match key {
+            COUNT | RATE => true,
             // KIP-684.
             CLIENT_AUTH if !is_prefixed => self == Protocol::Ssl,
             MAPPING_RULES => self == Protocol::Ssl,
@@ -128,7 +130,7 @@ pub fn authenticates(properties: &Properties, listener: &str) -> bool {
     protocol.has_sasl() || (protocol.has_tls() && client_auth(properties, listener) == "required")
 }
 
-/// The TLS and SASL settings that were given and that no listener reads.
+/// The settings of listeners that were given and that no listener reads.
 pub(crate) fn unused_settings(config: &BrokerConfig) -> Vec<String> {
     let properties = &config.properties;
     let is_used = |only: Option<&str>, key: &str| {
@@ -152,7 +154,7 @@ pub(crate) fn connection_overrides(properties: &Properties) -> BTreeMap<IpAddr, 
 
 /// Whether `listener.name.NAME.` may stand before a key.
 pub(super) fn is_per_listener(key: &str) -> bool {
-    key.starts_with("ssl.") || key.starts_with("sasl.") || key == REAUTH
+    key.starts_with("ssl.") || key.starts_with("sasl.") || [REAUTH, COUNT, RATE].contains(&key)
 }
 
 /// Checks the syntax of this module's properties. The error is what was expected.

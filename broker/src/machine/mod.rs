@@ -30,6 +30,7 @@ pub mod catch_up;
 pub(crate) mod chunk_admission;
 pub(crate) mod client_strain;
 pub mod clients;
+pub(crate) mod connection_limits;
 #[doc(hidden)]
 pub mod contacts;
 pub mod delayed;
@@ -52,6 +53,7 @@ pub(crate) mod log_queue;
 pub mod loss_guard;
 pub mod move_pace;
 pub(crate) mod offsets_topic;
+pub(crate) mod peer_claim;
 pub(crate) mod quorum_survey;
 pub(crate) mod quota;
 #[doc(hidden)]

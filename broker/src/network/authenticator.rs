@@ -6,12 +6,12 @@ use thalweg_security::sasl::{CredentialStore, SaslMechanism};
 use thalweg_security::scram::{self, Credential, Mechanism};
 use tracing::warn;
 
-use super::listener::ConnectionLimits;
+use super::limits::ConnectionLimits;
 use super::token_validator::TokenValidator;
 use crate::api::DenialLimit;
 use crate::config::oauth::OAuthSettings;
 use crate::config::security::{ListenerSecurity, Protocol, authenticates};
-use crate::config::{BrokerConfig, authorizer};
+use crate::config::{BrokerConfig, authorizer, connections};
 use crate::machine::image::Image;
 use crate::transport::certificates::Certificates;
 use crate::transport::crypto_pool::CryptoPool;
@@ -54,11 +54,12 @@ impl Authenticator {
         if !authenticates(&config.properties, listener) && super_users.any(|user| user == "User:ANONYMOUS") {
             warn!(listener, "clients without a certificate are super users; remove User:ANONYMOUS from super.users");
         }
-        // Strangers must leave connections for users and followers, and one address must leave logins for the others.
+        // Strangers must leave connections for users, and one address must leave logins for the others.
         let connections_max = config.properties.size("max.connections").min(open_files::for_connections());
         let protocols = config.listeners.iter().map(|listener| Protocol::of(&config.properties, &listener.name));
         let secured_count = protocols.filter(|protocol| *protocol != Protocol::Plaintext).count().max(1);
-        let pending_max = (connections_max / 2 / secured_count).clamp(PENDING_MIN, PENDING_MAX);
+        let own_max = connections::of_listener(&config.properties, listener, connections::COUNT).unwrap_or(usize::MAX);
+        let pending_max = (own_max.min(connections_max / secured_count) / 2).clamp(PENDING_MIN, PENDING_MAX);
         let pending = ConnectionLimits::new(pending_max, pending_max / 2);
         Ok(Some(Arc::new(Authenticator {
             settings,

@@ -37,6 +37,7 @@ use crate::api::{self, CloseReason, ConnectionInfo, Reply, RequestContext};
 use crate::cluster::unreachable;
 use crate::partition::worker::Append;
 use crate::transport::frame_reader::{Frame, Input, InputError, broken};
+use crate::transport::request_budget::ByteBudget;
 use crate::transport::socket::{Socket, Source};
 
 /// Serves one connection until either side ends it.
@@ -126,12 +127,19 @@ impl Connection {
         }
     }
 
-    /// As [`Connection::log_in`] if the client claims to be a broker; `None` for other clients.
-    pub(super) async fn log_in_broker(&mut self, login: &NodeLogin, stop: &CancellationToken) -> Option<bool> {
-        let outcome = stop.run_until_cancelled(login.run(&mut self.stream, &self.services, &self.info)).await;
-        let Some(Ok(subject)) = outcome else { return Some(false) };
-        self.broker = Some(Box::new(subject?));
-        Some(true)
+    pub(super) fn tcp(&self) -> &TcpStream {
+        self.stream.tcp()
+    }
+
+    /// Call it before the first request.
+    pub(super) fn use_budget(&mut self, budget: ByteBudget) {
+        self.input.replace_limits(self.services.config.properties.size("socket.request.max.bytes"), budget);
+    }
+
+    /// As [`Connection::log_in`], for a peer that offers a broker's certificate.
+    pub(super) async fn log_in_broker(&mut self, login: &NodeLogin) -> bool {
+        self.broker = login.run(&mut self.stream, &self.services, &self.info).await.ok().map(Box::new);
+        self.broker.is_some()
     }
 
     /// Whether the client has logged in. If not, the connection must end.

@@ -1,15 +1,20 @@
 //! Listeners and client connections.
 
+mod admission;
 pub mod advertised;
 mod authenticator;
+mod client_gate;
 pub mod connection;
 pub mod http_gate;
 pub mod in_flight;
+mod limits;
 mod list_offsets_v0;
 pub mod listener;
 mod login;
+mod node_gate;
 mod node_login;
 mod password_cache;
 pub mod schema_gate;
 mod throttle;
 mod token_validator;
+mod waiting_room;

@@ -2,18 +2,15 @@
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
-use std::time::Duration;
 
 use thalweg_node_tls::NodeTls;
 use thalweg_security::subject::{Role, Subject};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
 use crate::api::services::Services;
 use crate::api::{ConnectionInfo, DenialLimit};
 use crate::transport::crypto_pool::CryptoPool;
-use crate::transport::peer::NODE_MARKER;
 use crate::transport::socket::{Socket, Source};
 use crate::transport::tls::TlsSession;
 
@@ -26,20 +23,12 @@ pub(super) struct NodeLogin {
 }
 
 impl NodeLogin {
-    pub fn new(tls: &Arc<NodeTls>) -> Arc<NodeLogin> {
-        Arc::new(NodeLogin { tls: Arc::clone(tls), pool: CryptoPool::new(1), log_limit: DenialLimit::default() })
+    pub fn new(tls: &Arc<NodeTls>) -> NodeLogin {
+        NodeLogin { tls: Arc::clone(tls), pool: CryptoPool::new(1), log_limit: DenialLimit::default() }
     }
 
-    /// `None` for a client, of which nothing has been read. After an error the connection must end.
-    pub async fn run(
-        &self,
-        socket: &mut Socket,
-        services: &Services,
-        info: &ConnectionInfo,
-    ) -> io::Result<Option<Subject>> {
-        if !take_marker(socket.tcp()).await? {
-            return Ok(None);
-        }
+    /// For a connection whose node marker has arrived. After an error the connection must end.
+    pub async fn run(&self, socket: &mut Socket, services: &Services, info: &ConnectionInfo) -> io::Result<Subject> {
         let limit = services.config.properties.millis("connection.authentication.timeout.ms");
         let late = |_| Err(io::Error::new(ErrorKind::TimedOut, "no login within connection.authentication.timeout.ms"));
         let outcome = timeout(limit, self.handshake(socket)).await.unwrap_or_else(late);
@@ -57,22 +46,16 @@ impl NodeLogin {
                 }
             }
         }
-        outcome.map(Some)
+        outcome
     }
 
     async fn handshake(&self, socket: &mut Socket) -> io::Result<Subject> {
+        // Skips the marker.
+        socket.tcp().readable().await?;
+        socket.tcp().try_read(&mut [0])?;
         let session = TlsSession::accept(socket.tcp(), Arc::clone(&self.tls.keys().server), &self.pool).await?;
         let certificate = session.peer_certificate();
         socket.encrypt(session);
         self.tls.authenticate(certificate.as_ref(), |role| matches!(role, Role::Broker(_)))
     }
 }
-
-/// A broker sends its marker at once, so a silent peer is a client.
-async fn take_marker(tcp: &TcpStream) -> io::Result<bool> {
-    let mut first = [0];
-    timeout(MARKER_WAIT, tcp.peek(&mut first)).await.unwrap_or(Ok(0))?;
-    Ok(first == [NODE_MARKER] && tcp.try_read(&mut first)? == 1)
-}
-
-const MARKER_WAIT: Duration = Duration::from_secs(1);

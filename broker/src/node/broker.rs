@@ -219,7 +219,7 @@ async fn run(
     life.tasks.spawn(life.stop.clone().run_until_cancelled_owned(super::load_report::run(Arc::clone(services))));
     let properties = &services.config.properties;
     let limits = ConnectionLimits::with_overrides(
-        properties.size("max.connections").min(crate::transport::open_files::for_connections()),
+        properties.size("max.connections"),
         properties.size("max.connections.per.ip"),
         security::connection_overrides(properties),
     );

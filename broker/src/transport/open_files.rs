@@ -14,6 +14,16 @@ pub fn leave_room_for(connection: &impl AsFd) -> bool {
     Budget::current().admits(Purpose::Kafka, connection)
 }
 
+/// How many connections of other nodes may be open. They rank with gRPC connections, which also carry the cluster's own traffic.
+pub(crate) fn for_nodes() -> usize {
+    usize::try_from(Budget::current().share(Purpose::Grpc)).unwrap_or(usize::MAX)
+}
+
+/// As [`leave_room_for`], for a connection that may be another node's.
+pub(crate) fn leave_room_for_node(connection: &impl AsFd) -> bool {
+    Budget::current().admits(Purpose::Grpc, connection)
+}
+
 /// The limit, if it leaves no room for a partition in addition to `partition_count`.
 pub fn too_many_for_partition(partition_count: usize) -> Option<u64> {
     let budget = Budget::current();

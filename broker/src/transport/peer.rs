@@ -21,6 +21,7 @@ use super::frame_reader::{Input, InputError};
 use super::request_budget::ByteBudget;
 use super::socket::{Socket, Source};
 use super::tls::TlsSession;
+use crate::machine::peer_claim::NODE_MARKER;
 
 /// Requests go out and answers come back in order.
 pub struct Peer {
@@ -118,7 +119,5 @@ impl fmt::Debug for Peer {
     }
 }
 
-/// A broker sends this byte before its TLS handshake. No TLS record and no Kafka frame starts with it.
-pub(crate) const NODE_MARKER: u8 = 0xfe;
 /// Of the leader's machine. Followers that wait for longer hold up everybody who waits for them.
 const SILENCE_MAX: Duration = Duration::from_secs(4);

@@ -14,7 +14,7 @@ use thalweg_client::{Acknowledge, Client, ClientConfig, ShareConfig, ShareConsum
 use thalweg_node_tls::NodeTls;
 use thalweg_proto::v1;
 use thalweg_security::subject::Subject;
-use thalweg_tests::{Cli, DEADLINE, ErrorCode, until};
+use thalweg_tests::{Cli, Conn, DEADLINE, ErrorCode, until};
 use tonic::Code;
 
 use crate::identity::fixture::{Node, Site, WITH_CA, broker, coordinator};
@@ -105,6 +105,17 @@ fn only_its_own_certificate_lets_a_broker_follow_and_a_removal_closes_its_connec
     assert_eq!(caller.code(&first, "Certificates/Renew", Vec::new()), Code::PermissionDenied);
     second.spawn("--roles broker");
     second.expect_failure("certificate of broker 2 is revoked");
+}
+
+#[test]
+fn only_a_certificate_gets_past_the_limits_on_clients() {
+    let site = Site::new();
+    let first = site.start("1", &format!("{WITH_CA} --set max.connections=0"));
+    let tls = site.tls(&broker(2));
+    until("a broker is served", || fetch_as_2(&mut connect(&first, &tls)).is_ok());
+    let mut posing = Conn::open(&first.kafka);
+    posing.send_bytes_anyway(b"\0\0\0\x1a\0\x12\0\0\0\0\0\x01\0\x10thalweg-follower");
+    posing.expect_closed();
 }
 
 /// Each of two brokers leads a partition, and a write needs both.

@@ -59,7 +59,11 @@ pub fn positive(number: u64) -> Result<u64, String> {
 pub fn split_setting(text: &str) -> Result<(&str, &str), String> {
     let pair = text.split_once('=').map(|(key, value)| (key.trim(), value));
     // In `key:c2VjcmV0==` the value would become part of the key, and errors quote keys.
-    let pair = pair.filter(|(key, _)| !key.is_empty() && !key.contains([':', ' ', '\t']));
+    let is_name = |key: &str| !key.is_empty() && !key.contains([':', ' ', '\t']);
+    let ends_in_address = |key: &str| {
+        key.rsplit_once('.').is_some_and(|(name, last)| is_name(name) && last.parse::<std::net::Ipv6Addr>().is_ok())
+    };
+    let pair = pair.filter(|(key, _)| is_name(key) || ends_in_address(key));
     pair.ok_or_else(|| "a setting must have the form KEY=VALUE, with = directly after the key".to_owned())
 }
 

@@ -1,6 +1,7 @@
-//! AlterClientQuotas (key 49, versions 0-1). An invalid entry gets error 42 and changes nothing; the others are applied together.
+//! AlterClientQuotas (key 49, versions 0-1). An invalid entry gets error 42 and changes nothing; the others are applied together,
+//! those of addresses in a second step.
 //!
-//! Kafka's quotas on topic creation and on new connections are accepted with a warning, and neither stored nor enforced.
+//! Kafka's quota on topic creation is accepted with a warning, and neither stored nor enforced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +12,18 @@ use thalweg_proto::{LEVEL_OF_QUOTAS, v1};
 use thalweg_wire::messages::alter_client_quotas::{EntityData, QuotaAlteration, QuotaAlterationResult};
 use thalweg_wire::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
+use super::address_quotas::{self, IP};
 use super::security_calls::call;
 use crate::api::admin_calls::Refusal;
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
+
+/// What one entry changes.
+#[derive(Default)]
+struct Changes {
+    quotas: Vec<v1::QuotaRecord>,
+    of_address: Option<v1::ConfigChange>,
+}
 
 pub async fn handle(
     services: &Services,
@@ -28,14 +37,16 @@ pub async fn handle(
         let changes = if entries.contains_key(&parts) {
             Err("the request names this entity twice".to_owned())
         } else {
-            records(entry)
+            changes_of(entry)
         };
         entries.insert(parts, changes);
     }
-    let quotas = entries.values().flatten().flatten().cloned().collect();
+    let quotas = entries.values().flatten().flat_map(|changes| changes.quotas.clone()).collect();
+    let of_addresses = entries.values().flatten().filter_map(|changes| changes.of_address.clone()).collect();
     let refusal = store(services, quotas, request.validate_only).await.err();
+    let address_refusal = address_quotas::store(services, of_addresses, request.validate_only).await.err();
     let mut ops = request.entries.iter().flat_map(|entry| &entry.ops);
-    if let Some(op) = ops.find(|op| !op.remove && [MUTATION_RATE, CONNECTION_RATE].contains(&op.key.as_str()))
+    if let Some(op) = ops.find(|op| !op.remove && op.key == MUTATION_RATE)
         && !request.validate_only
     {
         tracing::warn!(
@@ -45,6 +56,7 @@ pub async fn handle(
         );
     }
     let results = entries.into_iter().map(|(parts, changes)| {
+        let refusal = if matches!(parts[..], [(IP, _)]) { &address_refusal } else { &refusal };
         let invalid = changes.err().map(|message| (ErrorCode::InvalidRequest, message));
         let (code, error_message) = invalid.or_else(|| refusal.clone()).unzip();
         let entity = parts.into_iter().map(EntityData::new).collect();
@@ -53,13 +65,18 @@ pub async fn handle(
     AlterClientQuotasResponse { entries: results.collect(), ..Default::default() }
 }
 
-fn records(entry: &QuotaAlteration) -> Result<Vec<v1::QuotaRecord>, String> {
-    if let [only] = &entry.entity[..]
-        && only.entity_type == "ip"
-    {
-        let is_valid = entry.ops.iter().all(|op| op.key == CONNECTION_RATE && (op.remove || op.value > 0.0));
-        return if is_valid { Ok(Vec::new()) } else { Err(format!("an ip takes only {CONNECTION_RATE}, above 0")) };
+fn changes_of(entry: &QuotaAlteration) -> Result<Changes, String> {
+    let mut changes = Changes::default();
+    match &entry.entity[..] {
+        [only] if only.entity_type == IP => {
+            changes.of_address = address_quotas::change(only.entity_name.as_deref(), &entry.ops)?;
+        }
+        _ => changes.quotas = records(entry)?,
     }
+    Ok(changes)
+}
+
+fn records(entry: &QuotaAlteration) -> Result<Vec<v1::QuotaRecord>, String> {
     let entity = QuotaEntity::from_parts(entry.entity.iter().map(EntityData::pair))?;
     entity.check()?;
     let (mut records, mut seen) = (Vec::new(), BTreeSet::new());
@@ -95,4 +112,3 @@ async fn store(services: &Services, quotas: Vec<v1::QuotaRecord>, validate_only:
 }
 
 const MUTATION_RATE: &str = "controller_mutation_rate";
-const CONNECTION_RATE: &str = "connection_creation_rate";

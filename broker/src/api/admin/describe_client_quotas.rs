@@ -1,4 +1,4 @@
-//! DescribeClientQuotas (key 48, versions 0-1). A filter on `ip` is valid and matches nothing.
+//! DescribeClientQuotas (key 48, versions 0-1).
 
 use thalweg_model::ErrorCode;
 use thalweg_model::quota::QuotaEntity;
@@ -6,14 +6,16 @@ use thalweg_wire::messages::alter_client_quotas::EntityData;
 use thalweg_wire::messages::describe_client_quotas::{ComponentData, EntryData, ValueData};
 use thalweg_wire::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 
+use super::address_quotas::{self, IP};
 use crate::api::admin_calls::Refusal;
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
+use crate::config::connections::parse_address;
 
 pub async fn handle(
     services: &Services,
     _: &RequestContext,
-    request: DescribeClientQuotasRequest,
+    mut request: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
     if let Err((code, message)) = check(&request.components) {
         return DescribeClientQuotasResponse {
@@ -23,11 +25,18 @@ pub async fn handle(
             ..Default::default()
         };
     }
-    let table = services.next_image().quotas.clone().unwrap_or_default();
-    let entries = table.entries().filter(|(entity, _)| matches(&request, entity)).map(|(entity, values)| EntryData {
+    for component in request.components.iter_mut().filter(|component| component.entity_type == IP) {
+        if let Some(Ok(address)) = component.r#match.as_deref().map(parse_address) {
+            component.r#match = Some(address.to_canonical().to_string());
+        }
+    }
+    let image = services.next_image();
+    let table = image.quotas.clone().unwrap_or_default();
+    let entries = table.entries().map(|(entity, values)| EntryData {
         entity: entity.parts().map(EntityData::new).collect(),
         values: values.iter().map(|(key, value)| ValueData { key: key.name().to_owned(), value: *value }).collect(),
     });
+    let entries = entries.chain(address_quotas::entries(&image)).filter(|entry| matches(&request, &entry.entity));
     DescribeClientQuotasResponse { entries: Some(entries.collect()), ..Default::default() }
 }
 
@@ -39,7 +48,7 @@ fn check(components: &[ComponentData]) -> Result<(), Refusal> {
             return invalid("each component of the filter needs an entity type of its own");
         }
         if ![QuotaEntity::USER, QuotaEntity::CLIENT_ID, IP].contains(&entity_type) {
-            let message = format!("unknown entity type '{entity_type:.64}'; use user or client-id");
+            let message = format!("unknown entity type '{entity_type:.64}'; use user, client-id or ip");
             return Err((ErrorCode::UnsupportedVersion, message));
         }
         if !matches!((component.match_type, &component.r#match), (EXACT, Some(_)) | (DEFAULT | ANY, None)) {
@@ -52,15 +61,14 @@ fn check(components: &[ComponentData]) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn matches(filter: &DescribeClientQuotasRequest, entity: &QuotaEntity) -> bool {
+fn matches(filter: &DescribeClientQuotasRequest, entity: &[EntityData]) -> bool {
     let is_met = |component: &ComponentData| {
-        let part = entity.parts().find(|(entity_type, _)| *entity_type == component.entity_type);
+        let part = entity.iter().map(EntityData::pair).find(|(entity_type, _)| *entity_type == component.entity_type);
         part.is_some_and(|(_, name)| component.match_type == ANY || name == component.r#match.as_deref())
     };
-    filter.components.iter().all(is_met) && (!filter.strict || entity.parts().count() == filter.components.len())
+    filter.components.iter().all(is_met) && (!filter.strict || entity.len() == filter.components.len())
 }
 
-const IP: &str = "ip";
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const ANY: i8 = 2;

@@ -22,8 +22,8 @@ use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_LOGGER, KIND_TOP
 use crate::api::context::RequestContext;
 use crate::api::ignored_settings;
 use crate::api::services::Services;
-use crate::config::groups;
 use crate::config::properties::{self, PROPERTIES, Properties, Property, Scope};
+use crate::config::{connections, groups};
 use crate::machine::image::{ConfigScope, Image};
 
 pub async fn handle(
@@ -204,15 +204,16 @@ impl View<'_> {
     }
 
     fn broker(&self, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
+        let of_all = self.image.overrides(&ConfigScope::BrokerDefault).iter();
+        let entry_of_all = |(key, value): (&String, &String)| {
+            let property = connections::dynamic_property(key)?;
+            let level = Level { name: key, value, source: Source::DynamicDefaultBroker };
+            Some(self.entry(key, property.kind, property.doc, false, &[level]))
+        };
         if broker_scope(name, self.own)? == ConfigScope::BrokerDefault {
-            let set = self.image.overrides(&ConfigScope::BrokerDefault).iter();
-            let entries = set.filter_map(|(key, value)| {
-                let property = properties::property(key)?;
-                let level = Level { name: property.name, value, source: Source::DynamicDefaultBroker };
-                Some(self.entry(property.name, property.kind, property.doc, false, &[level]))
-            });
-            return Ok(entries.collect());
+            return Ok(of_all.filter_map(entry_of_all).collect());
         }
+        let of_addresses = of_all.filter(|(key, _)| connections::address_in(key).is_some()).filter_map(entry_of_all);
         let entry = |property: &'static Property| {
             let mut levels = self.dynamic_levels(property);
             levels.extend(self.static_level(property));
@@ -221,7 +222,7 @@ impl View<'_> {
             let is_fixed = !matches!(property.scope, Scope::TopicDefault(_) | Scope::Running | Scope::Cluster);
             self.entry(property.name, property.kind, property.doc, is_fixed, &levels)
         };
-        Ok(PROPERTIES.iter().map(entry).collect())
+        Ok(PROPERTIES.iter().map(entry).chain(of_addresses).collect())
     }
 
     /// This broker's own value before that of all brokers.

@@ -45,7 +45,7 @@ pub fn obstacles(services: &Services, cx: &RequestContext) -> Obstacles {
         fenced_addresses: fenced.collect(),
         unreached: Vec::new(),
         coordinator_id: services.local_coordinator.get().copied(),
-        limits: Vec::new(),
+        limits: services.refusals.recent(services),
     }
 }
 

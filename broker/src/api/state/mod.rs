@@ -8,5 +8,6 @@ pub mod history;
 pub mod offsets_readers;
 pub mod patterns;
 pub mod quota_buckets;
+pub mod refusals;
 pub mod session_watch;
 pub mod staleness;
