@@ -138,3 +138,12 @@ tests:
       - expr: count by (alertname) (ALERTS{alertname=~"ThalwegBucket.*", alertstate="firing"})
         eval_time: 16m
         exp_samples: [{labels: '{alertname="ThalwegBucketUpkeepFails"}', value: 1}]
+  - name: a file operation that does not return is reported, and one stall is not
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_log_dir_wait_seconds{instance="a"}', values: 0+60x3}
+      - {series: 'thalweg_log_dir_wait_seconds{instance="b"}', values: 0 0 8 0}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="ThalwegDiskStuck", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]

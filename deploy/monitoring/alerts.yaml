@@ -106,6 +106,14 @@ groups:
         for: 10s
         labels:
           severity: critical
+      - alert: ThalwegDiskStuck
+        annotations:
+          remedy: see the kernel's log, and whether the volume is frozen or detached
+          summary: a file operation in {{ $labels.dir }} of {{ $labels.instance }} has not returned for {{ $value }} s
+        expr: thalweg_log_dir_wait_seconds > 5
+        for: 30s
+        labels:
+          severity: critical
       - alert: ThalwegDiskFull
         annotations:
           remedy: thalweg topic why-kept TOPIC; lower retention, delete topics, or add space

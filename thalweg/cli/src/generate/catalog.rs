@@ -216,6 +216,14 @@ pub const ALERTS: &[Alert] = &[
         remedy: "see the kernel's log; stop the broker in order, so that others lead",
     },
     Alert {
+        name: "ThalwegDiskStuck",
+        expression: "thalweg_log_dir_wait_seconds > 5",
+        lasting: "30s",
+        severity: "critical",
+        summary: "a file operation in {{ $labels.dir }} of {{ $labels.instance }} has not returned for {{ $value }} s",
+        remedy: "see the kernel's log, and whether the volume is frozen or detached",
+    },
+    Alert {
         name: "ThalwegDiskFull",
         expression: "thalweg_log_dir_free_bytes < 1e9",
         lasting: "1m",
