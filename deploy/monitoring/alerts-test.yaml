@@ -147,3 +147,12 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="ThalwegDiskStuck", alertstate="firing"})
         eval_time: 2m
         exp_samples: [{labels: '{instance="a"}', value: 1}]
+  - name: a broker that stays without the bucket is reported
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_bucket_excluded{instance="a"}', values: 1x5}
+      - {series: 'thalweg_bucket_excluded{instance="b"}', values: 0 0 0 1 0 0}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="ThalwegBrokerWithoutBucket", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{instance="a"}', value: 1}]

@@ -242,6 +242,14 @@ groups:
         for: 2m
         labels:
           severity: critical
+      - alert: ThalwegBrokerWithoutBucket
+        annotations:
+          remedy: thalweg cluster health gives the error; compare its credentials and network path with theirs
+          summary: "{{ $labels.instance }} cannot read the bucket while other brokers can, and hands its partitions over"
+        expr: thalweg_bucket_excluded == 1
+        for: 2m
+        labels:
+          severity: warning
       - alert: ThalwegBucketFenced
         annotations:
           remedy: thalweg cluster health; move the clients to the restored cluster and stop this one

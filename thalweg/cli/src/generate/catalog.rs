@@ -352,6 +352,14 @@ pub const ALERTS: &[Alert] = &[
         remedy: "thalweg cluster health gives the cause",
     },
     Alert {
+        name: "ThalwegBrokerWithoutBucket",
+        expression: "thalweg_bucket_excluded == 1",
+        lasting: "2m",
+        severity: "warning",
+        summary: "{{ $labels.instance }} cannot read the bucket while other brokers can, and hands its partitions over",
+        remedy: "thalweg cluster health gives the error; compare its credentials and network path with theirs",
+    },
+    Alert {
         name: "ThalwegBucketFenced",
         expression: "thalweg_bucket_fenced == 1",
         lasting: "1m",
