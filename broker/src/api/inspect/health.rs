@@ -43,7 +43,7 @@ pub fn obstacles(services: &Services, cx: &RequestContext) -> Obstacles {
         disks: services.disks.delays(),
         node_id: services.node_id().0,
         fenced_addresses: fenced.collect(),
-        unreached: Vec::new(),
+        unreached: services.reach().unreached().iter().map(|peer| peer.broker_id).collect(),
         coordinator_id: services.local_coordinator.get().copied(),
         limits: services.refusals.recent(services),
     }
