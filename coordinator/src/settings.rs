@@ -21,7 +21,7 @@ pub struct CoordinatorSettings {
     pub broker_lease_ms: u32,
     /// `broker.heartbeat.interval.ms`: how often a broker should be heard from.
     pub broker_heartbeat_interval_ms: u32,
-    /// How often partitions get their preferred leader back.
+    /// How often partitions get their preferred leader back; `u32::MAX`: never.
     pub preferred_leader_interval_ms: u32,
     /// `group.initial.rebalance.delay.ms`: how long the first members of an empty group wait for others.
     pub group_initial_rebalance_delay_ms: u32,

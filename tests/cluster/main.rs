@@ -11,4 +11,5 @@ mod recovery;
 mod removal;
 mod replication;
 mod schemas;
+mod switches;
 mod unreachable_leader;

@@ -1,10 +1,10 @@
 //! The keys of group configurations, and the checks of their values.
 
-use thalweg_model::TopicName;
 use thalweg_model::topic_config::ConfigType;
+use thalweg_model::{ErrorCode, TopicName};
 use thalweg_proto::v1::Assignor;
 
-use super::properties::{self, Property, Scope};
+use super::properties::{self, Properties, Property, Scope};
 
 /// The definition of a group key: the node property `group.KEY`, which is its default, or a row of [`OWN_KEYS`].
 pub(crate) fn definition(key: &str) -> Option<&'static Property> {
@@ -14,6 +14,24 @@ pub(crate) fn definition(key: &str) -> Option<&'static Property> {
 
 pub(crate) fn keys() -> impl Iterator<Item = &'static str> {
     INHERITED_KEYS.iter().copied().chain(OWN_KEYS.iter().map(|property| property.name))
+}
+
+/// Refuses a member of a `consumer` or `streams` group if that protocol is turned off.
+pub(crate) fn check_protocol_is_on(properties: &Properties, protocol: &str) -> Result<(), (ErrorCode, String)> {
+    let listed = properties.given("group.coordinator.rebalance.protocols");
+    if listed.is_none_or(|list| list.split(',').any(|name| name.trim().eq_ignore_ascii_case(protocol))) {
+        return Ok(());
+    }
+    let message =
+        format!("the broker's group.coordinator.rebalance.protocols lacks {protocol}; set group.protocol=classic");
+    Err((ErrorCode::UnsupportedVersion, message))
+}
+
+pub(crate) fn check_shares_are_on(properties: &Properties) -> Result<(), (ErrorCode, String)> {
+    if properties.boolean("group.share.enable") {
+        return Ok(());
+    }
+    Err((ErrorCode::UnsupportedVersion, "share groups are turned off by the broker's group.share.enable".to_owned()))
 }
 
 /// Checks a text value of a group key or node property. The error says what is expected.
@@ -27,6 +45,13 @@ pub(super) fn check(key: &str, value: &str) -> Result<(), String> {
                 .iter()
                 .any(|policy| policy.eq_ignore_ascii_case(value)),
             "bidirectional, upgrade, downgrade or disabled",
+        ),
+        "group.coordinator.rebalance.protocols" => (
+            value
+                .to_ascii_lowercase()
+                .split(',')
+                .all(|name| matches!(name.trim(), "" | "classic" | "consumer" | "share" | "streams")),
+            "a list of classic, consumer, share and streams",
         ),
         "share.auto.offset.reset" => (
             matches!(value, "earliest" | "latest") || reset_duration_ms(value).is_some(),

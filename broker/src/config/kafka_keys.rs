@@ -48,6 +48,18 @@ pub fn why_not_a_property(key: &str, value: &str) -> Option<String> {
     }
 }
 
+/// What stays on although this value of a key that is not needed turns it off in Kafka.
+///
+/// Released versions start with these values, so they are not refused.
+#[doc(hidden)]
+pub fn what_stays_on(key: &str, value: &str) -> Option<&'static str> {
+    let key = without_listener(key).unwrap_or(key);
+    ALWAYS_ON
+        .iter()
+        .find(|(name, off, _)| *name == key && value.trim().eq_ignore_ascii_case(off))
+        .map(|(.., what)| *what)
+}
+
 /// Whether a group has this key in Kafka, and not here.
 pub fn is_needless_group_key(key: &str) -> bool {
     matches_any(GROUP_KEYS, key) && groups::definition(key).is_none()
@@ -108,14 +120,23 @@ const RESTRICTED: &[(&str, &str, &str)] = &[
     ("ssl.cipher.suites", "", "the cipher suites cannot be changed"),
 ];
 
+/// Keys, the value that means off, and what happens all the same.
+#[rustfmt::skip]
+const ALWAYS_ON: &[(&str, &str, &str)] = &[
+    ("broker.id.generation.enable", "false", "a broker without node.id is given an id"),
+    ("follower.fetch.last.tiered.offset.enable", "false", "a new replica of a tiered partition copies only what the bucket lacks"),
+    ("ssl.endpoint.identification.algorithm", "", "nodes verify each other's certificates"),
+    ("transaction.partition.verification.enable", "false", "each transactional write is verified, so that no transaction hangs"),
+];
+
 /// Internal topics, thread pools, buffers, JMX, and the tuning of components that Thalweg does not have.
 const NOT_NEEDED: &str = "
-    add.partitions.to.txn.* auto.include.jmx.reporter auto.leader.rebalance.enable background.threads
+    add.partitions.to.txn.* auto.include.jmx.reporter background.threads
     broker.id.generation.enable config.providers.* confluent.* controlled.shutdown.*
     controller.performance.* controller.quorum.*.ms controller.quorum.*.bytes controller.quorum.auto.join.enable
     controller.socket.timeout.ms delegation.token.* early.start.listeners
     follower.fetch.last.tiered.offset.enable group.*.offload.enable group.consumer.regex.* group.coordinator.*
-    group.share.*assignment.interval.ms group.share.*.class.name group.share.assignors group.share.enable
+    group.share.*assignment.interval.ms group.share.*.class.name group.share.assignors
     group.share.initialize.retry.interval.ms group.streams.*
     initial.broker.registration.timeout.ms inter.broker.protocol.version internal.metadata.* kafka.metrics.*
     leader.imbalance.* log.cleaner.io.buffer.* log.dir.failure.timeout.ms log.flush.scheduler.interval.ms
@@ -124,7 +145,7 @@ const NOT_NEEDED: &str = "
     metrics.* num.network.threads num.replica.* offsets.commit.* offsets.load.buffer.size offsets.topic.*
     producer.id.expiration.check.interval.ms *.purgatory.purge.interval.requests *quota.window.num
     *.quota.window.size.seconds remote.fetch.* remote.list.offsets.* remote.log.*
-    replica.fetch.min.bytes replica.selector.class
+    replica.fetch.min.bytes
     replica.socket.receive.buffer.bytes request.timeout.ms reserved.broker.max.id sasl.kerberos.* sasl.login.*
     sasl.mechanism.*.protocol sasl.oauthbearer.assertion.* sasl.oauthbearer.client.*
     sasl.oauthbearer.jwks.endpoint.retry.* sasl.oauthbearer.scope* sasl.oauthbearer.token.endpoint.url

@@ -143,7 +143,9 @@ impl Broker {
         }
         let broker_epoch = self.life.broker_epoch();
         let dirs = self.life.services.dirs().map(Arc::clone);
-        if let (true, Some(dirs)) = (was_ready, &dirs) {
+        if let (true, Some(dirs)) = (was_ready, &dirs)
+            && self.life.services.config.properties.boolean("controlled.shutdown.enable")
+        {
             self.life.controlled_shutdown(dirs).await;
         }
         self.life.stop.cancel();

@@ -507,6 +507,22 @@ async fn fetch_in_rack(client: &mut Client, rack: &str, offset: i64, epoch: i32)
     response.responses[0].partitions[0].clone()
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn follower_reads_and_controlled_shutdowns_can_be_turned_off() {
+    let mut three = Three::start_with(&[("replica.selector.class", ""), ("controlled.shutdown.enable", "false")]).await;
+    three.topic("t", &[("min.insync.replicas", "2")]).await;
+    three.until_in_sync("t", 3).await;
+    three.produce("t", "a").await;
+    three.same_logs("t").await;
+    let leader = three.leader("t").unwrap();
+    let follower = *three.brokers.keys().find(|id| **id != leader).unwrap();
+    let rack = three.brokers[&follower].services().config.rack.clone().unwrap();
+    let read = fetch_in_rack(&mut three.client_of_leader("t").await, &rack, 0, -1).await;
+    assert_eq!((read.error_code, read.preferred_read_replica), (0, -1));
+    three.brokers.remove(&follower).unwrap().shutdown().await;
+    assert!(!three.brokers[&leader].services().image().brokers[&follower].shutting_down);
+}
+
 /// Goal: a consumer reads from the in-sync replica in its own rack, and never more there than is committed (KIP-392, F6).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_reads_in_its_own_rack_what_is_committed() {

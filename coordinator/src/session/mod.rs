@@ -472,7 +472,9 @@ impl Session {
         self.tick_expiry(now, machine.state(), out);
         if now >= self.next_preferred {
             self.next_preferred = now.plus_ms(u64::from(self.settings.preferred_leader_interval_ms));
-            self.elect_preferred(machine, out);
+            if self.settings.preferred_leader_interval_ms < u32::MAX {
+                self.elect_preferred(machine, out);
+            }
         }
         let progress = machine.progress();
         if progress.checked_index > self.verified_index {

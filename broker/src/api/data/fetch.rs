@@ -182,12 +182,13 @@ fn min(min_bytes: i32) -> u64 {
 
 fn bounds(services: &Services, version: i16, request: &FetchRequest) -> ReadBounds {
     let allowed = services.config.properties.size("fetch.max.bytes");
+    let selects = || services.config.properties.given("replica.selector.class") != Some("");
     ReadBounds {
         bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(allowed),
         committed_only: request.isolation_level == READ_COMMITTED,
         may_follow: version >= FOLLOWER_VERSION_MIN,
         // An empty rack is none.
-        client_rack: Some(request.rack_id.clone()).filter(|rack| !rack.is_empty()),
+        client_rack: Some(request.rack_id.clone()).filter(|rack| !rack.is_empty() && selects()),
     }
 }
 

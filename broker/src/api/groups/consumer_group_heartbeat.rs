@@ -18,6 +18,7 @@ use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
 use crate::api::state::patterns::Catalog;
+use crate::config::groups::check_protocol_is_on;
 use crate::machine::group_config::GroupConfig;
 
 pub async fn handle(
@@ -39,6 +40,7 @@ async fn heartbeat(
     mut request: ConsumerGroupHeartbeatRequest,
 ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
     check_level(services)?;
+    check_protocol_is_on(&services.config.properties, "consumer")?;
     if cx.version() == 0 && request.member_epoch == 0 && request.member_id.is_empty() {
         request.member_id = uuid::Uuid::new_v4().to_string();
     }

@@ -22,6 +22,7 @@ use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::ignored_settings::warn_of_stored;
 use crate::api::services::Services;
+use crate::config::groups::check_protocol_is_on;
 use crate::machine::group_config::GroupConfig;
 
 pub async fn handle(
@@ -43,6 +44,7 @@ async fn heartbeat(
     request: StreamsGroupHeartbeatRequest,
 ) -> Result<StreamsGroupHeartbeatResponse, Refusal> {
     check_level(services)?;
+    check_protocol_is_on(&services.config.properties, "streams")?;
     validate(&request).map_err(|message| (ErrorCode::InvalidRequest, message.to_owned()))?;
     let (settings, mut response) = configured(services, &request);
     let group_id = request.group_id.clone();

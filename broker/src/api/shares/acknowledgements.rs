@@ -16,6 +16,7 @@ use crate::api::access::Access;
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::{self, Failure, failure};
+use crate::config::groups::check_shares_are_on;
 use crate::machine::fetch_session::TopicKey;
 use crate::machine::share_partition::{Acknowledgement, Acknowledgements, NOT_HELD, Refusal, Version};
 use crate::machine::share_sessions::{Member, PartitionId, Session};
@@ -38,6 +39,7 @@ impl<'a> Exchange<'a> {
         group_id: Option<&str>,
         member_id: Option<&str>,
     ) -> Result<Exchange<'a>, Failure> {
+        check_shares_are_on(&services.config.properties)?;
         share_client::check_level(services)?;
         let (group, id) = (group_id.unwrap_or_default(), member_id.unwrap_or_default());
         check_ids(group, id)?;

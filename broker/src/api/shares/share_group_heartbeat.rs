@@ -10,6 +10,7 @@ use super::topic_id;
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::{self, Failure};
+use crate::config::groups::check_shares_are_on;
 use crate::share::queue::with_config;
 
 pub async fn handle(
@@ -29,6 +30,7 @@ async fn heartbeat(
     cx: &RequestContext,
     request: ShareGroupHeartbeatRequest,
 ) -> Result<ShareGroupHeartbeatResponse, Failure> {
+    check_shares_are_on(&services.config.properties)?;
     check_ids(&request.group_id, &request.member_id)?;
     check(&request).map_err(|message| (ErrorCode::InvalidRequest, message.to_owned()))?;
     let ShareGroupHeartbeatRequest { group_id, member_id, member_epoch, rack_id, subscribed_topic_names } = request;

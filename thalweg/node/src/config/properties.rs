@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow, bail};
 use thalweg_broker::config::Properties;
-use thalweg_broker::config::kafka_keys::{Support, is_optional, matches_any, support, why_not_a_property};
+use thalweg_broker::config::kafka_keys::{
+    Support, is_optional, matches_any, support, what_stays_on, why_not_a_property,
+};
 use thalweg_common::text::without_secret;
 use thalweg_common::values;
 
@@ -43,11 +45,13 @@ pub fn parse(texts: &BTreeMap<String, String>) -> Result<Properties> {
     }
 }
 
-/// One line for each unusable setting that [`parse`] skips.
+/// One line for each unusable setting that [`parse`] skips, and for each switch that cannot be turned off.
 pub fn warnings(texts: &BTreeMap<String, String>) -> Vec<String> {
     let optional = texts.iter().filter(|(key, _)| is_optional(key));
     let problems = optional.filter_map(|(key, value)| problem(&mut Properties::default(), key, value));
-    problems.map(|problem| format!("ignoring a setting: {problem}")).collect()
+    let stays_on =
+        |(key, value): (&String, &String)| Some(format!("{key} cannot be turned off: {}", what_stays_on(key, value)?));
+    problems.chain(texts.iter().filter_map(stays_on)).map(|problem| format!("ignoring a setting: {problem}")).collect()
 }
 
 fn problem(properties: &mut Properties, key: &str, value: &str) -> Option<String> {
@@ -98,6 +102,14 @@ pub fn flatten<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_switch_that_stays_on_gets_a_warning_of_its_own() {
+        let texts =
+            |value: &str| BTreeMap::from([("transaction.partition.verification.enable".to_owned(), value.to_owned())]);
+        assert!(warnings(&texts("False")).concat().contains("cannot be turned off"));
+        assert!(warnings(&texts("true")).is_empty());
+    }
 
     #[test]
     fn spaces_separate_pairs_and_stay_in_values() {

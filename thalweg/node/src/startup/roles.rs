@@ -72,6 +72,11 @@ fn coordinator_settings(properties: &Properties) -> CoordinatorSettings {
             .unwrap_or_default(),
         broker_lease_ms: unsigned("broker.session.timeout.ms"),
         broker_heartbeat_interval_ms: unsigned("broker.heartbeat.interval.ms"),
+        preferred_leader_interval_ms: if properties.boolean("auto.leader.rebalance.enable") {
+            unsigned("leader.imbalance.check.interval.seconds").saturating_mul(1_000)
+        } else {
+            u32::MAX
+        },
         group_initial_rebalance_delay_ms: unsigned("group.initial.rebalance.delay.ms"),
         group_min_session_timeout_ms: int("group.min.session.timeout.ms"),
         group_max_session_timeout_ms: int("group.max.session.timeout.ms"),
