@@ -206,13 +206,13 @@ impl Link {
 }
 
 fn addresses(broker: Option<&Arc<Services>>, coordinator: Option<&Coordinator>) -> Vec<String> {
-    match coordinator {
-        Some(own) => {
-            let others = own.other_members().into_iter().flatten().map(|member| member.address);
-            others.chain([own.local_addr().to_string()]).collect()
-        }
+    // A spare coordinator knows no members, but its broker does.
+    let mut addresses: Vec<String> = match coordinator.and_then(Coordinator::other_members) {
+        Some(others) => others.into_iter().map(|member| member.address).collect(),
         None => broker.map(|broker| broker.coordinators.addresses()).unwrap_or_default(),
-    }
+    };
+    addresses.extend(coordinator.map(|own| own.local_addr().to_string()));
+    addresses
 }
 
 fn cluster_id(broker: Option<&Arc<Services>>, coordinator: Option<&Coordinator>) -> Option<String> {
