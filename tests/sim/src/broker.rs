@@ -7,7 +7,9 @@ use thalweg_broker::machine::lease::{HeartbeatAnswer, Lease};
 use thalweg_model::{BrokerEpoch, ErrorCode, MonoTime, NodeId, Offset, TopicName};
 use thalweg_proto::v1;
 
+use crate::disk::{Disk, dir_id};
 use crate::hosting::{Hosted, Parked, Waiting};
+use crate::liveness::detectors::Detectors;
 use crate::log::SimLog;
 use crate::message::{Body, Event, Life, Message, Node, Timer};
 use crate::plan::MS;
@@ -20,29 +22,12 @@ pub struct Broker {
     pub disk: Disk,
     pub process: Option<Process>,
     pub paused_until: u64,
+    /// Its rack is gone.
+    pub is_lost: bool,
     pub clock: LocalClock,
     /// Lives below this number may have lost records that a later one has not told the coordinator of yet.
     pub doubt: Option<Doubt>,
     next_life: u64,
-}
-
-/// What outlives a process; of the logs, what is not flushed outlives no power cut.
-pub struct Disk {
-    pub incarnation: u64,
-    pub dir_id: [u8; 16],
-    boot: u64,
-    /// The broker epoch of a clean stop.
-    clean: Option<i64>,
-    io_error: bool,
-    /// The last registration, durably (B2).
-    registered: Option<i64>,
-    pub logs: Vec<SimLog>,
-    /// The next sync fails.
-    pub is_failing: bool,
-    /// Syncs take this much longer.
-    pub slowness: u64,
-    /// There is no room until then.
-    pub full_until: u64,
 }
 
 /// Records may be gone; the coordinator does not know yet.
@@ -60,6 +45,7 @@ pub struct Process {
     pub life: Life,
     pub image: Image,
     pub lease: Lease,
+    pub detectors: Detectors,
     pub hosted: Vec<Option<Hosted>>,
     pub is_stopping: bool,
     /// A sync has failed: nothing is served any more.
@@ -94,20 +80,18 @@ impl LocalClock {
 
 impl Broker {
     pub fn new(id: usize, rng: &mut Rng) -> Broker {
-        let disk = Disk {
-            incarnation: 0,
-            dir_id: dir_id(rng),
-            boot: rng.next_u64(),
-            clean: None,
-            io_error: false,
-            registered: None,
-            logs: Vec::new(),
-            is_failing: false,
-            slowness: 0,
-            full_until: 0,
-        };
+        let disk = Disk::new(rng);
         let clock = LocalClock { offset: rng.between(1, 1_000_000) * MS, rate_per_mille: rng.between(980, 1_020) };
-        Broker { id: NodeId(id as i32), disk, process: None, paused_until: 0, clock, doubt: None, next_life: 0 }
+        Broker {
+            id: NodeId(id as i32),
+            disk,
+            process: None,
+            paused_until: 0,
+            is_lost: false,
+            clock,
+            doubt: None,
+            next_life: 0,
+        }
     }
 
     /// A disk event has hit it, or is about to, and the coordinator has not heard of it.
@@ -122,6 +106,10 @@ impl Broker {
 
     pub fn has_room(&self, now: u64) -> bool {
         now >= self.disk.full_until
+    }
+
+    pub fn can_start(&self) -> bool {
+        !self.is_lost && self.disk.stuck.is_none()
     }
 
     pub fn is_up(&self) -> bool {
@@ -200,9 +188,10 @@ impl Broker {
 
 impl World {
     pub fn start(&mut self, broker: usize) {
-        if self.brokers[broker].is_up() {
+        if self.brokers[broker].is_up() || !self.brokers[broker].can_start() {
             return;
         }
+        let rack = self.rack(broker);
         let this = &mut self.brokers[broker];
         this.disk.incarnation += 1;
         if this.disk.io_error && !thalweg_model::mutant!("write-anew") {
@@ -216,11 +205,12 @@ impl World {
             life,
             image: Image::default(),
             lease: Lease::default(),
+            detectors: Detectors::default(),
             hosted: this.disk.logs.iter().map(|_| None).collect(),
             is_stopping: false,
             has_failed: false,
             builder: ImageBuilder::default(),
-            request: this.registration(),
+            request: v1::RegisterBrokerRequest { rack, ..this.registration() },
             registered_index: None,
             is_caught_up: false,
             has_image: false,
@@ -234,6 +224,7 @@ impl World {
         });
         self.timer(broker, 0, Timer::Lease);
         self.timer(broker, 0, Timer::Feed);
+        self.probe_peers(broker);
         self.timer(broker, self.plan.lag_max / 2, Timer::Isr);
         let pause = self.rng.between(50, 1_000) * MS;
         self.timer(broker, pause, Timer::Checkpoint);
@@ -242,6 +233,7 @@ impl World {
     pub fn broker_timer(&mut self, broker: usize, timer: Timer) {
         match timer {
             Timer::Lease => self.keep_lease(broker),
+            Timer::Probes => self.probe_peers(broker),
             Timer::Feed => {
                 self.open_stream(broker);
                 self.timer(broker, 150 * MS, Timer::Feed);
@@ -272,6 +264,12 @@ impl World {
 
     pub fn broker_received(&mut self, broker: usize, message: Message) {
         let Some(current) = self.life(broker) else { return };
+        if let Body::Fetch { follower, .. } = &message.body {
+            self.note_contact(broker, follower.id);
+        }
+        if self.brokers[broker].disk.is_frozen() && message.from != Node::COORDINATOR {
+            return;
+        }
         match message.body {
             Body::Registered { life, answer } if life == current => self.registered(broker, &answer),
             Body::HeartbeatAnswer { life, sent, broker_epoch, answer } if life == current => {
@@ -385,6 +383,7 @@ impl World {
     }
 
     fn keep_lease(&mut self, broker: usize) {
+        self.watch_disk(broker);
         let sent = self.local(broker);
         let Some(process) = &self.brokers[broker].process else { return };
         let life = process.life;
@@ -403,6 +402,9 @@ impl World {
                     broker_epoch: epoch.0,
                     metadata_index: process.image.index,
                     want_shutdown: process.is_stopping,
+                    want_fence: process.detectors.is_withdrawn,
+                    reached_brokers: process.detectors.reach.reached(),
+                    unreached_brokers: process.detectors.reach.unreached(),
                     offline_log_dirs: process
                         .has_failed
                         .then(|| self.brokers[broker].disk.dir_id.to_vec().into())
@@ -479,12 +481,6 @@ impl World {
 pub fn code(error: Option<&v1::KafkaError>) -> ErrorCode {
     let number = error.map_or(0, |error| error.code);
     i16::try_from(number).ok().and_then(ErrorCode::from_code).unwrap_or(ErrorCode::UnknownServerError)
-}
-
-fn dir_id(rng: &mut Rng) -> [u8; 16] {
-    let mut id = [1; 16];
-    id[..8].copy_from_slice(&rng.next_u64().to_be_bytes());
-    id
 }
 
 /// Topic configuration that a broker lays under a topic's own.

@@ -128,6 +128,9 @@ impl World {
     pub fn produce(&mut self, producer: usize) {
         let pause = self.rng.between(MS, self.plan.produce_pause);
         self.after(pause, Event::Produce { producer });
+        if self.phase == (Phase::Liveness { is_idle: true }) {
+            return;
+        }
         let Some(partition) = self.any_live() else { return };
         let count = self.rng.between(1, 6);
         let is_healing = matches!(self.phase, Phase::Heal { .. });

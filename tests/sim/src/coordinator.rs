@@ -26,6 +26,7 @@ pub struct Coordinator {
     pub machine: Machine,
     /// `None` while nobody leads.
     pub session: Option<Session>,
+    pub has_quorum: bool,
     settings: CoordinatorSettings,
     leadership: u64,
     proposed: VecDeque<Entry>,
@@ -70,6 +71,7 @@ impl Coordinator {
         Coordinator {
             machine: Machine::default(),
             session: None,
+            has_quorum: true,
             settings: CoordinatorSettings {
                 broker_lease_ms: plan.lease_ms,
                 broker_heartbeat_interval_ms: (plan.heartbeat / MS) as u32,
@@ -131,7 +133,7 @@ impl Coordinator {
 
 impl World {
     pub fn begin_leadership(&mut self) {
-        if self.coordinator.session.is_some() {
+        if self.coordinator.session.is_some() || !self.coordinator.has_quorum {
             return;
         }
         let now = MonoTime(self.now);
@@ -240,6 +242,7 @@ impl World {
             self.after(self.plan.fault_pause, Event::Fault);
             self.start_clients();
             self.start_members();
+            self.close_ports_early();
         }
     }
 
@@ -281,7 +284,7 @@ impl World {
             assignments.push(v1::ReplicaAssignment { partition: partition as i32, replicas });
         }
         let config = |key: &str, value: String| v1::ConfigEntry { key: key.to_owned(), value: Some(value) };
-        let topic = v1::NewTopic {
+        let mut topic = v1::NewTopic {
             name: TOPIC.to_owned(),
             partitions: -1,
             replication_factor: -1,
@@ -292,6 +295,11 @@ impl World {
             ],
             ..v1::NewTopic::default()
         };
+        if self.liveness.is_some() {
+            topic.assignments.clear();
+            (topic.partitions, topic.replication_factor) =
+                (self.plan.partition_count as i32, self.plan.replication_factor as i32);
+        }
         Kind::CreateTopics(v1::CreateTopics { topics: vec![topic], partitions_max: 100 })
     }
 
@@ -315,9 +323,8 @@ impl World {
     /// Nobody listens where no process runs; on a link that is cut nobody answers either way.
     pub fn probe(&mut self, life: session::Life) {
         let broker = (life.id.0 - 1) as usize;
-        let node = Node(broker + 1);
-        let is_cut = self.links.is_cut(node, Node::COORDINATOR) || self.links.is_cut(Node::COORDINATOR, node);
-        if !is_cut && !self.brokers[broker].is_up() {
+        let is_reached = self.links.connects(Node::COORDINATOR, Node(broker + 1)) && !self.brokers[broker].is_lost;
+        if is_reached && !self.brokers[broker].is_up() {
             self.session_event(session::Event::ConnectionRefused(life));
         }
     }

@@ -11,7 +11,7 @@ use thalweg_proto::v1::command::Kind;
 use crate::coordinator::TOPIC;
 use crate::nemesis::TOPIC_KIND;
 use crate::plan::MS;
-use crate::world::World;
+use crate::world::{Phase, World};
 
 impl World {
     /// The topic's durability as the registries have it; that of the plan while there is no topic.
@@ -81,7 +81,10 @@ impl World {
 
     /// From an append to the start of its flush.
     pub fn flush_wait(&self) -> u64 {
-        match (self.plan.durability, self.checker.durability) {
+        // The promise may wait for a lost broker, and acknowledgements must not.
+        let is_timed = matches!(self.phase, Phase::Liveness { .. });
+        let durability = if is_timed { self.registered_durability() } else { self.checker.durability };
+        match (self.plan.durability, durability) {
             (Durability::Flushed, Durability::Replicated) => LATE_FLUSH,
             (Durability::Replicated, Durability::Flushed) => self.plan.flush_wait.min(PROMPT_FLUSH),
             (Durability::Flushed, Durability::Flushed) | (Durability::Replicated, Durability::Replicated) => {

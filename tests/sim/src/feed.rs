@@ -24,7 +24,7 @@ impl World {
     pub fn open_stream(&mut self, broker: usize) {
         let Some(process) = &self.brokers[broker].process else { return };
         let (life, from_index, node) = (process.life, process.image.index, Node(broker + 1));
-        let is_cut = self.links.is_cut(node, Node::COORDINATOR) || self.links.is_cut(Node::COORDINATOR, node);
+        let is_cut = !self.links.connects(node, Node::COORDINATOR);
         if self.is_for_deposed() {
             // It lets nobody follow before it has made sure that it leads.
             return;
@@ -49,7 +49,8 @@ impl World {
     /// Items reach the broker, in order; on a link that is cut they wait, or the stream breaks.
     pub fn feed(&mut self, broker: usize, stream: u64) {
         let life = self.life(broker);
-        let is_cut = self.links.is_cut(Node::COORDINATOR, Node(broker + 1));
+        let node = Node(broker + 1);
+        let is_cut = self.links.is_cut(Node::COORDINATOR, node) || self.links.is_closed(node, Node::COORDINATOR);
         let Some(open) = self.coordinator.streams[broker].as_mut().filter(|open| open.id == stream) else { return };
         if life != Some(open.life) || (is_cut && self.rng.chance(100)) {
             self.coordinator.streams[broker] = None;

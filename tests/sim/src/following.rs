@@ -33,6 +33,7 @@ impl World {
         self.send_fetch(broker, partition, id, position);
         let patience = self.plan.fetch_timeout + self.plan.fetch_wait;
         self.timer(broker, patience, Timer::FetchTimeout { partition, id });
+        self.doubt_leader(broker, partition);
     }
 
     pub fn send_fetch(&mut self, broker: usize, partition: usize, id: FetchId, position: FetchPosition) {

@@ -244,8 +244,12 @@ impl World {
         let part = self.parts.get(partition);
         let this = &mut self.brokers[broker];
         let Some(process) = &mut this.process else { return };
-        let Some(epoch) = process.lease.epoch().filter(|_| process.lease.may_lead(now)) else { return };
+        let Some(epoch) = process.lease.epoch().filter(|_| process.lease.may_lead(now) && !this.disk.is_frozen())
+        else {
+            return;
+        };
         let Some(hosted) = &mut process.hosted[partition] else { return };
+        hosted.replica.set_silent(|follower| process.detectors.contacts.is_silent(now, follower));
         let Some(proposal) = hosted.replica.proposal(now, epoch, &process.image.brokers) else { return };
         hosted.asked = Some(proposal.clone());
         let life = process.life;
@@ -308,6 +312,9 @@ impl World {
     }
 
     pub fn flushed(&mut self, broker: usize, partition: usize, up_to: Offset, generation: u64) {
+        if self.brokers[broker].disk.stuck.is_some() {
+            return self.timer(broker, 200 * MS, Timer::Flushed { partition, up_to, generation });
+        }
         if self.brokers[broker].disk.is_failing {
             let Some(process) = &mut self.brokers[broker].process else { return };
             process.hosted.iter_mut().flatten().for_each(|hosted| hosted.replica.failed());

@@ -18,6 +18,8 @@ pub struct Node(pub usize);
 
 impl Node {
     pub const COORDINATOR: Node = Node(0);
+    /// The client that writes during the liveness phase.
+    pub const JUDGE: Node = Node(usize::MAX);
 }
 
 /// One start of a broker's process. Answers belong to one, as those on a connection do.
@@ -171,6 +173,7 @@ pub enum Event {
         member: usize,
     },
     Fault,
+    Judge,
     Remedy(Remedy),
     /// An administrator looks after the topic.
     Administer,
@@ -184,6 +187,8 @@ pub enum Timer {
     Lease,
     /// See that the feed flows.
     Feed,
+    /// A round of probes ends.
+    Probes,
     /// Write the high watermarks down.
     Checkpoint,
     /// Look for members of the ISR that lag.

@@ -226,6 +226,11 @@ impl World {
     pub fn heal(&mut self) {
         let bound = 40_000 * MS + 6 * (u64::from(self.plan.lease_ms) * MS + self.plan.lag_max);
         self.phase = Phase::Heal { until: self.now + bound };
+        self.end_faults();
+    }
+
+    /// Leaves those of the liveness phase.
+    pub fn end_faults(&mut self) {
         self.tell(|_| "faults end".to_owned());
         self.links.mend_all();
         self.coordinator.deposed = None;

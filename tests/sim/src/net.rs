@@ -1,6 +1,6 @@
 //! The network: messages are lost, doubled, delayed and overtaken; links are cut in either direction.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::message::{Body, Event, Message, Node};
 use crate::nemesis::Fault;
@@ -11,11 +11,36 @@ use crate::world::{Phase, World};
 #[derive(Clone, Debug, Default)]
 pub struct Links {
     cuts: BTreeMap<(Node, Node), u32>,
+    /// Callers and the nodes whose port they cannot reach. Connections in the other direction work.
+    closed: BTreeSet<(Node, Node)>,
 }
 
 impl Links {
     pub fn is_cut(&self, from: Node, to: Node) -> bool {
         !self.cuts.is_empty() && self.cuts.contains_key(&(from, to))
+    }
+
+    /// Whether a request and its response both arrive.
+    pub fn connects(&self, caller: Node, callee: Node) -> bool {
+        !self.is_cut(caller, callee) && !self.is_cut(callee, caller) && !self.is_closed(caller, callee)
+    }
+
+    pub fn is_closed(&self, caller: Node, callee: Node) -> bool {
+        self.closed.contains(&(caller, callee))
+    }
+
+    pub fn drops(&self, message: &Message) -> bool {
+        let Message { from, to, .. } = *message;
+        let is_response = from == Node::COORDINATOR || matches!(message.body, Body::FetchAnswer { .. });
+        self.is_cut(from, to) || if is_response { self.is_closed(to, from) } else { self.is_closed(from, to) }
+    }
+
+    pub fn close(&mut self, caller: Node, callee: Node) {
+        self.closed.insert((caller, callee));
+    }
+
+    pub fn open_all(&mut self) {
+        self.closed.clear();
     }
 
     pub fn cut(&mut self, from: Node, to: Node) {

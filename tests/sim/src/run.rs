@@ -7,7 +7,7 @@ use clap::ValueEnum;
 
 use crate::checker::Violation;
 use crate::world::{Counts, World};
-use crate::{assignment, clocks, compaction, links, producers, shares, tiering, transactions};
+use crate::{assignment, clocks, compaction, links, liveness, producers, shares, tiering, transactions};
 
 /// One part of a seed. The parts are independent of each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -22,6 +22,7 @@ pub enum Scenario {
     Transactions,
     Links,
     Streams,
+    Liveness,
 }
 
 /// A seed that broke a rule.
@@ -117,6 +118,7 @@ fn run_scenarios(seed: u64, only: Option<Scenario>, world: &mut World) -> Result
         Scenario::Assignment => assignment::run(seed, world.story.as_mut()).map(drop),
         Scenario::Compaction => compaction::run(seed, world.story.as_mut()).map(drop),
         Scenario::Links => links::run(seed, world.story.as_mut()).map(drop),
+        Scenario::Liveness => liveness::run(seed, world.story.as_mut()).map(drop),
         Scenario::Producers => producers::run(seed, world.story.as_mut()).map(drop),
         Scenario::Shares => shares::run(seed, world.story.as_mut()).map(drop),
         Scenario::Streams => assignment::streams::run(seed, world.story.as_mut()).map(drop),

@@ -10,6 +10,7 @@ use crate::broker::Broker;
 use crate::checker::{Checker, Violation};
 use crate::client::{Consumer, Producer};
 use crate::coordinator::Coordinator;
+use crate::liveness::Liveness;
 use crate::members::Member;
 use crate::message::{Event, Life, Message, Node, Timer};
 use crate::nemesis::Fault;
@@ -38,6 +39,8 @@ pub struct World {
     pub next_hosting: u64,
     pub checker: Checker,
     pub phase: Phase,
+    /// `None` in a world without that phase.
+    pub liveness: Option<Liveness>,
     pub counts: Counts,
     /// Whoever asks for a story gets every step of it in words.
     pub story: Option<Vec<String>>,
@@ -53,6 +56,10 @@ pub enum Phase {
     /// Faults, until the time given.
     Faults {
         until: u64,
+    },
+    /// Only the lasting faults remain. Nobody writes while `is_idle`.
+    Liveness {
+        is_idle: bool,
     },
     /// No more faults; everything has to become well, at the latest at the time given.
     Heal {
@@ -96,6 +103,10 @@ impl World {
         plan.faults.extend(Fault::draw_later(seed));
         // A producer whose records are lost is told that a batch is missing.
         plan.is_idempotent &= !plan.faults.contains(&Fault::Lose);
+        World::with_plan(plan, rng, is_told)
+    }
+
+    pub fn with_plan(plan: Plan, mut rng: Rng, is_told: bool) -> World {
         let brokers = (1..=plan.broker_count).map(|id| Broker::new(id, &mut rng)).collect();
         let coordinator = Coordinator::new(&plan, &mut rng);
         let producers = plan.producers.iter().enumerate();
@@ -126,15 +137,12 @@ impl World {
             consumers,
             members,
             phase: Phase::Setup,
+            liveness: None,
             counts: Counts::default(),
             story: is_told.then(Vec::new),
             events: BinaryHeap::new(),
             next_event: 0,
         };
-        if world.story.is_some() {
-            let plan = format!("{:?}", world.plan);
-            world.tell(|_| plan);
-        }
         world.begin_leadership();
         for broker in 0..world.brokers.len() {
             let at = world.rng.below(200 * MS);
@@ -145,6 +153,7 @@ impl World {
 
     /// Runs to the end, or to the first violation.
     pub fn run(&mut self) -> Result<(), Violation> {
+        self.tell(|world| format!("{:?}", world.plan));
         while self.phase != Phase::Done {
             let Some(Reverse(due)) = self.events.pop() else {
                 self.checker.fail(21, "nothing is left to happen".to_owned());
@@ -231,6 +240,7 @@ impl World {
             Event::Consume { consumer } => self.consume(consumer),
             Event::Start { broker } => self.start(broker),
             Event::Member { member } => self.member(member),
+            Event::Judge => self.judge(),
             Event::Fault => self.fault(),
             Event::Remedy(remedy) => self.remedy(remedy),
             Event::Administer => self.administer(),
@@ -239,12 +249,15 @@ impl World {
     }
 
     fn deliver(&mut self, message: Box<Message>) {
-        if self.links.is_cut(message.from, message.to) {
+        if self.links.drops(&message) {
             return;
         }
         let Node(to) = message.to;
         if message.to == Node::COORDINATOR {
             return self.coordinator_received(*message);
+        }
+        if message.to == Node::JUDGE {
+            return self.judge_received(&message.body);
         }
         if to > self.brokers.len() {
             return self.client_received(*message);
@@ -263,6 +276,7 @@ impl World {
     fn advance_phase(&mut self) {
         match self.phase {
             Phase::Setup => self.set_up(),
+            Phase::Faults { until } if self.now >= until && self.liveness.is_some() => self.begin_liveness(),
             Phase::Faults { until } if self.now >= until => self.heal(),
             Phase::Heal { until } => {
                 // Looking at everything costs time; faults are over, so nothing is missed by looking now and then.
@@ -274,7 +288,7 @@ impl World {
                     self.checker.fail(21, format!("not well in time: {why}"));
                 }
             }
-            Phase::Faults { .. } | Phase::Done => {}
+            Phase::Faults { .. } | Phase::Liveness { .. } | Phase::Done => {}
         }
     }
 }

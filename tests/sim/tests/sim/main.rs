@@ -4,6 +4,7 @@ mod assignment;
 mod clocks;
 mod compacted;
 mod links;
+mod liveness;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod producers;
