@@ -3,6 +3,7 @@
 use std::io;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use thalweg_model::{ErrorCode, LeaderEpoch, PartitionIndex};
@@ -82,6 +83,12 @@ impl Services {
     /// How far this broker's metadata is behind the coordinators'.
     pub fn metadata_lag(&self) -> MetadataLag {
         self.feed_lag.report()
+    }
+
+    /// For the process that hosts this broker beside a coordinator, so that health can name that one's disk too.
+    #[doc(hidden)]
+    pub fn set_coordinator_disk(&self, path: String, sync_age: Box<dyn Fn() -> Duration + Send + Sync>) {
+        self.disks.coordinator.get_or_init(|| (path, sync_age));
     }
 
     /// Whether a file operation in a log directory has lasted `replica.lag.time.max.ms`.

@@ -75,7 +75,7 @@ pub fn withdraws(standing: Standing, is_image_outdated: bool) -> bool {
 }
 
 pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
-const SLOW_AFTER: Duration = Duration::from_secs(5);
+pub(crate) const SLOW_AFTER: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {

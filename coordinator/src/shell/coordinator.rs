@@ -4,7 +4,7 @@ mod config;
 mod metrics_source;
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -51,6 +51,7 @@ pub struct Coordinator {
     metrics: Arc<CoordinatorMetrics>,
     me: Arc<Identity>,
     members: Members,
+    queued: Weak<QueuedStore>,
     stop: CancellationToken,
     serving: Option<JoinHandle<()>>,
     tasks: Vec<JoinHandle<()>>,
@@ -207,7 +208,7 @@ impl Coordinator {
             spawn_until(&stop, batching),
             tokio::spawn(leading),
             spawn_until(&stop, reachability::run(members.clone())),
-            spawn_until(&stop, store_monitor::run(queued, members.clone())),
+            spawn_until(&stop, store_monitor::run(Arc::clone(&queued), members.clone())),
         ];
         tasks.extend(tls.clone().map(|tls| spawn_until(&stop, expiry::run(members.clone(), tls))));
         tasks.extend(tls.map(|tls| spawn_until(&stop, lockout::run(members.clone(), tls))));
@@ -246,7 +247,15 @@ impl Coordinator {
         }
         info!(%local_addr, "coordinator serves");
         let founding = founding_wait.map(|_| sessions);
-        Ok(Coordinator { raft, shared, local_addr, metrics, me, members, stop, serving, tasks, founding })
+        let queued = Arc::downgrade(&queued);
+        Ok(Coordinator { raft, shared, local_addr, metrics, me, members, queued, stop, serving, tasks, founding })
+    }
+
+    /// Tells how long the store's oldest sync in progress has taken. It neither waits for the store nor keeps it open.
+    #[doc(hidden)]
+    pub fn sync_age_reader(&self) -> Box<dyn Fn() -> Duration + Send + Sync> {
+        let store = self.queued.clone();
+        Box::new(move || store.upgrade().map_or(Duration::ZERO, |store| store.sync_age()))
     }
 
     /// Returns once a founding that [`Coordinator::start_guarded`] deferred is done; never if another cluster called first.

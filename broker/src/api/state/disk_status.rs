@@ -1,19 +1,35 @@
 //! Which log directories are slow or stuck, and whether the broker has withdrawn because of one.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
 
 use thalweg_wire::obstacles::DiskDelay;
 use tokio::sync::watch;
+
+use crate::machine::stuck_disk::SLOW_AFTER;
 
 #[derive(Default)]
 pub(crate) struct DiskStatus {
     delays: Mutex<Vec<DiskDelay>>,
     is_withdrawn: watch::Sender<bool>,
+    /// The directory of the coordinator in this process.
+    pub coordinator: OnceLock<(String, SyncAge)>,
 }
 
+type SyncAge = Box<dyn Fn() -> Duration + Send + Sync>;
+
 impl DiskStatus {
+    /// The coordinator's directory never counts as stuck, because the broker serves without it.
     pub fn delays(&self) -> Vec<DiskDelay> {
-        self.lock().clone()
+        let mut delays = self.lock().clone();
+        let sync = self.coordinator.get().map(|(path, age)| (path, age()));
+        delays.extend(sync.filter(|(_, age)| *age >= SLOW_AFTER).map(|(path, age)| DiskDelay {
+            path: path.clone(),
+            operation: "sync of its coordinator".to_owned(),
+            waited_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
+            is_stuck: false,
+        }));
+        delays
     }
 
     pub fn set_delays(&self, delays: Vec<DiskDelay>) {
@@ -39,5 +55,20 @@ impl DiskStatus {
 
     fn lock(&self) -> MutexGuard<'_, Vec<DiskDelay>> {
         self.delays.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_sync_of_the_coordinator_is_reported_and_does_not_stop_the_broker() {
+        for (seconds, count) in [(4, 0), (600, 1)] {
+            let status = DiskStatus::default();
+            let age: SyncAge = Box::new(move || Duration::from_secs(seconds));
+            status.coordinator.get_or_init(|| ("/d".to_owned(), age));
+            assert_eq!((status.delays().len(), status.is_stuck()), (count, false));
+        }
     }
 }

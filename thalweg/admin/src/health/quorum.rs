@@ -143,7 +143,7 @@ fn state_and_remedy(voter: &MemberHealth, commands: &Commands) -> (String, Strin
         ),
         MemberState::Disconnected => (
             "runs but does not respond to the leader".to_owned(),
-            format!("check the log of coordinator {id} and the leader's network path to it, then {list}"),
+            format!("check the disk and log of coordinator {id} and the leader's network path to it, then {list}"),
         ),
         MemberState::Stuck => (
             format!("is stuck {lag_count} entries behind"),

@@ -53,6 +53,7 @@ impl Exposition {
         let Some(coordinator) = coordinator else { return self };
         if let Some(services) = &self.services {
             services.local_coordinator.get_or_init(|| config.coordinator.number());
+            services.set_coordinator_disk(config.data_dir.display().to_string(), coordinator.sync_age_reader());
         }
         self.catch_up = CatchUpGate::with_coordinator(coordinator, config);
         self
