@@ -371,7 +371,7 @@ impl Client {
         *self.last_asked() = Some(connection.address().to_owned());
         let found = Metadata::from_answer(&answer);
         let mut partitions = found.topics.values().flat_map(|topic| &topic.partitions);
-        self.note(&connection, partitions.all(|partition| partition.leader.is_some()));
+        self.note(&connection, found.controller.is_some() && partitions.all(|partition| partition.leader.is_some()));
         let mut metadata = self.inner.metadata.lock().unwrap_or_else(PoisonError::into_inner);
         let kept = if topics.is_some() { found.clone() } else { Metadata { topics: BTreeMap::new(), ..found.clone() } };
         *metadata = Arc::new(metadata.merged(kept));

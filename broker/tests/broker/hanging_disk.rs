@@ -68,6 +68,9 @@ async fn hands_over_during(operation: &str) {
     client.send(12, &MetadataRequest::default()).await;
     assert_eq!(client.frame().await, None, "its metadata may still name it as the leader");
 
+    let config = thalweg_client::ClientConfig::new(&broker.local_addrs()[0].to_string());
+    thalweg_client::Client::connect(config).await.unwrap().fetch_topic("t", false).await.unwrap();
+
     until("a successor", || three.leader("t").is_some_and(|id| id != leader)).await;
     let offset = three.produce("t", "b").await;
     assert!(offset >= 1 && three.leader("t") != Some(leader));

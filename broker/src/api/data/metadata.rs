@@ -76,9 +76,12 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataR
         access.restrict(&mut cluster_authorized_operations, ResourceType::Cluster, CLUSTER_NAME);
     }
     let image = services.image();
-    let brokers: Vec<MetadataResponseBroker> = live_brokers(services, cx, &image);
+    let mut brokers: Vec<MetadataResponseBroker> = live_brokers(services, cx, &image);
+    // Its image may never show that it is fenced. Without a controller, our client asks one of the others.
+    let is_withdrawn = services.disks.is_withdrawn();
+    brokers.retain(|broker| !is_withdrawn || broker.node_id != services.node_id().0);
     MetadataResponse {
-        controller_id: controller(services.node_id(), &brokers),
+        controller_id: if is_withdrawn { NodeId::NONE.0 } else { controller(services.node_id(), &brokers) },
         brokers,
         cluster_id: Some(image.cluster_id.to_string()),
         topics,
