@@ -140,12 +140,13 @@ impl Scenario {
         format!("the clock of machine {machine} jumps by {} ms", self.machines[machine].jump_ms)
     }
 
+    /// The skew of the node that expires an item uses up part of the tolerance.
     fn lacks_downtime(&self, machine: usize) -> bool {
         let now = &self.machines[machine];
         self.nodes.iter().filter(|node| node.machine == machine).any(|node| {
             node.saved.is_some_and(|(boot_count, saved)| {
                 boot_count != now.boot_count
-                    || saved.estimate.0 - saved.reading.uptime_ms < now.booted_at_ms - TOLERANCE_MS
+                    || saved.estimate.0 - saved.reading.uptime_ms < now.booted_at_ms - TOLERANCE_MS + SKEW_MS
             })
         })
     }
