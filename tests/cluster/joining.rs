@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use rustix::process::Signal;
 use serde_json::Value;
 use thalweg_tests::cli::{Ran, Running};
-use thalweg_tests::node::free_addr;
+use thalweg_tests::node::{free_addr, http_get};
 use thalweg_tests::{Cli, Numbers, until};
 
 /// One node, started as a person would.
@@ -173,6 +173,8 @@ fn a_cluster_that_joined_rack_by_rack_outlives_its_largest_rack() {
     nodes[3].start(&format!("{join} --rack c"));
     cli.run_until("topic create t -p 4 -r 3 -c min.insync.replicas=2 --if-not-exists", |ran| ran.code == 0);
     cli.run_until("doctor", |ran| ran.out.matches("if it fails, nothing stops").count() == 3);
+    let has_no_metadata = |node: &Machine| http_get(&node.http, "/metrics").contains("thalweg_coordinator_brokers 0");
+    until("the former voter to drop its old figures", || nodes[..2].iter().any(has_no_metadata));
     nodes[0].signal(Signal::KILL);
     nodes[1].signal(Signal::KILL);
     for partition in 0..4 {

@@ -146,7 +146,7 @@ impl Node {
     }
 }
 
-pub(crate) fn http_get(addr: &str, path: &str) -> String {
+pub fn http_get(addr: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(addr).expect("the node serves HTTP");
     stream.set_read_timeout(Some(DEADLINE)).expect("a socket takes a timeout");
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {addr}\r\nConnection: close\r\n\r\n").expect("sent");

@@ -293,7 +293,12 @@ impl Coordinator {
     /// The counters, for whoever exports them; outlives the coordinator without keeping it running.
     pub fn metrics(&self) -> MetricsSource {
         let metrics = Arc::clone(&self.metrics);
-        MetricsSource { raft: self.raft.clone(), shared: Arc::clone(&self.shared), metrics }
+        MetricsSource {
+            is_left_out: Arc::clone(&self.me.is_left_out),
+            raft: self.raft.clone(),
+            shared: Arc::clone(&self.shared),
+            metrics,
+        }
     }
 
     /// For the process that hosts this coordinator: the source of the document that Diagnose returns. Only the first call counts.

@@ -14,6 +14,7 @@ mod view;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -117,6 +118,7 @@ impl Formation {
                 warn!(%peer, "another node responds at a coordinator's address, and is ignored");
             }
             strangers = found;
+            self.me.is_left_out.store(self.left_out(&answers).is_some(), Ordering::Relaxed);
             if self.is_settled() {
                 // Whoever took it out may only have had no use for it: then it stands by.
                 if let Some(addresses) = self.left_out(&answers)

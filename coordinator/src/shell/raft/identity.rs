@@ -40,6 +40,8 @@ pub struct Identity {
     /// 0 without a certificate.
     pub(crate) certificate_expires_at_ms: AtomicI64,
     pub(crate) rack: OnceLock<String>,
+    /// Another coordinator has a newer membership without this node, whose own log may never say so.
+    pub(crate) is_left_out: Arc<AtomicBool>,
 }
 
 /// Which candidates this node may support.
@@ -144,6 +146,7 @@ impl Identity {
             callers: Callers::default(),
             certificate_expires_at_ms: AtomicI64::new(0),
             rack: OnceLock::new(),
+            is_left_out: Arc::default(),
         })
     }
 
