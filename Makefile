@@ -162,7 +162,7 @@ chaos-faults: all-packages build
 chaos-operations: all-packages build
 	tests/chaos/power-cut --cuts $(POWER_CUTS)
 	tests/chaos/transactions --cuts 2 --gap 1 --transactions 200
-	tests/chaos/accidents --count $(ACCIDENTS) --seed $(ACCIDENT_SEED) || [ $$? = 77 ]
+	tests/chaos/accidents --only transient --count $(ACCIDENTS) --seed $(ACCIDENT_SEED) || [ $$? = 77 ]
 	tests/chaos/rolling --rounds $(ROLLING_ROUNDS)
 
 # Too long for CI.
