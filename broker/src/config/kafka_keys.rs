@@ -65,11 +65,10 @@ pub fn is_needless_group_key(key: &str) -> bool {
     matches_any(GROUP_KEYS, key) && groups::definition(key).is_none()
 }
 
-/// Whether a node starts although it cannot use this key or its value. Releases without tiered storage skipped these keys.
+/// Whether a node starts although it cannot use this key or its value. Earlier releases skipped these keys.
 pub fn is_optional(key: &str) -> bool {
     let key = without_listener(key).unwrap_or(key);
-    key != "remote.log.storage.system.enable"
-        && matches_any("remote.* log.remote.* log.local.retention.* rsm.config.* rlmm.config.*", key)
+    key != "remote.log.storage.system.enable" && matches_any(OPTIONAL, key)
 }
 
 fn without_listener(key: &str) -> Option<&str> {
@@ -128,6 +127,11 @@ const ALWAYS_ON: &[(&str, &str, &str)] = &[
     ("ssl.endpoint.identification.algorithm", "", "nodes verify each other's certificates"),
     ("transaction.partition.verification.enable", "false", "each transactional write is verified, so that no transaction hangs"),
 ];
+
+const OPTIONAL: &str = "
+    auto.leader.rebalance.enable controlled.shutdown.enable group.coordinator.rebalance.protocols group.share.enable
+    leader.imbalance.check.interval.seconds log.local.retention.* log.remote.* remote.* replica.selector.class
+    rlmm.config.* rsm.config.*";
 
 /// Internal topics, thread pools, buffers, JMX, and the tuning of components that Thalweg does not have.
 const NOT_NEEDED: &str = "

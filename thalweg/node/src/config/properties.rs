@@ -112,6 +112,19 @@ mod tests {
     }
 
     #[test]
+    fn an_invalid_value_that_a_release_skipped_gives_a_warning() {
+        for (key, value) in [
+            ("controlled.shutdown.enable", "maybe"),
+            ("leader.imbalance.check.interval.seconds", "0"),
+            ("listener.name.a.replica.selector.class", "x"),
+        ] {
+            let texts = BTreeMap::from([(key.to_owned(), value.to_owned())]);
+            assert!(parse(&texts).is_ok(), "{key}");
+            assert_eq!(warnings(&texts).len(), 1, "{key}");
+        }
+    }
+
+    #[test]
     fn spaces_separate_pairs_and_stay_in_values() {
         let text = " a.b=1  log.retention.bytes=1 GiB\nsuper.users=User:CN=a  b, OU=c ";
         let pairs: Vec<_> =
