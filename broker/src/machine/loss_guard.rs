@@ -104,10 +104,23 @@ impl LeaderCheck {
         self.unheard.retain(|id| elr.contains(id));
     }
 
-    /// The leader cannot reach `follower`, so a longer log there is no reason to hand over. Else: 1. the coordinator takes the lead from a
-    /// broker that nobody reaches; 2. that broker has uncommitted records; 3. we give the lead back; 4. all this repeats.
-    pub fn pass_over(&mut self, follower: NodeId) {
-        self.unheard.retain(|id| *id != follower);
+    /// As [`Self::fetched`], for a follower that the leader cannot reach. That follower never takes over, because the coordinator
+    /// would take the lead from it again. The probe's result may be outdated, so its longer log is kept until the wait ends.
+    pub fn fetched_by_unreached(
+        &mut self,
+        follower: NodeId,
+        fetch: &FetchPosition,
+        log_end_offset: Offset,
+        accepted: AcceptedLoss,
+    ) -> Finding {
+        let finding = self.fetched(follower, fetch, log_end_offset, accepted);
+        if finding != Finding::HandOver {
+            return finding;
+        }
+        if !self.is_waiting() {
+            self.unheard.retain(|id| *id != follower);
+        }
+        Finding::Nothing
     }
 
     /// `log_end_offset`: the leader's present one.
@@ -178,9 +191,19 @@ mod tests {
     #[test]
     fn an_unreachable_replica_does_not_take_over_but_can_prove_a_loss() {
         let mut check = check();
-        check.pass_over(NodeId(2));
-        let mut finding = |fetch| check.fetched(NodeId(2), &fetch, Offset(10), AcceptedLoss::Never);
+        let mut finding = |fetch| check.fetched_by_unreached(NodeId(2), &fetch, Offset(10), AcceptedLoss::Never);
         assert_eq!([finding(fetch(12, 10)), finding(fetch(12, 11))], [Finding::Nothing, Finding::Lacks(Offset(10))]);
+    }
+
+    #[test]
+    fn a_longer_log_takes_over_if_its_broker_is_reached_before_the_wait_ends() {
+        for (now, expected) in [(99, Finding::HandOver), (100, Finding::Nothing)] {
+            let mut check = check();
+            check.tick(MonoTime(now));
+            check.fetched_by_unreached(NodeId(2), &fetch(12, 10), Offset(10), AcceptedLoss::Never);
+            assert_eq!(check.is_waiting(), now < 100);
+            assert_eq!(check.fetched(NodeId(2), &fetch(12, 10), Offset(10), AcceptedLoss::Never), expected);
+        }
     }
 
     #[test]

@@ -130,10 +130,13 @@ impl PartitionWriter {
         }
         let is_current = self.replica.leader().is_some_and(|leader| leader.epoch() == fetch.leader_epoch);
         let Some(check) = self.guard.check.as_mut().filter(|_| is_current) else { return Ok(()) };
-        if self.partition.connectivity().reach().is_unreached(follower) {
-            check.pass_over(follower);
-        }
-        match check.fetched(follower, fetch, self.replica.log_end_offset(), self.guard.accepted) {
+        let (end, accepted) = (self.replica.log_end_offset(), self.guard.accepted);
+        let finding = if self.partition.connectivity().reach().is_unreached(follower) {
+            check.fetched_by_unreached(follower, fetch, end, accepted)
+        } else {
+            check.fetched(follower, fetch, end, accepted)
+        };
+        match finding {
             Finding::Nothing if check.is_waiting() => {}
             Finding::Nothing => {
                 self.publish_leader();
