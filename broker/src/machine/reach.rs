@@ -90,7 +90,10 @@ fn possible_leaders(node: NodeId, image: &Image, failing: &BTreeSet<NodeId>) -> 
     let partitions = image.topics().flat_map(|topic| topic.partitions.values());
     for partition in partitions.filter(|partition| partition.replicas.contains(&node)) {
         let Some(leader) = partition.leader else { continue };
-        if failing.contains(&leader) || !partition.elr.is_empty() || !partition.isr.contains(&node) {
+        // The ELR may be empty below min ISR, and a successor needs the reports of the in-sync replicas too.
+        let is_live = |id: &NodeId| *id == node || image.brokers.get(id).is_some_and(|broker| !broker.fenced);
+        let is_any_behind = partition.replicas.iter().any(|id| !partition.isr.contains(id) && is_live(id));
+        if failing.contains(&leader) || !partition.elr.is_empty() || is_any_behind {
             brokers.extend(partition.isr.iter().chain(&partition.elr));
         }
         brokers.extend(partition.replicas.first().filter(|preferred| **preferred != leader));
@@ -139,6 +142,7 @@ mod tests {
         assert!(targets(3, &[1, 2, 3], &[]).is_empty());
         assert!(targets(4, &[1], &[2]).is_empty());
         assert_eq!(targets(1, &[1], &[2]), [NodeId(2)]);
+        assert_eq!(targets(1, &[1, 2], &[]), [NodeId(2)], "min ISR may be 3");
         assert_eq!(targets(3, &[1], &[2]), [NodeId(1), NodeId(2)]);
         assert_eq!(targets(3, &[2, 1, 3], &[]), [NodeId(1)], "the preferred leader");
     }
