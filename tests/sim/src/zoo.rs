@@ -73,6 +73,7 @@ pub const ZOO: &[Mutant] = &[
     one(&["cancel-keeps-min-isr"], "a move is called off with min ISR of those who stay (3.4)"),
     one(&["topic-id-on-disk"], "a log belongs to one life of its topic (KIP-516)"),
     one(&["fresh-evidence"], "a follower is in the ISR only while it fetches (L5, L6)"),
+    one(&["epoch-start-at-join", "fresh-evidence"], "the same, and who joins holds all from before the epoch (L6)"),
     one(&["cut-off-leader"], "a leader that its followers cannot reach is replaced (3.4)"),
     one(&["stuck-disk"], "a broker with a stuck disk lets others lead"),
     one(&["voters-by-rack"], "voters are spread over the racks"),

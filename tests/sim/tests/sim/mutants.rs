@@ -32,12 +32,12 @@ pub fn assert_detected(scenario: Scenario, is_selected: impl Fn(&str) -> bool) {
 
 const NOTICED: &[(&str, &[u8])] = &[
     ("maximal-isr", &[2, 3]),
-    ("epoch-start-at-join", &[2]),
+    ("epoch-start-at-join+fresh-evidence", &[2]),
     ("watermark-at-join", &[2]),
     ("strict-min-isr", &[2, 9]),
     ("truncation-by-epoch", &[1, 2]),
-    ("partition-epoch-cas", &[3]),
-    ("partition-epoch-on-refusal", &[3]),
+    ("partition-epoch-cas", &[2, 3]),
+    ("partition-epoch-on-refusal", &[2, 3]),
     ("wiped-check", &[11]),
     ("lives-per-storage", &[21]),
     ("lossy-check", &[11]),
