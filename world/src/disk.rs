@@ -100,6 +100,16 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
 
     /// For sendfile; `None` if the kernel does not know this file.
     fn fd(&self) -> Option<BorrowedFd<'_>>;
+
+    /// One sendfile of at most `len` bytes. Returns how many were sent.
+    ///
+    /// # Errors
+    /// `Unsupported` without a [`DiskFile::fd`], and those of the disk and the socket.
+    #[doc(hidden)]
+    fn send_to(&self, socket: BorrowedFd<'_>, mut position: u64, len: usize) -> io::Result<usize> {
+        let fd = self.fd().ok_or(io::ErrorKind::Unsupported)?;
+        Ok(rustix::fs::sendfile(socket, fd, Some(&mut position), len)?)
+    }
 }
 
 /// Holds a lock until dropped.

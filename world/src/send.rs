@@ -216,7 +216,7 @@ async fn write_from(stream: &TcpStream, parts: &[Part], done: u64, more: bool) -
 }
 
 async fn send_slice(stream: &TcpStream, slice: &FileSlice, sent: &mut Sent) -> io::Result<()> {
-    let Some(fd) = slice.file.fd() else {
+    if slice.file.fd().is_none() {
         let mut done = 0;
         while done < slice.length {
             let chunk = [Part::Bytes(read_chunk(slice, done)?)];
@@ -225,18 +225,13 @@ async fn send_slice(stream: &TcpStream, slice: &FileSlice, sent: &mut Sent) -> i
         sent.copied_bytes += done;
         sent.total_bytes += done;
         return Ok(());
-    };
+    }
     let mut position = slice.position;
     let end = slice.position.saturating_add(slice.length);
     while position < end {
         // Bounded, so that one fast reader does not keep the thread from the other connections.
         let count = usize::try_from(end - position).unwrap_or(usize::MAX).min(SENDFILE_BYTES);
-        let moved = stream
-            .async_io(Interest::WRITABLE, || {
-                let mut offset = position;
-                Ok(rustix::fs::sendfile(stream.as_fd(), fd, Some(&mut offset), count)?)
-            })
-            .await?;
+        let moved = stream.async_io(Interest::WRITABLE, || slice.file.send_to(stream.as_fd(), position, count)).await?;
         if moved == 0 {
             return Err(too_short(slice));
         }

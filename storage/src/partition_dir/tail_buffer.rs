@@ -258,6 +258,10 @@ impl DiskFile for BufferedFile {
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.file.fd()
     }
+
+    fn send_to(&self, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize> {
+        self.file.send_to(socket, position, len)
+    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

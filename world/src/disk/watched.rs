@@ -123,9 +123,9 @@ impl Disk for WatchedDisk {
         self.timed(path, "delete", || self.disk.remove_file(path))
     }
 
-    /// Not timed: a healthy disk can take minutes for a large log.
+    /// Counts as one operation, so callers first remove the files of a large directory one by one.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.disk.remove_dir_all(path)
+        self.timed(path, "delete", || self.disk.remove_dir_all(path))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -210,6 +210,10 @@ impl DiskFile for WatchedFile {
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.file.fd()
     }
+
+    fn send_to(&self, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize> {
+        self.timed("read", || self.file.send_to(socket, position, len))
+    }
 }
 
 thread_local! {
@@ -221,8 +225,27 @@ const SHARD_COUNT: usize = 32;
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read;
+    use std::os::fd::AsFd;
+    use std::os::unix::net::UnixStream;
+
     use super::*;
-    use crate::disk::SimDisk;
+    use crate::disk::{RealDisk, SimDisk};
+
+    /// A blocking socket that is full holds the call, as a disk would.
+    #[test]
+    fn a_sendfile_is_timed() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = WatchedDisk::new(Arc::new(RealDisk), &[dir.path().to_owned()]);
+        let file = disk.open(&dir.path().join("f"), OpenMode::CreateNew).unwrap();
+        file.set_len(1 << 30).unwrap();
+        let (socket, mut reader) = UnixStream::pair().unwrap();
+        let sending = std::thread::spawn(move || drop(file.send_to(socket.as_fd(), 0, 1 << 30)));
+        reader.read_exact(&mut [0]).unwrap();
+        assert_eq!(disk.watches()[0].advance(Duration::ZERO), Some(("read", Duration::ZERO)));
+        drop(reader);
+        sending.join().unwrap();
+    }
 
     #[test]
     fn the_oldest_operation_ages_in_its_own_directory_until_it_ends() {

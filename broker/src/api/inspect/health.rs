@@ -67,6 +67,10 @@ pub async fn delete_stray(services: &Services, name: String) -> Result<(), Refus
         let stray = stray.ok_or_else(|| (ErrorCode::InvalidRequest, format!("there is no stray directory {name}")))?;
         let path = Path::new(&stray.log_dir).join(&stray.name);
         let failed = |error| (ErrorCode::KafkaStorageError, format!("cannot delete {}: {error}", path.display()));
+        // One by one, because a single long operation would count as a stuck disk.
+        for file in dirs.disk().list(&path).map_err(failed)?.iter().filter(|entry| !entry.is_dir) {
+            dirs.disk().remove_file(&path.join(&file.name)).map_err(failed)?;
+        }
         dirs.disk().remove_dir_all(&path).map_err(failed)?;
         info!(path = %path.display(), size_bytes = stray.size_bytes, "stray directory deleted on request");
         Ok(())
