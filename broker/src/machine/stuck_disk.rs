@@ -23,7 +23,8 @@ pub(crate) struct Delay {
 }
 
 impl DiskHistory {
-    /// `None` if the directory is neither slow nor stuck.
+    /// `None` if the directory is neither slow nor stuck. It is never stuck before it is slow, because a withdrawal costs far
+    /// more than the smaller ISR for which `stuck_after` was chosen.
     pub fn sample(&mut self, oldest: Option<(&'static str, Duration)>, stuck_after: Duration) -> Option<Delay> {
         self.long_intervals <<= 1;
         let long = oldest.filter(|(_, waited)| *waited >= SAMPLE_INTERVAL * 2);
@@ -32,10 +33,10 @@ impl DiskHistory {
             self.last_long = long;
         }
         let has_lasted = |limit: Duration| long.is_some_and(|(_, waited)| waited >= limit);
-        let is_stuck = has_lasted(stuck_after);
+        let is_stuck = has_lasted(stuck_after.max(SLOW_AFTER));
         let is_slow = has_lasted(SLOW_AFTER) || self.long_intervals.count_ones() >= u128::BITS / 2;
         let (operation, waited) = self.last_long;
-        (is_stuck || is_slow).then_some(Delay { operation, waited, is_stuck })
+        is_slow.then_some(Delay { operation, waited, is_stuck })
     }
 }
 
@@ -99,6 +100,13 @@ mod tests {
             assert_eq!(write(&mut history, interval_count), expected);
             assert_eq!(history.sample(None, LIMIT), None);
         }
+    }
+
+    #[test]
+    fn a_low_limit_does_not_make_a_short_stall_a_stuck_disk() {
+        let sample = |waited| DiskHistory::default().sample(Some(("sync", waited)), Duration::from_secs(1));
+        assert_eq!(sample(SLOW_AFTER - SAMPLE_INTERVAL), None);
+        assert!(sample(SLOW_AFTER).unwrap().is_stuck);
     }
 
     #[test]
