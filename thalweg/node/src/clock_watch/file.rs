@@ -6,13 +6,16 @@
 //! `thalweg.clock-gaps` has the size and the time held of each gap, and a checksum that also covers that line. It is a file of its
 //! own because earlier versions take a longer line for a damaged one. Without it, the gaps wait as one.
 
+use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 use thalweg_model::Timestamp;
 use thalweg_model::clock::{ClockGuard, Gap, Reading, SavedClock, TOLERANCE_MS};
 use thalweg_storage::checkpoint;
 use thalweg_world::disk::RealDisk;
+use tokio::task::JoinHandle;
 use tracing::{debug, warn};
 
 pub struct ClockFile {
@@ -23,7 +26,11 @@ pub struct ClockFile {
     stored: Option<(u64, SavedClock)>,
     /// The gaps that belong to `stored`.
     gaps: Vec<Gap>,
+    writing: Option<Writing>,
 }
+
+/// Ends with what it has stored.
+type Writing = JoinHandle<io::Result<(SavedClock, Vec<Gap>)>>;
 
 impl ClockFile {
     /// A damaged file counts as missing.
@@ -46,6 +53,7 @@ impl ClockFile {
             machine: if boot_id.is_empty() { 0 } else { digest(&boot_id) },
             stored,
             gaps: gaps.unwrap_or_default(),
+            writing: None,
         }
     }
 
@@ -63,20 +71,28 @@ impl ClockFile {
     }
 
     /// Writes the guard if it has changed or the file is old. A failed write is tried again at the next call.
-    pub async fn keep(&mut self, guard: &ClockGuard) {
-        let gaps = guard.gaps();
-        let Some(saved) = guard.saved().filter(|saved| !self.is_current(*saved, gaps)) else { return };
-        let (path, line) = (self.path.clone(), encode(self.machine, saved));
-        let gaps_line = (!gaps.is_empty()).then(|| encode_gaps(&line, gaps));
-        let write = move || {
-            checkpoint::replace(&RealDisk, &path, line.as_bytes())?;
-            let Some(gaps_line) = gaps_line else { return Ok(()) };
-            checkpoint::replace(&RealDisk, &path.with_file_name(GAPS_FILE_NAME), gaps_line.as_bytes())
-        };
-        match tokio::task::spawn_blocking(write).await {
-            Ok(Ok(())) => (self.stored, self.gaps) = (Some((self.machine, saved)), gaps.to_vec()),
-            failure => debug!(path = %self.path.display(), ?failure, "the estimate of the time cannot be stored"),
+    ///
+    /// A write that outlasts `patience` goes on, and later calls wait for it instead of starting another.
+    pub async fn keep(&mut self, guard: &ClockGuard, patience: Duration) {
+        let Some(mut writing) = self.writing.take().or_else(|| self.start_write(guard)) else { return };
+        match tokio::time::timeout(patience, &mut writing).await {
+            Ok(Ok(Ok((saved, gaps)))) => (self.stored, self.gaps) = (Some((self.machine, saved)), gaps),
+            Ok(failure) => debug!(path = %self.path.display(), ?failure, "the estimate of the time cannot be stored"),
+            Err(_) => self.writing = Some(writing),
         }
+    }
+
+    fn start_write(&self, guard: &ClockGuard) -> Option<Writing> {
+        let saved = guard.saved().filter(|saved| !self.is_current(*saved, guard.gaps()))?;
+        let (path, line, gaps) = (self.path.clone(), encode(self.machine, saved), guard.gaps().to_vec());
+        Some(tokio::task::spawn_blocking(move || {
+            checkpoint::replace(&RealDisk, &path, line.as_bytes())?;
+            if !gaps.is_empty() {
+                let gaps_line = encode_gaps(&line, &gaps);
+                checkpoint::replace(&RealDisk, &path.with_file_name(GAPS_FILE_NAME), gaps_line.as_bytes())?;
+            }
+            Ok((saved, gaps))
+        }))
     }
 
     fn is_current(&self, now: SavedClock, gaps: &[Gap]) -> bool {
@@ -140,10 +156,31 @@ mod tests {
         let now = Reading::new(Timestamp(900_000), 5_000);
         let gaps = [Gap { size_ms: 500_000, held_ms: 80_000 }, Gap { size_ms: 400_000, held_ms: 7 }];
         let saved = SavedClock::new(Timestamp(0), now, 0, true);
-        ClockFile::read(dir.path()).keep(&ClockGuard::resumed(saved, &gaps, true, now)).await;
+        ClockFile::read(dir.path()).keep(&ClockGuard::resumed(saved, &gaps, true, now), Duration::MAX).await;
         assert_eq!(ClockFile::read(dir.path()).guard(now).gaps(), gaps);
         std::fs::write(dir.path().join(FILE_NAME), encode(99, saved)).unwrap();
         assert_eq!(ClockFile::read(dir.path()).guard(now).gaps(), [Gap { size_ms: 900_000, held_ms: 0 }]);
+    }
+
+    /// The write waits for the runtime's only blocking thread.
+    #[test]
+    fn a_write_that_hangs_is_not_waited_for_and_no_other_overtakes_it() {
+        let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).enable_time().build();
+        let (runtime, dir) = (runtime.unwrap(), tempfile::tempdir().unwrap());
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let _holder = runtime.spawn_blocking(move || released.recv_timeout(Duration::from_secs(60)));
+        let mut file = ClockFile::read(dir.path());
+        let mut stored_after = |wall_ms, patience| {
+            let now = Reading::new(Timestamp(wall_ms), 0);
+            let mut guard = ClockGuard::new(now);
+            guard.accept(now);
+            runtime.block_on(file.keep(&guard, patience));
+            ClockFile::read(dir.path()).stored.map(|(_, saved)| saved.estimate.0)
+        };
+        assert_eq!(stored_after(100_000, Duration::ZERO), None);
+        drop(release);
+        assert_eq!(stored_after(200_000, Duration::MAX), Some(100_000));
+        assert_eq!(stored_after(200_000, Duration::MAX), Some(200_000));
     }
 
     #[test]

@@ -95,7 +95,7 @@ impl ClockWatch {
                 report.doubts = self.own_doubt(node, now).into_iter().chain(others).map(document).collect();
                 broker.set_clock_report(report);
             }
-            self.file.keep(&self.guard).await;
+            self.file.keep(&self.guard, INTERVAL).await;
             let is_starting = quick_rounds.next().is_some() && self.guard.standing(now) != Standing::Steady;
             sleep(if is_starting { QUICK_INTERVAL } else { INTERVAL }).await;
         }
