@@ -1,4 +1,4 @@
-//! Reports the fullest volume and the largest replicas to the coordinator, while `rebalance.auto` is on.
+//! Reports the fullest volume and the largest replicas to the coordinator, while `rebalance.auto` is on or a broker drains.
 //!
 //! Uploaded bytes count as free, and a replica counts with the bytes that a move would copy.
 
@@ -40,7 +40,8 @@ pub(super) async fn run(services: Arc<Services>) {
 fn is_on(services: &Services) -> bool {
     let image = services.image();
     let value = image.overrides(&ConfigScope::BrokerDefault).get(AUTO_REBALANCE_KEY);
-    image.level() >= LEVEL_OF_AUTO_REBALANCE && value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+    let is_automatic = value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
+    image.level() >= LEVEL_OF_AUTO_REBALANCE && (is_automatic || image.brokers.values().any(|broker| broker.draining))
 }
 
 fn measure(services: &Services) -> v1::DiskReport {

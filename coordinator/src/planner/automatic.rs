@@ -13,6 +13,7 @@ use thalweg_proto::v1::config_record::Resource;
 use thalweg_proto::v1::{DiskReport, PlanRecord, StartAutomaticPlan};
 
 use self::moves::Planning;
+pub(super) use self::moves::replica_sizes;
 use crate::registry::plans::{Progress, is_automatic_on, progress};
 use crate::registry::resources::has_shortage;
 use crate::registry::state::State;

@@ -1,20 +1,21 @@
 //! Admits drains, and carries them to their end. Pure.
 //!
-//! A broker's mark is all that a drain needs. The command that sets it usually starts the plan too, because it knows the sizes. The
-//! leader does what is left if that command is interrupted, meets another plan, or loses a broker.
+//! A broker's mark is all that a drain needs. The command that sets it usually starts the plan too. The leader
+//! does what is left if that command is interrupted, meets another plan, or loses a broker.
+
+mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_model::{MonoTime, NodeId, TopicId};
 use thalweg_proto::v1::command::Kind;
-use thalweg_proto::v1::{AlterReassignmentsRequest, BrokerRecord, PlanStep, Reassignment, StartPlan};
+use thalweg_proto::v1::{AlterReassignmentsRequest, DiskReport, Reassignment, StartPlan};
 
+use self::moves::Round;
 use super::retirement::successor;
-use super::{BrokerPicture, Goals, Move, PartitionPicture, Picture};
 use crate::registry::election::Partition;
 use crate::registry::plans::wanted;
-use crate::registry::resources::has_shortage;
-use crate::registry::state::{State, id_bytes};
+use crate::registry::state::State;
 
 /// What one leadership has observed.
 #[derive(Debug, Default)]
@@ -26,11 +27,13 @@ pub(crate) struct Drains {
     has_seen_plan: bool,
     /// At the last look. If they are still needed they were refused, and wait for the next round.
     withdrawn: Vec<Reassignment>,
+    /// The brokers that would take replicas but are down or send no disk report, and until when each is awaited.
+    away: BTreeMap<NodeId, MonoTime>,
 }
 
 impl Drains {
     /// The commands that the drains need now.
-    pub fn look(&mut self, now: MonoTime, state: &State) -> Vec<Kind> {
+    pub fn look(&mut self, now: MonoTime, state: &State, disks: &BTreeMap<NodeId, DiskReport>) -> Vec<Kind> {
         let leaving: BTreeSet<NodeId> = unfinished(state).collect();
         if leaving != self.leaving {
             *self = Drains { leaving, next_round: Some(now.plus_ms(ROUND_MS)), ..Drains::default() };
@@ -44,18 +47,29 @@ impl Drains {
         }
         if is_round {
             self.next_round = Some(now.plus_ms(ROUND_MS));
+            let round = Round { state, disks, awaited: self.awaited(now, state, disks) };
             // A move may never end while it keeps a replica on a dead broker.
             let is_stuck = |id: NodeId, partition: &Partition| {
                 let is_kept = !partition.adding.contains(&id) && !partition.removing.contains(&id);
                 partition.is_moving() && is_kept && !state.is_eligible(id)
             };
-            commands.extend(reassign(steps(state, is_stuck).iter().map(wanted).collect()));
+            commands.extend(reassign(round.steps(is_stuck).iter().map(wanted).collect()));
             if !std::mem::take(&mut self.has_seen_plan) {
-                let steps = steps(state, |_, partition| !partition.is_moving());
+                let steps = round.steps(|_, partition| !partition.is_moving());
                 commands.extend((!steps.is_empty()).then_some(Kind::StartPlan(StartPlan { steps })));
             }
         }
         commands
+    }
+
+    fn awaited(&mut self, now: MonoTime, state: &State, disks: &BTreeMap<NodeId, DiskReport>) -> Vec<NodeId> {
+        let before = std::mem::take(&mut self.away);
+        for (id, _) in state.brokers().filter(|(_, broker)| !broker.cordoned && !broker.draining) {
+            if !state.is_eligible(id) || !disks.contains_key(&id) {
+                self.away.insert(id, before.get(&id).copied().unwrap_or(now.plus_ms(RESTART_MS)));
+            }
+        }
+        self.away.iter().filter(|(_, until)| now < **until).map(|(id, _)| *id).collect()
     }
 }
 
@@ -151,47 +165,6 @@ fn withdrawals(state: &State) -> Vec<Reassignment> {
     arriving.into_iter().filter_map(withdraw).take(STEPS_MAX).collect()
 }
 
-/// Moves the chosen partitions off the draining brokers. A move that could not end is left out: it would hold up every other plan.
-fn steps(state: &State, is_chosen: impl Fn(NodeId, &Partition) -> bool) -> Vec<PlanStep> {
-    let chosen = held(state, |id, partition| partition.leader.is_some() && is_chosen(id, partition));
-    if chosen.is_empty() {
-        return Vec::new();
-    }
-    let broker = |(id, broker): (NodeId, &BrokerRecord)| BrokerPicture {
-        id,
-        rack: broker.rack.clone(),
-        is_open: state.takes_replicas(id) && !has_shortage(state, id),
-        is_leaving: broker.draining,
-    };
-    let mut picture = Picture { brokers: state.brokers().map(broker).collect(), partitions: Vec::new() };
-    let mut keys = Vec::new();
-    for (topic, index, partition) in state.partitions() {
-        let (replicas, is_busy) = (partition.target(), !chosen.contains_key(&(topic, index)));
-        picture.partitions.push(PartitionPicture {
-            factor: replicas.len(),
-            replicas,
-            bytes: 0,
-            bytes_per_second: 0,
-            is_busy,
-        });
-        keys.push((topic, index));
-    }
-    let step = |planned: Move| {
-        let (topic, partition) = keys[planned.partition];
-        Some(PlanStep {
-            topic: state.topic_name(topic)?.to_owned(),
-            topic_id: id_bytes(topic),
-            partition,
-            from: planned.from.iter().map(|id| id.0).collect(),
-            to: planned.to.iter().map(|id| id.0).collect(),
-            bytes: 0,
-            reason: planned.reason.text().to_owned(),
-        })
-    };
-    let can_end = |planned: &Move| planned.to.iter().all(|id| state.is_eligible(*id));
-    super::plan(&picture, Goals::NONE).moves.into_iter().filter(can_end).filter_map(step).take(STEPS_MAX).collect()
-}
-
 fn reassign(partitions: Vec<Reassignment>) -> Option<Kind> {
     let request = AlterReassignmentsRequest { partitions, fixed_replication_factor: false };
     (!request.partitions.is_empty()).then_some(Kind::AlterReassignments(request))
@@ -199,5 +172,7 @@ fn reassign(partitions: Vec<Reassignment>) -> Option<Kind> {
 
 /// Also the time that a command has to start its own plan.
 const ROUND_MS: u64 = 10_000;
+/// How long a replica waits for a broker in a better rack.
+const RESTART_MS: u64 = 300_000;
 /// Of one command; the rest comes with the next.
 const STEPS_MAX: usize = 2_000;

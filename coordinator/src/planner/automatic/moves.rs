@@ -200,12 +200,7 @@ impl Planning<'_> {
     }
 
     fn picture(&self, request: &Request<'_>) -> (Picture, Vec<(&str, Key)>) {
-        let mut sizes: BTreeMap<Key, u64> = BTreeMap::new();
-        for replica in self.disks.values().flat_map(|disk| &disk.replicas) {
-            let Some(key) = key(replica) else { continue };
-            let size = sizes.entry(key).or_default();
-            *size = replica.bytes.max(*size);
-        }
+        let sizes = replica_sizes(self.disks);
         let broker = |(id, broker): (NodeId, &thalweg_proto::v1::BrokerRecord)| BrokerPicture {
             id,
             rack: broker.rack.clone(),
@@ -251,6 +246,17 @@ impl Planning<'_> {
         let percent = ((u128::from(used(disk)) + u128::from(added)) * 100).div_ceil(u128::from(disk.total_bytes));
         u64::try_from(percent).unwrap_or(u64::MAX)
     }
+}
+
+/// The size of each partition's largest replica.
+pub(crate) fn replica_sizes(disks: &BTreeMap<NodeId, DiskReport>) -> BTreeMap<Key, u64> {
+    let mut sizes: BTreeMap<Key, u64> = BTreeMap::new();
+    for replica in disks.values().flat_map(|disk| &disk.replicas) {
+        let Some(key) = key(replica) else { continue };
+        let size = sizes.entry(key).or_default();
+        *size = replica.bytes.max(*size);
+    }
+    sizes
 }
 
 fn used(disk: &DiskReport) -> u64 {

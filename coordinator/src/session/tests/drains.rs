@@ -1,12 +1,18 @@
 //! Drains that no command attends, and drains that meet each other.
 
-use thalweg_model::NodeId;
+use std::collections::BTreeMap;
+
+use thalweg_model::{MonoTime, NodeId};
 use thalweg_proto::v1::command::Kind;
-use thalweg_proto::v1::{AlterReassignmentsRequest, FenceBroker, MarkBroker, Reassignment};
+use thalweg_proto::v1::{
+    AlterReassignmentsRequest, BrokerRecord, DiskReport, FenceBroker, MarkBroker, Reassignment, Record, ReplicaSize,
+    record,
+};
 
 use super::Leader;
 use super::plans::{arrive, leader_with, partition};
 use crate::planner::drains::{Drains, check_drain, check_removal};
+use crate::registry::state::{State, id_bytes};
 use crate::session::command;
 
 /// One partition on brokers 1 and 2, which 1 leads.
@@ -31,11 +37,37 @@ fn fence(leader: &mut Leader, broker_id: i32) {
     leader.apply(&command(Kind::FenceBroker(FenceBroker { broker_id, broker_epoch })));
 }
 
+/// The reports of brokers 1 and up. Each volume has 100 GiB, and each replica 10 GiB.
+fn disks(state: &State, free_gib: &[u64]) -> BTreeMap<NodeId, DiskReport> {
+    let report = |(broker_id, free_gib): (i32, &u64)| {
+        let size = |(topic, partition, _)| ReplicaSize {
+            topic_id: id_bytes(topic),
+            partition,
+            bytes: 10 << 30,
+            is_on_volume: true,
+        };
+        let replicas = state.partitions_on(NodeId(broker_id)).map(size).collect();
+        (NodeId(broker_id), DiskReport { broker_id, total_bytes: 100 << 30, free_bytes: *free_gib << 30, replicas })
+    };
+    (1..).zip(free_gib).map(report).collect()
+}
+
+/// The second in which a new leader starts its first plan, and the plan's targets.
+fn first_plan(state: &State, free_gib: &[u64]) -> Option<(u64, Vec<Vec<i32>>)> {
+    let (mut drains, disks) = (Drains::default(), disks(state, free_gib));
+    (0..600).find_map(|second: u64| {
+        let Kind::StartPlan(plan) = drains.look(MonoTime(0).plus_ms(second * 1_000), state, &disks).pop()? else {
+            return None;
+        };
+        Some((second, plan.steps.into_iter().map(|step| step.to).collect()))
+    })
+}
+
 /// The partition's target after that many looks of a new leader.
 fn target_after(leader: &mut Leader, seconds: u32) -> Vec<i32> {
     let mut drains = Drains::default();
     for _ in 0..seconds {
-        for kind in drains.look(leader.now, leader.machine.state()) {
+        for kind in drains.look(leader.now, leader.machine.state(), &disks(leader.machine.state(), &[50; 4])) {
             leader.apply(&command(kind));
         }
         // This also renews the brokers' leases.
@@ -93,4 +125,38 @@ fn of_two_drains_that_fit_only_alone_the_second_is_refused() {
     move_to(&mut leader, &[1, 3]);
     fence(&mut leader, 3);
     assert_eq!(check_removal(leader.machine.state(), &[NodeId(3)]), Ok(()), "a dead target is of no use to the drain");
+}
+
+#[test]
+fn a_drain_moves_only_what_is_known_to_fit() {
+    let mut leader = leader_with(3, &[1; 3]);
+    drain(&mut leader, 1);
+    let targets = |free_gib: &[u64]| first_plan(leader.machine.state(), free_gib).unwrap_or_default().1.concat();
+    assert_eq!(targets(&[0, 50, 50]), [2, 3, 2]);
+    assert_eq!(targets(&[0, 24, 14]), [2]);
+    assert_eq!(targets(&[0, 25]), [2, 2], "broker 3 has not reported");
+    assert!(targets(&[0, 14, 14]).is_empty() && targets(&[]).is_empty());
+}
+
+#[test]
+fn a_drain_passes_over_a_full_broker() {
+    let mut leader = leader(4);
+    drain(&mut leader, 2);
+    assert_eq!(first_plan(leader.machine.state(), &[50, 50, 14, 50]), Some((10, vec![vec![1, 4]])));
+}
+
+/// Method: odd and even brokers have a rack each, and broker 4 is down while broker 2 drains.
+#[test]
+fn a_live_replica_waits_a_while_for_a_broker_in_its_rack() {
+    for (down, second) in [(&[4][..], 310), (&[2, 4], 10)] {
+        let mut leader = leader(4);
+        down.iter().for_each(|id| fence(&mut leader, *id));
+        drain(&mut leader, 2);
+        let mut state = leader.machine.state().clone();
+        for (id, broker) in leader.machine.state().brokers() {
+            let broker = BrokerRecord { rack: Some((id.0 % 2).to_string()), ..broker.clone() };
+            state.replay(&Record { kind: Some(record::Kind::Broker(broker)) }).unwrap();
+        }
+        assert_eq!(first_plan(&state, &[50; 4]), Some((second, vec![vec![1, 3]])));
+    }
 }

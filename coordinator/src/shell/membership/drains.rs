@@ -21,8 +21,10 @@ pub(crate) async fn run(members: &Members) {
         }
         let _turn = members.shared.turns.placement.lock().await;
         let (view, now) = (members.shared.view(), MonoTime(0).plus(began.elapsed()));
+        let shared = members.shared.clone();
         // On another thread: the leader's sessions share this task.
-        let look = tokio::task::spawn_blocking(move || (taken.look(now, view.state()), taken));
+        let look =
+            tokio::task::spawn_blocking(move || (taken.look(now, view.state(), &shared.disk_reports.current()), taken));
         let Ok((commands, kept)) = look.await else { continue };
         drains = kept;
         for command in commands {

@@ -19,7 +19,7 @@ pub(crate) async fn run(members: &Members) {
         sleep(LOOK_INTERVAL).await;
         let Some(settings) = Settings::of(members.shared.machine().state()) else {
             automatic = Automatic::default();
-            members.shared.disk_reports.clear();
+            members.shared.disk_reports.expire();
             continue;
         };
         let (view, mut taken) = (members.shared.view(), std::mem::take(&mut automatic));

@@ -1,4 +1,4 @@
-//! The brokers' disk reports for `rebalance.auto`. They are kept in memory only.
+//! The brokers' disk reports for `rebalance.auto` and drains. They are kept in memory only.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,14 +17,13 @@ impl DiskReports {
         self.lock().insert(NodeId(report.broker_id), (Instant::now(), report));
     }
 
-    pub fn clear(&self) {
-        self.lock().clear();
+    pub fn expire(&self) {
+        self.lock().retain(|_, (at, _)| at.elapsed() < REPORT_AGE_MAX);
     }
 
     pub fn current(&self) -> BTreeMap<NodeId, DiskReport> {
-        let mut reports = self.lock();
-        reports.retain(|_, (at, _)| at.elapsed() < REPORT_AGE_MAX);
-        reports.iter().map(|(id, (_, report))| (*id, report.clone())).collect()
+        self.expire();
+        self.lock().iter().map(|(id, (_, report))| (*id, report.clone())).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, (Instant, DiskReport)>> {

@@ -7,6 +7,7 @@ use thalweg_model::ErrorCode;
 
 use super::check_registered;
 use super::obstacles::{first_names, held_by, obstacles};
+use super::removal::check_room;
 use crate::Notes;
 use crate::failure::Failure;
 use crate::rebalance::plan::{Moves, plan_moves};
@@ -22,6 +23,8 @@ pub async fn start(admin: &Admin, id: i32, notes: &mut Notes) -> Result<Moves, F
     notes.push(format!("broker {id} is draining and gets no new replicas"));
     let situation = Situation::fetch(admin, false, notes).await.map_err(|cause| cause.at(GOES_ON))?;
     let mut moves = plan_moves(&situation, Goals::NONE, 0);
+    // The coordinator then moves what fits.
+    check_room(admin, &situation, &moves.steps).await.map_err(|cause| not_empty(id, cause.message()))?;
     if !moves.steps.is_empty() {
         match admin.order(&Order::Start { steps: moves.steps.clone() }).await {
             Ok(()) => notes

@@ -1,4 +1,4 @@
-//! The gRPC service through which brokers report their disks to `rebalance.auto`.
+//! The gRPC service through which brokers report their disks for `rebalance.auto` and drains.
 
 use thalweg_model::NodeId;
 use thalweg_proto::DISK_REPORT_REPLICAS_MAX;

@@ -59,8 +59,15 @@ pub async fn preview(admin: &Admin, ids: &[i32]) -> Result<Vec<PlanStep>, Failur
         return Err(Failure::failed("no broker that takes replicas would be left; start or uncordon one"));
     }
     let steps = plan_moves(&situation, Goals::NONE, 0).steps;
+    check_room(admin, &situation, &steps).await?;
+    Ok(steps)
+}
+
+/// # Errors
+/// The steps would fill a broker's disks.
+pub(super) async fn check_room(admin: &Admin, situation: &Situation, steps: &[PlanStep]) -> Result<(), Failure> {
     let mut arriving: BTreeMap<i32, u64> = BTreeMap::new();
-    for step in &steps {
+    for step in steps {
         step.newcomers().for_each(|id| {
             *arriving.entry(id).or_default() += situation.copied_bytes(&step.topic, step.partition, NodeId(id))
         });
@@ -80,7 +87,7 @@ pub async fn preview(admin: &Admin, ids: &[i32]) -> Result<Vec<PlanStep>, Failur
             )));
         }
     }
-    Ok(steps)
+    Ok(())
 }
 
 /// Marks the brokers in place of a coordinator of an earlier version, which only validates a removal.
@@ -115,7 +122,9 @@ pub async fn continue_drain(admin: &Admin, ids: &[i32]) -> Result<Option<PlanPro
     }
     let mut arriving = report.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|one| &one.adding);
     let awaited = arriving.find(|id| ids.contains(id)).copied();
-    let steps = plan_moves(&Situation::fetch(admin, false, &mut Notes::new()).await?, Goals::NONE, 0).steps;
+    let situation = Situation::fetch(admin, false, &mut Notes::new()).await?;
+    let steps = plan_moves(&situation, Goals::NONE, 0).steps;
+    check_room(admin, &situation, &steps).await?;
     let progress = progress_of(admin, &report, &steps).await;
     // Without steps, moves that were started by hand have yet to finish.
     if !steps.is_empty() {
