@@ -63,7 +63,7 @@ pub(super) fn place_spread(
 }
 
 /// Replaces followers until no replica could go to a rack that has two fewer of its partition. A ring leaves such replicas
-/// where racks differ in size.
+/// where racks differ in size. A broker without a rack may stand anywhere, so it neither gives nor takes a replica.
 ///
 /// A broker that is `away` is taken only if no live one is in as good a rack, and only while `live_min` replicas stay on live
 /// brokers. Every broker in `placed` is in `live` or `away`.
@@ -82,13 +82,14 @@ pub(super) fn even_out_racks(
     }
     let racks: Vec<usize> = brokers.iter().map(|one| numbers[&one.rack.as_deref()]).collect();
     let positions: BTreeMap<NodeId, usize> = brokers.iter().map(|one| one.id).zip(0..).collect();
+    let has_rack: Vec<bool> = brokers.iter().map(|one| one.rack.is_some()).collect();
     let is_away = |at: usize| at >= live.len();
     let mut loads = vec![0usize; brokers.len()];
     placed.iter().flatten().for_each(|id| loads[positions[id]] += 1);
     for replicas in placed {
         loop {
             let held: Vec<usize> = replicas.iter().map(|id| positions[id]).collect();
-            let (mut in_rack, mut is_free) = (vec![0usize; brokers.len()], vec![true; brokers.len()]);
+            let (mut in_rack, mut is_free) = (vec![0usize; brokers.len()], has_rack.clone());
             for at in &held {
                 in_rack[racks[*at]] += 1;
                 is_free[*at] = false;
@@ -96,7 +97,7 @@ pub(super) fn even_out_racks(
             let cost = |at: usize| (in_rack[racks[at]], is_away(at), loads[at]);
             let has_live_to_spare = held.iter().filter(|at| !is_away(**at)).count() > live_min;
             let mut followers: Vec<(usize, usize)> = held.iter().copied().enumerate().skip(1).collect();
-            followers.retain(|(_, at)| cost(*at).0 > 1);
+            followers.retain(|(_, at)| has_rack[*at] && cost(*at).0 > 1);
             followers.sort_by_key(|(_, at)| Reverse(cost(*at)));
             let exchange = followers.into_iter().find_map(|(place, from)| {
                 let keeps_enough = |to: usize| !is_away(to) || is_away(from) || has_live_to_spare;
@@ -295,6 +296,16 @@ mod tests {
         let loads = tally(placed.iter().flatten());
         let mut shares = loads.values().zip([70, 70, 70, 70, 140, 140, 280]);
         assert!(shares.all(|(load, even)| load.abs_diff(even) * 10 <= even), "{loads:?}");
+    }
+
+    #[test]
+    fn neither_the_first_nor_the_last_broker_to_name_a_rack_gets_every_partition() {
+        for (one, rest) in [(Some("a"), None), (None, Some("a"))] {
+            let (brokers, seed) = (candidates(&[(1, one), (2, rest), (3, rest), (4, rest)]), Seed::new(1, 1));
+            let mut placed = place(&brokers, 40, 2, seed);
+            even_out_racks(&mut placed, &brokers, &[], 1, seed);
+            assert_eq!(tally(placed.concat())[&NodeId(1)], 20);
+        }
     }
 
     #[test]

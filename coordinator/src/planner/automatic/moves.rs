@@ -114,7 +114,9 @@ impl Planning<'_> {
     }
 
     pub fn spread_over_racks(&self) -> Option<StartAutomaticPlan> {
-        if BTreeSet::from_iter(self.open.iter().map(|id| self.rack(*id))).len() < 2 {
+        let racks = BTreeSet::from_iter(self.open.iter().map(|id| self.rack(*id)));
+        // While brokers get their racks one by one, the first would receive a replica of every partition.
+        if racks.len() < 2 || racks.contains(&None) {
             return None;
         }
         self.plan(Request {

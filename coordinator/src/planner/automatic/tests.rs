@@ -233,3 +233,10 @@ fn a_full_disk_is_not_relieved_at_the_cost_of_a_rack() {
     cluster.capacity.insert(3, 1_300);
     assert_eq!(cluster.run(60), []);
 }
+
+#[test]
+fn the_first_broker_that_names_a_rack_attracts_no_replicas() {
+    let mut cluster = Cluster::new(3);
+    cluster.broker(3, |broker| broker.rack = Some("a".into()));
+    assert_eq!(cluster.run(60), []);
+}
