@@ -1,6 +1,7 @@
 //! The same commands give the same state: on every node, after any restart, in every later version.
 
 mod links;
+mod racks;
 mod schemas;
 mod streams;
 mod tiering;
@@ -658,7 +659,7 @@ fn digest(batches: &[CommandBatch]) -> u64 {
 /// digest it gave. If this fails, nodes of two versions would drift apart: put the change behind a feature level.
 #[test]
 fn recorded_commands_still_give_the_recorded_state() {
-    let recordings: [(&[u8], &str); 10] = [
+    let recordings: [(&[u8], &str); 11] = [
         (include_bytes!("../../golden/level-1.bin"), include_str!("../../golden/level-1.digest")),
         (include_bytes!("../../golden/level-4.bin"), include_str!("../../golden/level-4.digest")),
         (include_bytes!("../../golden/level-5.bin"), include_str!("../../golden/level-5.digest")),
@@ -669,6 +670,7 @@ fn recorded_commands_still_give_the_recorded_state() {
         (include_bytes!("../../golden/level-10.bin"), include_str!("../../golden/level-10.digest")),
         (include_bytes!("../../golden/level-11.bin"), include_str!("../../golden/level-11.digest")),
         (include_bytes!("../../golden/level-12.bin"), include_str!("../../golden/level-12.digest")),
+        (include_bytes!("../../golden/level-13.bin"), include_str!("../../golden/level-13.digest")),
     ];
     for (bytes, recorded) in recordings {
         let batches = entries(bytes);
@@ -708,13 +710,14 @@ fn record_commands() {
     let mut machine = Machine::default();
     let mut bytes = Vec::new();
     let mut batches = Vec::new();
-    for i in 0..2_100u64 {
+    for i in 0..2_200u64 {
         // Schemas depend on no other registry.
         let commands = if i < 2_000 { kind().boxed() } else { schemas::commands().boxed() };
         let kind = commands.new_tree(&mut runner).unwrap().current();
         let kind = match i {
             0 => features::founding([5; 16], features::LEVEL - 1),
             RAISED_AT => raise(machine.state()),
+            2_100.. => racks::command_at(machine.state(), i as usize - 2_100),
             // Not by chance before.
             _ if matches!(kind, Kind::RaiseLevel(_)) => Kind::DeleteGroup(DeleteGroup { group_id: "g".into() }),
             _ => with_current_epochs(machine.state(), kind),
