@@ -25,7 +25,7 @@ pub async fn survey_with_tls(seeds: Vec<String>, cluster_id: &str, tls: Option<&
     let started = Instant::now();
     let mut channels = connect(seeds, tls);
     let mut survey = Survey::default();
-    let mut is_first = true;
+    let mut pause_count = 0;
     loop {
         let elapsed_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let mut responses = query(&channels, cluster_id).await;
@@ -37,12 +37,18 @@ pub async fn survey_with_tls(seeds: Vec<String>, cluster_id: &str, tls: Option<&
         channels.extend(added);
         let (report, is_final) = survey.observe(&responses, elapsed_ms);
         // One round cannot show progress, however long it took.
-        if is_final || (!is_first && started.elapsed() >= SURVEY_TIME) {
+        if is_final || (pause_count > 0 && started.elapsed() >= SURVEY_TIME) {
             return QuorumReport { addresses: channels.into_keys().collect(), ..report };
         }
-        is_first = false;
-        sleep(ROUND_INTERVAL).await;
+        sleep(pause(pause_count, started.elapsed())).await;
+        pause_count += 1;
     }
+}
+
+/// Doubles, so that health checks add little load to coordinators that are behind already.
+fn pause(earlier_count: u32, elapsed: Duration) -> Duration {
+    let doubled = PAUSE_MIN * 2_u32.pow(earlier_count.min(DOUBLINGS_MAX));
+    doubled.min(SURVEY_TIME.saturating_sub(elapsed)).max(PAUSE_MIN)
 }
 
 /// Asks each voter of `view` for its rack.
@@ -78,4 +84,17 @@ async fn query(channels: &BTreeMap<String, Channel>, cluster_id: &str) -> Respon
 
 const SURVEY_TIME: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-const ROUND_INTERVAL: Duration = Duration::from_millis(100);
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const DOUBLINGS_MAX: u32 = 3;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn six_pauses_fill_the_time_of_a_survey() {
+        let elapsed = (0..6).fold(Duration::ZERO, |elapsed, count| elapsed + pause(count, elapsed));
+        assert_eq!(elapsed, SURVEY_TIME);
+        assert_eq!(pause(0, SURVEY_TIME * 2), PAUSE_MIN, "a second round follows a slow first one");
+    }
+}
