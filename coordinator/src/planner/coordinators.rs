@@ -98,6 +98,16 @@ impl Situation {
         (votes(&to) + 2 <= votes(&from)).then(|| Change { add: vec![to], drop: vec![from] })
     }
 
+    /// Takes one vote from a rack that has exactly half of them, if the rest then outlasts any rack. An even number of voters
+    /// survives no more failures than one less.
+    pub(crate) fn break_tie(&self, racks: &Racks) -> Option<Change> {
+        let (from, mut voters) = (self.crowded_voter(racks)?, self.voter_ids());
+        let has_half = count_in_rack(racks, &voters, from) * 2 == voters.len();
+        voters.retain(|id| *id != from);
+        let is_minor = |id: &u64| racks.contains_key(id) && count_in_rack(racks, &voters, *id) * 2 < voters.len();
+        (has_half && voters.iter().all(is_minor)).then(|| Change { add: Vec::new(), drop: vec![from] })
+    }
+
     /// A follower in the rack with the most votes, if that has several. `None` while a voter is silent: its rack is not known,
     /// so a restart would move votes.
     pub(crate) fn crowded_voter(&self, racks: &Racks) -> Option<u64> {
@@ -258,6 +268,19 @@ mod tests {
         assert_eq!(next(situation(None, &[(1, 0)], &[2, 3, 4, 5, 6])), change(&[3, 5], &[]));
         assert_eq!(next(situation(None, &[(1, 0), (3, 0), (5, GONE)], &[2, 4, 6])), change(&[6], &[5]));
         assert_eq!(next(situation(Some(3), &[(1, 0), (2, 0), (3, 0), (4, 0), (5, 0)], &[])), change(&[], &[2, 4]));
+    }
+
+    #[test]
+    fn a_fourth_vote_that_makes_the_quorum_need_one_rack_is_taken_for_good() {
+        let four = |silent_ms: u64| situation(None, &[(1, 0), (2, 0), (3, 0), (4, silent_ms)], &[]);
+        assert_eq!(four(0).break_tie(&racks("aabc")), change(&[], &[2]));
+        assert_eq!(four(1).break_tie(&racks("aabc")), None);
+        for letters in ["abcd", "aabb", "aaab", "aab-", "----"] {
+            assert_eq!(four(0).break_tie(&racks(letters)), None, "{letters}");
+        }
+        for wanted in [None, Some(5)] {
+            assert_eq!(situation(wanted, &[(1, 0), (3, 0), (4, 0)], &[2]).next_in_racks(GONE, &racks("aabc")), None);
+        }
     }
 
     #[test]

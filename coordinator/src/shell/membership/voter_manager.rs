@@ -56,7 +56,8 @@ impl Staffing {
             let mut situation = self.situation(&mut silent);
             self.note_replaced(&mut situation.voters).await;
             let (mut addresses, mut racks) = (BTreeMap::new(), Racks::new());
-            if !self.offered().is_empty() || situation.next(self.gone_after_ms).is_some() {
+            let may_shrink = self.may_shrink();
+            if may_shrink || !self.offered().is_empty() || situation.next(self.gone_after_ms).is_some() {
                 let unheard = self.ask_voters(&mut racks).await;
                 for voter in situation.voters.iter_mut().filter(|voter| unheard.contains(&voter.id)) {
                     voter.silent_ms = voter.silent_ms.max(1);
@@ -66,7 +67,8 @@ impl Staffing {
                 addresses = self.spares(&mut racks).await;
                 situation.spares = addresses.keys().copied().filter(|id| !failed.contains(id)).collect();
             }
-            let Some(change) = situation.next_in_racks(self.gone_after_ms, &racks) else {
+            let smaller = situation.break_tie(&racks).filter(|_| may_shrink);
+            let Some(change) = situation.next_in_racks(self.gone_after_ms, &racks).or(smaller) else {
                 failed.clear();
                 continue;
             };
@@ -84,6 +86,16 @@ impl Staffing {
                 }
             }
         }
+    }
+
+    /// Whether the number of voters is even, and not on its way up. A cluster in which no node has ever been a spare has static
+    /// membership, and grows one voter at a time.
+    fn may_shrink(&self) -> bool {
+        let membership = self.members.membership();
+        let voter_count = membership.voter_ids().count();
+        voter_count.is_multiple_of(2)
+            && membership.nodes().count() == voter_count
+            && self.members.shared.machine().state().coordinators().any(|node| !node.address.is_empty())
     }
 
     /// Without spare ones.
