@@ -8,7 +8,7 @@ use kafka_protocol::messages::create_topics_request::{
 use kafka_protocol::messages::{BrokerId, CreateTopicsRequest};
 use thalweg_tests::calls::{Fetch, metadata, produce, read_from, text, topic_name};
 use thalweg_tests::relay::Relay;
-use thalweg_tests::{Batch, Cluster, Conn, until};
+use thalweg_tests::{Batch, Cli, Cluster, Conn, until};
 
 /// Goal: silent followers leave the ISR of an idle partition and send their consumers back, and a partition that needs them gets another
 /// leader. Method: broker 1 advertises a relay, which then holds everything back.
@@ -37,6 +37,7 @@ fn followers_that_cannot_reach_their_leader_leave_the_isr_or_take_over() {
     let in_rack = Fetch { rack_id: "rack".to_owned(), ..Fetch::default() };
     let read_replica = || in_rack.one(&mut conn(1), "lone", 0).preferred_read_replica.0;
     until("the follower sends consumers to the leader", || read_replica() == 1);
+    until("it refuses those without a rack", || Fetch::default().one(&mut conn(1), "lone", 0).error_code == 6);
     until("broker 2 takes a record", || writes(1, "pair", "after"));
     let mut values = read_from(&mut conn(1), "pair", 0);
     // A write that failed may have been stored.
@@ -48,6 +49,10 @@ fn followers_that_cannot_reach_their_leader_leave_the_isr_or_take_over() {
     drop(cut);
     cluster.until_in_sync("lone", 2);
     until("the follower serves consumers again", || read_replica() == -1);
+
+    Cli::at(&cluster.addrs()).ok("partition move lone --to 1");
+    until("the replica is deleted", || !cluster.has_log(1, "lone"));
+    until("the former follower sends consumers to the leader", || read_replica() == 1);
 }
 
 fn create_led_by_first(conn: &mut Conn, name: &str, min_isr: &str) {

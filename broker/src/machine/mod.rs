@@ -58,6 +58,7 @@ pub(crate) mod quorum_survey;
 pub(crate) mod quota;
 #[doc(hidden)]
 pub mod reach;
+pub(crate) mod read_replica;
 pub(crate) mod repair;
 pub mod replica;
 pub mod share_partition;

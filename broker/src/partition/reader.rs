@@ -17,6 +17,7 @@ use crate::machine::chunk_admission::ClientId;
 use crate::machine::fetch_session::{TopicKey, Wanted};
 use crate::machine::follower::EpochEnd;
 use crate::machine::offsets_topic;
+use crate::machine::read_replica::{ConsumerFetch, Dismissal};
 
 /// The partitions of one fetch, found once.
 pub struct Reader<'a> {
@@ -224,10 +225,18 @@ impl<'a> Reader<'a> {
             return Err(PartitionRead::failed(ErrorCode::UnknownServerError, NOTHING_VISIBLE));
         };
         let refused = |error| PartitionRead::failed(error, NOTHING_VISIBLE);
-        let partition = found.as_ref().map_err(|error| refused(*error))?;
-        if let preferred @ Some(_) = self.leader_instead(partition) {
-            return Err(PartitionRead { preferred, ..PartitionRead::failed(ErrorCode::None, partition.visible()) });
+        let may_dismiss = match found {
+            Ok(partition) => partition.leader_epoch().is_none() && self.bounds.may_follow,
+            Err(error) => *error == ErrorCode::NotLeaderOrFollower,
+        };
+        if may_dismiss && let Some(dismissal) = self.dismissal(wanted) {
+            let visible = found.as_ref().map_or(NOTHING_VISIBLE, |partition| partition.visible());
+            return Err(match dismissal {
+                Dismissal::Refuse => refused(ErrorCode::NotLeaderOrFollower),
+                Dismissal::Redirect(to) => PartitionRead { preferred: Some(to), visible, ..refused(ErrorCode::None) },
+            });
         }
+        let partition = found.as_ref().map_err(|error| refused(*error))?;
         if !self.manager.may_lead() {
             return Err(refused(ErrorCode::NotLeaderOrFollower));
         }
@@ -364,14 +373,15 @@ impl Look {
 }
 
 impl Reader<'_> {
-    /// The leader, if a client with a rack has come to a follower that may get no more records (REPLICATION F6). After an error,
-    /// a client may ask the same replica again.
-    fn leader_instead(&self, partition: &Partition) -> Option<NodeId> {
-        self.bounds.client_rack.as_ref()?;
-        let (image, node) = (self.manager.image(), self.manager.node_id());
-        let state = image.partition(partition.topic.as_str(), partition.index)?;
-        let is_current = state.isr.contains(&node) && self.manager.may_lead();
-        state.leader.filter(|leader| *leader != node && !is_current)
+    fn dismissal(&self, wanted: &Wanted) -> Option<Dismissal> {
+        let (image, node, has_lease) = (self.manager.image(), self.manager.node_id(), self.manager.may_lead());
+        let topic = match &wanted.key.topic {
+            TopicKey::Name(name) => image.topic(name.as_str()),
+            TopicKey::Id(id) => image.topic_by_id(*id),
+        };
+        let (has_rack, leader_epoch) = (self.bounds.client_rack.is_some(), wanted.current_leader_epoch);
+        let fetch = ConsumerFetch { node, has_lease, has_rack, leader_epoch };
+        fetch.dismissal(topic?.partitions.get(&wanted.key.partition)?)
     }
 
     /// An in-sync replica in the client's rack, if the leader stands elsewhere.
