@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_model::{NodeId, mutant};
+use thalweg_model::{NodeId, TopicId, mutant};
 use thalweg_proto::LEVEL_OF_REPAIR;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
@@ -36,26 +36,34 @@ impl ReachReport {
     }
 }
 
+type Hosted<'a> = (TopicId, i32, &'a Partition);
+
 impl Session {
     /// Replaces the leaders that `reporter` cannot reach, wherever that lets a partition take writes again.
     pub(super) fn replace_unreached(&mut self, machine: &Machine, reporter: NodeId, out: &mut Vec<Effect>) {
         if machine.state().feature_level(features::VERSION) < LEVEL_OF_REPAIR || mutant!("cut-off-leader") {
             return;
         }
-        for leader in self.brokers.reach(reporter).map(|report| report.unreached.clone()).unwrap_or_default() {
-            self.hand_over(machine, leader, out);
+        let Some(report) = self.brokers.reach(reporter).filter(|report| !report.unreached.is_empty()) else { return };
+        // One pass over the reporter's replicas, however many brokers it misses. Its report says nothing about other partitions.
+        let mut by_leader: BTreeMap<NodeId, Vec<Hosted<'_>>> = BTreeMap::new();
+        for hosted @ (_, _, partition) in machine.state().partitions_on(reporter) {
+            let may_be_short = partition.isr.len() < partition.replicas.len() && !partition.recovering;
+            if let Some(leader) = partition.leader.filter(|_| may_be_short) {
+                by_leader.entry(leader).or_default().push(hosted);
+            }
+        }
+        for leader in report.unreached.clone() {
+            self.hand_over(machine, leader, &by_leader.remove(&leader.id).unwrap_or_default(), out);
         }
     }
 
     /// Proposes the commands with which the leader itself would step down. Their epochs make a late or repeated one void.
-    fn hand_over(&mut self, machine: &Machine, leader: Life, out: &mut Vec<Effect>) {
+    fn hand_over(&mut self, machine: &Machine, leader: Life, led: &[Hosted<'_>], out: &mut Vec<Effect>) {
         let (state, context) = (machine.state(), self.context(machine));
         let (broker_id, broker_epoch) = (leader.id.0, leader.epoch);
         let (mut partitions, mut replicas) = (Vec::new(), Vec::new());
-        for (topic, index, partition) in state.partitions_on(leader.id) {
-            if partition.leader != Some(leader.id) || partition.recovering {
-                continue;
-            }
+        for &(topic, index, partition) in led {
             let min_isr = rules(state, &context, topic, partition, &|_| true).min_isr;
             let Some(successor) = self.successor(state, partition, min_isr) else { continue };
             let (topic_id, leader_epoch) = (id_bytes(topic), partition.leader_epoch.0);
