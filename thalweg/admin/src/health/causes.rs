@@ -35,15 +35,20 @@ impl Problem {
 pub(super) fn group(checks: &[Check]) -> Vec<Problem> {
     let mut failed: Vec<(usize, &Check)> = checks.iter().enumerate().filter(|(_, check)| check.has_failed()).collect();
     failed.sort_by_key(|(_, check)| (!check.follows_from.is_empty(), check.explains.is_empty()));
-    let mut groups: Vec<(usize, &BTreeSet<NodeId>, Problem)> = Vec::new();
+    let mut groups: Vec<(usize, BTreeSet<NodeId>, Problem)> = Vec::new();
     for (position, check) in failed {
         let Some(fault) = &check.fault else { continue };
         let group_of = |id: &NodeId| groups.iter().position(|(_, explained, _)| explained.contains(id));
         let causes: Option<Vec<usize>> = check.follows_from.iter().map(group_of).collect();
         let causes = causes.unwrap_or_default();
         match causes.iter().min() {
-            Some(first) => groups[*first].2.effects.push(fault.problem.clone()),
-            None => groups.push((position, &check.explains, Problem::new(fault, check.is_tolerated))),
+            Some(first) => {
+                let (_, explained, problem) = &mut groups[*first];
+                // What follows from an effect follows from its cause.
+                explained.extend(check.explains.difference(&check.follows_from));
+                problem.effects.push(fault.problem.clone());
+            }
+            None => groups.push((position, check.explains.clone(), Problem::new(fault, check.is_tolerated))),
         }
         for cause in causes {
             groups[cause].2.is_tolerated &= check.is_tolerated;

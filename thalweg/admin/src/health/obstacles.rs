@@ -1,5 +1,6 @@
 //! Health checks of brokers that run and still do not serve: stuck disks, cuts between brokers, and connection limits.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -91,7 +92,10 @@ impl Survey {
             }
         }
         let available = cluster.brokers.keys().filter(|id| !self.is_unavailable(**id));
-        found.checks.extend(available.filter_map(|id| self.check_cut(*id, cluster, commands)));
+        let mut cuts: Vec<Check> = available.filter_map(|id| self.check_cut(*id, cluster, commands)).collect();
+        // The broker that most others miss is the likely cause.
+        cuts.sort_by_key(|cut| Reverse(cut.explains.len()));
+        found.checks.extend(cuts);
         found
     }
 
@@ -135,6 +139,7 @@ mod tests {
 
     use super::*;
     use crate::health::fixture::cluster;
+    use crate::health::partitions;
 
     /// The problems and the warnings, given this report of broker 2.
     fn judged(report: &Value, cluster: &Metadata) -> (Vec<String>, usize) {
@@ -159,6 +164,18 @@ mod tests {
         assert!(with_isr(&[1, 2, 3]).0[0].starts_with("broker(s) 2 cannot fetch from broker 1"));
         assert_eq!(with_isr(&[1, 3]), (Vec::new(), 1));
         assert_eq!(with_isr(&[3, 1, 2]), (Vec::new(), 1), "broker 3 leads");
+    }
+
+    #[test]
+    fn a_broker_that_is_cut_off_both_ways_is_one_problem() {
+        let report = |unreached: &[i32]| Obstacles { unreached: unreached.to_vec(), ..Obstacles::default() };
+        let reports = [(NodeId(1), report(&[3])), (NodeId(2), report(&[3])), (NodeId(3), report(&[1, 2]))].into();
+        let (cluster, commands) = (cluster(&[1, 2, 3], &[1, 2, 3], &[1, 2]), Commands::default());
+        let mut found = Survey { reports, ..Survey::default() }.judge(&cluster, &commands);
+        found.checks.extend(partitions::checks(&cluster, &[("t".to_owned(), 2)].into(), &commands));
+        let causes: Vec<String> = found.failures().into_iter().map(|one| one.cause.problem).collect();
+        assert_eq!(causes, ["broker(s) 1,2 cannot fetch from broker 3"]);
+        assert!(found.tolerated().is_empty());
     }
 
     #[test]
