@@ -244,6 +244,10 @@ fn a_move_and_a_failure_that_leaves_a_spare_are_healthy() {
     until("the move", || cli.json_if_answered("partition list moving").is_some_and(|all| all[0]["adding"][0] == 3));
     cli.run_until("cluster health", |ran| ran.code == 0 && ran.out.contains("down or fenced: 3"));
     assert_eq!(cli.run("cluster health --strict").code, 1);
+    until("only t is under-replicated", || {
+        let topics = cli.json_if_answered("topic list").unwrap_or_default();
+        topics[0]["under_replicated_partitions"] == 0 && topics[1]["under_replicated_partitions"] == 1
+    });
     cli.ok("topic alter t --set min.insync.replicas=2");
     assert_one_problem(&cli, "down or fenced: 3", &["1 of 2 partition(s) have a replica out of sync: t-0"]);
 }

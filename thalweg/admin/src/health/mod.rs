@@ -25,6 +25,7 @@ use tokio::time::timeout;
 
 pub use self::causes::Problem;
 use self::obstacles::Survey;
+pub use self::partitions::without_arriving_replicas;
 use self::quorum::survey_quorum;
 use crate::commands::Commands;
 use crate::failure::Failure;

@@ -5,6 +5,7 @@ use thalweg_client::TopicInfo;
 use thalweg_client::admin::Admin;
 
 use crate::failure::Failure;
+use crate::health::without_arriving_replicas;
 
 #[derive(Debug, Serialize)]
 pub struct TopicSummary {
@@ -18,7 +19,7 @@ pub struct TopicSummary {
 }
 
 pub async fn list(admin: &Admin, with_internal: bool) -> Result<Vec<TopicSummary>, Failure> {
-    let topics = admin.topics().await?;
+    let topics = without_arriving_replicas(admin, &admin.cluster().await?).await.topics;
     Ok(topics.values().filter(|topic| with_internal || !topic.is_internal).map(summarize).collect())
 }
 

@@ -7,7 +7,7 @@ use thalweg_admin::commands::Commands;
 use thalweg_admin::failure::Failure;
 use thalweg_admin::group::lag::Leaderless;
 use thalweg_admin::group::progress::Progress;
-use thalweg_admin::health::examine;
+use thalweg_admin::health::{examine, without_arriving_replicas};
 use thalweg_client::admin::GroupKind;
 use thalweg_client::consumer::topic_partition;
 use thalweg_client::{Client, ClientError, Isolation, Metadata, OffsetSpec};
@@ -40,7 +40,7 @@ impl Gatherer {
     pub async fn look(&mut self) -> Result<Picture, Failure> {
         let started = Instant::now();
         let admin = self.client.admin();
-        let cluster = admin.cluster().await?;
+        let cluster = without_arriving_replicas(&admin, &admin.cluster().await?).await;
         let troubles = examine(&admin, &Commands::default()).await?.problems();
         let mut counts = Counts { at: started, topics: BTreeMap::new(), groups: BTreeMap::new() };
         let topics = self.topics(&cluster, &mut counts).await?;
