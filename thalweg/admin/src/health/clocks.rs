@@ -24,7 +24,7 @@ pub async fn examine(admin: &Admin, cluster: &Metadata, commands: &Commands) -> 
         let problem = format!("{}, so expiry is held back", describe(doubt));
         let remedy = match doubt.cause {
             DoubtCause::Disagrees => "correct the wrong clock, and run NTP on every machine".to_owned(),
-            _ => format!("correct the clock if it is wrong; if it is right, run {accept}"),
+            _ => format!("correct the clock if it is wrong; a right one is accepted after a wait, or now by {accept}"),
         };
         if doubt.cause != DoubtCause::Rebooted {
             found.checks.push(Check::new(NAME, doubt.node.clone()).failing(problem, remedy));
