@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
-use thalweg_tests::calls::create_topic;
+use thalweg_tests::calls::{create_replicated_topic, create_topic};
 use thalweg_tests::group::Join;
 use thalweg_tests::node::{binary, free_addr};
-use thalweg_tests::{Conn, ErrorCode, Node, tethered, until};
+use thalweg_tests::{Cli, Conn, ErrorCode, Node, tethered, until};
 
 /// A node with full control over its addresses. Killed when dropped.
 struct Process {
@@ -305,6 +305,36 @@ fn a_node_serves_while_nobody_reads_its_output() {
     thread::spawn(move || std::io::copy(&mut reader, &mut log));
     node.until_ready();
     assert_eq!(node.stop(), Some(0));
+}
+
+/// Goal: a node gives up on a coordinator, a leader, an OAuth provider and a link's source that never answer. Method: all are one
+/// socket whose connections only the kernel accepts.
+#[test]
+fn a_node_goes_on_without_peers_that_accept_and_stay_silent() {
+    let socket = TcpListener::bind("127.0.0.1:0").unwrap();
+    let silent = socket.local_addr().unwrap();
+    let [mut leader, mut follower, mut linked] = three();
+    let stays_leader = "--set broker.session.timeout.ms=600000 --set replica.lag.time.max.ms=600000";
+    leader.start(&format!("--advertised {silent} {stays_leader}"));
+    let oauth = format!(
+        "--set sasl.enabled.mechanisms=OAUTHBEARER --set sasl.oauthbearer.jwks.endpoint.url=http://{silent}/ \
+         --set sasl.oauthbearer.expected.issuer=i --set sasl.oauthbearer.expected.audience=a"
+    );
+    linked.start(&format!("--listen SASL_PLAINTEXT://{} {oauth}", free_addr()));
+    leader.until_ready();
+    let coordinators = format!("{silent},{}", leader.grpc);
+    follower.start(&format!("--roles broker --coordinators {coordinators} --set replica.socket.timeout.ms=500"));
+
+    let source = Node::start(&[]);
+    assert_eq!(create_topic(&mut source.conn(), "t", 1, &[]).error_code, 0);
+    linked.until_ready();
+    let create = format!("link create old --from {silent},{} --topics t --dry-run", source.addr());
+    Cli::at(&linked.kafka).run_until(&create, |ran| ran.code == 0);
+    until("the download ends", || linked.log().contains("the JWKS cannot be loaded"));
+
+    follower.until_ready();
+    assert_eq!(create_replicated_topic(&mut Conn::open(&leader.kafka), "t", 2, 2, &[]).error_code, 0);
+    until("the fetch ends", || follower.log().contains("no answer for"));
 }
 
 const COORDINATOR: &str = "--roles coordinator";

@@ -54,9 +54,9 @@ procedures! {
 }
 
 /// `lost_node` covers the first. The second has no steps; the coordinator's tests compare its table with the code. The restore
-/// scenario of `make apps` covers the third, and tests/storage/tiering/partial_restores.rs the next two. The last three have no steps;
+/// scenario of `make apps` covers the third, and tests/storage/tiering/partial_restores.rs the next two. The last four have no steps;
 /// the broker's `hanging_disk`, the unit tests of `thalweg_world::names` and `coordinator_liveness` cover them.
-const TESTED_ELSEWHERE: [&str; 8] = [
+const TESTED_ELSEWHERE: [&str; 9] = [
     "Lost node",
     "What a recovery keeps",
     "Groups and transactions",
@@ -64,6 +64,7 @@ const TESTED_ELSEWHERE: [&str; 8] = [
     "Lost objects",
     "Stuck or slow disk",
     "Slow name servers",
+    "Silent peers",
     "Blocked output",
 ];
 
