@@ -182,6 +182,18 @@ fn a_cluster_that_joined_rack_by_rack_outlives_its_largest_rack() {
     }
 }
 
+/// Goal: an address in `--join` stays good while its node has no vote. Method: of two coordinators, the second is a spare.
+#[test]
+fn a_spare_sends_a_joining_node_to_the_leader() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let [mut first, mut spare, mut third] = ["1", "2", "3"].map(|name| Machine::new(folder.path(), name));
+    first.start("");
+    let token = Cli::at(&first.kafka).ok("cluster token create").out;
+    spare.start(&format!("--join {} --token {}", first.coordinator, token.trim()));
+    third.start(&format!("--join {} --token {}", spare.coordinator, token.trim()));
+    assert_eq!(Cli::at(&third.kafka).json("cluster info")["brokers"].as_array().map(Vec::len), Some(3));
+}
+
 /// Each with its reason and the way out, and none of them is part of anything afterwards.
 #[test]
 fn a_machine_that_may_not_join_is_told_why_and_what_to_do() {

@@ -28,7 +28,7 @@ use tonic::Code;
 use tracing::{info, warn};
 
 use crate::registry::refusals::coordinator_removed;
-use crate::shell::raft::identity::Identity;
+use crate::shell::raft::identity::{Identity, Referral};
 use crate::shell::raft::network::Network;
 use crate::shell::raft::proposer::Raft;
 use crate::shell::raft::types::CoordinatorNode;
@@ -119,6 +119,7 @@ impl Formation {
             }
             strangers = found;
             self.me.is_left_out.store(self.left_out(&answers).is_some(), Ordering::Relaxed);
+            self.me.referral.send_replace(self.referral(&answers));
             if self.is_settled() {
                 // Whoever took it out may only have had no use for it: then it stands by.
                 if let Some(addresses) = self.left_out(&answers)
@@ -230,6 +231,20 @@ impl Formation {
         };
         let knowing: Vec<_> = newer.filter(|(_, answer)| without(answer)).collect();
         (!knowing.is_empty()).then(|| who_knows(&knowing))
+    }
+
+    /// The leader of the newest membership without this node. A node that names itself knows best.
+    fn referral(&self, answers: &Answers) -> Option<Referral> {
+        let cluster = self.me.cluster()?;
+        let ours = answers.values().flatten().filter(|answer| answer.cluster_id == cluster);
+        let named = ours.filter_map(|answer| {
+            let nodes = &answer.membership.as_ref()?.nodes;
+            let leader = nodes.iter().find(|node| node.id == answer.leader)?;
+            let rank = (answer.membership_id?.index, answer.id == leader.id);
+            nodes.iter().all(|node| node.id != self.me.node_id).then_some((rank, leader))
+        });
+        let ((membership_index, _), leader) = named.max_by_key(|(rank, _)| *rank)?;
+        Some(Referral { leader: format!("{}@{}", leader.id, leader.address), membership_index })
     }
 
     /// Whether its log says that it was part of a cluster.

@@ -42,6 +42,15 @@ pub struct Identity {
     pub(crate) rack: OnceLock<String>,
     /// Another coordinator has a newer membership without this node, whose own log may never say so.
     pub(crate) is_left_out: Arc<AtomicBool>,
+    pub(crate) referral: watch::Sender<Option<Referral>>,
+}
+
+/// The leader that other coordinators have named to a spare, which Raft does not inform.
+pub(crate) struct Referral {
+    /// `id@host:port`.
+    pub leader: String,
+    /// Of the membership that lacks this node. A later one makes the referral void.
+    pub membership_index: u64,
 }
 
 /// Which candidates this node may support.
@@ -147,6 +156,7 @@ impl Identity {
             certificate_expires_at_ms: AtomicI64::new(0),
             rack: OnceLock::new(),
             is_left_out: Arc::default(),
+            referral: watch::Sender::new(None),
         })
     }
 

@@ -161,7 +161,13 @@ async fn list_coordinators(coordinators: &Coordinators) -> Result<Vec<Coordinato
         let is_up = response.is_ok_and(|response| response.is_ok_and(|own| [0, node.id].contains(&own.responder_id)));
         Coordinator { id: node.id, address: node.address, is_up }
     };
-    Ok(join_all(coordinators.call(describe).await?.nodes.into_iter().map(probe)).await)
+    // Only the leader validates a removal. A spare's list is empty or outdated.
+    let of_leader = |channel: Channel| async move {
+        let nothing = RemoveNodesRequest { validate_only: true, ..RemoveNodesRequest::default() };
+        NodeOperationsClient::new(channel.clone()).remove_nodes(with_timeout(nothing)).await?;
+        describe(channel).await
+    };
+    Ok(join_all(coordinators.call(of_leader).await?.nodes.into_iter().map(probe)).await)
 }
 
 fn show(inventory: &Inventory, selection: &Selection, steps: &[PlanStep], after: &RemoveNodesResponse) {

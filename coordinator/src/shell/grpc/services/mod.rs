@@ -27,6 +27,7 @@ mod transactions;
 
 use std::sync::Arc;
 
+use openraft::async_runtime::WatchReceiver;
 use thalweg_proto::v1::KafkaError;
 use thalweg_world::Clock;
 use tonic::{Code, Status};
@@ -78,14 +79,19 @@ impl Services {
             ProposeError::Stopped | ProposeError::Unknown => return Status::aborted(cause.to_string()),
         };
         let mut status = Status::new(Code::Unavailable, cause.to_string());
-        if let Ok(value) = leader.parse() {
+        if let Ok(value) = self.referral().unwrap_or(leader).parse() {
             status.metadata_mut().insert(LEADER, value);
         }
         status
     }
 
+    fn referral(&self) -> Option<String> {
+        let own_index = self.raft.server_metrics().borrow_watched().membership_config.log_id().map_or(0, |id| id.index);
+        let referral = self.members.me.referral.borrow();
+        referral.as_ref().filter(|heard| heard.membership_index >= own_index).map(|heard| heard.leader.clone())
+    }
+
     fn known_leader(&self) -> String {
-        use openraft::async_runtime::WatchReceiver;
         let metrics = self.raft.server_metrics();
         let now = metrics.borrow_watched();
         let Some(leader) = now.current_leader.filter(|leader| *leader != self.node_id) else { return String::new() };

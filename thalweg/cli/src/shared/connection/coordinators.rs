@@ -128,9 +128,10 @@ impl Coordinators {
         Coordinators { addresses: vec![address.to_owned()], source: Source::Named, tls: self.tls.clone() }
     }
 
-    /// Asks `address` first, if it is one of these.
+    /// Asks `address` first.
     #[must_use]
     pub fn preferring(mut self, address: Option<&str>) -> Coordinators {
+        self.addresses.extend(address.map(str::to_owned));
         self.addresses.sort_by_key(|known| Some(known.as_str()) != address);
         self
     }
