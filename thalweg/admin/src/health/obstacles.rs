@@ -126,7 +126,7 @@ fn describe_disk(id: NodeId, disk: &DiskDelay) -> Fault {
     } else {
         ("slow", "took", "check the disk's load and the kernel's log; producers wait for the slowest replica in sync")
     };
-    let problem = format!("the disk of broker {id} is {state}: a {operation} in {path} {outcome} {time}");
+    let problem = format!("the disk of broker {id} is {state}: one {operation} in {path} {outcome} {time}");
     Fault { problem, remedy: remedy.to_owned() }
 }
 
@@ -152,7 +152,7 @@ mod tests {
     fn a_disk_fails_only_while_it_is_stuck_and_clients_are_sent_to_it() {
         let disk = |is_stuck: bool| json!({"disks": [{"path": "/d", "operation": "sync", "waited_ms": 12_000, "is_stuck": is_stuck}]});
         let (whole, fenced) = (cluster(&[1, 2], &[1, 2], &[1, 2]), cluster(&[1], &[1], &[1]));
-        let problem = "the disk of broker 2 is stuck: a sync in /d has not returned for 12.0 s";
+        let problem = "the disk of broker 2 is stuck: one sync in /d has not returned for 12.0 s";
         assert_eq!(judged(&disk(true), &whole).0, [problem]);
         assert_eq!(judged(&disk(true), &fenced), (Vec::new(), 1));
         assert_eq!(judged(&disk(false), &whole), (Vec::new(), 1));
