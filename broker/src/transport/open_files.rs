@@ -4,9 +4,9 @@ use std::os::fd::AsFd;
 
 use thalweg_world::descriptors::{Budget, Purpose};
 
-/// How many Kafka connections may be open. Raises the soft limit to the hard limit.
+/// How many Kafka connections may be open.
 pub fn for_connections() -> usize {
-    usize::try_from(Budget::raise().share(Purpose::Kafka)).unwrap_or(usize::MAX)
+    usize::try_from(Budget::current().share(Purpose::Kafka)).unwrap_or(usize::MAX)
 }
 
 /// Whether a connection that was just accepted may stay open.
