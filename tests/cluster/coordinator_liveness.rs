@@ -10,7 +10,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 use tempfile::TempDir;
 use thalweg_tests::calls::{create_replicated_topic, create_topic};
 use thalweg_tests::group::Join;
@@ -270,6 +270,22 @@ fn shutdown_does_not_wait_for_a_connection_that_never_sent_anything() {
     silent.read_exact(&mut [0]).unwrap();
     assert_eq!(node.stop(), Some(0));
     assert!(!node.log().contains("does not end"), "{}", node.log());
+}
+
+/// The port's share is 128 descriptors. The server's SETTINGS frame shows that it has accepted a connection.
+#[test]
+fn silent_connections_do_not_fill_the_grpc_port() {
+    let mut node = Process::new();
+    node.start(COORDINATOR);
+    node.until_ready();
+    let limit = Rlimit { current: Some(512), maximum: Some(512) };
+    prlimit(node.child.as_ref().map(Pid::from_child), Resource::Nofile, limit).unwrap();
+    let accepted = |_| {
+        let mut silent = TcpStream::connect(&node.grpc).unwrap();
+        silent.read_exact(&mut [0]).unwrap();
+        silent
+    };
+    let _held: Vec<TcpStream> = (0..150).map(accepted).collect();
 }
 
 /// Goal: a system call that never returns does not keep the process. Method: a file that RocksDB opens is a FIFO.

@@ -1,5 +1,6 @@
 //! Keeps one gRPC connection from delaying the others, or the shutdown.
 
+use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -7,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, Stream, TryStreamExt};
+use thalweg_world::descriptors::{Budget, Purpose};
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -29,17 +31,26 @@ pub(crate) struct FairStream<S> {
     preface_wait: Option<BoxFuture<'static, ()>>,
 }
 
-/// Wraps each connection of a listener.
+/// Wraps each connection of a listener. Only the newest may still owe their preface, so that silent ones cannot use up the
+/// listener's descriptors and keep nodes out.
 pub(crate) fn incoming<S: AsyncRead>(
     accepted: impl Stream<Item = io::Result<S>>,
     stop: CancellationToken,
 ) -> impl Stream<Item = io::Result<FairStream<S>>> {
-    accepted.map_ok(move |stream| FairStream::new(stream, stop.clone()))
+    let mut newest = VecDeque::<CancellationToken>::new();
+    accepted.map_ok(move |stream| {
+        let count_max = (Budget::current().share(Purpose::Grpc) / 2).clamp(1, SILENT_COUNT_MAX) as usize;
+        let overdue = stop.child_token();
+        newest.push_back(overdue.clone());
+        let excess = newest.len().saturating_sub(count_max);
+        newest.drain(..excess).for_each(|older| older.cancel());
+        FairStream::new(stream, overdue)
+    })
 }
 
 impl<S: AsyncRead> FairStream<S> {
-    fn new(stream: S, stop: CancellationToken) -> FairStream<S> {
-        let wait = tokio::time::timeout(PREFACE_TIMEOUT, stop.cancelled_owned()).map(drop).boxed();
+    fn new(stream: S, overdue: CancellationToken) -> FairStream<S> {
+        let wait = tokio::time::timeout(PREFACE_TIMEOUT, overdue.cancelled_owned()).map(drop).boxed();
         FairStream {
             stream: BufReader::with_capacity(BUFFER_BYTES, stream),
             frames: FrameCounter { payload_bytes: PREFACE_BYTES, ..FrameCounter::default() },
@@ -156,6 +167,7 @@ const LENGTH_BYTES: usize = 3;
 /// RFC 9113, section 3.4.
 const PREFACE_BYTES: usize = 24;
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(30);
+const SILENT_COUNT_MAX: u64 = 4_096;
 
 #[cfg(test)]
 mod tests {
