@@ -414,7 +414,7 @@ fn a_broker_without_a_lease_forwards_no_commit() {
     cluster.pause(1);
     let stale = paused.send(8, &Commit::simple("g", "t", 2).request());
     until("the paused broker is fenced", || {
-        metadata(&mut live, 9, Some(&[]), false).brokers.iter().all(|broker| broker.node_id != 2)
+        metadata(&mut cluster.conn(), 9, Some(&[]), false).brokers.iter().all(|broker| broker.node_id != 2)
     });
     until("the later commit", || Commit::simple("g", "t", 3).call(&mut live) == 0);
     let _held = relay.hold();

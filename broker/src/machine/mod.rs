@@ -64,6 +64,7 @@ pub mod replica;
 pub mod share_partition;
 pub(crate) mod share_sessions;
 pub(crate) mod space;
+pub(crate) mod stale_answers;
 #[doc(hidden)]
 pub mod stuck_disk;
 pub mod suspects;

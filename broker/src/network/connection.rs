@@ -35,6 +35,7 @@ use crate::api::data::replica_fetch::FollowerConnection;
 use crate::api::services::Services;
 use crate::api::{self, CloseReason, ConnectionInfo, Reply, RequestContext};
 use crate::cluster::unreachable;
+use crate::machine::stale_answers::StaleAnswers;
 use crate::partition::worker::Append;
 use crate::transport::frame_reader::{Frame, Input, InputError, broken};
 use crate::transport::request_budget::ByteBudget;
@@ -52,6 +53,7 @@ pub struct Connection {
     input: Input,
     pending: Pending,
     throttle: Throttle,
+    stale: StaleAnswers,
     /// The next request, which must wait until `pending` is empty.
     held: Option<Frame>,
     /// If the client is a broker that follows this one.
@@ -94,7 +96,7 @@ enum Ended {
     RenewalFailed,
     #[error("the broker's certificate was revoked")]
     Revoked,
-    #[error("a disk of this broker is stuck")]
+    #[error("this broker has a stuck disk or no lease")]
     Withdrawn,
 }
 
@@ -120,6 +122,7 @@ impl Connection {
             input,
             pending: Pending::default(),
             throttle: Throttle::default(),
+            stale: StaleAnswers::default(),
             held: None,
             follower: None,
             last_active: Instant::now(),
@@ -182,7 +185,7 @@ impl Connection {
             // The audit log has the failure.
             Ok(()) | Err(Ended::RenewalFailed) => {}
             Err(Ended::Io(error)) => debug!(peer = %self.info.peer, %error, "connection broke"),
-            Err(Ended::Withdrawn) => debug!(peer = %self.info.peer, "connection closed because a disk is stuck"),
+            Err(cause @ Ended::Withdrawn) => debug!(peer = %self.info.peer, %cause, "connection closed"),
             Err(Ended::Left) => debug!(peer = %self.info.peer, "the client left while it was waiting"),
             Err(Ended::Idle(_)) => debug!(peer = %self.info.peer, "idle connection closed"),
             Err(Ended::Input(InputError::Io(error))) => debug!(peer = %self.info.peer, %error, "connection broke"),
@@ -364,6 +367,9 @@ impl Connection {
         let key = header.api_key;
         let cx = self.context(header);
         self.services.metrics.count_request(key);
+        if key == ApiKey::Metadata && api::state::staleness::sends_away(&self.services, &cx, &mut self.stale) {
+            return Err(Ended::Withdrawn);
+        }
         let is_fetch = throttle::is_fetch(key);
         let muted_until = if is_fetch { None } else { self.throttle.charge_request(&self.services, &cx, bytes.len()) };
         let mut reply = if key == ApiKey::Fetch && self.throttle.defers_fetch(&self.services, &cx, &body) {

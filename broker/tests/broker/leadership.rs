@@ -39,6 +39,23 @@ async fn without_a_lease_neither_produce_nor_fetch_is_served() {
     assert_eq!(found.error_code, ErrorCode::CoordinatorNotAvailable.code());
 }
 
+/// Goal: no client keeps asking a broker that cannot learn who leads. Method: as above, beside a second broker.
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_lease_only_new_connections_get_metadata() {
+    let cluster = Cluster::start().await;
+    let _other = cluster.broker(Arc::new(SimDisk::new()), &[]).await;
+    let (clock, hands) = Clock::manual(Timestamp(1_800_000_000_000));
+    let silent = [("broker.heartbeat.interval.ms", "3600000")];
+    let broker = cluster.broker_by(clock, Arc::new(SimDisk::new()), &silent).await;
+    let mut client = Client::connect(&broker).await;
+    hands.advance_ms(9_000);
+    client.call(9, &MetadataRequest::default()).await;
+    hands.advance_ms(2_000);
+    client.send(9, &MetadataRequest::default()).await;
+    assert_eq!(client.frame().await, None);
+    Client::connect(&broker).await.call(9, &MetadataRequest::default()).await;
+}
+
 async fn fetch_by_id(client: &mut Client, topic_id: TopicId) -> (ErrorCode, usize) {
     let partition = FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
     let topics = vec![FetchTopic { topic_id, partitions: vec![partition], ..Default::default() }];

@@ -1,4 +1,4 @@
-//! Keeps a broker whose metadata is far out of date from serving under old ACLs.
+//! Keeps a broker whose metadata is far out of date from serving under old ACLs, or naming old leaders.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -10,7 +10,9 @@ use thalweg_wire::messages::MetadataRequest;
 use thalweg_wire::{ApiKey, obstacles};
 
 use crate::api::context::{RequestContext, inspect_kind};
+use crate::cluster::context::ClusterContext;
 use crate::machine::feed_lag::{FeedLag, FeedState};
+use crate::machine::stale_answers::StaleAnswers;
 
 pub(crate) struct SharedFeedLag {
     machine: Mutex<FeedLag>,
@@ -59,6 +61,12 @@ pub(crate) fn refuses(cx: &RequestContext, body: &Bytes) -> bool {
         ApiKey::Inspect => matches!(inspect_kind(body), Some(KIND_METADATA_LAG | obstacles::INSPECT_KIND)),
         _ => false,
     }
+}
+
+/// Whether the client of a Metadata request has to ask another broker. Our own client does so by itself.
+pub(crate) fn sends_away(cluster: &ClusterContext, cx: &RequestContext, answers: &mut StaleAnswers) -> bool {
+    let is_stale = !cluster.may_lead() && cluster.image().brokers.keys().any(|id| *id != cluster.node_id());
+    cx.client_id() != OWN_CLIENT_ID && answers.closes(cluster.clock.mono(), is_stale)
 }
 
 /// The default of the command line and the Rust client.
