@@ -23,6 +23,7 @@ EXPORT_RECORDS ?= 50000
 CHAOS_RECORDS ?= 200000
 ACCIDENTS ?= 12
 ACCIDENT_SEED ?= 1
+ACCIDENT_JOBS ?= 3
 POWER_CUTS ?= 5
 ROLLING_ROUNDS ?= 2
 MOVES_MEGABYTES ?= 200
@@ -171,7 +172,7 @@ chaos-full: chaos test-jobs
 	tests/chaos/moves --megabytes $(MOVES_MEGABYTES) --kill
 
 accidents: all-packages build
-	tests/chaos/accidents --count 200 --seed $(ACCIDENT_SEED)
+	tests/chaos/accidents --count 200 --seed $(ACCIDENT_SEED) --jobs $(ACCIDENT_JOBS)
 
 # Passes JOBS (1000000) jobs through a share group of 20 workers while workers and nodes are killed.
 test-jobs: build

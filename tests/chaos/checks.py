@@ -14,6 +14,9 @@ from tiered import TieredTopic
 from watched import WatchedCluster, name
 from workload import Workload, record_of
 
+# One `cluster health` costs a debug cluster about as much CPU time as a second of the load.
+HEALTH_INTERVAL_S = 1
+
 
 class Checks:
     def __init__(self, cluster: WatchedCluster, load: Workload, idle: IdleProducers | None = None,
@@ -68,26 +71,28 @@ class Checks:
             self.cluster.check_exits()
             if time.monotonic() > deadline:
                 raise Broken(f"wrong health: green for {self.health_delay_s:.0f} s while {fault}")
-            time.sleep(0.3)
+            time.sleep(HEALTH_INTERVAL_S)
 
     def still_red(self, fault: str) -> None:
         if not self.is_red():
             raise Broken(f"wrong health: green again while {fault}")
 
     def until_green(self) -> None:
-        self.cluster.wait("green health", self.health, 0.3)
+        self.cluster.wait("green health", self.health, HEALTH_INTERVAL_S)
 
     def until_in_sync(self) -> None:
         self.cluster.wait("replication", self.isr_problems, 0.1)
 
     def until_healed(self) -> None:
         """Waits until the cluster is whole, judged without `cluster health`, and holds that command to the same facts."""
-        agreed = time.monotonic()
+        agreed = asked = time.monotonic()
 
         def problems() -> list[str]:
-            nonlocal agreed
+            nonlocal agreed, asked
             facts = self.isr_problems() or self.file_problems() or self.node_problems()
-            complaints = self.health()
+            if facts and time.monotonic() - asked < self.health_delay_s / 10:
+                return facts
+            complaints, asked = self.health(), time.monotonic()
             if bool(facts) == bool(complaints):
                 agreed = time.monotonic()
             elif time.monotonic() - agreed > self.health_delay_s:

@@ -14,10 +14,12 @@ from watched import WatchedCluster
 from .actions import ACTIONS, alter_config, move, trim
 from .step import Step
 
-# Shorter timers. Raft's timing and the checkpoint intervals keep their defaults.
+# Shorter timers. Raft's election timeout and the checkpoint intervals keep their defaults.
 PROPERTIES = {
     "auto.create.topics.enable": "false",
-    "broker.heartbeat.interval.ms": "300",
+    # Heartbeats are most of the CPU time of an idle debug cluster.
+    "coordinator.heartbeat.interval.ms": "250",
+    "broker.heartbeat.interval.ms": "600",
     "broker.session.timeout.ms": "3000",
     "replica.lag.time.max.ms": "3000",
     "replica.fetch.backoff.ms": "200",
@@ -64,4 +66,5 @@ TOKEN = Shape(JoinedCluster, {})
 VOLUMES = Shape(WatchedCluster, IMPATIENT, batches_per_s=1, has_volumes=True)
 # The other actions would put partitions of the load beyond the three nodes whose files are compared.
 RACKS = Shape(RackedCluster, IMPATIENT, [move, trim, alter_config], batches_per_s=1)
-ALL = [STATIC, TOKEN, VOLUMES, RACKS]
+# The longest steps come first, so that the jobs of a run end together.
+ALL = [RACKS, VOLUMES, TOKEN, STATIC]

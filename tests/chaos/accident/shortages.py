@@ -88,7 +88,7 @@ def few_descriptors(step: Step) -> None:
 def slow_disk(step: Step) -> None:
     nodes = step.pick([[step.node], NODES])
     trace = step.cluster.directory / "syncs.log"
-    # A roll and an eviction take several syncs each. Every two seconds, they would exceed the 3 s after which a disk counts as hung.
+    # A roll and an eviction take several syncs each. Every two seconds, they could exceed the 5 s after which a disk counts as hung.
     segment_ms = step.load.configs[tiered.TOPIC]["segment.ms"]
     step.load.alter(tiered.TOPIC, "segment.ms", 3_600_000)
     with step.in_state():
