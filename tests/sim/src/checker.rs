@@ -102,10 +102,11 @@ impl Checker {
     }
 
     /// The least that min.insync.replicas can have been for what is acknowledged in a leader epoch, moves considered. It may be
-    /// a repetition of what was committed when it was less.
+    /// a repetition of what was committed when it was less, and a move to fewer replicas may have ended unknown to the leader.
     fn min_isr_least(&self, partition: usize, epoch: LeaderEpoch) -> usize {
         let watched = &self.watched[partition];
-        watched.factors.get(&epoch).map_or(watched.min_isr_least, |factor| watched.min_isr_least.min(*factor))
+        let present = watched.registered.iter().map(|registered| registered.factor());
+        present.chain(watched.factors.get(&epoch).copied()).fold(watched.min_isr_least, usize::min)
     }
 
     pub fn losses(&self, partition: usize) -> Losses {
