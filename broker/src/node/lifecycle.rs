@@ -325,6 +325,9 @@ impl BrokerLifecycle {
         let synced = self.services.partitions.have_synced_counted();
         let reached_brokers = self.services.reach().reached();
         let unreached_brokers = self.services.reach().unreached();
+        let report = self.services.resources.report();
+        // Such a broker copies nothing, so no leader may count on it.
+        let stays_stuck = intent == HeartbeatIntent::Serve && self.services.disks.is_stuck();
         let request = v1::BrokerHeartbeatRequest {
             broker_id: self.services.node_id().0,
             broker_epoch: epoch.0,
@@ -339,7 +342,8 @@ impl BrokerLifecycle {
             unreached_brokers,
             resources: Some(v1::BrokerResources {
                 has_expired_certificate: self.services.has_expired_certificate(),
-                ..self.services.resources.report()
+                has_shortage: report.has_shortage || stays_stuck,
+                ..report
             }),
             stalled_replicas: resources::stalled_replicas(&self.services),
         };

@@ -79,6 +79,27 @@ async fn hands_over_during(operation: &str) {
     three.same_logs("t").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_stays_with_a_stuck_disk_reports_a_shortage() {
+    let (cluster, gate) = (Cluster::start().await, Arc::new(Gate::default()));
+    let front = Hanging { disk: SimDisk::new(), gate: Arc::clone(&gate), folder_gate: Arc::default() };
+    let properties = [("broker.heartbeat.interval.ms", "100"), ("replica.lag.time.max.ms", "1000")];
+    let broker = cluster.broker(Arc::new(front), &properties).await;
+    let mut client = Client::connect(&broker).await;
+    client.topic("t").await;
+    let has_shortage = || {
+        let machine = cluster.coordinator.shared().machine();
+        machine.state().brokers().any(|(_, broker)| broker.resources.is_some_and(|report| report.has_shortage))
+    };
+    assert!(!has_shortage());
+    let _opener = gate.opener();
+    gate.close(true);
+    client.send(9, &produce("t", -1, batch(&["held"]))).await;
+    until("the report", has_shortage).await;
+    gate.close(false);
+    until("the end of the shortage", || !has_shortage()).await;
+}
+
 /// Goal: the coordinators count on a broker after a loss of power only once it has on disk what it let count before a topic became
 /// `flushed` (REPLICATION B3). Method: hold one follower's flushes while a record is acknowledged; change the topic; see what the
 /// heartbeats tell.

@@ -403,6 +403,7 @@ impl World {
                     metadata_index: process.image.index,
                     want_shutdown: process.is_stopping,
                     want_fence: process.detectors.is_withdrawn,
+                    resources: process.detectors.resources(),
                     reached_brokers: process.detectors.reach.reached(),
                     unreached_brokers: process.detectors.reach.unreached(),
                     offline_log_dirs: process

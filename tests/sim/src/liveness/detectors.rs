@@ -8,6 +8,7 @@ use thalweg_broker::machine::contacts::Contacts;
 use thalweg_broker::machine::reach::Reach;
 use thalweg_broker::machine::stuck_disk::{Standing, withdraws};
 use thalweg_model::NodeId;
+use thalweg_proto::v1::BrokerResources;
 
 use crate::message::{Node, Timer};
 use crate::plan::MS;
@@ -19,8 +20,17 @@ pub struct Detectors {
     pub reach: Reach,
     /// The broker asks to be fenced.
     pub is_withdrawn: bool,
+    is_stuck: bool,
     /// The targets of the round under way, and whether each answers.
     probes: Vec<(NodeId, bool)>,
+}
+
+impl Detectors {
+    /// The shortage that a broker reports if it stays in spite of a stuck disk.
+    pub fn resources(&self) -> Option<BrokerResources> {
+        let shortage = BrokerResources { has_shortage: true, replica_count_max: u64::MAX, ..Default::default() };
+        (self.is_stuck && !self.is_withdrawn).then_some(shortage)
+    }
 }
 
 impl World {
@@ -70,6 +80,7 @@ impl World {
         let this = &mut self.brokers[broker];
         let Some(process) = &mut this.process else { return };
         let is_stuck = this.disk.stuck.is_some_and(|stuck| self.now >= stuck.since + self.plan.lag_max);
+        process.detectors.is_stuck = is_stuck;
         process.detectors.is_withdrawn =
             is_stuck && (process.detectors.is_withdrawn || withdraws(Standing::of(&process.image, this.id), false));
     }
