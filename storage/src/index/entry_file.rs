@@ -63,9 +63,8 @@ impl EntryFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
             Err(error) => return Err(error),
         };
-        // Threads that race here read the same sealed file and come to the same count.
-        self.count.store(count, Ordering::Release);
-        Ok(count)
+        // The writer may have counted and appended meanwhile.
+        Ok(self.count.compare_exchange(UNKNOWN, count, Ordering::AcqRel, Ordering::Acquire).err().unwrap_or(count))
     }
 
     /// The file's suffix and the bytes of its published entries; 0 if they were never counted.

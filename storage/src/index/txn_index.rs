@@ -104,9 +104,17 @@ impl TxnIndex {
     }
 
     fn with_entries<T>(&self, use_entries: impl FnOnce(&mut Vec<AbortedTxn>) -> T) -> io::Result<T> {
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = lock();
         if entries.is_none() {
-            *entries = Some(self.read_file()?);
+            // Network threads take this lock, so its holder must not wait for the disk.
+            drop(entries);
+            let read = self.read_file();
+            entries = lock();
+            // The writer loads the entries before it changes the file, so the first result is current.
+            if entries.is_none() {
+                *entries = Some(read?);
+            }
         }
         Ok(use_entries(entries.get_or_insert_default()))
     }
