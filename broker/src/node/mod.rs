@@ -15,3 +15,4 @@ mod sampler;
 pub mod shutdown;
 mod tier_metrics;
 pub mod topic_metrics;
+mod yielding_disk;

@@ -24,7 +24,7 @@ use thalweg_wire::obstacles::{self, Obstacles};
 use thalweg_world::disk::{DirEntry, Disk, DiskFile, DiskLock, OpenMode, SimDisk};
 
 use crate::replication::Three;
-use crate::support::{Client, Cluster, batch, produce, until, within};
+use crate::support::{Client, Cluster, batch, fetch, produce, until, within};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_disk_hangs_lets_another_lead_until_the_flush_ends() {
@@ -98,6 +98,36 @@ async fn a_broker_that_stays_with_a_stuck_disk_reports_a_shortage() {
     until("the report", has_shortage).await;
     gate.close(false);
     until("the end of the shortage", || !has_shortage()).await;
+}
+
+/// Method: more fetches than there are network threads look for the transaction index of a new segment.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn fetches_that_wait_to_open_a_file_delay_no_other_request() {
+    let (cluster, gate) = (Cluster::start().await, Arc::new(Gate::default()));
+    let front = Hanging { disk: SimDisk::new(), gate: Arc::clone(&gate), folder_gate: Arc::default() };
+    let broker = cluster.broker(Arc::new(front), &[("log.segment.bytes", "1048576")]).await;
+    let mut client = Client::connect(&broker).await;
+    client.topic("t").await;
+    let large = produce("t", -1, batch(&[&"v".repeat(600_000)]));
+    for offset in 0..2 {
+        assert_eq!(client.produce(&large).await, (ErrorCode::None, offset));
+    }
+    let _opener = gate.opener();
+    gate.close(true);
+    *gate.index_opens.lock().unwrap() = Some(0);
+    let mut committed = fetch("t", 1, 0);
+    committed.isolation_level = 1;
+    let mut consumers =
+        [Client::connect(&broker).await, Client::connect(&broker).await, Client::connect(&broker).await];
+    for consumer in &mut consumers {
+        consumer.send(11, &committed).await;
+    }
+    until("three waiting opens", || *gate.index_opens.lock().unwrap() >= Some(3)).await;
+    assert_eq!(client.latest("t").await, 2);
+    gate.close(false);
+    for consumer in &mut consumers {
+        assert!(consumer.frame().await.unwrap().len() > 600_000);
+    }
 }
 
 /// Goal: the coordinators count on a broker after a loss of power only once it has on disk what it let count before a topic became
@@ -182,6 +212,8 @@ pub struct Gate {
     pub refusals: Mutex<Option<u32>>,
     /// In place of syncs.
     holds_writes: AtomicBool,
+    /// While set, opens of transaction indexes pass the gate, and are counted.
+    index_opens: Mutex<Option<u32>>,
     is_closed: Mutex<bool>,
     changed: Condvar,
 }
@@ -201,6 +233,12 @@ impl Gate {
     pub fn close(&self, is_closed: bool) {
         *self.is_closed.lock().unwrap() = is_closed;
         self.changed.notify_all();
+    }
+
+    fn counts_index_open(&self) -> bool {
+        let mut count = self.index_opens.lock().unwrap();
+        *count = count.map(|count| count + 1);
+        count.is_some()
     }
 
     fn pass(&self) {
@@ -226,6 +264,9 @@ struct HangingFile {
 
 impl Disk for Hanging {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+        if path.extension().is_some_and(|extension| extension == "txnindex") && self.gate.counts_index_open() {
+            self.gate.pass();
+        }
         let file = self.disk.open(path, mode)?;
         match path.extension().is_some_and(|extension| extension == "log")
             || path.file_stem() == Some("thalweg.journal".as_ref())
