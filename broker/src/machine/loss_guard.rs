@@ -94,6 +94,12 @@ impl LeaderCheck {
         self.deadline.take_if(|deadline| *deadline <= now);
     }
 
+    /// Where the log ended, if the bucket has extended it to `log_end_offset` and an eligible replica may have later records.
+    /// Uploaded records are committed, so the loss is certain, and no deadline may end the wait for that replica.
+    pub fn loss_shown_by_bucket(&self, log_end_offset: Offset) -> Option<Offset> {
+        (self.log_end_offset < log_end_offset && !self.unheard.is_empty()).then_some(self.log_end_offset)
+    }
+
     /// The leader waited for the bucket, so no follower could fetch, and its log may have been replaced.
     pub fn resumed(&mut self, log_end_offset: Offset, uploaded_epoch: LeaderEpoch, deadline: Option<MonoTime>) {
         (self.log_end_offset, self.deadline) = (log_end_offset, deadline);
@@ -186,6 +192,14 @@ mod tests {
         assert_eq!(finding(fetch(12, 0), 11), Finding::Nothing);
         assert_eq!(finding(fetch(12, 12), 20), Finding::Lacks(Offset(10)));
         assert_eq!(finding(FetchPosition { last_fetched_epoch: LeaderEpoch(2), ..fetch(12, 0) }, 10), Finding::Nothing);
+    }
+
+    #[test]
+    fn a_log_that_lacked_uploaded_records_leads_only_as_the_last_eligible_one() {
+        let mut check = check();
+        assert_eq!([10, 11].map(|end| check.loss_shown_by_bucket(Offset(end))), [None, Some(Offset(10))]);
+        check.elr_changed(&[]);
+        assert_eq!(check.loss_shown_by_bucket(Offset(11)), None);
     }
 
     #[test]

@@ -106,8 +106,13 @@ impl PartitionWriter {
     /// The leader's wait for the bucket is over, and the comparison with the ELR begins.
     pub(super) fn guard_resumed(&mut self, now: MonoTime, uploaded_epoch: LeaderEpoch) {
         if let Some(check) = &mut self.guard.check {
+            let end = self.replica.log_end_offset();
+            if let Some(from) = check.loss_shown_by_bucket(end) {
+                let cause = format!("its log ended at offset {from}, and the bucket has committed records up to {end}");
+                return self.take_out_of_service(Cause::Damage(cause));
+            }
             let deadline = self.guard.unverified.filter(|wait| !wait.is_zero()).map(|wait| now.plus(wait));
-            check.resumed(self.replica.log_end_offset(), uploaded_epoch, deadline);
+            check.resumed(end, uploaded_epoch, deadline);
         }
     }
 
