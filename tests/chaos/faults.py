@@ -174,7 +174,8 @@ class Faults:
              "-e", "inject=fsync,fdatasync:error=EIO", "-p", str(self.cluster.nodes[node].process.pid)],
             stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
         self.hold(5)
-        strace.terminate()
+        # On SIGTERM, strace waits for ever for a process that is just exiting.
+        strace.kill()
         said = strace.communicate()[1].strip()
         was_dead = not self.cluster.is_running(node)
         # Its operator restarts it.

@@ -104,7 +104,8 @@ def slow_disk(step: Step) -> None:
             step.cluster.wait("strace", lambda: [] if "sync(" in trace.read_text() else ["no sync was delayed"])
             step.serve(HOLD_S)
         finally:
-            strace.terminate()
+            # On SIGTERM, strace waits for ever for a process that is just exiting.
+            strace.kill()
     step.cluster.note("syncs are fast again")
     step.load.alter(tiered.TOPIC, "segment.ms", segment_ms)
 
