@@ -47,6 +47,9 @@ pub(super) struct FooterRequest {
     asked_at: Option<MonoTime>,
     /// The follower does not fetch meanwhile.
     is_paused: bool,
+    /// The last restart found no room. The next request waits for room, because a copy of the leader's disk would lack the producers
+    /// of evicted batches.
+    lacks_room: bool,
     /// After a request: until this time, only a head beyond this offset is worth another.
     backoff: Option<(MonoTime, Offset)>,
 }
@@ -140,6 +143,11 @@ impl PartitionWriter {
         if wanted == FollowerRestart::No {
             return false;
         }
+        request.lacks_room = request.lacks_room && self.log.check_room().is_err_and(|error| error.shortage().is_some());
+        if request.lacks_room {
+            request.is_paused = wanted == FollowerRestart::BeforeFetching;
+            return request.is_paused;
+        }
         let now = self.env.clock.mono();
         if request.asked_at.is_none() && request.backoff.is_none_or(|(until, end)| now >= until || uploaded_end > end) {
             request.asked_at = Some(now);
@@ -195,9 +203,13 @@ impl PartitionWriter {
     }
 
     fn end_footer_request(&mut self, useless_up_to: Offset) {
-        let Some(tiering) = &mut self.tiering else { return };
         let backoff = Some((self.env.clock.mono().plus(FOOTER_BACKOFF), useless_up_to));
-        tiering.footer_request = FooterRequest { asked_at: None, is_paused: false, backoff };
+        self.set_footer_request(FooterRequest { backoff, ..FooterRequest::default() });
+    }
+
+    fn set_footer_request(&mut self, request: FooterRequest) {
+        let Some(tiering) = &mut self.tiering else { return };
+        tiering.footer_request = request;
         self.ask_again();
     }
 
@@ -206,7 +218,12 @@ impl PartitionWriter {
         let end = Offset(head.end_offset);
         let is_wanted = self.follower_restart() != FollowerRestart::No;
         if is_wanted && self.log.log_end_offset() <= end && self.uploaded_end() >= Some(end) {
-            self.replace_log(|writer| writer.log.restart_at(end, &footer.producers, None))?;
+            let replaced = self.replace_log(|writer| writer.log.restart_at(end, &footer.producers, None));
+            if replaced == Err(StepError::NoRoom) {
+                self.set_footer_request(FooterRequest { lacks_room: true, ..FooterRequest::default() });
+                return Ok(());
+            }
+            replaced?;
         }
         self.end_footer_request(end);
         Ok(())

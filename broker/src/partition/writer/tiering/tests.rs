@@ -1,5 +1,6 @@
 //! Late heads, elections and interrupted restarts on a real log. Each batch has one record and its own segment.
 
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::Path;
 
@@ -9,7 +10,7 @@ use thalweg_proto::v1::{EpochStart, ObjectEntry, ObjectFooter};
 use thalweg_storage::{AppendOrigin, LogDir};
 use thalweg_wire::compression::Compression;
 use thalweg_wire::records::RecordBatchBuilder;
-use thalweg_world::disk::SimDisk;
+use thalweg_world::disk::{Fault, Operation, SimDisk};
 
 use super::*;
 use crate::machine::follower::{EpochEnd, FetchAnswer, FetchPosition};
@@ -326,6 +327,24 @@ fn without_the_bucket_a_follower_copies_the_leader_and_ignores_a_late_footer() {
     replica.copy(0..8, 1, 0);
     replica.writer.restart_follower(&restart.head, &ObjectFooter::default()).unwrap();
     assert_eq!((replica.offsets(), replica.writer.wanted_restart()), (0..8, None));
+}
+
+#[test]
+fn a_follower_without_room_waits_for_it_and_then_restarts_from_the_bucket() {
+    let mut replica = Fixture::with_log(0, 1);
+    replica.hear(Some(head(0..6)), 3, 5);
+    let restart = replica.writer.wanted_restart().unwrap();
+    // For the restart, the check that follows it, and one tick.
+    for _ in 0..3 {
+        replica.disk.inject(Fault { operation: Operation::Write, skip: 0, error: ErrorKind::StorageFull, short: 0 });
+    }
+    replica.writer.restart_follower(&restart.head, &ObjectFooter::default()).unwrap();
+    replica.writer.footer_tick();
+    assert_eq!((replica.offsets(), replica.asked(), replica.writer.wanted_restart()), (0..0, None, None));
+    replica.writer.footer_tick();
+    assert_eq!((replica.asked(), replica.writer.wanted_restart()), (None, Some(restart.clone())));
+    replica.writer.restart_follower(&restart.head, &ObjectFooter::default()).unwrap();
+    assert_eq!(replica.asked().unwrap().fetch_offset, Offset(6));
 }
 
 #[test]
