@@ -94,10 +94,10 @@ impl LeaderCheck {
         self.deadline.take_if(|deadline| *deadline <= now);
     }
 
-    /// Where the log ended, if the bucket has extended it to `log_end_offset` and an eligible replica may have later records.
+    /// Where the log ends, if that is below `uploaded_end` and an eligible replica may have later records.
     /// Uploaded records are committed, so the loss is certain, and no deadline may end the wait for that replica.
-    pub fn loss_shown_by_bucket(&self, log_end_offset: Offset) -> Option<Offset> {
-        (self.log_end_offset < log_end_offset && !self.unheard.is_empty()).then_some(self.log_end_offset)
+    pub fn loss_shown_by_bucket(&self, uploaded_end: Offset) -> Option<Offset> {
+        (self.log_end_offset < uploaded_end && !self.unheard.is_empty()).then_some(self.log_end_offset)
     }
 
     /// The leader waited for the bucket, so no follower could fetch, and its log may have been replaced.

@@ -103,16 +103,21 @@ impl PartitionWriter {
         }
     }
 
+    /// Takes a leader out of service that must not restart at the bucket's `end`. A restart would erase the evidence of its loss.
+    pub(super) fn refuses_restart(&mut self, end: Offset) -> bool {
+        let Some(from) = self.guard.check.as_ref().and_then(|check| check.loss_shown_by_bucket(end)) else {
+            return false;
+        };
+        let cause = format!("its log ends at offset {from}, and the bucket has committed records up to {end}");
+        self.take_out_of_service(Cause::Damage(cause));
+        true
+    }
+
     /// The leader's wait for the bucket is over, and the comparison with the ELR begins.
     pub(super) fn guard_resumed(&mut self, now: MonoTime, uploaded_epoch: LeaderEpoch) {
         if let Some(check) = &mut self.guard.check {
-            let end = self.replica.log_end_offset();
-            if let Some(from) = check.loss_shown_by_bucket(end) {
-                let cause = format!("its log ended at offset {from}, and the bucket has committed records up to {end}");
-                return self.take_out_of_service(Cause::Damage(cause));
-            }
             let deadline = self.guard.unverified.filter(|wait| !wait.is_zero()).map(|wait| now.plus(wait));
-            check.resumed(end, uploaded_epoch, deadline);
+            check.resumed(self.replica.log_end_offset(), uploaded_epoch, deadline);
         }
     }
 
