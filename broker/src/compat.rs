@@ -1,4 +1,4 @@
-//! The public paths and names of release a486749. Only programs outside this crate use them.
+//! The public paths and names of earlier releases. Only programs outside this crate use them.
 
 pub mod services {
     pub use crate::api::services::*;
@@ -27,6 +27,18 @@ pub mod api {
     pub use crate::partition::error_map;
 }
 
+pub mod machine {
+    pub use crate::machine::api::{addresses, clients, delayed_fetch as delayed, fetch_session};
+    pub use crate::machine::cluster::suspects;
+    pub use crate::machine::node::{catch_up, lease};
+    pub use crate::machine::partition::{tombstones, traffic, waiters};
+    pub use crate::machine::replication::{follower, follower_session, isr, leader, loss_guard, move_pace, replica};
+    pub use crate::machine::share::partition as share_partition;
+    #[doc(hidden)]
+    pub use crate::machine::tier::{replica as tiered_replica, upload};
+    pub use crate::machine::transactions::gate as txn_gate;
+}
+
 pub mod shell {
     pub use crate::api::state::fetch_sessions as sessions;
     pub use crate::cluster::call_batcher as batcher;
@@ -39,10 +51,10 @@ pub mod shell {
     pub use crate::node::maintenance;
     pub use crate::node::shutdown as closing;
     pub use crate::partition::ack;
-    pub use crate::partition::flusher;
+    pub use crate::partition::disk::flusher;
+    pub use crate::partition::fetch::reader;
     pub use crate::partition::mailbox;
     pub use crate::partition::partitions;
-    pub use crate::partition::reader;
     pub use crate::partition::worker_state as desk;
     pub use crate::replication::reconcile;
     pub use crate::transport::frame_reader as input;
@@ -59,29 +71,29 @@ pub mod shell {
         pub use crate::cluster::coordinator_client::*;
     }
     pub mod dirs {
-        pub use crate::partition::log_dirs::LogDirs as Dirs;
-        pub use crate::partition::log_dirs::*;
+        pub use crate::partition::disk::log_dirs::LogDirs as Dirs;
+        pub use crate::partition::disk::log_dirs::*;
     }
     pub mod endpoints {
         pub use crate::cluster::endpoints::*;
         pub use crate::network::advertised::all;
     }
     pub mod fetch_wait {
-        pub use crate::partition::delayed_fetch::DelayedFetch as Parked;
-        pub use crate::partition::delayed_fetch::*;
+        pub use crate::partition::fetch::delayed::DelayedFetch as Parked;
+        pub use crate::partition::fetch::delayed::*;
     }
     pub mod fetcher {
-        pub use crate::partition::fetch_link::{FetchCompletion as AnswerDuty, FetchLink, Next};
+        pub use crate::partition::replication::fetch_link::{FetchCompletion as AnswerDuty, FetchLink, Next};
         pub use crate::replication::replica_fetcher::ReplicaFetcherManager as Fetchers;
         pub use crate::replication::replica_fetcher::*;
     }
     pub mod interest {
-        pub use crate::partition::follower_watch::FollowerWatch as Interest;
-        pub use crate::partition::follower_watch::FollowerWatches as Interests;
-        pub use crate::partition::follower_watch::*;
+        pub use crate::partition::replication::follower_watch::FollowerWatch as Interest;
+        pub use crate::partition::replication::follower_watch::FollowerWatches as Interests;
+        pub use crate::partition::replication::follower_watch::*;
     }
     pub mod isr {
-        pub use crate::partition::isr_queue::*;
+        pub use crate::partition::replication::isr_queue::*;
         pub use crate::replication::isr::*;
     }
     pub mod lifecycle {
@@ -93,12 +105,12 @@ pub mod shell {
         pub use crate::partition::writer::*;
     }
     pub mod sweeper {
-        pub use crate::partition::file_deleter::FileDeleter as Sweeper;
-        pub use crate::partition::file_deleter::*;
+        pub use crate::partition::disk::file_deleter::FileDeleter as Sweeper;
+        pub use crate::partition::disk::file_deleter::*;
     }
     pub mod warmer {
-        pub use crate::partition::prefetcher::Prefetcher as Warmer;
-        pub use crate::partition::prefetcher::*;
+        pub use crate::partition::fetch::prefetcher::Prefetcher as Warmer;
+        pub use crate::partition::fetch::prefetcher::*;
     }
     pub mod worker {
         pub use crate::cluster::lease::LeaseCell;
@@ -115,7 +127,7 @@ mod services_methods {
     use thalweg_model::{ErrorCode, NodeId, PartitionIndex, TopicConfig};
 
     use crate::machine::image::Image;
-    use crate::partition::log_dirs::LogDirs;
+    use crate::partition::disk::log_dirs::LogDirs;
     use crate::partition::worker::Workers;
 
     macro_rules! forward {

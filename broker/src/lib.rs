@@ -34,5 +34,5 @@ pub use network::http_gate;
 pub use network::schema_gate::SchemaGate;
 pub use node::broker::Broker;
 pub use node::topic_metrics;
-pub use partition::log_dirs::{Identity, boot_id, stored_identity};
+pub use partition::disk::log_dirs::{Identity, boot_id, stored_identity};
 pub use readiness::Readiness;

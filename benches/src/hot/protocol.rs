@@ -4,7 +4,9 @@ use std::hint::black_box;
 
 use anyhow::{Result, anyhow};
 use bytes::BytesMut;
-use thalweg_broker::machine::fetch_session::{Answered, FetchSessions, PartitionKey, SessionRequest, TopicKey, Wanted};
+use thalweg_broker::machine::api::fetch_session::{
+    Answered, FetchSessions, PartitionKey, SessionRequest, TopicKey, Wanted,
+};
 use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, Offset, PartitionIndex, TopicId};
 use thalweg_wire::Message;
 use thalweg_wire::fetch_response::{

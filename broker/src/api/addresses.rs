@@ -5,7 +5,7 @@ use thalweg_model::NodeId;
 use super::context::{ConnectionInfo, RequestContext};
 use super::services::Services;
 use crate::config::Advertised;
-use crate::machine::addresses::Arrival;
+use crate::machine::api::addresses::Arrival;
 use crate::machine::image::BrokerImage;
 
 impl ConnectionInfo {

@@ -7,7 +7,7 @@ use crate::api::admin_calls::Refusal;
 use crate::config::connections;
 use crate::config::kafka_keys::{Support, support, why_not_a_property};
 use crate::config::properties::{self, PropertyError, Scope};
-use crate::machine::group_config::KEY_BYTES_MAX;
+use crate::machine::api::group_config::KEY_BYTES_MAX;
 use crate::machine::image::{ConfigScope, Image};
 
 /// Kafka's number of topics as configurable resources.

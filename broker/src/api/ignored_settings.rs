@@ -9,7 +9,7 @@ use tracing::warn;
 
 use crate::api::config_resource::{KIND_BROKER, KIND_GROUP, KIND_TOPIC};
 use crate::config::{connections, kafka_keys, properties};
-use crate::machine::group_config::KEY_BYTES_MAX;
+use crate::machine::api::group_config::KEY_BYTES_MAX;
 use crate::machine::image::Image;
 
 /// Removes the changes that the coordinators must not see. Returns the first removed key that had a value.

@@ -9,7 +9,7 @@ use tracing::debug;
 
 use super::context::RequestContext;
 use super::services::Services;
-use crate::machine::quota::{Limit, QuotaBuckets};
+use crate::machine::api::quota::{Limit, QuotaBuckets};
 
 /// Counts `amount`, in bytes or seconds, and returns how long the client must pause. `None` if it has no such quota.
 pub fn charge(services: &Services, cx: &RequestContext, key: QuotaKey, amount: f64) -> Option<Duration> {

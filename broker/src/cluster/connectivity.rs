@@ -5,8 +5,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use thalweg_model::NodeId;
 
 use super::context::ClusterContext;
-use crate::machine::contacts::Contacts;
-use crate::machine::reach::Reach;
+use crate::machine::cluster::contacts::Contacts;
+use crate::machine::cluster::reach::Reach;
 
 #[derive(Debug, Default)]
 pub(crate) struct Connectivity {

@@ -12,15 +12,15 @@ use thalweg_world::Clock;
 use tokio::sync::watch;
 use tracing::warn;
 
-use super::bucket::BucketAccess;
 use super::catch_up::CatchUp;
 use super::coordinator_client::CoordinatorClient;
 use super::endpoints;
-use super::head_client::HeadQueue;
 use super::lease::LeaseCell;
+use super::tier::bucket::BucketAccess;
+use super::tier::head_client::HeadQueue;
 use crate::config::BrokerConfig;
+use crate::machine::cluster::suspects::Suspects;
 use crate::machine::image::{ConfigScope, Image};
-use crate::machine::suspects::Suspects;
 use crate::metrics::Metrics;
 
 /// One per broker. It knows nothing of local replicas or of client connections.

@@ -6,7 +6,7 @@ use tracing::warn;
 
 use super::context::ClusterContext;
 use crate::config::Network;
-use crate::machine::addresses::Arrival;
+use crate::machine::api::addresses::Arrival;
 use crate::machine::image::{BrokerImage, Endpoint};
 
 /// An address of this machine and the network that it is in.

@@ -1,6 +1,5 @@
 //! The broker's view of the cluster: coordinator clients, the metadata image and the lease.
 
-pub(crate) mod bucket;
 pub mod call_batcher;
 pub(crate) mod catch_up;
 pub(crate) mod connectivity;
@@ -10,7 +9,6 @@ pub mod coordinator_client;
 pub mod endpoints;
 pub(crate) mod group_changes_client;
 pub mod group_client;
-pub(crate) mod head_client;
 pub(crate) mod lag_client;
 pub mod lease;
 pub(crate) mod link_client;
@@ -20,5 +18,6 @@ pub mod quorum_probe;
 pub mod rpc;
 pub mod schema_client;
 pub(crate) mod share_client;
+pub(crate) mod tier;
 pub(crate) mod txn_client;
 pub mod unreachable;

@@ -10,7 +10,7 @@ use thalweg_wire::{Message, Request, header};
 
 use super::context::ClusterContext;
 use super::endpoints;
-use crate::machine::peer_claim::CLIENT_IDS;
+use crate::machine::network::peer_claim::CLIENT_IDS;
 use crate::transport::peer::Peer;
 
 pub struct PeerPool {

@@ -12,7 +12,7 @@ use thalweg_wire::health::{QuorumReport, VoterRack};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::machine::quorum_survey::{Responses, Survey, members, response_of};
+use crate::machine::cluster::quorum_survey::{Responses, Survey, members, response_of};
 
 /// Queries `seeds` (`host:port`) and the members that they name, until all are healthy or three seconds have passed.
 /// Takes at most about seven seconds. Responses of a cluster other than `cluster_id` are ignored, unless that is empty.

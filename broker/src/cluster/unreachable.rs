@@ -14,7 +14,7 @@ use tracing::{debug, info};
 use super::context::ClusterContext;
 use super::endpoints;
 use super::rpc::in_time;
-use crate::machine::suspects::Suspects;
+use crate::machine::cluster::suspects::Suspects;
 
 /// `leader` refuses connections: clients are not sent there until one stands again, for a short while at most. A connection that
 /// only ended is no reason: that happens in planned moves too, and another stands at once.

@@ -18,7 +18,7 @@ use super::{Links, follow, source};
 use crate::cluster::link_client;
 use crate::cluster::rpc::kafka_code;
 use crate::config::Advertised;
-use crate::machine::link_follow::Selection;
+use crate::machine::link::follow::Selection;
 
 pub(super) type Refused = (ErrorCode, String);
 

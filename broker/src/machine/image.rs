@@ -10,7 +10,7 @@ pub(crate) mod edits;
 mod links;
 mod security;
 mod spares;
-mod tiering;
+mod tier;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -27,9 +27,9 @@ use thalweg_security::scram::Credential;
 pub use self::builder::ImageBuilder;
 use self::edits::Edits;
 use self::links::LinkTable;
-use super::authorizer::AclIndex;
-use super::loss_guard::AcceptedLoss;
-use super::quota::QuotaTable;
+use super::api::authorizer::AclIndex;
+use super::api::quota::QuotaTable;
+use super::replication::loss_guard::AcceptedLoss;
 use crate::config::{Network, properties};
 
 /// A snapshot of the cluster as of [`Image::index`].

@@ -1,80 +1,26 @@
-//! Decisions without I/O: a value in, time as an argument, effects out.
+//! The broker's state machines. Each takes an input and the time, does no I/O, and returns effects.
 //!
-//! # Driving a replica
-//!
-//! [`replica::Replica`] decides for one replica of one partition; [`lease::Lease`] for the broker's right to lead. The driver,
-//! which is the shell or a simulator, owns the log and the network, and does what the answers say before it gives the next
-//! input.
-//!
-//! - **Start**: [`replica::Replica::new`] with the log as recovery left it. Feed items go through [`image::ImageBuilder`]; each
-//!   registration of the partition goes to [`replica::Replica::registered`], whose [`replica::Change`] says what happens to
-//!   the log's epochs. A broker that has just started gives no registration from before its own: it could lead in an epoch
-//!   whose records a crash has taken.
-//! - **Leading**: [`replica::Replica::admit`], append, [`replica::Replica::appended`], and
-//!   [`replica::Replica::flushed`] when a sync has ended; after each, and after a follower's fetch,
-//!   [`replica::Replica::advance_high_watermark`]. A follower's fetch goes to [`replica::Replica::follower_fetched`]; if it is
-//!   accepted, it is answered from its position up to our log's end, with our high watermark. acks=all is answered when the
-//!   watermark passes, acks=1 when [`replica::Replica::counted`] does.
-//! - **In-sync replicas**: while the lease stands, ask for [`replica::Replica::proposal`] after fetches, registrations, and from
-//!   time to time; send what it gives; [`replica::Replica::proposal_answered`] takes what became of it.
-//! - **Following**: [`replica::Replica::next_fetch`] says what to ask the leader; [`replica::Replica::fetch_answered`] turns
-//!   the answer into a [`follower::FollowerAction`]; [`replica::Replica::copied`] and [`replica::Replica::truncated`] report that it
-//!   was done. Then the next fetch. A fetch without an answer is simply asked anew.
-//! - **Disk failure**: [`replica::Replica::failed`].
+//! A folder here has the name of the folder that drives its machines. All of them may read the cluster's [`image`].
 
-pub mod addresses;
-pub(crate) mod authorizer;
-pub(crate) mod bucket_maintenance;
-pub(crate) mod bucket_reach;
-pub mod catch_up;
-pub(crate) mod chunk_admission;
-pub(crate) mod client_strain;
-pub mod clients;
-pub(crate) mod connection_limits;
 #[doc(hidden)]
-pub mod contacts;
-pub mod delayed;
-pub(crate) mod feed_lag;
-pub mod fetch_session;
-pub(crate) mod flush_route;
-pub mod follower;
-pub mod follower_session;
-pub(crate) mod group_config;
-pub(crate) mod history;
+pub mod api;
+#[doc(hidden)]
+pub mod cluster;
 pub mod image;
-pub mod isr;
-pub(crate) mod journal_pace;
-pub mod leader;
-pub mod lease;
 #[doc(hidden)]
-pub mod link_copy;
-pub(crate) mod link_follow;
-pub(crate) mod log_queue;
-pub mod loss_guard;
-pub mod move_pace;
-pub(crate) mod offsets_topic;
-pub(crate) mod peer_claim;
-pub(crate) mod quorum_survey;
-pub(crate) mod quota;
+pub mod link;
+pub(crate) mod network;
 #[doc(hidden)]
-pub mod reach;
-pub(crate) mod read_replica;
-pub(crate) mod repair;
-pub mod replica;
-pub mod share_partition;
-pub(crate) mod share_sessions;
-pub(crate) mod space;
-pub(crate) mod stale_answers;
+pub mod node;
 #[doc(hidden)]
-pub mod stuck_disk;
-pub mod suspects;
+pub mod partition;
 #[doc(hidden)]
-pub mod tiered_replica;
-pub mod tombstones;
-pub(crate) mod torn_transactions;
-pub mod traffic;
-pub mod txn_gate;
+pub mod replication;
 #[doc(hidden)]
-pub mod upload;
-pub(crate) mod verifications;
-pub mod waiters;
+pub mod share;
+#[doc(hidden)]
+pub mod tier;
+#[doc(hidden)]
+pub mod transactions;
+
+pub use crate::compat::machine::*;

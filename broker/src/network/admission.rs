@@ -16,7 +16,7 @@ use super::waiting_room::Seat;
 use crate::api::ConnectionInfo;
 use crate::api::services::Services;
 use crate::config::ListenerConfig;
-use crate::machine::connection_limits::Limit;
+use crate::machine::network::connection_limits::Limit;
 use crate::transport::frame_reader::Input;
 use crate::transport::request_budget::ByteBudget;
 

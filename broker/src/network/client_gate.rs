@@ -11,8 +11,8 @@ use super::limits::{ConnectionLimits, Slot};
 use crate::api::services::Services;
 use crate::config::BrokerConfig;
 use crate::config::connections::{self, ADDRESS_RATE, COUNT, RATE};
-use crate::machine::connection_limits::{Holder, Limit, Resource};
 use crate::machine::image::ConfigScope;
+use crate::machine::network::connection_limits::{Holder, Limit, Resource};
 use crate::transport::open_files;
 
 pub(super) struct ClientGate {

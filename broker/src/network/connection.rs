@@ -35,7 +35,7 @@ use crate::api::data::replica_fetch::FollowerConnection;
 use crate::api::services::Services;
 use crate::api::{self, CloseReason, ConnectionInfo, Reply, RequestContext};
 use crate::cluster::unreachable;
-use crate::machine::stale_answers::StaleAnswers;
+use crate::machine::api::stale_answers::StaleAnswers;
 use crate::partition::worker::Append;
 use crate::transport::frame_reader::{Frame, Input, InputError, broken};
 use crate::transport::request_budget::ByteBudget;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
-use crate::machine::connection_limits::{ConnectionRates, Holder};
+use crate::machine::network::connection_limits::{ConnectionRates, Holder};
 
 /// How many connections there may be.
 #[derive(Debug)]

@@ -14,8 +14,8 @@ use super::limits::{ConnectionLimits, Slot};
 use super::node_login::NodeLogin;
 use super::waiting_room::{Seat, WaitingRoom};
 use crate::api::services::Services;
-use crate::machine::connection_limits::Holder;
-use crate::machine::peer_claim::{CLAIM_BYTES_MAX, Claim};
+use crate::machine::network::connection_limits::Holder;
+use crate::machine::network::peer_claim::{CLAIM_BYTES_MAX, Claim};
 use crate::transport::open_files;
 use crate::transport::request_budget::ByteBudget;
 

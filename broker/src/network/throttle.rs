@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::api::data::replica_fetch;
 use crate::api::services::Services;
 use crate::api::{Reply, RequestContext, quotas};
-use crate::machine::quota::QuotaTable;
+use crate::machine::api::quota::QuotaTable;
 use crate::transport::frame_reader::{Frame, Input, InputError};
 use crate::transport::socket::Socket;
 

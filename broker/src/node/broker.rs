@@ -22,7 +22,7 @@ use crate::api::services::Services;
 use crate::config::security::{self, Protocol};
 use crate::network::listener::{BoundListener, ConnectionLimits};
 use crate::partition::cleaner::LogCleaner;
-use crate::partition::log_dirs::{self, LogDirs};
+use crate::partition::disk::log_dirs::{self, LogDirs};
 use crate::partition::manager::HasReplicaManager;
 use crate::replication::txn_markers;
 use crate::transport::crypto_pool::CryptoPool;

@@ -13,9 +13,9 @@ use tracing::{info, warn};
 use super::lifecycle::BrokerLifecycle;
 use crate::api::admin::bucket_settings::{check_level, probe_if_new, propose};
 use crate::api::services::Services;
-use crate::cluster::bucket::Duty;
-use crate::machine::bucket_maintenance::Backoff;
+use crate::cluster::tier::bucket::Duty;
 use crate::machine::image::ConfigScope;
+use crate::machine::tier::bucket_maintenance::Backoff;
 
 /// Waits for the first attempt, so that a new cluster has its bucket before it has clients. Later attempts run in the background.
 ///

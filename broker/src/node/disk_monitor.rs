@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use tracing::{error, info};
 
 use crate::api::services::Services;
-use crate::machine::stuck_disk::{Delay, DiskHistory, SAMPLE_INTERVAL};
+use crate::machine::node::stuck_disk::{Delay, DiskHistory, SAMPLE_INTERVAL};
 use crate::metrics::{DirLabel, Metrics};
 
 /// The thread ends once `services` is dropped.

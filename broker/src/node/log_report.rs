@@ -16,8 +16,8 @@ use super::catalog;
 use crate::api::services::Services;
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::rpc::in_time;
-use crate::machine::authorizer::Authorizer;
-use crate::partition::log_dirs::FoundLog;
+use crate::machine::api::authorizer::Authorizer;
+use crate::partition::disk::log_dirs::FoundLog;
 
 /// Returns once the broker may register, with the logs that it keeps. Without a recovery this costs one small request.
 pub(super) async fn send_if_needed(

@@ -12,10 +12,10 @@ use tracing::{error, info, warn};
 
 use crate::Readiness;
 use crate::api::services::Services;
-use crate::machine::client_strain::ClientStrain;
-use crate::machine::move_pace::JUDGE_INTERVAL;
+use crate::machine::replication::client_strain::ClientStrain;
+use crate::machine::replication::move_pace::JUDGE_INTERVAL;
 use crate::metrics::DirLabel;
-use crate::partition::log_dirs::LogDirs;
+use crate::partition::disk::log_dirs::LogDirs;
 use crate::partition::writer::PartitionWriter;
 use crate::transport::open_files;
 

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::topic_metrics;
 use crate::api::services::Services;
-use crate::machine::history::{GroupTopic, THROUGHPUT_INTERVAL_MS, Totals};
+use crate::machine::api::history::{GroupTopic, THROUGHPUT_INTERVAL_MS, Totals};
 
 pub async fn run(services: Arc<Services>, stop: CancellationToken) {
     stop.run_until_cancelled(sample(&services)).await;

@@ -7,7 +7,7 @@ use thalweg_storage::checkpoint::OffsetCheckpoint;
 use tracing::error;
 
 use crate::api::services::Services;
-use crate::partition::log_dirs::LogDirs;
+use crate::partition::disk::log_dirs::LogDirs;
 
 /// Closes every log and marks the directories clean. Blocks on nothing but disks.
 pub async fn close_logs(services: &Arc<Services>, dirs: &Arc<LogDirs>, broker_epoch: Option<BrokerEpoch>) {

@@ -8,7 +8,7 @@ use thalweg_wire::tiering::ProblemCause;
 
 use super::topic_metrics::MetricsDetail;
 use crate::partition::manager::ReplicaManager;
-use crate::partition::tier_report::TierSurvey;
+use crate::partition::tier::report::TierSurvey;
 
 pub(super) fn register(registry: &mut Registry, manager: &ReplicaManager, detail: MetricsDetail) {
     let survey = TierSurvey::of(manager);

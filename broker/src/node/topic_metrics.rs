@@ -22,9 +22,9 @@ use tracing::debug;
 use crate::api::services::Services;
 use crate::api::shares::reports::local_reports;
 use crate::cluster::lag_client;
+use crate::partition::fetch::unread::{FirstUnread, first_unread};
 use crate::partition::partitions::Partition;
-use crate::partition::remote::{self, Remote, UNREAD_TIMEOUT, client_id};
-use crate::partition::unread::{FirstUnread, first_unread};
+use crate::partition::tier::read::{Remote, UNREAD_TIMEOUT, client_id, is_evicted};
 
 /// How much is told. Each holds what the ones before it do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -248,7 +248,7 @@ type Position = (String, Arc<Partition>, Offset, Option<QueueReport>);
 type Evicted = BTreeMap<(u64, Offset), Result<FirstUnread, Offset>>;
 
 async fn unread_in_bucket(services: &Services, positions: &[Position]) -> Evicted {
-    let evicted = positions.iter().filter(|(_, partition, at, _)| remote::is_evicted(partition, *at));
+    let evicted = positions.iter().filter(|(_, partition, at, _)| is_evicted(partition, *at));
     let distinct = BTreeMap::from_iter(evicted.map(|(_, partition, at, _)| ((partition.number, *at), partition)));
     let (mut searches, deadline) = (Vec::new(), Instant::now() + UNREAD_TIMEOUT);
     for (key @ (_, at), partition) in distinct {

@@ -9,18 +9,18 @@ use thalweg_model::ErrorCode;
 use tokio::sync::mpsc;
 
 use super::cleaner::state::CleanerHandle;
-use super::flusher::Flushers;
-use super::isr_queue::ProposalQueue;
-use super::log_dirs::LogDirs;
+use super::disk::flusher::Flushers;
+use super::disk::log_dirs::LogDirs;
+use super::disk::resources::Resources;
+use super::fetch::prefetcher::Prefetcher;
 use super::partitions::Partitions;
-use super::prefetcher::Prefetcher;
-use super::produce_latency::ProduceLatency;
-use super::remote::RemoteCache;
-use super::resources::Resources;
+use super::replication::isr_queue::ProposalQueue;
+use super::replication::produce_latency::ProduceLatency;
+use super::tier::read::RemoteCache;
 use super::worker::{WorkerEnv, Workers};
 use crate::cluster::context::ClusterContext;
-use crate::machine::move_pace::MovePace;
-use crate::machine::reach::Reach;
+use crate::machine::cluster::reach::Reach;
+use crate::machine::replication::move_pace::MovePace;
 
 /// One per broker. Dereferences to the [`ClusterContext`] that it builds on.
 pub struct ReplicaManager {

@@ -14,12 +14,12 @@ use thalweg_model::{
 use thalweg_storage::ReadView;
 
 use super::cleaner::state::CompactionState;
-use super::delayed_fetch::FetchWaiters;
-use super::follower_watch::FollowerWatches;
-use super::integrity::{DamagedReplica, Integrity};
-use super::tier_state::TierState;
+use super::fetch::delayed::FetchWaiters;
+use super::replication::follower_watch::FollowerWatches;
+use super::replication::integrity::{DamagedReplica, Integrity};
+use super::tier::state::TierState;
 use crate::cluster::connectivity::Connectivity;
-use crate::machine::traffic::Rate;
+use crate::machine::partition::traffic::Rate;
 
 /// One replica. Its log belongs to a worker thread; what is here may be read from any thread without locks.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use thalweg_model::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use super::ack::{Acks, AppendOutcome};
 use super::partitions::Partition;
 use super::writer::{Append, RequiredAcks};
-use crate::machine::txn_gate::{MarkerStamp, TxnGate};
+use crate::machine::transactions::gate::{MarkerStamp, TxnGate};
 use crate::transport::request_budget::BudgetShare;
 
 #[derive(Debug)]

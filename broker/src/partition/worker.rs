@@ -13,9 +13,9 @@ use thalweg_world::Clock;
 use tokio::sync::oneshot;
 use tracing::error;
 
-use super::flusher::{Flushers, grouped};
-use super::isr_queue::ProposalSender;
+use super::disk::flusher::{Flushers, grouped};
 use super::partitions::Partition;
+use super::replication::isr_queue::ProposalSender;
 use super::wakeups;
 use super::worker_state::{Message, WorkerHandle, WorkerState};
 use super::writer::{Fetched, PartitionWriter};

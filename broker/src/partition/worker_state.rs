@@ -10,7 +10,7 @@ use thalweg_storage::FlushOutcome;
 use tokio::sync::oneshot;
 
 use super::ack::AppendOutcome;
-use super::flusher::{Flush, FlushOwner};
+use super::disk::flusher::{Flush, FlushOwner};
 use super::mailbox::Mailbox;
 use super::partitions::Partition;
 use super::wakeups;

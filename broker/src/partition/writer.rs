@@ -9,17 +9,17 @@ use thalweg_storage::{FlushOutcome, FlushTicket, LogConfig, PartitionLog};
 use tracing::error;
 
 use super::ack::{Ack, AppendOutcome};
-use super::fetch_link::FetchLink;
-use super::integrity::Cause;
 use super::partitions::Partition;
+use super::replication::fetch_link::FetchLink;
+use super::replication::integrity::Cause;
 use super::worker::WorkerEnv;
-use crate::machine::follower::Follower;
 use crate::machine::image::PartitionImage;
-use crate::machine::leader::Leader;
-use crate::machine::replica::{Change, LogEnds, Replica, ReplicaSettings};
-use crate::machine::tombstones::TombstoneGuard;
-use crate::machine::verifications::Verifications;
-use crate::machine::waiters::Waiters;
+use crate::machine::partition::tombstones::TombstoneGuard;
+use crate::machine::partition::waiters::Waiters;
+use crate::machine::replication::follower::Follower;
+use crate::machine::replication::leader::Leader;
+use crate::machine::replication::replica::{Change, LogEnds, Replica, ReplicaSettings};
+use crate::machine::transactions::verifications::Verifications;
 use crate::transport::request_budget::BudgetShare;
 
 mod appending;
@@ -27,16 +27,16 @@ mod compacting;
 mod following;
 mod guard;
 mod leading;
-mod linking;
+mod link;
 #[cfg(test)]
 mod testing;
-mod tiering;
+mod tier;
 mod transactions;
 
 pub use following::Copied;
 pub(crate) use following::Fetched;
-pub(crate) use linking::linked_refusal;
-pub(crate) use tiering::{Restart, StepError, TierMetadata};
+pub(crate) use link::linked_refusal;
+pub(crate) use tier::{Restart, StepError, TierMetadata};
 
 /// A validated batch on its way into a log.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ pub struct PartitionWriter {
     was_linked: bool,
     guard: guard::LossGuard,
     tombstones: TombstoneGuard,
-    tiering: Option<Box<tiering::Tiering>>,
+    tiering: Option<Box<tier::Tiering>>,
     env: WorkerEnv,
 }
 

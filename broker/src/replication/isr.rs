@@ -12,9 +12,9 @@ use tracing::{debug, info, warn};
 use crate::cluster::coordinator_client::CoordinatorError;
 use crate::cluster::rpc::in_time;
 use crate::cluster::rpc::kafka_code;
-use crate::machine::isr::ProposalAnswer;
-use crate::partition::isr_queue::{Outgoing, ProposalQueue};
+use crate::machine::replication::isr::ProposalAnswer;
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
+use crate::partition::replication::isr_queue::{Outgoing, ProposalQueue};
 use crate::partition::writer::PartitionWriter;
 
 /// Sends what leaders propose: one call for everything that has come together meanwhile.
@@ -126,7 +126,7 @@ fn count(manager: &ReplicaManager, one: &Outgoing) {
 
 fn partition_isr(one: &Outgoing) -> v1::PartitionIsr {
     let proposal = &one.proposal;
-    let member = |member: &crate::machine::isr::IsrMember| v1::IsrMember {
+    let member = |member: &crate::machine::replication::isr::IsrMember| v1::IsrMember {
         broker_id: member.id.0,
         broker_epoch: member.broker_epoch.0,
     };

@@ -1,4 +1,4 @@
-//! Sends the probes that [`crate::machine::reach`] asks for.
+//! Sends the probes that [`crate::machine::cluster::reach`] asks for.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Carries out the steps of [`crate::machine::repair`] for the reconciler. Reading and rewriting files happens in the background.
+//! Carries out the steps of [`crate::machine::replication::repair`] for the reconciler. Reading and rewriting files happens in the background.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,12 +15,12 @@ use tracing::{error, info, warn};
 
 use crate::cluster::rpc::in_time;
 use crate::machine::image::Image;
-use crate::machine::loss_guard::AcceptedLoss;
-use crate::machine::repair::RepairStep;
-use crate::partition::integrity::{Cause, DamagedReplica, Integrity, Job};
-use crate::partition::log_dirs::LogDirs;
+use crate::machine::replication::loss_guard::AcceptedLoss;
+use crate::machine::replication::repair::RepairStep;
+use crate::partition::disk::log_dirs::LogDirs;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
+use crate::partition::replication::integrity::{Cause, DamagedReplica, Integrity, Job};
 use crate::tier::damaged_copies::BucketChecks;
 
 pub(super) struct ReplicaRepair {

@@ -26,13 +26,13 @@ use tracing::{debug, info, warn};
 use self::entries::Entries;
 use crate::cluster::endpoints;
 use crate::cluster::unreachable;
-use crate::machine::follower::{EpochEnd, FetchAnswer, FetchId, FetchPosition};
-use crate::machine::move_pace::{AnswerTimes, MovePace};
-use crate::machine::tombstones::RemovalMark;
-use crate::partition::fetch_link::{Event, Events};
-use crate::partition::fetch_link::{FetchCompletion, FetchLink, Next};
+use crate::machine::partition::tombstones::RemovalMark;
+use crate::machine::replication::follower::{EpochEnd, FetchAnswer, FetchId, FetchPosition};
+use crate::machine::replication::move_pace::{AnswerTimes, MovePace};
 use crate::partition::manager::{HasReplicaManager, ReplicaManager};
 use crate::partition::partitions::Partition;
+use crate::partition::replication::fetch_link::{Event, Events};
+use crate::partition::replication::fetch_link::{FetchCompletion, FetchLink, Next};
 use crate::partition::writer::{Copied, Fetched, PartitionWriter};
 use crate::transport::peer::{Peer, PeerError};
 

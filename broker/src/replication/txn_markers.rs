@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::hanging_txns;
 use crate::cluster::txn_client;
-use crate::machine::txn_gate::MarkerStamp;
+use crate::machine::transactions::gate::MarkerStamp;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
 use crate::partition::txn_write::TxnMarker;

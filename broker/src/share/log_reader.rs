@@ -13,11 +13,11 @@ use thalweg_world::disk;
 use tracing::error;
 
 use super::queue::Queue;
-use crate::machine::share_partition::Scan;
+use crate::machine::share::partition::Scan;
 use crate::partition::error_map;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
-use crate::partition::remote::{Chunk, Miss, Outcomes, Place, Remote, client_id};
+use crate::partition::tier::read::{Chunk, Miss, Outcomes, Place, Remote, client_id};
 
 #[derive(Clone)]
 pub struct ReadRequest {
@@ -209,7 +209,7 @@ mod tests {
     use thalweg_model::LeaderEpoch;
 
     use super::*;
-    use crate::partition::remote::testing::{Broker, mixed_batches};
+    use crate::partition::tier::read::testing::{Broker, mixed_batches};
 
     async fn scan_all(broker: &Broker, partition: &Arc<Partition>) -> Vec<i64> {
         let queue = Queue::new("g".into(), Arc::clone(partition), LeaderEpoch(0), Arc::default());

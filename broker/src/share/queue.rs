@@ -9,9 +9,9 @@ use tokio::time::Instant;
 
 use super::lock;
 use crate::cluster::context::ClusterContext;
-use crate::machine::group_config::GroupConfig;
-use crate::machine::share_partition::{Rules, SharePartition, Version};
-use crate::partition::delayed_fetch::FetchWaiters;
+use crate::machine::api::group_config::GroupConfig;
+use crate::machine::share::partition::{Rules, SharePartition, Version};
+use crate::partition::fetch::delayed::FetchWaiters;
 use crate::partition::partitions::Partition;
 
 /// Loading, then active, then closed. A closed queue is replaced, never reopened.

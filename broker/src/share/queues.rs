@@ -12,8 +12,8 @@ use super::lock;
 use super::peers::CLIENT_ID;
 use super::queue::{Queue, WorkList};
 use crate::cluster::peers::PeerPool;
-use crate::machine::share_partition::SharePartition;
-use crate::machine::share_sessions::{INITIAL_EPOCH, Member, PartitionId, Session, ShareSessions};
+use crate::machine::share::partition::SharePartition;
+use crate::machine::share::sessions::{INITIAL_EPOCH, Member, PartitionId, Session, ShareSessions};
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
 

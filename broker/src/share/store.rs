@@ -16,11 +16,11 @@ use super::queue::{Queue, rules, with_config};
 use super::queues::Queues;
 use crate::cluster::rpc::kafka_code;
 use crate::cluster::share_client;
-use crate::machine::group_config::reset_duration_ms;
-use crate::machine::share_partition::{SharePartition, Version};
+use crate::machine::api::group_config::reset_duration_ms;
+use crate::machine::share::partition::{SharePartition, Version};
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
-use crate::partition::remote::{Goal, Remote, client_id};
+use crate::partition::tier::read::{Goal, Remote, client_id};
 
 /// Never returns.
 pub async fn run_claims(manager: &ReplicaManager, queues: &Queues) {

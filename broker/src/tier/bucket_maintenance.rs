@@ -1,6 +1,6 @@
 //! The work on the bucket that belongs to no partition: the claim, metadata backups and the objects of deleted topics.
 //!
-//! [`crate::machine::bucket_maintenance`] decides which broker does it, and when.
+//! [`crate::machine::tier::bucket_maintenance`] decides which broker does it, and when.
 
 mod backup_file;
 mod backups;
@@ -22,10 +22,10 @@ use tracing::info;
 
 use self::backups::Backups;
 use self::deleted_topics::Deletions;
-use crate::cluster::bucket::{Duty, Ownership};
 use crate::cluster::context::ClusterContext;
 use crate::cluster::rpc::{in_time, kafka_code};
-use crate::machine::bucket_maintenance::{Backoff, TAKEOVER, rank};
+use crate::cluster::tier::bucket::{Duty, Ownership};
+use crate::machine::tier::bucket_maintenance::{Backoff, TAKEOVER, rank};
 
 /// Never returns, and may be dropped wherever it waits. Without a bucket it sets no timer.
 pub(crate) async fn run(cluster: &ClusterContext) {

@@ -1,4 +1,4 @@
-//! Checks that this broker can read the bucket, and asks the others when it cannot. [`crate::machine::bucket_reach`] decides.
+//! Checks that this broker can read the bucket, and asks the others when it cannot. [`crate::machine::tier::reach`] decides.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{error, info};
 
 use crate::cluster::peers::PeerPool;
-use crate::machine::bucket_reach::{BucketReach, Outcome, Standing};
+use crate::machine::tier::reach::{BucketReach, Outcome, Standing};
 use crate::partition::manager::ReplicaManager;
 
 /// The Inspect kind with which a broker asks another for [`reads_steadily`].

@@ -7,7 +7,7 @@ mod restarts;
 use std::sync::Arc;
 
 use super::{reach, space};
-use crate::partition::log_dirs::LogDirs;
+use crate::partition::disk::log_dirs::LogDirs;
 use crate::partition::manager::ReplicaManager;
 
 /// Runs until it is dropped.

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use tracing::{debug, warn};
 
 use super::upload::{object_bytes, source};
-use crate::machine::loss_guard::AcceptedLoss;
+use crate::machine::replication::loss_guard::AcceptedLoss;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
 

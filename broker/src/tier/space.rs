@@ -1,4 +1,4 @@
-//! Keeps uploaded bytes ready to be evicted, and measures them for planners. [`crate::machine::space`] decides.
+//! Keeps uploaded bytes ready to be evicted, and measures them for planners. [`crate::machine::tier::space`] decides.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,12 +15,12 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
-use crate::cluster::bucket::Duty;
 use crate::cluster::peers::PeerPool;
-use crate::machine::bucket_reach::Standing;
-use crate::machine::space::{Footprint, Relief, Uploads, Volume};
-use crate::machine::upload::retention::CopyLag;
-use crate::partition::log_dirs::LogDirs;
+use crate::cluster::tier::bucket::Duty;
+use crate::machine::tier::reach::Standing;
+use crate::machine::tier::space::{Footprint, Relief, Uploads, Volume};
+use crate::machine::tier::upload::retention::CopyLag;
+use crate::partition::disk::log_dirs::LogDirs;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
 

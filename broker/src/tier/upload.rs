@@ -1,6 +1,6 @@
 //! The task that uploads, expires and sweeps the tiered partitions that this broker leads.
 //!
-//! It polls, so appends do no work for tiering. [`crate::machine::upload`] decides; each decision runs as a job of its own.
+//! It polls, so appends do no work for tiering. [`crate::machine::tier::upload`] decides; each decision runs as a job of its own.
 
 mod backlog;
 mod copy;
@@ -22,8 +22,8 @@ use tokio::time::Instant;
 
 use self::leadership::{Leadership, Settings};
 use self::term::{Slots, Term};
-use crate::cluster::bucket::Duty;
-use crate::cluster::head_client;
+use crate::cluster::tier::bucket::Duty;
+use crate::cluster::tier::head_client;
 use crate::partition::manager::ReplicaManager;
 
 /// The Inspect kind with which a leader tells a follower that the bucket lacks offsets. The subject is `[TOPIC, PARTITION]` in JSON.

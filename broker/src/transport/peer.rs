@@ -21,7 +21,7 @@ use super::frame_reader::{Input, InputError};
 use super::request_budget::ByteBudget;
 use super::socket::{Socket, Source};
 use super::tls::TlsSession;
-use crate::machine::peer_claim::NODE_MARKER;
+use crate::machine::network::peer_claim::NODE_MARKER;
 
 /// Requests go out and answers come back in order.
 pub struct Peer {

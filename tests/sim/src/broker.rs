@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_broker::machine::image::{Image, ImageBuilder};
-use thalweg_broker::machine::lease::{HeartbeatAnswer, Lease};
+use thalweg_broker::machine::node::lease::{HeartbeatAnswer, Lease};
 use thalweg_model::{BrokerEpoch, ErrorCode, MonoTime, NodeId, Offset, TopicName};
 use thalweg_proto::v1;
 

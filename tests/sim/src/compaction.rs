@@ -9,12 +9,12 @@ mod log;
 use std::fmt;
 use std::time::Duration;
 
-use thalweg_broker::machine::follower::{FetchAnswer, FollowerAction};
 use thalweg_broker::machine::image::PartitionImage;
-use thalweg_broker::machine::leader::{FetchVerdict, FollowerId};
-use thalweg_broker::machine::loss_guard::AcceptedLoss;
-use thalweg_broker::machine::replica::{LogEnds, Replica, ReplicaSettings};
-use thalweg_broker::machine::tombstones::{CopyAction, LocalLog, TombstoneGuard, removal_offset};
+use thalweg_broker::machine::partition::tombstones::{CopyAction, LocalLog, TombstoneGuard, removal_offset};
+use thalweg_broker::machine::replication::follower::{FetchAnswer, FollowerAction};
+use thalweg_broker::machine::replication::leader::{FetchVerdict, FollowerId};
+use thalweg_broker::machine::replication::loss_guard::AcceptedLoss;
+use thalweg_broker::machine::replication::replica::{LogEnds, Replica, ReplicaSettings};
 use thalweg_model::{BrokerEpoch, Durability, LeaderEpoch, MonoTime, NodeId, Offset, PartitionEpoch, Timestamp};
 use thalweg_storage::cleaner::rules::CleaningRules;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use thalweg_broker::machine::isr::IsrProposal;
+use thalweg_broker::machine::replication::isr::IsrProposal;
 use thalweg_coordinator::CoordinatorSettings;
 use thalweg_coordinator::registry::context::{Context, Seed};
 use thalweg_coordinator::registry::min_isr::MIN_ISR;

@@ -1,8 +1,8 @@
 //! Copying between replicas: fetches of followers, what their leaders answer, and what they make of it.
 
-use thalweg_broker::machine::follower::{FetchAnswer, FetchId, FetchPosition, FollowerAction};
-use thalweg_broker::machine::leader::{FetchVerdict, FollowerId};
-use thalweg_broker::machine::loss_guard::first_committed_lost;
+use thalweg_broker::machine::replication::follower::{FetchAnswer, FetchId, FetchPosition, FollowerAction};
+use thalweg_broker::machine::replication::leader::{FetchVerdict, FollowerId};
+use thalweg_broker::machine::replication::loss_guard::first_committed_lost;
 use thalweg_model::{BrokerEpoch, ErrorCode, LeaderEpoch, Offset};
 
 use crate::hosting::{Parked, ends};

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use thalweg_broker::machine::follower::{FetchAnswer, FetchId, FetchPosition};
 use thalweg_broker::machine::image::Image;
-use thalweg_broker::machine::isr::{IsrProposal, ProposalAnswer};
-use thalweg_broker::machine::leader::FollowerId;
-use thalweg_broker::machine::replica::{Change, LogEnds, Replica, ReplicaSettings};
-use thalweg_broker::machine::waiters::Waiters;
+use thalweg_broker::machine::partition::waiters::Waiters;
+use thalweg_broker::machine::replication::follower::{FetchAnswer, FetchId, FetchPosition};
+use thalweg_broker::machine::replication::isr::{IsrProposal, ProposalAnswer};
+use thalweg_broker::machine::replication::leader::FollowerId;
+use thalweg_broker::machine::replication::replica::{Change, LogEnds, Replica, ReplicaSettings};
 use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicId};
 use thalweg_proto::v1;
 

@@ -2,7 +2,7 @@
 //! made leader (REPLICATION 3.4, recovery). That nobody leads before somebody says so, and that everything is strict again as soon
 //! as that one leads, is what is looked at.
 
-use thalweg_broker::machine::replica::Replica;
+use thalweg_broker::machine::replication::replica::Replica;
 use thalweg_coordinator::registry::election::Partition;
 use thalweg_model::{LeaderEpoch, NodeId};
 use thalweg_proto::v1;

@@ -1,8 +1,8 @@
 //! What travels between nodes, and what time brings.
 
-use thalweg_broker::machine::follower::{FetchAnswer, FetchId, FetchPosition};
-use thalweg_broker::machine::isr::IsrProposal;
-use thalweg_broker::machine::leader::FollowerId;
+use thalweg_broker::machine::replication::follower::{FetchAnswer, FetchId, FetchPosition};
+use thalweg_broker::machine::replication::isr::IsrProposal;
+use thalweg_broker::machine::replication::leader::FollowerId;
 use thalweg_coordinator::session;
 use thalweg_model::{ErrorCode, LeaderEpoch, MonoTime, Offset};
 use thalweg_proto::v1;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_broker::machine::isr::IsrProposal;
+use thalweg_broker::machine::replication::isr::IsrProposal;
 use thalweg_proto::v1::FenceBroker;
 use thalweg_proto::v1::command::Kind;
 

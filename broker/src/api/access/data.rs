@@ -20,7 +20,7 @@ use super::Access;
 use super::guard::{Admission, Guarded, each};
 use super::table::Action;
 use crate::link;
-use crate::machine::fetch_session::TopicKey;
+use crate::machine::api::fetch_session::TopicKey;
 
 impl Access<'_> {
     /// The error for every partition of a request with a transactional batch whose transactional id is denied.

@@ -6,7 +6,7 @@ use thalweg_model::acl::CLUSTER_NAME;
 
 use super::table::{Action, Row, TABLE};
 use crate::api::services::Services;
-use crate::machine::authorizer::Query;
+use crate::machine::api::authorizer::Query;
 
 /// An HTTP row of the permission table.
 #[derive(Clone, Copy, Debug)]

@@ -32,7 +32,7 @@ use self::table::{Action, Row};
 use super::caller::Caller;
 use super::context::RequestContext;
 use super::services::Services;
-use crate::machine::authorizer::{Decision, Query};
+use crate::machine::api::authorizer::{Decision, Query};
 use crate::machine::image::Image;
 
 /// The caller's permissions for one action, as of one image.

@@ -13,7 +13,7 @@ use crate::api::caller::Caller;
 use crate::api::services::Services;
 use crate::config::security::authenticates;
 use crate::config::{ListenerConfig, Properties, authorizer};
-use crate::machine::authorizer::Query;
+use crate::machine::api::authorizer::Query;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

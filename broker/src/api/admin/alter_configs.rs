@@ -19,7 +19,7 @@ use crate::api::group_gateway::code_and_message;
 use crate::api::ignored_settings;
 use crate::api::offsets_topic;
 use crate::api::services::Services;
-use crate::machine::offsets_topic::READ_ONLY;
+use crate::machine::api::offsets_topic::READ_ONLY;
 
 pub async fn handle(services: &Services, _: &RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let named = request.resources.into_iter().map(|one| ((one.resource_type, one.resource_name.clone()), one));

@@ -14,8 +14,8 @@ use crate::api::admin_calls::{self, Refusal};
 use crate::api::context::RequestContext;
 use crate::api::group_gateway::code_and_message;
 use crate::api::services::Services;
+use crate::machine::api::offsets_topic;
 use crate::machine::image::Image;
-use crate::machine::offsets_topic;
 
 pub async fn handle(
     services: &Services,

@@ -19,8 +19,8 @@ use crate::api::context::RequestContext;
 use crate::api::ignored_settings::warn_of_stored;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
+use crate::machine::api::offsets_topic::{self, READ_ONLY};
 use crate::machine::image::{ConfigScope, Image};
-use crate::machine::offsets_topic::{self, READ_ONLY};
 
 pub async fn handle(services: &Services, _: &RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let mut mentions: HashMap<&str, usize> = HashMap::new();

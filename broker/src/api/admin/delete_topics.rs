@@ -16,7 +16,7 @@ use crate::api::admin_calls::{self, ANSWER_BYTES_MAX};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
-use crate::machine::offsets_topic::{self, NAME, READ_ONLY};
+use crate::machine::api::offsets_topic::{self, NAME, READ_ONLY};
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let asked: Vec<DeleteTopicState> = if cx.version() >= ID_VERSION_MIN {

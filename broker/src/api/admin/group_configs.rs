@@ -8,7 +8,7 @@ use thalweg_proto::{LEVEL_OF_ASSIGNMENT, v1};
 use crate::api::admin_calls::Refusal;
 use crate::api::services::Services;
 use crate::config::kafka_keys::is_needless_group_key;
-use crate::machine::group_config::GroupConfig;
+use crate::machine::api::group_config::GroupConfig;
 use crate::machine::image::Image;
 
 /// Also trims the values, as Kafka does.

@@ -38,11 +38,11 @@ use crate::api::access::Access;
 use crate::api::context::{CloseReason, Reply, RequestContext};
 use crate::api::services::Services;
 use crate::api::{offsets_topic, quotas};
-use crate::machine::delayed::Delayed;
-use crate::machine::fetch_session::{Answered, FetchPlan, PartitionKey, SessionRequest, TopicKey, Wanted};
-use crate::partition::delayed_fetch::DelayedFetch;
-use crate::partition::reader::{PartitionRead, ReadBounds, Reader};
-use crate::partition::remote::client_id;
+use crate::machine::api::delayed_fetch::Delayed;
+use crate::machine::api::fetch_session::{Answered, FetchPlan, PartitionKey, SessionRequest, TopicKey, Wanted};
+use crate::partition::fetch::delayed::DelayedFetch;
+use crate::partition::fetch::reader::{PartitionRead, ReadBounds, Reader};
+use crate::partition::tier::read::client_id;
 
 /// # Errors
 /// The body is not a Fetch request.

@@ -25,10 +25,10 @@ use tokio::time::Instant;
 use crate::api::context::RequestContext;
 use crate::api::offsets_topic;
 use crate::api::services::Services;
-use crate::machine::offsets_topic::NAME;
+use crate::machine::api::offsets_topic::NAME;
 use crate::partition::partitions::Partition;
-use crate::partition::remote::{Goal, LOOKUP_TIMEOUT, Remote, client_id};
-use crate::partition::tier_state::Tier;
+use crate::partition::tier::read::{Goal, LOOKUP_TIMEOUT, Remote, client_id};
+use crate::partition::tier::state::Tier;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let is_current = match &request.topics[..] {

@@ -27,8 +27,8 @@ use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::rpc::kafka_code;
 use crate::cluster::unreachable;
+use crate::machine::api::offsets_topic;
 use crate::machine::image::{BrokerImage, Image, PartitionImage, TopicImage};
-use crate::machine::offsets_topic;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
     let access = Access::of(services, cx);

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::partition::partitions::Partition;
-use crate::partition::remote::{LOOKUP_TIMEOUT, Remote, client_id};
+use crate::partition::tier::read::{LOOKUP_TIMEOUT, Remote, client_id};
 
 pub async fn handle(
     services: &Services,

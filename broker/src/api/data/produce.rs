@@ -41,7 +41,7 @@ use crate::api::offsets_topic;
 use crate::api::quotas;
 use crate::api::services::Services;
 use crate::api::transactions::verification;
-use crate::machine::offsets_topic::READ_ONLY;
+use crate::machine::api::offsets_topic::READ_ONLY;
 use crate::partition::ack::{Acks, AppendOutcome};
 use crate::partition::partitions::{LocalTopic, Partition};
 use crate::partition::txn_write::{TxnBatch, TxnWrite};

@@ -26,14 +26,14 @@ use tokio::time::Instant;
 use super::fetch;
 use crate::api::context::{CloseReason, Reply, RequestContext};
 use crate::api::services::Services;
-use crate::machine::follower::{EpochEnd, FetchPosition};
-use crate::machine::follower_session::{Asked, FollowerRequest, FollowerSession, Looked, Slot};
-use crate::machine::leader::{FetchVerdict, FollowerId};
-use crate::partition::delayed_fetch::DelayedFetch;
+use crate::machine::replication::follower::{EpochEnd, FetchPosition};
+use crate::machine::replication::follower_session::{Asked, FollowerRequest, FollowerSession, Looked, Slot};
+use crate::machine::replication::leader::{FetchVerdict, FollowerId};
 use crate::partition::error_map;
-use crate::partition::follower_watch::FollowerWatch;
+use crate::partition::fetch::delayed::DelayedFetch;
+use crate::partition::fetch::reader;
 use crate::partition::partitions::{LocalTopic, Partition};
-use crate::partition::reader;
+use crate::partition::replication::follower_watch::FollowerWatch;
 
 /// What a connection remembers of the follower at its other end.
 #[derive(Debug, Default)]

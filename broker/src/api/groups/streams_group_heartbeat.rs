@@ -23,7 +23,7 @@ use crate::api::group_gateway::code_and_message;
 use crate::api::ignored_settings::warn_of_stored;
 use crate::api::services::Services;
 use crate::config::groups::check_protocol_is_on;
-use crate::machine::group_config::GroupConfig;
+use crate::machine::api::group_config::GroupConfig;
 
 pub async fn handle(
     services: &Services,

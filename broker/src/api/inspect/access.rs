@@ -7,7 +7,7 @@ use thalweg_wire::access::{AccessReport, AccessRequest};
 use crate::api::access::table::TABLE;
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
-use crate::machine::authorizer::Query;
+use crate::machine::api::authorizer::Query;
 
 /// `None` if the subject is malformed.
 pub fn explain(services: &Services, cx: &RequestContext, subject: &str) -> Option<Value> {

@@ -12,7 +12,7 @@ use crate::api::admin_calls::{self, Refusal};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::quorum_probe;
-use crate::partition::log_dirs::LogDirs;
+use crate::partition::disk::log_dirs::LogDirs;
 
 pub async fn quorum(services: &Services) -> QuorumReport {
     let cluster_id = Arc::clone(&services.image().cluster_id);

@@ -14,7 +14,7 @@ use crate::api::access::Access;
 use crate::api::access::table::Action;
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
-use crate::machine::history::GroupTopic;
+use crate::machine::api::history::GroupTopic;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: &InspectRequest) -> Result<Value, ErrorCode> {
     let shared = &services.history;

@@ -13,7 +13,7 @@ mod local_retention;
 mod node;
 mod placement;
 mod replicas;
-mod tiering;
+mod tier;
 
 use serde_json::json;
 use thalweg_model::{ErrorCode, Timestamp};
@@ -41,7 +41,7 @@ use crate::api::services::Services;
 use crate::api::shares::reports;
 use crate::link;
 use crate::partition::partitions::Partition;
-use crate::partition::tier_report::{self, TierSurvey};
+use crate::partition::tier::report::{self, TierSurvey};
 use crate::partition::writer::PartitionWriter;
 use crate::share::peers::KIND_OF_LEADER;
 use crate::tier::reach::{self, KIND_READS_BUCKET};
@@ -103,10 +103,10 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: InspectRe
             None => Err((ErrorCode::InvalidRequest, None)),
         },
         None if request.kind == KIND_BUCKET => Ok(json!(TierSurvey::of(services).health)),
-        None if request.kind == KIND_TIERS => Ok(json!(tier_report::of_topic(services, &request.subject))),
-        None if request.kind == KIND_SPACE => tiering::measure(services).await,
-        None if request.kind == KIND_WANTED_UPLOADS => tiering::want_uploads(services, &request.subject),
-        None if request.kind == KIND_LOST_OFFSETS => tiering::note_loss(services, &request.subject),
+        None if request.kind == KIND_TIERS => Ok(json!(report::of_topic(services, &request.subject))),
+        None if request.kind == KIND_SPACE => tier::measure(services).await,
+        None if request.kind == KIND_WANTED_UPLOADS => tier::want_uploads(services, &request.subject),
+        None if request.kind == KIND_LOST_OFFSETS => tier::note_loss(services, &request.subject),
         None if request.kind == KIND_READS_BUCKET => Ok(json!(Box::pin(reach::reads_steadily(services)).await)),
         None if request.kind == KIND_LINKS => {
             Ok(json!(link::report::of_links(&services.links, &request.subject).await))

@@ -38,7 +38,7 @@ pub fn report(services: &Services) -> PlacementReport {
         brokers: brokers.collect(),
         topics: topics.collect(),
         plan,
-        move_rate: crate::machine::move_pace::planned_rate(u64::try_from(move_rate).unwrap_or(1)),
+        move_rate: crate::machine::replication::move_pace::planned_rate(u64::try_from(move_rate).unwrap_or(1)),
     }
 }
 

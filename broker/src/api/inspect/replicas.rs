@@ -14,9 +14,9 @@ use thalweg_wire::replicas::{ReplicaChecksum, ReplicaExtent, ReplicaProblem, Rep
 use crate::api::admin_calls::{self, Refusal, refused};
 use crate::api::services::Services;
 use crate::cluster::rpc::in_time;
-use crate::partition::integrity::{Cause, Job};
 use crate::partition::partitions::Partition;
-use crate::partition::scrubber::{self, CheckError};
+use crate::partition::replication::integrity::{Cause, Job};
+use crate::partition::replication::scrubber::{self, CheckError};
 
 pub(crate) async fn handle(services: &Services, subject: &str) -> Result<Value, Refusal> {
     let invalid = |message: String| (ErrorCode::InvalidRequest, message);

@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::services::Services;
 use crate::cluster::coordinator_client::CoordinatorError;
-use crate::machine::offsets_topic::Unconfirmed;
-use crate::machine::offsets_topic::format::Entry;
+use crate::machine::api::offsets_topic::Unconfirmed;
+use crate::machine::api::offsets_topic::format::Entry;
 use crate::partition::ack::Acks;
 use crate::partition::cleaner::digest;
 use crate::partition::partitions::Partition;

@@ -10,10 +10,10 @@ use tokio::time::Instant;
 
 use crate::api::services::Services;
 use crate::api::state::offsets_readers::Reading;
-use crate::machine::fetch_session::TopicKey;
-use crate::machine::offsets_topic::{self, NAME};
+use crate::machine::api::fetch_session::TopicKey;
+use crate::machine::api::offsets_topic::{self, NAME};
+use crate::partition::fetch::reader::Reader;
 use crate::partition::partitions::Partition;
-use crate::partition::reader::Reader;
 
 /// See [`offsets_topic::is_managed`]. Other names cost only a comparison.
 pub(super) fn is_managed(services: &Services, name: &str) -> bool {

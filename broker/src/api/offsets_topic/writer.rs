@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use super::log::{Log, WriteError, batch_of, off_thread};
 use crate::api::services::Services;
 use crate::cluster::group_changes_client::GroupChanges;
-use crate::machine::offsets_topic::{NAME, Unconfirmed, format};
+use crate::machine::api::offsets_topic::{NAME, Unconfirmed, format};
 use crate::partition::partitions::Partition;
 
 /// Never returns. Without readers it waits and holds nothing.

@@ -17,9 +17,9 @@ use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::{self, Failure, failure};
 use crate::config::groups::check_shares_are_on;
-use crate::machine::fetch_session::TopicKey;
-use crate::machine::share_partition::{Acknowledgement, Acknowledgements, NOT_HELD, Refusal, Version};
-use crate::machine::share_sessions::{Member, PartitionId, Session};
+use crate::machine::api::fetch_session::TopicKey;
+use crate::machine::share::partition::{Acknowledgement, Acknowledgements, NOT_HELD, Refusal, Version};
+use crate::machine::share::sessions::{Member, PartitionId, Session};
 use crate::share::queue::{Queue, with_config};
 use crate::share::queues::Connection;
 

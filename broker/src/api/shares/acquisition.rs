@@ -8,10 +8,10 @@ use thalweg_model::{ErrorCode, Offset};
 use thalweg_wire::messages::share_fetch::AcquiredRecords;
 use thalweg_world::disk;
 
-use crate::machine::share_partition::{Demand, Version};
-use crate::machine::share_sessions::PartitionId;
+use crate::machine::share::partition::{Demand, Version};
+use crate::machine::share::sessions::PartitionId;
+use crate::partition::fetch::reader;
 use crate::partition::manager::ReplicaManager;
-use crate::partition::reader;
 use crate::share::log_reader::{self, ReadRequest, readable_end};
 use crate::share::queue::Queue;
 

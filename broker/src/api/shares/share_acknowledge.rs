@@ -8,7 +8,7 @@ use super::acknowledgements::{Exchange, check_acknowledged};
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::cluster::share_client::{Failure, failure};
-use crate::machine::share_sessions::{FINAL_EPOCH, INITIAL_EPOCH};
+use crate::machine::share::sessions::{FINAL_EPOCH, INITIAL_EPOCH};
 
 pub async fn handle(
     services: &Services,

@@ -16,9 +16,9 @@ use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::api::{offsets_topic, quotas};
 use crate::cluster::share_client::Failure;
-use crate::machine::share_partition::{Demand, SharePartition};
-use crate::machine::share_sessions::{FINAL_EPOCH, INITIAL_EPOCH, PartitionId};
-use crate::partition::delayed_fetch::DelayedFetch;
+use crate::machine::share::partition::{Demand, SharePartition};
+use crate::machine::share::sessions::{FINAL_EPOCH, INITIAL_EPOCH, PartitionId};
+use crate::partition::fetch::delayed::DelayedFetch;
 use crate::share::queue::Queue;
 
 pub async fn handle(services: &Services, cx: &RequestContext, mut request: ShareFetchRequest) -> ShareFetchResponse {

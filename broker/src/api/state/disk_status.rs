@@ -6,7 +6,7 @@ use std::time::Duration;
 use thalweg_wire::obstacles::DiskDelay;
 use tokio::sync::watch;
 
-use crate::machine::stuck_disk::SLOW_AFTER;
+use crate::machine::node::stuck_disk::SLOW_AFTER;
 
 #[derive(Default)]
 pub(crate) struct DiskStatus {

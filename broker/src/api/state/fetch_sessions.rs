@@ -1,4 +1,4 @@
-//! The fetch sessions of this broker behind one lock; what they decide is in [`crate::machine::fetch_session`].
+//! The fetch sessions of this broker behind one lock; what they decide is in [`crate::machine::api::fetch_session`].
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard};
@@ -7,7 +7,7 @@ use thalweg_model::ErrorCode;
 
 use super::session_watch::SessionWatch;
 use crate::cluster::context::ClusterContext;
-use crate::machine::fetch_session::{Answered, FetchPlan, FetchSessions, PartitionKey, SessionRequest};
+use crate::machine::api::fetch_session::{Answered, FetchPlan, FetchSessions, PartitionKey, SessionRequest};
 
 /// Shared by every connection.
 #[derive(Debug)]

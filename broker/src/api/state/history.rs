@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use crate::machine::history::History;
+use crate::machine::api::history::History;
 
 /// Shared with the task that takes the samples.
 #[derive(Debug, Default)]

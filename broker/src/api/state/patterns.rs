@@ -9,7 +9,7 @@ use thalweg_wire::re2::Alphabet;
 use tokio::sync::{OnceCell, Semaphore};
 
 use crate::api::re2;
-use crate::machine::authorizer::AclIndex;
+use crate::machine::api::authorizer::AclIndex;
 use crate::machine::image::{Image, TopicNames};
 
 pub(crate) struct Patterns {

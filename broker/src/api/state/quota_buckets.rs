@@ -4,7 +4,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::config::Properties;
-use crate::machine::quota::QuotaBuckets;
+use crate::machine::api::quota::QuotaBuckets;
 
 pub struct SharedBuckets(Mutex<QuotaBuckets>);
 

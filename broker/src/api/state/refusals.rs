@@ -7,7 +7,7 @@ use tracing::warn;
 
 use crate::cluster::context::ClusterContext;
 use crate::config::connections::{ADDRESS_COUNT, ADDRESS_RATE, COUNT, RATE};
-use crate::machine::connection_limits::{Holder, Limit, Refusals, Resource};
+use crate::machine::network::connection_limits::{Holder, Limit, Refusals, Resource};
 
 #[derive(Default)]
 pub(crate) struct SharedRefusals(Mutex<Refusals>);

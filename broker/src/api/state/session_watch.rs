@@ -7,10 +7,10 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 
 use crate::cluster::context::ClusterContext;
-use crate::machine::fetch_session::{PartitionKey, SessionRequest};
+use crate::machine::api::fetch_session::{PartitionKey, SessionRequest};
 use crate::machine::image::Image;
-use crate::partition::delayed_fetch::DelayedFetch;
-use crate::partition::reader::{ReadBounds, Reader};
+use crate::partition::fetch::delayed::DelayedFetch;
+use crate::partition::fetch::reader::{ReadBounds, Reader};
 
 /// Kept with a session between its fetches.
 #[derive(Debug)]

@@ -11,8 +11,8 @@ use thalweg_wire::{ApiKey, obstacles};
 
 use crate::api::context::{RequestContext, inspect_kind};
 use crate::cluster::context::ClusterContext;
-use crate::machine::feed_lag::{FeedLag, FeedState};
-use crate::machine::stale_answers::StaleAnswers;
+use crate::machine::api::stale_answers::StaleAnswers;
+use crate::machine::node::feed_lag::{FeedLag, FeedState};
 
 pub(crate) struct SharedFeedLag {
     machine: Mutex<FeedLag>,

@@ -4,7 +4,7 @@ use thalweg_model::{TopicConfig, TopicId};
 use thalweg_proto::v1::LinkRecord;
 
 use crate::machine::image::Image;
-use crate::machine::link_copy::{Assignment, Mode};
+use crate::machine::link::copy::{Assignment, Mode};
 use crate::partition::manager::ReplicaManager;
 
 /// A mode and its leader epoch come from one image, so no record is copied in the epoch of the clearing (REPLICATION K6).

@@ -15,13 +15,13 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use tracing::{debug, warn};
 
 use super::local::LocalLogs;
-use super::remote::Remote;
+use super::source::Remote;
 use super::{assignments, lock};
 use crate::cluster::link_client;
 use crate::cluster::rpc::kafka_code;
 use crate::link::Links;
 use crate::machine::image::Image;
-use crate::machine::link_copy::{Effect, Event, LinkCopy, News, Report, TICK};
+use crate::machine::link::copy::{Effect, Event, LinkCopy, News, Report, TICK};
 
 pub(super) struct Copier {
     links: Arc<Links>,

@@ -10,7 +10,7 @@ use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, verify_crc};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::Instant;
 
-use crate::machine::link_copy::{Key, LocalError, Tail, Ticket, batches};
+use crate::machine::link::copy::{Key, LocalError, Tail, Ticket, batches};
 use crate::partition::ack::Acks;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;

@@ -1,9 +1,9 @@
-//! Copies the records of the linked partitions that this broker leads. [`crate::machine::link_copy`] decides.
+//! Copies the records of the linked partitions that this broker leads. [`crate::machine::link::copy`] decides.
 
 mod assignments;
 mod copier;
 mod local;
-mod remote;
+mod source;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};

@@ -9,7 +9,7 @@ use thalweg_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopi
 
 use crate::cluster::peers::PeerPool;
 use crate::machine::image::{Image, TopicImage};
-use crate::machine::link_follow::Ends;
+use crate::machine::link::follow::Ends;
 use crate::partition::manager::ReplicaManager;
 
 /// Partitions whose leader does not respond are left out.

@@ -1,6 +1,6 @@
 //! The supervisor, which follows the source's topics, offsets, ACLs and quotas, and drives promotions.
 //!
-//! [`crate::machine::link_follow`] makes the decisions.
+//! [`crate::machine::link::follow`] makes the decisions.
 
 mod leaders;
 mod plan;
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 pub(crate) use self::leaders::CLIENT_ID;
 pub(crate) use self::plan::plan;
 use super::Links;
-use crate::machine::link_follow;
+use crate::machine::link::follow;
 
 /// The links that this broker supervises.
 #[derive(Default)]
@@ -61,7 +61,7 @@ pub(super) async fn run(links: Arc<Links>) {
 /// Returns the index of the image that it followed.
 fn reconcile(links: &Arc<Links>, tasks: &mut JoinSet<()>) -> u64 {
     let image = links.manager.next_image();
-    let is_supervisor = link_follow::supervisor(&image).is_some_and(|id| Some(id) == links.manager.registered_id());
+    let is_supervisor = follow::supervisor(&image).is_some_and(|id| Some(id) == links.manager.registered_id());
     while tasks.try_join_next().is_some() {}
     let mut supervised = lock(&links.follow.supervised);
     supervised.retain(|id, running| {

@@ -10,10 +10,10 @@ use thalweg_wire::link::{LinkPlan, PlannedTopic};
 
 use super::source::{Denials, Source};
 use crate::link::Links;
-use crate::machine::link_follow::items::Items;
-use crate::machine::link_follow::offsets::{Offsets, Scope};
-use crate::machine::link_follow::topics::Topics;
-use crate::machine::link_follow::{Local, Selection, summarize, warning};
+use crate::machine::link::follow::items::Items;
+use crate::machine::link::follow::offsets::{Offsets, Scope};
+use crate::machine::link::follow::topics::Topics;
+use crate::machine::link::follow::{Local, Selection, summarize, warning};
 
 /// What a new link would copy, and everything that would not carry over.
 ///

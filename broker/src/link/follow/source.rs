@@ -12,10 +12,10 @@ use thalweg_wire::link::LinkWarning;
 use crate::cluster::context::ClusterContext;
 use crate::config::authorizer;
 use crate::link::source::check_cluster_id;
-use crate::machine::link_follow::items::Wanted;
-use crate::machine::link_follow::offsets::{SourceGroup, SourceOffset, Unread};
-use crate::machine::link_follow::topics::Topics;
-use crate::machine::link_follow::{Catalog, Ends, Local, Selection, SourceTopic, SourceValue, warning};
+use crate::machine::link::follow::items::Wanted;
+use crate::machine::link::follow::offsets::{SourceGroup, SourceOffset, Unread};
+use crate::machine::link::follow::topics::Topics;
+use crate::machine::link::follow::{Catalog, Ends, Local, Selection, SourceTopic, SourceValue, warning};
 
 /// The source as of one Metadata response.
 pub(super) struct Source<'a> {

@@ -20,11 +20,11 @@ use crate::cluster::link_client;
 use crate::cluster::peers::PeerPool;
 use crate::cluster::rpc::kafka_code;
 use crate::link::Links;
-use crate::machine::link_follow::items::Items;
-use crate::machine::link_follow::offsets::{Offsets, Outcome, Scope, Unread};
-use crate::machine::link_follow::promotion::{self, Promotion, Round, Step};
-use crate::machine::link_follow::topics::Topics;
-use crate::machine::link_follow::{Ends, Local, Pace, RETRY_PAUSE, Selection, batches, summarize};
+use crate::machine::link::follow::items::Items;
+use crate::machine::link::follow::offsets::{Offsets, Outcome, Scope, Unread};
+use crate::machine::link::follow::promotion::{self, Promotion, Round, Step};
+use crate::machine::link::follow::topics::Topics;
+use crate::machine::link::follow::{Ends, Local, Pace, RETRY_PAUSE, Selection, batches, summarize};
 
 /// Never returns, and may be dropped wherever it waits.
 pub(super) async fn run(links: Arc<Links>, link: Arc<v1::LinkRecord>, report: Arc<Mutex<Report>>) {

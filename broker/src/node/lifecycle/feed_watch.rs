@@ -1,9 +1,9 @@
-//! Tells [`FeedLag`](crate::machine::feed_lag::FeedLag) of each heartbeat, and reports what it decides.
+//! Tells [`FeedLag`](crate::machine::node::feed_lag::FeedLag) of each heartbeat, and reports what it decides.
 
 use tracing::{error, info, warn};
 
 use crate::api::services::Services;
-use crate::machine::feed_lag::FeedState;
+use crate::machine::node::feed_lag::FeedState;
 
 /// `feed_index` is from the heartbeat's response, if there was one.
 pub(super) fn update(services: &Services, feed_index: Option<u64>) {

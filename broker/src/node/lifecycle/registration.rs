@@ -13,7 +13,7 @@ use crate::config::BrokerConfig;
 use crate::error::BrokerError;
 use crate::network::advertised;
 use crate::network::listener::BoundListener;
-use crate::partition::log_dirs;
+use crate::partition::disk::log_dirs;
 
 /// The state that is kept between registrations.
 #[derive(Clone, Debug)]

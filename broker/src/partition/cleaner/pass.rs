@@ -13,9 +13,9 @@ use tracing::{error, info, warn};
 
 use super::state::Failure;
 use super::{backoff, setting, thread_count};
-use crate::partition::integrity::Cause;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
+use crate::partition::replication::integrity::Cause;
 use crate::partition::writer::PartitionWriter;
 
 #[derive(Clone)]

@@ -7,7 +7,7 @@ use thalweg_storage::cleaner::{CleanLimit, CleanerStatus, Tombstones};
 use thalweg_wire::compaction::ReplicaCompaction;
 
 use super::{Disabled, check_enabled};
-use crate::machine::tombstones::awaited_replicas;
+use crate::machine::partition::tombstones::awaited_replicas;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
 use crate::partition::writer::PartitionWriter;

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::throttle::Throttle;
-use crate::machine::tombstones::RemovalMark;
+use crate::machine::partition::tombstones::RemovalMark;
 use crate::partition::partitions::Partition;
 
 /// One per broker.

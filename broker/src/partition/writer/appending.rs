@@ -142,7 +142,7 @@ mod tests {
     use thalweg_model::{NodeId, Timestamp};
 
     use super::*;
-    use crate::partition::delayed_fetch::DelayedFetch;
+    use crate::partition::fetch::delayed::DelayedFetch;
     use crate::partition::writer::testing::{enqueue_one, led_by_us, writer};
 
     /// Stands for a client that fetches as soon as its produce request completes.

@@ -1,4 +1,4 @@
-//! The writer's part of compaction: applies [`crate::machine::tombstones`] to one replica, and installs cleaned segments.
+//! The writer's part of compaction: applies [`crate::machine::partition::tombstones`] to one replica, and installs cleaned segments.
 
 use thalweg_model::Offset;
 use thalweg_storage::cleaner::{
@@ -9,10 +9,10 @@ use tracing::{debug, info};
 
 use super::PartitionWriter;
 use crate::machine::image::PartitionImage;
-use crate::machine::loss_guard::AcceptedLoss;
-use crate::machine::tombstones::{self, CopyAction, LocalLog, RemovalMark};
-use crate::partition::fetch_link::Next;
-use crate::partition::integrity::Cause;
+use crate::machine::partition::tombstones::{self, CopyAction, LocalLog, RemovalMark};
+use crate::machine::replication::loss_guard::AcceptedLoss;
+use crate::partition::replication::fetch_link::Next;
+use crate::partition::replication::integrity::Cause;
 
 impl PartitionWriter {
     pub(crate) fn cleaner_status(&mut self) -> Result<CleanerStatus, LogError> {

@@ -8,9 +8,9 @@ use thalweg_wire::batch::{BatchHeader, Batches};
 use tracing::{debug, warn};
 
 use super::PartitionWriter;
-use crate::machine::follower::{FetchAnswer, FetchId, FollowerAction};
-use crate::machine::tombstones::RemovalMark;
-use crate::partition::fetch_link::{FetchCompletion, FetchLink, Next};
+use crate::machine::partition::tombstones::RemovalMark;
+use crate::machine::replication::follower::{FetchAnswer, FetchId, FollowerAction};
+use crate::partition::replication::fetch_link::{FetchCompletion, FetchLink, Next};
 
 /// A leader's answer on its way into a log.
 #[derive(Debug)]

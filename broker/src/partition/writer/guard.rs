@@ -1,4 +1,4 @@
-//! Applies [`crate::machine::loss_guard`] to one replica, and reports signs of damage.
+//! Applies [`crate::machine::replication::loss_guard`] to one replica, and reports signs of damage.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use thalweg_proto::v1::WithdrawnReplica;
 use tracing::{debug, error, info};
 
 use super::PartitionWriter;
-use crate::machine::follower::{FetchPosition, FollowerAction};
 use crate::machine::image::PartitionImage;
-use crate::machine::loss_guard::{AcceptedLoss, Finding, LeaderCheck, first_committed_lost};
-use crate::partition::integrity::Cause;
+use crate::machine::replication::follower::{FetchPosition, FollowerAction};
+use crate::machine::replication::loss_guard::{AcceptedLoss, Finding, LeaderCheck, first_committed_lost};
+use crate::partition::replication::integrity::Cause;
 
 #[derive(Debug, Default)]
 pub(super) struct LossGuard {

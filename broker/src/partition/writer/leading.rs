@@ -3,16 +3,16 @@
 use thalweg_model::{BrokerEpoch, ErrorCode, MonoTime};
 
 use super::{PartitionWriter, fail_all};
-use crate::machine::follower::FetchPosition;
-use crate::machine::isr::{IsrProposal, ProposalAnswer};
-use crate::machine::leader::{FetchVerdict, FollowerId};
-use crate::partition::isr_queue::Outgoing;
+use crate::machine::replication::follower::FetchPosition;
+use crate::machine::replication::isr::{IsrProposal, ProposalAnswer};
+use crate::machine::replication::leader::{FetchVerdict, FollowerId};
+use crate::partition::replication::isr_queue::Outgoing;
 
 impl PartitionWriter {
     /// A follower asks for what comes after its position. Accepted, it may move the watermark and change the ISR.
     ///
     /// # Errors
-    /// As [`crate::machine::replica::Replica::follower_fetched`].
+    /// As [`crate::machine::replication::replica::Replica::follower_fetched`].
     pub fn follower_fetched(
         &mut self,
         now: MonoTime,

@@ -17,10 +17,10 @@ use tokio::sync::mpsc;
 
 use super::{Append, PartitionWriter, RequiredAcks, replica_of};
 use crate::machine::image::PartitionImage;
-use crate::machine::replica::ReplicaSettings;
+use crate::machine::replication::replica::ReplicaSettings;
 use crate::metrics::Metrics;
 use crate::partition::ack::Acks;
-use crate::partition::flusher::Flushers;
+use crate::partition::disk::flusher::Flushers;
 use crate::partition::partitions::{NewPartition, Partition};
 use crate::partition::worker::WorkerEnv;
 use crate::transport::request_budget::ByteBudget;

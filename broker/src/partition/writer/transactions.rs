@@ -7,7 +7,7 @@ use thalweg_wire::batch::BatchHeader;
 use thalweg_wire::records::{ControlRecord, RecordBatchBuilder};
 
 use super::{Append, Moment, PartitionWriter, Written};
-use crate::machine::txn_gate::{BatchVerdict, TxnGate};
+use crate::machine::transactions::gate::{BatchVerdict, TxnGate};
 use crate::partition::ack::AppendOutcome;
 use crate::partition::txn_write::{OpenTransaction, TxnBatch, TxnMarker, TxnWrite};
 

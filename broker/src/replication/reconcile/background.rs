@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Reconciler;
 use super::opening::open_one;
-use crate::machine::log_queue::{LogQueue, RUNNING_MAX};
+use crate::machine::replication::log_queue::{LogQueue, RUNNING_MAX};
 use crate::partition::writer::PartitionWriter;
 
 #[derive(Default)]

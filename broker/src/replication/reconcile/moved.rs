@@ -16,9 +16,9 @@ use tracing::warn;
 
 use super::Reconciler;
 use crate::machine::image::Image;
-use crate::machine::loss_guard::AcceptedLoss;
-use crate::machine::tiered_replica::TierView;
-use crate::partition::log_dirs::FoundLog;
+use crate::machine::replication::loss_guard::AcceptedLoss;
+use crate::machine::tier::replica::TierView;
+use crate::partition::disk::log_dirs::FoundLog;
 use crate::partition::manager::ReplicaManager;
 use crate::tier::secure::{Log, MovedLog, SecureError, Securing};
 

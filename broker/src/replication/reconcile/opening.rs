@@ -9,10 +9,10 @@ use thalweg_storage::{LogConfig, LogDir, OpenError, PartitionLog, ScrubError, is
 use tracing::{error, info, warn};
 
 use super::{Wanted, log_config, replica_settings};
-use crate::partition::integrity::{Cause, DamagedReplica, Job};
-use crate::partition::log_dirs::{FoundLog, LogDirs};
+use crate::partition::disk::log_dirs::{FoundLog, LogDirs};
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::{NewPartition, Partition};
+use crate::partition::replication::integrity::{Cause, DamagedReplica, Job};
 use crate::partition::writer::{PartitionWriter, replica_of};
 use crate::transport::open_files;
 

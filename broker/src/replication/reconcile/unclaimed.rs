@@ -8,7 +8,7 @@ use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
 use super::Reconciler;
-use crate::partition::log_dirs::FoundLog;
+use crate::partition::disk::log_dirs::FoundLog;
 
 impl Reconciler {
     /// Deletes the logs that are known to have left while this broker was away, and sets the other unclaimed ones aside.

@@ -7,10 +7,10 @@ use std::time::Duration;
 use thalweg_model::{MonoTime, PartitionIndex, TopicId};
 use tokio::time::Instant;
 
-use crate::machine::follower::{FetchId, FetchPosition};
-use crate::machine::move_pace::Progress;
-use crate::partition::fetch_link::Next;
+use crate::machine::replication::follower::{FetchId, FetchPosition};
+use crate::machine::replication::move_pace::Progress;
 use crate::partition::partitions::Partition;
+use crate::partition::replication::fetch_link::Next;
 
 /// Every partition that is fetched from one leader, by its number.
 #[derive(Debug, Default)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tracing::warn;
 
 use super::ReplicaFetcher;
-use crate::machine::move_pace::Limit;
+use crate::machine::replication::move_pace::Limit;
 use crate::partition::partitions::Partition;
 
 impl ReplicaFetcher {

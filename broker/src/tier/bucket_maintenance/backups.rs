@@ -13,11 +13,11 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::{CALL_TIMEOUT, Maintenance, backup_file, failure};
-use crate::cluster::bucket::Duty;
 use crate::cluster::coordinator_client::Lane;
 use crate::cluster::rpc::in_time;
-use crate::machine::bucket_maintenance::{BackupSchedule, expired_backups, needs_backup};
+use crate::cluster::tier::bucket::Duty;
 use crate::machine::image::Image;
+use crate::machine::tier::bucket_maintenance::{BackupSchedule, expired_backups, needs_backup};
 
 pub(super) struct Backups<'a> {
     task: Maintenance<'a>,

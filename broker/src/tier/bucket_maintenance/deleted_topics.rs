@@ -11,8 +11,8 @@ use thalweg_proto::v1::EmptiedTopics;
 use tracing::{debug, info, warn};
 
 use super::Maintenance;
-use crate::cluster::bucket::Duty;
-use crate::machine::bucket_maintenance::{Backoff, DeletedTopics};
+use crate::cluster::tier::bucket::Duty;
+use crate::machine::tier::bucket_maintenance::{Backoff, DeletedTopics};
 
 pub(super) struct Deletions<'a> {
     task: Maintenance<'a>,

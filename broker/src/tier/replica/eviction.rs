@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 
 use super::evidence;
-use crate::partition::log_dirs::LogDirs;
+use crate::partition::disk::log_dirs::LogDirs;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
 use crate::partition::writer::PartitionWriter;

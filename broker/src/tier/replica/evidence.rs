@@ -11,7 +11,7 @@ use thalweg_proto::v1::BucketHead;
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
-use crate::machine::upload::repairs::check_interval;
+use crate::machine::tier::upload::repairs::check_interval;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
 use crate::tier::secure::Securing;

@@ -16,8 +16,8 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-use crate::machine::tiered_replica::{Opening, has_footer_at_end};
-use crate::partition::log_dirs::LogDirs;
+use crate::machine::tier::replica::{Opening, has_footer_at_end};
+use crate::partition::disk::log_dirs::LogDirs;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
 use crate::partition::writer::{PartitionWriter, Restart, StepError};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use thalweg_model::{MonoTime, Offset};
 
 use super::term::{Failure, Term};
-use crate::machine::upload::LocalExtent;
+use crate::machine::tier::upload::LocalExtent;
 
 /// One measurement from the uploaded end.
 #[derive(Clone, Copy, Debug)]

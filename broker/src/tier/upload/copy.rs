@@ -17,8 +17,8 @@ use tracing::debug;
 use super::source::{self, Content, Range, SourceError};
 use super::term::{Failure, Term};
 use crate::machine::image::{ConfigScope, Image};
-use crate::machine::tombstones::RemovalMark;
-use crate::machine::upload::{self, Step};
+use crate::machine::partition::tombstones::RemovalMark;
+use crate::machine::tier::upload::{self, Step};
 use crate::tier::secure::Securing;
 
 /// `taken_over`: the last footer of an attempt that this one commits instead of any records. Returns the head in the last object.

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tracing::info;
 
 use super::term::{Failure, Term};
-use crate::machine::upload::retention::{CopyLag, Expiry};
+use crate::machine::tier::upload::retention::{CopyLag, Expiry};
 
 /// The result of one check.
 pub(super) struct Expired {

@@ -17,11 +17,11 @@ use super::repair::{self, Loss};
 use super::term::{Failure, Term};
 use super::{copy, sweep, verify};
 use crate::machine::image::{Image, PartitionImage};
-use crate::machine::upload::repairs::whole_sweep_interval;
-use crate::machine::upload::retention::CopyLag;
-use crate::machine::upload::{LocalExtent, Repaired, Situation, Step, StepError, Swept, Uploader};
+use crate::machine::tier::upload::repairs::whole_sweep_interval;
+use crate::machine::tier::upload::retention::CopyLag;
+use crate::machine::tier::upload::{LocalExtent, Repaired, Situation, Step, StepError, Swept, Uploader};
 use crate::partition::manager::ReplicaManager;
-use crate::partition::tier_state::{Activity, Tier};
+use crate::partition::tier::state::{Activity, Tier};
 
 /// The broker's side of a [`Situation`].
 pub(super) struct Settings {

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::KIND_LOST_OFFSETS;
 use super::term::{Failure, Term, registration};
-use crate::machine::upload::Repaired;
+use crate::machine::tier::upload::Repaired;
 use crate::tier::secure::Securing;
 
 /// Offsets that are in no object.

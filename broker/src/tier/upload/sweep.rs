@@ -10,7 +10,7 @@ use thalweg_proto::v1::ObjectEntry;
 use tracing::info;
 
 use super::term::{Failure, Term};
-use crate::machine::upload::Swept;
+use crate::machine::tier::upload::Swept;
 
 /// `committed` was the head's newest object at some time. Without one, nothing is deleted.
 pub(super) async fn run(

@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::previous::Previous;
 use crate::cluster::peers::PeerPool;
 use crate::machine::image::{Image, PartitionImage};
-use crate::machine::upload::StepError;
+use crate::machine::tier::upload::StepError;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
 use crate::partition::writer::PartitionWriter;

@@ -12,8 +12,8 @@ use tracing::{info, warn};
 
 use super::term::{Failure, Term};
 use super::{copy, expire};
-use crate::machine::upload::Step;
-use crate::machine::upload::verification::LeaderLog;
+use crate::machine::tier::upload::Step;
+use crate::machine::tier::upload::verification::LeaderLog;
 
 /// Replaces a missing or unverified head.
 pub(super) async fn verify(term: &Term) -> Result<(), Failure> {

@@ -1,7 +1,7 @@
 //! The faults and the operator's actions in the compaction model.
 
-use thalweg_broker::machine::loss_guard::AcceptedLoss;
-use thalweg_broker::machine::tombstones::TombstoneGuard;
+use thalweg_broker::machine::partition::tombstones::TombstoneGuard;
+use thalweg_broker::machine::replication::loss_guard::AcceptedLoss;
 use thalweg_model::Offset;
 
 use super::{Model, node};

@@ -2,7 +2,7 @@
 
 pub mod world;
 
-use thalweg_broker::machine::link_copy::Mode;
+use thalweg_broker::machine::link::copy::Mode;
 
 use crate::checker::Violation;
 use world::{World, chain, header};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use thalweg_broker::machine::link_copy::{
+use thalweg_broker::machine::link::copy::{
     Answer, Assignment, Effect, Event, LinkCopy, LocalError, Mode, News, Read, Report, SourceTopic, Tail, Ticket,
     batches,
 };

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use thalweg_broker::machine::contacts::Contacts;
-use thalweg_broker::machine::reach::Reach;
-use thalweg_broker::machine::stuck_disk::{Standing, withdraws};
+use thalweg_broker::machine::cluster::contacts::Contacts;
+use thalweg_broker::machine::cluster::reach::Reach;
+use thalweg_broker::machine::node::stuck_disk::{Standing, withdraws};
 use thalweg_model::NodeId;
 use thalweg_proto::v1::BrokerResources;
 

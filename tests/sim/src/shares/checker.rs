@@ -1,6 +1,6 @@
 //! The fate of each record, as clients and the dead-letter topic saw it.
 
-use thalweg_broker::machine::share_partition::{Acknowledgement, DeadLetter};
+use thalweg_broker::machine::share::partition::{Acknowledgement, DeadLetter};
 
 use super::RULES;
 use crate::checker::Violation;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use thalweg_broker::machine::share_partition::Acknowledgement::{self, Accept, Reject, Release, Renew};
-use thalweg_broker::machine::share_partition::{Acknowledgements, DeadLetter, Demand, Scan, SharePartition, Version};
+use thalweg_broker::machine::share::partition::Acknowledgement::{self, Accept, Reject, Release, Renew};
+use thalweg_broker::machine::share::partition::{Acknowledgements, DeadLetter, Demand, Scan, SharePartition, Version};
 use thalweg_model::{LeaderEpoch, MonoTime, NodeId, Offset};
 use thalweg_proto::v1::SharePartitionRecord;
 use thalweg_wire::messages::share_fetch::AcknowledgementBatch;

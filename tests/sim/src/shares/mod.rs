@@ -7,7 +7,7 @@ mod leader;
 
 use std::collections::BTreeMap;
 
-use thalweg_broker::machine::share_partition::{Acknowledgement, DeadLetter, Rules};
+use thalweg_broker::machine::share::partition::{Acknowledgement, DeadLetter, Rules};
 use thalweg_coordinator::registry::context::{Context, Seed};
 use thalweg_coordinator::registry::state::State;
 use thalweg_coordinator::registry::{Machine, Outcome, features};

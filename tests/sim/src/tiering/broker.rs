@@ -4,11 +4,11 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use thalweg_broker::machine::follower::{FetchAnswer, FollowerAction};
-use thalweg_broker::machine::leader::{FetchVerdict, FollowerId};
-use thalweg_broker::machine::loss_guard::first_committed_lost;
-use thalweg_broker::machine::replica::{Replica, ReplicaSettings};
-use thalweg_broker::machine::tiered_replica::{FollowerRestart, Leading, LogFacts, Opening, TierView};
+use thalweg_broker::machine::replication::follower::{FetchAnswer, FollowerAction};
+use thalweg_broker::machine::replication::leader::{FetchVerdict, FollowerId};
+use thalweg_broker::machine::replication::loss_guard::first_committed_lost;
+use thalweg_broker::machine::replication::replica::{Replica, ReplicaSettings};
+use thalweg_broker::machine::tier::replica::{FollowerRestart, Leading, LogFacts, Opening, TierView};
 use thalweg_model::clock::TimeBounds;
 use thalweg_model::{BrokerEpoch, Durability, LeaderEpoch, MonoTime, Offset, Timestamp, TopicConfig};
 use thalweg_proto::v1::BucketHead;

@@ -5,9 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_broker::machine::upload::retention::Expiry;
-use thalweg_broker::machine::upload::verification::LeaderLog;
-use thalweg_broker::machine::upload::{LocalExtent, Repaired, Situation, Step, StepError, Swept, Uploader};
+use thalweg_broker::machine::tier::upload::retention::Expiry;
+use thalweg_broker::machine::tier::upload::verification::LeaderLog;
+use thalweg_broker::machine::tier::upload::{LocalExtent, Repaired, Situation, Step, StepError, Swept, Uploader};
 use thalweg_bucket::garbage::{self, Standing};
 use thalweg_bucket::object::{Attempt, ObjectData, holds_records};
 use thalweg_bucket::{BucketError, manifest, sweep};

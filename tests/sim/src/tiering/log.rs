@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use thalweg_broker::machine::replica::LogEnds;
+use thalweg_broker::machine::replication::replica::LogEnds;
 use thalweg_bucket::object::ObjectData;
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 use thalweg_storage::retention::SegmentAge;

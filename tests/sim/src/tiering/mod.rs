@@ -19,7 +19,7 @@ use std::cell::RefCell;
 use std::fmt::{self, Write};
 use std::rc::Rc;
 
-use thalweg_broker::machine::tiered_replica::FollowerRestart;
+use thalweg_broker::machine::tier::replica::FollowerRestart;
 use thalweg_model::topic_config::TierConfig;
 use thalweg_model::{LeaderEpoch, MonoTime, Offset, Timestamp, TopicConfig};
 

@@ -4,9 +4,9 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use thalweg_broker::machine::tiered_replica::{FollowerRestart, Opening, has_footer_at_end};
-use thalweg_broker::machine::upload::StepError;
-use thalweg_broker::machine::upload::repairs::check_interval;
+use thalweg_broker::machine::tier::replica::{FollowerRestart, Opening, has_footer_at_end};
+use thalweg_broker::machine::tier::upload::StepError;
+use thalweg_broker::machine::tier::upload::repairs::check_interval;
 use thalweg_model::Offset;
 use thalweg_proto::v1::BucketHead;
 

@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 
-use thalweg_broker::machine::upload::StepError;
+use thalweg_broker::machine::tier::upload::StepError;
 use thalweg_proto::v1::ObjectEntry;
 use thalweg_proto::v1::head_change::Kind;
 

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use thalweg_broker::machine::txn_gate::{BatchVerdict, MarkerStamp, TxnGate};
+use thalweg_broker::machine::transactions::gate::{BatchVerdict, MarkerStamp, TxnGate};
 use thalweg_coordinator::registry::state::id_bytes;
 use thalweg_coordinator::registry::transactions::queries;
 use thalweg_coordinator::registry::{Outcome, error};

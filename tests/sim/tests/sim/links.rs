@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use thalweg_broker::machine::link_copy::Mode;
+use thalweg_broker::machine::link::copy::Mode;
 use thalweg_model::{LeaderEpoch, NodeId, Offset, TopicId};
 use thalweg_sim::links::run;
 use thalweg_sim::links::world::{World, header};

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use thalweg_broker::machine::catch_up::CatchUp;
+use thalweg_broker::machine::node::catch_up::CatchUp;
 use thalweg_broker::{Services, quorum_probe};
 use thalweg_coordinator::Coordinator;
 use thalweg_wire::health::MemberState;

@@ -8,10 +8,10 @@ use crate::api::context::RequestContext;
 use crate::api::offsets_topic;
 use crate::api::services::Services;
 use crate::api::state::session_watch::SessionWatch;
-use crate::machine::fetch_session::{FetchPlan, SessionRequest};
-use crate::machine::offsets_topic::NAME;
-use crate::partition::reader::{PartitionRead, ReadBounds, Reader};
-use crate::partition::remote::client_id;
+use crate::machine::api::fetch_session::{FetchPlan, SessionRequest};
+use crate::machine::api::offsets_topic::NAME;
+use crate::partition::fetch::reader::{PartitionRead, ReadBounds, Reader};
+use crate::partition::tier::read::client_id;
 
 /// Reads the active partitions of a session, and waits until `deadline` for any of them to have records.
 pub(super) async fn read(

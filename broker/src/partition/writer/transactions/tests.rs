@@ -9,7 +9,7 @@ use thalweg_wire::compression::Compression;
 
 use super::*;
 use crate::machine::image::PartitionImage;
-use crate::machine::txn_gate::MarkerStamp;
+use crate::machine::transactions::gate::MarkerStamp;
 use crate::partition::ack::Acks;
 use crate::partition::writer::{RequiredAcks, testing};
 use crate::transport::request_budget::BudgetShare;

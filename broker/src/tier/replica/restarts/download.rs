@@ -15,10 +15,10 @@ use tokio::time::sleep;
 use tracing::{error, info};
 
 use super::{RETRY_PAUSE_MAX, RestartError, Restarts};
-use crate::machine::torn_transactions::{Neighbour, ObjectFacts, Span};
+use crate::machine::tier::torn_transactions::{Neighbour, ObjectFacts, Span};
 use crate::partition::partitions::Partition;
-use crate::partition::remote::{Remote, client_id, object_facts};
-use crate::partition::tier_state::Activity;
+use crate::partition::tier::read::{Remote, client_id, object_facts};
+use crate::partition::tier::state::Activity;
 use crate::partition::writer::{PartitionWriter, Restart, StepError};
 
 impl Restarts<'_> {

@@ -1,0 +1,183 @@
+//! Carries out the effects that concern the source.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use thalweg_client::link::fetch::{Source, SourceBroker};
+use thalweg_client::{ClientError, Metadata, TopicInfo};
+use thalweg_model::{ErrorCode, NodeId, Offset, TopicId, TopicName};
+use thalweg_proto::v1::LinkRecord;
+use thalweg_wire::messages::fetch::{FetchPartition, FetchTopic};
+use thalweg_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use thalweg_wire::messages::{FetchRequest, ListOffsetsRequest};
+use tokio::sync::OnceCell;
+
+use super::lock;
+use crate::link::Links;
+use crate::machine::link::copy::{Answer, PARTITION_BYTES, RESPONSE_BYTES, Read, SourceTopic};
+
+pub(super) struct Remote {
+    links: Arc<Links>,
+    link: Arc<LinkRecord>,
+    source: OnceCell<Source>,
+    /// Those without a fetch in flight.
+    connections: Mutex<BTreeMap<NodeId, SourceBroker>>,
+}
+
+impl Remote {
+    pub fn new(links: Arc<Links>, link: Arc<LinkRecord>) -> Remote {
+        Remote { links, link, source: OnceCell::new(), connections: Mutex::default() }
+    }
+
+    pub fn disconnect(&self) {
+        lock(&self.connections).clear();
+    }
+
+    pub async fn look_up(&self, topics: Vec<TopicName>) -> Result<BTreeMap<String, SourceTopic>, String> {
+        let names: Vec<String> = topics.iter().map(ToString::to_string).collect();
+        let metadata = self.source().await?.look_up(&names).await.map_err(|error| failed(&error))?;
+        Ok(metadata.topics.iter().map(|(name, topic)| (name.clone(), source_topic(&metadata, topic))).collect())
+    }
+
+    /// An error closes the connection, and the next fetch opens another.
+    pub async fn fetch(&self, node: NodeId, reads: Vec<Read>, may_wait: bool) -> Result<Vec<Option<Answer>>, String> {
+        let known = lock(&self.connections).remove(&node);
+        let broker = match known {
+            Some(broker) => broker,
+            None => self.source().await?.connect(node).await.map_err(|error| failed(&error))?,
+        };
+        let answers = fetch(&broker, &reads, if may_wait { FETCH_WAIT } else { Duration::ZERO }).await?;
+        lock(&self.connections).insert(node, broker);
+        Ok(answers)
+    }
+
+    async fn source(&self) -> Result<&Source, String> {
+        let connect = || async {
+            self.links.connect(&self.link).await.map(|client| Source::new(&client, &self.link.source_cluster_id))
+        };
+        self.source.get_or_try_init(connect).await
+    }
+}
+
+fn source_topic(metadata: &Metadata, topic: &TopicInfo) -> SourceTopic {
+    match topic.error {
+        Some(code) => SourceTopic::Error(refusal(code)),
+        None => {
+            let leaders = topic.partitions.iter().map(|partition| metadata.leader(&topic.name, partition.index));
+            SourceTopic::Found { id: topic.id, leaders: leaders.collect() }
+        }
+    }
+}
+
+/// As a consumer with `read_uncommitted`, without a session: each response then names the end of every partition.
+async fn fetch(broker: &SourceBroker, reads: &[Read], wait: Duration) -> Result<Vec<Option<Answer>>, String> {
+    let version_max = if reads.iter().any(|read| read.source_id.is_zero()) { TOPIC_ID_VERSION - 1 } else { i16::MAX };
+    let version = broker.version_of::<FetchRequest>(version_max).map_err(|error| failed(&error))?;
+    let partition = |read: &Read| FetchPartition {
+        partition: read.ticket.key.1.0,
+        current_leader_epoch: read.source_epoch.0,
+        fetch_offset: read.offset.0,
+        partition_max_bytes: PARTITION_BYTES,
+        ..Default::default()
+    };
+    // The order matters, so a topic may appear more than once.
+    let topics = reads.chunk_by(|one, next| one.topic == next.topic).map(|run| FetchTopic {
+        topic: run[0].topic.to_string(),
+        topic_id: run[0].source_id,
+        partitions: run.iter().map(partition).collect(),
+    });
+    let request = FetchRequest {
+        max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(0),
+        min_bytes: 1,
+        max_bytes: RESPONSE_BYTES,
+        topics: topics.collect(),
+        ..Default::default()
+    };
+    let response = broker.call(&request, version, wait).await.map_err(|error| failed(&error))?;
+    if response.error_code != 0 {
+        return Err(refusal(response.error_code));
+    }
+    let places = reads.iter().enumerate();
+    let mut places: BTreeMap<_, _> = places
+        .map(|(place, read)| (name_in(version, read.topic.as_str(), read.source_id, read.ticket.key.1.0), place))
+        .collect();
+    let (mut answers, mut out_of_range) = (vec![None; reads.len()], Vec::new());
+    for topic in &response.responses {
+        for data in &topic.partitions {
+            let name = name_in(version, &topic.topic, topic.topic_id, data.partition_index);
+            let Some(place) = places.remove(&name) else { continue };
+            let (start, end) = (Offset(data.log_start_offset), Offset(data.high_watermark));
+            let records = data.records.clone().unwrap_or_default();
+            answers[place] = match data.error_code {
+                // A quota may have kept the records back.
+                0 if records.is_empty() && response.throttle_time_ms > 0 => None,
+                0 if end >= Offset::ZERO => Some(Answer::Records { start, end, records }),
+                0 => None,
+                code => Some(Answer::Error(refusal(code))),
+            };
+            if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+                out_of_range.push(place);
+            }
+        }
+    }
+    if !out_of_range.is_empty() {
+        // Kafka's error names neither end of the log.
+        let asked: Vec<&Read> = out_of_range.iter().map(|place| &reads[*place]).collect();
+        let (starts, ends) =
+            (list_offsets(broker, &asked, EARLIEST).await?, list_offsets(broker, &asked, LATEST).await?);
+        for (place, (start, end)) in out_of_range.into_iter().zip(starts.into_iter().zip(ends)) {
+            if let Some((start, end)) = start.zip(end) {
+                answers[place] = Some(Answer::OutOfRange { start, end });
+            }
+        }
+    }
+    Ok(answers)
+}
+
+/// A partition as a Fetch response of this version names it.
+fn name_in(version: i16, topic: &str, id: TopicId, index: i32) -> (&str, TopicId, i32) {
+    if version < TOPIC_ID_VERSION { (topic, TopicId::ZERO, index) } else { ("", id, index) }
+}
+
+async fn list_offsets(broker: &SourceBroker, reads: &[&Read], timestamp: i64) -> Result<Vec<Option<Offset>>, String> {
+    let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
+    for read in reads {
+        let (partition_index, current_leader_epoch) = (read.ticket.key.1.0, read.source_epoch.0);
+        let partition = ListOffsetsPartition { partition_index, current_leader_epoch, timestamp };
+        topics.entry(read.topic.as_str()).or_default().push(partition);
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name: name.to_owned(), partitions });
+    let request =
+        ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics: topics.collect(), timeout_ms: 5_000 };
+    let response = broker.call(&request, i16::MAX, Duration::ZERO).await.map_err(|error| failed(&error))?;
+    let mut found = BTreeMap::new();
+    for topic in &response.topics {
+        let listed = topic.partitions.iter().filter(|listed| listed.error_code == 0 && listed.offset >= 0);
+        found.extend(listed.map(|listed| ((topic.name.as_str(), listed.partition_index), Offset(listed.offset))));
+    }
+    Ok(reads.iter().map(|read| found.get(&(read.topic.as_str(), read.ticket.key.1.0)).copied()).collect())
+}
+
+fn refusal(code: i16) -> String {
+    match ErrorCode::from_code(code) {
+        Some(ErrorCode::TopicAuthorizationFailed) => {
+            "the source denies the link's user this topic; allow Read and Describe on it there".to_owned()
+        }
+        Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => {
+            "the source does not have this partition".to_owned()
+        }
+        Some(code) => format!("the source responds with {}", code.name()),
+        None => format!("the source responds with the unknown error {code}"),
+    }
+}
+
+/// The source chooses a part of the text.
+fn failed(error: &ClientError) -> String {
+    format!("cannot read from the source: {:.400}", error.to_string())
+}
+
+const FETCH_WAIT: Duration = Duration::from_millis(400);
+const TOPIC_ID_VERSION: i16 = 13;
+const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;

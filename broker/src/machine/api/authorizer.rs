@@ -1,0 +1,225 @@
+//! Decides whether a principal may perform an operation, by the rules of Kafka's standard authorizer (KIP-11, KIP-290).
+
+use core::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use thalweg_model::acl::{Acl, Hosts, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use thalweg_proto::LEVEL_OF_SECURITY;
+
+use crate::config::{Properties, authorizer};
+use crate::machine::image::{Image, SharedMap};
+
+/// One broker's settings. The ACLs are in the [`Image`].
+#[derive(Debug)]
+pub struct Authorizer {
+    pub is_enabled: bool,
+    super_users: BTreeSet<String>,
+    allows_without_acl: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Query<'a> {
+    pub principal: &'a str,
+    pub host: IpAddr,
+    pub operation: Operation,
+    pub resource_type: ResourceType,
+    pub name: &'a str,
+}
+
+/// The rule that decides a [`Query`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Decision<'a> {
+    SuperUser,
+    Disabled,
+    NotLoaded,
+    Acl(&'a Acl),
+    AllowedWithoutAcl,
+    NoMatch,
+    NotExplicit,
+}
+
+impl Authorizer {
+    pub fn new(properties: &Properties) -> Authorizer {
+        let (super_users, _) = properties.text("super.users").unwrap_or_default();
+        Authorizer {
+            is_enabled: authorizer::is_enabled(properties),
+            super_users: authorizer::super_users(super_users).map(str::to_owned).collect(),
+            allows_without_acl: properties.boolean("allow.everyone.if.no.acl.found"),
+        }
+    }
+
+    /// Whether the loss of an ACL can give a client more rights.
+    pub(crate) fn opens_without_acls(&self) -> bool {
+        self.is_enabled && self.allows_without_acl
+    }
+
+    pub fn is_super_user(&self, principal: &str) -> bool {
+        self.super_users.contains(principal)
+    }
+
+    pub fn decide<'a>(&self, image: &'a Image, query: Query<'_>) -> Decision<'a> {
+        if self.is_super_user(query.principal) {
+            return Decision::SuperUser;
+        }
+        if !self.is_enabled {
+            return Decision::Disabled;
+        }
+        // Images are published whole. One below this level is the initial one, is older than ACLs, or lost them in a recovery.
+        if image.level() < LEVEL_OF_SECURITY {
+            return Decision::NotLoaded;
+        }
+        let acls = &image.acls;
+        let exact = acls.literal(query.resource_type, query.name);
+        let mut decision = if self.allows_without_acl { Decision::AllowedWithoutAcl } else { Decision::NoMatch };
+        for rules in exact.into_iter().chain(acls.broader(query.resource_type, query.name)) {
+            if decision == Decision::AllowedWithoutAcl {
+                decision = Decision::NoMatch;
+            }
+            for acl in matching(rules, query) {
+                match acl.permission {
+                    Permission::Deny => return Decision::Acl(acl),
+                    Permission::Allow if decision == Decision::NoMatch => decision = Decision::Acl(acl),
+                    Permission::Allow => {}
+                }
+            }
+        }
+        decision
+    }
+
+    /// Whether the operation is allowed on at least one possible resource of the type (KIP-679). Ignores the query's name.
+    pub fn allows_any(&self, image: &Image, query: Query<'_>) -> bool {
+        let allows = |name: &str| self.decide(image, Query { name, ..query }).is_allowed();
+        let is_effective = |acl: &Acl| match acl.pattern {
+            PatternType::Literal => allows(&acl.name),
+            PatternType::Prefixed => {
+                let broader = image.acls.broader(query.resource_type, &acl.name);
+                broader.flat_map(|rules| matching(rules, query)).all(|other| other.permission == Permission::Allow)
+            }
+        };
+        let of_type =
+            image.acls.patterns.iter().filter(|((resource_type, _), _)| *resource_type == query.resource_type);
+        // Only wildcards and the defaults apply to the empty name.
+        allows("")
+            || of_type.flat_map(|(_, names)| names.values()).flat_map(|rules| matching(rules, query)).any(is_effective)
+    }
+}
+
+impl Decision<'_> {
+    pub fn is_allowed(self) -> bool {
+        match self {
+            Decision::SuperUser | Decision::Disabled | Decision::AllowedWithoutAcl => true,
+            Decision::Acl(acl) => acl.permission == Permission::Allow,
+            Decision::NotLoaded | Decision::NoMatch | Decision::NotExplicit => false,
+        }
+    }
+
+    /// Denies what is only allowed by default.
+    pub fn explicit(self) -> Self {
+        if matches!(self, Decision::Disabled | Decision::AllowedWithoutAcl) { Decision::NotExplicit } else { self }
+    }
+}
+
+impl fmt::Display for Decision<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Decision::Acl(acl) => return write!(f, "ACL: {acl}"),
+            Decision::SuperUser => "the principal is in super.users",
+            Decision::Disabled => "authorizer.enable is false",
+            Decision::NotLoaded => "the feature level has no ACLs; run: thalweg cluster upgrade finalize",
+            Decision::AllowedWithoutAcl => "the resource has no ACL, and allow.everyone.if.no.acl.found is true",
+            Decision::NoMatch => "no ACL allows it",
+            Decision::NotExplicit => "on a secured listener this needs an ACL or an entry in super.users",
+        })
+    }
+}
+
+/// ACLs by resource and principal, so that a decision reads only those that can apply. Clones share unchanged entries.
+#[derive(Clone, Debug, Default)]
+pub struct AclIndex {
+    patterns: BTreeMap<(ResourceType, PatternType), Names>,
+}
+
+/// Invariant: no value is empty.
+type Names = SharedMap<Arc<[u8]>, Rules>;
+/// By principal. The hosts are `None` for a host name, which never matches.
+type Rules = SharedMap<Arc<str>, Vec<(Arc<Acl>, Option<Hosts>)>>;
+
+impl AclIndex {
+    pub fn set(&mut self, acl: Acl, is_present: bool) {
+        let names = self.patterns.entry((acl.resource_type, acl.pattern)).or_default();
+        let mut rules = names.get(acl.name.as_bytes()).cloned().unwrap_or_default();
+        let mut entries = rules.get(acl.principal.as_str()).cloned().unwrap_or_default();
+        let acl = Arc::new(acl);
+        match (entries.binary_search_by(|(other, _)| other.cmp(&acl)), is_present) {
+            (Err(position), true) => entries.insert(position, (Arc::clone(&acl), acl.host.parse().ok())),
+            (Ok(position), false) => drop(entries.remove(position)),
+            (Ok(_), true) | (Err(_), false) => {}
+        }
+        if entries.is_empty() {
+            rules.remove_mut(acl.principal.as_str());
+        } else {
+            rules.insert_mut(Arc::from(acl.principal.as_str()), entries);
+        }
+        if rules.is_empty() {
+            names.remove_mut(acl.name.as_bytes());
+        } else {
+            names.insert_mut(Arc::from(acl.name.as_bytes()), rules);
+        }
+    }
+
+    /// The ACLs of one resource pattern are adjacent.
+    pub fn iter(&self) -> impl Iterator<Item = &Acl> {
+        self.rule_sets().flat_map(|rules| rules.values().flatten()).map(|(acl, _)| &**acl)
+    }
+
+    pub(in crate::machine) fn rule_sets(&self) -> impl Iterator<Item = &Rules> {
+        self.patterns.values().flat_map(|names| names.values())
+    }
+
+    fn literal(&self, resource_type: ResourceType, name: &str) -> Option<&Rules> {
+        self.patterns.get(&(resource_type, PatternType::Literal))?.get(name.as_bytes())
+    }
+
+    /// The rules of each prefix of `name`, longest first, and then those of the wildcard.
+    fn broader<'a>(&'a self, resource_type: ResourceType, name: &str) -> impl Iterator<Item = &'a Rules> {
+        let names = self.patterns.get(&(resource_type, PatternType::Prefixed));
+        let mut rest = name.as_bytes();
+        let prefixes = std::iter::from_fn(move || {
+            loop {
+                // Every remaining prefix of `rest` is also a prefix of the last key up to `rest`.
+                let (key, rules) = names?.range::<[u8], _>((Bound::Unbounded, Bound::Included(rest))).next_back()?;
+                let common = key.iter().zip(rest).take_while(|(a, b)| a == b).count();
+                if common == key.len() {
+                    rest = &rest[..common.checked_sub(1)?];
+                    return Some(rules);
+                }
+                rest = &rest[..common];
+            }
+        });
+        prefixes.chain(self.literal(resource_type, WILDCARD))
+    }
+}
+
+fn matching<'a>(rules: &'a Rules, query: Query<'_>) -> impl Iterator<Item = &'a Acl> {
+    let Query { host, operation, .. } = query;
+    let entries = [rules.get(query.principal), rules.get("User:*")].into_iter().flatten().flatten();
+    entries
+        .filter(move |(acl, hosts)| applies_to(acl, operation) && hosts.is_some_and(|hosts| hosts.contains(host)))
+        .map(|(acl, _)| &**acl)
+}
+
+/// Only an Allow implies other operations.
+fn applies_to(acl: &Acl, operation: Operation) -> bool {
+    use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
+    let is_implied = matches!(
+        (acl.operation, operation),
+        (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs)
+    );
+    acl.operation == All || acl.operation == operation || (is_implied && acl.permission == Permission::Allow)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,12 @@
+//! Decisions of the request handlers.
+
+pub mod addresses;
+pub(crate) mod authorizer;
+pub mod clients;
+pub mod delayed_fetch;
+pub mod fetch_session;
+pub(crate) mod group_config;
+pub(crate) mod history;
+pub(crate) mod offsets_topic;
+pub(crate) mod quota;
+pub(crate) mod stale_answers;

@@ -1,0 +1,5 @@
+//! Decisions of cluster links: copying the source's records and following its metadata.
+
+#[doc(hidden)]
+pub mod copy;
+pub(crate) mod follow;

@@ -1,0 +1,7 @@
+//! Decides whether this broker is fit to lead and to serve.
+
+pub mod catch_up;
+pub(crate) mod feed_lag;
+pub mod lease;
+#[doc(hidden)]
+pub mod stuck_disk;

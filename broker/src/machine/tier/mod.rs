@@ -1,0 +1,11 @@
+//! Decisions of tiered storage: uploads, eviction, restarts from the bucket, the read cache and maintenance.
+
+pub(crate) mod bucket_maintenance;
+pub(crate) mod chunk_admission;
+pub(crate) mod reach;
+#[doc(hidden)]
+pub mod replica;
+pub(crate) mod space;
+pub(crate) mod torn_transactions;
+#[doc(hidden)]
+pub mod upload;

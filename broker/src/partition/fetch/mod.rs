@@ -1,0 +1,6 @@
+//! Reads records for fetches and lag reports, without entering a worker.
+
+pub mod delayed;
+pub mod prefetcher;
+pub mod reader;
+pub(crate) mod unread;

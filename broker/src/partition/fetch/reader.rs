@@ -1,0 +1,494 @@
+//! Reads what a fetch wants from the logs of this broker and from the cache of the bucket, as slices of files.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use thalweg_model::{ErrorCode, LeaderEpoch, NodeId, Offset};
+use thalweg_storage::{AbortedTxn, LogSlice, ReadError, skip_empty_batches};
+use thalweg_world::disk;
+use thalweg_world::send::FileSlice;
+use tracing::error;
+
+use super::delayed::DelayedFetch;
+use crate::machine::api::fetch_session::{TopicKey, Wanted};
+use crate::machine::api::offsets_topic;
+use crate::machine::replication::follower::EpochEnd;
+use crate::machine::replication::read_replica::{ConsumerFetch, Dismissal};
+use crate::machine::tier::chunk_admission::ClientId;
+use crate::partition::error_map;
+use crate::partition::manager::ReplicaManager;
+use crate::partition::partitions::{LocalTopic, Partition, Visible};
+use crate::partition::tier::read::{Chunk, Miss, Outcomes, Place, Remote, is_evicted};
+
+/// The partitions of one fetch, found once.
+pub struct Reader<'a> {
+    manager: &'a ReplicaManager,
+    bounds: ReadBounds,
+    wanted: &'a [Wanted],
+    found: Vec<Result<Arc<Partition>, ErrorCode>>,
+    client: ClientId,
+    remote_reads: Mutex<RemoteReads>,
+}
+
+/// What the last [`Reader::read_all`] did with the bucket.
+#[derive(Default)]
+struct RemoteReads {
+    is_pending: bool,
+    /// Each with the end of what was read.
+    chunks: Vec<(Arc<Partition>, Arc<Chunk>, Offset)>,
+}
+
+/// Bounds of a fetch as a whole.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReadBounds {
+    pub bytes_max: usize,
+    /// Up to the last stable offset, with the aborted transactions (read_committed).
+    pub committed_only: bool,
+    /// Whether a follower may answer.
+    pub may_follow: bool,
+    /// Where the client stands.
+    pub client_rack: Option<String>,
+}
+
+/// What one partition gives.
+#[derive(Clone, Debug)]
+pub struct PartitionRead {
+    pub error: ErrorCode,
+    pub visible: Visible,
+    pub slices: Vec<FileSlice>,
+    /// `None` unless only committed records are read.
+    pub aborted: Option<Vec<AbortedTxn>>,
+    /// Where the epoch of the client's last record ended here, if the client is beyond it (KIP-320); then nothing else.
+    pub diverging: Option<EpochEnd>,
+    /// The replica that the client should ask instead (KIP-392); then nothing else.
+    pub preferred: Option<NodeId>,
+}
+
+impl PartitionRead {
+    pub fn bytes(&self) -> u64 {
+        self.slices.iter().map(|slice| slice.length).sum()
+    }
+
+    /// Whether the client must hear something that is neither records nor an error.
+    pub fn is_told_more(&self) -> bool {
+        self.diverging.is_some() || self.preferred.is_some()
+    }
+
+    fn empty(visible: Visible, committed_only: bool) -> PartitionRead {
+        PartitionRead { aborted: committed_only.then(Vec::new), ..PartitionRead::failed(ErrorCode::None, visible) }
+    }
+
+    fn failed(error: ErrorCode, visible: Visible) -> PartitionRead {
+        PartitionRead { error, visible, slices: Vec::new(), aborted: None, diverging: None, preferred: None }
+    }
+}
+
+impl<'a> Reader<'a> {
+    pub fn new(manager: &'a ReplicaManager, bounds: ReadBounds, wanted: &'a [Wanted]) -> Reader<'a> {
+        let mut topic: Option<(&TopicKey, Option<Arc<LocalTopic>>)> = None;
+        let mut found = Vec::with_capacity(wanted.len());
+        for wanted in wanted {
+            let key = &wanted.key.topic;
+            // Partitions of one topic mostly stand together.
+            if topic.as_ref().is_none_or(|(last, _)| *last != key) {
+                topic = Some((key, local_topic(manager, key)));
+            }
+            let local = topic.as_ref().and_then(|(_, local)| local.as_ref());
+            found.push(find(manager, wanted, local));
+        }
+        Reader { manager, bounds, wanted, found, client: ClientId::default(), remote_reads: Mutex::default() }
+    }
+
+    pub(crate) fn for_client(self, client: ClientId) -> Reader<'a> {
+        Reader { client, ..self }
+    }
+
+    /// Whether a partition gave nothing because its records are still in the bucket.
+    pub(crate) fn waits_for_bucket(&self) -> bool {
+        self.remote_reads().is_pending
+    }
+
+    /// Answers the partitions of each topic for which `refusal` gives an error with that error alone. Returns their number.
+    pub(crate) fn refuse(&mut self, refusal: impl Fn(&TopicKey) -> Option<ErrorCode>) -> usize {
+        let (mut start, mut refused_count) = (0, 0);
+        for run in self.wanted.chunk_by(|a, b| a.key.topic == b.key.topic) {
+            if let Some(code) = refusal(&run[0].key.topic) {
+                self.found[start..start + run.len()].fill(Err(code));
+                refused_count += run.len();
+            }
+            start += run.len();
+        }
+        refused_count
+    }
+
+    /// Reads every partition within the bounds, in order: what comes first is given first. The disk is waited for on other threads.
+    pub async fn read_all(&self) -> Vec<PartitionRead> {
+        let mut left = self.bounds.bytes_max;
+        let mut any = false;
+        let mut reads = Vec::with_capacity(self.wanted.len());
+        *self.remote_reads() = RemoteReads::default();
+        for index in 0..self.wanted.len() {
+            let read = loop {
+                let look = match self.look(index, left, !any) {
+                    Ok(look) => look,
+                    Err(read) => break read,
+                };
+                let records = match disk::without_waiting(|| look.records()) {
+                    Err(error) if error.would_wait() => {
+                        let found = look.clone();
+                        let records = self.manager.warmer.run(move || found.records()).await;
+                        let Some(records) = records else { break look.failed(ErrorCode::NotLeaderOrFollower) };
+                        records
+                    }
+                    records => records,
+                };
+                if let Some(read) = self.answer(look, records) {
+                    break read;
+                }
+            };
+            let bytes = usize::try_from(read.bytes()).unwrap_or(usize::MAX);
+            any |= bytes > 0;
+            left = left.saturating_sub(bytes);
+            reads.push(read);
+        }
+        reads
+    }
+
+    /// `None` if the records were evicted during the read, which must be repeated.
+    fn answer(&self, look: Look, records: Result<Records, ReadError>) -> Option<PartitionRead> {
+        match (&look.chunk, &records) {
+            (Some(_), Err(ReadError::OutOfRange { .. })) => return None,
+            (Some(chunk), Err(error)) => return Some(look.failed(self.remote(&look.partition).discard(chunk, error))),
+            (Some(chunk), Ok((slices, _))) => {
+                let read = |last: &LogSlice| (Arc::clone(&look.partition), Arc::clone(chunk), last.next_offset);
+                self.remote_reads().chunks.extend(slices.last().map(read));
+            }
+            (None, Err(_)) if is_evicted(&look.partition, look.from) => return None,
+            (None, _) => {}
+        }
+        Some(look.answer(records))
+    }
+
+    fn remote<'p>(&'p self, partition: &'p Arc<Partition>) -> Remote<'p> {
+        Remote::new(self.manager, partition, self.client)
+    }
+
+    fn remote_reads(&self) -> MutexGuard<'_, RemoteReads> {
+        self.remote_reads.lock().expect("no code panics while it holds this lock")
+    }
+
+    /// In the order of the fetch; `None` for those that cannot be read.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = Option<&Arc<Partition>>> {
+        self.found.iter().map(|found| found.as_ref().ok())
+    }
+
+    /// Takes note of what consumers are given.
+    pub fn count_out(&self, reads: &[PartitionRead]) {
+        for (found, read) in self.found.iter().zip(reads) {
+            let bytes = read.bytes();
+            if let (Ok(partition), true) = (found, bytes > 0) {
+                partition.count_out(bytes);
+            }
+        }
+        let chunks = std::mem::take(&mut self.remote_reads().chunks);
+        for (partition, chunk, next) in chunks {
+            self.remote(&partition).served(&chunk, next);
+        }
+    }
+
+    /// Asks to be told, as `index`, when the partition's visible end moves.
+    pub fn park(&self, index: usize, parked: &DelayedFetch) {
+        if let Some(Ok(partition)) = self.found.get(index) {
+            partition.waiters.park(index, parked.wait());
+        }
+    }
+
+    /// How many bytes the partition could give now; `None` if it cannot be read.
+    ///
+    /// If the next batch does not fit, or the records are from the bucket, the whole size limit counts: waiting would add nothing to the response.
+    pub fn available(&self, index: usize) -> Option<u64> {
+        let look = match self.look(index, self.bounds.bytes_max, true) {
+            Ok(look) => look,
+            Err(read) => return (!read.error.is_error()).then_some(0),
+        };
+        if look.chunk.is_some() {
+            return Some(look.bytes_max.max(1) as u64);
+        }
+        let slices = slices(&look.partition, look.from, look.bound(), look.bytes_max, true).ok()?;
+        let bytes: usize = slices.iter().map(|slice| slice.len).sum();
+        let is_full = slices.last().is_some_and(|last| last.next_offset < look.bound());
+        Some(if is_full { bytes.max(look.bytes_max) } else { bytes } as u64)
+    }
+
+    /// What is to be read of a partition; `Err`: its answer, for which nothing is read.
+    fn look(&self, index: usize, bytes_left: usize, at_least_one: bool) -> Result<Look, PartitionRead> {
+        let (Some(found), Some(wanted)) = (self.found.get(index), self.wanted.get(index)) else {
+            return Err(PartitionRead::failed(ErrorCode::UnknownServerError, NOTHING_VISIBLE));
+        };
+        let refused = |error| PartitionRead::failed(error, NOTHING_VISIBLE);
+        let may_dismiss = match found {
+            Ok(partition) => partition.leader_epoch().is_none() && self.bounds.may_follow,
+            Err(error) => *error == ErrorCode::NotLeaderOrFollower,
+        };
+        if may_dismiss && let Some(dismissal) = self.dismissal(wanted) {
+            let visible = found.as_ref().map_or(NOTHING_VISIBLE, |partition| partition.visible());
+            return Err(match dismissal {
+                Dismissal::Refuse => refused(ErrorCode::NotLeaderOrFollower),
+                Dismissal::Redirect(to) => PartitionRead { preferred: Some(to), visible, ..refused(ErrorCode::None) },
+            });
+        }
+        let partition = found.as_ref().map_err(|error| refused(*error))?;
+        if !self.manager.may_lead() {
+            return Err(refused(ErrorCode::NotLeaderOrFollower));
+        }
+        let leads = partition.check_reader(wanted.current_leader_epoch, self.bounds.may_follow).map_err(refused)?;
+        // Both bounds in one look (L9).
+        let visible = partition.visible();
+        let missed = |miss| match miss {
+            Miss::Damaged => PartitionRead::failed(ErrorCode::KafkaStorageError, visible),
+            Miss::Pending => {
+                self.remote_reads().is_pending = true;
+                PartitionRead::empty(visible, self.bounds.committed_only)
+            }
+        };
+        if leads {
+            if let preferred @ Some(_) = self.nearer(partition) {
+                return Err(PartitionRead { preferred, ..PartitionRead::failed(ErrorCode::None, visible) });
+            }
+            if let diverging @ Some(_) = diverging(self.remote(partition), partition, wanted).map_err(missed)? {
+                return Err(PartitionRead { diverging, ..PartitionRead::failed(ErrorCode::None, visible) });
+            }
+        }
+        if wanted.fetch_offset == visible.high_watermark {
+            return Err(PartitionRead::empty(visible, self.bounds.committed_only));
+        }
+        let (from, chunk) = match self.remote(partition).place(wanted.fetch_offset).map_err(missed)? {
+            Place::Deleted => return Err(PartitionRead::failed(ErrorCode::OffsetOutOfRange, partition.visible())),
+            Place::Local(from) => (from, None),
+            Place::Cached(chunk, from) => (from, Some(chunk)),
+        };
+        let committed = chunk.as_ref().filter(|_| self.bounds.committed_only);
+        let outcomes = committed.map(|chunk| self.remote(partition).outcomes(chunk)).transpose().map_err(missed)?;
+        Ok(Look {
+            partition: Arc::clone(partition),
+            leads,
+            visible,
+            from,
+            chunk,
+            outcomes,
+            committed_only: self.bounds.committed_only,
+            bytes_max: usize::try_from(wanted.max_bytes).unwrap_or(0).min(bytes_left),
+            at_least_one,
+        })
+    }
+}
+
+/// A partition that a fetch may read, and what of it.
+#[derive(Clone)]
+struct Look {
+    partition: Arc<Partition>,
+    leads: bool,
+    visible: Visible,
+    from: Offset,
+    /// `None` for a read of the local log.
+    chunk: Option<Arc<Chunk>>,
+    /// Of the chunk, with `committed_only`.
+    outcomes: Option<Outcomes>,
+    committed_only: bool,
+    bytes_max: usize,
+    at_least_one: bool,
+}
+
+type Records = (Vec<LogSlice>, Option<Vec<AbortedTxn>>);
+
+impl Look {
+    /// The end of what the consumer may see, exclusive.
+    fn bound(&self) -> Offset {
+        if self.committed_only { self.visible.last_stable_offset } else { self.visible.high_watermark }
+    }
+
+    /// Finds the records, and with `committed_only` the aborted transactions among them.
+    fn records(&self) -> Result<Records, ReadError> {
+        if let Some(chunk) = &self.chunk {
+            return self.records_of(chunk);
+        }
+        let bound = self.bound();
+        let removals = || (self.partition.compaction.mark(), self.partition.view().log_start_offset());
+        loop {
+            let before = removals();
+            let read = |from| slices(&self.partition, from, bound, self.bytes_max, self.at_least_one);
+            let slices =
+                if self.partition.view().has_gaps() { skip_empty_batches(self.from, read) } else { read(self.from) }?;
+            let aborted = self.committed_only.then(|| aborted(&self.partition, self.from, &slices)).transpose()?;
+            // The cleaner and retention remove a transaction's index entry with its marker. Earlier slices may hold its records.
+            if aborted.is_none() || removals() == before {
+                return Ok((slices, aborted));
+            }
+        }
+    }
+
+    fn records_of(&self, chunk: &Chunk) -> Result<Records, ReadError> {
+        let outcomes = self.outcomes.as_ref();
+        let bound = outcomes.map_or(Offset::MAX, |outcomes| outcomes.response_end(self.from)).min(self.bound());
+        let read = |from| {
+            let slice = chunk.read(from, bound, self.bytes_max, self.at_least_one)?;
+            Ok(if slice.is_empty() { Vec::new() } else { vec![slice] })
+        };
+        let slices = if chunk.has_empty_batches { skip_empty_batches(self.from, read) } else { read(self.from) }?;
+        let end = slices.last().map_or(Offset::NONE, |last| last.next_offset);
+        Ok((slices, outcomes.map(|outcomes| outcomes.aborted(self.partition.view(), self.from, end)).transpose()?))
+    }
+
+    fn answer(&self, records: Result<Records, ReadError>) -> PartitionRead {
+        let error = match records {
+            Ok((slices, aborted)) => {
+                let visible = self.visible;
+                return PartitionRead {
+                    error: ErrorCode::None,
+                    visible,
+                    slices: slices.into_iter().map(file_slice).collect(),
+                    aborted,
+                    diverging: None,
+                    preferred: None,
+                };
+            }
+            Err(error) => error,
+        };
+        let code = match error_map::read(&error) {
+            // The leader has given it out already.
+            ErrorCode::OffsetOutOfRange if !self.leads && self.from > self.visible.log_start_offset => {
+                ErrorCode::OffsetNotAvailable
+            }
+            code => code,
+        };
+        if code == ErrorCode::KafkaStorageError {
+            error!(tp = %self.partition.tp(), offset = %self.from, %error, "a log cannot be read");
+            self.partition.integrity().suspect(self.partition.tp(), self.from);
+        }
+        self.failed(code)
+    }
+
+    fn failed(&self, error: ErrorCode) -> PartitionRead {
+        PartitionRead::failed(error, self.visible)
+    }
+}
+
+impl Reader<'_> {
+    fn dismissal(&self, wanted: &Wanted) -> Option<Dismissal> {
+        let (image, node, has_lease) = (self.manager.image(), self.manager.node_id(), self.manager.may_lead());
+        let topic = match &wanted.key.topic {
+            TopicKey::Name(name) => image.topic(name.as_str()),
+            TopicKey::Id(id) => image.topic_by_id(*id),
+        };
+        let (has_rack, leader_epoch) = (self.bounds.client_rack.is_some(), wanted.current_leader_epoch);
+        let fetch = ConsumerFetch { node, has_lease, has_rack, leader_epoch };
+        fetch.dismissal(topic?.partitions.get(&wanted.key.partition)?)
+    }
+
+    /// An in-sync replica in the client's rack, if the leader stands elsewhere.
+    fn nearer(&self, partition: &Partition) -> Option<NodeId> {
+        let rack = self.bounds.client_rack.as_deref()?;
+        // Its leader writes it only while readers come there.
+        if partition.topic.as_str() == offsets_topic::NAME {
+            return None;
+        }
+        let image = self.manager.image();
+        let stands_there = |id: &NodeId| {
+            let broker = image.brokers.get(id).filter(|broker| !broker.fenced && !broker.shutting_down);
+            broker.is_some_and(|broker| broker.rack.as_deref() == Some(rack))
+        };
+        if stands_there(&self.manager.node_id()) {
+            return None;
+        }
+        let isr = &image.partition(partition.topic.as_str(), partition.index)?.isr;
+        isr.iter().copied().find(stands_there)
+    }
+}
+
+/// Where the epoch of the client's last record ended here, if its position lies beyond that. A log that knows no epochs cannot
+/// tell.
+fn diverging(remote: Remote<'_>, partition: &Partition, wanted: &Wanted) -> Result<Option<EpochEnd>, Miss> {
+    let asked = wanted.last_fetched_epoch;
+    if asked < LeaderEpoch(0) {
+        return Ok(None);
+    }
+    // A client at the local start does not wait for the bucket.
+    let local = partition.view().epoch_end_offset(asked);
+    let end = if local == Some((asked, wanted.fetch_offset)) { local } else { remote.epoch_end(asked)? };
+    let diverging = end.filter(|(epoch, end_offset)| *epoch < asked || *end_offset < wanted.fetch_offset);
+    Ok(diverging.map(|(epoch, end_offset)| EpochEnd { epoch, end_offset }))
+}
+
+/// Whole batches from `from` on, over as many segments as the bounds allow.
+pub(crate) fn slices(
+    partition: &Partition,
+    from: Offset,
+    bound: Offset,
+    bytes_max: usize,
+    at_least_one: bool,
+) -> Result<Vec<LogSlice>, ReadError> {
+    let view = partition.view();
+    let first = view.read(from, bound, bytes_max, at_least_one)?;
+    let mut slices = Vec::with_capacity(1);
+    let mut left = bytes_max.saturating_sub(first.len);
+    let (mut next, mut more) = (first.next_offset, first.to_segment_end);
+    if first.is_empty() {
+        return Ok(slices);
+    }
+    slices.push(first);
+    while more && left > 0 && next < bound && slices.len() < SLICES_MAX {
+        // The log may have been cut behind what was read: what is there is answered.
+        let Ok(slice) = view.read(next, bound, left, false) else { break };
+        if slice.is_empty() {
+            break;
+        }
+        left = left.saturating_sub(slice.len);
+        (next, more) = (slice.next_offset, slice.to_segment_end);
+        slices.push(slice);
+    }
+    Ok(slices)
+}
+
+fn aborted(partition: &Partition, from: Offset, slices: &[LogSlice]) -> Result<Vec<AbortedTxn>, ReadError> {
+    let Some((first, last)) = slices.first().zip(slices.last()) else { return Ok(Vec::new()) };
+    partition.view().aborted_transactions(first.first_offset.min(from), last.next_offset)
+}
+
+pub(crate) fn file_slice(slice: LogSlice) -> FileSlice {
+    FileSlice { file: slice.file, position: slice.position, length: slice.len as u64 }
+}
+
+fn local_topic(manager: &ReplicaManager, key: &TopicKey) -> Option<Arc<LocalTopic>> {
+    match key {
+        TopicKey::Name(name) => manager.partitions.topic(name.as_str()),
+        TopicKey::Id(id) => manager.partitions.topic_by_id(*id),
+    }
+}
+
+fn find(
+    manager: &ReplicaManager,
+    wanted: &Wanted,
+    local: Option<&Arc<LocalTopic>>,
+) -> Result<Arc<Partition>, ErrorCode> {
+    let by_name = matches!(wanted.key.topic, TopicKey::Name(_));
+    if let Some(partition) = local.and_then(|local| local.partition(wanted.key.partition)) {
+        // A session by name goes on with the life that it began with.
+        let other_life = by_name && !wanted.topic_id.is_zero() && wanted.topic_id != partition.topic_id;
+        return if other_life { Err(ErrorCode::InconsistentTopicId) } else { Ok(Arc::clone(partition)) };
+    }
+    let image = manager.image();
+    let (topic, unknown) = match &wanted.key.topic {
+        TopicKey::Name(name) => (image.topic(name.as_str()), ErrorCode::UnknownTopicOrPartition),
+        TopicKey::Id(id) => (image.topic_by_id(*id), ErrorCode::UnknownTopicId),
+    };
+    match topic {
+        None => Err(unknown),
+        Some(topic) => Err(manager.absent(topic.name.as_str(), wanted.key.partition)),
+    }
+}
+
+/// What an error says of a partition that cannot be looked at.
+const NOTHING_VISIBLE: Visible =
+    Visible { high_watermark: Offset::NONE, last_stable_offset: Offset::NONE, log_start_offset: Offset::NONE };
+
+/// Files that one partition's share of an answer may span.
+const SLICES_MAX: usize = 16;

@@ -1,0 +1,39 @@
+//! Finds a group's first unread record, to measure its lag. Reads may wait for the disk.
+
+use thalweg_model::{Offset, Timestamp};
+use thalweg_wire::batch::{BATCH_HEADER_BYTES, BatchHeader};
+
+use crate::partition::partitions::Partition;
+
+#[derive(Clone, Copy)]
+pub(crate) enum FirstUnread {
+    /// At most transaction markers and batches emptied by compaction are left.
+    NoRecord,
+    /// By its producer's clock.
+    WrittenAt(Timestamp),
+}
+
+/// The first batch with records from `offset` on. `None` if the log cannot be read.
+pub(crate) fn first_unread(partition: &Partition, mut offset: Offset, bound: Offset) -> Option<FirstUnread> {
+    let mut time = None;
+    for _ in 0..SKIPPED_BATCHES_MAX {
+        if offset >= bound {
+            return Some(FirstUnread::NoRecord);
+        }
+        let slice = partition.view().read(offset, bound, 1, true).ok().filter(|slice| !slice.is_empty())?;
+        let mut head = [0; BATCH_HEADER_BYTES];
+        (slice.file.read_at(&mut head, slice.position).ok()? == head.len()).then_some(())?;
+        let header = BatchHeader::read_partial(&head).ok()?;
+        // The cleaner stores a delete horizon in the place of the first record's time.
+        let has_first_time = header.record_count > 0 && !header.attributes.has_delete_horizon();
+        time = Some(if has_first_time { header.base_timestamp } else { header.max_timestamp });
+        if header.record_count > 0 && !header.is_control() {
+            break;
+        }
+        offset = header.next_offset();
+    }
+    time.map(FirstUnread::WrittenAt)
+}
+
+/// After so many markers and empty batches, the last one gives the time.
+const SKIPPED_BATCHES_MAX: usize = 100;

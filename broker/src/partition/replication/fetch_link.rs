@@ -1,0 +1,131 @@
+//! Messages from partition writers to a replica fetcher.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
+
+use futures_util::task::AtomicWaker;
+
+use crate::machine::replication::follower::{FetchId, FetchPosition};
+use crate::partition::partitions::Partition;
+use crate::partition::wakeups;
+
+/// The way from owners of logs to a fetcher.
+#[derive(Clone, Debug)]
+pub struct FetchLink(Arc<Queue>);
+
+/// The fetcher's end of a [`FetchLink`]. Events are dropped once it is gone.
+#[derive(Debug)]
+pub(crate) struct Events(Arc<Queue>);
+
+/// Unlike a channel, it lets a writer that reports many partitions wake the fetcher once: see [`wakeups`].
+#[derive(Debug)]
+struct Queue {
+    /// `None` after the fetcher has ended.
+    events: Mutex<Option<Vec<Event>>>,
+    waker: AtomicWaker,
+}
+
+/// What is asked after an answer was carried out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Next {
+    Ask(FetchId, FetchPosition),
+    /// What is asked already.
+    Stands,
+    /// Nothing for a while.
+    Later,
+    /// Nothing any more.
+    Gone,
+}
+
+/// The duty to say what is asked next. Dropped without a word: nothing.
+#[derive(Debug)]
+pub struct FetchCompletion {
+    pub(crate) link: FetchLink,
+    pub(crate) number: u64,
+    pub(crate) id: FetchId,
+    pub(crate) is_done: bool,
+}
+
+/// At most a few per partition, which bounds the queue.
+#[derive(Debug)]
+pub(crate) enum Event {
+    Ask(Arc<Partition>, FetchId, FetchPosition),
+    Forget(u64),
+    Done(u64, Next),
+}
+
+impl Queue {
+    fn events(&self) -> MutexGuard<'_, Option<Vec<Event>>> {
+        self.events.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Events {
+    pub fn new() -> Events {
+        Events(Arc::new(Queue { events: Mutex::new(Some(Vec::new())), waker: AtomicWaker::new() }))
+    }
+
+    pub fn link(&self) -> FetchLink {
+        FetchLink(Arc::clone(&self.0))
+    }
+
+    /// Swaps all events into `taken`, which must be empty.
+    pub fn take(&self, taken: &mut Vec<Event>) {
+        if let Some(events) = self.0.events().as_mut() {
+            std::mem::swap(events, taken);
+        }
+    }
+
+    /// Resolves when there is an event to take.
+    pub async fn arrived(&self) {
+        std::future::poll_fn(|context| {
+            self.0.waker.register(context.waker());
+            if self.0.events().as_ref().is_none_or(Vec::is_empty) { Poll::Pending } else { Poll::Ready(()) }
+        })
+        .await;
+    }
+}
+
+impl Drop for Events {
+    fn drop(&mut self) {
+        self.0.events().take();
+    }
+}
+
+impl FetchLink {
+    /// The partition is to be fetched from this position; the same id again: it reports more.
+    pub fn ask(&self, partition: &Arc<Partition>, id: FetchId, position: FetchPosition) {
+        self.send(Event::Ask(Arc::clone(partition), id, position));
+    }
+
+    pub fn forget(&self, partition: &Partition) {
+        self.send(Event::Forget(partition.number));
+    }
+
+    fn send(&self, event: Event) {
+        if let Some(events) = self.0.events().as_mut() {
+            events.push(event);
+        }
+        wakeups::wake(&self.0.waker);
+    }
+}
+
+impl FetchCompletion {
+    /// The fetch that is answered.
+    pub fn id(&self) -> FetchId {
+        self.id
+    }
+
+    pub fn done(mut self, next: Next) {
+        self.is_done = true;
+        self.link.send(Event::Done(self.number, next));
+    }
+}
+
+impl Drop for FetchCompletion {
+    fn drop(&mut self) {
+        if !self.is_done {
+            self.link.send(Event::Done(self.number, Next::Gone));
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! What the local replicas report to the replica fetchers, to followers, and to the ISR and repair tasks.
+
+pub mod fetch_link;
+pub mod follower_watch;
+pub mod integrity;
+pub mod isr_queue;
+pub(crate) mod produce_latency;
+pub mod scrubber;
