@@ -24,7 +24,7 @@ use crate::api::shares::reports::local_reports;
 use crate::cluster::lag_client;
 use crate::partition::fetch::unread::{FirstUnread, first_unread};
 use crate::partition::partitions::Partition;
-use crate::partition::tier::read::{Remote, UNREAD_TIMEOUT, client_id, is_evicted};
+use crate::partition::tier::read::{TierReader, UNREAD_TIMEOUT, client_id, is_evicted};
 
 /// How much is told. Each holds what the ones before it do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -244,7 +244,7 @@ pub(super) async fn lags(services: &Services) -> Option<Vec<Lag>> {
 /// A group, a partition, the group's first unread offset and, for a share group, its report.
 type Position = (String, Arc<Partition>, Offset, Option<QueueReport>);
 
-/// By a partition's number and a group's offset, what [`Remote::first_unread`] found.
+/// By a partition's number and a group's offset, what [`TierReader::first_unread`] found.
 type Evicted = BTreeMap<(u64, Offset), Result<FirstUnread, Offset>>;
 
 async fn unread_in_bucket(services: &Services, positions: &[Position]) -> Evicted {
@@ -252,8 +252,8 @@ async fn unread_in_bucket(services: &Services, positions: &[Position]) -> Evicte
     let distinct = BTreeMap::from_iter(evicted.map(|(_, partition, at, _)| ((partition.number, *at), partition)));
     let (mut searches, deadline) = (Vec::new(), Instant::now() + UNREAD_TIMEOUT);
     for (key @ (_, at), partition) in distinct {
-        let remote = Remote::new(services, partition, client_id("lag"));
-        searches.push(async move { (key, remote.first_unread(at, partition.high_watermark(), deadline).await) });
+        let tier_reader = TierReader::new(services, partition, client_id("lag"));
+        searches.push(async move { (key, tier_reader.first_unread(at, partition.high_watermark(), deadline).await) });
     }
     join_all(searches).await.into_iter().collect()
 }

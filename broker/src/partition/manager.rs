@@ -16,7 +16,7 @@ use super::fetch::prefetcher::Prefetcher;
 use super::partitions::Partitions;
 use super::replication::isr_queue::ProposalQueue;
 use super::replication::produce_latency::ProduceLatency;
-use super::tier::read::RemoteCache;
+use super::tier::read::TierCache;
 use super::worker::{WorkerEnv, Workers};
 use crate::cluster::context::ClusterContext;
 use crate::machine::cluster::reach::Reach;
@@ -32,7 +32,7 @@ pub struct ReplicaManager {
     /// For all that replicas moved here copy.
     pub move_pace: Mutex<MovePace>,
     pub(crate) produce_latency: ProduceLatency,
-    pub(crate) remote: Arc<RemoteCache>,
+    pub(crate) tier_cache: Arc<TierCache>,
     pub(crate) resources: Resources,
     pub(crate) cleaner: CleanerHandle,
     workers: Workers,
@@ -69,7 +69,7 @@ impl ReplicaManager {
             move_pace: Mutex::new(MovePace::new(cluster.clock.mono(), MOVE_RATE_FIRST)),
             cleaner: CleanerHandle::default(),
             produce_latency: ProduceLatency::default(),
-            remote: RemoteCache::new(cluster.clock.clone()),
+            tier_cache: TierCache::new(cluster.clock.clone()),
             resources: Resources::default(),
             proposals: Mutex::new(Some(queue)),
             dirs: OnceLock::new(),

@@ -17,7 +17,7 @@ use crate::machine::share::partition::Scan;
 use crate::partition::error_map;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
-use crate::partition::tier::read::{Chunk, Miss, Outcomes, Place, Remote, client_id};
+use crate::partition::tier::read::{Chunk, Miss, Outcomes, Place, TierReader, client_id};
 
 #[derive(Clone)]
 pub struct ReadRequest {
@@ -45,9 +45,9 @@ pub fn readable_end(partition: &Partition, committed_only: bool) -> Offset {
 /// The scan is empty while the records are downloaded from the bucket. The partition's waiters are told when they have arrived.
 pub async fn read(manager: &ReplicaManager, queue: &Queue, request: ReadRequest) -> Result<LogRead, ErrorCode> {
     let (partition, first) = (&queue.partition, request.offsets.start);
-    let remote = Remote::new(manager, partition, client_id(&queue.group));
+    let tier_reader = TierReader::new(manager, partition, client_id(&queue.group));
     loop {
-        let source = match Source::find(remote, first.max(partition.log_start_offset()), request.committed_only) {
+        let source = match Source::find(tier_reader, first.max(partition.log_start_offset()), request.committed_only) {
             Ok(None) => continue,
             Ok(Some(source)) => source,
             Err(Miss::Damaged) => return Err(ErrorCode::KafkaStorageError),
@@ -66,11 +66,11 @@ pub async fn read(manager: &ReplicaManager, queue: &Queue, request: ReadRequest)
         return match (result, &source.chunk) {
             (Ok(read), None) => Ok(read),
             (Ok(read), Some(chunk)) => {
-                remote.served(chunk, read.scan.offsets.end);
+                tier_reader.served(chunk, read.scan.offsets.end);
                 Ok(read)
             }
             (Err(ReadError::OutOfRange { .. }), Some(_)) => continue,
-            (Err(error), Some(chunk)) => Err(remote.discard(chunk, &error)),
+            (Err(error), Some(chunk)) => Err(tier_reader.discard(chunk, &error)),
             // Retention or eviction has overtaken the read.
             (Err(_), None) if source.start < partition.view().log_start_offset() => continue,
             (Err(error), None) => Err(local_error(partition, first, &error)),
@@ -99,12 +99,12 @@ struct Source {
 
 impl Source {
     /// `None` if the offset has been deleted.
-    fn find(remote: Remote<'_>, offset: Offset, committed_only: bool) -> Result<Option<Source>, Miss> {
-        Ok(match remote.place(offset)? {
+    fn find(tier_reader: TierReader<'_>, offset: Offset, committed_only: bool) -> Result<Option<Source>, Miss> {
+        Ok(match tier_reader.place(offset)? {
             Place::Deleted => None,
             Place::Local(start) => Some(Source { start, chunk: None, outcomes: None }),
             Place::Cached(chunk, start) => {
-                let outcomes = committed_only.then(|| remote.outcomes(&chunk)).transpose()?;
+                let outcomes = committed_only.then(|| tier_reader.outcomes(&chunk)).transpose()?;
                 Some(Source { start, chunk: Some(chunk), outcomes })
             }
         })

@@ -20,7 +20,7 @@ use crate::machine::api::group_config::reset_duration_ms;
 use crate::machine::share::partition::{SharePartition, Version};
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::Partition;
-use crate::partition::tier::read::{Goal, Remote, client_id};
+use crate::partition::tier::read::{Goal, TierReader, client_id};
 
 /// Never returns.
 pub async fn run_claims(manager: &ReplicaManager, queues: &Queues) {
@@ -66,8 +66,9 @@ async fn load(
     let valid_end = match &claimed.state {
         Some(state) if state.leader_epoch < 0 => valid_end(&queue.partition, state),
         Some(state) => {
-            let remote = Remote::new(manager, &queue.partition, client_id(&queue.group));
-            let end = remote.wait(Instant::now() + BUCKET_WAIT, || remote.epoch_end(LeaderEpoch(state.leader_epoch)));
+            let tier_reader = TierReader::new(manager, &queue.partition, client_id(&queue.group));
+            let end = tier_reader
+                .wait(Instant::now() + BUCKET_WAIT, || tier_reader.epoch_end(LeaderEpoch(state.leader_epoch)));
             end.await?.map_or_else(|| queue.partition.view().log_end_offset(), |(_, end)| end)
         }
         None => first_offset(manager, queue, rules.committed_only).await?,
@@ -96,8 +97,8 @@ async fn first_offset(manager: &ReplicaManager, queue: &Queue, committed_only: b
     let end = readable_end(partition, committed_only);
     let Some(age_ms) = reset_duration_ms(&reset) else { return Ok(end) };
     let timestamp = Timestamp(manager.clock.bounds().earliest.0.saturating_sub(age_ms).max(0));
-    let remote = Remote::new(manager, partition, client_id(&queue.group));
-    let found = remote.search(Goal::AtLeast(timestamp), end, Instant::now() + BUCKET_WAIT).await?;
+    let tier_reader = TierReader::new(manager, partition, client_id(&queue.group));
+    let found = tier_reader.search(Goal::AtLeast(timestamp), end, Instant::now() + BUCKET_WAIT).await?;
     Ok(found.map_or(end, |found| found.offset))
 }
 

@@ -27,7 +27,7 @@ use crate::api::offsets_topic;
 use crate::api::services::Services;
 use crate::machine::api::offsets_topic::NAME;
 use crate::partition::partitions::Partition;
-use crate::partition::tier::read::{Goal, LOOKUP_TIMEOUT, Remote, client_id};
+use crate::partition::tier::read::{Goal, LOOKUP_TIMEOUT, TierReader, client_id};
 use crate::partition::tier::state::Tier;
 
 pub async fn handle(services: &Services, cx: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
@@ -62,7 +62,7 @@ pub async fn handle(services: &Services, cx: &RequestContext, request: ListOffse
     }
     let client = client_id(cx.connection.peer);
     let searches = stream::iter(searches).map(|(place, Search { partition, goal, bound })| async move {
-        (place, Remote::new(services, &partition, client).search(goal, bound, deadline).await)
+        (place, TierReader::new(services, &partition, client).search(goal, bound, deadline).await)
     });
     let mut searches = searches.buffer_unordered(SEARCHES_MAX);
     while let Some(((topic, partition), found)) = searches.next().await {

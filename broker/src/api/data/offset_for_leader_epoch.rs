@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::api::context::RequestContext;
 use crate::api::services::Services;
 use crate::partition::partitions::Partition;
-use crate::partition::tier::read::{LOOKUP_TIMEOUT, Remote, client_id};
+use crate::partition::tier::read::{LOOKUP_TIMEOUT, TierReader, client_id};
 
 pub async fn handle(
     services: &Services,
@@ -28,7 +28,7 @@ pub async fn handle(
     // Starts all downloads, so that they overlap.
     for (topic, asked) in request.topics.iter().flat_map(|one| one.partitions.iter().map(move |asked| (one, asked))) {
         if let Ok(Some(partition)) = find(services, &topic.topic, asked) {
-            let _ = Remote::new(services, &partition, client).epoch_end(LeaderEpoch(asked.leader_epoch));
+            let _ = TierReader::new(services, &partition, client).epoch_end(LeaderEpoch(asked.leader_epoch));
         }
     }
     let mut topics = Vec::with_capacity(request.topics.len());
@@ -37,8 +37,8 @@ pub async fn handle(
         for asked in &topic.partitions {
             let end = match find(services, &topic.topic, asked) {
                 Ok(Some(partition)) => {
-                    let remote = Remote::new(services, &partition, client);
-                    remote.wait(deadline, || remote.epoch_end(LeaderEpoch(asked.leader_epoch))).await
+                    let tier_reader = TierReader::new(services, &partition, client);
+                    tier_reader.wait(deadline, || tier_reader.epoch_end(LeaderEpoch(asked.leader_epoch))).await
                 }
                 other => other.map(|_| None),
             };

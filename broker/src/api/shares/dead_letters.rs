@@ -22,7 +22,7 @@ use crate::cluster::rpc::{in_time, kafka_code};
 use crate::machine::image::Image;
 use crate::machine::share::partition::DeadLetter;
 use crate::partition::ack::{Acks, AppendOutcome};
-use crate::partition::tier::read::{Remote, client_id};
+use crate::partition::tier::read::{TierReader, client_id};
 use crate::partition::worker::{Append, RequiredAcks};
 use crate::share::dead_letter_topic::{ENABLE_KEY, is_enabled};
 use crate::share::log_reader::{self, ReadRequest};
@@ -160,8 +160,8 @@ async fn read_originals(
     }
     let request =
         ReadRequest { offsets: first..first.plus(1), bytes_max: 0, at_least_one: true, committed_only: false };
-    let remote = Remote::new(services, &queue.partition, client_id(&queue.group));
-    let cached = remote.wait(tokio::time::Instant::now() + WRITE_TIMEOUT, || remote.place(first)).await;
+    let tier_reader = TierReader::new(services, &queue.partition, client_id(&queue.group));
+    let cached = tier_reader.wait(tokio::time::Instant::now() + WRITE_TIMEOUT, || tier_reader.place(first)).await;
     cached.map_err(|_| format!("offset {first} cannot be read from the bucket"))?;
     let read = log_reader::read(services, queue, request).await.map_err(|code| code.to_string())?;
     if read.scan.offsets.is_empty() {

@@ -19,7 +19,7 @@ use crate::api::services::Services;
 use crate::cluster::share_client::{self, Failure};
 use crate::machine::share::partition::SharePartition;
 use crate::partition::fetch::unread::{FirstUnread, first_unread};
-use crate::partition::tier::read::{Remote, UNREAD_TIMEOUT, client_id};
+use crate::partition::tier::read::{TierReader, UNREAD_TIMEOUT, client_id};
 use crate::share::log_reader::readable_end;
 use crate::share::peers::KIND_OF_LEADER;
 use crate::share::queues::led_partition;
@@ -58,9 +58,9 @@ pub async fn gather(services: &Services, group: &str) -> Result<Vec<QueueReport>
         }
         reports.insert((report.topic.clone(), report.partition), report);
     }
-    let remote = join_all(leaders.into_iter().map(|leader| ask(services, leader, group))).await;
+    let answers = join_all(leaders.into_iter().map(|leader| ask(services, leader, group))).await;
     reports.extend(
-        remote.into_iter().flatten().flatten().map(|report| ((report.topic.clone(), report.partition), report)),
+        answers.into_iter().flatten().flatten().map(|report| ((report.topic.clone(), report.partition), report)),
     );
     Ok(reports.into_values().collect())
 }
@@ -115,8 +115,8 @@ pub async fn local_reports(services: &Services, group: &str) -> Result<Vec<(Queu
         // As for other groups, the rest of the log is no lag if it holds only markers.
         if let Some((partition, offsets)) = undelivered {
             let count = offsets.end.since(offsets.start).unsigned_abs();
-            let remote = Remote::new(services, &partition, client_id(&group));
-            let Err(start) = remote.first_unread(offsets.start, offsets.end, deadline).await else {
+            let tier_reader = TierReader::new(services, &partition, client_id(&group));
+            let Err(start) = tier_reader.first_unread(offsets.start, offsets.end, deadline).await else {
                 reports.push((report, is_complete));
                 continue;
             };

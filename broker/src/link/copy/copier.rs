@@ -15,7 +15,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use tracing::{debug, warn};
 
 use super::local::LocalLogs;
-use super::source::Remote;
+use super::source::SourceReader;
 use super::{assignments, lock};
 use crate::cluster::link_client;
 use crate::cluster::rpc::kafka_code;
@@ -29,14 +29,14 @@ pub(super) struct Copier {
     link: Arc<LinkRecord>,
     machine: Mutex<LinkCopy>,
     local: LocalLogs,
-    remote: Remote,
+    source: SourceReader,
 }
 
 impl Copier {
     pub fn new(links: Arc<Links>, link: Arc<LinkRecord>) -> Copier {
         let local = LocalLogs::new(Arc::clone(&links.manager));
-        let remote = Remote::new(Arc::clone(&links), Arc::clone(&link));
-        Copier { links, link, machine: Mutex::default(), local, remote }
+        let source = SourceReader::new(Arc::clone(&links), Arc::clone(&link));
+        Copier { links, link, machine: Mutex::default(), local, source }
     }
 
     pub fn status(&self) -> Vec<LinkedPartitionStatus> {
@@ -74,7 +74,7 @@ impl Copier {
             };
             running.extend(effects.into_iter().map(|effect| self.start(effect)));
             if is_empty && running.is_empty() && image.unopened.partitions.is_empty() {
-                self.remote.disconnect();
+                self.source.disconnect();
                 // A repaired log opens without a new index.
                 let _ = timeout(IDLE_CHECK, manager.reached(image.index + 1)).await;
             }
@@ -97,11 +97,11 @@ impl Copier {
 
     /// Work on a log reaches its writer before this returns, which keeps it in order.
     fn start(&self, effect: Effect) -> BoxFuture<'_, Event> {
-        let (local, remote) = (&self.local, &self.remote);
+        let (local, source) = (&self.local, &self.source);
         match effect {
-            Effect::LookUp(topics) => remote.look_up(topics).map(Event::LookedUp).boxed(),
+            Effect::LookUp(topics) => source.look_up(topics).map(Event::LookedUp).boxed(),
             Effect::Fetch { broker, reads, may_wait } => {
-                remote.fetch(broker, reads, may_wait).map(move |answers| Event::Fetched(broker, answers)).boxed()
+                source.fetch(broker, reads, may_wait).map(move |answers| Event::Fetched(broker, answers)).boxed()
             }
             Effect::Inspect(ticket) => local.inspect(ticket).map(move |tail| Event::Inspected(ticket, tail)).boxed(),
             Effect::Append(ticket, response, write) => {

@@ -17,7 +17,7 @@ use super::lock;
 use crate::link::Links;
 use crate::machine::link::copy::{Answer, PARTITION_BYTES, RESPONSE_BYTES, Read, SourceTopic};
 
-pub(super) struct Remote {
+pub(super) struct SourceReader {
     links: Arc<Links>,
     link: Arc<LinkRecord>,
     source: OnceCell<Source>,
@@ -25,9 +25,9 @@ pub(super) struct Remote {
     connections: Mutex<BTreeMap<NodeId, SourceBroker>>,
 }
 
-impl Remote {
-    pub fn new(links: Arc<Links>, link: Arc<LinkRecord>) -> Remote {
-        Remote { links, link, source: OnceCell::new(), connections: Mutex::default() }
+impl SourceReader {
+    pub fn new(links: Arc<Links>, link: Arc<LinkRecord>) -> SourceReader {
+        SourceReader { links, link, source: OnceCell::new(), connections: Mutex::default() }
     }
 
     pub fn disconnect(&self) {

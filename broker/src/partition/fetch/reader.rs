@@ -17,7 +17,7 @@ use crate::machine::tier::chunk_admission::ClientId;
 use crate::partition::error_map;
 use crate::partition::manager::ReplicaManager;
 use crate::partition::partitions::{LocalTopic, Partition, Visible};
-use crate::partition::tier::read::{Chunk, Miss, Outcomes, Place, Remote, is_evicted};
+use crate::partition::tier::read::{Chunk, Miss, Outcomes, Place, TierReader, is_evicted};
 
 /// The partitions of one fetch, found once.
 pub struct Reader<'a> {
@@ -26,12 +26,12 @@ pub struct Reader<'a> {
     wanted: &'a [Wanted],
     found: Vec<Result<Arc<Partition>, ErrorCode>>,
     client: ClientId,
-    remote_reads: Mutex<RemoteReads>,
+    tier_reads: Mutex<TierReads>,
 }
 
 /// What the last [`Reader::read_all`] did with the bucket.
 #[derive(Default)]
-struct RemoteReads {
+struct TierReads {
     is_pending: bool,
     /// Each with the end of what was read.
     chunks: Vec<(Arc<Partition>, Arc<Chunk>, Offset)>,
@@ -95,7 +95,7 @@ impl<'a> Reader<'a> {
             let local = topic.as_ref().and_then(|(_, local)| local.as_ref());
             found.push(find(manager, wanted, local));
         }
-        Reader { manager, bounds, wanted, found, client: ClientId::default(), remote_reads: Mutex::default() }
+        Reader { manager, bounds, wanted, found, client: ClientId::default(), tier_reads: Mutex::default() }
     }
 
     pub(crate) fn for_client(self, client: ClientId) -> Reader<'a> {
@@ -104,7 +104,7 @@ impl<'a> Reader<'a> {
 
     /// Whether a partition gave nothing because its records are still in the bucket.
     pub(crate) fn waits_for_bucket(&self) -> bool {
-        self.remote_reads().is_pending
+        self.tier_reads().is_pending
     }
 
     /// Answers the partitions of each topic for which `refusal` gives an error with that error alone. Returns their number.
@@ -125,7 +125,7 @@ impl<'a> Reader<'a> {
         let mut left = self.bounds.bytes_max;
         let mut any = false;
         let mut reads = Vec::with_capacity(self.wanted.len());
-        *self.remote_reads() = RemoteReads::default();
+        *self.tier_reads() = TierReads::default();
         for index in 0..self.wanted.len() {
             let read = loop {
                 let look = match self.look(index, left, !any) {
@@ -157,10 +157,12 @@ impl<'a> Reader<'a> {
     fn answer(&self, look: Look, records: Result<Records, ReadError>) -> Option<PartitionRead> {
         match (&look.chunk, &records) {
             (Some(_), Err(ReadError::OutOfRange { .. })) => return None,
-            (Some(chunk), Err(error)) => return Some(look.failed(self.remote(&look.partition).discard(chunk, error))),
+            (Some(chunk), Err(error)) => {
+                return Some(look.failed(self.tier_reader(&look.partition).discard(chunk, error)));
+            }
             (Some(chunk), Ok((slices, _))) => {
                 let read = |last: &LogSlice| (Arc::clone(&look.partition), Arc::clone(chunk), last.next_offset);
-                self.remote_reads().chunks.extend(slices.last().map(read));
+                self.tier_reads().chunks.extend(slices.last().map(read));
             }
             (None, Err(_)) if is_evicted(&look.partition, look.from) => return None,
             (None, _) => {}
@@ -168,12 +170,12 @@ impl<'a> Reader<'a> {
         Some(look.answer(records))
     }
 
-    fn remote<'p>(&'p self, partition: &'p Arc<Partition>) -> Remote<'p> {
-        Remote::new(self.manager, partition, self.client)
+    fn tier_reader<'p>(&'p self, partition: &'p Arc<Partition>) -> TierReader<'p> {
+        TierReader::new(self.manager, partition, self.client)
     }
 
-    fn remote_reads(&self) -> MutexGuard<'_, RemoteReads> {
-        self.remote_reads.lock().expect("no code panics while it holds this lock")
+    fn tier_reads(&self) -> MutexGuard<'_, TierReads> {
+        self.tier_reads.lock().expect("no code panics while it holds this lock")
     }
 
     /// In the order of the fetch; `None` for those that cannot be read.
@@ -189,9 +191,9 @@ impl<'a> Reader<'a> {
                 partition.count_out(bytes);
             }
         }
-        let chunks = std::mem::take(&mut self.remote_reads().chunks);
+        let chunks = std::mem::take(&mut self.tier_reads().chunks);
         for (partition, chunk, next) in chunks {
-            self.remote(&partition).served(&chunk, next);
+            self.tier_reader(&partition).served(&chunk, next);
         }
     }
 
@@ -246,7 +248,7 @@ impl<'a> Reader<'a> {
         let missed = |miss| match miss {
             Miss::Damaged => PartitionRead::failed(ErrorCode::KafkaStorageError, visible),
             Miss::Pending => {
-                self.remote_reads().is_pending = true;
+                self.tier_reads().is_pending = true;
                 PartitionRead::empty(visible, self.bounds.committed_only)
             }
         };
@@ -254,20 +256,21 @@ impl<'a> Reader<'a> {
             if let preferred @ Some(_) = self.nearer(partition) {
                 return Err(PartitionRead { preferred, ..PartitionRead::failed(ErrorCode::None, visible) });
             }
-            if let diverging @ Some(_) = diverging(self.remote(partition), partition, wanted).map_err(missed)? {
+            if let diverging @ Some(_) = diverging(self.tier_reader(partition), partition, wanted).map_err(missed)? {
                 return Err(PartitionRead { diverging, ..PartitionRead::failed(ErrorCode::None, visible) });
             }
         }
         if wanted.fetch_offset == visible.high_watermark {
             return Err(PartitionRead::empty(visible, self.bounds.committed_only));
         }
-        let (from, chunk) = match self.remote(partition).place(wanted.fetch_offset).map_err(missed)? {
+        let (from, chunk) = match self.tier_reader(partition).place(wanted.fetch_offset).map_err(missed)? {
             Place::Deleted => return Err(PartitionRead::failed(ErrorCode::OffsetOutOfRange, partition.visible())),
             Place::Local(from) => (from, None),
             Place::Cached(chunk, from) => (from, Some(chunk)),
         };
         let committed = chunk.as_ref().filter(|_| self.bounds.committed_only);
-        let outcomes = committed.map(|chunk| self.remote(partition).outcomes(chunk)).transpose().map_err(missed)?;
+        let outcomes =
+            committed.map(|chunk| self.tier_reader(partition).outcomes(chunk)).transpose().map_err(missed)?;
         Ok(Look {
             partition: Arc::clone(partition),
             leads,
@@ -406,14 +409,14 @@ impl Reader<'_> {
 
 /// Where the epoch of the client's last record ended here, if its position lies beyond that. A log that knows no epochs cannot
 /// tell.
-fn diverging(remote: Remote<'_>, partition: &Partition, wanted: &Wanted) -> Result<Option<EpochEnd>, Miss> {
+fn diverging(tier_reader: TierReader<'_>, partition: &Partition, wanted: &Wanted) -> Result<Option<EpochEnd>, Miss> {
     let asked = wanted.last_fetched_epoch;
     if asked < LeaderEpoch(0) {
         return Ok(None);
     }
     // A client at the local start does not wait for the bucket.
     let local = partition.view().epoch_end_offset(asked);
-    let end = if local == Some((asked, wanted.fetch_offset)) { local } else { remote.epoch_end(asked)? };
+    let end = if local == Some((asked, wanted.fetch_offset)) { local } else { tier_reader.epoch_end(asked)? };
     let diverging = end.filter(|(epoch, end_offset)| *epoch < asked || *end_offset < wanted.fetch_offset);
     Ok(diverging.map(|(epoch, end_offset)| EpochEnd { epoch, end_offset }))
 }

@@ -106,7 +106,7 @@ impl Leadership {
                 self.uploader.succeeded(step, footer.as_ref());
                 if step == Step::Mend {
                     (self.oldest, self.trail) = (None, None);
-                    term.manager.remote.forget(term.partition.bucket_folder());
+                    term.manager.tier_cache.forget(term.partition.bucket_folder());
                 }
             }
             Some(Err(failure)) => {

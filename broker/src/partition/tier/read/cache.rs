@@ -12,12 +12,12 @@ use tokio::sync::Semaphore;
 use super::chunks::Chunks;
 use super::failures::{Failures, Item};
 use super::footers::Footers;
-use super::{Miss, Remote};
+use super::{Miss, TierReader};
 use crate::partition::fetch::prefetcher::Prefetcher;
 use crate::partition::partitions::Partition;
 
 /// One per broker.
-pub(crate) struct RemoteCache {
+pub(crate) struct TierCache {
     pub(super) clock: Clock,
     pub(super) footer_requests: Semaphore,
     /// For searches by timestamp, so that they delay no fetch.
@@ -43,10 +43,10 @@ pub(super) struct Origin {
     pub partition: Weak<Partition>,
 }
 
-impl RemoteCache {
-    pub fn new(clock: Clock) -> Arc<RemoteCache> {
+impl TierCache {
+    pub fn new(clock: Clock) -> Arc<TierCache> {
         let (footer_requests, searches) = (Semaphore::new(FOOTER_REQUESTS_MAX), Prefetcher::new(SEARCH_THREADS_MAX));
-        Arc::new(RemoteCache { clock, footer_requests, searches, state: Mutex::default() })
+        Arc::new(TierCache { clock, footer_requests, searches, state: Mutex::default() })
     }
 
     /// Drops a partition's footers and failures, because its manifest now names other objects.
@@ -96,7 +96,7 @@ pub(super) fn tell(partition: &Weak<Partition>) {
     }
 }
 
-impl Remote<'_> {
+impl TierReader<'_> {
     pub(super) fn origin(self) -> Origin {
         let (folder, partition) = (self.partition.bucket_folder(), Arc::downgrade(self.partition));
         Origin { bucket: self.manager.bucket(), folder, partition }
@@ -104,12 +104,12 @@ impl Remote<'_> {
 
     /// The result for an item that is not in the cache.
     pub(super) fn miss(self, item: Item) -> Miss {
-        let is_damaged = self.manager.remote.state().failures.is_damaged(item);
+        let is_damaged = self.manager.tier_cache.state().failures.is_damaged(item);
         if is_damaged { Miss::Damaged } else { self.pending() }
     }
 
     pub(super) fn pending(self) -> Miss {
-        let mut state = self.manager.remote.timed_state();
+        let mut state = self.manager.tier_cache.timed_state();
         state.pending.entry(self.partition.number).or_insert_with(|| Arc::downgrade(self.partition));
         Miss::Pending
     }

@@ -12,12 +12,12 @@ use thalweg_storage::ReadError;
 use thalweg_world::descriptors::Budget;
 use tracing::warn;
 
-use super::cache::{Origin, RemoteCache, tell};
+use super::cache::{Origin, TierCache, tell};
 use super::chunk::Chunk;
 use super::failures::Item;
 use super::footers::{Footer, Role};
 use super::spool::Spool;
-use super::{Miss, Remote};
+use super::{Miss, TierReader};
 use crate::machine::tier::chunk_admission::{Amount, ChunkAdmission, Limits, Step};
 
 pub(super) struct Chunks {
@@ -60,14 +60,14 @@ impl Chunks {
         self.queued.is_empty() && self.loading_count == 0 && self.cached.is_empty() && self.runs.is_empty()
     }
 
-    pub fn expire(&mut self, cache: &Arc<RemoteCache>, now: MonoTime) {
+    pub fn expire(&mut self, cache: &Arc<TierCache>, now: MonoTime) {
         self.runs.retain(|_, (at, _)| now.since(*at) < RUN_KEPT);
         let steps = self.admission.expire(now);
         self.apply(cache, steps);
         self.advance(cache, now);
     }
 
-    fn advance(&mut self, cache: &Arc<RemoteCache>, now: MonoTime) {
+    fn advance(&mut self, cache: &Arc<TierCache>, now: MonoTime) {
         if self.uses_memory {
             let limits = &mut self.admission.limits;
             limits.cache.bytes = limits.cache.bytes.min(limits.downloads.bytes / 2);
@@ -76,7 +76,7 @@ impl Chunks {
         self.apply(cache, steps);
     }
 
-    fn apply(&mut self, cache: &Arc<RemoteCache>, steps: Vec<Step<Item>>) {
+    fn apply(&mut self, cache: &Arc<TierCache>, steps: Vec<Step<Item>>) {
         let mut dropped = Vec::new();
         for step in steps {
             match step {
@@ -100,7 +100,7 @@ impl Chunks {
 }
 
 impl Download {
-    async fn run(self, cache: Arc<RemoteCache>, item: Item) {
+    async fn run(self, cache: Arc<TierCache>, item: Item) {
         let (origin, object) = (self.origin.clone(), Arc::clone(&self.object));
         let loaded = self.load().await;
         let (mut state, now) = (cache.state(), cache.clock.mono());
@@ -141,10 +141,10 @@ impl Download {
     }
 }
 
-impl Remote<'_> {
+impl TierReader<'_> {
     pub(super) fn chunk(self, object: &Arc<Footer>, index: usize) -> Result<Arc<Chunk>, Miss> {
         let (item, now) = (self.item(object, index), self.manager.clock.mono());
-        let mut state = self.manager.remote.state();
+        let mut state = self.manager.tier_cache.state();
         let is_known = state.chunks.admission.touch(now, item, self.client);
         if let Some(chunk) = state.chunks.cached.get(&item) {
             // The footer may have been loaded again since the download.
@@ -169,7 +169,7 @@ impl Remote<'_> {
 
     /// `enqueue` returns whether it has added the chunk to the queue.
     fn request(self, object: &Arc<Footer>, index: usize, enqueue: impl FnOnce(&mut ChunkAdmission<Item>, u64) -> bool) {
-        let (cache, item, now) = (&self.manager.remote, self.item(object, index), self.manager.clock.mono());
+        let (cache, item, now) = (&self.manager.tier_cache, self.item(object, index), self.manager.clock.mono());
         let (origin, spool, limits) = (self.origin(), Spool::new(self.manager, self.partition), self.limits());
         let mut state = cache.timed_state();
         if !state.failures.may_download(now, item) {
@@ -184,15 +184,15 @@ impl Remote<'_> {
 
     /// Lets another chunk take the place of this one.
     pub(super) fn release(self, chunk: &Chunk) {
-        let mut state = self.manager.remote.state();
+        let mut state = self.manager.tier_cache.state();
         state.chunks.admission.finished(self.item(&chunk.object, chunk.index));
-        state.chunks.advance(&self.manager.remote, self.manager.clock.mono());
+        state.chunks.advance(&self.manager.tier_cache, self.manager.clock.mono());
     }
 
     /// Drops a chunk whose file cannot be read. The replica is not at fault, and the client's retry downloads the chunk again.
     pub fn discard(self, chunk: &Chunk, error: &ReadError) -> ErrorCode {
         warn!(tp = %self.partition.tp(), %error, "a cached chunk of the bucket cannot be read");
-        let (item, mut state) = (self.item(&chunk.object, chunk.index), self.manager.remote.state());
+        let (item, mut state) = (self.item(&chunk.object, chunk.index), self.manager.tier_cache.state());
         if state.chunks.cached.remove(&item).is_some() {
             state.chunks.admission.failed(item);
         }
@@ -201,7 +201,7 @@ impl Remote<'_> {
 
     /// Notes that the client has finished the chunk of `offsets`. Returns how many chunks to read ahead.
     pub(super) fn read_ahead_count(self, offsets: &Range<Offset>) -> usize {
-        let (folder, mut state) = (self.partition.bucket_folder(), self.manager.remote.timed_state());
+        let (folder, mut state) = (self.partition.bucket_folder(), self.manager.tier_cache.timed_state());
         let before = state.chunks.runs.get(&(folder, offsets.start)).map_or(0, |(_, count)| *count);
         state.chunks.runs.insert((folder, offsets.end), (self.manager.clock.mono(), before + 1));
         (before * 4).min(READ_AHEAD_MAX)

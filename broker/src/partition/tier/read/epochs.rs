@@ -2,9 +2,9 @@
 
 use thalweg_model::{LeaderEpoch, Offset};
 
-use super::{Miss, Remote, history};
+use super::{Miss, TierReader, history};
 
-impl Remote<'_> {
+impl TierReader<'_> {
     /// As [`thalweg_storage::ReadView::epoch_end_offset`], for the whole log.
     pub fn epoch_end(self, asked: LeaderEpoch) -> Result<Option<(LeaderEpoch, Offset)>, Miss> {
         let view = self.partition.view();

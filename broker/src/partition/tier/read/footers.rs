@@ -12,11 +12,11 @@ use thalweg_bucket::{Bucket, BucketError, footer, manifest, remains, scan};
 use thalweg_model::{LeaderEpoch, MonoTime, Offset, ProducerId};
 use thalweg_proto::v1::{BucketHead, ObjectChunk, ObjectEntry, ObjectFooter};
 
-use super::cache::{Origin, RemoteCache, tell};
+use super::cache::{Origin, TierCache, tell};
 use super::chunk::Extent;
 use super::failures::{Item, Rank};
 use super::holes::is_older;
-use super::{Miss, Remote, history, object_facts};
+use super::{Miss, TierReader, history, object_facts};
 use crate::machine::tier::torn_transactions::ObjectFacts;
 
 /// The part of a footer that is kept. A manifest is large and is needed once for each object, so it may be evicted alone.
@@ -168,9 +168,10 @@ impl Footers {
     }
 }
 
-impl Remote<'_> {
+impl TierReader<'_> {
     pub(super) fn footer(self, role: Role, entry: &ObjectEntry) -> Result<Arc<Footer>, Miss> {
-        let (cache, folder, now) = (&self.manager.remote, self.partition.bucket_folder(), self.manager.clock.mono());
+        let (cache, folder, now) =
+            (&self.manager.tier_cache, self.partition.bucket_folder(), self.manager.clock.mono());
         let (key, loss_epoch) = (key(folder, role, entry), self.loss_epoch());
         let may_skip = is_older(entry, loss_epoch);
         let item = match role {
@@ -223,13 +224,13 @@ impl Remote<'_> {
     }
 
     fn cached_above(self, role: Role, head: &BucketHead, offset: Offset) -> Option<ObjectEntry> {
-        self.manager.remote.state().footers.first_above(self.partition.bucket_folder(), role, head, offset)
+        self.manager.tier_cache.state().footers.first_above(self.partition.bucket_folder(), role, head, offset)
     }
 }
 
 /// An object that readers may skip is verified as a whole, so that its transactions are hidden in all other objects or in none.
 async fn download(
-    cache: Arc<RemoteCache>,
+    cache: Arc<TierCache>,
     origin: Origin,
     role: Role,
     entry: ObjectEntry,

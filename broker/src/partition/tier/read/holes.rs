@@ -10,10 +10,10 @@ use thalweg_wire::batch::without_records;
 
 use super::failures::Item;
 use super::footers::{Footer, Role};
-use super::{Chunk, Miss, Remote};
+use super::{Chunk, Miss, TierReader};
 use crate::machine::replication::loss_guard::AcceptedLoss;
 
-impl Remote<'_> {
+impl TierReader<'_> {
     /// Whether the object is older than an unclean election, or than a restore that announced lost objects of this partition.
     fn may_skip(self, entry: &ObjectEntry) -> bool {
         is_older(entry, self.loss_epoch())
@@ -36,15 +36,19 @@ impl Remote<'_> {
             (self.partition.bucket_folder(), self.footer(Role::Manifest, &head.newest.unwrap_or(*entry))?);
         let current = self.entry_in(newest, Offset(entry.base_offset.max(head.log_start_offset)))?;
         if (current.id, current.end_offset) != (entry.id, entry.end_offset) {
-            self.manager.remote.forget(folder);
+            self.manager.tier_cache.forget(folder);
             return Err(Miss::Damaged);
         }
         if !self.may_skip(entry) {
             return Err(Miss::Damaged);
         }
         // The object may have been put back since an older failure.
-        let is_recent =
-            self.manager.remote.state().failures.is_recent(self.manager.clock.mono(), Item::new(folder, entry, None));
+        let is_recent = self
+            .manager
+            .tier_cache
+            .state()
+            .failures
+            .is_recent(self.manager.clock.mono(), Item::new(folder, entry, None));
         if is_recent { Ok(None) } else { Err(self.pending()) }
     }
 }

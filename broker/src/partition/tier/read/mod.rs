@@ -23,7 +23,7 @@ use thalweg_model::{ErrorCode, Offset};
 use thalweg_proto::v1::BucketHead;
 use tokio::time::Instant;
 
-pub(crate) use self::cache::RemoteCache;
+pub(crate) use self::cache::TierCache;
 pub(crate) use self::chunk::Chunk;
 use self::footers::{Footer, Role};
 pub(crate) use self::outcomes::{Outcomes, object_facts};
@@ -35,7 +35,7 @@ use crate::partition::partitions::Partition;
 
 /// One client's access to all records of a partition, wherever they are.
 #[derive(Clone, Copy)]
-pub(crate) struct Remote<'a> {
+pub(crate) struct TierReader<'a> {
     manager: &'a ReplicaManager,
     partition: &'a Arc<Partition>,
     client: ClientId,
@@ -73,9 +73,9 @@ pub(crate) fn is_evicted(partition: &Partition, offset: Offset) -> bool {
     offset < partition.view().log_start_offset() && history(partition).is_some()
 }
 
-impl<'a> Remote<'a> {
-    pub fn new(manager: &'a ReplicaManager, partition: &'a Arc<Partition>, client: ClientId) -> Remote<'a> {
-        Remote { manager, partition, client }
+impl<'a> TierReader<'a> {
+    pub fn new(manager: &'a ReplicaManager, partition: &'a Arc<Partition>, client: ClientId) -> TierReader<'a> {
+        TierReader { manager, partition, client }
     }
 
     pub fn place(self, mut offset: Offset) -> Result<Place, Miss> {

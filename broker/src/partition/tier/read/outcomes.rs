@@ -10,7 +10,7 @@ use thalweg_storage::{AbortedTxn, ProducerReplay, ReadError, ReadView};
 use thalweg_wire::batch::{BATCH_HEADER_BYTES, Batches};
 use thalweg_wire::records::{ControlRecord, Records};
 
-use super::{Chunk, Miss, Remote, history};
+use super::{Chunk, Miss, TierReader, history};
 use crate::machine::tier::torn_transactions::{Neighbour, ObjectFacts, Span, Verdict};
 
 /// For a `read_committed` reader of one chunk.
@@ -76,7 +76,7 @@ fn aborted_at(view: &ReadView, offset: Offset) -> Result<Vec<ProducerId>, ReadEr
     Ok(found)
 }
 
-impl Remote<'_> {
+impl TierReader<'_> {
     pub fn outcomes(self, chunk: &Chunk) -> Result<Outcomes, Miss> {
         let (entry, object) = (&chunk.object.entry, Arc::clone(&chunk.object.transactions));
         // The uploader had all markers, and its log loses none while it leads.

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::chunk::Chunk;
 use super::footers::{Footer, Role};
-use super::{Remote, history, is_evicted};
+use super::{TierReader, history, is_evicted};
 use crate::partition::error_map;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +83,7 @@ impl Candidates {
     }
 }
 
-impl Remote<'_> {
+impl TierReader<'_> {
     /// Among the records from the log start to `bound`.
     ///
     /// # Errors
@@ -97,7 +97,7 @@ impl Remote<'_> {
         loop {
             let (log_start, local_start) = (self.partition.log_start_offset(), self.local_start());
             let partition = Arc::clone(self.partition);
-            let local = self.manager.remote.searches.run(move || match goal {
+            let local = self.manager.tier_cache.searches.run(move || match goal {
                 Goal::AtLeast(timestamp) => partition.view().offset_for_timestamp(timestamp, bound),
                 Goal::Largest => partition.view().max_timestamp(bound),
             });
@@ -164,7 +164,8 @@ impl Remote<'_> {
                 Part::Chunk(object, index) => {
                     let chunk = self.wait(deadline, || self.chunk(&object, index)).await?;
                     let (searched, offsets) = (Arc::clone(&chunk), offsets.clone());
-                    let found = self.manager.remote.searches.run(move || search_chunk(&searched, goal, &offsets)).await;
+                    let found =
+                        self.manager.tier_cache.searches.run(move || search_chunk(&searched, goal, &offsets)).await;
                     self.release(&chunk);
                     let found = found.ok_or(ErrorCode::NotLeaderOrFollower)?;
                     candidates.add_record(found.map_err(|error| self.discard(&chunk, &error))?);

@@ -23,7 +23,7 @@ use thalweg_world::clock::ManualClock;
 use thalweg_world::disk::SimDisk;
 use tokio::time::Instant;
 
-use super::{Remote, client_id};
+use super::{TierReader, client_id};
 use crate::cluster::context::ClusterContext;
 use crate::config::BrokerConfig;
 use crate::config::properties::Properties;
@@ -107,18 +107,18 @@ impl Broker {
         Log { partition, log, footer: v1::ObjectFooter { head: Some(head), ..Default::default() }, keys: Vec::new() }
     }
 
-    pub(crate) fn remote<'a>(&'a self, partition: &'a Arc<Partition>) -> Remote<'a> {
-        Remote::new(&self.manager, partition, client_id(0))
+    pub(crate) fn tier_reader<'a>(&'a self, partition: &'a Arc<Partition>) -> TierReader<'a> {
+        TierReader::new(&self.manager, partition, client_id(0))
     }
 
     /// Waits until a read at `offset` is not pending.
     pub async fn load(&self, partition: &Arc<Partition>, offset: Offset) -> Result<(), ErrorCode> {
-        let remote = self.remote(partition);
-        remote.wait(deadline(), || remote.place(offset).map(drop)).await
+        let tier_reader = self.tier_reader(partition);
+        tier_reader.wait(deadline(), || tier_reader.place(offset).map(drop)).await
     }
 
     pub fn downloaded_bytes(&self) -> u64 {
-        self.manager.remote.state().chunks.downloaded_bytes
+        self.manager.tier_cache.state().chunks.downloaded_bytes
     }
 }
 

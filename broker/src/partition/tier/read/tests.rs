@@ -85,7 +85,7 @@ async fn every_offset_gives_the_records_and_aborted_transactions_of_an_untiered_
             let firsts = |read: PartitionRead| Vec::from_iter(read.aborted.unwrap().iter().map(|one| one.first_offset));
             assert_eq!(firsts(read), firsts(expected), "{offset} {max_bytes}");
         }
-        let Ok(Place::Cached(chunk, _)) = broker.remote(&tiered.partition).place(Offset(0)) else { panic!() };
+        let Ok(Place::Cached(chunk, _)) = broker.tier_reader(&tiered.partition).place(Offset(0)) else { panic!() };
         assert_eq!(chunk.is_in_memory, free_bytes == 0);
         assert_eq!(base_offsets(&fetch_one(&broker, 1, 0, 1 << 20).await), [0, 2, 4, 6, 8]);
     }
@@ -95,7 +95,7 @@ async fn every_offset_gives_the_records_and_aborted_transactions_of_an_untiered_
 async fn a_pending_partition_delays_no_local_one_and_counts_for_min_bytes_once_it_has_arrived() {
     let broker = Broker::new(&[]);
     let (_twin, tiered) = twins(&broker).await;
-    let held = broker.manager.remote.footer_requests.acquire_many(32).await.unwrap();
+    let held = broker.manager.tier_cache.footer_requests.acquire_many(32).await.unwrap();
     let wanted = [wanted(1, 0, 1 << 20), wanted(0, 0, 1 << 20)];
     let reads = fetch(&broker, &wanted).await;
     assert_eq!((reads[0].error, reads[0].bytes(), reads[1].bytes() > 0), (ErrorCode::None, 0, true));
@@ -114,7 +114,7 @@ async fn only_offsets_below_the_log_start_are_out_of_range() {
     log.upload(&broker, &batches[5..], 5, 5).await;
     log.evict(10);
     log.publish(late);
-    assert!(matches!(broker.remote(&log.partition).place(Offset(7)), Err(Miss::Pending)));
+    assert!(matches!(broker.tier_reader(&log.partition).place(Offset(7)), Err(Miss::Pending)));
     let (read, ()) = tokio::join!(biased; fetch_one(&broker, 0, 7, 1), async { log.trim(0) });
     assert_eq!(base_offsets(&read), [7]);
     for log_start in [3, 12] {
@@ -146,9 +146,9 @@ async fn a_leader_whose_head_has_no_records_begins_at_its_local_start() {
     log.evict(10);
     log.publish(log.footer.head.clone().unwrap());
     assert_eq!(log.partition.log_start_offset(), Offset(10));
-    assert!(matches!(broker.remote(&log.partition).place(Offset(7)), Ok(Place::Deleted)));
+    assert!(matches!(broker.tier_reader(&log.partition).place(Offset(7)), Ok(Place::Deleted)));
     log.partition.publish_leader(None, false, false);
-    assert!(matches!(broker.remote(&log.partition).place(Offset(7)), Err(Miss::Pending)));
+    assert!(matches!(broker.tier_reader(&log.partition).place(Offset(7)), Err(Miss::Pending)));
 }
 
 #[tokio::test]
@@ -167,12 +167,15 @@ async fn a_damaged_object_is_error_56_and_is_named_until_it_is_repaired_or_trimm
         assert!(problem(&tiered).unwrap().contains(&tiered.keys[0]));
         if number == 0 {
             tiered.trim(30);
-            broker.manager.remote.tick();
+            broker.manager.tier_cache.tick();
         } else {
             fs::write(&path, whole).unwrap();
             broker.clock.advance_ms(5_000);
-            let remote = broker.remote(&tiered.partition);
-            remote.wait(deadline(), || remote.place(Offset(0)).map(drop).map_err(|_| Miss::Pending)).await.unwrap();
+            let tier_reader = broker.tier_reader(&tiered.partition);
+            tier_reader
+                .wait(deadline(), || tier_reader.place(Offset(0)).map(drop).map_err(|_| Miss::Pending))
+                .await
+                .unwrap();
         }
         assert_eq!(problem(&tiered), None);
     }
@@ -184,14 +187,14 @@ async fn an_unavailable_bucket_is_reported_and_retried_without_an_error_for_the_
     let (_twin, tiered) = twins(&broker).await;
     let image = Arc::clone(&broker.manager.next_image());
     broker.manager.set_next_image(Arc::default());
-    let remote = broker.remote(&tiered.partition);
+    let tier_reader = broker.tier_reader(&tiered.partition);
     let is_reported = || {
-        assert!(matches!(remote.place(Offset(0)), Err(Miss::Pending)));
+        assert!(matches!(tier_reader.place(Offset(0)), Err(Miss::Pending)));
         problem(&tiered).ok_or(Miss::Pending)
     };
-    remote.wait(deadline(), is_reported).await.unwrap();
+    tier_reader.wait(deadline(), is_reported).await.unwrap();
     assert_eq!(
-        remote.search(Goal::AtLeast(Timestamp(0)), Offset::MAX, Instant::now()).await,
+        tier_reader.search(Goal::AtLeast(Timestamp(0)), Offset::MAX, Instant::now()).await,
         Err(ErrorCode::KafkaStorageError)
     );
     broker.manager.set_next_image(image);
@@ -220,17 +223,20 @@ async fn timestamps_and_epochs_are_found_as_in_an_untiered_twin() {
     for log_start in [0, 11, 47, 100, 101] {
         twin.evict(log_start);
         tiered.trim(log_start);
-        let (remote, view) = (broker.remote(&tiered.partition), twin.partition.view());
+        let (tier_reader, view) = (broker.tier_reader(&tiered.partition), twin.partition.view());
         for bound in [Offset(104), Offset(152)] {
-            assert_eq!(remote.search(Goal::Largest, bound, deadline()).await, Ok(view.max_timestamp(bound).unwrap()));
+            assert_eq!(
+                tier_reader.search(Goal::Largest, bound, deadline()).await,
+                Ok(view.max_timestamp(bound).unwrap())
+            );
             for time in (0..260).step_by(7).chain([5_000]).map(Timestamp) {
                 let expected = view.offset_for_timestamp(time, bound).unwrap();
-                assert_eq!(remote.search(Goal::AtLeast(time), bound, deadline()).await, Ok(expected), "{time:?}");
+                assert_eq!(tier_reader.search(Goal::AtLeast(time), bound, deadline()).await, Ok(expected), "{time:?}");
             }
         }
         // An epoch that ends at the log start or before it has no records, so only its end matters.
         for asked in (0..9).map(LeaderEpoch) {
-            let found = remote.wait(deadline(), || remote.epoch_end(asked)).await.unwrap().unwrap();
+            let found = tier_reader.wait(deadline(), || tier_reader.epoch_end(asked)).await.unwrap().unwrap();
             let expected = view.epoch_end_offset(asked).unwrap();
             assert!(found == expected || (found.1, expected.1) == (Offset(log_start), Offset(log_start)), "{found:?}");
         }
@@ -256,7 +262,7 @@ async fn more_partitions_than_the_cache_holds_download_each_byte_once() {
     }
     assert_eq!((broker.downloaded_bytes(), served_bytes), (served_bytes, 30 * batches.concat().len() as u64));
     broker.clock.advance_ms(600_000);
-    assert!(!broker.manager.remote.tick(), "an idle cache is empty, and has no timer");
+    assert!(!broker.manager.tier_cache.tick(), "an idle cache is empty, and has no timer");
 }
 
 /// Reads the only chunk, of 20 kB, of each tiered partition in one session with idle ones. Returns the most bytes that were downloaded
@@ -295,7 +301,7 @@ async fn a_replay_of_1200_partitions_through_a_small_cache_downloads_each_byte_o
 
 /// The disk is full, so the chunks stay in memory.
 #[tokio::test]
-async fn remote_reads_among_idle_partitions_take_bounded_memory() {
+async fn tier_reads_among_idle_partitions_take_bounded_memory() {
     let broker = Broker::new(&[("queued.max.request.bytes", "1048576")]);
     broker.disk.set_free_bytes(50 << 20);
     assert!(replay(&broker, 100, 100).await <= 512 << 10);
@@ -307,11 +313,11 @@ async fn a_sequential_reader_gets_read_ahead_up_to_the_local_start() {
     let mut log = broker.log(0, &batches);
     log.upload(&broker, &batches, 20, 1).await;
     log.evict(9);
-    let (remote, chunk_bytes) = (broker.remote(&log.partition), batches[0].len() as u64);
+    let (tier_reader, chunk_bytes) = (broker.tier_reader(&log.partition), batches[0].len() as u64);
     for (offset, chunk_count) in [(0, 1), (1, 6), (2, 9)] {
         fetch_one(&broker, 0, offset, 1).await;
         let is_loaded = || (broker.downloaded_bytes() >= chunk_count * chunk_bytes).then_some(()).ok_or(Miss::Pending);
-        remote.wait(deadline(), is_loaded).await.unwrap();
+        tier_reader.wait(deadline(), is_loaded).await.unwrap();
         assert_eq!(broker.downloaded_bytes(), chunk_count * chunk_bytes);
     }
 }
@@ -322,7 +328,7 @@ async fn lag_needs_no_chunk_unless_only_markers_may_be_left() {
     let mut log = broker.log(0, &batches[..20]);
     log.upload(&broker, &batches[..20], 5, 5).await;
     log.evict(38);
-    let first_unread = |offset| broker.remote(&log.partition).first_unread(Offset(offset), Offset(38), deadline());
+    let first_unread = |offset| broker.tier_reader(&log.partition).first_unread(Offset(offset), Offset(38), deadline());
     let newest = batches[..5].iter().map(|batch| header(batch).max_timestamp).max();
     assert!(matches!(first_unread(3).await, Ok(FirstUnread::WrittenAt(time)) if Some(time) == newest));
     assert_eq!(broker.downloaded_bytes(), 0);

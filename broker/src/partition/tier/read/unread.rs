@@ -4,10 +4,10 @@ use thalweg_model::{Offset, Timestamp};
 use thalweg_proto::v1::BucketHead;
 use tokio::time::Instant;
 
-use super::{Miss, Remote, history};
+use super::{Miss, TierReader, history};
 use crate::partition::fetch::unread::FirstUnread;
 
-impl Remote<'_> {
+impl TierReader<'_> {
     /// The time of the newest record in the object of `offset`, so the lag is a lower bound. If the bucket has not answered by
     /// `deadline`, it is the time of the last upload.
     ///

@@ -17,7 +17,7 @@ use tracing::{error, info};
 use super::{RETRY_PAUSE_MAX, RestartError, Restarts};
 use crate::machine::tier::torn_transactions::{Neighbour, ObjectFacts, Span};
 use crate::partition::partitions::Partition;
-use crate::partition::tier::read::{Remote, client_id, object_facts};
+use crate::partition::tier::read::{TierReader, client_id, object_facts};
 use crate::partition::tier::state::Activity;
 use crate::partition::writer::{PartitionWriter, Restart, StepError};
 
@@ -27,8 +27,8 @@ impl Restarts<'_> {
         let bucket = self.manager.bucket()?;
         check_present(&bucket).await?;
         let folder = Folder::new(bucket, partition.bucket_folder());
-        let remote = Remote::new(self.manager, partition, client_id(()));
-        let mut objects = needed(&folder, &restart.head, remote.loss_epoch()).await?;
+        let tier_reader = TierReader::new(self.manager, partition, client_id(()));
+        let mut objects = needed(&folder, &restart.head, tier_reader.loss_epoch()).await?;
         if partition.view().size_bytes() == 0 && holes(&objects).is_empty() {
             match self.copy(partition, restart, &objects, &[]).await {
                 Err(RestartError::Bucket(BucketError::Missing { .. } | BucketError::Corrupt { .. })) => {}
