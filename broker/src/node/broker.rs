@@ -17,7 +17,6 @@ use tracing::{error, info, warn};
 use super::lifecycle::{self, BrokerLifecycle};
 use super::maintenance;
 use super::shutdown;
-use super::yielding_disk::YieldingDisk;
 use crate::api::services::Services;
 use crate::config::security::{self, Protocol};
 use crate::network::listener::{BoundListener, ConnectionLimits};
@@ -84,7 +83,7 @@ impl Broker {
         thalweg_world::descriptors::Budget::raise();
         let listeners = bind(&config)?;
         let watched_disk = Arc::new(WatchedDisk::new(disk, &config.log_dirs));
-        let disk: Arc<dyn Disk> = Arc::new(YieldingDisk(watched_disk.clone()));
+        let disk: Arc<dyn Disk> = watched_disk.clone();
         let stored = log_dirs::stored_identity(&*disk, &config.log_dirs)?;
         if let (Some(configured), Some(stored)) = (config.broker_id, &stored)
             && configured != stored.node_id

@@ -15,4 +15,3 @@ mod sampler;
 pub mod shutdown;
 mod tier_metrics;
 pub mod topic_metrics;
-mod yielding_disk;

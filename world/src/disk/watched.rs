@@ -1,4 +1,5 @@
-//! A disk that knows how long its operations have been under way. One that hangs returns no error, so only an observer can tell.
+//! Times the operations of a disk, and keeps those on paths from holding up a runtime. A disk that hangs returns no error, so only
+//! an observer can tell.
 //!
 //! Time is what the observer passes to [`Watch::advance`]. An operation therefore reads no clock, and does not age while the whole
 //! process is paused.
@@ -12,6 +13,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use thalweg_model::Timestamp;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::block_in_place;
 
 use super::{DirEntry, Disk, DiskFile, DiskLock, OpenMode};
 
@@ -106,36 +109,39 @@ impl<W: Deref<Target = Watch>> Drop for Pending<W> {
 
 impl Disk for WatchedDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        let Some(watch) = self.watch(path) else { return self.disk.open(path, mode) };
-        let _pending = Pending::begin(&**watch, "open");
-        Ok(Arc::new(WatchedFile { file: self.disk.open(path, mode)?, watch: Arc::clone(watch), _closing: None }))
+        yielding(|| -> io::Result<Arc<dyn DiskFile>> {
+            let Some(watch) = self.watch(path) else { return self.disk.open(path, mode) };
+            let _pending = Pending::begin(&**watch, "open");
+            Ok(Arc::new(WatchedFile { file: self.disk.open(path, mode)?, watch: Arc::clone(watch), _closing: None }))
+        })
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.timed(path, "mkdir", || self.disk.create_dir_all(path))
+        yielding(|| self.timed(path, "mkdir", || self.disk.create_dir_all(path)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.timed(to, "rename", || self.disk.rename(from, to))
+        yielding(|| self.timed(to, "rename", || self.disk.rename(from, to)))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.timed(path, "delete", || self.disk.remove_file(path))
+        yielding(|| self.timed(path, "delete", || self.disk.remove_file(path)))
     }
 
     /// Counts as one operation, so callers first remove the files of a large directory one by one.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.timed(path, "delete", || self.disk.remove_dir_all(path))
+        yielding(|| self.timed(path, "delete", || self.disk.remove_dir_all(path)))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.timed(path, "sync", || self.disk.sync_dir(path))
+        yielding(|| self.timed(path, "sync", || self.disk.sync_dir(path)))
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        self.timed(path, "listing", || self.disk.list(path))
+        yielding(|| self.timed(path, "listing", || self.disk.list(path)))
     }
 
+    /// Does not yield, because a frozen file system answers this.
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
         self.timed(path, "statfs", || self.disk.free_bytes(path))
     }
@@ -145,8 +151,15 @@ impl Disk for WatchedDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
-        self.timed(path, "lock", || self.disk.lock(path))
+        yielding(|| self.timed(path, "lock", || self.disk.lock(path)))
     }
+}
+
+/// Fetches open segments and indexes on network threads, and a frozen file system blocks that. The other tasks of such a thread
+/// move to a new one first, so heartbeats and health reports go on. That is too costly for each read and write of an open file.
+fn yielding<T>(operation: impl FnOnce() -> T) -> T {
+    let can_yield = Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
+    if can_yield { block_in_place(operation) } else { operation() }
 }
 
 #[derive(Debug)]
