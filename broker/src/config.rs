@@ -1,4 +1,4 @@
-//! How a broker is told what to be.
+//! The configuration with which a broker starts.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};

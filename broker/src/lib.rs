@@ -1,6 +1,7 @@
-//! A Kafka broker: listens, appends, serves; holds log data and a copy of the cluster's image.
+//! The Kafka broker. It stores partition logs, serves clients, and keeps a copy of the cluster's metadata.
 //!
-//! Each folder uses only those after it: `node`, `network`, `api`, `share`, `link`, `tier`, `replication`, `partition`, `cluster`, `transport`, `machine`.
+//! Each folder uses only those after it: `node`, `network`, `api`, `share`, `link`, `replication`, `tier`, `partition`, `cluster`,
+//! `transport`, `machine`. docs/ARCHITECTURE.md lists the folders of each feature.
 
 pub mod api;
 mod cluster;

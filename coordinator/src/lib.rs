@@ -1,6 +1,7 @@
-//! The coordinators: one Raft group that knows brokers, topics, partitions, configurations, groups and offsets.
+//! The coordinators: one Raft group that stores brokers, topics, partitions, configurations, groups and offsets.
 //!
-//! `registry` is the replicated, pure state; `planner` says, as pure, what should lie elsewhere; `session` the leader's pure, short-lived state; `shell` does the I/O.
+//! `registry` is the replicated state. `session` is the state that only the leader holds, such as leases and group timers.
+//! `planner` computes replica moves. These three do no I/O; `shell` connects them to Raft, gRPC and the `store`.
 
 mod assignor;
 mod compat;

@@ -1,6 +1,6 @@
-//! The words of the domain: ids, offsets, epochs, errors, topic configuration.
+//! The value types that the other crates share: ids, offsets, epochs, error codes and topic configuration.
 //!
-//! No I/O, no async, no clock, no randomness. Everything here is a value that two crates agree on.
+//! This crate uses no I/O, async code, clock or randomness.
 
 pub mod acl;
 pub mod clock;

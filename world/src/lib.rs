@@ -1,6 +1,6 @@
-//! The one door to nondeterminism: clock, randomness, disk, network.
+//! Access to the clock, randomness, disks and the network.
 //!
-//! Production code takes these as values, so that tests and the simulator can give it others.
+//! Production code takes these as values, so that tests and the simulator can replace them.
 
 pub mod clock;
 pub mod descriptors;

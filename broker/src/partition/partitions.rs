@@ -1,4 +1,4 @@
-//! The partitions that have a replica here, as everyone but the owner of the log sees them.
+//! The local replicas, as threads other than their writers see them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

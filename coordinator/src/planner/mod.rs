@@ -1,4 +1,4 @@
-//! Which replicas should lie elsewhere. Pure: a picture of the cluster in, moves out; equal pictures give equal moves.
+//! Computes the replica moves that balance a cluster. It does no I/O, and equal inputs give equal moves.
 //!
 //! Stages, each of which keeps what those before it have reached:
 //! 1. replicas leave brokers that are to be empty, and partitions get the replicas that they should have;

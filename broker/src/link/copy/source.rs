@@ -1,4 +1,4 @@
-//! Carries out the effects that concern the source.
+//! Sends a copier's metadata and fetch requests to the link's source.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! Which of a broker's addresses a client is told.
+//! Chooses the address of a broker to advertise to a client.
 
 use core::net::IpAddr;
 

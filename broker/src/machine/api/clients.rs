@@ -1,4 +1,4 @@
-//! Which kinds of clients have connected, as they name themselves (KIP-511).
+//! Counts connections by the client software's name and version (KIP-511).
 
 use std::collections::BTreeMap;
 

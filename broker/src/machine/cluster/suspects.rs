@@ -1,4 +1,4 @@
-//! Leaders that have just gone from our sight.
+//! Tracks the leaders that this broker has just lost contact with.
 //!
 //! Between the end of a broker's process and the election that follows (REPLICATION B5) the image still names it as leader. A
 //! client that is told so believes to know the leader and asks again only some time later; one that is told that there is no

@@ -1,4 +1,4 @@
-//! What an image says of the bucket.
+//! Queries an image for the state of tiered storage.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! How far a broker that has started is from being back in every ISR.
+//! Measures a restarted broker's progress back into every ISR.
 
 use thalweg_model::NodeId;
 

@@ -1,4 +1,4 @@
-//! How fast bytes come and go, as a rate that forgets: half of what it knows each minute.
+//! Estimates byte rates as moving averages with a half-life of one minute.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Who waits for a partition's offsets to be passed: acknowledgements in order.
+//! Queues produce acknowledgements, in order, until the partition passes their offsets.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! A partition's follower within one leader epoch: what it asks for and what it makes of the answers (REPLICATION 3.6).
+//! A partition's follower within one leader epoch: it builds fetches and decides how to apply the responses (REPLICATION 3.6).
 //!
 //! ```text
 //! ready --next_fetch--> asked --answered--> appending, truncating or waiting --(the log has changed)--> ready

@@ -1,4 +1,4 @@
-//! The fetch session of one follower at the leaders that one broker has for it (KIP-227).
+//! The fetch session of one follower, for the partitions that this broker leads (KIP-227).
 //!
 //! A session lives as long as its connection. What the follower names stands until it is named again or forgotten. Unlike a
 //! consumer's, the session does not look at every partition for each request: only at those that were named and those that

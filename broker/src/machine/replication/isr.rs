@@ -1,4 +1,4 @@
-//! Who counts: the agreed in-sync replicas, and those that may be agreed at any moment (REPLICATION L1, L4, L7).
+//! Tracks the committed ISR and the maximal ISR, which also holds proposed members (REPLICATION L1, L4, L7).
 //!
 //! ```text
 //! settled --propose--> due --sent--> asked --decided--> awaiting metadata

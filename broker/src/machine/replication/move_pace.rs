@@ -1,5 +1,5 @@
-//! How fast replicas on their way in are copied: under a limit, slower while others wait for disks or processors, and faster
-//! than the limit where a move would never end otherwise.
+//! Sets the rate at which moving replicas are copied. The rate stays under a limit and falls while other work waits for disks or
+//! processors. It exceeds the limit where a move would otherwise never end.
 //! Without a limit the rate rises until producers or disks show strain, and never falls below [`ADAPTIVE_RATE_MIN`].
 //!
 //! Only those replicas ask here. What an in-sync replica copies is never held back: producers wait for it.

@@ -1,4 +1,4 @@
-//! When a broker that does not lead sends a consumer away (REPLICATION F6).
+//! Decides when a broker that does not lead stops serving a consumer (REPLICATION F6).
 
 use thalweg_model::{LeaderEpoch, NodeId};
 

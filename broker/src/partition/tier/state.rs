@@ -1,4 +1,4 @@
-//! What any thread may know of a partition's records in the bucket.
+//! The tiered storage state of one partition, which any thread may read.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,4 +1,4 @@
-//! What the owner of a log does while another broker leads: copies its records.
+//! The writer's work as a follower: it copies the leader's records.
 
 use bytes::Bytes;
 use smallvec::SmallVec;

@@ -1,4 +1,4 @@
-//! What the owner of a log does for followers while it leads.
+//! The writer's work as a leader: it handles the fetches of followers.
 
 use thalweg_model::{BrokerEpoch, ErrorCode, MonoTime};
 

@@ -1,4 +1,4 @@
-//! What tests of owners share.
+//! Fixtures for the tests of partition writers.
 
 use std::path::Path;
 use std::sync::Arc;
