@@ -184,7 +184,7 @@ pub fn read_pem(path: &Path) -> Result<String, TlsError> {
     Ok(certificates.iter().map(|one| pem::encode("CERTIFICATE", &one.der)).chain(keys).collect())
 }
 
-fn client_config_of(roots: RootCertStore, identity: Option<KeyEntry>) -> Arc<ClientConfig> {
+pub(crate) fn client_config_of(roots: RootCertStore, identity: Option<KeyEntry>) -> Arc<ClientConfig> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")

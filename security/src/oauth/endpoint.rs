@@ -5,13 +5,17 @@ use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
+use http::{Method, Uri, header};
+use reqwest::{Client, Proxy, RequestBuilder, redirect};
+use rustls::RootCertStore;
 use thiserror::Error;
-use ureq::http::{Response, Uri};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
-use ureq::{Agent, Body, Proxy};
+use url::form_urlencoded;
 
+use super::proxy;
 use crate::tls;
 
 /// A `file:`, `http:` or `https:` URL.
@@ -71,48 +75,85 @@ impl Endpoint {
                 let bytes = fs::read(path).map_err(|error| self.error(error))?;
                 Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())
             }
-            Location::Web { uri, ca } => self.body(self.agent(uri, ca.as_deref())?.get(uri).call()),
+            Location::Web { uri, ca } => self.send(self.request(Method::GET, uri, ca.as_deref())?),
         }
     }
 
     pub(super) fn post(&self, authorization: &str, form: Vec<(&str, &str)>) -> Result<Vec<u8>, FetchError> {
         let Location::Web { uri, ca } = &self.0 else { return Err(self.error("expected an https: or http: URL")) };
-        let request = self.agent(uri, ca.as_deref())?.post(uri).header("Authorization", authorization);
-        self.body(request.send_form(form))
+        let request = self
+            .request(Method::POST, uri, ca.as_deref())?
+            .header(header::AUTHORIZATION, authorization)
+            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
+        self.send(request.body(form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish()))
     }
 
     pub(super) fn error(&self, cause: impl fmt::Display) -> FetchError {
         FetchError { message: format!("{self}: {cause}"), is_transient: false }
     }
 
-    fn agent(&self, uri: &Uri, ca: Option<&Path>) -> Result<Agent, FetchError> {
-        let roots = match ca {
+    fn transient(&self, mut cause: &dyn std::error::Error) -> FetchError {
+        while let Some(source) = cause.source() {
+            cause = source;
+        }
+        FetchError { is_transient: true, ..self.error(cause) }
+    }
+
+    fn request(&self, method: Method, uri: &Uri, ca: Option<&Path>) -> Result<RequestBuilder, FetchError> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(match ca {
             Some(path) => tls::certificates(path).map_err(|error| self.error(error))?,
             None if is_https(uri) => rustls_native_certs::load_native_certs().certs,
             None => Vec::new(),
-        };
-        let roots = RootCerts::from(roots.iter().map(|der| Certificate::from_der(der).to_owned()));
-        let config = Agent::config_builder()
-            .tls_config(
-                TlsConfig::builder().unversioned_rustls_crypto_provider(tls::provider()).root_certs(roots).build(),
-            )
-            .proxy(Proxy::try_from_env().filter(|_| !is_loopback(uri)))
-            .accept("application/json")
-            .max_redirects(0)
-            .http_status_as_error(false)
-            .timeout_global(Some(TIMEOUT));
-        Ok(config.build().new_agent())
+        });
+        let mut builder = Client::builder()
+            .tls_backend_preconfigured(Arc::unwrap_or_clone(tls::client_config_of(roots, None)))
+            // Some firewalls refuse a request without it.
+            .user_agent(concat!("thalweg/", env!("CARGO_PKG_VERSION")))
+            .redirect(redirect::Policy::none())
+            .timeout(TIMEOUT)
+            .no_proxy();
+        if !is_loopback(uri)
+            && let Some(proxy) = proxy::for_host(uri.host().unwrap_or_default(), |name| std::env::var(name).ok())
+        {
+            builder = builder.proxy(Proxy::all(proxy).map_err(|error| self.transient(&error))?);
+        }
+        let client = builder.build().map_err(|error| self.transient(&error))?;
+        Ok(client.request(method, uri.to_string()).header(header::ACCEPT, "application/json"))
     }
 
-    fn body(&self, response: Result<Response<Body>, ureq::Error>) -> Result<Vec<u8>, FetchError> {
-        let transient = |error: ureq::Error| FetchError { is_transient: true, ..self.error(error) };
-        let response = response.map_err(transient)?;
+    /// Uses a thread of its own, because the caller's may be driving another runtime.
+    fn send(&self, request: RequestBuilder) -> Result<Vec<u8>, FetchError> {
+        let exchange = || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            let runtime = runtime.map_err(|error| self.transient(&error))?;
+            let document = runtime.block_on(self.download(request));
+            // Dropping the runtime would wait for a name look-up that has outlasted the timeout.
+            runtime.shutdown_background();
+            document
+        };
+        thread::scope(|scope| {
+            let thread = thread::Builder::new().name("oauth".to_owned()).spawn_scoped(scope, exchange);
+            let ended = thread.map_err(|error| self.transient(&error))?.join();
+            ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+
+    async fn download(&self, request: RequestBuilder) -> Result<Vec<u8>, FetchError> {
+        let mut response = request.send().await.map_err(|error| self.transient(&error))?;
         let status = response.status();
         if !status.is_success() {
             let is_transient = status.is_server_error() || status == 429;
             return Err(FetchError { is_transient, ..self.error(format!("HTTP status {status}")) });
         }
-        response.into_body().into_with_config().limit(BYTES_MAX).read_to_vec().map_err(transient)
+        let mut document = Vec::new();
+        while let Some(chunk) = response.chunk().await.map_err(|error| self.transient(&error))? {
+            if (document.len() + chunk.len()) as u64 > BYTES_MAX {
+                return Err(FetchError { is_transient: true, ..self.error("the response is longer than 1 MiB") });
+            }
+            document.extend_from_slice(&chunk);
+        }
+        Ok(document)
     }
 }
 
@@ -154,3 +195,53 @@ fn is_loopback(uri: &Uri) -> bool {
 const BYTES_MAX: u64 = 1 << 20;
 /// Includes the name look-up, which takes 5 s while the first name server is down.
 const TIMEOUT: Duration = Duration::from_secs(8);
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    /// Answers one request. The thread returns the request once the client has closed the connection.
+    fn serve(status: &str, body_bytes: u64) -> (Endpoint, thread::JoinHandle<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = format!("http://{}/keys", listener.local_addr().unwrap()).parse().unwrap();
+        let body = "x".repeat(body_bytes as usize);
+        let response = format!("HTTP/1.1 {status}\r\nLocation: /other\r\nContent-Length: {body_bytes}\r\n\r\n{body}");
+        let server = thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            stream.peek(&mut [0]).unwrap();
+            let mut request = String::new();
+            let _ = stream.write_all(response.as_bytes()).and_then(|()| stream.read_to_string(&mut request));
+            request
+        });
+        (endpoint, server)
+    }
+
+    #[test]
+    fn a_document_may_have_one_mebibyte() {
+        assert_eq!(serve("200 OK", BYTES_MAX).0.fetch().unwrap().len(), 1 << 20);
+        assert!(serve("200 OK", BYTES_MAX + 1).0.fetch().unwrap_err().to_string().ends_with("longer than 1 MiB"));
+    }
+
+    #[test]
+    fn a_redirect_is_refused_and_only_overload_is_transient() {
+        for (status, is_transient) in
+            [("302 Found", false), ("404 Not Found", false), ("429 Too Many Requests", true), ("502 Bad Gateway", true)]
+        {
+            let error = serve(status, 0).0.fetch().unwrap_err();
+            assert!(error.to_string().ends_with(status), "{error}");
+            assert_eq!(error.is_transient, is_transient, "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_form_can_be_posted_from_inside_a_runtime() {
+        let (endpoint, server) = serve("200 OK", 1);
+        assert_eq!(endpoint.post("Basic YTpi", vec![("a", "b"), ("scope", "c d&e")]).unwrap(), b"x");
+        let request = server.join().unwrap();
+        assert!(request.contains("authorization: Basic YTpi\r\n"), "{request}");
+        assert!(request.ends_with("\r\n\r\na=b&scope=c+d%26e"), "{request}");
+    }
+}
