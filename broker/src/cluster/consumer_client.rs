@@ -29,9 +29,8 @@ impl ConsumerCalls {
             let coordinators = Arc::clone(&shared);
             Box::pin(async move {
                 let send = |channel, request| async move { consumers(channel).heartbeat(request).await };
-                Ok(call(&coordinators, Lane::Batches, v1::ConsumerHeartbeats { members, streams: None }, send)
-                    .await?
-                    .members)
+                let request = v1::ConsumerHeartbeats { members, ..Default::default() };
+                Ok(call(&coordinators, Lane::Batches, request, send).await?.members)
             })
         };
         let size = v1::ConsumerHeartbeat::encoded_len;
@@ -75,6 +74,16 @@ impl ConsumerCalls {
     ) -> Result<v1::StreamsHeartbeatResult, ErrorCode> {
         let send = |channel, request| async move { streams(channel).heartbeat(request).await };
         call(&self.coordinators, Lane::Groups, member, send).await.map_err(|error| to_client(&error))
+    }
+
+    /// The gRPC method for heartbeats also takes this report.
+    pub async fn report_creation_failure(
+        &self,
+        group_id: String,
+        failure: v1::StreamsCreationFailure,
+    ) -> Result<(), ErrorCode> {
+        let report = v1::StreamsHeartbeat { group_id, creation_failure: Some(failure), ..Default::default() };
+        self.streams_heartbeat(report).await.map(drop)
     }
 
     pub async fn describe_streams(&self, group_ids: Vec<String>) -> Result<v1::DescribeStreamsResponse, ErrorCode> {

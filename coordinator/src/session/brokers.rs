@@ -10,8 +10,9 @@ use thalweg_proto::v1::{
     ReportUnreachableResponse, TakeOffline, UnfenceBroker,
 };
 
+use super::events::{Effect, Reply};
 use super::handover::ReachReport;
-use super::{Effect, Life, Purpose, Reply, Session, Ticket};
+use super::{Life, Purpose, Session, Ticket};
 use crate::registry::brokers::{is_same_storage, needs};
 use crate::registry::offline::has_any;
 use crate::registry::state::State;

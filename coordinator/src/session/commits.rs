@@ -9,7 +9,8 @@ use thalweg_proto::v1::{
 };
 
 use super::brokers::refusal;
-use super::{Effect, Purpose, Reply, Session, Ticket};
+use super::events::{Effect, Reply};
+use super::{Purpose, Session, Ticket};
 use crate::registry::consumers::PROTOCOL_TYPE;
 use crate::registry::state::State;
 use crate::registry::{Outcome, error, limits, ok};

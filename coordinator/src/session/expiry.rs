@@ -7,8 +7,9 @@ use thalweg_proto::LEVEL_OF_ASSIGNMENT;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{ExpireOffsets, ExpireUnsubscribed, GroupRecord};
 
+use super::events::Effect;
 use super::walk::{PAUSE_MS, Walk};
-use super::{Effect, Purpose, Session};
+use super::{Purpose, Session};
 use crate::registry::consumers::PROTOCOL_TYPE;
 use crate::registry::features;
 use crate::registry::state::State;

@@ -33,8 +33,9 @@ use member::{Member, Waiter};
 pub(super) use roster::PendingIds;
 use roster::Roster;
 
+use super::events::Reply;
 use super::journal::Note;
-use super::{Reply, Ticket, subscription};
+use super::{Ticket, subscription};
 use crate::registry::state::State;
 use crate::registry::{Outcome, error, ok};
 use crate::settings::CoordinatorSettings;

@@ -9,9 +9,10 @@ use thalweg_proto::v1::{
     MemberHeartbeat,
 };
 
+use super::events::{Effect, Reply};
 use super::group::{Cx, Group, GroupCall, GroupEffect, refused_join, refused_sync};
 use super::journal::{Journals, Note};
-use super::{Effect, Purpose, Reply, Session, Ticket};
+use super::{Purpose, Session, Ticket};
 use crate::registry::consumers::{check_not_share, unknown_member};
 use crate::registry::state::State;
 use crate::registry::{Machine, Outcome, error, limits, offsets, ok};

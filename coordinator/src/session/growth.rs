@@ -6,7 +6,8 @@ use thalweg_model::MonoTime;
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{PlanStep, StartPlan};
 
-use super::{Effect, Purpose, Session};
+use super::events::Effect;
+use super::{Purpose, Session};
 use crate::planner::{self, BrokerPicture, Goals, PartitionPicture, Picture};
 use crate::registry::state::{State, id_bytes};
 use crate::registry::{Machine, configs, features};

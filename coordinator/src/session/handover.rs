@@ -12,7 +12,8 @@ use thalweg_proto::v1::{
     WithdrawReplicasRequest, WithdrawnReplica,
 };
 
-use super::{Effect, Life, Purpose, Session};
+use super::events::Effect;
+use super::{Life, Purpose, Session};
 use crate::registry::brokers::rules;
 use crate::registry::election::Partition;
 use crate::registry::state::{State, id_bytes};

@@ -3,7 +3,8 @@
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{BrokerLevels, NodeLevels, RaiseLevel, RaiseLevelResponse};
 
-use super::{Effect, Purpose, Reply, Session, Ticket};
+use super::events::{Effect, Reply};
+use super::{Purpose, Session, Ticket};
 use crate::registry::{Machine, Outcome, configs, features, ok};
 
 impl Session {

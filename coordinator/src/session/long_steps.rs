@@ -4,7 +4,8 @@ use prost::Message;
 use thalweg_model::MonoTime;
 use thalweg_proto::v1::transaction_command::Action;
 
-use super::{Call, Event, Session};
+use super::Session;
+use super::events::{Call, Event};
 use crate::registry::Outcome;
 use crate::registry::state::State;
 
@@ -48,7 +49,9 @@ fn request_bytes(call: &Call) -> Option<usize> {
         Call::Delete(request) => Some(request.encoded_len()),
         Call::DeleteOffsets(request) => Some(request.encoded_len()),
         Call::ShareHeartbeat(request) => Some(request.encoded_len()),
-        Call::ConsumerHeartbeats(request) => Some(request.encoded_len()),
+        Call::ConsumerHeartbeats(members) => Some(members.iter().map(|one| HEADER_BYTES + one.encoded_len()).sum()),
+        Call::StreamsHeartbeat(request) => Some(request.encoded_len()),
+        Call::ReportCreationFailure { group_id, failure } => Some(group_id.len() + failure.encoded_len()),
         Call::ReportLoad(report) => Some(report.encoded_len()),
         Call::Transaction(action) => Some(Action::encoded_len(action)),
         Call::ReportMarkers(report) => Some(report.encoded_len()),
@@ -65,4 +68,6 @@ fn request_bytes(call: &Call) -> Option<usize> {
 }
 
 const QUICK_BYTES_MAX: usize = 256 << 10;
+/// The tag and length of an item in a list.
+const HEADER_BYTES: usize = 2;
 const OFFSET_BYTES: usize = 32;

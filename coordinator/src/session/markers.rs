@@ -6,7 +6,8 @@ use thalweg_model::{LeaderEpoch, MonoTime, NodeId, mutant};
 use thalweg_proto::v1::transactional_id_record::Phase;
 use thalweg_proto::v1::{MarkerBatch, TransactionMarker, TransactionPartition, TransactionalIdRecord};
 
-use super::{Effect, Reply, Ticket};
+use super::Ticket;
+use super::events::{Effect, Reply};
 use crate::registry::state::{State, id_bytes};
 use crate::registry::transactions::{PartitionKey, partition_key};
 

@@ -8,7 +8,8 @@ use thalweg_model::{MonoTime, NodeId};
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{AlterReassignmentsRequest, EndPlan, PlanRecord, PlanStep, Reassignment};
 
-use super::{Effect, Purpose, Session};
+use super::events::Effect;
+use super::{Purpose, Session};
 use crate::registry::plans::{Progress, progress, wanted};
 use crate::registry::state::State;
 use crate::registry::{Machine, Outcome};

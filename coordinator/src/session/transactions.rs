@@ -11,9 +11,10 @@ use thalweg_proto::v1::{
     TransactionKey,
 };
 
+use super::events::{Effect, Reply};
 use super::id_expiry::IdExpiry;
 use super::markers::Markers;
-use super::{Effect, Purpose, Reply, Session, Ticket};
+use super::{Purpose, Session, Ticket};
 use crate::registry::state::State;
 use crate::registry::transactions::{self, is_ending, is_open, key_of, must_wait};
 use crate::registry::{Machine, Outcome, error, features, limits};

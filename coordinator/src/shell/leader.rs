@@ -28,7 +28,8 @@ use super::raft::types::{Answers, CoordinatorNode};
 use crate::error::ProposeError;
 use crate::metrics::CoordinatorMetrics;
 use crate::registry::{Machine, configs, features};
-use crate::session::{Call, Effect, Event, Life, ProposalId, Reply, Session, Ticket, command};
+use crate::session::events::{Call, Effect, Event, Reply};
+use crate::session::{Life, ProposalId, Session, Ticket, command};
 use crate::settings::CoordinatorSettings;
 
 /// A call and where its answer goes.
@@ -62,7 +63,7 @@ impl Sessions {
     ///
     /// # Errors
     /// This node does not lead, or ceased to while the call waited; then its outcome is not known.
-    pub async fn ask(&self, call: Call) -> Result<Reply, ProposeError> {
+    pub(crate) async fn call(&self, call: Call) -> Result<Reply, ProposeError> {
         let Some(entrance) = self.entrance.borrow().clone() else {
             return Err(ProposeError::NotLeader { leader: None });
         };
@@ -96,7 +97,7 @@ impl Sessions {
     }
 
     /// Tells the sessions of something that nobody waits for an answer to. Nothing happens if this node does not lead.
-    pub fn notice(&self, event: Event) {
+    pub(crate) fn notify(&self, event: Event) {
         if let Some(entrance) = &*self.entrance.borrow() {
             // The leadership may just have ended.
             drop(entrance.notices.send(event));
@@ -425,7 +426,7 @@ impl LeaderRunner {
 
     fn step(&self, session: &mut Session, events: &mut Vec<Event>) -> Vec<Effect> {
         let mut effects = Vec::new();
-        session.on_all(self.clock.mono(), &self.shared.machine(), events.drain(..), &mut effects);
+        session.step(self.clock.mono(), &self.shared.machine(), events.drain(..), &mut effects);
         self.metrics.groups_with_members.store(session.group_count() as u64, Ordering::Relaxed);
         self.metrics.rebalances.store(session.rebalance_count(), Ordering::Relaxed);
         effects

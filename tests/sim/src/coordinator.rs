@@ -8,7 +8,8 @@ use thalweg_coordinator::registry::context::{Context, Seed};
 use thalweg_coordinator::registry::min_isr::MIN_ISR;
 use thalweg_coordinator::registry::state::is_fed;
 use thalweg_coordinator::registry::{Machine, Outcome, configs, features};
-use thalweg_coordinator::session::{self, Call, Effect, ProposalId, Reply, Session, Ticket};
+use thalweg_coordinator::session::events::{Call, Effect, Reply};
+use thalweg_coordinator::session::{self, ProposalId, Session, Ticket};
 use thalweg_model::{BrokerEpoch, MonoTime, NodeId, Timestamp};
 use thalweg_proto::v1;
 use thalweg_proto::v1::command::Kind;
@@ -176,12 +177,12 @@ impl World {
         match message.body {
             Body::Register { life, request } => {
                 let ticket = self.ticket(Asker::Register { broker, life });
-                self.session_event(session::Event::Call(ticket, Call::RegisterBroker(request)));
+                self.session_event(session::events::Event::Call(ticket, Call::RegisterBroker(request)));
             }
             Body::Heartbeat { life, sent, request } => {
                 let broker_epoch = request.broker_epoch;
                 let ticket = self.ticket(Asker::Heartbeat { broker, life, sent, broker_epoch });
-                self.session_event(session::Event::Call(ticket, Call::BrokerHeartbeat(request)));
+                self.session_event(session::events::Event::Call(ticket, Call::BrokerHeartbeat(request)));
             }
             Body::AlterIsr { life, partition, asked, request } => {
                 let origin = Origin::Isr { broker, life, partition, asked };
@@ -205,7 +206,7 @@ impl World {
     pub fn session_tick(&mut self, leadership: u64) {
         if leadership == self.coordinator.leadership {
             self.coordinator.tick_at = None;
-            self.session_event(session::Event::Tick);
+            self.session_event(session::events::Event::Tick);
         }
     }
 
@@ -325,15 +326,15 @@ impl World {
         let broker = (life.id.0 - 1) as usize;
         let is_reached = self.links.connects(Node::COORDINATOR, Node(broker + 1)) && !self.brokers[broker].is_lost;
         if is_reached && !self.brokers[broker].is_up() {
-            self.session_event(session::Event::ConnectionRefused(life));
+            self.session_event(session::events::Event::ConnectionRefused(life));
         }
     }
 
-    pub fn session_event(&mut self, event: session::Event) {
+    pub fn session_event(&mut self, event: session::events::Event) {
         let mut effects = Vec::new();
         let coordinator = &mut self.coordinator;
         let Some(session) = &mut coordinator.session else { return };
-        session.on(MonoTime(self.now), &coordinator.machine, event, &mut effects);
+        session.step(MonoTime(self.now), &coordinator.machine, [event], &mut effects);
         let leadership = coordinator.leadership;
         for effect in effects {
             match effect {
@@ -405,7 +406,7 @@ impl World {
                 (Origin::Nobody, _) => {}
                 (Origin::Session { leadership, proposal }, outcome) => {
                     if leadership == self.coordinator.leadership {
-                        self.session_event(session::Event::Settled { proposal, outcome, feed_index });
+                        self.session_event(session::events::Event::Settled { proposal, outcome, feed_index });
                     }
                 }
                 (Origin::Isr { broker, life, partition, asked }, Outcome::AlteredIsr(mut answer)) => {

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use thalweg_coordinator::registry::state::State;
 use thalweg_coordinator::registry::{Machine, Outcome};
-use thalweg_coordinator::session::{self, Call, Reply};
+use thalweg_coordinator::session;
+use thalweg_coordinator::session::events::{Call, Reply};
 use thalweg_proto::v1;
 use thalweg_proto::v1::command::Kind;
 
@@ -196,7 +197,7 @@ impl World {
                 if let Call::Join { fresh_id, .. } = &mut *request {
                     *fresh_id = format!("{}", ticket.0);
                 }
-                self.session_event(session::Event::Call(ticket, *request));
+                self.session_event(session::events::Event::Call(ticket, *request));
             }
             GroupCall::Offsets { group } => {
                 let offsets = offsets(&self.coordinator.machine, group, self.plan.partition_count);
@@ -208,7 +209,7 @@ impl World {
     /// A member does not wait any more.
     pub fn group_withdrawn(&mut self, from: Node, call: u64) {
         for ticket in self.coordinator.tickets_of(from, call) {
-            self.session_event(session::Event::Withdrawn(ticket));
+            self.session_event(session::events::Event::Withdrawn(ticket));
         }
     }
 

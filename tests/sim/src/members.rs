@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_coordinator::session::{Call, Reply};
+use thalweg_coordinator::session::events::{Call, Reply};
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1;
 

@@ -229,7 +229,7 @@ impl World {
             Event::Commit => self.commit(),
             Event::SessionTick { leadership } => self.session_tick(leadership),
             Event::Elected => self.begin_leadership(),
-            Event::ConnectionLost { life } => self.session_event(session::Event::ConnectionLost(life)),
+            Event::ConnectionLost { life } => self.session_event(session::events::Event::ConnectionLost(life)),
             Event::Probe { life } => self.probe(life),
             Event::Feed { broker, stream } => match self.paused_until(broker) {
                 Some(until) => self.at(until, Event::Feed { broker, stream }),

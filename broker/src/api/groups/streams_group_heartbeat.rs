@@ -241,8 +241,7 @@ async fn create_topics(
 
 /// The coordinator shows the failure in the group's description. The next heartbeat repeats a report that is lost.
 async fn report(services: &Services, group_id: String, failure: v1::StreamsCreationFailure) {
-    let report = v1::StreamsHeartbeat { group_id, creation_failure: Some(failure), ..Default::default() };
-    let _ = tokio::time::timeout(CREATION_WAIT, services.consumers.streams_heartbeat(report)).await;
+    let _ = tokio::time::timeout(CREATION_WAIT, services.consumers.report_creation_failure(group_id, failure)).await;
 }
 
 pub(super) fn task_ids(sets: Vec<v1::StreamsTaskSet>) -> Vec<TaskIds> {

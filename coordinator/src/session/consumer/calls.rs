@@ -3,8 +3,8 @@
 use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::LEVEL_OF_ASSIGNMENT;
 use thalweg_proto::v1::{
-    ConsumerHeartbeat, ConsumerHeartbeatResult, ConsumerHeartbeatResults, ConsumerHeartbeats, DescribedConsumerGroup,
-    KafkaError, LoadReport, MemberHeartbeat, RebalanceConsumersRequest, RebalanceConsumersResponse,
+    ConsumerHeartbeat, ConsumerHeartbeatResult, DescribedConsumerGroup, KafkaError, LoadReport, MemberHeartbeat,
+    RebalanceConsumersRequest, RebalanceConsumersResponse,
 };
 
 use super::Held;
@@ -13,8 +13,9 @@ use crate::registry::consumers::{PROTOCOL_TYPE, check_not_share, unknown_member}
 use crate::registry::state::State;
 use crate::registry::streams::check_not_streams;
 use crate::registry::{Machine, error, features, limits};
+use crate::session::events::{Effect, Reply};
 use crate::session::group::GroupCall;
-use crate::session::{Effect, Reply, Session, Ticket};
+use crate::session::{Session, Ticket};
 
 impl Session {
     pub(in crate::session) fn consumer_heartbeats(
@@ -22,14 +23,14 @@ impl Session {
         now: MonoTime,
         machine: &Machine,
         batch: Ticket,
-        request: ConsumerHeartbeats,
+        members: Vec<ConsumerHeartbeat>,
         out: &mut Vec<Effect>,
     ) {
-        if request.members.is_empty() {
-            return out.push(Effect::Reply(batch, Reply::ConsumerHeartbeats(ConsumerHeartbeatResults::default())));
+        if members.is_empty() {
+            return out.push(Effect::Reply(batch, Reply::ConsumerHeartbeats(Vec::new())));
         }
         let (mut ids, mut results) = (Vec::new(), Vec::new());
-        for mut heartbeat in request.members {
+        for mut heartbeat in members {
             let id = std::mem::take(&mut heartbeat.group_id);
             self.refresh_consumers(now, machine.state(), &id);
             let checked = limits::check_consumer(machine.state(), &id, &heartbeat);

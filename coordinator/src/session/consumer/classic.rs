@@ -18,9 +18,10 @@ use super::member::{Member, Tp, exists, to_sets};
 use crate::registry::consumers::{PROTOCOL_TYPE, unknown_member};
 use crate::registry::state::State;
 use crate::registry::{error, limits, ok};
+use crate::session::events::Reply;
 use crate::session::group::{GroupCall, MEMBER_ID_REQUIRED_SINCE, refused_join, refused_sync};
 use crate::session::journal::Departure;
-use crate::session::{Reply, subscription};
+use crate::session::subscription;
 
 impl Group {
     /// Takes over a classic group's members with all partitions that they may be consuming.

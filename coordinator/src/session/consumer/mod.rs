@@ -18,14 +18,14 @@ use std::ops::Bound;
 use thalweg_model::{ErrorCode, MonoTime, mutant};
 use thalweg_proto::v1::command::Kind;
 use thalweg_proto::v1::{
-    ChangeConsumerGroup, ConsumerHeartbeatResult, ConsumerHeartbeatResults, GroupCommit, KafkaError, LeaveResponse,
-    RebalanceConsumersResponse,
+    ChangeConsumerGroup, ConsumerHeartbeatResult, GroupCommit, KafkaError, LeaveResponse, RebalanceConsumersResponse,
 };
 
 use self::group::{Cx, Group};
 use self::loads::Loads;
+use super::events::{Effect, Reply};
 use super::group::{GroupCall, refused_join, refused_sync};
-use super::{Effect, Purpose, Reply, Session, Ticket};
+use super::{Purpose, Session, Ticket};
 use crate::registry::state::State;
 use crate::registry::{Machine, Outcome, error};
 
@@ -155,10 +155,7 @@ impl Consumers {
                 if *held_count == 0
                     && let Some((members, _)) = self.batches.remove(&batch)
                 {
-                    out.push(Effect::Reply(
-                        batch,
-                        Reply::ConsumerHeartbeats(ConsumerHeartbeatResults { members, streams: None }),
-                    ));
+                    out.push(Effect::Reply(batch, Reply::ConsumerHeartbeats(members)));
                 }
             }
         }

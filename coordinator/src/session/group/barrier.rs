@@ -8,7 +8,7 @@ use thalweg_proto::v1::{GroupRecord, SaveGeneration};
 
 use super::member::Waiter;
 use super::{Cx, Group, GroupEffect, InFlight, Initial, Phase, refused_sync};
-use crate::session::Reply;
+use crate::session::events::Reply;
 use crate::session::journal::{Departure, Note};
 
 impl Group {

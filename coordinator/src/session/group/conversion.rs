@@ -4,7 +4,8 @@ use thalweg_proto::v1::GroupMember;
 
 use super::member::Waiter;
 use super::{Group, refused_join, refused_sync};
-use crate::session::{Reply, Ticket};
+use crate::session::Ticket;
+use crate::session::events::Reply;
 
 impl Group {
     /// The members that have been in a generation. `None` while a change is in flight.

@@ -13,8 +13,9 @@ use super::{
 };
 use crate::registry::consumers::PROTOCOL_TYPE;
 use crate::registry::{error, limits, ok};
+use crate::session::events::Reply;
 use crate::session::journal::{Note, Who};
-use crate::session::{Reply, Ticket, subscription};
+use crate::session::{Ticket, subscription};
 
 impl Group {
     pub(super) fn join(&mut self, cx: &mut Cx<'_>, ticket: Ticket, request: JoinRequest, fresh_id: &str) {

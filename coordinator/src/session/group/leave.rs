@@ -5,8 +5,9 @@ use thalweg_proto::v1::{LeaveRequest, LeaveResponse, LeftMember};
 use super::member::Waiter;
 use super::{Cx, Group, Phase, refused_join, refused_sync};
 use crate::registry::ok;
+use crate::session::Ticket;
+use crate::session::events::Reply;
 use crate::session::journal::{Departure, Note, Who};
-use crate::session::{Reply, Ticket};
 
 impl Group {
     pub(super) fn leave(&mut self, cx: &mut Cx<'_>, ticket: Ticket, request: &LeaveRequest) {

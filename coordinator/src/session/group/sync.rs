@@ -10,8 +10,9 @@ use thalweg_proto::v1::{KafkaError, SaveAssignment, SyncAssignment, SyncRequest,
 use super::member::FIELD_BYTES;
 use super::{ASSIGNMENTS_BYTES_MAX, Cx, Group, GroupEffect, InFlight, NEVER, Phase, refused_sync};
 use crate::registry::{error, ok};
+use crate::session::Ticket;
+use crate::session::events::Reply;
 use crate::session::journal::{Note, Who};
-use crate::session::{Reply, Ticket};
 
 impl Group {
     pub(super) fn sync(&mut self, cx: &mut Cx<'_>, ticket: Ticket, request: SyncRequest) {

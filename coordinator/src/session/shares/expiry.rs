@@ -6,9 +6,10 @@ use thalweg_proto::v1::{ShareExpiry, ShareGroupUpdate};
 
 use crate::registry::features;
 use crate::registry::state::State;
+use crate::session::events::Effect;
 use crate::session::expiry::GROUP_ROWS;
 use crate::session::walk::Walk;
-use crate::session::{Effect, Purpose, Session};
+use crate::session::{Purpose, Session};
 
 impl Session {
     pub(in crate::session) fn expire_share_groups(&mut self, state: &State, out: &mut Vec<Effect>) {

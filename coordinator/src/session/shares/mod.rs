@@ -15,7 +15,8 @@ use thalweg_proto::v1::{
     ShareHeartbeatResponse, TopicPartitions,
 };
 
-use super::{Effect, Purpose, Reply, Session, Ticket};
+use super::events::{Effect, Reply};
+use super::{Purpose, Session, Ticket};
 use crate::registry::shares::table::ShareGroup;
 use crate::registry::state::{State, id_bytes};
 use crate::registry::{Machine, Outcome, error, shares};

@@ -17,11 +17,12 @@ use thalweg_model::{ErrorCode, MonoTime};
 use thalweg_proto::LEVEL_OF_STREAMS_GROUPS;
 use thalweg_proto::extension::ExtendedCommand;
 use thalweg_proto::v1::{
-    ConsumerHeartbeatResults, DescribedStreamsGroup, KafkaError, StreamsHeartbeat, StreamsHeartbeatResult,
+    DescribedStreamsGroup, KafkaError, StreamsCreationFailure, StreamsHeartbeat, StreamsHeartbeatResult,
 };
 
 use self::group::Group;
-use super::{Effect, Purpose, Reply, Session, Ticket};
+use super::events::{Effect, Reply};
+use super::{Purpose, Session, Ticket};
 use crate::registry::consumers::unknown_member;
 use crate::registry::state::State;
 use crate::registry::streams::{check_convertible, inputs_of};
@@ -82,6 +83,12 @@ impl Streams {
         self.live.get(id).map_or_else(|| state.streams.has_members(id), |live| !live.group.members.is_empty())
     }
 
+    pub fn note_creation_failure(&mut self, id: &str, failure: StreamsCreationFailure) {
+        if let Some(live) = self.live.get_mut(id) {
+            live.group.note_creation_failure(failure);
+        }
+    }
+
     /// A command that an earlier session gave up on may be applied after this session has started.
     pub fn refresh(&mut self, now: MonoTime, state: &State, id: &str) {
         let is_outdated = match self.live.get(id) {
@@ -129,12 +136,6 @@ impl Session {
         out: &mut Vec<Effect>,
     ) {
         let id = std::mem::take(&mut request.group_id);
-        if let Some(failure) = request.creation_failure.take() {
-            if let Some(live) = self.streams.live.get_mut(&id) {
-                live.group.note_creation_failure(failure);
-            }
-            return out.push(reply((ticket, StreamsHeartbeatResult::default())));
-        }
         self.streams.refresh(now, machine.state(), &id);
         let checked = limits::check_streams(machine.state(), &id, &request);
         let result = checked.and_then(|()| match self.streams.live.get_mut(&id) {
@@ -240,10 +241,8 @@ impl Session {
     }
 }
 
-/// [`Reply`] is released and closed, so the result travels in the reply for consumer groups.
 fn reply((ticket, result): Held) -> Effect {
-    let results = ConsumerHeartbeatResults { members: Vec::new(), streams: Some(Box::new(result)) };
-    Effect::Reply(ticket, Reply::ConsumerHeartbeats(results))
+    Effect::Reply(ticket, Reply::StreamsHeartbeat(Box::new(result)))
 }
 
 fn failed(refused: KafkaError) -> StreamsHeartbeatResult {

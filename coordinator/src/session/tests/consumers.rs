@@ -60,10 +60,9 @@ impl Leader {
     }
 
     fn send_heartbeat(&mut self, heartbeat: ConsumerHeartbeat) -> ConsumerHeartbeatResult {
-        let ticket =
-            self.call(Call::ConsumerHeartbeats(ConsumerHeartbeats { members: vec![heartbeat], streams: None }));
+        let ticket = self.call(Call::ConsumerHeartbeats(vec![heartbeat]));
         let Reply::ConsumerHeartbeats(mut results) = self.reply(ticket) else { panic!() };
-        results.members.remove(0)
+        results.remove(0)
     }
 
     fn consumers(&mut self) -> DescribedConsumerGroup {
@@ -107,8 +106,7 @@ fn a_join_of_a_large_group_stores_only_the_members_whose_partitions_move() {
     }
     leader.reconcile();
     leader.hold = true;
-    let ticket =
-        leader.call(Call::ConsumerHeartbeats(ConsumerHeartbeats { members: vec![beat("new", 0)], streams: None }));
+    let ticket = leader.call(Call::ConsumerHeartbeats(vec![beat("new", 0)]));
     assert!(leader.is_waiting(ticket));
     leader.release();
     leader.hold = true;
@@ -133,7 +131,7 @@ fn a_change_from_an_earlier_term_cannot_follow_a_response_of_the_new_leader() {
     let mut leader = start(4);
     let epoch = leader.send_heartbeat(beat("a", 0)).member_epoch;
     leader.hold = true;
-    leader.call(Call::ConsumerHeartbeats(ConsumerHeartbeats { members: vec![beat("b", 0)], streams: None }));
+    leader.call(Call::ConsumerHeartbeats(vec![beat("b", 0)]));
     let Some(Effect::Propose(_, late)) = leader.held.pop() else { panic!() };
     leader.hold = false;
     leader.fail_over();

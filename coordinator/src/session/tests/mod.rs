@@ -25,7 +25,8 @@ use thalweg_model::{MonoTime, Timestamp};
 use thalweg_proto::v1;
 use thalweg_proto::v1::*;
 
-use super::{Call, Effect, Event, Life, Reply, Session, Ticket, command};
+use super::events::{Call, Effect, Event, Reply};
+use super::{Life, Session, Ticket, command};
 use crate::registry::context::{Context, Seed};
 use crate::registry::{Machine, Outcome, features};
 use crate::settings::CoordinatorSettings;
@@ -103,7 +104,7 @@ impl Leader {
         let mut events = vec![event];
         while let Some(event) = events.pop() {
             let mut effects = Vec::new();
-            self.session.on(self.now, &self.machine, event, &mut effects);
+            self.session.step(self.now, &self.machine, [event], &mut effects);
             for effect in effects {
                 match effect {
                     Effect::Reply(ticket, reply) => {

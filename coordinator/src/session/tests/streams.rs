@@ -62,12 +62,12 @@ fn beat(id: &str, member_epoch: i32) -> StreamsHeartbeat {
 }
 
 fn call_of(heartbeat: StreamsHeartbeat) -> Call {
-    Call::ConsumerHeartbeats(ConsumerHeartbeats { members: Vec::new(), streams: Some(Box::new(heartbeat)) })
+    Call::StreamsHeartbeat(Box::new(heartbeat))
 }
 
 fn result_of(reply: Reply) -> StreamsHeartbeatResult {
-    let Reply::ConsumerHeartbeats(results) = reply else { panic!("{reply:?}") };
-    *results.streams.unwrap()
+    let Reply::StreamsHeartbeat(result) = reply else { panic!("{reply:?}") };
+    *result
 }
 
 fn active_count(result: &StreamsHeartbeatResult) -> usize {
@@ -119,6 +119,24 @@ impl Leader {
 }
 
 #[test]
+fn the_released_enums_carry_a_streams_heartbeat_and_its_result() {
+    use crate::session::compat;
+
+    let mut leader = start_ready();
+    let epoch = leader.stream(beat("a", 0)).member_epoch;
+    let failure = StreamsHeartbeat { creation_failure: Some(StreamsCreationFailure::default()), ..beat("a", epoch) };
+    let cases = [(beat("a", epoch), leader.stream(beat("a", epoch))), (failure, StreamsHeartbeatResult::default())];
+    for (request, result) in cases {
+        let call = ConsumerHeartbeats { members: Vec::new(), streams: Some(Box::new(request)) };
+        let event = compat::Event::Call(Ticket(99), compat::Call::ConsumerHeartbeats(call));
+        let mut effects = Vec::new();
+        leader.session.on(leader.now, &leader.machine, event, &mut effects);
+        let results = ConsumerHeartbeatResults { members: Vec::new(), streams: Some(Box::new(result)) };
+        assert_eq!(effects, [compat::Effect::Reply(Ticket(99), compat::Reply::ConsumerHeartbeats(results))]);
+    }
+}
+
+#[test]
 fn a_description_has_the_cause_of_a_failed_creation_only_while_that_topic_is_missing() {
     let mut leader = start();
     leader.create_u(4);
@@ -127,7 +145,9 @@ fn a_description_has_the_cause_of_a_failed_creation_only_while_that_topic_is_mis
     let epoch = leader.stream(StreamsHeartbeat { topology: Some(topology), ..beat("a", 0) }).member_epoch;
     let report = |leader: &mut Leader| {
         let creation_failure = Some(StreamsCreationFailure { topic: "log".into(), cause: "no room".into() });
-        leader.stream(StreamsHeartbeat { group_id: GROUP.into(), creation_failure, ..Default::default() });
+        let request = StreamsHeartbeat { group_id: GROUP.into(), creation_failure, ..Default::default() };
+        let ticket = leader.call(Call::decode_streams(Box::new(request)));
+        assert_eq!(leader.reply(ticket), Reply::ReportCreationFailure);
     };
     let problem = |leader: &Leader| leader.streams_group().problem.unwrap().detail;
     report(&mut leader);

@@ -15,7 +15,8 @@ use tonic::transport::server::Connected;
 use tracing::warn;
 
 use super::access::Caller;
-use crate::session::{Event, Life};
+use crate::session::Life;
+use crate::session::events::Event;
 use crate::shell::leader::Sessions;
 
 /// An accepted connection. Whoever holds its [`Connection`] notices when it ends.
@@ -78,7 +79,7 @@ impl Connections {
             if heard.get(&life.id.0).is_some_and(|(_, known)| same(known, &ended)) {
                 heard.remove(&life.id.0);
                 drop(heard);
-                this.sessions.notice(Event::ConnectionLost(life));
+                this.sessions.notify(Event::ConnectionLost(life));
             }
         });
     }

@@ -4,7 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_coordinator::session::{Call, Event, Reply, Ticket};
+use thalweg_coordinator::session::Ticket;
+use thalweg_coordinator::session::events::{Call, Event, Reply};
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1::{self, ConsumerHeartbeat, ConsumerHeartbeatResult, KafkaError, PartitionSet};
 
@@ -100,7 +101,7 @@ impl Client {
         let is_fresh = lease_end_ms > now_ms || matches!(reply, Some(Reply::Join(_)));
         let reply = reply.filter(|_| is_fresh && !rng.chance(loss_per_mille));
         match &reply {
-            Some(Reply::ConsumerHeartbeats(results)) => self.handle(coordinator, &results.members[0], lease_end_ms),
+            Some(Reply::ConsumerHeartbeats(results)) => self.handle(coordinator, &results[0], lease_end_ms),
             Some(reply) => self.classic_response(reply, lease_end_ms),
             None => self.reported = None,
         }
@@ -139,7 +140,7 @@ impl Client {
             settings: Some(coordinator.settings),
             ..Default::default()
         };
-        Call::ConsumerHeartbeats(v1::ConsumerHeartbeats { members: vec![heartbeat], streams: None })
+        Call::ConsumerHeartbeats(vec![heartbeat])
     }
 
     fn handle(&mut self, coordinator: &Coordinator, result: &ConsumerHeartbeatResult, lease_end_ms: u64) {

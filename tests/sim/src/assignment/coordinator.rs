@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use thalweg_coordinator::CoordinatorSettings;
 use thalweg_coordinator::registry::context::{Context, Seed};
 use thalweg_coordinator::registry::{Machine, Outcome, features};
-use thalweg_coordinator::session::{Call, Effect, Event, ProposalId, Reply, Session, Ticket, command};
+use thalweg_coordinator::session::events::{Call, Effect, Event, Reply};
+use thalweg_coordinator::session::{ProposalId, Session, Ticket, command};
 use thalweg_model::{MonoTime, Timestamp, TopicId};
 use thalweg_proto::extension::ExtendedCommand;
 use thalweg_proto::v1::command::Kind;
@@ -174,7 +175,7 @@ impl Coordinator {
         if matches!(event, Event::Tick) && self.session.next_deadline() > now {
             return;
         }
-        self.session.on(now, &self.machine, event, &mut effects);
+        self.session.step(now, &self.machine, [event], &mut effects);
         assert!(self.session.next_deadline() > now, "a timer is still due, so the leader would spin");
         for effect in effects {
             match effect {

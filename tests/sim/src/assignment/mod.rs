@@ -9,7 +9,7 @@ pub mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_coordinator::session::{Call, Event};
+use thalweg_coordinator::session::events::{Call, Event};
 use thalweg_proto::v1::{self, CommitOffset, GroupCommit};
 
 use crate::checker::Violation;

@@ -6,7 +6,8 @@ use thalweg_coordinator::CoordinatorSettings;
 use thalweg_coordinator::registry::context::{Context, Seed};
 use thalweg_coordinator::registry::state::{State, id_bytes};
 use thalweg_coordinator::registry::{Machine, features};
-use thalweg_coordinator::session::{self, Call, Effect, ProposalId, Reply, Session, Ticket};
+use thalweg_coordinator::session::events::{Call, Effect, Reply};
+use thalweg_coordinator::session::{self, ProposalId, Session, Ticket};
 use thalweg_model::{MonoTime, Timestamp, TopicId};
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::{Command, FeatureRecord, ProducerIdsRecord, Record, TopicRecord, TransactionalIdRecord};
@@ -23,7 +24,7 @@ pub(super) struct Coordinator {
     failed_over_at_ms: u64,
     /// Commands of earlier sessions have no proposal id.
     queued: Vec<(Option<ProposalId>, Command)>,
-    settled: Vec<session::Event>,
+    settled: Vec<session::events::Event>,
     callers: BTreeMap<Ticket, Caller>,
     ticket_count: u64,
 }
@@ -92,20 +93,20 @@ impl Scenario<'_> {
         match &mut coordinator.deposed {
             Some((machine, deposed)) if is_misdirected && call.needs_lease_only() => {
                 let mut effects = Vec::new();
-                deposed.on(now, machine, session::Event::Call(ticket, call), &mut effects);
+                deposed.step(now, machine, [session::events::Event::Call(ticket, call)], &mut effects);
                 for effect in effects {
                     if let Effect::Reply(ticket, reply) = effect {
                         self.reply(ticket, reply);
                     }
                 }
             }
-            Some(_) | None => self.step_session(vec![session::Event::Call(ticket, call)]),
+            Some(_) | None => self.step_session(vec![session::events::Event::Call(ticket, call)]),
         }
     }
 
-    pub(super) fn step_session(&mut self, events: Vec<session::Event>) {
+    pub(super) fn step_session(&mut self, events: Vec<session::events::Event>) {
         let (now, mut effects) = (self.mono(), Vec::new());
-        self.coordinator.session.on_all(now, &self.coordinator.machine, events, &mut effects);
+        self.coordinator.session.step(now, &self.coordinator.machine, events, &mut effects);
         for effect in effects {
             match effect {
                 Effect::Reply(ticket, reply) => self.reply(ticket, reply),
@@ -127,7 +128,7 @@ impl Scenario<'_> {
             let (outcome, records) = self.coordinator.machine.apply(&context, &command).expect("a known command");
             self.note(format_args!("applied {records:?}"));
             self.checker.applied(&records);
-            self.coordinator.settled.extend(proposal.map(|proposal| session::Event::Settled {
+            self.coordinator.settled.extend(proposal.map(|proposal| session::events::Event::Settled {
                 proposal,
                 outcome,
                 feed_index: 0,

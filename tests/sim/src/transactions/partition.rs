@@ -6,7 +6,8 @@ use thalweg_broker::machine::transactions::gate::{BatchVerdict, MarkerStamp, Txn
 use thalweg_coordinator::registry::state::id_bytes;
 use thalweg_coordinator::registry::transactions::queries;
 use thalweg_coordinator::registry::{Outcome, error};
-use thalweg_coordinator::session::{Call, Ticket};
+use thalweg_coordinator::session::Ticket;
+use thalweg_coordinator::session::events::Call;
 use thalweg_model::{ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, Timestamp};
 use thalweg_proto::v1::record::Kind;
 use thalweg_proto::v1::transaction_command::Action;

@@ -21,7 +21,7 @@ use super::{Services, mismatch, refusal};
 use crate::planner::drains::check_drain;
 use crate::registry::context::{Context, Seed};
 use crate::registry::{Machine, Outcome, decide, error, limits, ok, topics};
-use crate::session::{Call, Reply};
+use crate::session::events::{Call, Reply};
 use crate::shell::grpc::access::{Caller, require_coordinator};
 use crate::shell::membership::contact::Contact;
 use crate::shell::membership::members::MembersError;

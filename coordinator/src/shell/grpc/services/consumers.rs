@@ -9,7 +9,8 @@ use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch};
 use crate::registry::state::State;
-use crate::session::{Call, Reply, Session};
+use crate::session::Session;
+use crate::session::events::{Call, Reply};
 use crate::shell::grpc::access::require_broker;
 
 #[tonic::async_trait]
@@ -18,9 +19,10 @@ impl ConsumerGroups for Services {
         &self,
         request: Request<ConsumerHeartbeats>,
     ) -> Result<Response<ConsumerHeartbeatResults>, Status> {
-        let request = ConsumerHeartbeats { streams: None, ..request.into_inner() };
-        match self.ask(Call::ConsumerHeartbeats(request)).await? {
-            Reply::ConsumerHeartbeats(response) => Ok(Response::new(response)),
+        match self.ask(Call::ConsumerHeartbeats(request.into_inner().members)).await? {
+            Reply::ConsumerHeartbeats(members) => {
+                Ok(Response::new(ConsumerHeartbeatResults { members, ..Default::default() }))
+            }
             _ => Err(mismatch("Heartbeat")),
         }
     }

@@ -14,7 +14,8 @@ use super::queries::{Budget, QUICK_ROWS_MAX};
 use super::{Services, mismatch};
 use crate::registry::state::{CommittedOffset, State};
 use crate::registry::{consumers, error, offsets, ok};
-use crate::session::{Call, LiveGroups, Reply, Session};
+use crate::session::events::{Call, Reply};
+use crate::session::{LiveGroups, Session};
 use crate::shell::raft::blocking::blocking;
 
 #[tonic::async_trait]

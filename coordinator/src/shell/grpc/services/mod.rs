@@ -35,7 +35,8 @@ use tonic::{Code, Status};
 use super::connections::Connections;
 use crate::error::ProposeError;
 use crate::registry::{Outcome, error};
-use crate::session::{Call, Reply, command};
+use crate::session::command;
+use crate::session::events::{Call, Reply};
 use crate::settings::CoordinatorSettings;
 use crate::shell::leader::Sessions;
 use crate::shell::membership::members::Members;
@@ -58,7 +59,7 @@ pub struct Services {
 
 impl Services {
     async fn ask(&self, call: Call) -> Result<Reply, Status> {
-        self.sessions.ask(call).await.map_err(|cause| self.status(cause))
+        self.sessions.call(call).await.map_err(|cause| self.status(cause))
     }
 
     async fn propose(&self, kind: thalweg_proto::v1::command::Kind) -> Result<Settled, Status> {

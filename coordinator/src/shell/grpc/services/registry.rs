@@ -17,7 +17,8 @@ use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch, refusal};
 use crate::registry::Outcome;
-use crate::session::{Call, Life, Reply};
+use crate::session::Life;
+use crate::session::events::{Call, Reply};
 use crate::shell::grpc::access::require_broker;
 use crate::shell::grpc::connections::Connection;
 use crate::shell::raft::feed;

@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status};
 use super::{Services, mismatch, refusal};
 use crate::registry::state::State;
 use crate::registry::{Outcome, shares};
-use crate::session::{Call, Reply};
+use crate::session::events::{Call, Reply};
 use crate::shell::grpc::access::require_broker;
 
 type Answer<T> = Result<Response<T>, Status>;

@@ -2,23 +2,21 @@
 
 use thalweg_proto::v1::streams_groups_server::StreamsGroups;
 use thalweg_proto::v1::{
-    ConsumerHeartbeatResults, ConsumerHeartbeats, DescribeStreamsRequest, DescribeStreamsResponse,
-    DescribedStreamsGroup, StreamsHeartbeat, StreamsHeartbeatResult,
+    DescribeStreamsRequest, DescribeStreamsResponse, DescribedStreamsGroup, StreamsHeartbeat, StreamsHeartbeatResult,
 };
 use tonic::{Request, Response, Status};
 
 use super::{Services, mismatch};
 use crate::registry::state::State;
-use crate::session::{Call, Reply, Session};
+use crate::session::Session;
+use crate::session::events::{Call, Reply};
 
 #[tonic::async_trait]
 impl StreamsGroups for Services {
     async fn heartbeat(&self, request: Request<StreamsHeartbeat>) -> Result<Response<StreamsHeartbeatResult>, Status> {
-        let call = ConsumerHeartbeats { members: Vec::new(), streams: Some(Box::new(request.into_inner())) };
-        match self.ask(Call::ConsumerHeartbeats(call)).await? {
-            Reply::ConsumerHeartbeats(ConsumerHeartbeatResults { streams: Some(result), .. }) => {
-                Ok(Response::new(*result))
-            }
+        match self.ask(Call::decode_streams(Box::new(request.into_inner()))).await? {
+            Reply::StreamsHeartbeat(result) => Ok(Response::new(*result)),
+            Reply::ReportCreationFailure => Ok(Response::new(StreamsHeartbeatResult::default())),
             _ => Err(mismatch("Heartbeat")),
         }
     }

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 use super::{Services, mismatch, refusal};
 use crate::registry::Outcome;
 use crate::registry::transactions::queries;
-use crate::session::{Call, Reply};
+use crate::session::events::{Call, Reply};
 use crate::shell::grpc::access::require_broker;
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -67,7 +67,7 @@ impl Transactions for Services {
             return Err(Status::aborted("the broker has opened a newer stream"));
         };
         let rest = stream::unfold(self.sessions.clone(), move |sessions| async move {
-            let reply = sessions.ask(Call::PollMarkers { broker, stream: Some(id) }).await;
+            let reply = sessions.call(Call::PollMarkers { broker, stream: Some(id) }).await;
             let Ok(Reply::PollMarkers(Some((_, batch)))) = reply else { return None };
             Some((batch, sessions))
         });

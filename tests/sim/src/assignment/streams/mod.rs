@@ -6,7 +6,7 @@ mod thread;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_coordinator::session::{Call, Event};
+use thalweg_coordinator::session::events::{Call, Event};
 use thalweg_proto::v1::{self, CommitOffset, GroupCommit, StreamsSettings};
 
 use super::coordinator::Coordinator;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_coordinator::session::{Call, Reply, Ticket};
+use thalweg_coordinator::session::Ticket;
+use thalweg_coordinator::session::events::{Call, Reply};
 use thalweg_model::ErrorCode;
 use thalweg_proto::v1::{self, StreamsHeartbeatResult, StreamsSettings, StreamsTaskSet, StreamsTasks};
 
@@ -82,11 +83,11 @@ impl Thread {
         self.in_flight = None;
         let lease_end_ms = sent_ms + SESSION_MS;
         let reply = reply.filter(|_| lease_end_ms > now_ms && !rng.chance(loss_per_mille));
-        let Some(Reply::ConsumerHeartbeats(results)) = reply else {
+        let Some(Reply::StreamsHeartbeat(result)) = reply else {
             self.reported = None;
             return None;
         };
-        Some(self.handle(&results.streams.expect("the request was of a streams group"), lease_end_ms))
+        Some(self.handle(&result, lease_end_ms))
     }
 
     fn heartbeat(&mut self, settings: &StreamsSettings) -> Call {
@@ -110,7 +111,7 @@ impl Thread {
             settings: Some(settings.clone()),
             ..Default::default()
         };
-        Call::ConsumerHeartbeats(v1::ConsumerHeartbeats { members: Vec::new(), streams: Some(Box::new(heartbeat)) })
+        Call::StreamsHeartbeat(Box::new(heartbeat))
     }
 
     fn handle(&mut self, result: &StreamsHeartbeatResult, lease_end_ms: u64) -> ErrorCode {

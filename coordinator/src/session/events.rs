@@ -1,0 +1,184 @@
+//! The inputs and outputs of a [`Session`](super::Session). These enums gain variants between releases.
+
+use thalweg_model::NodeId;
+use thalweg_proto::v1;
+use thalweg_proto::v1::Command;
+use thalweg_proto::v1::transaction_command::Action;
+
+use super::{Life, ProposalId, Ticket};
+use crate::registry::Outcome;
+
+/// What happens to the leader.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Event {
+    /// A call that waits for [`Effect::Reply`] under the ticket.
+    Call(Ticket, Call),
+    /// Nobody waits for this call's answer any more. The member, if it is one, stays.
+    Withdrawn(Ticket),
+    /// The connection over which this life of a broker was heard last has ended.
+    ConnectionLost(Life),
+    /// The listener of this life of a broker refuses connections.
+    ConnectionRefused(Life),
+    /// A proposed command was applied, and brokers know of it at `feed_index`.
+    Settled { proposal: ProposalId, outcome: Outcome, feed_index: u64 },
+    /// Time has passed.
+    Tick,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Call {
+    ReportUnreachable(v1::ReportUnreachableRequest),
+    RegisterBroker(v1::RegisterBrokerRequest),
+    BrokerHeartbeat(v1::BrokerHeartbeatRequest),
+    /// `fresh_id` is random and used where the member needs an id.
+    Join {
+        request: v1::JoinRequest,
+        fresh_id: String,
+    },
+    Sync(v1::SyncRequest),
+    Heartbeat(v1::HeartbeatRequest),
+    Leave(v1::LeaveRequest),
+    Commit(v1::CommitRequest),
+    Delete(v1::DeleteRequest),
+    DeleteOffsets(v1::DeleteOffsetsRequest),
+    Describe(v1::DescribeRequest),
+    List(v1::ListRequest),
+    Explain(v1::ExplainRequest),
+    ShareHeartbeat(v1::ShareHeartbeatRequest),
+    DescribeShareGroup(String),
+    ConsumerHeartbeats(Vec<v1::ConsumerHeartbeat>),
+    DescribeConsumers(v1::DescribeConsumersRequest),
+    RebalanceConsumers(v1::RebalanceConsumersRequest),
+    ReportLoad(v1::LoadReport),
+    StreamsHeartbeat(Box<v1::StreamsHeartbeat>),
+    /// A broker could not create an internal topic of a streams group.
+    ReportCreationFailure {
+        group_id: String,
+        failure: v1::StreamsCreationFailure,
+    },
+    /// Of brokers only.
+    DescribeLevels,
+    /// Every coordinator can do the level.
+    RaiseLevel {
+        level: u32,
+        validate_only: bool,
+    },
+    /// A request of a producer or an operator.
+    Transaction(Action),
+    /// Waits for markers. `stream` comes from the previous reply; `None` starts a stream.
+    PollMarkers {
+        broker: NodeId,
+        stream: Option<Ticket>,
+    },
+    ReportMarkers(v1::ReportMarkersRequest),
+}
+
+impl Call {
+    /// Decodes the request of the gRPC method `StreamsGroups.Heartbeat`, which serves two calls.
+    pub(crate) fn decode_streams(mut request: Box<v1::StreamsHeartbeat>) -> Call {
+        match request.creation_failure.take() {
+            Some(failure) => Call::ReportCreationFailure { group_id: request.group_id, failure },
+            None => Call::StreamsHeartbeat(request),
+        }
+    }
+
+    /// Whether asking the next leader the same again has the effect that asking once has, also if the first call had it.
+    ///
+    /// Not so for the rest: a commit that comes late could undo a newer one, and what was removed already is not found.
+    pub fn can_be_repeated(&self) -> bool {
+        match self {
+            Call::ReportUnreachable(_)
+            | Call::RegisterBroker(_)
+            | Call::BrokerHeartbeat(_)
+            | Call::Join { .. }
+            | Call::Sync(_)
+            | Call::Heartbeat(_)
+            | Call::Describe(_)
+            | Call::List(_)
+            | Call::Explain(_)
+            | Call::DescribeLevels
+            | Call::ShareHeartbeat(_)
+            | Call::DescribeShareGroup(_)
+            | Call::PollMarkers { .. }
+            | Call::ReportMarkers(_)
+            | Call::Transaction(Action::Add(_))
+            | Call::RaiseLevel { .. } => true,
+            Call::DescribeConsumers(_) | Call::ReportLoad(_) => true,
+            // A repeated partial heartbeat could be fenced. After an error, the client sends a full one.
+            Call::ConsumerHeartbeats(_) | Call::StreamsHeartbeat(_) => false,
+            Call::RebalanceConsumers(_) | Call::ReportCreationFailure { .. } => false,
+            Call::Leave(_) | Call::Commit(_) | Call::Delete(_) | Call::DeleteOffsets(_) | Call::Transaction(_) => false,
+        }
+    }
+
+    /// Whether a lease is enough to answer it (REPLICATION R6): nothing that safety relies on is granted from sessions alone.
+    ///
+    /// A heartbeat's answer is only as good as the moment, and whatever the member does next is checked where it matters. A
+    /// commit counts once it is in the log, where a leader of the past puts nothing; else it is only refused.
+    pub fn needs_lease_only(&self) -> bool {
+        match self {
+            Call::Heartbeat(_) | Call::Commit(_) => true,
+            Call::ShareHeartbeat(_) => true,
+            Call::DescribeShareGroup(_) => false,
+            // Partitions and tasks are granted only through the log (Q6).
+            Call::ConsumerHeartbeats(_) | Call::StreamsHeartbeat(_) => true,
+            Call::ReportLoad(_) | Call::ReportCreationFailure { .. } => true,
+            Call::DescribeConsumers(_) | Call::RebalanceConsumers(_) => false,
+            // Decisions go through the log, and partitions ignore an outdated transaction number or marker (T1, T3).
+            Call::Transaction(_) | Call::PollMarkers { .. } | Call::ReportMarkers(_) => true,
+            Call::ReportUnreachable(_)
+            | Call::RegisterBroker(_)
+            | Call::BrokerHeartbeat(_)
+            | Call::Join { .. }
+            | Call::Sync(_)
+            | Call::Leave(_)
+            | Call::Delete(_)
+            | Call::DeleteOffsets(_)
+            | Call::Describe(_)
+            | Call::List(_)
+            | Call::Explain(_)
+            | Call::DescribeLevels
+            | Call::RaiseLevel { .. } => false,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Effect {
+    Reply(Ticket, Reply),
+    /// Try to connect to the broker; tell as [`Event::ConnectionRefused`] if nobody listens there.
+    Probe(Life, v1::Endpoint),
+    /// Replicate this; tell the end as [`Event::Settled`].
+    Propose(ProposalId, Command),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Reply {
+    ReportUnreachable(v1::ReportUnreachableResponse),
+    RegisterBroker(v1::RegisterBrokerResponse),
+    BrokerHeartbeat(v1::BrokerHeartbeatResponse),
+    Join(v1::JoinResponse),
+    Sync(v1::SyncResponse),
+    Heartbeat(v1::HeartbeatResponse),
+    Leave(v1::LeaveResponse),
+    Commit(v1::CommitResponse),
+    Delete(v1::DeleteResponse),
+    DeleteOffsets(v1::DeleteOffsetsResponse),
+    Describe(v1::DescribeResponse),
+    List(v1::ListResponse),
+    Explain(v1::ExplainResponse),
+    ShareHeartbeat(v1::ShareHeartbeatResponse),
+    DescribeShareGroup(v1::DescribedShareGroup),
+    ConsumerHeartbeats(Vec<v1::ConsumerHeartbeatResult>),
+    DescribeConsumers(v1::DescribeConsumersResponse),
+    RebalanceConsumers(v1::RebalanceConsumersResponse),
+    ReportLoad,
+    StreamsHeartbeat(Box<v1::StreamsHeartbeatResult>),
+    ReportCreationFailure,
+    DescribeLevels(Vec<v1::NodeLevels>),
+    RaiseLevel(v1::RaiseLevelResponse),
+    Transaction(Outcome),
+    /// The stream to poll next, and markers. `None`: the stream has ended.
+    PollMarkers(Option<(Ticket, v1::MarkerBatch)>),
+    ReportMarkers,
+}
